@@ -111,16 +111,14 @@ pub fn verify(arguments: &VerifyArgs) -> Outcome {
             return Ok(Exit::No);
         }
         print_line(format_args!(
-            "{database}: the rows do not match the recorded digest at {position}"
+            "{database}: the database differs from what was committed at {position}"
         ))?;
         if status.database(&database).is_some_and(|db| db.writers.is_some() || db.role != "writer")
         {
-            note("  hint: `--repair` restores the previous rows");
+            note("  hint: `--repair` undoes these differences");
             return Ok(Exit::No);
         }
-        note(
-            "  hint: `--adopt` commits the rows as they are now; `--repair` restores the previous rows",
-        );
+        note("  hint: `--adopt` commits these differences; `--repair` undoes them");
         Ok(Exit::No)
     })
 }

@@ -85,17 +85,9 @@ pub fn run(EndArgs { what }: &EndArgs) -> Outcome {
     })
 }
 
-pub fn describe(DatabaseStatus { name, state, locks, prepared, .. }: &DatabaseStatus) -> String {
+pub fn describe(DatabaseStatus { name, locks, prepared, .. }: &DatabaseStatus) -> String {
     let mut out = String::new();
-    if let Some(it) = prepared.as_ref().filter(|it| it.is_stuck() && state == "source-damaged") {
-        out += &format!(
-            "{name}: transaction {} is prepared since {}; the damage here may keep it from finishing, and writes wait\n  \
-             hint: run `syncline verify --repair` at the writer; if the transaction stays, check {}, which decides it\n",
-            it.id,
-            seconds(it.age_ms),
-            printable(&it.decider)
-        );
-    } else if let Some(it) = prepared {
+    if let Some(it) = prepared {
         out += &format!(
             "{name}: transaction {} is prepared since {}; writes wait until {} decides it\n",
             it.id,

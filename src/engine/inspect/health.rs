@@ -42,6 +42,7 @@ impl Database {
             _ if !has_copy => Grade::Unavailable,
             State::Ok | State::Healing => return,
             State::Loading | State::Fenced | State::Failed => Grade::Unavailable,
+            _ if shared.drift_blocks_writes() => Grade::ReadOnly,
             // A writer goes on with rows that only a recount has found fault with.
             _ if shared.state().is_usable(self.role()) => Grade::Degraded,
             _ => Grade::ReadOnly,

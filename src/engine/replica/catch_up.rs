@@ -261,7 +261,7 @@ impl Replica {
     pub(super) fn replace_with(&mut self, fresh: Replica) -> Result<()> {
         let old = std::mem::replace(self, fresh.into_current()?);
         self.serve()?;
-        self.shared.record_drift(&[]);
+        self.shared.record_drift(&[], false);
         old.remove_files();
         drop(old);
         if self.location == Location::DataDir(FIXED) {

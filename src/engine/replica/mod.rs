@@ -170,6 +170,10 @@ impl Replica {
 
     /// Switches from applying commits to running clients' SQL.
     pub fn serve_clients(&mut self) -> Result<()> {
+        // The status must show what opening has found, even before the first write.
+        if !self.store.drift_findings().is_empty() {
+            self.check_drift(None)?;
+        }
         self.store.serve_clients()?;
         self.settings.foreign_keys = true;
         self.set_stream(Settings::initial(self.shared.options.foreign_keys))
@@ -191,14 +195,14 @@ impl Replica {
             self.store.db().execute_batch("PRAGMA defer_foreign_keys = OFF")?;
         }
         self.store.begin()?;
-        self.shared.record_drift(self.store.drift_findings());
+        self.shared.record_drift(self.store.drift_findings(), self.store.drift_blocks_writes());
         Ok(())
     }
 
     /// Lists the schema objects that another program has changed, and shows them in the status.
     pub fn check_drift(&mut self, logged: Option<LoggedSchema>) -> Result<Vec<String>> {
         self.store.check_drift(logged)?;
-        self.shared.record_drift(self.store.drift_findings());
+        self.shared.record_drift(self.store.drift_findings(), self.store.drift_blocks_writes());
         Ok(self.store.drift_findings().to_vec())
     }
 

@@ -85,8 +85,8 @@ pub(crate) struct Shared {
     role: Mutex<Role>,
     /// What the last recount found wrong with the stored rows; none if they agreed.
     difference: Mutex<Option<String>>,
-    /// What another program has changed in the copy's schema.
-    drift: Mutex<Option<String>>,
+    /// What another program has changed in the copy's schema, and whether that blocks writes.
+    drift: Mutex<Option<(String, bool)>>,
     /// Where this copy stood before it last undid commits.
     pub undone: Mutex<Option<Position>>,
     pub source: SourceView,
@@ -287,7 +287,7 @@ impl Shared {
     /// The health that operators see. It includes rows that failed a recount, although work goes on with them.
     pub fn reported_health(&self) -> Health {
         let health = self.health();
-        let drift = lock(&self.drift).clone();
+        let drift = lock(&self.drift).clone().map(|(note, _)| note);
         match drift.or_else(|| lock(&self.difference).clone()) {
             Some(note) if health.state == State::Ok => Health { state: State::SourceDamaged, note },
             _ => health,
@@ -309,8 +309,12 @@ impl Shared {
     }
 
     /// Kept apart from the result of a recount, which sees no indexes, triggers or views.
-    pub fn record_drift(&self, findings: &[String]) {
-        *lock(&self.drift) = (!findings.is_empty()).then(|| findings.join("; "));
+    pub fn record_drift(&self, findings: &[String], blocks_writes: bool) {
+        *lock(&self.drift) = (!findings.is_empty()).then(|| (findings.join("; "), blocks_writes));
+    }
+
+    pub fn drift_blocks_writes(&self) -> bool {
+        self.role() == Role::Writer && matches!(*lock(&self.drift), Some((_, true)))
     }
 
     /// Records the result of a recount. A difference is reported until a later recount finds none.

@@ -22,8 +22,10 @@ impl dyn Leader {
 
     /// Makes the stored rows a commit. In the log, each table that disagrees is dropped and created again with them.
     pub fn adopt_stored_rows(&mut self) -> Result<Unacknowledged> {
-        let ((), commit) =
-            self.commit_as(CommitKind::Adopt, Level::Disk, |draft| draft.store.restate_tables())?;
+        let ((), commit) = self.commit_as(CommitKind::Adopt, Level::Disk, |draft| {
+            draft.store.restate_tables()?;
+            draft.store.restate_settings()
+        })?;
         Ok(commit)
     }
 

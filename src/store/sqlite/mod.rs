@@ -143,7 +143,7 @@ struct Drift {
     /// The schema that the commits give. None if only the digest shows a difference.
     committed: Option<Vec<Object>>,
     found: Vec<Object>,
-    /// Other copies might be unable to apply even a change of rows.
+    /// Other copies might be unable to apply even a change of rows, or the wrong triggers would fire.
     blocks_writes: bool,
     findings: Vec<String>,
 }

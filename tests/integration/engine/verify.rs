@@ -171,7 +171,7 @@ const SCHEMA_CHANGES: [(&str, bool); 10] = [
     ("CREATE VIRTUAL TABLE f USING fts5 (x); INSERT INTO f VALUES ('word')", false),
     ("DROP INDEX u; INSERT INTO other VALUES ('untouched')", false),
     ("CREATE UNIQUE INDEX i ON t (v)", true),
-    ("CREATE TRIGGER g AFTER INSERT ON t BEGIN DELETE FROM other; END", true),
+    ("CREATE TRIGGER g AFTER INSERT ON t BEGIN DELETE FROM other; END", false),
     ("DROP VIEW old; CREATE VIEW new AS SELECT 2", true),
 ];
 
@@ -195,16 +195,18 @@ fn mend_schema(changes: &[(&str, bool)], mode: VerifyMode, is_stopped: bool, is_
         behind_its_back(&disk, MAIN).execute_batch(&format!("{change}; {trim}")).unwrap();
         if is_stopped {
             writer = Database::open(writer_on(&disk, "a")).unwrap();
+            assert_eq!(writer.status().is_usable, !change.contains("TABLE"), "{change}");
         }
         let write = ["INSERT INTO t (v) VALUES ('early')"];
         if is_writable {
             ok(&mut writer.session(), &write);
-        } else if !(is_stopped && change.starts_with("DROP INDEX")) {
+        } else if !is_stopped || change.contains("TABLE") {
             assert_eq!(run(&mut writer.session(), &write), ["SOURCE_DAMAGED"], "{change}");
             assert_eq!(values(&writer).len(), 3, "{change}");
         }
         assert!(!writer.verify(VerifyMode::Report).unwrap().equal, "{change}");
         assert_eq!(writer.status().state, State::SourceDamaged, "{change}");
+        assert_eq!(writer.status().is_usable, is_writable, "{change}");
         let migration = ["CREATE TABLE later (x)"];
         assert_eq!(run(&mut writer.session(), &migration), ["SOURCE_DAMAGED"], "{change}");
 
@@ -240,6 +242,50 @@ fn a_schema_changed_under_a_stopped_writer_is_adopted_or_repaired() {
 #[test]
 fn tables_changed_under_a_stopped_writer_are_adopted_without_the_log() {
     mend_schema(&SCHEMA_CHANGES[..5], VerifyMode::Adopt, true, true);
+}
+
+#[test]
+fn an_adoption_carries_settings_and_counters() {
+    let disk = MemoryDisk::new();
+    let writer = open(&disk);
+    ok(&mut writer.session(), &["CREATE TABLE n (id INTEGER PRIMARY KEY AUTOINCREMENT)"]);
+    let reader = open_reader(&disk, "s", WorkingCopy::Disk);
+    assert_equal(&writer, &reader);
+    let change = "ALTER TABLE t ADD w; PRAGMA user_version = 7; PRAGMA application_id = 7; \
+        INSERT INTO sqlite_sequence VALUES ('n', 7)";
+    behind_its_back(&disk, MAIN).execute_batch(change).unwrap();
+    assert!(writer.verify(VerifyMode::Adopt).unwrap().equal);
+    assert_equal(&writer, &reader);
+    for sql in ["PRAGMA user_version", "PRAGMA application_id", "SELECT seq FROM sqlite_sequence"] {
+        assert_eq!(select(&mut reader.session(), sql), [Value::Integer(7)], "{sql}");
+    }
+    reader.close();
+    writer.close();
+}
+
+#[test]
+fn a_change_that_a_commit_depends_on_can_only_be_adopted() {
+    for (change, write) in [
+        (DAMAGE, "UPDATE t SET v = 'ours'"),
+        ("CREATE INDEX e ON t (v); DELETE FROM t", "DROP INDEX e"),
+        ("DROP INDEX u", "INSERT INTO other VALUES ('untouched')"),
+    ] {
+        let disk = MemoryDisk::new();
+        let writer = open(&disk);
+        ok(&mut writer.session(), &OBJECTS);
+        writer.close();
+        let change = format!("{change}; CREATE INDEX extra ON t (v)");
+        behind_its_back(&disk, MAIN).execute_batch(&change).unwrap();
+        let writer = Database::open(writer_on(&disk, "a")).unwrap();
+        ok(&mut writer.session(), &[write]);
+        let findings = writer.verify(VerifyMode::Report).unwrap().findings;
+        assert!(findings.iter().any(|it| it.starts_with("index extra")), "{change}");
+        let error = writer.verify(VerifyMode::Repair).unwrap_err();
+        assert_eq!(error.code(), "REPAIR_IMPOSSIBLE", "{change}");
+        assert_eq!(writer.verify(VerifyMode::Report).unwrap().findings, findings);
+        assert!(writer.verify(VerifyMode::Adopt).unwrap().equal, "{change}");
+        writer.close();
+    }
 }
 
 #[test]

@@ -54,6 +54,10 @@ impl SqliteStore {
         self.drift.as_ref().map_or(&[], |drift| &drift.findings)
     }
 
+    pub(crate) fn drift_blocks_writes(&self) -> bool {
+        self.drift.as_ref().is_some_and(|drift| drift.blocks_writes)
+    }
+
     /// Checks for drift between groups.
     pub(crate) fn check_drift(&mut self, logged: Option<LoggedSchema>) -> Result<()> {
         in_snapshot(self.db, || {
@@ -115,12 +119,14 @@ impl SqliteStore {
         let expected = committed.as_deref().unwrap_or(&found);
         let lacks_unique_index =
             only_in(expected, &found).iter().any(|it| has_prefix(&it.sql, "CREATE UNIQUE"));
+        let mut differing = only_in(expected, &found).into_iter().chain(only_in(&found, expected));
+        let triggers_differ = differing.any(|it| it.kind == ObjectKind::Trigger);
         let mut findings = findings(expected, &found);
         let committed = committed.filter(|_| !findings.is_empty());
         if tables_differ && findings.is_empty() {
             findings.push("a table was created, altered or dropped outside Syncline".to_owned());
         }
-        let blocks_writes = tables_differ || lacks_unique_index;
+        let blocks_writes = tables_differ || lacks_unique_index || triggers_differ;
         // Before the first epoch there is no history to differ from.
         let has_drifted = !findings.is_empty() && !self.lineage.0.is_empty();
         self.drift = has_drifted.then_some(Drift { committed, found, blocks_writes, findings });

@@ -71,9 +71,14 @@ fn outcome(steps: Vec<SchemaStep>) -> Option<Vec<Object>> {
     for step in steps {
         match step {
             SchemaStep::Create(object) => schema.push(object),
+            // Another program may have created it, and a trigger may have gone with its view.
+            SchemaStep::Drop(gone)
+                if matches!(gone.kind, ObjectKind::Index | ObjectKind::Trigger) =>
+            {
+                schema.retain(|other| other.kind != gone.kind || other.name != gone.name);
+            }
             SchemaStep::Drop(gone) => {
-                // A trigger may have gone with its view.
-                if gone.kind != ObjectKind::Trigger && !schema.contains(&gone) {
+                if !schema.contains(&gone) {
                     return None;
                 }
                 schema.retain(|other| *other != gone && !is_dropped_with(&gone, other));

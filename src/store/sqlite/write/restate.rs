@@ -16,7 +16,7 @@ use crate::store::sqlite::capture::CaptureMode;
 use crate::store::sqlite::meta::state;
 use crate::store::sqlite::raw::Db;
 use crate::store::sqlite::schema::drift::{only_in, unknown_table};
-use crate::store::sqlite::schema::{has_rows, is_virtual_sql, sequences};
+use crate::store::sqlite::schema::{SETTINGS, has_rows, is_virtual_sql, sequences, settings};
 use crate::store::sqlite::{SqliteStore, Sync, recount};
 use crate::store::vfs::MemoryDisk;
 use crate::store::{Source, Store};
@@ -55,6 +55,17 @@ impl SqliteStore {
         let differing = only_in(&committed, &found).into_iter().chain(only_in(&found, &committed));
         names.extend(differing.map(|object| object.table.clone()));
         self.restate(&names, &committed)
+    }
+
+    /// Adds `user_version` and `application_id` to an adoption. Their committed values are unknown, so an undo keeps them.
+    pub(crate) fn restate_settings(&mut self) -> Result<()> {
+        if !self.unit_moved() {
+            return Ok(());
+        }
+        for (name, value) in SETTINGS.into_iter().zip(settings(self.db)?) {
+            self.capture.spool.tail.setting(name, value, value);
+        }
+        self.capture.spool.entry_ended()
     }
 
     /// The stored digests name the committed tables, but cannot tell which of them was altered, or how.
@@ -176,7 +187,7 @@ impl SqliteStore {
         // A unique index may fit only the repaired rows.
         for object in committed {
             if self.namesake(&object).is_none() {
-                self.apply_step(&SchemaStep::Create(object))?;
+                self.apply_step(&SchemaStep::Create(object)).map_err(explain_dependent_write)?;
             }
         }
         Ok(())
@@ -227,9 +238,20 @@ impl SqliteStore {
             if commits.is_empty() {
                 return Ok(history);
             }
-            history.apply(&lineage, &commits, &mut |c, i| self.part(c.version(), i))?;
+            history
+                .apply(&lineage, &commits, &mut |c, i| self.part(c.version(), i))
+                .map_err(explain_dependent_write)?;
         }
     }
+}
+
+/// A commit that builds on the other program's change does not fit the history without it.
+fn explain_dependent_write(error: Error) -> Error {
+    if error.kind() != Kind::Diverged && error.code() != codes::SQLITE_CONSTRAINT {
+        return error;
+    }
+    repair_impossible(&format!("a commit depends on a change made outside Syncline ({})", error.message()))
+        .hint("nothing was changed; run `syncline verify --adopt`, then correct the rows and the schema with SQL")
 }
 
 fn repair_impossible(why: &str) -> Error {
