@@ -124,7 +124,7 @@ struct GroupStatements {
     write_table: RawStatement,
     delete_table: RawStatement,
     insert_log: RawStatement,
-    sequences: Option<RawStatement>,
+    sequences: schema::sequences::SequenceStatements,
 }
 
 /// What [`statistics`] keeps between its rounds.

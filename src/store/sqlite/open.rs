@@ -30,7 +30,7 @@ impl GroupStatements {
             write_table: db.prepare(state::WRITE_TABLE)?,
             delete_table: db.prepare(state::DELETE_TABLE)?,
             insert_log: log::prepare_insert(db)?,
-            sequences: None,
+            sequences: Default::default(),
         })
     }
 }

@@ -12,6 +12,35 @@ use crate::store::sqlite::raw::{Db, RawStatement};
 /// The writer runs this after every insert into an AUTOINCREMENT table, so it avoids SQLite's sorter.
 const READ: &str = "SELECT name, seq, typeof(name) = 'text' AND typeof(seq) = 'integer' \
     FROM main.sqlite_sequence";
+const EXISTS: &str = "SELECT 1 FROM main.sqlite_schema WHERE name = 'sqlite_sequence'";
+
+/// Each is prepared on first use. A writer reads the counters again after every rollback.
+#[derive(Default)]
+pub(crate) struct SequenceStatements {
+    exists: Option<RawStatement>,
+    read: Option<RawStatement>,
+}
+
+impl SequenceStatements {
+    /// None while the database has no `sqlite_sequence`.
+    fn reader(&mut self, db: Db) -> Result<Option<&mut RawStatement>> {
+        if self.read.is_none() {
+            let exists = match &mut self.exists {
+                Some(prepared) => prepared,
+                empty => empty.insert(db.prepare(EXISTS)?),
+            };
+            let mut is_found = false;
+            exists.rows(&[], |_| {
+                is_found = true;
+                Ok(())
+            })?;
+            if is_found {
+                self.read = Some(db.prepare(READ)?);
+            }
+        }
+        Ok(self.read.as_mut())
+    }
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Sequences {
@@ -26,16 +55,12 @@ type SequenceChange<'a> = (&'a str, Option<i64>, Option<i64>);
 
 impl Sequences {
     pub fn read(db: Db) -> Result<Sequences> {
-        Sequences::read_by(&mut None, db)
+        Sequences::read_by(&mut SequenceStatements::default(), db)
     }
 
-    /// Reads through a cached statement, which is prepared on first use.
-    pub fn read_by(stmt: &mut Option<RawStatement>, db: Db) -> Result<Sequences> {
+    pub fn read_by(statements: &mut SequenceStatements, db: Db) -> Result<Sequences> {
         let mut found = Sequences::default();
-        if stmt.is_none() && exists(db)? {
-            *stmt = Some(db.prepare(READ)?);
-        }
-        let Some(stmt) = stmt else { return Ok(found) };
+        let Some(stmt) = statements.reader(db)? else { return Ok(found) };
         stmt.rows(&[], |row| {
             found.irregular |= row.i64(2) == 0;
             found.entries.push((row.text(0)?.to_owned(), row.i64(1)));
@@ -123,6 +148,5 @@ pub(crate) fn clear(db: Db) -> Result<()> {
 }
 
 pub(crate) fn exists(db: Db) -> Result<bool> {
-    let sql = "SELECT 1 FROM main.sqlite_schema WHERE name = 'sqlite_sequence'";
-    Ok(db.query_i64(sql, &[])?.is_some())
+    Ok(db.query_i64(EXISTS, &[])?.is_some())
 }

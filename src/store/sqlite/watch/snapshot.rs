@@ -20,7 +20,7 @@ use crate::sqlite_format::{FileHeader, damaged};
 use crate::store::disk::beside;
 use crate::store::sqlite::codes::from_rusqlite;
 use crate::store::sqlite::raw::{Db, RawStatement};
-use crate::store::sqlite::schema::sequences::Sequences;
+use crate::store::sqlite::schema::sequences::{SequenceStatements, Sequences};
 
 /// A reader waits only while the application recovers the WAL, or closes the file.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -46,8 +46,7 @@ pub(super) struct SourceConnection {
     begin: RawStatement,
     rollback: RawStatement,
     select_page: RawStatement,
-    /// Prepared once the table is there.
-    pub select_sequences: Option<RawStatement>,
+    pub select_sequences: SequenceStatements,
     pub db: Db,
     _connection: Connection,
     pub progress: Arc<Progress>,
@@ -77,7 +76,7 @@ impl SourceConnection {
             begin: db.prepare("BEGIN")?,
             rollback: db.prepare("ROLLBACK")?,
             select_page: db.prepare("SELECT data FROM sqlite_dbpage WHERE pgno = ?1")?,
-            select_sequences: None,
+            select_sequences: SequenceStatements::default(),
             db,
             _connection: connection,
             progress,

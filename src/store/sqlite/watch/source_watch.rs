@@ -272,7 +272,7 @@ impl SourceWatch {
         former: Option<Box<Baseline>>,
     ) -> Result<Box<Baseline>> {
         let mut read_plan = || {
-            file.connection.select_sequences = None;
+            file.connection.select_sequences = Default::default();
             Plan::of(file.connection.db, &self.exclude, &self.unfit)
                 .inspect(|plan| self.warn_of_unknown_excludes(plan))
         };

@@ -275,7 +275,7 @@ impl SqliteStore {
         self.rows.tables.clear();
         self.rows.mirrored.clear();
         self.rows.has_foreign_keys = None;
-        self.statements.sequences = None;
+        self.statements.sequences = Default::default();
         let counted = self.schema.shapes.values().filter(|shape| shape.autoincrement);
         self.client.schema_changed(counted.map(|shape| shape.name.clone()).collect());
     }
