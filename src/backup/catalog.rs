@@ -12,8 +12,8 @@ use crate::store::Parts;
 
 /// The leader's log has the same commit, so storing it again would not help.
 const DOES_NOT_APPLY: &str = "a stored commit does not apply, as when another program has changed the leader's \
-    file; earlier points in time and later snapshots can still be restored; for a sound backup, run `syncline verify` \
-    at the leader, with --adopt if rows differ, and then back up to a new, empty location";
+    file; earlier points in time and later snapshots can still be restored; run `syncline verify` at the leader, \
+    with --adopt if it finds differences; if the newest state still does not restore, back up to a new, empty location";
 
 /// Takes a commit with its parts, and returns whether it wants the next.
 pub(crate) type EachCommit<'a> = &'a mut dyn FnMut(&Commit, Parts<'_>) -> Result<bool>;

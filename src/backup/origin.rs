@@ -61,6 +61,8 @@ pub(crate) struct LeaderInfo {
     pub member: MemberId,
     /// Whether its promotion may have lost acknowledged commits.
     pub may_lose_commits: bool,
+    /// Its version when it last adopted or repaired another program's change. Later commits need a later snapshot.
+    pub outside_change: Option<Version>,
 }
 
 /// Shows the leader that a `backup --follow` is alive.

@@ -36,6 +36,9 @@ struct Session {
     has_unreviewed_upload: bool,
     /// Whether another database may be storing its first segment in this location.
     may_be_shared: bool,
+    newest_snapshot: Option<Version>,
+    /// The stored version at which the leader was last asked about another program's changes.
+    asked_at: Option<Version>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -130,6 +133,7 @@ impl Shipper {
                 let stored = self.tip.map(|tip| tip.version).unwrap_or_default();
                 let is_epoch_stored = self.session.as_ref().is_some_and(|it| it.is_epoch_stored);
                 if is_epoch_stored && stored >= head {
+                    self.snapshot_after_outside_change(stored, progress)?;
                     break;
                 }
                 progress("commits", stored.0, head.0)?;
@@ -247,7 +251,36 @@ impl Shipper {
             session.is_epoch_stored = true;
             session.has_unreviewed_upload = true;
         }
+        if !is_behind {
+            self.snapshot_after_outside_change(stored, progress)?;
+        }
         Ok(is_behind)
+    }
+
+    /// The commits are stored first, so a snapshot that fails or takes long costs no restore point.
+    fn snapshot_after_outside_change(
+        &mut self,
+        stored: Version,
+        progress: Progress<'_>,
+    ) -> Result<()> {
+        let session = self.session.as_mut().expect("only a session stores");
+        if session.asked_at == Some(stored) {
+            return Ok(());
+        }
+        if let Some(change) = self.job.origin.leader()?.outside_change
+            && change < stored
+            && session.newest_snapshot <= Some(change)
+        {
+            let snapshot = self.job.take_snapshot(session.claimant.database, progress)?;
+            if snapshot.vouched.lineage != session.lineage {
+                return Err(epoch_changed());
+            }
+            let version = snapshot.name.version;
+            snapshot.store(&self.job.archive)?;
+            session.newest_snapshot = Some(version);
+        }
+        session.asked_at = Some(stored);
+        Ok(())
     }
 
     fn store(&mut self, slice: &LogSlice, commits: &[Commit]) -> Result<()> {
@@ -299,6 +332,7 @@ impl Shipper {
             self.job.archive.put_epoch(name.database, session.lineage.clone(), name.version)?;
             session.claimant.own.last = snapshot.vouched.head.version;
             snapshot.store(&self.job.archive)?;
+            session.newest_snapshot = Some(name.version);
             // Of two databases that both found it empty, the later fails here, and the earlier sees the other's note.
             session.may_be_shared = is_first && self.job.archive.contents()?.has_foreign_notes;
             session.is_epoch_stored = true;
@@ -319,17 +353,22 @@ impl Shipper {
             }
         })?;
         let lineage = claimant.own.lineage();
+        let is_epoch_stored = listing.segments.iter().any(|it| it.name.branch() == claimant.own.id);
+        let catalog = Catalog::under(self.job.archive.clone(), listing, lineage.clone());
+        let newest_range = catalog.history.ranges.last();
         let session = Session {
-            is_epoch_stored: listing.segments.iter().any(|it| it.name.branch() == claimant.own.id),
+            is_epoch_stored,
             claimant,
-            lineage: lineage.clone(),
+            lineage,
             listed_at: Instant::now(),
             new_segments: 0,
             reviewed_at: began,
             has_unreviewed_upload: false,
             may_be_shared: false,
+            newest_snapshot: newest_range.map(|it| it.base_of(it.last()).name.version),
+            asked_at: None,
         };
-        Ok((session, Catalog::under(self.job.archive.clone(), listing, lineage)))
+        Ok((session, catalog))
     }
 
     /// The end of the oldest range that the log continues. So the log also closes every gap that it reaches.

@@ -3,7 +3,7 @@
 //! | file | subject |
 //! | --- | --- |
 //! | `source` | acknowledged commits and snapshots, for a backup in this process or in another |
-//! | `adoption` | makes backups take a snapshot after `verify --adopt` |
+//! | `outside_change` | makes backups take a snapshot after `verify --adopt` or `--repair` |
 //! | `thread` | runs a configured backup |
 //! | `status` | what each backup has reported, and how old it is |
 //! | `shutdown` | completes the backup before the database closes |
@@ -11,8 +11,8 @@
 //! | `other_writers` | finds a backup's running writer; closes a former leader's branch |
 //! | `revert` | commits the difference of a restore |
 
-mod adoption;
 mod other_writers;
+mod outside_change;
 mod recover;
 mod revert;
 pub(super) mod shutdown;

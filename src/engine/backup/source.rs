@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::adoption::log_break;
+use super::outside_change::last_outside_change;
 use super::status::Runner;
 use crate::backup::origin::{DatabaseId, LeaderInfo, LogSlice, ReadRequest};
 use crate::backup::scratch_failed;
@@ -132,12 +132,6 @@ impl Database {
         request: &ReadRequest,
     ) -> Result<()> {
         let Position { epoch, version: head, .. } = slice.head;
-        let last = match log_break(self.options())? {
-            // Without a chain, the backup continues from a new snapshot.
-            Some(end) if end == after => return Ok(()),
-            Some(end) if end > after => end.min(head),
-            _ => head,
-        };
         self.with_reader(|log| {
             in_snapshot(log.db, || {
                 // In another epoch, these versions may name other commits.
@@ -147,7 +141,7 @@ impl Database {
                 slice.chain = log.chain_at(after)?;
                 if request.wants_commits && slice.chain.is_some() {
                     let mut commits = log.after(after, BATCH_BYTES)?;
-                    commits.retain(|commit| commit.version() <= last);
+                    commits.retain(|commit| commit.version() <= head);
                     slice.frames = frames::write(&commits).into();
                 }
                 Ok(())
@@ -177,7 +171,7 @@ impl Database {
 
     pub(crate) fn leader_info(&self) -> Result<LeaderInfo> {
         self.ensure_may_back_up()?;
-        Ok(self.own_info())
+        Ok(LeaderInfo { outside_change: last_outside_change(self.options())?, ..self.own_info() })
     }
 
     pub(super) fn own_info(&self) -> LeaderInfo {
@@ -190,6 +184,7 @@ impl Database {
             may_lose_commits: has_accepted_loss
                 || self.policy() <= Level::Disk
                 || options.replication.on_timeout == OnTimeout::Degrade,
+            outside_change: None,
         }
     }
 

@@ -45,10 +45,8 @@ impl Database {
     pub(crate) fn mend_copy(&self, mode: VerifyMode) -> Result<()> {
         match (self.role(), mode) {
             (_, VerifyMode::Report) => Ok(()),
-            (Role::Writer, VerifyMode::Adopt) => self.adopt_with_backup_break(),
-            (Role::Writer, VerifyMode::Repair) => {
-                self.write_queue()?.task(|leader| leader.repair()).wait()
-            }
+            (Role::Writer, VerifyMode::Adopt) => self.adopt_outside_change(),
+            (Role::Writer, VerifyMode::Repair) => self.repair_outside_change(),
             (Role::Reader, VerifyMode::Adopt) => Err(reader_cannot_adopt()),
             (Role::Reader, VerifyMode::Repair) => self.with_follower(|follower| {
                 follower.rebuild("asked for").map_err(HealError::into_error)

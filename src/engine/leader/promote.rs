@@ -301,7 +301,8 @@ fn catch_up(follower: &mut Follower, source: PinnedSource) -> Result<()> {
 
 fn promotion_interrupted(why: &str) -> Error {
     Error::unavailable(codes::PROMOTION_BROKE_OFF, format!("this node could not catch up: {why}"))
-        .hint("no write is lost; repeat the command, here or at another follower")
+        .hint("no write is lost; repeat the command, here or at another follower; if a commit of the former leader does not \
+            apply, promote that node again, and run `syncline verify` there")
 }
 
 fn loss_possible(doubt: &LossRisk) -> Error {

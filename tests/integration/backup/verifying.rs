@@ -121,3 +121,37 @@ fn an_adoption_gets_the_backup_past_a_commit_that_does_not_apply() {
     }
     refused(&format!("backup verify {}", place.display()), 1, "new, empty location");
 }
+
+#[test]
+fn an_adoption_costs_no_restore_point() {
+    let site = Site::new();
+    let place = site.path("place");
+    let node = site.start("a", "");
+    node.sql("CREATE TABLE t (id INTEGER PRIMARY KEY)");
+    back_up(&node, &place, "");
+    let other_program = rusqlite::Connection::open(node.folder().join("main.db")).unwrap();
+    other_program.execute_batch("INSERT INTO t VALUES (1)").unwrap();
+    node.admin("verify", serde_json::json!({"mode": "adopt"})).unwrap();
+    node.sql("INSERT INTO t VALUES (2)");
+    let before_mistake = exported(&node);
+    node.sql("DELETE FROM t");
+
+    back_up(&node, &place, "");
+    assert_eq!(written_by(&format!("restore {} --position 3", place.display())), before_mistake);
+}
+
+#[test]
+fn a_repair_replaces_a_snapshot_that_has_another_programs_index() {
+    let site = Site::new();
+    let place = site.path("place");
+    let node = site.start("a", "");
+    node.sql("CREATE TABLE t (id INTEGER PRIMARY KEY, v)");
+    let other_program = rusqlite::Connection::open(node.folder().join("main.db")).unwrap();
+    other_program.execute_batch("CREATE UNIQUE INDEX outside ON t (v)").unwrap();
+    back_up(&node, &place, "");
+    node.admin("verify", serde_json::json!({"mode": "repair"})).unwrap();
+    node.sql("INSERT INTO t VALUES (1, 'twice'), (2, 'twice')");
+
+    back_up(&node, &place, "");
+    assert_eq!(written_by(&format!("restore {}", place.display())), exported(&node));
+}

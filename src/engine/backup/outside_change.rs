@@ -1,0 +1,52 @@
+//! Remembers when another program's change was adopted or repaired, so that every backup takes a later snapshot.
+//!
+//! An earlier snapshot may not lead to the newest state: a commit that touched the other program's rows applies to no
+//! copy, and an index that a repair has dropped may still be in the snapshot.
+//!
+//! Left out: other nodes do not learn of it, so a new leader does not take a snapshot that is still due.
+
+use crate::backup::scratch_failed;
+use crate::change::Version;
+use crate::engine::database::Database;
+use crate::engine::options::DatabaseOptions;
+use crate::engine::state::Shared;
+use crate::error::Result;
+use crate::net::run_blocking;
+
+const FILE: &str = "outside-change";
+
+impl Database {
+    /// Commits the stored rows and schema. Blocks until the commit is acknowledged.
+    pub(in crate::engine) fn adopt_outside_change(&self) -> Result<()> {
+        let adoption = self.commit_command(|leader| {
+            record_outside_change(leader.shared())?;
+            leader.adopt()
+        });
+        run_blocking(adoption).map(drop)
+    }
+
+    /// Writes back the committed rows and schema. Blocks on storage.
+    pub(in crate::engine) fn repair_outside_change(&self) -> Result<()> {
+        let repair = self.write_queue()?.task(|leader| {
+            // A snapshot is recounted, so it never has changed rows.
+            if !leader.store().drift_findings().is_empty() {
+                record_outside_change(leader.shared())?;
+            }
+            leader.repair()
+        });
+        repair.wait()
+    }
+}
+
+/// This comes first, so that no crash leaves an adoption or a repair without its record.
+fn record_outside_change(shared: &Shared) -> Result<()> {
+    let options = &shared.options;
+    let version = shared.position().version.0.to_be_bytes();
+    options.disk.write_atomic(&options.data_file(FILE), &version).map_err(scratch_failed)
+}
+
+pub(super) fn last_outside_change(options: &DatabaseOptions) -> Result<Option<Version>> {
+    let bytes = options.disk.read(&options.data_file(FILE)).map_err(scratch_failed)?;
+    let bytes = bytes.and_then(|bytes| <[u8; 8]>::try_from(bytes).ok());
+    Ok(bytes.map(|bytes| Version(u64::from_be_bytes(bytes))))
+}
