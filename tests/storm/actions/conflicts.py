@@ -87,6 +87,12 @@ def choose_version(world):
         for node in (chosen, other):
             write(world, node, "version", f"UPDATE settings SET value = '{node.name}' WHERE name = '{name}'")
     place = at(world.any_member())
-    conflict = eventually("the conflict is listed", lambda: world.command("conflicts list", *place, "--json").lines)[0]
-    world.operate("conflicts resolve", *place, conflict["id"], "--take", chosen.name)
+
+    def listed():
+        return [line for line in world.command("conflicts list", *place, "--json").lines if line["key"] == [name]]
+
+    (conflict,) = eventually("the conflict is listed", listed)
+    (writer,) = [version["writer"] for version in conflict["versions"] if version["value"] == chosen.name]
+    assert writer in (chosen.name, "earlier"), conflict
+    world.operate("conflicts resolve", *place, conflict["id"], "--take", writer)
     eventually("the chosen value arrives", lambda: (name, chosen.name) in other.state(DATABASE)["settings"])
