@@ -9,7 +9,9 @@ use crate::backup::scratch_failed;
 use crate::change::Version;
 use crate::engine::database::Database;
 use crate::engine::options::DatabaseOptions;
-use crate::engine::state::Shared;
+use crate::engine::replica::Replica;
+use crate::engine::state::commit_kind::CommitKind;
+use crate::engine::write::commit::admit;
 use crate::error::Result;
 use crate::net::run_blocking;
 
@@ -19,7 +21,7 @@ impl Database {
     /// Commits the stored rows and schema. Blocks until the commit is acknowledged.
     pub(in crate::engine) fn adopt_outside_change(&self) -> Result<()> {
         let adoption = self.commit_command(|leader| {
-            record_outside_change(leader.shared())?;
+            record_outside_change(leader.replica(), CommitKind::Adopt)?;
             leader.adopt()
         });
         run_blocking(adoption).map(drop)
@@ -30,7 +32,7 @@ impl Database {
         let repair = self.write_queue()?.task(|leader| {
             // A snapshot is recounted, so it never has changed rows.
             if !leader.store().drift_findings().is_empty() {
-                record_outside_change(leader.shared())?;
+                record_outside_change(leader.replica(), CommitKind::Repair)?;
             }
             leader.repair()
         });
@@ -39,7 +41,10 @@ impl Database {
 }
 
 /// This comes first, so that no crash leaves an adoption or a repair without its record.
-fn record_outside_change(shared: &Shared) -> Result<()> {
+fn record_outside_change(replica: &Replica, kind: CommitKind) -> Result<()> {
+    // A command that is refused, for example on a full disk, needs no record.
+    admit(replica, kind)?;
+    let shared = &replica.shared;
     let options = &shared.options;
     let version = shared.position().version.0.to_be_bytes();
     options.disk.write_atomic(&options.data_file(FILE), &version).map_err(scratch_failed)
