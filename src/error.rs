@@ -77,6 +77,7 @@ struct ErrorDetails {
     message: String,
     hint: String,
     table: Option<String>,
+    failed_commit: Option<u64>,
     source: Option<Box<dyn std::error::Error + Send + Sync>>,
 }
 
@@ -93,6 +94,7 @@ impl Error {
             message: message.into(),
             hint: String::new(),
             table: None,
+            failed_commit: None,
             source: None,
         }))
     }
@@ -118,6 +120,16 @@ impl Error {
     /// The only table that the error affects, if that is known.
     pub(crate) fn table(&self) -> Option<&str> {
         self.0.table.as_deref()
+    }
+
+    /// Records the version of a commit that does not apply. It is not sent to other processes.
+    pub(crate) fn with_failed_commit(mut self, version: Option<u64>) -> Self {
+        self.0.failed_commit = version;
+        self
+    }
+
+    pub(crate) fn failed_commit(&self) -> Option<u64> {
+        self.0.failed_commit
     }
 
     /// The error underneath, for the log.

@@ -97,8 +97,11 @@ impl Catalog {
         self.unreadable.as_ref().map_or(Ok(()), |(_, damage)| Err(damage.duplicate()))
     }
 
-    /// The last version before the segment or the gap that `damage` names.
+    /// The last version before the commit, the segment or the gap that `damage` names.
     pub fn version_before(&self, damage: &Error) -> Option<Version> {
+        if let Some(commit) = damage.failed_commit() {
+            return commit.checked_sub(1).map(Version);
+        }
         let is_named = |name: &str| damage.message().contains(name);
         let mut spans = self.history.ranges.iter().flat_map(|range| &range.spans);
         let span = spans.find(|span| is_named(&span.segment.name.to_string()));
@@ -168,7 +171,8 @@ impl Catalog {
                     Ok(true) => {}
                     Ok(false) => return Ok(()),
                     Err(error) if error.kind() == Kind::Diverged => {
-                        return Err(segment.damaged(error.message()).hint(DOES_NOT_APPLY));
+                        let damage = segment.damaged(error.message()).hint(DOES_NOT_APPLY);
+                        return Err(damage.with_failed_commit(error.failed_commit()));
                     }
                     Err(error) => return Err(error),
                 }

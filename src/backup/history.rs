@@ -137,6 +137,11 @@ pub(crate) struct History {
 }
 
 impl History {
+    /// The version of the snapshot from which the newest state is restored.
+    pub fn newest_snapshot(&self) -> Option<Version> {
+        self.ranges.last().map(|range| range.base_of(range.last()).name.version)
+    }
+
     pub fn of(listing: &Listing, lineage: &Lineage) -> History {
         let (standing, undone) = split_segments(listing, lineage);
         let stands = |snapshot: &Stored<SnapshotName>| {

@@ -335,7 +335,7 @@ impl Round<'_> {
     }
 
     fn merge_all(&mut self, is_snapshot_due: &mut bool, progress: Progress<'_>) -> Result<()> {
-        let newest_snapshot = self.newest_range().map(|it| it.base_of(it.last()).name.version);
+        let newest_snapshot = self.catalog.history.newest_snapshot();
         let runs = self.catalog.history.mergeable();
         let mut outcome = Ok(());
         for (run, done) in runs.iter().zip(0..) {

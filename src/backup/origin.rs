@@ -10,7 +10,8 @@ use xxhash_rust::xxh3::xxh3_64;
 pub(crate) use super::name::DatabaseId;
 use crate::change::member::MemberId;
 use crate::change::{Chain, Lineage, Position, Timestamp, Version};
-use crate::error::Result;
+use crate::codes;
+use crate::error::{Error, Result};
 
 /// Takes what is being done, how much of it is done, and how much there is. An error ends the work.
 pub(crate) type Progress<'a> = &'a mut (dyn FnMut(&str, u64, u64) -> Result<()> + Send);
@@ -63,6 +64,24 @@ pub(crate) struct LeaderInfo {
     pub may_lose_commits: bool,
     /// Its version when it last adopted or repaired another program's change. Later commits need a later snapshot.
     pub outside_change: Option<Version>,
+    /// Whether its rows or its schema are known to differ from its commits.
+    #[serde(default)]
+    pub is_damaged: bool,
+}
+
+impl LeaderInfo {
+    pub fn ensure_undamaged(&self) -> Result<()> {
+        if self.is_damaged { Err(leader_damaged()) } else { Ok(()) }
+    }
+}
+
+/// A commit that builds on damaged rows applies to no snapshot, and only a restore can tell whether there is one.
+pub(crate) fn leader_damaged() -> Error {
+    let message =
+        "the leader's file differs from its commits, so the newest stored commits may not restore";
+    Error::diverged(codes::SOURCE_DAMAGED, message).hint(
+        "keep the database's files, and run `syncline verify` at the leader for the next step",
+    )
 }
 
 /// Shows the leader that a `backup --follow` is alive.

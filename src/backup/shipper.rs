@@ -95,6 +95,7 @@ impl Shipper {
         if let Some(error) = session.claimant.displacement(&job) {
             return Err(error);
         }
+        job.origin.leader()?.ensure_undamaged()?;
         let listing = job.archive.contents()?.listing;
         job.maintain(Catalog::under(job.archive.clone(), listing, session.lineage), progress)?;
         Ok(tip)
@@ -106,6 +107,10 @@ impl Shipper {
         let began = Instant::now();
         // The last commits go first, because the listing may take all the time that is left.
         let tip = self.finish_without_listing(progress)?;
+        // A node that no longer leads has left the backup to its successor.
+        if let Ok(leader) = self.job.origin.leader() {
+            leader.ensure_undamaged()?;
+        }
         if self.session.take_if(|session| session.listed_at < began).is_none() {
             return Ok(tip);
         }
@@ -355,7 +360,6 @@ impl Shipper {
         let lineage = claimant.own.lineage();
         let is_epoch_stored = listing.segments.iter().any(|it| it.name.branch() == claimant.own.id);
         let catalog = Catalog::under(self.job.archive.clone(), listing, lineage.clone());
-        let newest_range = catalog.history.ranges.last();
         let session = Session {
             is_epoch_stored,
             claimant,
@@ -365,7 +369,7 @@ impl Shipper {
             reviewed_at: began,
             has_unreviewed_upload: false,
             may_be_shared: false,
-            newest_snapshot: newest_range.map(|it| it.base_of(it.last()).name.version),
+            newest_snapshot: catalog.history.newest_snapshot(),
             asked_at: None,
         };
         Ok((session, catalog))

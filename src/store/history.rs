@@ -18,6 +18,7 @@ pub(crate) fn diverged(version: Version, what: impl std::fmt::Display) -> Error 
         codes::DIVERGED,
         format!("this copy diverges from its source at version {version}: {what}"),
     )
+    .with_failed_commit(Some(version.0))
     .hint("the copy repairs itself; `syncline status` shows the progress, and `syncline held list` any \
         writes that were undone")
 }

@@ -18,7 +18,7 @@ OPTIMIZED=()
 build_program() {
     [ ! -e "$results/program" ] || return 0
     if [ $tier = ci ]; then
-        build_tests --lib --test integration --test faults || return
+        build_all_tests || return
     else
         run "the program" cargo build --locked --quiet || return
     fi
@@ -37,11 +37,13 @@ build_tests() {
     done < <(sed -n '/ src\/main.rs /d; s/^ *Executable .* (\(.*\))$/\1/p' "$results/build.log")
 }
 
+build_all_tests() { [ -e "$results/faults" ] || build_tests --lib --test integration --test faults; }
+
 step_build() {
     run "preload shim" tests/shim/build
     # In this order, so that the test build's program stays in target/debug.
     [ $tier = quick ] || build_program || return
-    [ -e "$results/faults" ] || build_tests --lib --test integration --test faults
+    build_all_tests
 }
 
 names_in() { "$results/$1" --list "${@:2}" | sed -n 's/: test$//p'; }
@@ -97,7 +99,7 @@ step_slow_link() {
 
 step_planted() {
     build_program || return
-    [ -e "$results/faults" ] || build_tests --lib --test integration --test faults || return
+    build_all_tests || return
     run_lines planted tests/planted $PROGRAM "$results" "$@"
 }
 

@@ -8,9 +8,11 @@
 use crate::backup::scratch_failed;
 use crate::change::Version;
 use crate::engine::database::Database;
+use crate::engine::mirror;
 use crate::engine::options::DatabaseOptions;
 use crate::engine::replica::Replica;
 use crate::engine::state::commit_kind::CommitKind;
+use crate::engine::state::health::State;
 use crate::engine::write::commit::admit;
 use crate::error::Result;
 use crate::net::run_blocking;
@@ -18,6 +20,14 @@ use crate::net::run_blocking;
 const FILE: &str = "outside-change";
 
 impl Database {
+    /// Whether a commit may build on a change that was neither adopted nor repaired.
+    pub(super) fn may_have_unrestorable_commits(&self) -> bool {
+        let shared = self.shared();
+        // At a stopped mirror, this state describes the application's file, from which nothing is committed meanwhile.
+        mirror::status::failure_code(shared).is_none()
+            && shared.reported_health().state == State::SourceDamaged
+    }
+
     /// Commits the stored rows and schema. Blocks until the commit is acknowledged.
     pub(in crate::engine) fn adopt_outside_change(&self) -> Result<()> {
         let adoption = self.commit_command(|leader| {

@@ -217,7 +217,7 @@ fn with_next_step(error: Error, survey: &Survey, location: &str, key_file: Optio
     if error.kind() != Kind::Corrupt {
         return error;
     }
-    let key = key_file.map(|it| format!(" --key-file {}", it.display())).unwrap_or_default();
+    let key = key_file.map(|it| format!(" --key-file '{}'", it.display())).unwrap_or_default();
     let hint = match survey.catalog(None).ok().and_then(|it| it.version_before(&error)) {
         Some(version) => format!(
             "to continue without any commits after version {version}, {START_EMPTY}, and run \

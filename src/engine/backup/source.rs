@@ -171,7 +171,11 @@ impl Database {
 
     pub(crate) fn leader_info(&self) -> Result<LeaderInfo> {
         self.ensure_may_back_up()?;
-        Ok(LeaderInfo { outside_change: last_outside_change(self.options())?, ..self.own_info() })
+        Ok(LeaderInfo {
+            outside_change: last_outside_change(self.options())?,
+            is_damaged: self.may_have_unrestorable_commits(),
+            ..self.own_info()
+        })
     }
 
     pub(super) fn own_info(&self) -> LeaderInfo {
@@ -185,6 +189,7 @@ impl Database {
                 || self.policy() <= Level::Disk
                 || options.replication.on_timeout == OnTimeout::Degrade,
             outside_change: None,
+            is_damaged: false,
         }
     }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::backup::origin::{BackupReport, Heartbeat};
+use crate::backup::origin::{BackupReport, Heartbeat, leader_damaged};
 use crate::codes;
 use crate::engine::database::Database;
 use crate::engine::database::verdict::{Finding, Grade, Verdict};
@@ -151,6 +151,8 @@ impl Database {
         let mirror_problem = mirror::status::failure_code(shared).map(|code| {
             format!("the mirror has stopped ({code}), so the application's commits do not reach it")
         });
+        let damage = self.may_have_unrestorable_commits().then(|| leader_damaged().to_string());
+        let source_problem = mirror_problem.or(damage);
 
         let status_of = |backup: &TrackedBackup| {
             let BackupReport { place, stored, problem } = backup.report.clone();
@@ -168,7 +170,7 @@ impl Database {
                 version: stored.map(|tip| tip.version.0),
                 behind: stored.map(|tip| head.version.0.saturating_sub(tip.version.0)),
                 age_ms: age.as_millis() as u64,
-                problem: silence(backup, expiry).or(problem).or_else(|| mirror_problem.clone()),
+                problem: silence(backup, expiry).or(problem).or_else(|| source_problem.clone()),
                 advice: backup.advice.clone(),
                 others: Vec::new(),
             }

@@ -3,7 +3,8 @@
 use std::fs;
 
 use super::retention::{back_up, objects, snapshots};
-use super::{exported, refused, run, succeed, written_by};
+use super::stopping::{hourly_backup, terminate};
+use super::{exported, refused, run, succeed, wait_backed_up, written_by};
 use crate::support::peers::Site;
 use crate::support::wait_until;
 
@@ -120,6 +121,36 @@ fn an_adoption_gets_the_backup_past_a_commit_that_does_not_apply() {
         assert_eq!(objects(&place, "snapshots").len(), 2);
     }
     refused(&format!("backup verify {}", place.display()), 1, "new, empty location");
+}
+
+#[test]
+fn a_damaged_leader_does_not_vouch_for_its_backup() {
+    let site = Site::new();
+    let place = site.path("place");
+    let mut node = site.start("a", &hourly_backup(&place));
+    wait_backed_up(&node);
+    node.sql("CREATE TABLE t (id INTEGER PRIMARY KEY, v)");
+    node.sql("INSERT INTO t VALUES (1, 'first')");
+    let one_off = site.path("one-off");
+    back_up(&node, &one_off, "");
+    let other_program = rusqlite::Connection::open(node.folder().join("main.db")).unwrap();
+    other_program.execute_batch("UPDATE t SET v = 'outside'").unwrap();
+    drop(other_program);
+    node.sql("UPDATE t SET v = 'client'");
+    assert_eq!(run(&format!("verify http://{}", node.admin)).0, 1);
+
+    let (_, status) = run(&format!("status http://{}", node.admin));
+    assert!(status.contains("may not restore"), "{status}");
+    let (exit, said) = run(&format!("backup {} --to {}", node.url(), one_off.display()));
+    assert!(exit != 0 && said.contains("SOURCE_DAMAGED"), "{said}");
+    let (exit, line) = terminate(&mut node);
+    assert!(exit != 0 && line.contains("SOURCE_DAMAGED"), "{line}");
+
+    // All three commits lie in one segment, and the hint must not give up the first two.
+    let recovery = format!("backup = {{ restore_from = {place:?} }}");
+    let mut empty = site.node("b", &recovery);
+    empty.start();
+    wait_until("it names the last good version", || empty.logged().contains("--position 2 --into"));
 }
 
 #[test]
