@@ -343,6 +343,9 @@ codes! {
     DATABASES_FULL, retry: No,
         "there are as many databases as `limits.databases` allows",
         "drop some, or raise the limit";
+    DATABASE_AMBIGUOUS, retry: No,
+        "several databases have had this name",
+        "choose one with --id; `syncline database list --dropped` shows the ids";
     DATABASE_ELSEWHERE, retry: No,
         "this command is about a node's own copy, and this node has none",
         "ask at the admin address of a node that the hint names";
@@ -647,6 +650,9 @@ codes! {
     LISTEN, retry: No,
         "the node cannot listen on this address",
         "choose another address, or stop the process that has it";
+    LIST_UNCONFIRMED, retry: Yes,
+        "the node cannot confirm that its list of databases is complete",
+        "use another node; `syncline cluster status` says what this one waits for";
     LOCKS_FULL, retry: Yes,
         "this database has too many locks",
         "release some, or let them expire";
@@ -850,6 +856,9 @@ codes! {
     PROMOTION_OVERTAKEN, retry: Yes,
         "another promotion is under way or has completed",
         "look at `syncline status`, and repeat if no node leads";
+    PURGE_PENDING, retry: Unknown,
+        "the purge is recorded, but some nodes may still have the files",
+        "they delete the files when they reach the cluster";
     QUERY_INVALID, retry: No,
         "a parameter in the URL has a value that it cannot take",
         "correct it as the message says";
@@ -958,7 +967,7 @@ codes! {
         "check the folder, and that its disk has room";
     SCRIPT_CHANGED, retry: No,
         "the database has run another text under this script's name",
-        "restore the original script, or give the new one a different --name";
+        "restore the original script, give the new one a different --name, or add --amend if it is a correction";
     SCRIPT_ENCODING, retry: No,
         "a line of the script is not UTF-8",
         "convert the script to UTF-8, for example with iconv, and write binary values as x'...'";

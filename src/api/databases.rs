@@ -7,6 +7,7 @@
 //! | `PUT /v1/databases/{db}` | creates it: `{"copies", "to", "from", "from_backup", "at"}`, all optional |
 //! | `DELETE /v1/databases/{db}` | drops it |
 //! | `POST …/undrop` | brings it back: `{"id"}` chooses among several |
+//! | `POST …/purge` | deletes a dropped one now: `{"id"}` is needed if the name was reused |
 //! | `POST …/move` | changes where it should be: `{"to", "copies"}` |
 
 use std::sync::Arc;
@@ -41,10 +42,12 @@ pub(super) async fn list(node: &Node, call: &ApiRequest) -> ApiResult {
     let is_dropped = flag(uri, "dropped")?;
     let may_see = |name: &str| call.principal.on(name).has(Scopes::ALL);
 
+    let doubt =
+        node.placed.confirm_list(|name| name.starts_with(&*prefix) && may_see(name)).await.err();
+
     // One more than the page tells whether another follows.
     let mut page = Vec::new();
     if let Some(placed) = node.placed.get() {
-        placed.refresh().await;
         page = placed.list(&ListQuery {
             prefix: &prefix,
             after: &after,
@@ -68,7 +71,10 @@ pub(super) async fn list(node: &Node, call: &ApiRequest) -> ApiResult {
     let databases: Vec<_> = page.into_iter().take(limit).map(|(_, entry)| entry).collect();
     Ok(reply::json(
         StatusCode::OK,
-        &json!({"databases": databases, "next": next, "clients": node.advertise}),
+        &json!({
+            "databases": databases, "next": next, "clients": node.advertise,
+            "confirmed": doubt.is_none(), "doubt": doubt,
+        }),
     ))
 }
 
@@ -173,6 +179,17 @@ pub(super) async fn undrop(node: &Node, name: &str, call: ApiRequest) -> ApiResu
     let placed = placed(node, name, &call.principal)?;
     let UndropBody { id } = read_options(node, call).await?;
     respond(StatusCode::OK, &placed.undrop(name, id.as_deref()).await?)
+}
+
+pub(super) async fn purge(node: &Node, name: &str, call: ApiRequest) -> ApiResult {
+    #[derive(Default, Deserialize)]
+    #[serde(default, deny_unknown_fields)]
+    struct PurgeBody {
+        id: Option<String>,
+    }
+    let placed = placed(node, name, &call.principal)?;
+    let PurgeBody { id } = read_options(node, call).await?;
+    respond(StatusCode::OK, &placed.purge(name, id.as_deref()).await?)
 }
 
 pub(super) async fn move_database(node: &Node, name: &str, call: ApiRequest) -> ApiResult {

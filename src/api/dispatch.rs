@@ -299,6 +299,7 @@ async fn dispatch_cold(
         Route::DatabaseCreate => databases::create(node, name, call).await,
         Route::DatabaseDrop => databases::drop_database(node, name, &call.principal).await,
         Route::DatabaseUndrop => databases::undrop(node, name, call).await,
+        Route::DatabasePurge => databases::purge(node, name, call).await,
         Route::DatabaseMove => databases::move_database(node, name, call).await,
         Route::Console => console::answer(&call.head, item),
         Route::History => node.histories.answer(database()?, &call.head.uri),

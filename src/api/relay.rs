@@ -119,7 +119,7 @@ fn is_hop_by_hop(name: &HeaderName) -> bool {
 }
 
 /// Fails with `WRITER_UNAVAILABLE` only if nothing has run.
-async fn send(
+pub(super) async fn send(
     node: &Arc<Node>,
     member: RemoteCopy,
     route: Route,

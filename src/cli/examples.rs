@@ -156,6 +156,11 @@ const ROWS: &[Row] = &[
         examples: &[("Bring a dropped database back", "http://127.0.0.1:8079 tenant_1")],
     },
     Row {
+        command: "database purge",
+        address: ADMIN,
+        examples: &[("Free the space of a dropped database", "http://127.0.0.1:8079 tenant_1")],
+    },
+    Row {
         command: "database run",
         address: ADMIN,
         examples: &[

@@ -23,6 +23,17 @@ struct Page {
     databases: Vec<DatabaseEntry>,
     next: Option<String>,
     clients: String,
+    confirmed: Option<bool>,
+    doubt: Option<String>,
+}
+
+/// Whether a list has all databases.
+pub(crate) enum ListEvidence {
+    Confirmed,
+    /// With the node's reason.
+    Doubted(String),
+    /// A node of release 0.3.0 does not say.
+    Unstated,
 }
 
 /// How a database starts. By default it is empty, and placed as the template says.
@@ -48,23 +59,34 @@ pub struct NewDatabase {
 impl Client {
     /// The databases whose names begin with `prefix`, and on which the token has a scope.
     pub async fn databases(&self, prefix: &str) -> Result<DatabaseList> {
-        self.all_pages(&format!("prefix={}", encode(prefix))).await
+        Ok(self.list_with_evidence(prefix, false).await?.0)
     }
 
     /// The same for dropped databases that can still be brought back.
     pub async fn dropped_databases(&self, prefix: &str) -> Result<DatabaseList> {
-        self.all_pages(&format!("prefix={}&dropped=true", encode(prefix))).await
+        Ok(self.list_with_evidence(prefix, true).await?.0)
     }
 
-    async fn all_pages(&self, query: &str) -> Result<DatabaseList> {
+    pub(crate) async fn list_with_evidence(
+        &self,
+        prefix: &str,
+        dropped: bool,
+    ) -> Result<(DatabaseList, ListEvidence)> {
+        let query = format!("prefix={}&dropped={dropped}", encode(prefix));
+        let mut evidence = ListEvidence::Confirmed;
         let mut databases = Vec::new();
         let mut path = format!("/v1/databases?{query}");
         loop {
             let page: Page = self.or_too_old(self.get(&path).await).await?;
             databases.extend(page.databases);
+            match page.confirmed {
+                Some(true) => {}
+                Some(false) => evidence = ListEvidence::Doubted(page.doubt.unwrap_or_default()),
+                None => evidence = ListEvidence::Unstated,
+            }
             match page.next {
                 Some(next) => path = format!("/v1/databases?{query}&after={}", encode(&next)),
-                None => return Ok(DatabaseList { databases, clients: page.clients }),
+                None => return Ok((DatabaseList { databases, clients: page.clients }, evidence)),
             }
         }
     }
@@ -88,6 +110,16 @@ impl Client {
     pub async fn undrop_database(&self, name: &str, id: Option<&str>) -> Result<DatabaseEntry> {
         let body = id.map_or(json!({}), |id| json!({"id": id}));
         self.manage(Method::POST, &format!("{}/undrop", path(name)), body.to_string()).await
+    }
+
+    /// Deletes the files of a dropped database now. A name that was reused needs the `id`.
+    pub(crate) async fn purge_database(
+        &self,
+        name: &str,
+        id: Option<&str>,
+    ) -> Result<DatabaseEntry> {
+        self.manage(Method::POST, &format!("{}/purge", path(name)), json!({"id": id}).to_string())
+            .await
     }
 
     /// Pins a database to the nodes `to`, or unpins it if there are none. Returns before the copies have moved.

@@ -43,6 +43,7 @@ pub use admin::{
     DatabaseStatus, HeldItem, HoldingCopy, HostedQueue, NodeStatus, PlacedCopies, ReaderEntry,
     TableStatus, VerifyAnswer,
 };
+pub(crate) use databases::ListEvidence;
 pub use databases::{DatabaseList, NewDatabase};
 pub use failure::{Failure, Refusal};
 pub(crate) use local::LocalProbe;

@@ -8,9 +8,10 @@ use futures_util::{StreamExt, stream};
 use hyper::header::ACCEPT;
 use serde_json::json;
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
 use super::encode::{ChangeEncoder, begin_commit};
+use super::placed::{ensure_serves, resume_elsewhere};
 use super::schema::FeedSchema;
 use super::{CHUNK_BYTES, TableFilter, body};
 use crate::api::auth::reauthorize::Reauthorizer;
@@ -25,6 +26,8 @@ use crate::error::{Error, Result};
 
 /// How often a line goes out although nothing happened.
 const HEARTBEAT: Duration = Duration::from_secs(10);
+/// How often a waiting feed checks that its copy still serves the database.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// Answers with the commits after a position.
 pub(in crate::api) async fn changes(
@@ -33,11 +36,25 @@ pub(in crate::api) async fn changes(
     call: &ApiRequest,
 ) -> ApiResult {
     let head = &call.head;
-    let moved = database.watch();
     let last_event = head.headers.get("last-event-id").and_then(|id| id.to_str().ok());
     let resumes_after: Option<Position> =
         query(&head.uri, "after").as_deref().or(last_event).map(str::parse).transpose()?;
     let after = resumes_after.unwrap_or_else(|| database.position());
+    match subscribe(node, database, call, after).await {
+        Ok(response) => Ok(response),
+        Err(refusal) => Box::pin(resume_elsewhere(node, database, head, after, refusal)).await,
+    }
+}
+
+/// Answers from this node's log.
+async fn subscribe(
+    node: &Arc<Node>,
+    database: &Database,
+    call: &ApiRequest,
+    after: Position,
+) -> ApiResult {
+    let head = &call.head;
+    let moved = database.watch();
     database.wait_for_position(after).await?;
     let until = if flag(&head.uri, "follow")? { None } else { Some(database.position().version) };
     let accept = head.headers.get(ACCEPT).and_then(|accept| accept.to_str().ok());
@@ -145,20 +162,33 @@ impl Subscription {
                 Ok(Some(chunk)) if chunk.is_empty() => continue,
                 Ok(Some(chunk)) => Ok(chunk),
                 Ok(None) if self.until.is_some() => return None,
-                Ok(None) => match timeout(HEARTBEAT, self.moved.changed()).await {
-                    Ok(moved) => {
-                        moved.ok()?;
-                        continue;
-                    }
-                    Err(_) => self.reauthorizer.check().map(|()| self.heartbeat()),
+                Ok(None) => match self.wait_for_commit().await {
+                    Ok(true) => continue,
+                    Ok(false) => self.reauthorizer.check().map(|()| self.heartbeat()),
+                    Err(error) => Err(error),
                 },
-                Err(error) => Err(error),
+                // A copy that was dropped or moved fails to read, and that error does not say why.
+                Err(error) => ensure_serves(&self.node, &self.database).await.and(Err(error)),
             };
             return Some(match next {
                 Ok(chunk) => (chunk, Some(self)),
                 Err(error) => (self.form.error_line(&error, at, broken), None),
             });
         }
+    }
+
+    /// False if a heartbeat is due first.
+    async fn wait_for_commit(&mut self) -> Result<bool> {
+        let heartbeat = Instant::now() + HEARTBEAT;
+        while Instant::now() < heartbeat {
+            let check = heartbeat.min(Instant::now() + CHECK_EVERY);
+            if let Ok(moved) = timeout_at(check, self.moved.changed()).await {
+                moved.expect("this subscription's database holds the sender");
+                return Ok(true);
+            }
+            ensure_serves(&self.node, &self.database).await?;
+        }
+        Ok(false)
     }
 
     /// Reads under a permit. The outer error is a panic.

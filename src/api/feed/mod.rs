@@ -44,6 +44,7 @@
 mod changes;
 mod encode;
 mod filter;
+mod placed;
 mod schema;
 mod snapshot;
 

@@ -42,6 +42,8 @@ pub(crate) const STALE_MS: HeaderName = HeaderName::from_static("syncline-stale-
 pub(crate) const FORWARDED: HeaderName = HeaderName::from_static("syncline-forwarded");
 /// The node without a copy that relayed a request: it is not relayed again.
 pub(crate) const RELAYED: HeaderName = HeaderName::from_static("syncline-relayed");
+/// With a request for the change feed: the node answers from its own log, and asks no other copy.
+pub(crate) const OWN_LOG: HeaderName = HeaderName::from_static("syncline-own-log");
 /// With a relayed request: the address at which its client must go on with a stream, if it must be told one.
 pub(crate) const RELAYED_BASE: HeaderName = HeaderName::from_static("syncline-relayed-base");
 

@@ -115,6 +115,7 @@ pub(crate) enum Route {
     DatabaseCreate,
     DatabaseDrop,
     DatabaseUndrop,
+    DatabasePurge,
     DatabaseMove,
     Console,
     History,
@@ -141,6 +142,7 @@ impl Route {
             Route::DatabaseCreate => Some("database_create"),
             Route::DatabaseDrop => Some("database_drop"),
             Route::DatabaseUndrop => Some("database_undrop"),
+            Route::DatabasePurge => Some("database_purge"),
             Route::DatabaseMove => Some("database_move"),
             _ => None,
         }
@@ -159,9 +161,8 @@ impl Route {
             | RemoveFollower | History | Compare | Query => ServedBy::OwnCopy,
             Health | Ready | Version | Greeting | Socket | Queue | Transaction | Metrics
             | Status | Channel | ClusterStatus | ClusterChange | Console | DatabaseList
-            | DatabaseShow | DatabaseCreate | DatabaseDrop | DatabaseUndrop | DatabaseMove => {
-                ServedBy::Handler
-            }
+            | DatabaseShow | DatabaseCreate | DatabaseDrop | DatabaseUndrop | DatabasePurge
+            | DatabaseMove => ServedBy::Handler,
         }
     }
 }
@@ -267,6 +268,7 @@ pub(crate) const ROUTES: &[RouteSpec] = &[
     row(OPERATORS, Put,     "/v1/databases/{db}",                     Route::DatabaseCreate, ADMIN),
     row(OPERATORS, Delete,  "/v1/databases/{db}",                     Route::DatabaseDrop, ADMIN),
     row(OPERATORS, Post,    "/v1/databases/{db}/undrop",              Route::DatabaseUndrop, ADMIN),
+    row(OPERATORS, Post,    "/v1/databases/{db}/purge",               Route::DatabasePurge, ADMIN),
     row(OPERATORS, Post,    "/v1/databases/{db}/move",                Route::DatabaseMove, ADMIN),
     row(OPERATORS, Get,     "/metrics",                               Route::Metrics,      WATCH),
     row(OPERATORS, Get,     "/v1/status",                             Route::Status,       Permission::Token),

@@ -97,16 +97,20 @@ async fn wait_until_empty(client: &Client, name: &str, quiet: bool) -> Result<St
         let cluster = client.cluster().await?;
         let Some(node) = cluster.nodes.iter().find(|node| node.name == name) else {
             // It was removed meanwhile, and its copies with it.
-            return Ok(Poll::Done(State::Drained { dropped: 0 }));
+            return Ok(Poll::Done(Ok(State::Drained { dropped: 0 })));
         };
+        if let Some(stuck) = cluster.stuck_drain(name) {
+            let failure = Failure::new(Exit::No, codes::TOO_FEW_MEMBERS, &stuck.what, &stuck.hint);
+            return Ok(Poll::Done(Err(failure)));
+        }
         was_marked |= node.drained;
         Ok(match (node.drained, node.placed) {
-            (true, 0) => Poll::Done(State::Drained { dropped: node.dropped }),
-            (false, _) if was_marked => Poll::Done(State::Cancelled),
+            (true, 0) => Poll::Done(Ok(State::Drained { dropped: node.dropped })),
+            (false, _) if was_marked => Poll::Done(Ok(State::Cancelled)),
             (_, left) => Poll::Pending(progress(&cluster, name, left)),
         })
     })
-    .await
+    .await?
 }
 
 /// A problem of the cluster is the likely reason why a drain stands still.

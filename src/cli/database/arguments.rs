@@ -33,6 +33,8 @@ pub enum DatabaseAction {
     Drop(DropArgs),
     /// Brings a dropped database back.
     Undrop(UndropArgs),
+    /// Deletes the files of a dropped database now. Its backups stay.
+    Purge(PurgeArgs),
     /// Runs a script on many databases, in one transaction and exactly once on each.
     Run(RunArgs),
 }
@@ -146,6 +148,18 @@ pub struct UndropArgs {
 }
 
 #[derive(Debug, Args)]
+pub struct PurgeArgs {
+    #[command(flatten)]
+    pub target: NamedArgs,
+    /// Its id, as `list --dropped` shows it. Required if the name was reused.
+    #[arg(long)]
+    pub id: Option<String>,
+    /// Purges it without asking.
+    #[arg(long)]
+    pub yes: bool,
+}
+
+#[derive(Debug, Args)]
 #[command(group(ArgGroup::new("script").required(true).args(["sql", "file"])))]
 #[command(
     after_help = "Each database records the script in its table applied_scripts. To resume, run the same command again."
@@ -167,10 +181,13 @@ pub struct RunArgs {
     /// The name under which the script is recorded. Default: a hash of its text.
     #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub name: Option<String>,
+    /// Corrects the script of this --name. Databases that ran an earlier text only record the new one.
+    #[arg(long, requires = "name")]
+    pub amend: bool,
     /// How many databases run it at a time.
     #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=256))]
     pub jobs: u16,
-    /// Lists the databases that would run it, and changes nothing.
+    /// Checks the syntax, lists the databases that would run it, and changes nothing.
     #[arg(long)]
     pub dry_run: bool,
     /// Where SQL is sent; the next address is used when one fails. Default: the client address of the node.

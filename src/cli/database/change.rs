@@ -1,9 +1,9 @@
-//! `database create`, `move`, `drop` and `undrop`.
+//! `database create`, `move`, `drop`, `undrop` and `purge`.
 
 use std::time::Duration;
 
-use super::arguments::{CreateArgs, DropArgs, MoveArgs, UndropArgs};
-use super::list::{json_line, moment};
+use super::arguments::{CreateArgs, DropArgs, MoveArgs, PurgeArgs, UndropArgs};
+use super::list::{ensure_not_doubted, json_line, moment};
 use crate::cli::exit::{Exit, Failure, Outcome};
 use crate::cli::output::{note, print_line, printable};
 use crate::cli::wait::{self, Poll};
@@ -110,9 +110,60 @@ pub async fn undrop(arguments: &UndropArgs) -> Outcome {
         ("unavailable", Some(problem)) => {
             format!("{name} is no longer dropped, but is unavailable {}: {problem}", place(&entry))
         }
-        _ => return report(&entry, json, &format!("{name} is back {}", place(&entry))),
+        _ => {
+            report(&entry, json, &format!("{name} is back {}", place(&entry)))?;
+            note(
+                "  note: it has missed any migrations since its drop; repeat them with `syncline database run`",
+            );
+            return Ok(Exit::Yes);
+        }
     };
     report(&entry, json, &sentence).map(|_| Exit::No)
+}
+
+pub async fn purge(arguments: &PurgeArgs) -> Outcome {
+    let (client, name) = arguments.target.connect(TIMEOUT)?;
+    let mut id = arguments.id.clone();
+    if !arguments.yes {
+        let entry = preview_purge(&client, &name, id.as_deref()).await?;
+        let dropped_at = moment(entry.dropped_at.as_deref().unwrap_or_default());
+        let question = format!(
+            "Delete the files of {name}, dropped at {dropped_at}? You cannot undrop it afterwards."
+        );
+        if !confirm::ask(&question, codes::NOT_CONFIRMED, "nothing was purged")? {
+            note("nothing was purged");
+            return Ok(Exit::No);
+        }
+        // The name may be reused and dropped again while the question waits.
+        id = entry.id;
+    }
+    let entry = client.purge_database(&name, id.as_deref()).await?;
+    let backup =
+        entry.backup.as_ref().map(|at| format!("; any backup at {at} stays")).unwrap_or_default();
+    report(&entry, arguments.target.json, &format!("purged {name}{backup}"))
+}
+
+/// The dropped database that the operator is asked about.
+async fn preview_purge(
+    client: &Client,
+    name: &str,
+    id: Option<&str>,
+) -> Result<DatabaseEntry, Failure> {
+    let is_meant = |it: &DatabaseEntry| it.name == name && (id.is_none() || it.id.as_deref() == id);
+    let (dropped, evidence) = client.list_with_evidence(name, true).await?;
+    ensure_not_doubted(&evidence, Exit::No)?;
+    let mut meant = dropped.databases.into_iter().filter(is_meant);
+    let hint =
+        "`syncline database list --dropped` shows what can be purged, with the values for --id";
+    let Some(entry) = meant.next() else {
+        let message = format!("no such dropped database {name:?} is kept");
+        return Err(Failure::new(Exit::Usage, codes::DATABASE_UNKNOWN, &message, hint));
+    };
+    if meant.next().is_some() || client.databases(name).await?.databases.iter().any(is_meant) {
+        let message = format!("several databases have had the name {name:?}");
+        return Err(Failure::new(Exit::Usage, codes::DATABASE_AMBIGUOUS, &message, hint));
+    }
+    Ok(entry)
 }
 
 fn place(entry: &DatabaseEntry) -> String {

@@ -9,9 +9,11 @@ use serde_json::{Value as Json, json};
 use super::arguments::ListArgs;
 use crate::cli::admin::no_such;
 use crate::cli::comparison::{counted, number};
-use crate::cli::exit::{Exit, Outcome};
+use crate::cli::exit::{Exit, Failure, Outcome};
 use crate::cli::output::{note, print, printable, short};
 use crate::cli::shell::table::align;
+use crate::client::ListEvidence;
+use crate::codes;
 use crate::engine::DatabaseEntry;
 
 /// For one page. A node that waits for a frozen manager answers well within this time.
@@ -23,13 +25,12 @@ pub async fn run(arguments: &ListArgs) -> Outcome {
     let client = arguments.node.client_for(arguments.name.as_deref(), TIMEOUT)?;
     let name = client.endpoint().database.as_deref();
     let prefix = name.or(arguments.prefix.as_deref()).unwrap_or_default();
-    let mut databases = match arguments.dropped {
-        true => client.dropped_databases(prefix).await?.databases,
-        false => client.databases(prefix).await?.databases,
-    };
+    let (list, evidence) = client.list_with_evidence(prefix, arguments.dropped).await?;
+    let mut databases = list.databases;
     if let Some(name) = name {
         databases.retain(|entry| entry.name == name);
         if databases.is_empty() && !arguments.dropped {
+            ensure_not_doubted(&evidence, Exit::No)?;
             return Err(no_such(name, &[]));
         }
     }
@@ -49,7 +50,17 @@ pub async fn run(arguments: &ListArgs) -> Outcome {
         }
         note(summary(&databases));
     }
+    if name.is_none() || arguments.dropped {
+        ensure_not_doubted(&evidence, Exit::No)?;
+    }
     Ok(if databases.iter().any(has_problem) { Exit::No } else { Exit::Yes })
+}
+
+pub fn ensure_not_doubted(evidence: &ListEvidence, exit: Exit) -> Result<(), Failure> {
+    let ListEvidence::Doubted(why) = evidence else { return Ok(()) };
+    let message = format!("the list of databases may be incomplete: {why}");
+    let hint = "use another node; `syncline cluster status` says what this one waits for";
+    Err(Failure::new(exit, codes::LIST_UNCONFIRMED, &message, hint))
 }
 
 fn has_problem(entry: &DatabaseEntry) -> bool {

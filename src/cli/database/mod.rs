@@ -18,6 +18,7 @@ pub fn run(command: &DatabaseCommand) -> Outcome {
         DatabaseAction::Move(arguments) => block_on(change::relocate(arguments)),
         DatabaseAction::Drop(arguments) => block_on(change::drop(arguments)),
         DatabaseAction::Undrop(arguments) => block_on(change::undrop(arguments)),
+        DatabaseAction::Purge(arguments) => block_on(change::purge(arguments)),
         DatabaseAction::Run(arguments) => block_on(run::run(arguments)),
     }
 }

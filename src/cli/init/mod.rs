@@ -8,6 +8,7 @@ mod arguments;
 mod authority;
 mod changes;
 mod compose;
+mod inherited;
 mod kubernetes;
 mod node_config;
 mod plan;
@@ -25,6 +26,7 @@ use crate::net::cluster_folder::{
 };
 use authority::{Authority, DAY, Validity};
 use changes::{Changes, LockedFolder};
+use inherited::Inherited;
 use node_config::Membership;
 use plan::NewNode;
 use report::Report;
@@ -76,7 +78,7 @@ fn create(arguments: &InitArgs, validity: Validity) -> Result<Report, Failure> {
         changes.create_public(kubernetes::FILE, head + &pod_files(&nodes));
     }
     changes.apply(&LockedFolder::create(&arguments.out)?)?;
-    Ok(Report { list, nodes: names(nodes), expires: validity.expires })
+    Ok(Report { list, nodes: names(nodes), expires: validity.expires, copied: Vec::new() })
 }
 
 fn add(arguments: &InitArgs, validity: Validity) -> Result<Report> {
@@ -92,9 +94,14 @@ fn add(arguments: &InitArgs, validity: Validity) -> Result<Report> {
     };
 
     let mut changes = Changes::default();
+    let inherited = Inherited::read(&folder, first)?;
+    let membership = Membership::Joins(&listed.url, &inherited);
     let mut added = NodeList::default();
     for node in &nodes {
-        shared.create_node(&mut changes, node, &list, Membership::Joins(&listed.url), validity)?;
+        shared.create_node(&mut changes, node, &list, membership, validity)?;
+        if let Some((path, key)) = &inherited.key_file {
+            changes.create_private(node_file(&node.name, path), key);
+        }
         added.nodes.insert(node.name.clone(), list.nodes[&node.name].clone());
     }
     // These files only gain lines, so the operator's edits stay.
@@ -110,7 +117,7 @@ fn add(arguments: &InitArgs, validity: Validity) -> Result<Report> {
     }
     changes.replace(NODE_LIST, format!("{}\n{}", folder.read(NODE_LIST)?, to_toml(&added)));
     changes.apply(&locked)?;
-    Ok(Report { list, nodes: names(nodes), expires: validity.expires })
+    Ok(Report { list, nodes: names(nodes), expires: validity.expires, copied: inherited.names })
 }
 
 /// The nodes keep their keys, so one file changes for each, and a certificate never meets the wrong key.
@@ -127,7 +134,7 @@ fn renew(arguments: &InitArgs, validity: Validity) -> Result<Report> {
     }
     changes.apply(&locked)?;
     let nodes = folder.list.nodes.keys().cloned().collect();
-    Ok(Report { list: folder.list, nodes, expires: validity.expires })
+    Ok(Report { list: folder.list, nodes, expires: validity.expires, copied: Vec::new() })
 }
 
 /// What is the same for every node.

@@ -1,5 +1,6 @@
 //! The text of a node's `syncline.toml`.
 
+use super::inherited::Inherited;
 use super::plan::{NewNode, listen_host};
 use crate::net::cluster_folder::{
     CA_CERTIFICATE, NODE_CERTIFICATE, NODE_KEY, NODE_TOKEN, NodeList, TOKENS,
@@ -13,7 +14,7 @@ pub enum Membership<'a> {
     /// It forms one with all nodes of the list.
     Founder,
     /// It asks the node at this address.
-    Joins(&'a str),
+    Joins(&'a str, &'a Inherited),
 }
 
 pub fn render(node: &NewNode, list: &NodeList, membership: Membership<'_>) -> String {
@@ -39,6 +40,10 @@ pub fn render(node: &NewNode, list: &NodeList, membership: Membership<'_>) -> St
     }
 
     let cluster = cluster_section(list, membership);
+    let inherited = match membership {
+        Membership::Joins(_, inherited) => inherited.sections.as_str(),
+        Membership::Single | Membership::Founder => "",
+    };
     let preset = match membership {
         Membership::Single => {
             "preset = \"readers\"                   # one writer, which syncs each write"
@@ -70,7 +75,7 @@ node_token_file = "{NODE_TOKEN}"       # what this node sends to the others
 {cluster}[databases.main]
 default = true
 {preset}
-"#
+{inherited}"#
     )
 }
 
@@ -85,8 +90,10 @@ fn cluster_section(list: &NodeList, membership: Membership<'_>) -> String {
                 "[cluster]\n# The first nodes. Adding one later changes nothing here.\nmembers = {{ {members} }}\n\n"
             )
         }
-        Membership::Joins(url) => {
-            format!("[cluster]\n# Any running node of the cluster.\njoin = {url:?}\n\n")
+        Membership::Joins(url, Inherited { cluster_keys, .. }) => {
+            format!(
+                "[cluster]\n# Any running node of the cluster.\njoin = {url:?}\n{cluster_keys}\n"
+            )
         }
     }
 }

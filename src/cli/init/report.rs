@@ -18,6 +18,8 @@ pub struct Report {
     /// The nodes that are new, or have new certificates.
     pub nodes: Vec<NodeName>,
     pub expires: SystemTime,
+    /// The settings and files that new nodes have taken from an existing one.
+    pub copied: Vec<String>,
 }
 
 impl Report {
@@ -32,6 +34,7 @@ impl Report {
                 print_line(json!({
                     "type": "node", "name": name, "folder": folder, "url": node.url,
                     "client": node.client, "admin": node.admin, "expires": expires,
+                    "copied": self.copied,
                 }))?;
             }
             return print_line(json!({"type": "next", "commands": next}));
@@ -44,7 +47,10 @@ impl Report {
                 "A node that runs from a copy of its folder needs its new {NODE_CERTIFICATE}. No node needs a restart.\n"
             );
         } else if arguments.add {
-            text += "First copy what you have added to the other nodes' configurations, such as [backup] and [template].\n";
+            if !self.copied.is_empty() {
+                text += &format!("Copied from the first node: {}.\n", self.copied.join(", "));
+            }
+            text += "First copy any other settings that you have added to the running nodes, such as [databases.NAME].\n";
         } else {
             let folder = arguments.out.display();
             text += &format!("Keep {folder} private: its {CA_KEY} signs certificates.\n");

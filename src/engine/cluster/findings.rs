@@ -12,7 +12,7 @@
 //!
 //! Left out: closed copies, which have no verdict. A copy stays open while its backup lacks commits.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::manager::report::Neighbour;
 use super::node::Cluster;
@@ -58,6 +58,7 @@ impl Cluster {
             databases: Vec::new(),
             has_manager: nodes[0].belongs() && self.available_manager(&nodes).is_some(),
             disconnected: disconnected(&nodes).collect(),
+            settings: self.0.placed.shared_settings(),
         };
 
         let mut databases = self.0.hosted.all_configured();
@@ -91,6 +92,29 @@ impl ClusterStatus {
                 Some(report) => report.merge_into(self, name, &explained),
                 None => FindingsReport::from_heartbeats(node).merge_into(self, name, &explained),
             }
+        }
+        self.note_differing_settings(nodes, details);
+    }
+
+    /// Compares each setting among the nodes that report it, so a key that a release adds is no difference.
+    fn note_differing_settings(&mut self, nodes: &[Neighbour], details: &DetailsByNode) {
+        let mut by_key = BTreeMap::<&str, BTreeMap<&str, BTreeSet<&str>>>::new();
+        for name in nodes.iter().filter(|node| node.belongs()).map(|node| &node.contact.name) {
+            let Some(report) = findings_of(details, name) else { continue };
+            for (key, value) in &report.settings {
+                by_key.entry(key).or_default().entry(value).or_default().insert(name);
+            }
+        }
+        for (key, by_value) in by_key.into_iter().filter(|(_, by_value)| by_value.len() > 1) {
+            let mut values = Vec::new();
+            for (value, names) in by_value {
+                values.push(format!("{value} at {}", Vec::from_iter(names).join(", ")));
+            }
+            self.note(
+                None,
+                &format!("the nodes differ in {key}: {}", values.join("; ")),
+                "set the same value in every node's configuration, and restart the changed nodes one at a time",
+            );
         }
     }
 }

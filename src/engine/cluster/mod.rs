@@ -11,6 +11,7 @@
 //! | `placed` | databases that are created at run time: their copies, and how they move |
 //! | `change_log` | which keys of the register or of the reports have changed |
 //! | `operations`, `requests` | what operators and other nodes ask for; the messages for that |
+//! | `drain` | whether the copies of a node have somewhere to go |
 //! | `status` | the cluster as this node sees it, with what is wrong and what to do |
 //! | `findings` | what each node finds wrong, and how that enters the status |
 //!
@@ -18,6 +19,7 @@
 
 mod candidacy;
 mod change_log;
+mod drain;
 mod election;
 mod findings;
 mod hosted;

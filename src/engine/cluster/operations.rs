@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use tokio::task::spawn_blocking;
 
-use super::manager::directory::ClusterSettings;
 use super::manager::duty::ElectionInput;
 use super::manager::report::Neighbour;
 use super::manager::{MANAGER, check_reachable, from_json, to_json, unknown_node};
@@ -326,40 +325,11 @@ impl Cluster {
                     dropped.placement().name
                 );
                 return Err(Error::invalid(codes::TOO_FEW_MEMBERS, message).hint(
-                    "wait for template.keep_dropped, or undrop it until it has moved; to give it up, stop the node first",
+                    "wait until it expires, or undrop it until it has moved; `syncline database purge` deletes it for good",
                 ));
             }
         }
         Ok(())
-    }
-
-    /// Moves the placed copies of a node to others, and its vote to a learner. With `undo`, it takes copies again.
-    pub async fn drain(&self, name: &str, undo: bool) -> Result<()> {
-        let manager = &self.0.manager;
-        let nodes = manager.presence.nodes();
-        manager.nodes().iter().find(|node| node.name == name).ok_or_else(|| unknown_node(name))?;
-        let drained = manager.directory().settings().drained;
-        let takes_copies = |node: &&Neighbour| {
-            let is_drained = node.contact.name == name || drained.contains(&node.contact.name);
-            node.belongs() && !is_drained && node.traits.as_ref().is_none_or(|it| it.takes_copies)
-        };
-        let left = nodes.iter().filter(takes_copies).count();
-        let too_many = manager
-            .directory()
-            .live()
-            .map(|(_, it)| it.placement())
-            .find(|it| it.copies > left)
-            .cloned();
-        if let Some(Placement { name: database, copies, .. }) = too_many.filter(|_| !undo) {
-            let message =
-                format!("{database} has {copies} copies, and {left} other nodes could take one");
-            return Err(Error::invalid(codes::TOO_FEW_MEMBERS, message).hint("add a node first"));
-        }
-        let change = |settings: &mut ClusterSettings| match undo {
-            true => drop(settings.drained.remove(name)),
-            false => drop(settings.drained.insert(name.into())),
-        };
-        manager.change_settings(change).await.map(drop)
     }
 
     /// Says which nodes should lead `database`, the best first. Without a database, it is for all that have no such list.

@@ -90,6 +90,8 @@ pub(super) struct FindingsReport {
     pub has_manager: bool,
     /// The nodes that this node does not reach, or that do not reach it.
     pub disconnected: Vec<String>,
+    /// The settings that must be the same at all nodes, by key.
+    pub settings: BTreeMap<String, String>,
 }
 
 #[derive(Serialize, Deserialize)]

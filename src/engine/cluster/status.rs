@@ -251,6 +251,7 @@ impl Cluster {
         }
         self.note_placed_problems(nodes, &records, &mut status);
         status.note_findings(nodes, details);
+        self.note_stuck_drains(nodes, &mut status);
         status.list_placed(placed, asked);
 
         let node = |node: &Neighbour| {

@@ -83,6 +83,9 @@ pub struct Placement {
     /// It is dropped, but a copy may still serve it. Until that has ended, no other database gets its name.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_drop_pending: bool,
+    /// Until when its drop has promised to keep the files. Release 0.3.0 records no such time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kept_until: Option<Timestamp>,
 }
 
 impl Placement {

@@ -25,12 +25,15 @@ const RECORD: &str = "INSERT INTO applied_scripts (name, hash, applied_at) \
 const CHECK_FOREIGN_KEYS: &str =
     "INSERT INTO applied_scripts (name) SELECT NULL FROM pragma_foreign_key_check LIMIT 1";
 const READ: &str = "SELECT hash FROM applied_scripts WHERE name = ?1";
+const AMEND: &str = "UPDATE applied_scripts SET hash = ?2 WHERE name = ?1";
 
 /// What a database has done with the script.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum State {
     Applied,
     AppliedBefore,
+    /// It ran an earlier text, which the operator has declared equivalent.
+    Amended,
     Pending,
 }
 
@@ -69,10 +72,12 @@ pub enum Cause {
 pub struct Attempt<'a> {
     script: &'a Script,
     transaction: Transaction,
+    /// With `--amend`: replaces the record of an earlier text.
+    amendment: Option<Transaction>,
 }
 
 impl Attempt<'_> {
-    pub fn new(script: &Script) -> Attempt<'_> {
+    pub fn new(script: &Script, may_amend: bool) -> Attempt<'_> {
         let mut transaction = Transaction::new(match script.foreign_keys {
             ForeignKeys::Default => &[],
             ForeignKeys::On => &["PRAGMA foreign_keys = ON"],
@@ -92,7 +97,9 @@ impl Attempt<'_> {
         if script.foreign_keys == ForeignKeys::CheckedAtEnd {
             transaction.push(CHECK_FOREIGN_KEYS, &Arguments::default());
         }
-        Attempt { script, transaction }
+        let mut amendment = Transaction::new(&[]);
+        amendment.push(AMEND, &record);
+        Attempt { script, transaction, amendment: may_amend.then_some(amendment) }
     }
 
     /// Runs the script, unless the database has its record.
@@ -108,8 +115,20 @@ impl Attempt<'_> {
         // The record that was in the way may not be acknowledged yet. Only a linearizable read shows that it stays.
         match self.look(client).await? {
             State::Pending => Err(Setback { cause: Cause::Database, ..sql_failed(failed.error) }),
+            State::Amended => self.amend(client).await,
             state => Ok(state),
         }
+    }
+
+    async fn amend(&self, client: &Client) -> Result<State, Setback> {
+        let amendment = self.amendment.as_ref().expect("only --amend accepts another text");
+        let setback = match client.transact(amendment, CREATE, &Arguments::default()).await {
+            Ok(Ok(())) => return Ok(State::Amended),
+            Ok(Err(failed)) => sql_failed(failed.error),
+            Err(failure) => request_failed(&failure),
+        };
+        // Whatever became of the record, the script has not run.
+        Err(Setback { is_in_doubt: false, ..setback })
     }
 
     /// Reads the record, and changes nothing.
@@ -124,10 +143,11 @@ impl Attempt<'_> {
         match rows.first().and_then(|row| row.first()) {
             None => Ok(State::Pending),
             Some(Value::Text(hash)) if *hash == self.script.hash => Ok(State::AppliedBefore),
+            Some(_) if self.amendment.is_some() => Ok(State::Amended),
             Some(_) => Err(refused(
                 codes::SCRIPT_CHANGED,
                 format!("a different script has already run under the name {:?}", self.script.name),
-                "restore the original script, or give the new one a different --name",
+                "if these databases do not need the correction, add --amend; otherwise give the new script a different --name",
             )),
         }
     }

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | [`source`] | reads and decodes the text |
 //! | [`script`] | splits it, and decides about foreign keys |
+//! | [`syntax`] | checks it for a dry run |
 //! | [`selection`] | chooses the databases |
 //! | [`attempt`] | runs it once on one database, together with its record there |
 //! | [`runner`] | retries, and changes the address |
@@ -19,17 +20,19 @@ mod runner;
 mod script;
 mod selection;
 mod source;
+mod syntax;
 
 use std::pin::pin;
 
-use futures_util::{StreamExt, stream};
+use futures_util::StreamExt;
 
 use super::arguments::RunArgs;
 use crate::cli::exit::Outcome;
 use crate::cli::runtime::stop_on_signals;
 use crate::client::Endpoint;
+use attempt::State;
 use report::Report;
-use runner::Runner;
+use runner::{Pass, RunResult, Runner};
 use script::Script;
 use selection::Selection;
 
@@ -42,10 +45,14 @@ pub async fn run(arguments: &RunArgs) -> Outcome {
     if arguments.no_foreign_key_check {
         script.skip_foreign_key_check();
     }
+    if arguments.dry_run {
+        syntax::check(&script)?;
+    }
     let client = arguments.node.client(arguments.timeout)?;
     let selection = Selection::of(arguments, client.endpoint())?;
-    let list = client.databases(selection.prefix()).await?;
-    let names = selection.choose(list.databases)?;
+    let list = selection.list(&client, arguments.retry_for).await?;
+    let mut names = selection.choose(list.databases)?;
+    let dropped = selection.dropped(&client).await?;
 
     let mut addresses = Vec::new();
     for url in &arguments.clients {
@@ -55,12 +62,32 @@ pub async fn run(arguments: &RunArgs) -> Outcome {
         addresses.push(Endpoint::parse(&list.clients)?.base);
     }
     let runner = Runner::new(client, addresses, &script, arguments, stop_on_signals()?);
-    let mut report = Report::new(&script, names.len(), arguments);
+    let mut report = Report::new(&script, names.len(), dropped, arguments);
 
-    let runs = stream::iter(&names).map(async |name| (name, runner.run(name).await));
-    let mut runs = pin!(runs.buffer_unordered(arguments.jobs.into()));
-    while let Some((name, result)) = runs.next().await {
-        report.add(name, result)?;
+    // A changed text must not run anywhere, or one name would stand for two scripts. So all records are read first.
+    let could_split = script.is_named() && !arguments.amend && names.len() > 1;
+    if could_split || arguments.dry_run {
+        let mut looks = pin!(runner.run_all(std::mem::take(&mut names), Pass::Look));
+        while let Some((name, result)) = looks.next().await {
+            if matches!(result, RunResult::Known(State::Pending)) {
+                names.push(name);
+                report.found_pending(names.len());
+            } else {
+                report.add(&name, result)?;
+            }
+        }
+        names.sort();
+    }
+
+    if report.has_other_text() {
+        names.iter().try_for_each(|name| report.add(name, RunResult::NotTried))?;
+    } else if arguments.dry_run {
+        names.iter().try_for_each(|name| report.add(name, RunResult::Known(State::Pending)))?;
+    } else {
+        let mut runs = pin!(runner.run_all(names, Pass::Apply));
+        while let Some((name, result)) = runs.next().await {
+            report.add(&name, result)?;
+        }
     }
     report.finish()
 }

@@ -13,6 +13,7 @@ use crate::cli::comparison::{Progress, counted, number};
 use crate::cli::database::arguments::RunArgs;
 use crate::cli::exit::{Exit, Failure, Outcome};
 use crate::cli::output::{note, print, print_line, printable};
+use crate::codes;
 
 const MOST_GROUPS: usize = 10;
 const MOST_NAMES: usize = 5;
@@ -22,6 +23,10 @@ pub struct Report<'a> {
     arguments: &'a RunArgs,
     total: usize,
     counts: Counts,
+    /// The dropped databases that match.
+    dropped: Vec<String>,
+    /// Some database has run another text under this name.
+    has_other_text: bool,
     /// The names of the databases that have each error.
     groups: BTreeMap<Group, Vec<String>>,
     progress: Progress,
@@ -37,6 +42,7 @@ struct Group {
 struct Counts {
     applied: usize,
     skipped: usize,
+    amended: usize,
     pending: usize,
     failed: usize,
     unknown: usize,
@@ -44,11 +50,12 @@ struct Counts {
 }
 
 impl Counts {
-    fn labelled(&self) -> [(usize, &'static str); 6] {
+    fn labelled(&self) -> [(usize, &'static str); 7] {
         [
             (self.applied, "applied"),
             (self.pending, "would run it"),
             (self.skipped, "had it already"),
+            (self.amended, "had an earlier text"),
             (self.failed, "failed"),
             (self.unknown, "unknown"),
             (self.not_tried, "not tried"),
@@ -64,12 +71,19 @@ impl Counts {
 }
 
 impl<'a> Report<'a> {
-    pub fn new(script: &'a Script, total: usize, arguments: &'a RunArgs) -> Report<'a> {
+    pub fn new(
+        script: &'a Script,
+        total: usize,
+        dropped: Vec<String>,
+        arguments: &'a RunArgs,
+    ) -> Report<'a> {
         let progress = Progress::new(arguments.json);
         Report {
             script,
             arguments,
             total,
+            dropped,
+            has_other_text: false,
             counts: Counts::default(),
             groups: BTreeMap::new(),
             progress,
@@ -81,12 +95,14 @@ impl<'a> Report<'a> {
         let (count, outcome, error) = match &result {
             RunResult::Known(State::Applied) => (&mut counts.applied, "applied", None),
             RunResult::Known(State::AppliedBefore) => (&mut counts.skipped, "skipped", None),
+            RunResult::Known(State::Amended) => (&mut counts.amended, "amended", None),
             RunResult::Known(State::Pending) => (&mut counts.pending, "pending", None),
             RunResult::Failed(error) => (&mut counts.failed, "failed", Some(error)),
             RunResult::Unknown(error) => (&mut counts.unknown, "unknown", Some(error)),
             RunResult::NotTried => (&mut counts.not_tried, "not_tried", None),
         };
         *count += 1;
+        self.has_other_text |= error.is_some_and(|error| error.code == codes::SCRIPT_CHANGED);
 
         if self.arguments.json {
             let mut object = json!({"type": "result", "database": database, "outcome": outcome});
@@ -108,6 +124,17 @@ impl<'a> Report<'a> {
         let line = self.progress_line();
         self.progress.status(&line);
         Ok(())
+    }
+
+    pub fn has_other_text(&self) -> bool {
+        self.has_other_text
+    }
+
+    /// Shows the progress of the first pass.
+    pub fn found_pending(&mut self, pending: usize) {
+        let total = counted(self.total, "database");
+        self.progress
+            .status(&format!("checking {total}: {} need the script", number(pending as u64)));
     }
 
     fn progress_line(&self) -> String {
@@ -132,6 +159,7 @@ impl<'a> Report<'a> {
             summary["name"] = json!(self.script.name);
             summary["hash"] = json!(self.script.hash);
             summary["databases"] = self.total.into();
+            summary["dropped"] = json!(self.dropped);
             summary["seconds"] = seconds.into();
             print_line(summary)?;
             return Ok(exit);
@@ -143,6 +171,13 @@ impl<'a> Report<'a> {
             counted(self.total, "database"),
             self.counts.in_words()
         ))?;
+        if !self.dropped.is_empty() {
+            note(format_args!(
+                "  note: this leaves out {}, so repeat it if you undrop one: {}",
+                counted(self.dropped.len(), "dropped database"),
+                some_names(&self.dropped)
+            ));
+        }
         if let Some(hint) = self.hint(exit) {
             note(format_args!("  hint: {hint}"));
         }
@@ -153,7 +188,7 @@ impl<'a> Report<'a> {
         let Counts { applied, skipped, failed, .. } = self.counts;
         let is_named = self.script.is_named();
         match exit {
-            _ if self.arguments.dry_run => None,
+            _ if self.arguments.dry_run || self.has_other_text => None,
             Exit::Yes if skipped == self.total && !is_named => {
                 Some("to run the same text once more, give it a new --name")
             }
@@ -197,18 +232,22 @@ fn describe(Group { is_unknown, error }: &Group, names: &[String]) -> String {
     let line = error.line.map(|line| format!(", at line {line}")).unwrap_or_default();
     let message = printable(&error.message);
     let mut out = format!("{verdict} on {databases}{line}: {message} ({})\n", error.code);
-
-    let mut names = names.to_vec();
-    names.sort();
-    let shown = names.len().min(MOST_NAMES);
-    out += &format!("  {}", printable(&names[..shown].join(", ")));
-    if names.len() > shown {
-        out += &format!(" and {} more; --json lists all", number((names.len() - shown) as u64));
-    }
+    out += &format!("  {}", some_names(names));
     if !error.hint.is_empty() {
         out += &format!("\n  hint: {}", printable(&error.hint));
     }
     out + "\n\n"
+}
+
+fn some_names(names: &[String]) -> String {
+    let mut names = names.to_vec();
+    names.sort();
+    let shown = names.len().min(MOST_NAMES);
+    let mut text = names[..shown].join(", ");
+    if names.len() > shown {
+        text += &format!(" and {} more; --json lists all", number((names.len() - shown) as u64));
+    }
+    printable(&text).to_string()
 }
 
 #[cfg(test)]

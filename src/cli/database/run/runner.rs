@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use futures_util::{Stream, StreamExt, stream};
+
 use super::attempt::{Attempt, Cause, RunError, Setback, State};
 use super::script::Script;
 use crate::backoff::Backoff;
@@ -21,6 +23,14 @@ pub enum RunResult {
     Unknown(RunError),
     /// The run stopped before its turn.
     NotTried,
+}
+
+/// What is done with each database.
+#[derive(Clone, Copy)]
+pub enum Pass {
+    /// Only reads the script's record.
+    Look,
+    Apply,
 }
 
 pub struct Runner<'a> {
@@ -43,11 +53,24 @@ impl<'a> Runner<'a> {
         stop: Arc<AtomicBool>,
     ) -> Runner<'a> {
         assert!(!addresses.is_empty());
-        let attempt = Attempt::new(script);
+        let attempt = Attempt::new(script, arguments.amend);
         Runner { client, addresses, current: Cell::new(0), attempt, arguments, stop }
     }
 
-    pub async fn run(&self, database: &str) -> RunResult {
+    /// Yields each database with its result, as it finishes.
+    pub fn run_all(
+        &self,
+        names: Vec<String>,
+        pass: Pass,
+    ) -> impl Stream<Item = (String, RunResult)> {
+        let runs = stream::iter(names).map(move |name| async move {
+            let result = self.run(&name, pass).await;
+            (name, result)
+        });
+        runs.buffer_unordered(self.arguments.jobs.into())
+    }
+
+    async fn run(&self, database: &str, pass: Pass) -> RunResult {
         if self.is_stopped() {
             return RunResult::NotTried;
         }
@@ -56,7 +79,7 @@ impl<'a> Runner<'a> {
         let mut is_in_doubt = false;
         let mut unanswered = 0;
         let setback = loop {
-            let setback = match self.try_once(database).await {
+            let setback = match self.try_once(database, pass).await {
                 // An attempt whose answer was lost has committed.
                 Ok(State::AppliedBefore) if is_in_doubt => return RunResult::Known(State::Applied),
                 Ok(state) => return RunResult::Known(state),
@@ -81,13 +104,19 @@ impl<'a> Runner<'a> {
         RunResult::Failed(setback.error)
     }
 
-    async fn try_once(&self, database: &str) -> Result<State, Setback> {
+    async fn try_once(&self, database: &str, pass: Pass) -> Result<State, Setback> {
         let used = self.current.get();
         let base = self.addresses[used].clone();
         let client = self.client.at(Endpoint { base, database: Some(database.to_owned()) });
-        let result = match self.arguments.dry_run {
-            true => self.attempt.look(&client).await,
-            false => self.attempt.apply(&client).await,
+        let result = match pass {
+            Pass::Look => match self.attempt.look(&client).await {
+                // A database that refuses linearizable reads may still take the script.
+                Err(Setback { cause: Cause::Request, .. }) if !self.arguments.dry_run => {
+                    Ok(State::Pending)
+                }
+                looked => looked,
+            },
+            Pass::Apply => self.attempt.apply(&client).await,
         };
         // A node that is cut off from the others answers, but cannot serve the database either.
         if let Err(Setback { cause: Cause::Address | Cause::Database, .. }) = result

@@ -1,10 +1,16 @@
 //! Which databases run a script.
 
+use std::time::{Duration, Instant};
+
 use crate::cli::database::arguments::RunArgs;
+use crate::cli::database::list::ensure_not_doubted;
 use crate::cli::exit::{Exit, Failure};
-use crate::client::Endpoint;
+use crate::cli::output::note;
+use crate::client::{Client, DatabaseList, Endpoint, ListEvidence};
 use crate::codes;
 use crate::engine::DatabaseEntry;
+
+const RETRY_EVERY: Duration = Duration::from_millis(250);
 
 /// Patterns in which `*` stands for any text. There is at least one.
 pub struct Selection(Vec<String>);
@@ -28,8 +34,39 @@ impl Selection {
         }
     }
 
+    /// A list that has every database that matches. Waits up to `within` for the node to confirm that.
+    pub async fn list(&self, client: &Client, within: Duration) -> Result<DatabaseList, Failure> {
+        let began = Instant::now();
+        loop {
+            let (list, evidence) = client.list_with_evidence(self.prefix(), false).await?;
+            // Databases that are named in full need no manager.
+            if self.0.iter().all(|pattern| list.databases.iter().any(|it| it.name == *pattern)) {
+                return Ok(list);
+            }
+            if matches!(evidence, ListEvidence::Unstated) {
+                note(
+                    "note: this node is too old to confirm that its list of databases is complete",
+                );
+            }
+            match ensure_not_doubted(&evidence, Exit::Usage) {
+                Err(_) if began.elapsed() < within => tokio::time::sleep(RETRY_EVERY).await,
+                checked => return checked.map(|()| list),
+            }
+        }
+    }
+
+    /// The dropped databases that match, and could come back without the script.
+    pub async fn dropped(&self, client: &Client) -> Result<Vec<String>, Failure> {
+        let dropped = client.dropped_databases(self.prefix()).await?.databases;
+        Ok(dropped.into_iter().map(|entry| entry.name).filter(|name| self.has(name)).collect())
+    }
+
+    fn has(&self, name: &str) -> bool {
+        self.0.iter().any(|pattern| matches(pattern, name))
+    }
+
     /// What all chosen names begin with.
-    pub fn prefix(&self) -> &str {
+    fn prefix(&self) -> &str {
         match &self.0[..] {
             [only] => only.split_once('*').map_or(only, |(prefix, _)| prefix),
             _ => "",
@@ -46,7 +83,7 @@ impl Selection {
                 return Err(Failure::new(Exit::Usage, codes::DATABASE_UNKNOWN, &message, hint));
             }
         }
-        names.retain(|name| self.0.iter().any(|pattern| matches(pattern, name)));
+        names.retain(|name| self.has(name));
         Ok(names)
     }
 }

@@ -46,7 +46,10 @@ impl Placed {
         let drop = |record: &mut EpochRecord| {
             let placement = record.placement.as_mut().ok_or_else(|| unknown_database(name))?;
             placement.existence = match placement.existence {
-                Existence::Live => Existence::Dropped(now),
+                Existence::Live => {
+                    placement.kept_until = Some(now + self.options.keep_dropped);
+                    Existence::Dropped(now)
+                }
                 // Half of another database's rows are not worth bringing back.
                 Existence::Filling => Existence::Purged,
                 dropped => dropped,
@@ -152,7 +155,7 @@ impl Placed {
     }
 
     /// A part that is just passing is waited for.
-    async fn ensure_no_transaction_depends(&self, key: &str) -> Result<()> {
+    pub(super) async fn ensure_no_transaction_depends(&self, key: &str) -> Result<()> {
         let patience = Patience::of(self.lease());
         loop {
             let nodes = self.manager.presence.nodes();
@@ -232,6 +235,7 @@ impl Placed {
                 Existence::Dropped(_) => placement.existence = Existence::Live,
             }
             placement.is_drop_pending = false;
+            placement.kept_until = None;
             placement.serial += 1;
             if self
                 .record_with_name(revision, &record)

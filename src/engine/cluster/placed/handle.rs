@@ -68,6 +68,17 @@ impl PlacedHandle {
         self.cluster.get().map(Cluster::placed)
     }
 
+    /// Call it before listing. Fails, with the reason, if the list may lack a database with a wanted name.
+    pub async fn confirm_list(&self, is_wanted: impl Fn(&str) -> bool) -> Result<(), String> {
+        match (self.get(), &self.alone) {
+            (Some(placed), _) => placed.confirm_list(is_wanted).await,
+            (None, Some(options)) if Folder::exist_in(&options.template.data_dir) => {
+                Err("the node has databases of a cluster, but no [cluster]".into())
+            }
+            (None, _) => Ok(()),
+        }
+    }
+
     /// The cluster, or a single node's own.
     pub fn cluster(&self) -> Option<&Cluster> {
         self.cluster.get()

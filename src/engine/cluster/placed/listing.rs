@@ -1,10 +1,8 @@
 //! The list of databases, and of this node's copies.
 
-use std::time::Duration;
-
 use serde::{Deserialize, Serialize};
 
-use super::{Patience, Placed, unknown_database};
+use super::{Placed, unknown_database};
 use crate::engine::cluster::manager::directory::PlacedRecord;
 use crate::engine::cluster::manager::duty::ElectionInput;
 use crate::engine::cluster::manager::report::Neighbour;
@@ -15,9 +13,6 @@ use crate::engine::state::lock;
 use crate::error::Result;
 use crate::net::discreet;
 use crate::protocol::order::placement::{Existence, Placement, name_in};
-
-/// However long the lease is, a frozen manager must not delay `database list` until that command times out.
-const MAX_REFRESH_WAIT: Duration = Duration::from_secs(5);
 
 /// A database in `GET /v1/databases`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -138,22 +133,9 @@ impl Placed {
             .collect()
     }
 
-    /// Makes this node's register current, as far as it can be. A list is of use without the manager, too.
-    pub(crate) async fn refresh(&self) {
-        if self.manager.has_majority() {
-            let _ = tokio::time::timeout(MAX_REFRESH_WAIT, self.manager.catch_up()).await;
-        }
-        let patience = Patience::of(3 * self.lease());
-        while self.is_alone && self.has_unrecorded_copies() && patience.pause().await {}
-    }
-
-    fn has_unrecorded_copies(&self) -> bool {
-        let directory = self.manager.directory();
-        lock(&self.copies).keys().any(|key| !directory.placed.contains_key(key))
-    }
-
     pub(crate) async fn entry_named(&self, name: &str) -> Result<DatabaseEntry> {
-        self.refresh().await;
+        // An entry is of use without the manager, too.
+        let _ = self.refresh().await;
         let (key, _) = self.lookup(name).await?.ok_or_else(|| unknown_database(name))?;
         self.entry_of(&key)
     }
@@ -197,7 +179,7 @@ impl Placed {
         };
         if let Existence::Dropped(at) = placement.existence {
             entry.dropped_at = Some(at.to_string());
-            entry.kept_until = Some((at + self.options.keep_dropped).to_string());
+            entry.kept_until = self.kept_until(placement).map(|until| until.to_string());
         }
         if placement.is_dropped() {
             return entry;

@@ -141,6 +141,18 @@ impl Placed {
         (!others.is_empty()).then_some(Location::Elsewhere(others))
     }
 
+    /// The other members' usable copies, the leader's first, and the names of the members that have none at the moment.
+    pub(crate) fn other_members(&self, key: &str) -> (Vec<RemoteCopy>, Vec<String>) {
+        let Some((_, placed)) = self.known(key) else { return Default::default() };
+        let nodes = self.manager.presence.nodes();
+        let input = ElectionInput { database: key, record: &placed.record, nodes: &nodes };
+        let usable = remote_copies(input, &placed);
+        let members = placed.record.complete.iter().flat_map(|last| &last.members);
+        let mut absent: Vec<String> = members.map(|member| member.name.clone()).collect();
+        absent.retain(|name| name != self.own_name() && usable.iter().all(|it| it.node != *name));
+        (usable, absent)
+    }
+
     /// This node's copy for an operator, also without a leader.
     pub(crate) async fn open_here(&self, name: &str) -> Result<Database> {
         let (key, placed) = self.lookup(name).await?.ok_or_else(|| unknown_database(name))?;

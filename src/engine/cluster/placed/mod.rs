@@ -28,6 +28,9 @@
 //! | `locate` | from a client's name to an open copy, here or at another node |
 //! | `operations`, `dropping`, `fill` | create, move and prefer; drop and undrop; starting from other rows |
 //! | `mover`, `adopt` | carries out `manager::plan`; rebuilds the register from copies |
+//! | `purging` | how long a dropped database is kept, and deleting it |
+//! | `settings` | which settings must be the same at all nodes |
+//! | `evidence` | whether this node can tell that a database or an epoch does not exist |
 //! | `listing` | what operators see |
 //!
 //! Left out: presets other than one leader with followers, and reads of the last copy while there is no leader.
@@ -35,6 +38,7 @@
 mod adopt;
 mod copy;
 mod dropping;
+mod evidence;
 mod fill;
 mod folder;
 mod handle;
@@ -42,6 +46,8 @@ mod listing;
 mod locate;
 mod mover;
 mod operations;
+mod purging;
+mod settings;
 mod tender;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -100,8 +100,11 @@ impl Placed {
         };
         let (dropped, live): (Vec<_>, Vec<_>) =
             all.iter().partition(|(_, it)| it.placement().is_dropped());
-        let mut swaps: Vec<Swap> =
-            dropped.iter().filter_map(|(key, it)| self.purge(key, it)).take(MAX_PURGES).collect();
+        let mut swaps: Vec<Swap> = dropped
+            .iter()
+            .filter_map(|(key, it)| self.purge_if_expired(key, it))
+            .take(MAX_PURGES)
+            .collect();
 
         let mut under_way = BTreeMap::new();
         let mut busy = 0;
@@ -141,21 +144,6 @@ impl Placed {
         }
         mover.under_way = under_way;
         (planner.next_voters(), swaps)
-    }
-
-    fn purge(&self, key: &str, placed: &PlacedRecord) -> Option<Swap> {
-        let Existence::Dropped(at) = placed.placement().existence else { return None };
-        if self.options.template.clock.now().since(at) < self.options.keep_dropped {
-            return None;
-        }
-        let mut placement = placed.placement().clone();
-        placement.existence = Existence::Purged;
-        placement.serial += 1;
-        // The last epoch says who may still serve it.
-        let complete = placed.record.complete.clone().filter(|_| placement.is_drop_pending);
-        let tombstone =
-            EpochRecord { placement: Some(placement), complete, ..EpochRecord::default() };
-        Some(Swap::new(key, placed.revision, &tombstone))
     }
 }
 

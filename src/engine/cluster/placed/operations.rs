@@ -81,7 +81,7 @@ impl Placed {
             && nodes.iter().any(|node| node.answers && !node.supports(Capability::PlacedDatabases))
     }
 
-    pub(super) async fn prepare_change(&self) -> Result<()> {
+    pub(in crate::engine::cluster) async fn prepare_change(&self) -> Result<()> {
         if !self.has_older_node() {
             self.catch_up(5 * self.lease()).await?;
         }
@@ -335,6 +335,7 @@ impl Placed {
             adopted_at: None,
             grows_in_cluster: self.is_alone && request.copies.is_none() && request.to.is_empty(),
             is_drop_pending: false,
+            kept_until: None,
         };
         let key = placement.key();
         let record = EpochRecord { placement: Some(placement), ..EpochRecord::default() };

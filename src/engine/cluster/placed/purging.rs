@@ -1,0 +1,118 @@
+//! Deleting a dropped database, when its time is over or an operator asks.
+//!
+//! A purge replaces the record with a tombstone, and each node then deletes its copy. An undrop replaces the same
+//! revision, so only one of the two happens. Backups are never touched.
+
+use super::operations::outcome_unknown;
+use super::{DatabaseEntry, Placed};
+use crate::change::Timestamp;
+use crate::codes;
+use crate::engine::cluster::manager::directory::PlacedRecord;
+use crate::engine::cluster::raft::Swap;
+use crate::error::{Error, Kind, Result};
+use crate::protocol::order::grant::EpochRecord;
+use crate::protocol::order::placement::{Existence, Placement, keys_of, name_in};
+
+/// How many leases a purge waits for nodes that do not answer.
+const SILENT_LEASES: u32 = 2;
+
+impl Placed {
+    /// Until when a dropped database can be brought back. This node's template counts only if the drop recorded no time.
+    pub(super) fn kept_until(&self, placement: &Placement) -> Option<Timestamp> {
+        let Existence::Dropped(at) = placement.existence else { return None };
+        Some(placement.kept_until.unwrap_or(at + self.options.keep_dropped))
+    }
+
+    pub(super) fn purge_if_expired(&self, key: &str, placed: &PlacedRecord) -> Option<Swap> {
+        if self.options.template.clock.now() < self.kept_until(placed.placement())? {
+            return None;
+        }
+        let mut record = tombstone(&placed.record)?;
+        record.placement.as_mut()?.serial += 1;
+        Some(Swap::new(key, placed.revision, &record))
+    }
+
+    /// Returns when every node of the cluster has deleted its copy. With an `id`, it can be repeated.
+    pub(crate) async fn purge(&self, name: &str, id: Option<&str>) -> Result<DatabaseEntry> {
+        let key = self.key_to_purge(name, id).await?;
+        // A drop that is still under way is undone if it finds such a transaction.
+        self.ensure_no_transaction_depends(&key).await?;
+        let (_, before) = self.manager.record(&key)?;
+        let purge = |record: &mut EpochRecord| {
+            *record = tombstone(record).ok_or_else(|| nothing_to_purge(name, id))?;
+            Ok(())
+        };
+        self.change_record(&key, purge).await.map_err(|error| outcome_unknown(name, error))?;
+        tracing::info!(database = key, "purged");
+        self.wait_until_deleted(&key, &before).await?;
+        Ok(DatabaseEntry { state: "purged".into(), ..self.entry_of(&key)? })
+    }
+
+    async fn key_to_purge(&self, name: &str, id: Option<&str>) -> Result<String> {
+        self.prepare_change().await?;
+        let is_name_in_use = self.lookup(name).await?.is_some();
+        let is_meant = |placement: &&Placement| match id {
+            Some(id) => placement.is_dropped() && id == placement.id.to_string(),
+            None => matches!(placement.existence, Existence::Dropped(_)),
+        };
+        let directory = self.manager.directory();
+        let named = directory.placed.range(keys_of(name)).map(|(_, it)| it.placement());
+        let meant: Vec<&Placement> = named.filter(is_meant).collect();
+        match meant[..] {
+            [] => Err(nothing_to_purge(name, id)),
+            [only] if id.is_some() || !is_name_in_use => Ok(only.key()),
+            _ => {
+                let message = format!("several databases have had the name {name:?}");
+                Err(Error::invalid(codes::DATABASE_AMBIGUOUS, message).hint(
+                    "nothing was purged; choose one with --id, as `syncline database list --dropped` shows it",
+                ))
+            }
+        }
+    }
+
+    /// A node reports a copy until its files are gone.
+    async fn wait_until_deleted(&self, key: &str, record: &EpochRecord) -> Result<()> {
+        let patience = self.effect_patience();
+        loop {
+            let mut holders = self.manager.presence.nodes();
+            holders.retain(|node| {
+                let is_unknown = !node.answers && record.needs_copy_at(&node.contact.name);
+                node.belongs() && (is_unknown || node.copies.contains_key(key))
+            });
+            if holders.is_empty() {
+                return Ok(());
+            }
+            let is_worth_waiting = holders.iter().any(|node| node.answers)
+                || patience.began.elapsed() < self.lease() * SILENT_LEASES;
+            if !is_worth_waiting || !patience.pause().await {
+                let names: Vec<_> = holders.into_iter().map(|node| node.contact.name).collect();
+                let message = format!(
+                    "the purge is recorded, but {} may still have the files of {}",
+                    names.join(", "),
+                    name_in(key)
+                );
+                return Err(Error::new(Kind::Unknown, codes::PURGE_PENDING, message)
+                    .hint("a node deletes them as soon as it reaches the cluster; if it runs, check its log"));
+            }
+        }
+    }
+}
+
+/// What remains of a record after a purge. None unless the database is dropped.
+fn tombstone(record: &EpochRecord) -> Option<EpochRecord> {
+    let mut placement = record.placement.clone().filter(Placement::is_dropped)?;
+    placement.existence = Existence::Purged;
+    placement.kept_until = None;
+    // The last epoch says who may still serve it.
+    let complete = record.complete.clone().filter(|_| placement.is_drop_pending);
+    Some(EpochRecord { placement: Some(placement), complete, ..EpochRecord::default() })
+}
+
+fn nothing_to_purge(name: &str, id: Option<&str>) -> Error {
+    let with_id = id.map(|id| format!(" with the id {id:?}")).unwrap_or_default();
+    Error::invalid(
+        codes::DATABASE_UNKNOWN,
+        format!("no dropped database {name:?}{with_id} is kept"),
+    )
+    .hint("only a dropped database can be purged; `syncline database list --dropped` shows them")
+}
