@@ -57,12 +57,6 @@ KNOWN_FAULTS = [
         "stuck: waiting until the lock expires: LOCK_HELD",
     ),
     KnownFault(
-        "after a move, the feed does not resume at the node with the new copy",
-        "resume_feed",
-        "",
-        r"stuck: waiting until the feed resumes at \w: COMPACTED",
-    ),
-    KnownFault(
         "an ordinary purge stops the mirror",
         "nightly_job",
         "",
