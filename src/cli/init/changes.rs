@@ -19,7 +19,7 @@ const PRIVATE_FOLDER: u32 = 0o700;
 /// Paths are relative to the folder.
 #[derive(Default)]
 pub struct Changes {
-    created: Vec<(PathBuf, String, u32)>,
+    created: Vec<(PathBuf, Vec<u8>, u32)>,
     replaced: Vec<(PathBuf, String)>,
 }
 
@@ -45,11 +45,11 @@ impl LockedFolder {
 
 impl Changes {
     pub fn create_public(&mut self, path: impl Into<PathBuf>, text: impl Into<String>) {
-        self.created.push((path.into(), text.into(), PUBLIC));
+        self.created.push((path.into(), text.into().into_bytes(), PUBLIC));
     }
 
-    pub fn create_private(&mut self, path: impl Into<PathBuf>, text: impl Into<String>) {
-        self.created.push((path.into(), text.into(), PRIVATE));
+    pub fn create_private(&mut self, path: impl Into<PathBuf>, bytes: impl AsRef<[u8]>) {
+        self.created.push((path.into(), bytes.as_ref().into(), PRIVATE));
     }
 
     /// The file keeps its owner and mode.
@@ -79,8 +79,8 @@ impl Changes {
         let staging = tempfile::Builder::new().prefix(".init-").tempdir_in(&folder.path)?;
         let new = staging.path().join("new");
         let old = staging.path().join("old");
-        for (path, text, mode) in &self.created {
-            write_file(&new.join(path), text.as_bytes(), *mode)?;
+        for (path, bytes, mode) in &self.created {
+            write_file(&new.join(path), bytes, *mode)?;
         }
         for (path, text) in &self.replaced {
             let current = folder.path.join(path);

@@ -13,8 +13,8 @@ pub struct Inherited {
     pub cluster_keys: String,
     /// Whole sections, for the end of the file.
     pub sections: String,
-    /// The path and the text of the backup's key, if that is in the node's folder.
-    pub key_file: Option<(String, String)>,
+    /// The path and the bytes of the backup's key, if that is in the node's folder.
+    pub key_file: Option<(String, Vec<u8>)>,
     /// What was copied, for the operator.
     pub names: Vec<String>,
 }
@@ -47,9 +47,11 @@ impl Inherited {
 
         let key_file = config.get("backup").and_then(|backup| backup.get("key_file")?.as_str());
         if let Some(path) = key_file.filter(|path| stays_in_folder(path))
-            && folder.path.join(node_file(node, path)).exists()
+            && let source = folder.path.join(node_file(node, path))
+            && source.exists()
         {
-            inherited.key_file = Some((path.into(), folder.read(node_file(node, path))?));
+            let key = std::fs::read(&source).map_err(|error| unusable(&source, error))?;
+            inherited.key_file = Some((path.into(), key));
             inherited.names.push(path.into());
         }
         Ok(inherited)

@@ -90,6 +90,7 @@ const ACCESS: &[(&str, &str, &str, &str, u16)] = &[
     ("operators", "PUT", "/v1/databases/{db}", "nnnn f fff f yy", 409),
     ("operators", "DELETE", "/v1/databases/{db}", "nnnn f fff f yy", 400),
     ("operators", "POST", "/v1/databases/{db}/undrop", "nnnn f fff f yy", 400),
+    ("operators", "POST", "/v1/databases/{db}/purge", "nnnn f fff f yy", 400),
     ("operators", "POST", "/v1/databases/{db}/move", "nnnn f fff f yy", 400),
     ("operators", "GET", "/v1/status", "nnnn y yyy y yy", 200),
     ("operators", "GET", "/", "yyyy y yyy y yy", 200),

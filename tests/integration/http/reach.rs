@@ -79,6 +79,7 @@ const REACH: &[(Reach, &[&str])] = &[
             "/v1/databases/{db}/replay",
             "/v1/databases/{db}/verify",
             "/v1/databases/{db}/undrop",
+            "/v1/databases/{db}/purge",
             "/v1/databases/{db}/move",
             "/v1/databases/{db}/held/{item}",
             "/v1/databases/{db}/held/{item}/discard",

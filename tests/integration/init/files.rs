@@ -195,3 +195,19 @@ fn the_certificates_are_what_browsers_and_strict_clients_ask_for() {
     assert!(verify("-verify_ip fd00::3 prod/c/node.pem"));
     assert!(!verify("-verify_hostname db1.example prod/b/node.pem"));
 }
+
+#[test]
+fn an_added_node_gets_the_settings_that_must_agree() {
+    let operator = initialized("");
+    let added = "[template]\nkeep_dropped = '30d'\nlog.keep_for = '2h'\n[limits]\ndatabases = 7\n\
+        [backup]\nto = 'backups'\nkey_file = 'backup.key'";
+    operator.succeeds(&format!("echo \"{added}\" >> prod/a/syncline.toml"));
+    operator.succeeds("sed -i '/^members/a replace_after = \"1h\"' prod/a/syncline.toml");
+    operator.succeeds(r"printf '\377%064d' 7 > prod/a/backup.key");
+    operator.succeeds("syncline init --add --node d=https://db4.example:8080 --out prod");
+    for section in ["template", "limits", "backup"] {
+        assert_eq!(config(&operator, "d")[section], config(&operator, "a")[section]);
+    }
+    assert_eq!(config(&operator, "d")["cluster"]["replace_after"].as_str(), Some("1h"));
+    operator.succeeds("cmp prod/a/backup.key $(find prod/d/backup.key -perm 600) && syncline config check -c prod/d");
+}

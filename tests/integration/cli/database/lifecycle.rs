@@ -1,6 +1,7 @@
 //! Creating, listing, dropping and undropping, and the older commands on such a database.
 
 use super::{Single, assert_has, create_tenants, entry, expect, objects, program, sql};
+use crate::support::tenants::has_rows_of;
 use crate::support::terminal::Terminal;
 
 #[test]
@@ -106,4 +107,34 @@ fn the_other_commands_reach_a_placed_database_only_by_its_name() {
     sql(node, "acme", "DELETE FROM people");
     expect(0, node, "restore --yes --into ADMIN/acme", &[&file("acme.db")]);
     assert_eq!(sql(node, "acme", "SELECT count(*) FROM people"), "2");
+}
+
+#[test]
+fn purge_deletes_only_the_dropped_database_that_is_meant() {
+    let backups = tempfile::tempdir().unwrap();
+    let Single { node, .. } = &Single::start(&format!("[backup]\nto = {:?}\n", backups.path()));
+    let purge = "database purge ADMIN tenant_00";
+    let id = |node: &_| entry(node, "tenant_00")["id"].as_str().unwrap().to_owned();
+    create_tenants(node, 1);
+    let first = id(node);
+    let backup = backups.path().join(format!("tenant_00.{first}")).display().to_string();
+    crate::support::wait_until("it has a backup", || {
+        super::finish(program(node, "backup verify", &[&backup])).0 == 0
+    });
+    assert_has(&expect(2, node, purge, &["--yes"]), "DATABASE_UNKNOWN");
+    expect(0, node, "database drop ADMIN tenant_00 --yes", &[]);
+    assert_has(&expect(4, node, purge, &[]), "NOT_CONFIRMED");
+
+    create_tenants(node, 1);
+    assert_has(&expect(2, node, purge, &[]), "DATABASE_AMBIGUOUS");
+    assert_has(&expect(2, node, purge, &["--yes"]), "DATABASE_AMBIGUOUS");
+    assert_has(&expect(2, node, purge, &["--yes", "--id", &id(node)]), "DATABASE_UNKNOWN");
+    expect(0, node, purge, &["--yes", "--id", &first]);
+    assert_eq!(sql(node, "tenant_00", "SELECT n FROM counter"), "0");
+    expect(0, node, "backup verify", &[&backup]);
+
+    expect(0, node, "database drop ADMIN tenant_00 --yes", &[]);
+    assert!(has_rows_of(node, "tenant_00"));
+    assert_eq!(objects(&expect(0, node, purge, &["--yes", "--json"]))[0]["state"], "purged");
+    assert!(!has_rows_of(node, "tenant_00"));
 }

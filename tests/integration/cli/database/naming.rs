@@ -55,6 +55,8 @@ const ON_TENANT: &[Case] = &[
     ("database move", "@ --to n0", 0, "tenant"),
     ("database drop", "@ --yes", 0, "dropped tenant"),
     ("database undrop", "@", 0, "tenant"),
+    ("database drop", "@ --yes", 0, "dropped tenant"),
+    ("database purge", "@ --yes", 0, "purged tenant"),
 ];
 
 /// These have tests of their own below.

@@ -114,3 +114,52 @@ fn rebuilding_a_table_keeps_its_children_and_leaves_no_orphan() {
     expect(0, node, RUN, &[&rebuild("false"), "--no-foreign-key-check"]);
     assert_eq!(children(), "1");
 }
+
+#[test]
+fn a_corrected_script_runs_nowhere_until_it_is_amended() {
+    let Single { node, .. } = &Single::start("");
+    let names = create_tenants(node, 2);
+    sql(node, "tenant_00", "CREATE TABLE plans (x)");
+    let run = format!("{RUN} --name plans --jobs 1");
+    expect(1, node, &run, &[&format!("{INCREMENT}; CREATE TABLE plans (x)")]);
+    let corrected = format!("{INCREMENT}; CREATE TABLE IF NOT EXISTS plans (x)");
+    expect(0, node, &run, &[&corrected, "--amend", "--dry-run"]);
+    assert_has(&expect(1, node, &run, &[&corrected]), "--amend");
+    assert_eq!(counters(node, &names), "01");
+
+    assert_has(
+        &expect(0, node, &run, &[&corrected, "--amend"]),
+        "1 applied, 1 had an earlier text",
+    );
+    assert_has(&expect(0, node, &run, &[&corrected]), "2 had it already");
+    assert_eq!(counters(node, &names), "11");
+}
+
+#[test]
+fn a_dropped_database_does_not_miss_a_script_silently() {
+    let Single { node, .. } = &Single::start("");
+    let names = create_tenants(node, 2);
+    expect(0, node, "database drop ADMIN tenant_01 --yes", &[]);
+    assert_has(&expect(0, node, RUN, &[INCREMENT]), "if you undrop one: tenant_01");
+    assert_has(&expect(0, node, "database undrop ADMIN tenant_01", &[]), "migrations");
+    expect(0, node, RUN, &[INCREMENT]);
+    assert_eq!(counters(node, &names), "11");
+}
+
+#[test]
+fn a_dry_run_finds_syntax_errors() {
+    let Single { node, .. } = &Single::start("");
+    let run = "database run ADMIN --all --dry-run";
+    for wrong in [
+        "ALTR TABLE t ADD x",
+        "ALTER TABLE t ADD x NOT NUL",
+        "UPDATE t SET x = 1 WHER y",
+        "INSERT INTO t VALUES ('open",
+        "CREATE INDEX i ON t (x",
+        "CREATE TRIGGER r AFTER INSERT ON t BEGIN DELET FROM u; END",
+        "CREATE TRIGGER r INSTEAD OF INSERT ON v BEGIN DELET FROM u; END",
+    ] {
+        assert_has(&expect(2, node, run, &[&format!("SELECT 1;\n{wrong}")]), "line 2");
+    }
+    expect(0, node, run, &[&format!("{FAMILY}; {} PRAGMA user_version = 2", rebuild("true"))]);
+}

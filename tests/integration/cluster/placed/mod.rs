@@ -1,6 +1,9 @@
 //! Databases that are created at run time. `cli::database` has their commands.
 
+mod agreement;
+mod closing;
 mod dropping;
+mod feed;
 mod filling;
 mod limits;
 mod moving;
