@@ -1,5 +1,6 @@
 //! A writer's requests under the rules of [`standing`](super::standing): it announces its epoch, lists, and claims.
 
+use super::catalog::Catalog;
 use super::history::Listing;
 use super::maintenance::BackupJob;
 use super::name::{BranchId, DatabaseId, NoteKind, NoteName};
@@ -140,6 +141,22 @@ impl Claimant {
              up there, and choose a branch with `syncline backup keep`",
         ))
     }
+}
+
+/// The stored history, if it is an undisputed part of the leader's, from an earlier epoch. Stores nothing.
+pub(super) fn undisputed_predecessor(job: &BackupJob) -> Result<Option<Catalog>> {
+    let (listing, leader) = list_and_read(job)?;
+    ensure_key_fits(job, &listing)?;
+    let stored = read_branches(&job.archive, &listing, std::slice::from_ref(&leader.lineage))?;
+    let mut standing = stored.iter().filter(|branch| branch.stands());
+    let (Some(branch), None) = (standing.next(), standing.next()) else { return Ok(None) };
+    let own = branch_of(&leader);
+    let lineage = branch.lineage();
+    let is_predecessor = branch.id != own.id
+        && own.contains(branch)
+        && leader.lineage.0.starts_with(&lineage.0)
+        && notes_of(&listing).is_undisputed(branch.id);
+    Ok(is_predecessor.then(|| Catalog::under(job.archive.clone(), listing, lineage)))
 }
 
 fn branch_of(leader: &LogSlice) -> Branch {

@@ -66,7 +66,9 @@ impl LaterCommits<'_> {
             return Ok(());
         };
         let why = match self.read_node(shared) {
-            Ok(commits) if commits.iter().all(|commit| commit.header().at > time) => return Ok(()),
+            Ok(commits) if commits.iter().all(|it| it.is_empty() || it.header().at > time) => {
+                return Ok(());
+            }
             Ok(_) => format!("which begin before {time}"),
             Err(error) => format!("which may begin before {time}: {}", error.message()),
         };

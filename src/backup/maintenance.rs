@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use super::archive::Archive;
 use super::catalog::{Catalog, lineage_up_to};
-use super::history::{Range, Span};
+use super::history::Span;
 use super::incomplete::ensure_running;
 use super::name::{BranchId, DatabaseId, NoteName, SnapshotName, epoch_at};
 use super::notes::Begun;
@@ -261,7 +261,7 @@ impl Round<'_> {
         let recorded = self.record_period();
         // Expiry comes first, because it makes room for the other steps.
         let expired = self.expire(progress).map(drop);
-        let mut is_snapshot_due = self.is_snapshot_due();
+        let mut is_snapshot_due = is_snapshot_due(&self.catalog, self.state.period);
         let merged = self.merge_all(&mut is_snapshot_due, progress);
         let cleaned = self.delete_redundant().map(drop);
         let stored = if is_snapshot_due { self.store_snapshot(progress) } else { Ok(()) };
@@ -316,24 +316,6 @@ impl Round<'_> {
         deleted.and(self.catalog.refresh()).map(|()| true)
     }
 
-    fn newest_range(&self) -> Option<&Range> {
-        self.catalog.history.ranges.last()
-    }
-
-    /// Once the commits outweigh a snapshot, they slow a restore down. And only a snapshot lets old ones expire.
-    fn is_snapshot_due(&self) -> bool {
-        let Some(range) = self.newest_range() else { return false };
-        let base = range.base_of(range.last());
-        let since = || range.spans.iter().filter(|span| span.last > base.name.version);
-        let bytes: u64 = since().map(|span| span.segment.bytes).sum();
-        let times = || since().map(|span| span.segment.time());
-        // The snapshot may have no time, or one from a clock that has been set back since.
-        let begun = times().fold(base.time(), Ord::min);
-        let interval = self.state.period.unwrap_or(DEFAULT_PERIOD) / SNAPSHOTS_PER_PERIOD;
-        let is_old = times().any(|time| time.since(begun) >= interval);
-        is_old || bytes >= base.bytes.max(FEW_COMMITS)
-    }
-
     fn merge_all(&mut self, is_snapshot_due: &mut bool, progress: Progress<'_>) -> Result<()> {
         let newest_snapshot = self.catalog.history.newest_snapshot();
         let runs = self.catalog.history.mergeable();
@@ -367,7 +349,7 @@ impl Round<'_> {
     }
 
     fn store_snapshot(&self, progress: Progress<'_>) -> Result<()> {
-        let Some(range) = self.newest_range() else { return Ok(()) };
+        let Some(range) = self.catalog.history.ranges.last() else { return Ok(()) };
         progress("taking a snapshot", 0, 0)?;
         let snapshot = self.job.take_snapshot(range.first().database, progress)?;
         // No segment may know a newer epoch yet. The next round takes another snapshot.
@@ -388,6 +370,20 @@ impl RoundState {
         let (_, since) = self.stalled.get_or_insert((last_activity, Instant::now()));
         Timestamp(last_activity.0.saturating_add(since.elapsed().as_micros() as u64))
     }
+}
+
+/// Once the commits outweigh a snapshot, they slow a restore down. And only a snapshot lets old ones expire.
+pub(super) fn is_snapshot_due(catalog: &Catalog, period: Option<Duration>) -> bool {
+    let Some(range) = catalog.history.ranges.last() else { return false };
+    let base = range.base_of(range.last());
+    let since = || range.spans.iter().filter(|span| span.last > base.name.version);
+    let bytes: u64 = since().map(|span| span.segment.bytes).sum();
+    let times = || since().map(|span| span.segment.time());
+    // The snapshot may have no time, or one from a clock that has been set back since.
+    let begun = times().fold(base.time(), Ord::min);
+    let interval = period.unwrap_or(DEFAULT_PERIOD) / SNAPSHOTS_PER_PERIOD;
+    let is_old = times().any(|time| time.since(begun) >= interval);
+    is_old || bytes >= base.bytes.max(FEW_COMMITS)
 }
 
 fn merge(catalog: &mut Catalog, run: &[Span]) -> Result<()> {

@@ -1,10 +1,13 @@
 //! Stores a database's new commits. It keeps nothing itself: the listing of the location says where to go on.
+//!
+//! A placed database begins an epoch with an empty commit whenever it opens, even for a read. Its shipper *defers* those
+//! commits: it lists and maintains the location, but announces and stores nothing until there is a write.
 
 use std::time::{Duration, Instant};
 
 use super::catalog::{Catalog, lineage_up_to};
-use super::claims::{Claimant, epoch_changed};
-use super::maintenance::{BackupJob, Maintenance};
+use super::claims::{Claimant, epoch_changed, undisputed_predecessor};
+use super::maintenance::{BackupJob, Maintenance, is_snapshot_due};
 use super::origin::{BackupReport, LogSlice, Progress, ReadRequest, Tip};
 use super::segment::SegmentWriter;
 use super::standing::Verdict;
@@ -22,6 +25,8 @@ const RETRY_MAINTENANCE: Duration = Duration::from_secs(60);
 const REVIEW_WITHIN: Duration = Duration::from_secs(10);
 /// However short `keep_for` is, an idle database is not listed more often.
 const MIN_IDLE_INTERVAL: Duration = Duration::from_secs(1);
+/// Each deferred commit needs a segment of its own, which delays the backup of the next write.
+const MAX_DEFERRED: usize = 100;
 
 /// What the last listing has established.
 struct Session {
@@ -61,6 +66,9 @@ pub(crate) struct Shipper {
     /// Why this database's branch does not stand alone. It outlasts a session, until the next one has a verdict.
     displacement: Option<String>,
     maintenance: Maintenance,
+    /// While this is set, there is no session, and the tip includes the deferred commits.
+    may_defer: bool,
+    listed_at: Option<Instant>,
 }
 
 impl Shipper {
@@ -74,6 +82,8 @@ impl Shipper {
             failure: None,
             displacement: None,
             maintenance: Maintenance::default(),
+            may_defer: false,
+            listed_at: None,
         }
     }
 
@@ -81,6 +91,16 @@ impl Shipper {
     pub fn every(mut self, pause: Duration) -> Shipper {
         self.review_every = REVIEW_WITHIN.saturating_sub(pause);
         self
+    }
+
+    pub fn deferring(mut self, may_defer: bool) -> Shipper {
+        self.may_defer = may_defer;
+        self
+    }
+
+    /// When the location was last listed. None until the maintenance after that listing has ended.
+    pub fn checked_at(&self) -> Option<Instant> {
+        self.listed_at.filter(|_| !self.maintenance.is_running())
     }
 
     /// Stores all that is acknowledged now, and maintains the location.
@@ -105,6 +125,7 @@ impl Shipper {
     /// unless a default restore has those commits.
     pub fn finish(&mut self, progress: Progress<'_>) -> Result<Tip> {
         let began = Instant::now();
+        self.listed_at = None;
         // The last commits go first, because the listing may take all the time that is left.
         let tip = self.finish_without_listing(progress)?;
         // A node that no longer leads has left the backup to its successor.
@@ -124,13 +145,18 @@ impl Shipper {
         self.mode = mode;
         self.record(stored.as_ref().err());
         let tip = stored?;
-        let session = self.session.as_ref().expect("it has stored the commits");
-        session.claimant.ensure_restored_by_default(&self.job)?;
+        if !self.may_defer {
+            let session = self.session.as_ref().expect("it has stored the commits");
+            session.claimant.ensure_restored_by_default(&self.job)?;
+        }
         Ok(tip)
     }
 
     /// Stores all that is acknowledged now, and reads the notes afterwards.
     fn store_all(&mut self, progress: Progress<'_>) -> Result<Tip> {
+        if let Some(tip) = self.defer()? {
+            return Ok(tip);
+        }
         let head = self.read(None, false)?.head.version;
         // The second round refills a location that the first has found emptied.
         for _ in 0..2 {
@@ -166,7 +192,10 @@ impl Shipper {
 
     /// Stores the next commits, and checks the location if that is due. Returns whether more work is waiting.
     pub fn step(&mut self, progress: Progress<'_>) -> Result<bool> {
-        let uploaded = self.upload(progress);
+        let uploaded = self.defer().and_then(|deferred| match deferred {
+            Some(_) => Ok(false),
+            None => self.upload(progress),
+        });
         // An earlier upload needs its review even if this one has failed.
         let reviewed = if self.is_review_due() { self.review() } else { Ok(()) };
         let stepped = uploaded.and_then(|is_behind| reviewed.map(|()| is_behind));
@@ -177,6 +206,53 @@ impl Shipper {
             self.session = None;
         }
         Ok(is_behind || self.tip.is_none())
+    }
+
+    /// Returns the leader's head if nothing needs to be stored for it. Otherwise deferring ends for good.
+    fn defer(&mut self) -> Result<Option<Tip>> {
+        if !self.may_defer {
+            return Ok(None);
+        }
+        let LogSlice { head, lineage, .. } = self.read(None, false)?;
+        let mut interval = self.job.snapshot_every().max(MIN_IDLE_INTERVAL);
+        if self.maintenance.failure().is_some() {
+            interval = interval.min(RETRY_MAINTENANCE);
+        }
+        let is_recent = |at: Instant| at.elapsed() < interval || self.maintenance.is_running();
+        if self.tip.is_some_and(|tip| tip.chain == head.chain)
+            && self.listed_at.is_some_and(is_recent)
+        {
+            return Ok(self.tip);
+        }
+        let is_unwritten = lineage.last().is_some_and(|epoch| epoch.first == head.version);
+        self.may_defer = is_unwritten
+            && match self.lacks_only_empty_commits() {
+                // A session knows how to go on after a damaged object.
+                Err(error) if error.kind() == Kind::Corrupt => false,
+                checked => checked?,
+            };
+        Ok(self.tip.filter(|_| self.may_defer))
+    }
+
+    /// Lists the location. If it needs no upload, moves the tip to the leader's head, and starts the maintenance.
+    fn lacks_only_empty_commits(&mut self) -> Result<bool> {
+        let Some(mut catalog) = undisputed_predecessor(&self.job)? else { return Ok(false) };
+        let Some(stored) = self.find_tip(&mut catalog)? else { return Ok(false) };
+        let LogSlice { head, frames, .. } = self.read(Some(stored.version), true)?;
+        let commits = frames::read(&frames)?;
+        let is_complete = commits.len() <= MAX_DEFERRED
+            && commits.iter().all(Commit::is_empty)
+            && commits.last().is_some_and(|last| last.chain() == head.chain)
+            && catalog.history.ranges.last().is_some_and(|range| range.last() == stored.version);
+        if !is_complete || is_snapshot_due(&catalog, self.job.keep_for) {
+            return Ok(false);
+        }
+        self.tip = Some(Tip { version: head.version, chain: head.chain, at: stored.at });
+        self.listed_at = Some(Instant::now());
+        if self.mode == Mode::Continuous {
+            self.maintenance.start(&self.job, catalog);
+        }
+        Ok(true)
     }
 
     fn record(&mut self, failure: Option<&Error>) {
@@ -346,6 +422,7 @@ impl Shipper {
         } else if self.mode == Mode::Continuous {
             self.maintenance.start(&self.job, catalog);
         }
+        self.listed_at = Some(session.listed_at);
         self.session = Some(session);
         Ok(())
     }

@@ -175,6 +175,11 @@ impl Commit {
         self.parts
     }
 
+    /// Whether it changes nothing, like the commit that opens a cluster's epoch.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.parts == 0 && self.body().is_empty()
+    }
+
     /// The entries (empty if they lie in parts).
     pub fn body(&self) -> &[u8] {
         if self.parts > 0 {

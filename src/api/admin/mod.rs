@@ -61,6 +61,8 @@ pub(super) async fn status(node: &Node, call: &ApiRequest) -> ApiResult {
         databases.push(on_database(&database, |database| Ok(database.status())).await?);
     }
     let placed = placed::health(node, principal).await?;
+    let mut health = super::findings::node_verdict(node);
+    placed.judge_idle(query_value(&call.head.uri, "database").as_deref(), &mut health);
     // A store of queues that does not open must not hide the databases' status. Its users report the error.
     let hosted_queues = super::queue::hosted(node, &databases, principal).await.unwrap_or_default();
     let default = node.default.as_ref().map(|database| database.options().name.as_str());
@@ -73,7 +75,7 @@ pub(super) async fn status(node: &Node, call: &ApiRequest) -> ApiResult {
             "advertise": node.advertise,
             "default": default,
             "cluster": node.cluster.is_some(),
-            "health": super::findings::node_verdict(node),
+            "health": health,
             "hosted_queues": hosted_queues,
             "placed": {
                 "copies": placed.copies,

@@ -1,10 +1,13 @@
 //! How a node's copies of placed databases are, for its status and its metrics.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
 use crate::api::auth::grants::Scopes;
 use crate::api::auth::principal::Principal;
 use crate::api::http::handler::blocking;
 use crate::api::node::Node;
-use crate::engine::{Database, Grade, LocalCopies, Status};
+use crate::engine::{Database, Finding, Grade, LocalCopies, Status, Verdict};
 use crate::error::Result;
 
 #[derive(Default)]
@@ -17,12 +20,41 @@ pub(in crate::api) struct PlacedHealth {
     pub holding: Vec<(String, usize)>,
     /// The held entries of all.
     pub held: usize,
+    /// The findings that `unwell` lacks, each with its database's name.
+    pub idle_findings: Vec<(String, Finding)>,
+    /// Whether each backup works, and its age.
+    pub backups: Vec<(bool, Option<Duration>)>,
+}
+
+impl PlacedHealth {
+    pub fn count_unwell(&self) -> usize {
+        let idle = self.idle_findings.iter().map(|(name, _)| name);
+        idle.chain(self.unwell.iter().map(|status| &status.name)).collect::<BTreeSet<_>>().len()
+    }
+
+    /// Adds one finding for each code, however many idle databases have it.
+    pub fn judge_idle(&self, only: Option<&str>, verdict: &mut Verdict) {
+        let mut by_code = BTreeMap::<&str, Vec<_>>::new();
+        for (name, finding) in &self.idle_findings {
+            if only.is_none_or(|only| only == name) {
+                by_code.entry(&finding.code).or_default().push((name, finding));
+            }
+        }
+        for (code, all) in by_code {
+            let (name, first) = all[0];
+            let mut what = format!("{name}: {}", first.what);
+            if all.len() > 1 {
+                what += &format!("; {} idle databases have a `{code}` finding", all.len());
+            }
+            verdict.add(&format!("idle-{code}"), Grade::Degraded, what, &first.hint);
+        }
+    }
 }
 
 /// Of the databases on which the caller has any scope. Opens none.
 pub(in crate::api) async fn health(node: &Node, principal: &Principal) -> Result<PlacedHealth> {
     let Some(placed) = node.placed.get() else { return Ok(PlacedHealth::default()) };
-    let LocalCopies { count, open, in_use, holding } =
+    let LocalCopies { count, open, in_use, holding, idle_findings, backups } =
         placed.local_copies(|name| principal.on(name).has(Scopes::ALL));
     let mut unwell: Vec<Status> =
         blocking(move || Ok(in_use.iter().map(Database::status).collect())).await?;
@@ -33,5 +65,5 @@ pub(in crate::api) async fn health(node: &Node, principal: &Principal) -> Result
         .map(|status| status.held as usize)
         .chain(holding.iter().map(|(_, held)| *held))
         .sum();
-    Ok(PlacedHealth { copies: count, open, unwell, holding, held })
+    Ok(PlacedHealth { copies: count, open, unwell, holding, held, idle_findings, backups })
 }

@@ -1,21 +1,29 @@
-//! The series of databases that have a continuous backup.
+//! The series of databases that have a continuous backup. All placed databases share one, which shows the worst.
 
 use std::fmt::Write;
 
 use super::followers::head;
+use crate::api::admin::placed::PlacedHealth;
 use crate::engine::{BackupStatus, Status};
 
-pub(super) fn render(text: &mut String, databases: &[&Status]) {
-    let mut series = |name, value: fn(&BackupStatus) -> f64| {
+pub(super) fn render(text: &mut String, databases: &[&Status], placed: &PlacedHealth) {
+    let mut series = |name, of_placed: f64, value: fn(&BackupStatus) -> f64| {
         head(text, name);
         for Status { name: database, backup, .. } in databases {
             if let Some(backup) = backup {
                 let _ = writeln!(text, "{name}{{database=\"{database}\"}} {}", value(backup));
             }
         }
+        if !placed.backups.is_empty() {
+            let _ = writeln!(text, "{name}{{database=\"*\"}} {of_placed}");
+        }
     };
-    series("syncline_backup_up", |it| f64::from(it.with_others().all(BackupStatus::is_up)));
-    series("syncline_backup_age_seconds", |it| {
+    let are_up = placed.backups.iter().all(|(is_up, _)| *is_up);
+    let oldest = placed.backups.iter().filter_map(|(_, age)| *age).max().unwrap_or_default();
+    series("syncline_backup_up", f64::from(are_up), |it| {
+        f64::from(it.with_others().all(BackupStatus::is_up))
+    });
+    series("syncline_backup_age_seconds", oldest.as_secs_f64(), |it| {
         it.with_others().map(|it| it.age_ms).fold(0, u64::max) as f64 / 1000.0
     });
 }

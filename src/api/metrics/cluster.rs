@@ -44,7 +44,8 @@ pub(super) fn render_placed(text: &mut String, all: &PlacedSummary, own: &Placed
         ("syncline_placed_dropped", all.dropped),
         ("syncline_placed_copies", own.copies),
         ("syncline_placed_copies_open", own.open),
-        ("syncline_placed_copies_unwell", own.unwell.len()),
+        ("syncline_placed_copies_unwell", own.count_unwell()),
+        ("syncline_placed_backups_failing", own.backups.iter().filter(|(is_up, _)| !is_up).count()),
         ("syncline_placed_held", own.held),
     ] {
         head(text, name);

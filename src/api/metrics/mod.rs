@@ -135,14 +135,14 @@ pub(super) async fn render(node: &Node) -> ApiResult {
     followers::render(&mut text, &replication);
     let statuses: Vec<_> = seen.iter().map(|(status, _)| status).collect();
     queues::render(&mut text, &statuses);
-    backups::render(&mut text, &statuses);
+    let own = super::admin::placed::health(node, &Principal::anyone()).await?;
+    backups::render(&mut text, &statuses, &own);
     mirrors::render(&mut text, &statuses);
     if let Some(cluster) = node.placed.cluster().cloned() {
         let status = blocking(move || Ok(cluster.known_status())).await?;
         if node.cluster.is_some() {
             cluster::render(&mut text, &status);
         }
-        let own = super::admin::placed::health(node, &Principal::anyone()).await?;
         cluster::render_placed(&mut text, &status.placed, &own);
     }
     if let Some(gateway) = &node.gateway {

@@ -103,8 +103,10 @@ pub(super) const METRICS: &[Metric] = &[
     metric("syncline_placed_dropped", Gauge, &[], "Dropped databases that can still be brought back"),
     metric("syncline_placed_copies", Gauge, &[], "This node's copies of placed databases"),
     metric("syncline_placed_copies_open", Gauge, &[], "This node's copies of placed databases that are open"),
-    metric("syncline_placed_copies_unwell", Gauge, &[], "Copies of placed databases in use that have a \
+    metric("syncline_placed_copies_unwell", Gauge, &[], "Copies of placed databases that have a \
         finding in `syncline status`, or held entries"),
+    metric("syncline_placed_backups_failing", Gauge, &[], "Placed databases, open or closed, that this node backs up, \
+        and whose backup fails, is late or has yet to be checked"),
     metric("syncline_placed_held", Gauge, &[], "Held entries in this node's copies of placed databases"),
     metric("syncline_commit_seconds", Histogram, DB, "Time from the beginning of a group of writes until it is durable"),
     metric("syncline_group_size", Histogram, DB, "Write requests that shared one disk sync"),

@@ -7,12 +7,14 @@
 //! | `thread` | runs a configured backup |
 //! | `status` | what each backup has reported, and how old it is |
 //! | `shutdown` | completes the backup before the database closes |
+//! | `record` | whether a placed copy may close, and what is remembered of its backup then |
 //! | `recover` | starts a database from its backup if no copy exists |
 //! | `other_writers` | finds a backup's running writer; closes a former leader's branch |
 //! | `revert` | commits the difference of a restore |
 
 mod other_writers;
 mod outside_change;
+pub(super) mod record;
 mod recover;
 mod revert;
 pub(super) mod shutdown;

@@ -25,6 +25,8 @@ const FIRST_RETRY: Duration = Duration::from_millis(200);
 const LONGEST_RETRY: Duration = Duration::from_secs(10);
 /// A follower looks so often whether it leads.
 const FOLLOWER_PAUSE: Duration = Duration::from_millis(500);
+/// A placed copy stays open until a turn has seen the end of its maintenance.
+const MAINTENANCE_POLL: Duration = Duration::from_secs(1);
 
 /// Fails for a location or a key file that can never work. It does not wait for the location.
 pub(in crate::engine) fn start(database: &Database, options: &BackupOptions) -> Result<()> {
@@ -47,6 +49,7 @@ pub(in crate::engine) fn start(database: &Database, options: &BackupOptions) -> 
         every: options.every,
         backoff: Backoff::new(FIRST_RETRY, LONGEST_RETRY),
         is_finishing: false,
+        is_placed: database.options().placed_id.is_some(),
         // Tenants open too often for every follower to list their backups.
         claim_closer: database.options().placed_id.is_none().then(ClaimCloser::default),
     };
@@ -74,6 +77,7 @@ struct Worker {
     every: Duration,
     backoff: Backoff,
     is_finishing: bool,
+    is_placed: bool,
     claim_closer: Option<ClaimCloser>,
 }
 
@@ -103,9 +107,11 @@ impl Worker {
         let stepped = shipper.step(&mut |_, _, _| ensure_running(stop));
 
         let report = shipper.report();
+        let checked_at = shipper.checked_at();
         database.record_backup_report(Runner::ThisNode, &report);
         if let Some(tracked) = &mut lock(&database.shared().backup).configured {
             tracked.advice = shipper.retention_advice();
+            tracked.checked_at = checked_at;
         }
         let name = &database.options().name;
         match (&known_problem, &report.problem) {
@@ -117,11 +123,17 @@ impl Worker {
 
         let Ok(is_behind) = stepped else { return self.backoff.next_pause() };
         self.backoff.reset();
-        if is_behind { Duration::ZERO } else { self.every.saturating_sub(began.elapsed()) }
+        let mut every = self.every;
+        if self.is_placed && checked_at.is_none() {
+            every = every.min(MAINTENANCE_POLL);
+        }
+        if is_behind { Duration::ZERO } else { every.saturating_sub(began.elapsed()) }
     }
 
     fn shipper(&mut self) -> &mut Shipper {
-        self.shipper.get_or_insert_with(|| Shipper::continuous(self.job.clone()).every(self.every))
+        self.shipper.get_or_insert_with(|| {
+            Shipper::continuous(self.job.clone()).every(self.every).deferring(self.is_placed)
+        })
     }
 
     fn follow(&mut self, database: &Database) {
@@ -173,6 +185,7 @@ impl Worker {
         let own = database.shared().own_view();
         let is_related = own.lineage.0.first() == catalog.lineage.0.first();
         let common = own.lineage.fork(own.position.version, &catalog.lineage, newest);
+        let required = database.shared().before_deferred_commits(required);
         if is_related && common >= required { Ok(()) } else { Err(not_stored()) }
     }
 }

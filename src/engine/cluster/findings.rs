@@ -10,7 +10,7 @@
 //! - A finding is left out only if the status already has a problem about the same database or node.
 //! - A report has a bounded number of messages, however many databases the node has. It names every affected database.
 //!
-//! Left out: closed copies, which have no verdict. A copy stays open while its backup lacks commits.
+//! A closed copy has no verdict. It reports the damage and the backup finding that it had when it closed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -62,7 +62,11 @@ impl Cluster {
         };
 
         let mut databases = self.0.hosted.all_configured();
-        databases.extend(self.0.placed.local_copies(|_| true).in_use);
+        let placed = self.0.placed.local_copies(|_| true);
+        for (name, finding) in placed.idle_findings {
+            report.add(&name, finding);
+        }
+        databases.extend(placed.in_use);
         for database in databases {
             let mut verdict = database.verdict();
             judge_preset(&database, &mut verdict);

@@ -169,11 +169,14 @@ impl Hosted {
         lock(&self.in_step_at).is_some_and(|at| at.elapsed() < self.policy.lease)
     }
 
-    /// Whether closing it would leave a spanning transaction undecided, or commits without their backup.
+    /// Whether it has a deadline, a repair or a decision pending, which only an open copy can deal with.
     pub fn has_unfinished_duties(&self) -> bool {
-        let database = &self.database;
-        database.is_backup_behind()
-            || lock(&database.shared().coordination.prepared_since).is_some()
+        let shared = self.database.shared();
+        let is_disputed = shared.membership.state().disputed.is_some();
+        is_disputed
+            || shared.has_deadlines()
+            || shared.known_damage().is_some()
+            || shared.state() == State::SourceDamaged
     }
 
     /// Why it can do nothing more until it is opened again.
@@ -232,6 +235,7 @@ impl Hosted {
             starts_from_backup: state.cluster.complete.is_none()
                 && shared.options.starts_from_backup(),
             closed_at: None,
+            is_damaged: shared.known_damage().is_some(),
             id: state.file.id,
             term: term_of(position.epoch),
             promised: promised.term + u64::from(is_rival),

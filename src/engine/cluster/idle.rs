@@ -11,7 +11,6 @@ use crate::background::StopSignal;
 use crate::change::Position;
 use crate::engine::database::Database;
 use crate::engine::state::health::State;
-use crate::engine::state::lock;
 use crate::error::Kind;
 use crate::protocol::heal::schedule::recount_pause;
 
@@ -69,7 +68,7 @@ impl LastSeen {
 
 fn has_duties(database: &Database) -> bool {
     let shared = database.shared();
-    shared.write_rules.has_shared_log() || lock(&shared.coordination.prepared_since).is_some()
+    shared.write_rules.has_shared_log() || shared.has_deadlines()
 }
 
 /// A copy that differs is woken and stays awake, so that its own checks deal with it.

@@ -656,6 +656,13 @@ fn database_problems(
             note(&format!("at {node}: {}", trouble.message), &trouble.hint);
             continue;
         }
+        let copy = situation.node(node).and_then(|node| situation.copy_at(node));
+        if copy.is_some_and(|copy| copy.is_damaged) {
+            note(
+                &format!("the copy at {node} is damaged"),
+                "the cluster repairs it if a sound copy has caught up; otherwise run `syncline verify` at that node",
+            );
+        }
         match state.as_str() {
             "failed" => {
                 note(&format!("the copy at {node} does not open"), "the log of that node says why")

@@ -180,6 +180,7 @@ impl Supervisor {
         for one in all.iter_mut().filter(is_due) {
             if has_changed || one.unconfirmed_since.is_some() || one.due_since.is_some() {
                 self.judge_leader(one, now);
+                self.request_repair(one);
                 self.act(one, now);
             }
             self.pass_on_beats(one, now);
@@ -242,6 +243,22 @@ impl Supervisor {
         if state.leadership.set_cut_off(is_cut_off) {
             drop(state);
             membership.changing_role.send_modify(|_| ());
+        }
+    }
+
+    /// Makes a damaged follower rebuild its copy, unless the leader's is no better.
+    fn request_repair(&self, one: &Supervised) {
+        let situation =
+            ElectionInput { database: one.hosted.key(), record: &one.record, nodes: &self.nodes };
+        let leader = || situation.copy_of(&one.record.complete.as_ref()?.leader);
+        let is_due = one.report.is_some_and(|own| own.is_damaged)
+            && one.confirming.is_some()
+            && leader().is_some_and(|copy| !copy.is_damaged);
+        let membership = &one.hosted.database.shared().membership;
+        let was_due = std::mem::replace(&mut membership.state().cluster.is_repair_due, is_due);
+        if is_due && !was_due {
+            membership.alarm.notify_waiters();
+            membership.interrupt.notify_one();
         }
     }
 

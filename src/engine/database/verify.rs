@@ -1,7 +1,8 @@
 //! Recounts the copy on request, and mends it.
 //!
 //! Rows that were changed outside Syncline are reported, and never undone unasked. `adopt` makes them a commit, so
-//! that every copy follows; `repair` writes back what the history says.
+//! that every copy follows; `repair` writes back what the history says. The exception is a cluster with a sound
+//! copy: that one takes the lead, and the damaged file is set aside.
 
 use super::Database;
 use crate::codes;
@@ -27,6 +28,7 @@ impl Database {
         let mut report = VerifyReport::of(self.with_reader(|reader| reader.recount())?);
         let logged = self.with_reader(|reader| reader.logged_schema())?;
         report.add(self.with_replica(move |replica| replica.check_drift(logged))?);
+        self.shared().forget_earlier_drift();
         if report.equal {
             let version = report.position.version;
             self.with_replica(move |replica| replica.set_verified(version))?;

@@ -168,7 +168,14 @@ impl Follower {
     }
 
     fn bring_into_step(&mut self) -> Result<(), HealError> {
-        let source = self.upstream.connect().map_err(HealError::reading)?;
+        let damage = self.shared.known_damage();
+        let to_repair = damage.filter(|_| self.shared.membership.state().cluster.is_repair_due);
+        // `connect` may wait for news, of which an idle leader has none.
+        let source = match to_repair {
+            Some(_) => self.upstream.connect_for_copy(),
+            None => self.upstream.connect(),
+        };
+        let source = source.map_err(HealError::reading)?;
         if let Some(backoff) = &mut self.damaged
             && !backoff.may_retry(&source.standing().map_err(HealError::reading)?, Instant::now())
         {
@@ -182,6 +189,9 @@ impl Follower {
         }
         if let CatchUp::NeedsRebuild(why) = reached {
             return self.rebuild(&why);
+        }
+        if let Some(damage) = to_repair {
+            return self.rebuild(&damage);
         }
         if let Some(counted) = self.recount.as_ref().and_then(|(_, result)| result.try_recv().ok())
         {
@@ -239,8 +249,9 @@ impl Follower {
 
     fn conclude_recount(&mut self, is_equal: bool, version: Version) -> Result<(), HealError> {
         if !is_equal {
-            self.shared.count_mismatch();
-            return self.rebuild("a recount of its rows does not match its digest");
+            let why = "a recount of its rows does not match its digest";
+            self.shared.record_recount(Some(why.into()));
+            return self.rebuild(why);
         }
         let replica = self.replica.as_mut().expect("a copy is loaded");
         if let Some(finding) = replica.check_drift(None).map_err(HealError::Copy)?.first() {

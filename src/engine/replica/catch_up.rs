@@ -14,11 +14,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::files::{FIXED, clear_next_copy, copy_failed, copy_path, remove_database};
+use super::files::{FIXED, beside, clear_next_copy, copy_failed, copy_path, remove_database};
 use super::log_view::LogView;
 use super::{Location, Replica, held_store};
 use crate::change::Version;
 use crate::codes;
+use crate::engine::options::Role;
 use crate::engine::state::{Shared, lock};
 use crate::error::{Error, Kind, Result};
 use crate::protocol::heal::{self, Only, Rung};
@@ -253,6 +254,10 @@ impl Replica {
         }
         let first = live.insert(self.into_current()?);
         first.serve()?;
+        // A writer's copy comes from the very file that had drifted.
+        if first.shared.role() == Role::Reader {
+            first.shared.forget_earlier_drift();
+        }
         first.record_fill()
     }
 
@@ -261,7 +266,11 @@ impl Replica {
     pub(super) fn replace_with(&mut self, fresh: Replica) -> Result<()> {
         let old = std::mem::replace(self, fresh.into_current()?);
         self.serve()?;
+        if self.shared.membership.is_managed() && self.shared.known_damage().is_some() {
+            old.set_aside();
+        }
         self.shared.record_drift(&[], false);
+        self.shared.forget_earlier_drift();
         old.remove_files();
         drop(old);
         if self.location == Location::DataDir(FIXED) {
@@ -278,10 +287,32 @@ impl Replica {
         Ok(())
     }
 
-    pub(super) fn remove_files(&self) {
-        if matches!(self.location, Location::DataDir(number) if number != FIXED)
+    /// A cluster repairs a copy unasked, and the damage may be an edit that someone wants to keep.
+    fn set_aside(&self) {
+        if !self.owns_files() {
+            return;
+        }
+        let disk = self.store.disk();
+        let path = self.store.path();
+        let kept = self.shared.options.data_file("before-repair");
+        remove_database(disk.as_ref(), &kept);
+        let moved = ["", "-wal"]
+            .into_iter()
+            .try_for_each(|suffix| disk.rename(&beside(path, suffix), &beside(&kept, suffix)));
+        let file = kept.display();
+        match moved {
+            Ok(()) => tracing::warn!(%file, "replaced a damaged copy, and kept its file"),
+            Err(error) => tracing::warn!(%file, %error, "could not keep a damaged copy's file"),
+        }
+    }
+
+    fn owns_files(&self) -> bool {
+        matches!(self.location, Location::DataDir(number) if number != FIXED)
             && self.store.path().starts_with(&self.shared.options.data_dir)
-        {
+    }
+
+    pub(super) fn remove_files(&self) {
+        if self.owns_files() {
             remove_database(self.store.disk().as_ref(), self.store.path());
         }
     }

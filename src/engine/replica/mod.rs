@@ -253,8 +253,8 @@ impl Replica {
     pub fn trim(&mut self) -> Result<bool> {
         let most = if self.location == Location::Memory { MEMORY_LOG } else { u64::MAX };
         let size = self.shared.options.log_keep_size.min(most);
-        let head = self.store.position().version;
-        Ok(self.store.trim(retention_cutoff(&self.shared), size, head)?.more)
+        let keep_after = self.shared.before_deferred_commits(self.store.position().version);
+        Ok(self.store.trim(retention_cutoff(&self.shared), size, keep_after)?.more)
     }
 }
 

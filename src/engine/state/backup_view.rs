@@ -126,6 +126,8 @@ pub(crate) struct TrackedBackup {
     /// Something that the operator should know, but that is not a failure.
     pub advice: Option<String>,
     pub heard: Instant,
+    /// When the configured backup last listed its location. None until the maintenance after that has ended.
+    pub checked_at: Option<Instant>,
     /// If so, silence means that its process has died. False after a clean stop, and for release 0.3.0.
     pub sends_heartbeats: bool,
     /// Set while it has reached no mark, or has lost its restore point. It may then lack writes of any age.
@@ -145,6 +147,7 @@ impl TrackedBackup {
             every,
             advice: None,
             heard: Instant::now(),
+            checked_at: None,
             sends_heartbeats: false,
             unproven_since: Some(Instant::now()),
             freshness,

@@ -1,6 +1,7 @@
 //! What a leader keeps in memory about locks and spanning transactions.
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Instant;
 
@@ -8,6 +9,7 @@ use tokio::sync::Notify;
 
 use super::{Shared, lock};
 use crate::change::Tag;
+use crate::engine::options::Role;
 
 #[derive(Default)]
 pub(crate) struct Coordination {
@@ -15,6 +17,8 @@ pub(crate) struct Coordination {
     lines: Mutex<HashMap<String, Weak<WaitingLine>>>,
     /// When this writer found its database prepared.
     pub prepared_since: Mutex<Option<Instant>>,
+    /// Whether this writer may have locks that it has yet to delete.
+    pub has_locks: AtomicBool,
 }
 
 /// The requests for one lock.
@@ -33,6 +37,12 @@ pub(crate) struct LockTime {
 }
 
 impl Shared {
+    /// Whether the writer must keep running, so that a lock expires or a prepared transaction ends.
+    pub fn has_deadlines(&self) -> bool {
+        (self.role() == Role::Writer && self.coordination.has_locks.load(Ordering::Relaxed))
+            || lock(&self.coordination.prepared_since).is_some()
+    }
+
     pub fn lock_time(&self) -> LockTime {
         let tag = self.epoch_tag();
         let mut current = lock(&self.coordination.clock);

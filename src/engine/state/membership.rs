@@ -130,6 +130,8 @@ pub(crate) struct ClusterView {
     pub complete: Option<Grant>,
     /// What this node answers to a candidate.
     pub misses_leader: bool,
+    /// This copy is damaged, and that of the confirmed leader is not known to be.
+    pub is_repair_due: bool,
     /// The other nodes that are down or cannot confirm, each with a word on why.
     pub missing: Vec<(String, &'static str)>,
     /// Since when this leader is syncing a group of ordinary size.

@@ -2,7 +2,7 @@
 //!
 //! | file | subject |
 //! | --- | --- |
-//! | `health` | the states of a database |
+//! | `health`, `damage` | the states of a database; what is known to be wrong with its copy |
 //! | `serving` | which file serves reads |
 //! | `membership`, `leadership` | this node among nodes with disks of their own; its epoch while it leads |
 //! | `freshness` | how old the copy may be |
@@ -23,6 +23,7 @@ pub(super) mod commit_times;
 pub(super) mod contention;
 pub(super) mod coordination;
 mod copy_support;
+pub(super) mod damage;
 pub(super) mod freshness;
 pub(super) mod health;
 pub(super) mod leadership;
@@ -83,10 +84,7 @@ pub(crate) struct Shared {
     pub serving: Serving,
     health: Mutex<Health>,
     role: Mutex<Role>,
-    /// What the last recount found wrong with the stored rows; none if they agreed.
-    difference: Mutex<Option<String>>,
-    /// What another program has changed in the copy's schema, and whether that blocks writes.
-    drift: Mutex<Option<(String, bool)>>,
+    damage: damage::Damage,
     /// Where this copy stood before it last undid commits.
     pub undone: Mutex<Option<Position>>,
     pub source: SourceView,
@@ -158,6 +156,7 @@ impl Shared {
             meters: Meters::new(options.metrics_label()),
             write_rules,
             addresses: AddressBook::load(&options),
+            damage: damage::Damage::load(&options),
             options,
             directory,
             position: watch::Sender::default(),
@@ -171,8 +170,6 @@ impl Shared {
             intact_since: AtomicU64::new(0),
             serving: Serving::default(),
             health: Mutex::new(Health { state, note: String::new() }),
-            difference: Mutex::default(),
-            drift: Mutex::default(),
             undone: Mutex::default(),
             source: SourceView::default(),
             membership,
@@ -287,8 +284,7 @@ impl Shared {
     /// The health that operators see. It includes rows that failed a recount, although work goes on with them.
     pub fn reported_health(&self) -> Health {
         let health = self.health();
-        let drift = lock(&self.drift).clone().map(|(note, _)| note);
-        match drift.or_else(|| lock(&self.difference).clone()) {
+        match self.known_damage() {
             Some(note) if health.state == State::Ok => Health { state: State::SourceDamaged, note },
             _ => health,
         }
@@ -306,23 +302,6 @@ impl Shared {
         if old.state != state {
             tracing::info!(database = %self.options.name, from = old.state.as_str(), to = state.as_str(), note, "state changed");
         }
-    }
-
-    /// Kept apart from the result of a recount, which sees no indexes, triggers or views.
-    pub fn record_drift(&self, findings: &[String], blocks_writes: bool) {
-        *lock(&self.drift) = (!findings.is_empty()).then(|| (findings.join("; "), blocks_writes));
-    }
-
-    pub fn drift_blocks_writes(&self) -> bool {
-        self.role() == Role::Writer && matches!(*lock(&self.drift), Some((_, true)))
-    }
-
-    /// Records the result of a recount. A difference is reported until a later recount finds none.
-    pub fn record_recount(&self, difference: Option<String>) {
-        if difference.is_some() {
-            self.count_mismatch();
-        }
-        *lock(&self.difference) = difference;
     }
 
     /// Fails with `NOT_READY` at a mirror that has yet to load its source. Its empty copy is no state of the application.
@@ -349,7 +328,27 @@ impl Shared {
     pub fn backed_up_to(&self, head: Version) -> Version {
         let view = lock(&self.backup);
         let backups = view.active(self.options.reader_expiry);
-        backups.map(|it| it.stored_version().unwrap_or_default()).fold(head, Version::min)
+        let stored = backups.map(|it| it.stored_version().unwrap_or_default());
+        let stored = stored.fold(head, Version::min);
+        drop(view);
+        self.before_deferred_commits(stored)
+    }
+
+    /// Goes back from `version` over the empty commits that open a placed database's epochs. Its backup stores those
+    /// only with the next write, so the log must keep them, and nothing may wait for them.
+    pub fn before_deferred_commits(&self, mut version: Version) -> Version {
+        if self.options.placed_id.is_none() || self.options.backup.is_none() {
+            return version;
+        }
+        for entry in lock(&self.lineage).0.iter().rev() {
+            if entry.first < version {
+                break;
+            }
+            if entry.first == version {
+                version = Version(version.0.saturating_sub(1));
+            }
+        }
+        version
     }
 
     /// Raises the alarm for each reader that the log has stopped reaching.

@@ -1,5 +1,6 @@
 //! The table `syncline_locks`. Its row with the empty name keeps the last token.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::commit::admit;
@@ -126,6 +127,7 @@ pub(crate) fn acquire(
         }
         other => return Ok(other),
     };
+    shared.coordination.has_locks.store(true, Ordering::Relaxed);
     replace(store, stored.as_ref(), Some(&row)).map(|()| Some(row))
 }
 
@@ -152,9 +154,16 @@ pub(crate) fn release(replica: &mut Replica, fence: &Fence) -> Result<()> {
     replace(&mut replica.store, Some(&row), None)
 }
 
+/// Publishes and returns whether the table has locks, expired or not.
+pub(super) fn note_locks(leader: &mut dyn Leader) -> bool {
+    let has_locks = leader.store().row_count(LOCKS) > 1;
+    leader.shared().coordination.has_locks.store(has_locks, Ordering::Relaxed);
+    has_locks
+}
+
 /// Deletes expired locks, to which the next leader would give their full time again.
 pub(super) fn sweep(leader: &mut dyn Leader) -> Result<()> {
-    if leader.store().row_count(LOCKS) <= 1
+    if !note_locks(leader)
         || leader.shared().write_rules.admit(CommitKind::LockExpiry).is_err()
         || leader.ensure_leader().is_err()
     {
@@ -174,5 +183,6 @@ pub(super) fn sweep(leader: &mut dyn Leader) -> Result<()> {
         expired.iter().try_for_each(|row| draft.store.put_row(LOCKS, Some(row), None))
     })?;
     commit.waive(Waiver::RepeatedIfLost);
+    note_locks(leader);
     Ok(())
 }

@@ -44,6 +44,7 @@ impl Writer {
         leader.shared().lock_time();
         lock(&leader.shared().readers).begin_listening();
         let mut scheduler = Scheduler::new(leader, intake);
+        locks::note_locks(scheduler.leader.as_mut());
         scheduler.note_prepared();
         Writer {
             scheduler,

@@ -7,11 +7,12 @@
 //! | the leader has restarted, or its COMMIT failed | the leader, unless its disk is full or stalls |
 //! | the leader is shutting down, or was removed | the first member in line |
 //! | the leader is short of space, and enough members are not | the first of those in line |
+//! | the leader's copy is damaged, and a sound member has caught up | that member |
 //! | a member that is preferred to the leader has caught up | that member |
 //! | the leader was not confirmed for a lease | the members in line, half a lease apart |
 //!
 //! The line is ordered by what an operator prefers, then by the placement, and then by a hash of database and node name,
-//! which spreads the leaders over the nodes.
+//! which spreads the leaders over the nodes. Damaged copies come last.
 //!
 //! A database of the configuration has every node with a copy as a member. A placed one moves to its placement:
 //!
@@ -80,19 +81,19 @@ struct Delays {
     lease: Duration,
     /// Another node that answers is on record as trying an epoch.
     has_rival: bool,
-    /// Zero unless this node is short of space: then it lets the whole line go first.
-    for_space: Duration,
+    /// Zero unless this node is short of space or damaged: then it lets the whole line go first.
+    yielding: Duration,
 }
 
 impl Delays {
     /// For a reason that no report on its way can remove, except that of a rival.
     fn prompt(self) -> Duration {
-        if self.has_rival { self.after_reports() } else { self.for_space }
+        if self.has_rival { self.after_reports() } else { self.yielding }
     }
 
     /// Reports lag behind the register by up to a heartbeat, so a node that answers gets a lease to show what it does.
     fn after_reports(self) -> Duration {
-        self.lease + self.for_space
+        self.lease + self.yielding
     }
 }
 
@@ -110,6 +111,7 @@ struct Priority {
 /// How much a node is wanted as the leader. The lowest is best.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
+    is_damaged: bool,
     is_moving_away: bool,
     preference: usize,
     placement: usize,
@@ -337,6 +339,7 @@ impl<'a> ElectionInput<'a> {
         let preference = if prefer.is_empty() { node.preference } else { place_in(prefer) };
         let placement = self.record.placement.as_ref().map_or(Some(0), |it| place_in(&it.nodes));
         Rank {
+            is_damaged: self.copy_at(node).is_some_and(|copy| copy.is_damaged),
             is_moving_away: placement.is_none(),
             preference: preference.unwrap_or(usize::MAX),
             placement: placement.unwrap_or(usize::MAX),
@@ -400,6 +403,12 @@ impl<'a> ElectionInput<'a> {
         is_leader_low && with_space.count() > last.needed
     }
 
+    fn has_sound_member(&self) -> bool {
+        let members = self.record.complete.iter().flat_map(|last| &last.members);
+        let mut copies = members.filter_map(|member| self.copy_of(member));
+        copies.any(|copy| !copy.is_damaged && !copy.activity.is_out())
+    }
+
     /// The copy of another node that is on record as trying an epoch, if it answers.
     fn rival(&self, own: CopyReport) -> Option<CopyReport> {
         let trying = self.record.trying.as_ref()?;
@@ -443,11 +452,11 @@ impl<'a> ElectionInput<'a> {
             return None;
         }
 
-        let mut for_space = Duration::ZERO;
-        if is_short_of_space(own) {
-            for_space = policy.lease * self.nodes.len() as u32;
+        let mut yielding = Duration::ZERO;
+        if is_short_of_space(own) || (own.is_damaged && self.has_sound_member()) {
+            yielding = policy.lease * self.nodes.len() as u32;
         }
-        let delays = Delays { lease: policy.lease, has_rival: rival.is_some(), for_space };
+        let delays = Delays { lease: policy.lease, has_rival: rival.is_some(), yielding };
         match &self.record.complete {
             None => self.duty_before_first_epoch(delays),
             Some(last) if is_leader => self.duty_as_leader(last, own, policy, delays),

@@ -26,6 +26,9 @@ pub struct CopyReport {
     pub wants_degrade: bool,
     /// Its disk is full, except for the reserve.
     pub is_disk_low: bool,
+    /// Its rows or its schema are known to differ from its commits.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_damaged: bool,
     /// This node needs a placed database open: for a client, or for work of its own.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_wanted: bool,

@@ -8,16 +8,32 @@
 //! ```
 //!
 //! *Work* is whatever needs an epoch or a look at the leader: a first epoch, a move, commits that this copy may have
-//! missed, or the daily recount. A node takes on only a few such copies at a time.
+//! missed, the daily recount, or a check of the backup. A node takes on only a few such copies at a time.
+//!
+//! Closing loses no knowledge. Whatever an open copy has only in memory needs a row here:
+//!
+//! | state | when the database is idle |
+//! | --- | --- |
+//! | the clock of locks, a prepared transaction, a conflicting history | it stays open until that has ended |
+//! | damage | it stays open until the repair, and the finding is stored |
+//! | new writes or an accepted loss that the backup lacks, its maintenance, a `backup --follow` | it stays open |
+//! | sessions, feeds, requests that wait for a lock | their handles keep it open |
+//! | the backup's position and finding, the number of held entries, the time of the daily recount | stored in its folder |
+//! | a follower that lags, a degraded level, a full disk | found again, from the register and the heartbeats |
+//! | counters, caches, conflict statistics, the followers' positions | dropped, which costs only time |
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use super::folder::Found;
+use super::idle_backup::IdleBackup;
 use crate::backoff::Backoff;
+use crate::engine::backup::record::{BackupDuty, BackupRecord};
 use crate::engine::cluster::hosted::{Demand, Hosted};
 use crate::engine::cluster::manager::duty::ElectionInput;
 use crate::engine::cluster::manager::report::{Activity, CopyReport};
+use crate::engine::database::verdict::{Finding, Grade};
+use crate::engine::state::health::State;
 use crate::error::Error;
 use crate::protocol::order::grant::EpochRecord;
 use crate::protocol::order::placement::{Existence, Placement};
@@ -53,6 +69,7 @@ pub(super) struct Surroundings<'a> {
     pub lease: Duration,
     pub close_after: Duration,
     pub is_alone: bool,
+    pub has_backup: bool,
     /// Few enough other copies are open for work.
     pub may_begin_work: bool,
 }
@@ -79,6 +96,9 @@ pub(super) struct LocalCopy {
     pub has_data: bool,
     /// Its held entries when it last closed.
     pub held: usize,
+    /// Its known damage when it last closed.
+    pub damage: Option<String>,
+    pub backup: IdleBackup,
     pub recounted: SystemTime,
     /// Why the last step failed, or why it cannot be deleted.
     pub obstacle: Option<Error>,
@@ -91,7 +111,8 @@ pub(super) struct LocalCopy {
 
 impl LocalCopy {
     pub fn found(found: Found) -> LocalCopy {
-        let Found { stored, id, term, is_unfinished, has_data, held, recounted } = found;
+        let Found { stored, id, term, is_unfinished, has_data, held, damage, backup, recounted } =
+            found;
         LocalCopy {
             stored,
             open: None,
@@ -101,6 +122,8 @@ impl LocalCopy {
             is_unfinished,
             has_data,
             held,
+            damage,
+            backup: IdleBackup::new(backup),
             recounted: recounted.unwrap_or_else(SystemTime::now),
             obstacle: None,
             is_kept: false,
@@ -127,7 +150,52 @@ impl LocalCopy {
             _ if self.has_failed => Activity::Failed,
             _ => Activity::Closed,
         };
-        Some(CopyReport { activity, ..self.closed })
+        Some(CopyReport { activity, is_damaged: self.damage.is_some(), ..self.closed })
+    }
+
+    fn running_backup(&self) -> Option<BackupRecord> {
+        self.open.as_ref()?.hosted.database.backup_record()
+    }
+
+    /// None unless this node leads the database or led it last, and has a backup location.
+    pub fn backup_record(&self) -> Option<BackupRecord> {
+        self.running_backup().or_else(|| self.backup.record().cloned())
+    }
+
+    /// Also none without a known restore point.
+    pub fn backup_age(&self) -> Option<Duration> {
+        self.backup_record()?.age()
+    }
+
+    /// The findings that outlast closing. For a copy in use, only those that its own verdict does not show yet.
+    pub fn lasting_findings(&self, is_in_use: bool) -> Vec<Finding> {
+        let mut findings = Vec::new();
+        let damage = match &self.open {
+            Some(_) if is_in_use => None,
+            Some(open) => open.hosted.database.shared().known_damage(),
+            None => self.damage.clone(),
+        };
+        findings.extend(damage.map(|what| Finding {
+            code: State::SourceDamaged.as_str().into(),
+            grade: Grade::Degraded,
+            what,
+            hint: "run `syncline verify --database NAME` at that node".into(),
+        }));
+        findings.extend(match self.running_backup() {
+            Some(_) if is_in_use => None,
+            Some(running) => running.finding,
+            None => self.backup.record().and_then(|record| record.finding.clone()),
+        });
+        findings
+    }
+
+    fn is_responsible_for_backup(&self, around: &Surroundings<'_>) -> bool {
+        let input = around.input;
+        let has_led = match &input.record.complete {
+            Some(last) => last.leader.name == input.nodes[0].contact.name,
+            None => around.is_alone && self.has_data,
+        };
+        around.has_backup && has_led && around.placement.existence == Existence::Live
     }
 
     pub fn opened(&mut self, hosted: Arc<Hosted>) {
@@ -135,6 +203,14 @@ impl LocalCopy {
         self.open = Some(OpenCopy { hosted, since, is_checked: false, held_since: None });
         self.is_unfinished = true;
         self.has_data = true;
+    }
+
+    /// Takes over the open copy's findings, so that no status misses them while it closes.
+    pub fn begin_closing(&mut self) {
+        if let Some(record) = self.running_backup() {
+            self.backup.remember(record);
+        }
+        self.damage = self.open.take().and_then(|it| it.hosted.database.shared().known_damage());
     }
 
     /// Puts off the next attempt, for longer each time.
@@ -147,7 +223,7 @@ impl LocalCopy {
         self.asked.is_none() && self.open.as_ref().map_or(self.is_busy, |open| !open.is_checked)
     }
 
-    fn may_retry(&self) -> bool {
+    pub fn may_retry(&self) -> bool {
         self.retry_at.is_none_or(|at| Instant::now() >= at)
     }
 
@@ -161,6 +237,7 @@ impl LocalCopy {
         if self.asked.is_some_and(|asked| asked.elapsed() >= around.close_after) {
             self.asked = None;
         }
+        self.backup.set_responsible(self.is_responsible_for_backup(around), self.open.is_some());
 
         // Closing is what fences a dropped database, so it does not wait for a disk that cannot store the tombstone.
         if placement.is_dropped() && self.open.is_some() {
@@ -207,7 +284,10 @@ impl LocalCopy {
             return is_needed;
         }
         around.may_begin_work
-            && (self.is_unfinished || self.is_recount_due() || self.has_work(around))
+            && (self.is_unfinished
+                || self.backup.is_requested
+                || self.is_recount_due()
+                || self.has_work(around))
     }
 
     fn has_work(&self, around: &Surroundings<'_>) -> bool {
@@ -268,7 +348,23 @@ impl LocalCopy {
         let is_advancing =
             is_loading || own.activity == Activity::Candidate || age < lease * WORK_LEASES;
         let has_work = !open.is_checked && is_advancing;
-        let is_wanted = self.asked.is_some() || has_work || hosted.has_unfinished_duties();
+        let awaits_backup = match hosted.database.backup_duty() {
+            BackupDuty::Done => {
+                // A copy that stays open for another reason leaves its turn to the next check.
+                self.backup.is_requested &= !open.is_checked;
+                false
+            }
+            BackupDuty::Retry => {
+                self.backup.is_requested &= age < around.close_after;
+                age < around.close_after
+            }
+            BackupDuty::StayOpen => {
+                self.backup.is_requested &= self.asked.is_none();
+                true
+            }
+        };
+        let is_wanted =
+            self.asked.is_some() || has_work || awaits_backup || hosted.has_unfinished_duties();
         hosted.set_demand(Demand {
             is_wanted,
             is_opening: !open.is_checked && age < lease * OPENING_LEASES,

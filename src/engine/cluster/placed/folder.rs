@@ -5,6 +5,7 @@
 //! | `record.json` | its record in the register, without the epochs. It was last modified when the rows were last recounted |
 //! | `unfinished` | nothing. It is there from opening the copy until that closes in step with its leader |
 //! | `held` | how many held entries it had when it closed. It is missing if there never were any |
+//! | `backup.json` | the state of its backup when it last closed as the leader |
 //! | `NAME.…` | what a database of the configuration has in the data directory |
 
 use std::fs::{self, File};
@@ -13,9 +14,12 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use super::PlacedOptions;
+use super::idle_backup::unchecked;
 use crate::change::member::{MemberId, term_of};
-use crate::engine::options::PLACED_FOLDER;
+use crate::engine::backup::record::{BackupRecord, BackupSettings};
+use crate::engine::options::{DatabaseOptions, PLACED_FOLDER};
 use crate::engine::replica::files::io_failed;
+use crate::engine::state::damage::stored_damage;
 use crate::engine::state::membership::stored_member;
 use crate::error::Result;
 use crate::protocol::order::grant::EpochRecord;
@@ -25,6 +29,7 @@ use crate::store::disk::{Disk, NativeDisk};
 const RECORD: &str = "record.json";
 const UNFINISHED: &str = "unfinished";
 const HELD: &str = "held";
+const BACKUP: &str = "backup.json";
 
 pub(super) struct Folder(PathBuf);
 
@@ -38,6 +43,8 @@ pub(super) struct Found {
     pub is_unfinished: bool,
     pub has_data: bool,
     pub held: usize,
+    pub damage: Option<String>,
+    pub backup: Option<BackupRecord>,
     pub recounted: Option<SystemTime>,
 }
 
@@ -81,15 +88,37 @@ impl Folder {
         else {
             return Found { has_data: true, ..Found::default() };
         };
-        let member = stored_member(&options.database_options(placement)).unwrap_or_default();
+        let database = options.database_options(placement);
+        let member = stored_member(&database).unwrap_or_default();
+        let term = term_of(member.record.roster.epoch);
+        // Until the register names the last leader, the placement's first node answers for a missing record.
+        let should_lead = placement.nodes.first() == Some(&database.node);
+        let missing = (should_lead && database.backup.is_some()).then(unchecked);
         Found {
             id: member.id,
-            term: term_of(member.record.roster.epoch),
+            term,
+            damage: stored_damage(&database),
+            backup: self.read_backup(&database, term).or(missing),
             is_unfinished: self.0.join(UNFINISHED).exists(),
             has_data: fs::read_dir(&self.0).is_ok_and(|entries| entries.count() > 1),
             held: fs::read_to_string(self.0.join(HELD)).map_or(0, |text| text.parse().unwrap_or(1)),
             recounted: fs::metadata(&record).and_then(|file| file.modified()).ok(),
             stored,
+        }
+    }
+
+    /// None if the settings have changed, or the database has been open since.
+    fn read_backup(&self, options: &DatabaseOptions, term: u64) -> Option<BackupRecord> {
+        let settings = BackupSettings::of(options.backup.as_ref()?);
+        let bytes = fs::read(self.0.join(BACKUP)).ok()?;
+        let record: BackupRecord = serde_json::from_slice(&bytes).ok()?;
+        (record.settings == settings && record.term == term).then_some(record)
+    }
+
+    /// It needs no sync: if this is lost or torn, the next start checks the backup again.
+    pub fn note_backup(&self, record: &BackupRecord) {
+        if let Ok(bytes) = serde_json::to_vec(record) {
+            let _ = fs::write(self.0.join(BACKUP), bytes);
         }
     }
 

@@ -1,5 +1,7 @@
 //! The list of databases, and of this node's copies.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use super::{Placed, unknown_database};
@@ -9,6 +11,7 @@ use crate::engine::cluster::manager::report::Neighbour;
 use crate::engine::cluster::node::Cluster;
 use crate::engine::cluster::status::{describe, problem_of};
 use crate::engine::database::Database;
+use crate::engine::database::verdict::Finding;
 use crate::engine::state::lock;
 use crate::error::Result;
 use crate::net::discreet;
@@ -87,6 +90,10 @@ pub(crate) struct LocalCopies {
     pub in_use: Vec<Database>,
     /// The other ones that have held entries: name and number.
     pub holding: Vec<(String, usize)>,
+    /// The findings that no verdict of `in_use` shows, each with its database's name.
+    pub idle_findings: Vec<(String, Finding)>,
+    /// For the backups that this node is responsible for: whether each works, and its age.
+    pub backups: Vec<(bool, Option<Duration>)>,
 }
 
 impl Placed {
@@ -101,10 +108,17 @@ impl Placed {
             local.count += 1;
             local.open += usize::from(copy.open.is_some());
             let reports = || nodes.iter().filter_map(|node| node.copies.get(key));
-            let is_in_use =
-                || reports().any(|it| it.is_wanted) && !reports().any(|it| it.is_opening);
+            let is_in_use = copy.open.is_some()
+                && reports().any(|it| it.is_wanted)
+                && !reports().any(|it| it.is_opening);
+            for finding in copy.lasting_findings(is_in_use) {
+                local.idle_findings.push((name_in(key).into(), finding));
+            }
+            if let Some(record) = copy.backup_record() {
+                local.backups.push((record.finding.is_none(), record.age()));
+            }
             match &copy.open {
-                Some(open) if is_in_use() => local.in_use.push(open.hosted.database.clone()),
+                Some(open) if is_in_use => local.in_use.push(open.hosted.database.clone()),
                 _ if copy.held > 0 => local.holding.push((name_in(key).into(), copy.held)),
                 _ => {}
             }

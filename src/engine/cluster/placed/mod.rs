@@ -25,6 +25,7 @@
 //! | `handle` | starts a manager of its own for a single node, when that is first needed |
 //! | `folder` | a copy's files |
 //! | `copy`, `tender` | what is next for one copy; the loop that does it |
+//! | `idle_backup` | keeps closed databases backed up |
 //! | `locate` | from a client's name to an open copy, here or at another node |
 //! | `operations`, `dropping`, `fill` | create, move and prefer; drop and undrop; starting from other rows |
 //! | `mover`, `adopt` | carries out `manager::plan`; rebuilds the register from copies |
@@ -42,6 +43,7 @@ mod evidence;
 mod fill;
 mod folder;
 mod handle;
+mod idle_backup;
 mod listing;
 mod locate;
 mod mover;

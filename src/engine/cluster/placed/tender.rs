@@ -10,6 +10,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 use super::Placed;
 use super::copy::{LocalCopy, Step, Surroundings};
 use super::folder::{Folder, Found};
+use super::idle_backup::at_closing;
 use crate::background::{StopSignal, expect_databases};
 use crate::backup::incomplete::FINISH_TIMEOUT;
 use crate::codes;
@@ -64,6 +65,7 @@ impl Placed {
             tokio::select! {
                 _ = tick.tick() => {
                     due.clone_from(&tender.active);
+                    due.extend(self.request_backup_checks());
                     tender.close_after = self.close_after(&tender.active);
                     if ticks % LEASES_PER_SWEEP == 0 {
                         due.extend(lock(&self.copies).keys().cloned());
@@ -154,6 +156,7 @@ impl Placed {
                     lease: self.lease(),
                     close_after: tender.close_after,
                     is_alone: self.is_alone,
+                    has_backup: self.options.template.backup.is_some(),
                     may_begin_work: false,
                 };
                 copy.next_step(&around).or_else(|| {
@@ -270,13 +273,19 @@ impl Placed {
     /// Returns the copy's last report. Fails, after closing it, if the copy had failed.
     fn close(&self, key: &str, folder: &Folder, is_finished: bool) -> Result<CopyReport> {
         let hosted = self.open_copy(key);
-        self.with_copy(key, |copy| copy.open = None);
+        self.with_copy(key, LocalCopy::begin_closing);
         finish_placed_backup(&hosted.database, BACKUP_WAIT);
+        let backup = hosted.database.backup_record().map(at_closing);
+        // A duty may have arisen since the decision to close.
+        let is_finished = is_finished && !hosted.has_unfinished_duties();
         // A closed copy must go on saying that it holds something.
         let known = self.with_copy(key, |copy| copy.held);
         let held = hosted.database.held_commits().map_or(known, |held| held.len());
         let is_finished = is_finished && (held == known || folder.note_held(held).is_ok());
         self.hosted.close(&hosted);
+        if let Some(record) = &backup {
+            folder.note_backup(record);
+        }
         if is_finished {
             folder.mark_finished();
         }
@@ -291,6 +300,7 @@ impl Placed {
                 ..CopyReport::default()
             };
             copy.held = held;
+            copy.backup.closed(backup, last.term);
             copy.is_unfinished = !is_finished;
             if !is_finished {
                 copy.put_off();
