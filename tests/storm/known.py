@@ -21,12 +21,6 @@ FALSE_VERDICT = "false-verdict: all is well, but it is not true that "
 
 KNOWN_FAULTS = [
     KnownFault(
-        "an idle placed database is not backed up to a new location",
-        "relocate_backup",
-        "placed",
-        FALSE_VERDICT + "the new backup restores: BACKUP_EMPTY",
-    ),
-    KnownFault(
         "`if-empty` restores no placed database",
         "lose_everything",
         "placed",
@@ -43,18 +37,6 @@ KNOWN_FAULTS = [
         "lose_majority",
         "fourth_node backup",
         "stuck: waiting until the verdict is good: BACKUP_SUPERSEDED",
-    ),
-    KnownFault(
-        "a database that closes forgets the damage that `verify` has found",
-        "postpone_repair",
-        "",
-        FALSE_VERDICT + "the damage is gone: TIMEOUT",
-    ),
-    KnownFault(
-        "a lock never expires while its database keeps closing",
-        "abandon_lock",
-        "placed",
-        "stuck: waiting until the lock expires: LOCK_HELD",
     ),
     KnownFault(
         "an ordinary purge stops the mirror",

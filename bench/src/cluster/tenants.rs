@@ -22,6 +22,7 @@ struct Fleet {
     nodes: Vec<Node>,
     addresses: Vec<SocketAddr>,
     dir: TempDir,
+    has_backup: bool,
 }
 
 fn send(address: SocketAddr, line: &str, body: &str) -> Result<String> {
@@ -33,9 +34,10 @@ fn send(address: SocketAddr, line: &str, body: &str) -> Result<String> {
 }
 
 impl Fleet {
-    fn start(settings: &Settings, nodes: usize) -> Result<Fleet> {
+    fn start(settings: &Settings, nodes: usize, has_backup: bool) -> Result<Fleet> {
         let addresses = (0..nodes).map(|_| free_address()).collect::<Result<_>>()?;
-        let mut fleet = Fleet { nodes: Vec::new(), addresses, dir: settings.fresh_dir()? };
+        let dir = settings.fresh_dir()?;
+        let mut fleet = Fleet { nodes: Vec::new(), addresses, dir, has_backup };
         fleet.spawn(settings)?;
         fleet.wait("a cluster", |_| true)?;
         Ok(fleet)
@@ -51,7 +53,11 @@ impl Fleet {
         for (i, address) in self.addresses.iter().enumerate() {
             let dir = self.dir.path().join(i.to_string());
             std::fs::create_dir_all(&dir)?;
-            let config = format!("[node]\nname = '{i}'\n[cluster]\nmembers = {{ {members} }}\n");
+            let mut config =
+                format!("[node]\nname = '{i}'\n[cluster]\nmembers = {{ {members} }}\n");
+            if self.has_backup {
+                config += &format!("[backup]\nto = {:?}\n", self.dir.path().join("backups"));
+            }
             self.nodes.push(Node::spawn_at(*address, settings, &dir, Some(&config))?);
         }
         Ok(())
@@ -149,9 +155,9 @@ fn publish_times(settings: &Settings, what: &str, times: &[f64], open_write: f64
     row.publish(settings)
 }
 
-/// Creating them, leaving them idle, and starting all nodes again.
+/// Creating them, leaving them idle, and starting all nodes again. Each has a backup in a folder.
 pub fn thousands(settings: &Settings, tenants: usize) -> Result<()> {
-    let mut fleet = Fleet::start(settings, 6)?;
+    let mut fleet = Fleet::start(settings, 6, true)?;
     let (samples, all) = (SAMPLES.min(tenants), count(tenants as f64));
     let began = Instant::now();
     in_parallel(0..tenants - samples, |tenant| fleet.create(tenant))?;
@@ -179,7 +185,7 @@ pub fn thousands(settings: &Settings, tenants: usize) -> Result<()> {
     let memory = |field| fleet.of_each(|node| node.process.memory(field)).map(|all| largest(&all));
     let row = Row {
         what: format!(
-            "cluster: {all} idle placed databases, the most of six nodes, {}",
+            "cluster: {all} idle placed databases with backups, the most of six nodes, {}",
             settings.sync_label()
         ),
         ours: format!(
@@ -215,7 +221,7 @@ pub fn thousands(settings: &Settings, tenants: usize) -> Result<()> {
 fn cost_of_a_node(settings: &Settings, nodes: usize) -> Result<[f64; 2]> {
     const TENANTS: usize = 60;
     const WRITES_PER_SECOND: u32 = 400;
-    let fleet = Fleet::start(settings, nodes)?;
+    let fleet = Fleet::start(settings, nodes, false)?;
     (0..TENANTS).try_for_each(|tenant| fleet.create(tenant))?;
     fleet.wait("all are in place", |placed| placed["moving"] == 0)?;
     let writes = (10.0 * settings.duration().as_secs_f64() * f64::from(WRITES_PER_SECOND)) as usize;
