@@ -129,6 +129,12 @@ impl Archive {
         Ok(Box::new(BufReader::new(zstd::Decoder::new(packed).map_err(failed)?)))
     }
 
+    /// Checks an object's checksum.
+    pub(super) fn read_to_end(&self, name: &str) -> Result<()> {
+        let read = io::copy(&mut self.get(name)?, &mut io::sink());
+        read.map(drop).map_err(|error| self.read_failed(name, error))
+    }
+
     /// A failure of the store stays what it is. All other errors of a reader show damage.
     pub(super) fn read_failed(&self, name: &str, error: io::Error) -> Error {
         error.downcast().unwrap_or_else(|error: io::Error| self.damaged(name, error))
@@ -137,7 +143,7 @@ impl Archive {
     pub(super) fn damaged(&self, name: &str, why: impl Display) -> Error {
         Error::corrupt(codes::BACKUP_DAMAGED, format!("{}/{name} is damaged: {why}", self.place))
             .hint(
-                "earlier points in time can still be restored; move the damaged object away, and \
+                "points in time that do not need it can still be restored; move the damaged object away, and \
                 restart the leader or its `backup --follow`, which stores the rows again",
             )
     }

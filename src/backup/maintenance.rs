@@ -15,7 +15,7 @@ use super::incomplete::ensure_running;
 use super::name::{BranchId, DatabaseId, NoteName, SnapshotName, epoch_at};
 use super::notes::Begun;
 use super::origin::{LogSlice, Origin, Progress, ReadRequest};
-use super::retention::{Periods, Retention, begun_notes, start_of};
+use super::retention::{CheckedSnapshots, Periods, Retention, begun_notes, start_of};
 use super::scratch::{Scratch, scratch_failed};
 use super::segment::SegmentWriter;
 use super::survey::read_branches;
@@ -157,6 +157,7 @@ struct RoundState {
     is_refused: bool,
     /// The backup's last activity, and since when the store has refused to go beyond it.
     stalled: Option<(Timestamp, Instant)>,
+    checked: CheckedSnapshots,
     failure: Option<String>,
 }
 
@@ -308,7 +309,7 @@ impl Round<'_> {
         let longest = Periods::read(archive, &begun_notes(listing))?.longest();
         self.state.period = self.state.period.max(longest);
         let Some(period) = self.state.period else { return Ok(false) };
-        let expired = retention.expired(start_of(period, now))?;
+        let expired = self.state.checked.expired(archive, &retention, start_of(period, now))?;
         if expired.names.is_empty() {
             return Ok(false);
         }

@@ -246,7 +246,7 @@ impl Catalog {
 }
 
 /// The key has opened a segment of the catalog, so an object that rejects it has a damaged header.
-fn is_damage(error: &Error) -> bool {
+pub(super) fn is_damage(error: &Error) -> bool {
     error.kind() == Kind::Corrupt || error.code() == codes::BACKUP_KEY
 }
 

@@ -9,6 +9,7 @@
 //!   that has an unexpired object.
 //! - The period ends at the earliest of three times: the caller's, the newest object's and the last commit's. So one
 //!   wrong clock expires nothing.
+//! - A snapshot stays until the one that replaces it has been read back intact.
 //! - Expiry needs no upload, and leaves a whole backup behind wherever it stops.
 //!
 //! # What is left out
@@ -16,14 +17,15 @@
 //! A local folder has the node's clock, so a commit under a wrong clock can expire it early. A `closed` note is never
 //! deleted, because the writer of its epoch may still run.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::archive::Archive;
 use super::history::{History, Listing, Stored};
-use super::name::{BranchId, NoteKind, NoteName};
+use super::name::{BranchId, NoteKind, NoteName, SnapshotName};
 use super::notes::Begun;
 use super::origin::Progress;
+use super::restore::is_damage;
 use super::standing::Branch;
 use super::survey::Survey;
 use crate::change::{Lineage, Timestamp};
@@ -159,6 +161,18 @@ impl Retention<'_> {
         needed
     }
 
+    /// The snapshots that make earlier ones unnecessary from `cutoff` on.
+    fn replacing_snapshots(&self, cutoff: Timestamp) -> Result<Vec<SnapshotName>> {
+        let mut names = Vec::new();
+        for lineage in self.kept_lineages(cutoff)? {
+            let history = History::of(self.listing, &lineage);
+            let base = history.base_at(cutoff);
+            let later = history.ranges.iter().flat_map(|range| &range.snapshots).skip(1);
+            names.extend(later.map(|it| it.name).filter(|name| Some(name.version) == base));
+        }
+        Ok(names)
+    }
+
     /// The objects that were stored by `cutoff`, and that no later point in time needs.
     pub fn expired(&self, cutoff: Timestamp) -> Result<Expired> {
         let lineages = self.kept_lineages(cutoff)?;
@@ -196,6 +210,52 @@ impl Retention<'_> {
     }
 }
 
+/// Whether snapshots were intact when they were read back. An expiry that keeps failing reads each only once.
+#[derive(Clone, Default)]
+pub(super) struct CheckedSnapshots(BTreeMap<String, bool>);
+
+impl CheckedSnapshots {
+    /// Like [`Retention::expired`], but keeps what a restore needs in place of a damaged snapshot.
+    pub fn expired(
+        &mut self,
+        archive: &Archive,
+        retention: &Retention<'_>,
+        cutoff: Timestamp,
+    ) -> Result<Expired> {
+        let mut listing = retention.listing.clone();
+        self.0.retain(|name, _| listing.snapshots.iter().any(|it| it.name.to_string() == *name));
+        loop {
+            let retention = Retention { listing: &listing, ..*retention };
+            let mut damaged = Vec::new();
+            for snapshot in retention.replacing_snapshots(cutoff)? {
+                if !self.is_intact(archive, snapshot.to_string())? {
+                    damaged.push(snapshot);
+                }
+            }
+            if damaged.is_empty() {
+                return retention.expired(cutoff);
+            }
+            listing.snapshots.retain(|it| !damaged.contains(&it.name));
+        }
+    }
+
+    fn is_intact(&mut self, archive: &Archive, name: String) -> Result<bool> {
+        if let Some(known) = self.0.get(&name) {
+            return Ok(*known);
+        }
+        let is_intact = match archive.read_to_end(&name) {
+            Ok(()) => true,
+            Err(error) if is_damage(&error) => {
+                tracing::warn!("keeping an earlier snapshot: {}", error.message());
+                false
+            }
+            Err(error) => return Err(error),
+        };
+        self.0.insert(name, is_intact);
+        Ok(is_intact)
+    }
+}
+
 /// Whether a later epoch of `lineage` has begun with all commits of `branch`.
 fn continues(lineage: &Lineage, branch: &Branch) -> bool {
     lineage
@@ -222,7 +282,7 @@ impl Shortening {
         let periods = Periods::read(&archive, &begun_notes(&listing))?;
         let retention = Retention { listing: &listing, branches: &branches, writer: None };
         let cutoff = start_of(keep_for, now.min(retention.last_activity()));
-        let expired = retention.expired(cutoff)?;
+        let expired = CheckedSnapshots::default().expired(&archive, &retention, cutoff)?;
 
         let in_force = periods.longest();
         let deleted: BTreeSet<&String> = expired.names.iter().collect();

@@ -31,6 +31,9 @@ fn a_damaged_snapshot_is_reported_and_an_earlier_one_replaces_it() {
     // Damage in the header looks like another key.
     damage(1, 12);
     assert_eq!(written_by(&restore), exported(&node));
+    succeed(&format!("backup expire {} {key} --keep-for 1ms --yes", place.display()));
+    back_up(&node, &place, &format!("{key} --keep-for 1ms"));
+    assert_eq!(written_by(&restore), exported(&node));
     damage(0, 200);
     assert!(run(&to("two.db")).1.contains("BACKUP_DAMAGED") && !site.path("two.db").exists());
 }
