@@ -31,7 +31,7 @@ STEPS = 6
 FIXED = [
     "readers backup queue locks websocket: undo_delete+twice adopt_edit vacuum+kill restore_past",
     "leader concurrent copy_file secure: adopt_edit+isolate rotate_secrets migrate+kill+twice clone_disk",
-    "quorum placed fourth_node concurrent backup locks spanning: move undo_delete+kill watch+flap drop_by_mistake",
+    "quorum placed fourth_node concurrent backup locks spanning: move idle undo_delete+kill watch+flap drop_by_mistake",
     "relay backup bucket copy_file spanning: import_csv+stop replay_undone+twice lose_queue switch_format",
     "writers backup websocket: replay_conflict migrate+isolate adopt_edit undo_delete",
     "mirror backup copy_file secure: migrate+kill restart_application vacuum+pause move_application",

@@ -194,7 +194,7 @@ def break_backup(world):
     link.replace(location)
 
 
-@action("backup", alone=True)
+@action("backup !previous", alone=True)
 def relocate_backup(world):
     """The operator configures a new backup location during a quiet period."""
     if "placed" in world.setup:

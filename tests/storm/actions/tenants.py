@@ -77,7 +77,7 @@ def idle(world):
         retry(lambda: world.placement(DATABASE)["state"] == "closed", 5 * CLOSE_AFTER)
 
 
-@action("locks", commits="LockExpiry", alone=True)
+@action("locks !previous", commits="LockExpiry", alone=True)
 def abandon_lock(world):
     """The holder of a lock dies. Another machine asks for the lock now and then, as cron would."""
     name = world.unique("lock")
@@ -93,7 +93,7 @@ def abandon_lock(world):
     eventually("the lock expires", take_over)
 
 
-@action("placed", alone=True)
+@action("placed !previous", alone=True)
 def postpone_repair(world):
     """`verify` finds damage, and the operator repairs it only after a quiet period."""
     request = eventually("the file is edited", lambda: edit_file(world, world.leader))
