@@ -27,18 +27,6 @@ KNOWN_FAULTS = [
         FALSE_VERDICT + "the database is back: DATABASE_UNKNOWN",
     ),
     KnownFault(
-        "a reset undoes writes that only an added node has",
-        "lose_majority",
-        "fourth_node",
-        r"lost: request \d+ \(before the reset,",
-    ),
-    KnownFault(
-        "a reset undoes writes that only an added node and the backup have",
-        "lose_majority",
-        "fourth_node backup",
-        "stuck: waiting until the verdict is good: BACKUP_SUPERSEDED",
-    ),
-    KnownFault(
         "an ordinary purge stops the mirror",
         "nightly_job",
         "",

@@ -4,6 +4,7 @@ import re
 from contextlib import suppress
 
 from ledger import Failed, Outcome
+from waiting import eventually
 from world import DATABASE, at
 
 
@@ -23,6 +24,18 @@ def verdict_is_good(world):
     except Failed:
         return False
     return True
+
+
+def await_hint(world, node, pattern):
+    """Waits until the cluster's status at `node` gives a matching hint, and returns the match."""
+
+    def find():
+        text = world.command("cluster status", node.admin.url, allow=(0, 1)).text
+        if match := re.search(f"hint: .*{pattern}", text):
+            return match
+        raise Failed("NO_HINT", text)
+
+    return eventually(f"the cluster advises {pattern}", find)
 
 
 def leaders(statuses):

@@ -61,20 +61,48 @@ def lose_queue(world):
         world.queue.start()
 
 
-@action("quorum !placed", alone=True)
+def reset(world, node, *options):
+    if node.running:
+        node.stop()
+    world.insist("cluster reset", "-c", node.file, *options)
+
+
+@action("quorum", alone=True)
 def lose_majority(world):
-    """Two disks are lost. The last member survives with every write, and the operator resets the cluster."""
-    survivor = world.members[-1]
-    lost = world.members[:2]
-    for lagging in world.members[2:-1]:
+    """Two disks are lost. One survivor has every write, another may lag, and the operator follows the hints."""
+    holders = world.members
+    if "placed" in world.setup:
+        names = world.placement(DATABASE)["members"]
+        holders = [node for node in holders if node.name in names]
+    survivor = holders[-1]
+    lost = world.random.sample(world.others(survivor), 2)
+    for lagging in set(world.others(survivor)) - set(lost):
         lagging.kill()
     request = eventually("a write succeeds", lambda: write(world, survivor, "before the reset"))
     eventually("the survivor has the write", lambda: containing({request.id}, survivor.state(DATABASE)))
     for node in lost:
         node.lose_disk()
-    survivor.stop()
-    for node in world.members[2:]:
-        world.insist("cluster reset", "-c", node.file)
+    for node in lost:
+        node.start()
+
+    runbook.await_hint(world, survivor, "stop all nodes and run `syncline cluster reset` on each")
     for node in world.members:
+        reset(world, node)
+        # Version 0.3.0 forms a cluster from its configured members alone.
+        if "fourth_node" in world.setup:
+            node.program = world.program
+    late = None if "previous" in world.setup else world.random.choice([survivor, lost[0]])
+    early = world.others(late)
+    for node in world.random.sample(early, len(early)):
         time.sleep(world.random.uniform(0, LEASE))
         node.start()
+    if late in lost:
+        hint = runbook.await_hint(world, survivor, rf"`syncline cluster reset (--without {late.name})`")
+        reset(world, survivor, *hint[1].split())
+        survivor.start()
+        eventually("a write succeeds", lambda: write(world, survivor, "without the lost node"))
+    if late:
+        time.sleep(2 * LEASE)
+        late.start()
+    # This fails while a database is missing, or waits for the operator to accept a loss.
+    world.insist("cluster recover", survivor.admin.url)
