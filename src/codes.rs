@@ -212,6 +212,9 @@ codes! {
     BACKUP_UNAVAILABLE, retry: Yes,
         "the backup's folder or bucket cannot be used",
         "check the backup location, its free space, and the credentials";
+    BACKUP_UNLISTED, retry: No,
+        "a backup has a placed database that its list of databases lacks, so it may have been dropped",
+        "restore it with `syncline database create --from-backup`, or move its folder out of the location";
     BEHIND, retry: Yes,
         "this copy has not reached the requested position yet",
         "try again in a moment, or ask the writer";
@@ -311,7 +314,7 @@ codes! {
         "there is no such conflict",
         "`syncline conflicts list` shows the open conflicts";
     CONNECTIONS_FULL, retry: Yes,
-        "all connections of this node are busy",
+        "all connections of this node are busy, or this database has its share of them",
         "try again; use keep-alive";
     CONTENT_TYPE_REFUSED, retry: No,
         "text and form bodies are refused from web pages",
@@ -352,6 +355,9 @@ codes! {
     DATABASE_EXISTS, retry: No,
         "there is a database of this name already",
         "choose another name, or drop that database first";
+    DATABASE_FULL, retry: No,
+        "the write would grow the database past its `max_size`, and its transaction was rolled back",
+        "make room with DELETE or DROP, or raise `max_size`";
     DATABASE_IN_TRANSACTION, retry: Yes,
         "a prepared transaction depends on the database, so it is not dropped",
         "try again; if it lasts, see `syncline end transaction`";
@@ -1123,7 +1129,7 @@ codes! {
         "the storage failed, and this node is about to stop",
         "nothing of this was done; restart the node, or send it to another one";
     STREAMS_FULL, retry: Yes,
-        "this connection or node has too many open streams",
+        "this connection, database or node has too many open streams",
         "close streams that are not needed, and try again";
     STREAM_BUSY, retry: Yes,
         "another request uses this baton now",

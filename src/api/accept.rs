@@ -58,7 +58,7 @@ fn admit(
     let local = stream.local_addr().ok().map(|address| address.ip());
     // Nagle's algorithm would delay a response's last packet.
     let _ = stream.set_nodelay(true);
-    let Some(connection) = node.connections.admit(local, Some(peer)) else {
+    let Some(connection) = node.connections.admit(listener, local, Some(peer)) else {
         metrics::refused(codes::CONNECTIONS_FULL);
         let _ = stream.try_write(FULL);
         return;

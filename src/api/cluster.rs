@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | `GET /v1/cluster/channel`, as a WebSocket | carries another node's calls |
 //! | `GET /v1/cluster` | voters, leaders, epochs, how far each copy is, and what is wrong |
-//! | `POST /v1/cluster` | one change: `{"action": "add" \| "remove" \| "promote" \| "set" \| "prefer" \| "drain", …}` |
+//! | `POST /v1/cluster` | one change: `{"action": "add" \| "remove" \| "promote" \| "set" \| "prefer" \| "drain" \| …, …}` |
 
 use std::sync::Arc;
 
@@ -62,6 +62,16 @@ enum ClusterChange {
         node: String,
         #[serde(default)]
         undo: bool,
+    },
+    #[serde(rename = "plan-recovery")]
+    PlanRecovery,
+    Recover {
+        database: String,
+        node: String,
+        without: Vec<String>,
+    },
+    Forget {
+        database: String,
     },
 }
 
@@ -188,9 +198,15 @@ pub(super) async fn change(node: &Node, call: ApiRequest) -> ApiResult {
             cluster.prefer(database.as_deref(), &nodes).await?
         }
         Some(ClusterChange::Drain { node, undo }) => cluster.drain(&node, undo).await?,
+        Some(ClusterChange::PlanRecovery) => answer = json!(cluster.plan_recovery().await?),
+        Some(ClusterChange::Recover { database, node, without }) => {
+            answer["position"] =
+                cluster.recover(&database, &node, &without).await?.to_string().into();
+        }
+        Some(ClusterChange::Forget { database }) => cluster.forget_missing(&database).await?,
         None => {
             return Err(Error::invalid(codes::REQUEST_INVALID, "the body names no action")
-                .hint("the actions are add, remove, promote, set, prefer and drain"));
+                .hint("the actions are add, remove, promote, set, prefer, drain, plan-recovery, recover and forget"));
         }
     }
     Ok(reply::json(StatusCode::OK, &answer))

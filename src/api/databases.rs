@@ -2,7 +2,7 @@
 //!
 //! | request | does |
 //! | --- | --- |
-//! | `GET /v1/databases?prefix=&after=&limit=&dropped=` | lists a page; `next` is the `after` of the following one |
+//! | `GET /v1/databases?prefix=&after=&limit=&dropped=&sort=` | lists a page; `next` is the `after` of the following one |
 //! | `GET /v1/databases/{db}` | shows one |
 //! | `PUT /v1/databases/{db}` | creates it: `{"copies", "to", "from", "from_backup", "at"}`, all optional |
 //! | `DELETE /v1/databases/{db}` | drops it |
@@ -31,6 +31,25 @@ use crate::protocol::order::placement::is_key;
 
 const LARGEST_PAGE: usize = 1000;
 
+/// An order other than by name. Figures change between requests, so its pages are counted from the top.
+struct Sort {
+    figure: &'static str,
+    skipped: usize,
+}
+
+impl Sort {
+    fn of(sort: Option<&str>, after: &str) -> Result<Option<Sort>> {
+        let Some(sort) = sort else { return Ok(None) };
+        let invalid = |what: &str| Error::invalid(codes::QUERY_INVALID, what);
+        let figure = DatabaseEntry::FIGURES.into_iter().find(|figure| *figure == sort);
+        let figure = figure.ok_or_else(|| invalid("sort is size, writes or backup-age"))?;
+        let skipped = if after.is_empty() { Ok(0) } else { after.parse() };
+        let skipped =
+            skipped.map_err(|_| invalid("after is the `next` of a page with the same sort"))?;
+        Ok(Some(Sort { figure, skipped }))
+    }
+}
+
 pub(super) async fn list(node: &Node, call: &ApiRequest) -> ApiResult {
     let uri = &call.head.uri;
     let (prefix, after) =
@@ -39,6 +58,8 @@ pub(super) async fn list(node: &Node, call: &ApiRequest) -> ApiResult {
     let limit = limit.filter(|limit| (1..=LARGEST_PAGE).contains(limit)).ok_or_else(|| {
         Error::invalid(codes::QUERY_INVALID, format!("limit is a number from 1 to {LARGEST_PAGE}"))
     })?;
+    let sort = Sort::of(query(uri, "sort").as_deref(), &after)?;
+    let (after, listed) = if sort.is_some() { ("", usize::MAX) } else { (&*after, limit + 1) };
     let is_dropped = flag(uri, "dropped")?;
     let may_see = |name: &str| call.principal.on(name).has(Scopes::ALL);
 
@@ -50,14 +71,14 @@ pub(super) async fn list(node: &Node, call: &ApiRequest) -> ApiResult {
     if let Some(placed) = node.placed.get() {
         page = placed.list(&ListQuery {
             prefix: &prefix,
-            after: &after,
-            limit: limit + 1,
+            after,
+            limit: listed,
             is_dropped,
             may_see: &may_see,
         });
     }
     let is_listed = |name: &&String| {
-        !is_dropped && name.starts_with(&*prefix) && name.as_str() > &*after && may_see(name)
+        !is_dropped && name.starts_with(&*prefix) && name.as_str() > after && may_see(name)
     };
     page.extend(
         node.databases
@@ -67,7 +88,16 @@ pub(super) async fn list(node: &Node, call: &ApiRequest) -> ApiResult {
             .map(|name| (name.clone(), configured(node, name))),
     );
     page.sort_by(|(a, _), (b, _)| a.cmp(b));
-    let next = (page.len() > limit).then(|| page[limit - 1].0.clone());
+    page.truncate(listed);
+    node.placed.add_usage(&node.databases, &mut page).await;
+    let next = match sort {
+        None => (page.len() > limit).then(|| page[limit - 1].0.clone()),
+        Some(Sort { figure, skipped }) => {
+            page.sort_by_key(|(_, entry)| entry.rank_by(figure));
+            page.drain(..skipped.min(page.len()));
+            (page.len() > limit).then(|| (skipped + limit).to_string())
+        }
+    };
     let databases: Vec<_> = page.into_iter().take(limit).map(|(_, entry)| entry).collect();
     Ok(reply::json(
         StatusCode::OK,

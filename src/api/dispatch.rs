@@ -117,6 +117,7 @@ async fn handle(
     match found {
         RouteLookup::Matched(matched) => {
             authorize(node, &matched, &principal)?;
+            node.admit_request(&matched, &principal, connection)?;
             let connection = connection.clone();
             let call = ApiRequest { head, body, principal, connection };
             match matched.route.audited() {

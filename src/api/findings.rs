@@ -10,12 +10,16 @@ use super::http::tls::Tls;
 use super::node::Node;
 use crate::engine::{Grade, Verdict};
 
-pub(super) fn node_verdict(node: &Node) -> Verdict {
+/// `may_see_all` is false for a caller that must not learn the names of other databases.
+pub(super) fn node_verdict(node: &Node, may_see_all: bool) -> Verdict {
     let mut verdict = Verdict::default();
     if let Some(cluster) = node.placed.cluster() {
         cluster.judge_disk(&mut verdict);
     }
     judge_server(node, &mut verdict);
+    if may_see_all && let Some(placed) = node.placed.get() {
+        placed.judge_fleet_backup(&mut verdict);
+    }
     verdict
 }
 

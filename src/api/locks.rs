@@ -14,6 +14,7 @@ use super::http::connection::ServerStage;
 use super::http::handler::ApiRequest;
 use super::http::params::{query, segment};
 use super::http::reply::{self, ApiResult, Response};
+use super::http::shares::Priority;
 use super::node::Node;
 use crate::codes;
 use crate::engine::{Database, Fence, Lock, LockOutcome, duration};
@@ -36,7 +37,7 @@ pub(super) async fn acquire(
     item: &str,
     call: ApiRequest,
 ) -> ApiResult {
-    let ApiRequest { head, body, principal, .. } = call;
+    let ApiRequest { head, body, principal, connection } = call;
     let body = read(&node.limits, &head.headers, body, 4096).await?;
     let asked: LockBody = serde_json::from_slice(&body.bytes).map_err(|error| {
         Error::invalid(
@@ -52,6 +53,9 @@ pub(super) async fn acquire(
     if wait > LONGEST_WAIT {
         return Err(Error::invalid(codes::LOCK_INVALID, "a request waits 10 minutes at most")
             .hint("ask again after that"));
+    }
+    if !wait.is_zero() {
+        node.claim_connection(&database.options().name, Priority::Waiting, &connection)?;
     }
     let (name, began, mut stage) = (segment(item), Instant::now(), node.stage.clone());
     let outcome = tokio::select! {

@@ -18,13 +18,13 @@ use super::accept::accept;
 use super::admin::history::Histories;
 use super::auth::audit::Audit;
 use super::auth::guard::{Logins, RequestGuard};
+use super::budget::Budget;
 use super::feed::FeedPermits;
 use super::forward::Forwarder;
 use super::gateway::Gateway;
 use super::hrana::Streams;
 use super::http::connection::{Connections, ServerStage};
 use super::http::limits::HttpLimits;
-use super::http::open_files::connections_that_fit;
 use super::http::routes::Listener;
 use super::http::tls::Tls;
 use super::metrics;
@@ -209,7 +209,7 @@ impl Server {
             }
             None => None,
         };
-        let fit = connections_that_fit(self.databases.len());
+        let budget = Budget::new(&self.limits, self.databases.len());
         let as_endpoint =
             |(name, database): (&String, _)| (name.clone(), Arc::new(Gateway::of(database)));
         let guard = RequestGuard::new(&self.advertise, &self.hosts, &self.origins)
@@ -229,7 +229,8 @@ impl Server {
             databases,
             default,
             opening: self.opening,
-            connections: Connections::new(self.limits.connections.min(fit)),
+            connections: Connections::new(budget.sockets()),
+            budget,
             streams: Arc::new(Streams::new(self.limits.streams, self.limits.stream_idle)),
             uploads: Default::default(),
             snapshots: Arc::new(Semaphore::new(SNAPSHOTS)),

@@ -30,6 +30,7 @@
 //! | `origin`, `remote`, `export` | what a backup asks of a node; the same over HTTP; a database file as a response |
 //! | `shipper`, `maintenance` | stores new commits; takes snapshots, merges and expires |
 //! | `restore`, `verify`, `revert` | builds a moment; checks all of them; brings a running database back to one |
+//! | `fleet` | the backups of several databases together |
 //! | `later` | the commits that such a restore undoes |
 //!
 //! # What is left out
@@ -42,6 +43,7 @@ mod catalog;
 mod cipher;
 mod claims;
 pub(crate) mod export;
+pub(crate) mod fleet;
 mod history;
 pub(crate) mod incomplete;
 pub(crate) mod later;

@@ -94,6 +94,12 @@ impl RemoteNode {
         if status.is_success() { Ok(body) } else { Err(refusal(node, status, body)) }
     }
 
+    /// Whether the node, or its cluster, serves this database. Opens no copy.
+    pub fn serves(&self, name: &str, silence: Duration) -> bool {
+        let path = format!("/ready?database={name}&any_copy=true");
+        self.send_once(&Method::GET, &path, &Bytes::new(), silence).is_ok()
+    }
+
     fn call<T: DeserializeOwned>(&self, call: &BackupCall) -> Result<T> {
         let body = self.send(&Method::POST, "/v1/backup", &encode(call))?;
         let mut bytes = Vec::new();

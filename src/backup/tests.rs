@@ -174,6 +174,10 @@ impl FaultyPlace {
 }
 
 impl Objects for FaultyPlace {
+    fn folders(&self) -> Result<std::collections::BTreeSet<String>> {
+        unreachable!("it holds one database")
+    }
+
     /// It gives every name twice.
     fn list(&self, prefix: &str) -> Result<Vec<Listed>> {
         let objects = self.request(|objects| objects.clone())?;

@@ -44,6 +44,8 @@ capabilities! {
     PlacedDatabases = 1,
     /// Many writers judge a transaction as a whole, by what its writer had seen.
     TransactionRules = 2,
+    /// The register's records about all databases together, such as the plan of a restore.
+    FleetRecords = 3,
 }
 
 /// A set of capabilities. It keeps those of later releases, which this program does not know.

@@ -33,6 +33,10 @@ pub(crate) fn is_system_table(name: &str) -> bool {
     SYSTEM_TABLES.iter().any(|known| known.eq_ignore_ascii_case(name))
 }
 
+/// The tables of two-phase commit, at a participant and at the decider.
+pub(crate) const PREPARED: &str = "syncline_prepared";
+pub(crate) const DECISIONS: &str = "syncline_decisions";
+
 /// The first column of a table whose rowid is replicated.
 pub(crate) const ROWID: &str = "syncline_rowid";
 

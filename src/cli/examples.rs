@@ -295,9 +295,20 @@ const ROWS: &[Row] = &[
         )],
     },
     Row {
+        command: "cluster recover",
+        address: ADMIN,
+        examples: &[
+            ("Show what may be lost, and change nothing", "http://127.0.0.1:8079"),
+            ("Continue with the copies that are left", "http://127.0.0.1:8079 --accept-loss"),
+        ],
+    },
+    Row {
         command: "cluster reset",
         address: OFFLINE,
-        examples: &[("Clear the cluster state of a stopped node", "-c syncline.toml")],
+        examples: &[
+            ("Clear the cluster state of a stopped node", "-c syncline.toml"),
+            ("Form the cluster again without the lost node d", "-c syncline.toml --without d"),
+        ],
     },
     Row {
         command: "promote",

@@ -287,18 +287,22 @@ async fn open(
         })
         .collect();
     let data_dir = config.node.data_dir.clone();
+    let alone = cluster.is_none().then(|| config.placed_options(advertise));
     let done = tokio::task::spawn_blocking(move || {
         std::fs::create_dir_all(&data_dir).map_err(|e| data_dir_failed(&data_dir, &e))?;
+        if let Some(placed) = &alone {
+            placed.begin_restore_alone().map_err(Failure::at_start)?;
+        }
         for (options, cluster) in all {
             let database = match cluster {
                 Some(cluster) => cluster.open(options),
                 None => open_with_retry(&options),
             };
             if opened.send(database.map_err(Failure::at_start)?).is_err() {
-                break;
+                return Ok(());
             }
         }
-        Ok(())
+        alone.map_or(Ok(()), |placed| placed.finish_restore_alone().map_err(Failure::at_start))
     });
     done.await.map_err(|e| Failure::new(Exit::Storage, codes::OPEN_FAILED, &e.to_string(), ""))?
 }

@@ -307,6 +307,11 @@ impl Client {
         self.or_too_old(self.post("/v1/cluster", change).await).await
     }
 
+    pub(crate) async fn plan_recovery(&self) -> Result<crate::engine::RecoveryPlan> {
+        let request = serde_json::json!({"action": "plan-recovery"});
+        self.or_too_old(self.post("/v1/cluster", request).await).await
+    }
+
     /// Takes the follower with this member id off the leader's list.
     pub async fn remove_follower(
         &self,

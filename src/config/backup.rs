@@ -47,20 +47,28 @@ pub(super) fn fill_defaults(written: &mut RawConfig, name: &str) {
 /// `[backup]` by itself, for the databases that are created at run time.
 pub(super) fn of_node(read: &mut SettingReader<'_>) -> Option<BackupOptions> {
     let known_problems = read.problems.len();
-    // Only configured databases use it, so here it is only validated.
+    // `node_source` reads it, so here it is only validated.
     location(read, node_key(keys::BACKUP_RESTORE_FROM));
     let options = location(read, keys::NODE_BACKUP_TO).map(|to| BackupOptions {
         to,
         every: read.get(node_key(keys::BACKUP_EVERY)),
         keep_for: read.get(node_key(keys::BACKUP_KEEP_FOR)),
         key_file: key_file(read, node_key(keys::BACKUP_KEY_FILE)),
-        restore_if_empty: false,
+        restore_if_empty: read.written.text(node_key(keys::BACKUP_RESTORE)) == Some("if-empty"),
     });
     // A configured database has reported the same problems.
     if known_problems > 0 {
         read.problems.truncate(known_problems);
     }
     options
+}
+
+/// The parent of the backups from which placed databases start.
+pub(super) fn node_source(written: &RawConfig) -> Option<RestoreSource> {
+    Some(RestoreSource {
+        location: written.text(node_key(keys::BACKUP_RESTORE_FROM))?.into(),
+        key_file: written.text(node_key(keys::BACKUP_KEY_FILE)).map(PathBuf::from),
+    })
 }
 
 pub(super) fn of_database(read: &mut SettingReader<'_>) -> Option<BackupOptions> {
@@ -98,7 +106,7 @@ fn key_file(read: &mut SettingReader<'_>, key: &str) -> Option<PathBuf> {
     read.written.is_explicit(&key).then(|| read.file(&key))
 }
 
-pub(super) fn check(databases: &[Database]) -> Vec<Error> {
+pub(super) fn check(databases: &[Database], written: &RawConfig) -> Vec<Error> {
     let sources = databases.iter().flat_map(|database| &database.restore_from);
     let sources: Vec<PathBuf> = sources.filter_map(|it| Place::identity(&it.location)).collect();
     let mut found = Vec::new();
@@ -131,6 +139,15 @@ pub(super) fn check(databases: &[Database]) -> Vec<Error> {
                  replace restore_from with restore = \"if-empty\"",
             ));
         }
+    }
+    let parent = |key| Place::identity(written.text(node_key(key))?);
+    if found.is_empty()
+        && parent(keys::BACKUP_TO).is_some_and(|to| Some(to) == parent(keys::BACKUP_RESTORE_FROM))
+    {
+        let message =
+            "backup.restore_from must only be read, but is the same location as backup.to";
+        let conflict = Error::invalid(codes::CONFIG_CONFLICT, message);
+        found.push(conflict.hint("for a drill or a clone, remove or change `to`"));
     }
     found
 }

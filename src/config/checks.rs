@@ -166,7 +166,7 @@ pub(super) fn relations(config: &Config) -> Vec<Error> {
     found.extend(same_address(config));
     found.extend(cluster::check(config));
     found.extend(mirror::check(config));
-    found.extend(backup::check(&config.databases));
+    found.extend(backup::check(&config.databases, &config.written));
     found.extend(missing_advertise(config));
     found.extend(two_defaults(config));
     for (i, database) in config.databases.iter().enumerate() {

@@ -133,8 +133,8 @@ declare_keys! {
         [] key("backup.every", Duration, None, "The default of each database's `backup.every`."),
         [] key("backup.keep_for", Duration, None, "The default of each database's `backup.keep_for`."),
         [] key("backup.key_file", Path, None, "The default of each database's `backup.key_file`."),
-        [] key("backup.restore", Choice(&["never", "if-empty"]), None, "The default of each database's `backup.restore`."),
-        [] key("backup.restore_from", Text, None, "Another node's `backup.to`. Each configured database takes its name below it as its `backup.restore_from`."),
+        [] key("backup.restore", Choice(&["never", "if-empty"]), None, "The default of each database's `backup.restore`. With `if-empty`, empty nodes also restore all placed databases."),
+        [] key("backup.restore_from", Text, None, "Another node's `backup.to`. Each configured database takes its name below it as its `backup.restore_from`, and the placed databases that it lists are restored too."),
     } with { admin_may_move: !read.written.is_explicit(ADMIN_LISTEN) }
 
     fn cluster(read) -> ClusterSection {
@@ -180,6 +180,7 @@ declare_keys! {
         [.transactions] key("template.transactions", Choice(&["serial", "concurrent"]), Some("serial"), "Like the key of the same name in `[databases.NAME]`."),
         [.foreign_keys TEMPLATE_FOREIGN_KEYS] key("template.foreign_keys", Bool, Some("true"), "Like the key of the same name in `[databases.NAME]`."),
         [.read_connections] key("template.read_connections", Count, Some("4"), "Like the key of the same name in `[databases.NAME]`."),
+        [.max_size] key("template.max_size", Size, None, "Like the key of the same name in `[databases.NAME]`. It applies to each database separately."),
         [.close_after] key("template.close_after", Duration, Some("1m"), "How long a database may be \
             idle before its copies are closed. The next request reopens them."),
         [.keep_open] key("template.keep_open", Count, Some("200"), "If clients use more databases than \
@@ -235,6 +236,8 @@ declare_keys! {
             reported that it supports the format, immediately, or never. See [upgrading](../upgrade.md)."),
         [.lease] key("databases.*.lease", Duration, Some("10s"), "How long the writer's lease lasts without renewal."),
         [.read_connections] key("databases.*.read_connections", Count, Some("4"), "Read connections, each with a thread."),
+        [.max_size] key("databases.*.max_size", Size, None, "How large the tables and indexes may grow. Past it, a write that needs \
+            more space fails with [`DATABASE_FULL`](databases.md#size). The same on every node. Default: no limit."),
         [MERGE_DEFAULT] key("databases.*.merge.default", Choice(&["last-writer", "versions"]), Some("last-writer"), "Under `writers`: the rule of columns that have none of their own."),
         [MERGE_COLUMNS] key("databases.*.merge.columns", Rules, None, "Under `writers`: `last-writer`, `versions`, `sum`, `max`, `min`, or SQL over `older` and `newer`."),
         [MERGE_TOGETHER] key("databases.*.merge.together", List, None, "Under `writers`: columns that win or lose as one, as `TABLE.COLUMN,COLUMN`. `TABLE.*` is the whole row."),

@@ -66,16 +66,21 @@ impl Config {
             readers: template.read_connections,
             log_keep_for: template.keep_for,
             log_keep_size: template.keep_size,
+            max_size: template.max_size,
             backup: template.backup.clone(),
+            restore_from: backup::node_source(&self.written),
             peers: self.peers.clone(),
             limits: self.limits.engine.clone(),
             ..DatabaseOptions::leader(&self.node.data_dir)
         };
+        let configured = self.databases.iter().filter(|it| it.managed || self.cluster.is_none());
         PlacedOptions {
+            configured: configured.map(|it| it.options(self, advertise, false)).collect(),
             template: options,
             copies: template.copies,
             close_after: template.close_after,
             keep_open: template.keep_open,
+            max_open: crate::api::copies_that_fit(self.databases.len()),
             keep_dropped: template.keep_dropped,
             replace_after: self
                 .cluster
@@ -142,6 +147,7 @@ impl Database {
             on_restore: self.on_restore,
             log_keep_for: self.keep_for,
             log_keep_size: self.keep_size,
+            max_size: self.max_size,
             reader_expiry: self.reader_expiry,
             lease: self.lease,
             take_over,

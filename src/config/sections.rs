@@ -80,6 +80,8 @@ pub struct Template {
     pub keep_for: Duration,
     /// How large it may grow.
     pub keep_size: u64,
+    /// The bytes of tables and indexes past which growth is refused.
+    pub max_size: Option<u64>,
     /// `[backup]`, if it names a place.
     pub backup: Option<engine::BackupOptions>,
 }
@@ -207,6 +209,8 @@ pub struct Database {
     pub keep_for: Duration,
     /// How large it may grow.
     pub keep_size: u64,
+    /// The bytes of tables and indexes past which growth is refused.
+    pub max_size: Option<u64>,
     /// How long a silent reader holds it back.
     pub reader_expiry: Duration,
     /// The duration of the writer's lease.

@@ -166,6 +166,14 @@ impl FromSetting for u64 {
     }
 }
 
+/// A size without a default.
+impl FromSetting for Option<u64> {
+    fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
+        read.written.get(key)?;
+        Some(u64::parse(read, key))
+    }
+}
+
 impl FromSetting for usize {
     fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
         if declared(key).kind == Kind::Size {

@@ -88,7 +88,7 @@ pub use cluster::{
 };
 pub(crate) use cluster::{
     ClusterCommand, ClusterReport, CreateRequest, FillSource, ListQuery, LocalCopies, Placed,
-    PlacedHandle, PlacedOptions,
+    PlacedHandle, PlacedOptions, RecoveryPlan, StrandedDatabase,
 };
 pub use coordination::locks::{Lock, LockOutcome};
 pub use coordination::spanning::{Coordinator, TransactionPart};

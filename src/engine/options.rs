@@ -338,6 +338,8 @@ pub struct DatabaseOptions {
     pub log_keep_for: Duration,
     /// How large the log may grow.
     pub log_keep_size: u64,
+    /// The bytes of tables and indexes past which growth is refused.
+    pub max_size: Option<u64>,
     /// How long a reader that was not seen holds the log back.
     pub reader_expiry: Duration,
     /// How long a writer's lease lasts.
@@ -394,6 +396,7 @@ impl DatabaseOptions {
             format_upgrade: FormatUpgrade::Auto,
             log_keep_for: Duration::from_secs(24 * 3600),
             log_keep_size: 10 << 30,
+            max_size: None,
             reader_expiry: Duration::from_secs(3600),
             lease: Duration::from_secs(10),
             take_over: false,

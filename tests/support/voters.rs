@@ -138,6 +138,20 @@ impl Voters {
             .collect()
     }
 
+    pub fn reset_command(&self, i: usize, options: &str) -> String {
+        let config = self.group.nodes[i].folder().join("syncline.toml");
+        format!("cluster reset -c {}{options}", config.display())
+    }
+
+    /// Kills the node, and runs `cluster reset`. Returns what that printed.
+    #[track_caller]
+    pub fn reset(&mut self, i: usize, options: &str) -> String {
+        self.kill(i);
+        let (exit, printed) = self.cli(i, &self.reset_command(i, options));
+        assert_eq!(exit, 0, "{printed}");
+        printed
+    }
+
     pub fn set_thin(&self, is_thin: bool) {
         for link in self.links.values() {
             link.is_thin.store(is_thin, Ordering::SeqCst);

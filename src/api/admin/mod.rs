@@ -61,7 +61,7 @@ pub(super) async fn status(node: &Node, call: &ApiRequest) -> ApiResult {
         databases.push(on_database(&database, |database| Ok(database.status())).await?);
     }
     let placed = placed::health(node, principal).await?;
-    let mut health = super::findings::node_verdict(node);
+    let mut health = super::findings::node_verdict(node, principal.everywhere().has(Scopes::ALL));
     placed.judge_idle(query_value(&call.head.uri, "database").as_deref(), &mut health);
     // A store of queues that does not open must not hide the databases' status. Its users report the error.
     let hosted_queues = super::queue::hosted(node, &databases, principal).await.unwrap_or_default();

@@ -1,11 +1,11 @@
 // All databases, a page at a time, with the buttons that create, drop and undrop one.
 //
-// The node sorts by name. Those with a problem are fetched one by one, and put in front of the first page.
+// The node sorts. In the order by name, those with a problem are fetched one by one, and put in front of the first page.
 
 import { Refusal, ask, of } from "./api.js";
 import { by, cells, el, list, mark, say, sayOrHide, show } from "./dom.js";
 import { sure } from "./held.js";
-import { count, number, time } from "./words.js";
+import { count, number, span, time } from "./words.js";
 
 const PAGE = 12;
 const MOST_PROBLEMS = 8;
@@ -25,6 +25,7 @@ export class DatabasesPanel {
     this.requests = 0;
     by("list-search").oninput = () => this.turnTo([]);
     by("list-dropped").onchange = () => this.turnTo([]);
+    by("list-sort").onchange = () => this.turnTo([]);
     by("list-previous").onclick = () => this.turnTo(this.trail.slice(0, -1));
     by("list-next").onclick = () => this.turnTo([...this.trail, this.next]);
     by("create-form").onsubmit = (event) => {
@@ -53,11 +54,12 @@ export class DatabasesPanel {
     const prefix = by("list-search").value.trim();
     const dropped = by("list-dropped").checked;
     const after = this.trail.length ? { after: this.trail.at(-1) } : {};
+    const sort = by("list-sort").value;
     let answer;
     let troubled = [];
     try {
-      answer = await page({ prefix, dropped, limit: PAGE, ...after });
-      if (!dropped && !this.trail.length) troubled = await this.troubled(prefix);
+      answer = await page({ prefix, dropped, limit: PAGE, ...after, ...(sort && { sort }) });
+      if (!dropped && !sort && !this.trail.length) troubled = await this.troubled(prefix);
     } catch (error) {
       if (!(error instanceof Refusal) || error.status === 401) throw error;
       if (request === this.requests) this.refused(error);
@@ -66,7 +68,7 @@ export class DatabasesPanel {
     // The operator has typed on meanwhile.
     if (request !== this.requests) return;
     const others = answer.databases.filter(({ name }) => !troubled.some((entry) => entry.name === name));
-    const entries = [...troubled, ...others].toSorted((a, b) => Boolean(b.problem) - Boolean(a.problem));
+    const entries = sort ? others : [...troubled, ...others].toSorted((a, b) => Boolean(b.problem) - Boolean(a.problem));
     this.next = answer.next;
     this.show(entries, { prefix, dropped });
   }
@@ -112,7 +114,7 @@ export class DatabasesPanel {
   }
 
   row(entry) {
-    const row = cells(["", "", "", "", ""]);
+    const row = cells(["", "", "", "", "n", "n", "n", ""]);
     const title = el(this.isHere(entry) ? "a" : "span", "", entry.name);
     if (this.isHere(entry)) title.href = `#${encodeURIComponent(entry.name)}`;
     else if (entry.state !== "dropped") title.title = "This node has no copy. The consoles of its nodes show it.";
@@ -124,7 +126,7 @@ export class DatabasesPanel {
     button.type = "button";
     mark(button, "aria-label", `${label} ${entry.name}`);
     button.onclick = () => (entry.state === "dropped" ? this.undrop(entry) : this.drop(entry));
-    row.cells[4].append(button);
+    row.lastElementChild.append(button);
     return row;
   }
 
@@ -178,7 +180,18 @@ function tell(level, text) {
   mark(by("list-result"), "data-level", level);
 }
 
-function fill(row, { state, problem, leader, nodes, members, pinned, dropped_at, kept_until }) {
+function bytes(size) {
+  if (size < 2 ** 20) return `${Math.ceil(size / 1024)} KiB`;
+  return size < 2 ** 30 ? `${(size / 2 ** 20).toFixed(1)} MiB` : `${(size / 2 ** 30).toFixed(1)} GiB`;
+}
+
+function backupAge({ backup, backup_age_ms }) {
+  if (backup_age_ms === null) return backup ? "unknown" : "–";
+  return backup_age_ms === 0 ? "up to date" : span(backup_age_ms);
+}
+
+function fill(row, entry) {
+  const { state, problem, leader, nodes, members, pinned, dropped_at, kept_until, size, writes_per_minute } = entry;
   const level = problem && state !== "unavailable" ? "warn" : LEVELS[state];
   say(row.cells[1], problem ? `${state}: ${problem}` : state);
   mark(row.cells[1], "class", level ? `tell ${level}` : "");
@@ -190,4 +203,7 @@ function fill(row, { state, problem, leader, nodes, members, pinned, dropped_at,
   const from = state === "moving" ? `${members.join(", ")} → ` : "";
   say(row.cells[2], leader ?? "–");
   say(row.cells[3], `${from}${nodes.join(", ")}${pinned ? " (pinned)" : ""}`);
+  say(row.cells[4], size === null ? "–" : bytes(size));
+  say(row.cells[5], writes_per_minute === null ? "–" : number(writes_per_minute));
+  say(row.cells[6], backupAge(entry));
 }

@@ -160,10 +160,11 @@ impl PipelineStream {
             let taken = node.streams.take(&baton.0, &database.options().key(), principal)?;
             return Ok(PipelineStream::Resumed(taken));
         }
+        let mut stream = node.streams.open(database, principal)?;
         if !closes {
-            node.streams.make_room()?;
+            node.streams.make_room(node.shared_streams(), &mut stream)?;
         }
-        Ok(PipelineStream::New(node.streams.open(database, principal)?))
+        Ok(PipelineStream::New(stream))
     }
 
     /// What to return to the forwarding node, unless a transaction ties the stream to this one.

@@ -23,6 +23,7 @@ use crate::api::http::body::read;
 use crate::api::http::handler::{ApiRequest, panicked};
 use crate::api::http::headers;
 use crate::api::http::reply::{self, ApiResult};
+use crate::api::http::shares::Priority;
 use crate::api::node::Node;
 use crate::codes;
 use crate::engine::{
@@ -101,11 +102,12 @@ fn ensure_may_write(principal: &Principal, name: &str) -> Result<()> {
 }
 
 pub(in crate::api) async fn answer(node: &Node, call: ApiRequest) -> ApiResult {
-    let ApiRequest { head, body, principal, .. } = call;
+    let ApiRequest { head, body, principal, connection } = call;
     let body = read(&node.limits, &head.headers, body, node.limits.body).await?;
     let TransactionBody { databases } = from_json(&body.bytes)?;
     for name in databases.keys() {
         ensure_may_write(&principal, name)?;
+        node.claim_connection(name, Priority::Normal, &connection)?;
         if !node.serves(name).await? {
             return Err(node.unknown(name, &principal));
         }

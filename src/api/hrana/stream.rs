@@ -15,6 +15,7 @@
 //!
 //! The number of streams is bounded. Some SDKs leave a stream open after each query, so a full table evicts the
 //! longest idle stream outside a transaction. A new stream is refused only if all are in use or in transactions.
+//! The same holds among the streams of a database that has reached its share.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::AtomicUsize;
@@ -27,6 +28,7 @@ use tokio::sync::Notify;
 use super::program::StoredSql;
 use crate::api::auth::principal::{Principal, SqlCaller};
 use crate::api::http::headers;
+use crate::api::http::shares::{Account, Claim, Priority, Shares};
 use crate::codes;
 use crate::engine::{Database, Rights, Session, StreamState};
 use crate::error::{Error, Kind, Result};
@@ -58,6 +60,8 @@ pub(in crate::api) struct SqlStream {
     principal: Principal,
     pub(super) place: StreamLocation,
     pub(super) texts: StoredSql,
+    /// Counts it against its database's share, if it outlives its request.
+    claim: Option<Claim>,
 }
 
 impl SqlStream {
@@ -136,11 +140,19 @@ pub(in crate::api) struct Streams {
     idle: Duration,
     max: usize,
     texts: Arc<AtomicUsize>,
+    shares: Shares,
 }
 
 impl Streams {
     pub fn new(max: usize, idle: Duration) -> Self {
-        Streams { table: Mutex::default(), filled: Notify::new(), idle, max, texts: Arc::default() }
+        Streams {
+            table: Mutex::default(),
+            filled: Notify::new(),
+            idle,
+            max,
+            texts: Arc::default(),
+            shares: Shares::default(),
+        }
     }
 
     fn table(&self) -> MutexGuard<'_, StreamTable> {
@@ -156,22 +168,30 @@ impl Streams {
             principal: principal.clone(),
             place: StreamLocation::Local(database.session()),
             texts: self.texts(),
+            claim: None,
         };
         stream.set_caller(principal, rights);
         Ok(stream)
     }
 
-    /// Makes sure that a stream that is about to be opened can be kept.
-    pub(super) fn make_room(&self) -> Result<()> {
+    /// Makes sure that a new stream can be kept. `shared` is how many the databases divide among them, if there are several.
+    pub(super) fn make_room(&self, shared: Option<usize>, stream: &mut SqlStream) -> Result<()> {
+        let claim = self.shares.claim(Account::of(&stream.database));
+        // The table may be full of abandoned streams, so every database can have an eighth, however few are free.
+        let is_over_share = shared.is_some_and(|shared| {
+            claim.held > shared / 8 && !claim.is_within_share(shared, Priority::Normal)
+        });
+        stream.claim = Some(claim);
         let evicted = {
             let mut table = self.table();
-            if table.slots.len() < self.max {
+            if table.slots.len() < self.max && !is_over_share {
                 return Ok(());
             }
-            table.evict()
+            table.evict(is_over_share.then_some(stream.database.as_str()))
         };
         evicted.map(drop).ok_or_else(|| {
-            Error::retry(codes::STREAMS_FULL, "all streams of this node are in use")
+            let owner = if is_over_share { "database" } else { "node" };
+            Error::retry(codes::STREAMS_FULL, format!("all streams of this {owner} are in use"))
                 .hint("try again; end transactions quickly, and close streams")
         })
     }
@@ -180,12 +200,14 @@ impl Streams {
     /// WebSocket, whose streams need no baton.
     pub(super) fn enter(
         self: &Arc<Self>,
+        shared: Option<usize>,
         database: &Database,
         principal: &Principal,
     ) -> Result<StreamGuard> {
-        self.make_room()?;
+        let mut stream = self.open(database, principal)?;
+        self.make_room(shared, &mut stream)?;
         let mut taken = self.reserve();
-        taken.stream = Some(Box::new(self.open(database, principal)?));
+        taken.stream = Some(Box::new(stream));
         Ok(taken)
     }
 
@@ -285,10 +307,13 @@ impl StreamTable {
         }
     }
 
-    /// The stream that idled longest outside any transaction.
-    fn evict(&mut self) -> Option<Box<SqlStream>> {
-        let disposable =
-            |place: &&_| idle(&self.slots, place).is_some_and(|stream| !stream.is_in_transaction());
+    /// The stream that idled longest outside any transaction, of one database or of any.
+    fn evict(&mut self, database: Option<&str>) -> Option<Box<SqlStream>> {
+        let disposable = |place: &&_| {
+            idle(&self.slots, place).is_some_and(|stream| {
+                !stream.is_in_transaction() && database.is_none_or(|key| key == stream.database)
+            })
+        };
         let (_, key) = self.order.iter().find(disposable)?;
         match self.slots.remove(key) {
             Some(Slot::Idle(stream, _)) => Some(stream),
@@ -412,8 +437,13 @@ mod tests {
             state: None,
         });
         let database = "main".to_owned();
-        let stream =
-            SqlStream { database, principal: principal.clone(), place, texts: streams.texts() };
+        let stream = SqlStream {
+            database,
+            principal: principal.clone(),
+            place,
+            texts: streams.texts(),
+            claim: None,
+        };
         let baton = streams.keep(Box::new(stream));
         let take = || streams.take(&baton, "main", &principal);
         let last_deadline = || streams.table().order.back().unwrap().0;

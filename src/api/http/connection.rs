@@ -7,6 +7,9 @@
 //! When all slots are taken, an idle connection is evicted, so that idle sockets cannot lock clients out. If all are
 //! busy, the new connection gets a 503.
 //!
+//! Each listener has its own slots, so clients cannot lock out operators or other nodes. While one database has more
+//! than half of them, the idle connections of other databases are evicted last.
+//!
 //! An evicted connection stays in the table until its socket is closed.
 
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -18,10 +21,15 @@ use std::time::Instant;
 use futures_util::future::BoxFuture;
 use tokio::sync::Notify;
 
+use super::routes::Listener;
+use super::shares::{Account, Claim, Counts};
+
 /// The value of `idle_since` while a request is being served.
 const BUSY: u64 = u64::MAX;
 /// Evicted connections that may still have their socket, above the limit.
 const MAX_CLOSING: usize = 128;
+/// Operators get an eighth as many slots as clients, but at least this many.
+const MIN_OPERATOR_SLOTS: usize = 32;
 
 pub(crate) struct ClientConnection {
     id: u64,
@@ -36,6 +44,11 @@ pub(crate) struct ClientConnection {
     upgraded: Mutex<Option<BoxFuture<'static, ()>>>,
     /// The address it came from.
     pub peer: Option<IpAddr>,
+    pub listener: Listener,
+    /// The database that it was last used for.
+    account: Mutex<Option<Account>>,
+    /// Held while it is busy.
+    claims: Mutex<Vec<Claim>>,
 }
 
 impl ClientConnection {
@@ -64,6 +77,25 @@ impl ClientConnection {
         self.upgraded.lock().expect("no panic while held").take()
     }
 
+    fn account(&self) -> MutexGuard<'_, Option<Account>> {
+        self.account.lock().expect("no panic while held")
+    }
+
+    fn claims(&self) -> MutexGuard<'_, Vec<Claim>> {
+        self.claims.lock().expect("no panic while held")
+    }
+
+    /// Keeps `claim` until the connection is idle again.
+    pub fn hold(&self, claim: Claim) {
+        self.claims().push(claim);
+    }
+
+    pub fn take_claim(&self, account: Account) -> Option<Claim> {
+        let mut claims = self.claims();
+        let index = claims.iter().position(|claim| claim.account == account)?;
+        Some(claims.swap_remove(index))
+    }
+
     fn is_busy(&self) -> bool {
         self.idle_since.load(Ordering::Relaxed) == BUSY
     }
@@ -74,6 +106,7 @@ pub(crate) struct Busy(Arc<ClientConnection>);
 
 impl Drop for Busy {
     fn drop(&mut self) {
+        self.0.claims().clear();
         self.0.idle_since.store(self.0.now(), Ordering::Relaxed);
     }
 }
@@ -81,13 +114,18 @@ impl Drop for Busy {
 /// All connections of a node.
 pub(crate) struct Connections {
     began: Instant,
-    max: usize,
-    open: Mutex<ConnectionTable>,
+    clients: Mutex<ConnectionTable>,
+    operators: Mutex<ConnectionTable>,
+    peers: Mutex<ConnectionTable>,
 }
 
-/// The open connections and their eviction order.
+/// One listener's open connections and their eviction order.
 #[derive(Default)]
 struct ConnectionTable {
+    max: usize,
+    accounts: Counts,
+    /// The last account that had more than half of the slots.
+    largest: Option<Account>,
     last_id: u64,
     by_id: HashMap<u64, Arc<ClientConnection>>,
     /// Evicted, but not closed yet.
@@ -98,21 +136,61 @@ struct ConnectionTable {
 
 impl Connections {
     pub fn new(max: usize) -> Self {
-        Connections { began: Instant::now(), max: max.max(1), open: Mutex::default() }
+        let table =
+            |max: usize| Mutex::new(ConnectionTable { max: max.max(1), ..Default::default() });
+        Connections {
+            began: Instant::now(),
+            clients: table(max),
+            operators: table((max / 8).max(MIN_OPERATOR_SLOTS)),
+            peers: table(max),
+        }
     }
 
-    fn open(&self) -> MutexGuard<'_, ConnectionTable> {
-        self.open.lock().expect("no panic while held")
+    fn open(&self, listener: Listener) -> MutexGuard<'_, ConnectionTable> {
+        let table = match listener {
+            Listener::Clients => &self.clients,
+            Listener::Operators => &self.operators,
+            Listener::Peers => &self.peers,
+        };
+        table.lock().expect("no panic while held")
+    }
+
+    fn tables(&self) -> impl Iterator<Item = MutexGuard<'_, ConnectionTable>> {
+        [Listener::Clients, Listener::Operators, Listener::Peers]
+            .into_iter()
+            .map(|listener| self.open(listener))
+    }
+
+    /// Connections above a lower limit are evicted when the next client connects.
+    pub fn set_client_limit(&self, max: usize) {
+        self.open(Listener::Clients).max = max;
+    }
+
+    /// Notes which database a connection is used for.
+    pub fn assign(&self, connection: &ClientConnection, account: Account) {
+        let former = connection.account().replace(account);
+        if former == Some(account) {
+            return;
+        }
+        let mut open = self.open(connection.listener);
+        if let Some(former) = former {
+            open.accounts.remove(former);
+        }
+        open.accounts.add(account);
+        if open.accounts.of(account) > open.max / 2 {
+            open.largest = Some(account);
+        }
     }
 
     /// Takes a slot, evicting an idle connection if needed; `None` if all are busy.
     pub fn admit(
         &self,
+        listener: Listener,
         local: Option<IpAddr>,
         peer: Option<IpAddr>,
     ) -> Option<Arc<ClientConnection>> {
-        let mut open = self.open();
-        while open.by_id.len() - open.leaving.len() >= self.max {
+        let mut open = self.open(listener);
+        while open.by_id.len() - open.leaving.len() >= open.max {
             if open.leaving.len() >= MAX_CLOSING || !open.evict() {
                 return None;
             }
@@ -127,6 +205,9 @@ impl Connections {
             local,
             upgraded: Mutex::default(),
             peer,
+            listener,
+            account: Mutex::default(),
+            claims: Mutex::default(),
         });
         open.by_id.insert(connection.id, connection.clone());
         open.queue.push_back((connection.id, now));
@@ -135,7 +216,7 @@ impl Connections {
 
     /// Evicts an idle connection; false if all are busy.
     pub fn make_room(&self) -> bool {
-        self.open().evict()
+        self.tables().any(|mut table| table.evict())
     }
 
     /// Whether an evicted connection must close. One that became busy meanwhile stays, above the limit, until the
@@ -144,7 +225,7 @@ impl Connections {
         if !connection.is_busy() {
             return true;
         }
-        let mut open = self.open();
+        let mut open = self.open(connection.listener);
         if open.leaving.remove(&connection.id) {
             open.queue.push_back((connection.id, BUSY));
         }
@@ -152,7 +233,10 @@ impl Connections {
     }
 
     pub fn leave(&self, connection: &ClientConnection) {
-        let mut open = self.open();
+        let mut open = self.open(connection.listener);
+        if let Some(account) = connection.account().take() {
+            open.accounts.remove(account);
+        }
         open.by_id.remove(&connection.id);
         open.leaving.remove(&connection.id);
         if open.queue.len() > 2 * open.by_id.len() + 64 {
@@ -162,26 +246,37 @@ impl Connections {
     }
 
     pub fn count(&self) -> usize {
-        self.open().by_id.len()
+        self.tables().map(|table| table.by_id.len()).sum()
     }
 
     /// Tells every connection that the stage has changed.
     pub fn notify_all(&self) {
-        for connection in self.open().by_id.values() {
-            connection.notify.notify_one();
+        for table in self.tables() {
+            for connection in table.by_id.values() {
+                connection.notify.notify_one();
+            }
         }
     }
 }
 
 impl ConnectionTable {
+    fn evict(&mut self) -> bool {
+        let largest = self.largest.filter(|account| self.accounts.of(*account) > self.max / 2);
+        (largest.is_some() && self.evict_among(largest)) || self.evict_among(None)
+    }
+
     /// Second-chance eviction: notifies the first connection that has idled since it was queued. This takes a step or
     /// two on average; searching for the longest idle one would scan all of them during a flood.
-    fn evict(&mut self) -> bool {
+    ///
+    /// With `only`, it spares the connections of all other databases.
+    fn evict_among(&mut self, only: Option<Account>) -> bool {
         for _ in 0..2 * self.queue.len() {
             let Some((id, seen)) = self.queue.pop_front() else { return false };
             let Some(connection) = self.by_id.get(&id) else { continue };
             let idle_since = connection.idle_since.load(Ordering::Relaxed);
-            if idle_since == BUSY || idle_since != seen {
+            let is_spared =
+                || only.is_some_and(|only| connection.account().is_some_and(|own| own != only));
+            if idle_since == BUSY || idle_since != seen || is_spared() {
                 self.queue.push_back((id, idle_since));
                 continue;
             }
@@ -212,11 +307,11 @@ mod tests {
     #[test]
     fn one_that_did_nothing_makes_room() {
         let connections = Connections::new(2);
-        let admit = || connections.admit(None, None);
+        let admit = || connections.admit(Listener::Clients, None, None);
         let (first, second) = (admit().unwrap(), admit().unwrap());
         first.idle_since.store(10, Ordering::Relaxed);
         let third = admit().unwrap();
-        let leaving = || connections.open().leaving.clone();
+        let leaving = || connections.open(Listener::Clients).leaving.clone();
         assert_eq!(leaving(), HashSet::from([second.id]), "only the second did nothing");
         connections.leave(&second);
 
@@ -231,7 +326,7 @@ mod tests {
     #[test]
     fn only_so_many_are_on_their_way_out() {
         let connections = Connections::new(1);
-        let admit = || connections.admit(None, None);
+        let admit = || connections.admit(Listener::Clients, None, None);
         let first = admit().unwrap();
         for _ in 0..MAX_CLOSING {
             admit().unwrap();
@@ -245,8 +340,8 @@ mod tests {
     #[test]
     fn one_that_became_busy_on_the_way_is_still_known() {
         let connections = Connections::new(1);
-        let first = connections.admit(None, None).unwrap();
-        let second = connections.admit(None, None).unwrap();
+        let first = connections.admit(Listener::Clients, None, None).unwrap();
+        let second = connections.admit(Listener::Clients, None, None).unwrap();
         let busy = first.busy();
         let is_called = |one: &ClientConnection| one.notified().now_or_never().is_some();
         assert!(is_called(&first) && !connections.must_close(&first));
@@ -255,7 +350,7 @@ mod tests {
         assert!(is_called(&first), "to look at the stage");
 
         drop(busy);
-        connections.admit(None, None).unwrap();
+        connections.admit(Listener::Clients, None, None).unwrap();
         assert!(
             is_called(&first) && is_called(&second),
             "one for the new one, one above the limit"
@@ -266,8 +361,8 @@ mod tests {
     fn those_that_left_are_forgotten() {
         let connections = Connections::new(2);
         for _ in 0..10_000 {
-            connections.leave(&connections.admit(None, None).unwrap());
+            connections.leave(&connections.admit(Listener::Clients, None, None).unwrap());
         }
-        assert!(connections.open().queue.len() <= 65);
+        assert!(connections.open(Listener::Clients).queue.len() <= 65);
     }
 }

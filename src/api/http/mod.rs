@@ -2,7 +2,7 @@
 //!
 //! | concern | modules |
 //! | --- | --- |
-//! | sockets | [`connection`] slots, [`open_files`], [`tls`], the write timeout in [`stall`], [`repoll`] |
+//! | sockets | [`connection`] slots, each database's [`shares`], [`open_files`], [`tls`], the write timeout in [`stall`], [`repoll`] |
 //! | requests | the table of [`routes`], [`headers`], query [`params`], the [`body`] |
 //! | responses | [`reply`]: bodies, and the status of each error |
 //! | shared | [`limits`], and what a [`handler`] is given |
@@ -17,5 +17,6 @@ pub(super) mod params;
 pub(super) mod reply;
 pub(super) mod repoll;
 pub(super) mod routes;
+pub(super) mod shares;
 pub(super) mod stall;
 pub(super) mod tls;

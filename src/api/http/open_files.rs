@@ -1,16 +1,32 @@
-//! How many sockets this process may have.
+//! How many sockets and open copies this process may have.
+//!
+//! With placed databases, copies get half of the files, and clients' connections a quarter. The rest is for read
+//! transactions, forwarded requests and operators.
 
 use crate::engine::READ_FILES;
 
 /// Kept for writing, logs and connections to other nodes.
 const RESERVE: usize = 128;
+/// The files of a writer and of a few readers.
+const FILES_PER_COPY: usize = 10;
+/// A transaction over several databases needs them open together.
+const MIN_COPIES: usize = 8;
+
+pub(crate) fn file_limit() -> usize {
+    raised_limit().unwrap_or(1024)
+}
+
+/// How many placed copies may be open beside the `configured` databases.
+pub(crate) fn copies_that_fit(configured: usize) -> usize {
+    (file_limit() / 2 / FILES_PER_COPY).saturating_sub(configured).max(MIN_COPIES)
+}
 
 /// Raises the limit on open files as far as allowed, and returns how many connections fit beside the databases.
 ///
 /// With the usual soft limit of 1,024, a few hundred idle connections would make `accept` fail before any could be
 /// evicted.
 pub(crate) fn connections_that_fit(databases: usize) -> usize {
-    beside(databases, raised_limit().unwrap_or(1024))
+    beside(databases, file_limit())
 }
 
 /// Reserves the files that each database's reads may need while they wait for slow clients. Connections always get a

@@ -1,5 +1,6 @@
 //! Objects in a cloud's store, through the library `object_store`.
 
+use std::collections::BTreeSet;
 use std::io::Read;
 use std::sync::Mutex;
 
@@ -72,6 +73,15 @@ impl Objects for Bucket {
             objects.try_collect::<Vec<_>>().await
         });
         listed.map_err(|error| self.failed(prefix, "listed", &error))
+    }
+
+    fn folders(&self) -> Result<BTreeSet<String>> {
+        let listed = self.send(async |client| client.store.list_with_delimiter(None).await);
+        let listed = listed.map_err(|error| self.failed("", "listed", &error))?;
+        // A store that ignores the delimiter lists the objects instead.
+        let names = listed.objects.iter().filter_map(|it| it.location.as_ref().split_once('/'));
+        let prefixes = listed.common_prefixes.iter().map(Path::to_string);
+        Ok(prefixes.chain(names.map(|(folder, _)| folder.to_owned())).collect())
     }
 
     fn get(&self, name: &str) -> Result<Option<Box<dyn Read + Send>>> {

@@ -1,5 +1,6 @@
 //! Objects as files. Each is synced under a temporary name, and then linked to its own.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
@@ -21,6 +22,22 @@ impl Objects for Folder {
         walk(&self.0.join(&prefix), &prefix, DEPTH, &mut found)
             .map_err(|error| unavailable(self.0.display(), "listed", error))?;
         Ok(found)
+    }
+
+    fn folders(&self) -> Result<BTreeSet<String>> {
+        let failed = |error| unavailable(self.0.display(), "listed", error);
+        let mut folders = BTreeSet::new();
+        let entries = match fs::read_dir(&self.0) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(folders),
+            entries => entries.map_err(failed)?,
+        };
+        for entry in entries {
+            let entry = entry.map_err(failed)?;
+            if !entry.path().is_file() {
+                folders.insert(entry.file_name().to_string_lossy().into_owned());
+            }
+        }
+        Ok(folders)
     }
 
     fn get(&self, name: &str) -> Result<Option<Box<dyn Read + Send>>> {

@@ -1,5 +1,6 @@
 //! What a backup needs of a store of objects.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::io::Read;
 
@@ -21,6 +22,9 @@ pub(in crate::backup) struct Listed {
 pub(in crate::backup) trait Objects: Send + Sync {
     /// The objects below the folder `prefix`, or all for `""`, in any order. It must fail rather than leave some out.
     fn list(&self, prefix: &str) -> Result<Vec<Listed>>;
+
+    /// The folders at the top, without listing what is in them.
+    fn folders(&self) -> Result<BTreeSet<String>>;
 
     /// None if there is no such object. If the reader fails, its error wraps an [`Error`].
     fn get(&self, name: &str) -> Result<Option<Box<dyn Read + Send>>>;

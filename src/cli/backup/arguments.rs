@@ -142,9 +142,9 @@ pub struct PlaceArgs {
 }
 
 impl PlaceArgs {
-    pub(super) fn survey(&self) -> Result<Survey, Failure> {
+    pub(super) fn survey(&self) -> crate::error::Result<Survey> {
         let archive = Archive::open(&Place::parse(&self.place)?, self.key_file.as_deref())?;
-        Ok(Survey::load(archive)?)
+        Survey::load(archive)
     }
 }
 
@@ -163,7 +163,8 @@ pub struct RestoreArgs {
     /// Restores from this branch: EPOCH-TAG, as `backup list` shows it. Default: the only standing branch.
     #[arg(long, value_name = "BRANCH")]
     pub(super) branch: Option<BranchId>,
-    /// Writes the restored database to a new SQLite file.
+    /// Writes the restored database to a new SQLite file. If LOCATION is the parent of several backups, name an existing
+    /// folder, which gets a file for each database.
     #[arg(long, value_name = "FILE")]
     pub to: Option<PathBuf>,
     /// Restores into a running database, as one new commit: any node's admin address, or with /DATABASE.

@@ -6,7 +6,8 @@ use serde_json::json;
 
 use super::arguments::PlaceArgs;
 use super::branches::print_branches;
-use super::report::{print_commit, size, with_progress};
+use super::parent::Parent;
+use super::report::{print_commit, print_problem, size, with_progress};
 use crate::backup::restore::CommitSummary;
 use crate::backup::{self, BranchId, Catalog, History, Verification};
 use crate::change::{Clock, SystemClock, Version};
@@ -19,7 +20,10 @@ use crate::error::{Error, Kind, Result};
 /// Exit code 1 if commits are missing, or branches conflict.
 pub(super) fn list(arguments: &PlaceArgs, schema: bool, branch: Option<BranchId>) -> Outcome {
     let json = arguments.json;
-    let survey = arguments.survey()?;
+    let survey = match arguments.survey() {
+        Err(error) if !schema && branch.is_none() => return parent(arguments, error)?.list(),
+        survey => survey?,
+    };
     print_branches(&survey, json)?;
     let mut catalog = match survey.catalog(branch) {
         Err(problem) if problem.code() == codes::BACKUP_BRANCHED || is_damage(&problem) => {
@@ -85,6 +89,14 @@ pub(super) fn list(arguments: &PlaceArgs, schema: bool, branch: Option<BranchId>
     Ok(exit)
 }
 
+/// A location that holds no backup may be the parent of some.
+fn parent(arguments: &PlaceArgs, error: Error) -> Result<Parent<'_>> {
+    if error.code() != codes::BACKUP_EMPTY {
+        return Err(error);
+    }
+    Parent::find(arguments)?.ok_or(error)
+}
+
 /// Whether a backup that exists has no catalog because objects are missing or damaged.
 fn is_damage(error: &Error) -> bool {
     error.kind() == Kind::Corrupt || error.code() == codes::BACKUP_EMPTY
@@ -114,26 +126,15 @@ fn print_totals(catalog: &Catalog, json: bool) -> Result<()> {
     print_line(format_args!("{} in {objects}", size(bytes)))
 }
 
-fn print_problem(problem: &Error, json: bool) -> Result<()> {
-    if json {
-        return print_line(json!({
-            "type": "problem", "code": problem.code(),
-            "message": problem.message(), "hint": problem.hint_text(),
-        }));
-    }
-    print_line(format_args!(
-        "{} ({})\n  hint: {}",
-        problem.message(),
-        problem.code(),
-        problem.hint_text()
-    ))
-}
-
 /// Exit code 1 if any moment does not come back, or the last one is older than `max_age`.
 pub(super) fn verify(arguments: &PlaceArgs, max_age: Option<Duration>) -> Outcome {
     let json = arguments.json;
     let mut stale = None;
-    let found = match arguments.survey()?.catalog(None) {
+    let survey = match arguments.survey() {
+        Err(error) => return parent(arguments, error)?.verify(max_age),
+        Ok(survey) => survey,
+    };
+    let found = match survey.catalog(None) {
         Err(error) if is_damage(&error) => {
             Verification { problems: vec![error], ..Verification::default() }
         }

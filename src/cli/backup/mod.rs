@@ -6,6 +6,7 @@ mod expire;
 mod export;
 mod follow;
 mod inspect;
+mod parent;
 mod report;
 mod restore;
 mod store;

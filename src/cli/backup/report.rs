@@ -132,3 +132,18 @@ pub(super) fn publish_file(mut store: SqliteStore, target: &Path, json: bool) ->
     }
     Ok(if schema_sql.is_some() { Exit::Decision } else { Exit::Yes })
 }
+
+pub(super) fn print_problem(problem: &Error, json: bool) -> Result<()> {
+    if json {
+        return print_line(json!({
+            "type": "problem", "code": problem.code(),
+            "message": problem.message(), "hint": problem.hint_text(),
+        }));
+    }
+    print_line(format_args!(
+        "{} ({})\n  hint: {}",
+        problem.message(),
+        problem.code(),
+        problem.hint_text()
+    ))
+}

@@ -6,6 +6,7 @@ use serde_json::json;
 
 use super::arguments::{RestoreArgs, remote_node_at};
 use super::branches::catalog_to_restore;
+use super::parent::Parent;
 use super::report::{print_commit, publish_file, rows_in_words, rows_json, size, with_progress};
 use crate::backup::later::LaterCommits;
 use crate::backup::origin::{Origin, Progress};
@@ -98,6 +99,12 @@ fn note_early_end(found: &mut Found<'_>, moment: Moment) {
 }
 
 fn to_file(arguments: &RestoreArgs, target: &Path) -> Outcome {
+    if target.is_dir()
+        && !Path::new(&arguments.place.place).is_file()
+        && let Some(parent) = Parent::find(&arguments.place)?
+    {
+        return parent.restore(arguments, target);
+    }
     ensure_free(target)?;
     let mut found = find(arguments)?;
     note_early_end(&mut found, arguments.moment());

@@ -2,10 +2,11 @@
 
 mod by_hand;
 mod drain;
+mod recover;
+mod reset;
 mod set;
 pub mod view;
 
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -18,7 +19,7 @@ use super::output::{note, print, print_line, printable};
 use super::runtime::block_on;
 use crate::client::{self, Client};
 use crate::codes;
-use crate::engine::{Cluster, ClusterReport, ClusterStatus};
+use crate::engine::{ClusterReport, ClusterStatus};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// For its status, a node waits at most 10 seconds for the others.
@@ -63,12 +64,10 @@ pub enum ClusterAction {
     Set(set::SetArgs),
     /// Moves all databases that were created at run time off a node, and places no new ones there.
     Drain(drain::DrainArgs),
-    /// Makes a stopped node forget its cluster, and keeps its databases. Run it on all nodes to form a new cluster.
-    Reset {
-        /// The node's configuration.
-        #[arg(short, long, value_name = "FILE")]
-        config: Option<PathBuf>,
-    },
+    /// Shows the databases that have lost too many copies, and what may be lost if they continue.
+    Recover(recover::RecoverArgs),
+    /// Makes a stopped node leave its cluster, and keeps its databases. Run it on all survivors to form the cluster again.
+    Reset(reset::ResetArgs),
 }
 
 fn named_url(text: &str) -> Result<(String, String), &'static str> {
@@ -86,7 +85,8 @@ pub fn run(arguments: &ClusterArgs) -> Outcome {
         }
         ClusterAction::Set(arguments) => block_on(set::run(arguments)),
         ClusterAction::Drain(arguments) => block_on(drain::run(arguments)),
-        ClusterAction::Reset { config } => reset(config.as_deref()),
+        ClusterAction::Recover(arguments) => block_on(recover::run(arguments)),
+        ClusterAction::Reset(arguments) => reset::run(arguments),
     }
 }
 
@@ -198,23 +198,6 @@ async fn remove(target: &DatabaseArgs, name: &str, accept_loss: bool) -> Outcome
         "{name} is no longer a voter, and each database begins an epoch without it"
     ))?;
     note("  hint: stop it when `syncline cluster status` at another node no longer lists it");
-    Ok(Exit::Yes)
-}
-
-fn reset(config: Option<&Path>) -> Outcome {
-    let node = super::configure::load(config, Vec::new())?.node;
-    match Cluster::reset(&node.data_dir)? {
-        Some(kept) => print_line(format_args!(
-            "{} has forgotten its cluster; its cluster state is saved in {}",
-            node.name,
-            kept.display()
-        ))?,
-        None => print_line(format_args!("{} belongs to no cluster", node.name))?,
-    }
-    note(
-        "  hint: to form the cluster again, reset every node and then start them all; the most \
-         up-to-date copy of each database leads",
-    );
     Ok(Exit::Yes)
 }
 

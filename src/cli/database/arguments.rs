@@ -13,6 +13,7 @@ use crate::cli::exit::{Exit, Failure};
 use crate::cli::target::{TargetArgs, one_database};
 use crate::client::{Client, Endpoint};
 use crate::codes;
+use crate::engine::DatabaseEntry;
 
 #[derive(Debug, Args)]
 pub struct DatabaseCommand {
@@ -102,6 +103,9 @@ pub struct ListArgs {
     /// Lists the dropped databases that can still be brought back.
     #[arg(long)]
     pub dropped: bool,
+    /// Lists the databases with the largest figure first, instead of those with problems.
+    #[arg(long, value_name = "FIGURE", value_parser = DatabaseEntry::FIGURES, conflicts_with = "dropped")]
+    pub sort: Option<String>,
     /// Prints every row at a terminal, too. Without it, a terminal gets the first 40.
     #[arg(long)]
     pub all: bool,

@@ -35,7 +35,10 @@ pub async fn run(arguments: &ListArgs) -> Outcome {
         }
     }
     // The sort is stable, so names stay in order within each rank.
-    databases.sort_by_key(rank);
+    match &arguments.sort {
+        Some(figure) => databases.sort_by_key(|entry| entry.rank_by(figure)),
+        None => databases.sort_by_key(rank),
+    }
 
     if arguments.json {
         let lines: String = databases.iter().map(|it| format!("{}\n", json_line(it))).collect();
@@ -72,7 +75,7 @@ fn rank(entry: &DatabaseEntry) -> u8 {
     match entry.state.as_str() {
         "unavailable" => 0,
         _ if has_problem(entry) => 1,
-        "creating" | "moving" => 2,
+        "creating" | "restoring" | "moving" => 2,
         _ => 3,
     }
 }
@@ -97,14 +100,18 @@ fn table(databases: &[DatabaseEntry], are_dropped: bool) -> String {
         return align(&["DATABASE", "ID", "DROPPED", "KEPT UNTIL"], &rows);
     }
     let mut head = vec!["DATABASE", "STATE", "LEADER", "NODES"];
+    let has_figures = databases.iter().any(|entry| entry.size.is_some());
+    if has_figures {
+        head.extend(["SIZE", "WRITES/MIN", "BACKUP AGE"]);
+    }
     if databases.iter().any(has_problem) {
         head.push("PROBLEM");
     }
-    let rows: Vec<_> = databases.iter().map(row).collect();
+    let rows: Vec<_> = databases.iter().map(|entry| row(entry, has_figures)).collect();
     align(&head, &rows)
 }
 
-fn row(entry: &DatabaseEntry) -> Vec<String> {
+fn row(entry: &DatabaseEntry, has_figures: bool) -> Vec<String> {
     let mut nodes = entry.nodes.join(",");
     if entry.state == "moving" {
         nodes = format!("{} -> {nodes}", entry.members.join(","));
@@ -114,7 +121,31 @@ fn row(entry: &DatabaseEntry) -> Vec<String> {
     }
     let leader = entry.leader.as_deref().unwrap_or("-");
     let problem = entry.problem.as_deref().unwrap_or_default();
-    [&entry.name, &entry.state, leader, &nodes, problem].map(printable).into()
+    let mut row: Vec<String> = [&entry.name, &entry.state, leader, &nodes].map(printable).into();
+    if has_figures {
+        let backup_age =
+            entry.backup_age_ms.map(age).or(entry.backup.as_ref().map(|_| "unknown".into()));
+        let figures = [entry.size.map(size), entry.writes_per_minute.map(number), backup_age];
+        row.extend(figures.map(|figure| figure.unwrap_or_else(|| "-".into())));
+    }
+    row.push(printable(problem));
+    row
+}
+
+fn size(bytes: u64) -> String {
+    match bytes {
+        ..0x10_0000 => format!("{}KiB", bytes.div_ceil(1024)),
+        0x10_0000..0x4000_0000 => format!("{:.1}MiB", bytes as f64 / f64::from(1 << 20)),
+        _ => format!("{:.1}GiB", bytes as f64 / f64::from(1 << 30)),
+    }
+}
+
+fn age(millis: u64) -> String {
+    match millis.div_ceil(1000) {
+        seconds @ ..120 => format!("{seconds}s"),
+        seconds @ 120..7200 => format!("{}m", seconds / 60),
+        seconds => format!("{}h", seconds / 3600),
+    }
 }
 
 fn dropped_row(entry: &DatabaseEntry) -> Vec<String> {

@@ -5,15 +5,16 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use subtle::ConstantTimeEq;
 
+use crate::backup::fleet::Lists;
 use crate::backup::origin::DatabaseId;
-use crate::backup::{Archive, Begun, BranchId, Place, Survey};
+use crate::backup::{Archive, Begun, BranchId, Place, RemoteNode, Survey};
 use crate::change::member::{MemberId, NodeView, term_of};
 use crate::codes;
 use crate::engine::database::Database;
 use crate::engine::leader::introductions::address_proof;
 use crate::engine::state::Shared;
 use crate::error::{Error, Result};
-use crate::net::run_blocking;
+use crate::net::{Peers, run_blocking};
 use crate::transport::link::Link;
 use crate::transport::message::PeerRequest;
 
@@ -22,6 +23,8 @@ use crate::transport::message::PeerRequest;
 const SILENCE: Duration = Duration::from_secs(5);
 /// A node looks for its own address in so many of the newest notes.
 const MAX_NOTES_READ: usize = 64;
+/// A running cluster may have some databases without a leader.
+const MAX_DATABASES_ASKED: usize = 3;
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(3600);
 
@@ -61,10 +64,43 @@ fn warn_if_refused(url: &str, error: &Error) {
 /// A request carries this node's token, which write access to a bucket must not reveal.
 fn trusted_address(shared: &Shared, begun: Begun) -> Option<String> {
     let url = begun.address?;
-    let proofs = address_proof(shared, &url).zip(begun.address_proof);
-    let is_proved =
-        proofs.is_some_and(|(own, noted)| own.as_bytes().ct_eq(noted.as_bytes()).into());
+    let is_proved = is_proved(&shared.options.peers, &url, begun.address_proof.as_deref());
     (is_proved || shared.may_dial(&url)).then_some(url)
+}
+
+fn is_proved(peers: &Peers, url: &str, proof: Option<&str>) -> bool {
+    let proofs = address_proof(peers, url).zip(proof);
+    proofs.is_some_and(|(own, noted)| own.as_bytes().ct_eq(noted.as_bytes()).into())
+}
+
+/// Fails if another node is found writing this database's backup.
+pub(in crate::engine) fn ensure_not_in_use(database: &Database) -> Result<()> {
+    let Some(archive) = database.options().own_archive()? else { return Ok(()) };
+    let Some(survey) = Survey::unless_empty(archive)? else { return Ok(()) };
+    running_writer(database, &survey)?
+        .map_or(Ok(()), |url| Err(backup_in_use(&survey.archive.place, &url)))
+}
+
+/// Fails if the writer of a list still serves its databases. An idle database has no open copy that could say so.
+pub(in crate::engine) fn ensure_list_is_abandoned(
+    lists: &Lists,
+    peers: &Peers,
+    own_addresses: &[String],
+) -> Result<()> {
+    for list in lists.standing.values().filter(|it| !own_addresses.contains(&it.address)) {
+        if peers.token().is_some()
+            && !is_proved(peers, &list.address, list.address_proof.as_deref())
+        {
+            continue;
+        }
+        let writer =
+            RemoteNode::new(vec![list.address.trim_end_matches('/').into()], peers.clone());
+        let mut live = list.placements().filter(|it| !it.is_dropped()).take(MAX_DATABASES_ASKED);
+        if live.any(|it| writer.serves(&it.name, SILENCE)) {
+            return Err(backup_in_use(&lists.archive.place, &list.address));
+        }
+    }
+    Ok(())
 }
 
 /// Whether a node with this node's address has led the history that stands.

@@ -1,7 +1,8 @@
 //! Starts a database of which no copy exists from a backup: `restore = "if-empty"`, or `restore_from`.
 //!
-//! The newest moment is built in the scratch folder, and gets an epoch above all in the backup. Only then does it become
-//! the node's copy, by a rename. From there on it is an existing database to every preset.
+//! The newest moment, or the one that a [plan](super::plan) has chosen, is built in the scratch folder, and gets an epoch
+//! above all in the backup. Only then does it become the node's copy, by a rename. From there on it is an
+//! existing database to every preset.
 //!
 //! # Invariants
 //!
@@ -17,11 +18,12 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use super::other_writers::{backup_in_use, has_written, running_writer};
+use super::plan::RestorePlan;
 use crate::backup::origin::Progress;
 use crate::backup::restore::Moment;
 use crate::backup::{Archive, Begun, BranchId, Catalog, Place, Scratch, Survey, scratch_failed};
-use crate::change::member::{NodeView, epoch_after_recovery};
-use crate::change::{Epoch, Tag};
+use crate::change::member::{NodeView, epoch_after_recovery, recoveries};
+use crate::change::{Epoch, Tag, Version};
 use crate::codes;
 use crate::engine::database::Database;
 use crate::engine::leader::transitions::{HELLO_TIMEOUT, ask};
@@ -32,6 +34,7 @@ use crate::engine::replica::files::{
 };
 use crate::engine::state::lock;
 use crate::error::{Error, Kind, Result};
+use crate::protocol::order::placement::RestorePoint;
 use crate::store::Store;
 use crate::store::sqlite::SqliteStore;
 use crate::transport::message::PeerRequest;
@@ -43,6 +46,12 @@ impl DatabaseOptions {
         self.backup.as_ref().is_some_and(|backup| backup.restore_if_empty)
             || self.restore_from.is_some()
     }
+}
+
+pub(in crate::engine) fn has_copy(options: &DatabaseOptions) -> Result<bool> {
+    Ok(options.disk.identity(&copy_path(options, 0)).map_err(copy_failed)?.is_some()
+        || current_copy(options)?.is_some()
+        || highest_copy_found(options).is_some())
 }
 
 /// For a node outside a cluster, before it opens its copy. Blocks on the location and on other nodes.
@@ -61,10 +70,11 @@ pub(in crate::engine) fn recover_at_start(database: &Database) -> Result<()> {
     let file = shared.membership.state().file.clone();
     let leads = if file.own_disk { file.record.leads } else { options.role == Role::Writer };
     let path = copy_path(options, 0);
-    let has_copy = options.disk.identity(&path).map_err(copy_failed)?.is_some()
-        || current_copy(options)?.is_some()
-        || highest_copy_found(options).is_some();
-    if shared.membership.is_managed() || !leads || has_copy || !are_others_empty(database)? {
+    if shared.membership.is_managed()
+        || !leads
+        || has_copy(options)?
+        || !are_others_empty(database)?
+    {
         return Ok(());
     }
 
@@ -73,7 +83,8 @@ pub(in crate::engine) fn recover_at_start(database: &Database) -> Result<()> {
     let scratch =
         Scratch::below(&folder.map_or_else(|| database.scratch_folder(), |it| Ok(it.into()))?)?;
     let built = scratch.file("recovered.db");
-    if build(database, &built)? {
+    let plan = RestorePlan::read(&options.data_dir)?.unwrap_or_default();
+    if build(database, &built, plan.points.get(&options.name).copied())? {
         make_current(options, 0)?;
         // The WAL of a lost file must not be applied to this one.
         remove_database(options.disk.as_ref(), &path);
@@ -103,13 +114,16 @@ fn are_others_empty(database: &Database) -> Result<bool> {
 
 /// For the candidate of a cluster's first epoch, after every member has answered that it is empty. Returns whether this
 /// node has a copy now. Blocks on the location.
-pub(in crate::engine) fn recover_as_candidate(database: &Database) -> Result<bool> {
-    if !database.options().starts_from_backup() {
+pub(in crate::engine) fn recover_as_candidate(
+    database: &Database,
+    point: Option<RestorePoint>,
+) -> Result<bool> {
+    if !database.options().starts_from_backup() && point.is_none() {
         return Ok(false);
     }
     let scratch = Scratch::below(&database.scratch_folder()?)?;
     let built = scratch.file("recovered.db");
-    if !build(database, &built)? {
+    if !build(database, &built, point)? {
         return Ok(false);
     }
     database.with_follower(move |follower| {
@@ -122,13 +136,12 @@ pub(in crate::engine) fn recover_as_candidate(database: &Database) -> Result<boo
     Ok(true)
 }
 
-/// Builds and syncs the newest moment. Returns false if the database is to start without a copy.
-fn build(database: &Database, file: &Path) -> Result<bool> {
+/// Builds and syncs the copy. Returns false if the database is to start without one, which a `point` rules out.
+fn build(database: &Database, file: &Path, point: Option<RestorePoint>) -> Result<bool> {
     let options = database.options();
     let name = &options.name;
     let mut own_backup = None;
-    if let Some(backup) = &options.backup {
-        let archive = Archive::open(&Place::parse(&backup.to)?, backup.key_file.as_deref())?;
+    if let Some(archive) = options.own_archive()? {
         // A candidate tries again and again, and must not take the backup over when its writer restarts.
         if let Some(url) = &lock(&database.shared().backup).running_writer {
             return Err(backup_in_use(&archive.place, url));
@@ -153,18 +166,30 @@ fn build(database: &Database, file: &Path) -> Result<bool> {
         Ok(())
     };
     let store = if let (Some(survey), Some(backup)) = (own_backup, &options.backup) {
-        take_over(database, &survey, file, progress)
+        take_over(database, &survey, point, file, progress)
             .map_err(|it| with_next_step(it, &survey, &backup.to, backup.key_file.as_deref()))?
     } else if let Some(source) = &options.restore_from {
         let archive = Archive::open(&Place::parse(&source.location)?, source.key_file.as_deref())?;
         let survey = Survey::load(archive).map_err(with_source_key_hint)?;
         let epoch = epoch_after_recovery(survey.highest_epoch());
-        let mut store = restore_newest(database, &survey, epoch, file, progress).map_err(|it| {
-            with_next_step(it, &survey, &source.location, source.key_file.as_deref())
-        })?;
+        // The source may be running, so its backup has often gone on since the plan.
+        let limit = match point {
+            Some(RestorePoint::Planned { version, .. }) => Some(version),
+            Some(RestorePoint::Newest) | None => None,
+        };
+        let mut store =
+            restore_up_to(database, &survey, epoch, limit, file, progress).map_err(|it| {
+                with_next_step(it, &survey, &source.location, source.key_file.as_deref())
+            })?;
         let tag = tag_for(database, &store, Tag(random()?));
         begin_epoch(&mut store, BranchId { epoch, tag })?;
         store
+    } else if point.is_some() {
+        let message = format!("{name} is to be restored, but this node finds no backup of it");
+        return Err(Error::invalid(codes::BACKUP_EMPTY, message).hint(
+            "check this node's backup settings, and put the database's folder back; if a placed \
+             database has no backup, drop it and create it again",
+        ));
     } else {
         let location = options.backup.as_ref().map(|backup| &backup.to);
         tracing::info!(database = %name, location, "there is no backup yet; starting empty");
@@ -249,12 +274,14 @@ fn rejoin(database: &Database, survey: &Survey, url: String) -> Result<()> {
 fn take_over(
     database: &Database,
     survey: &Survey,
+    point: Option<RestorePoint>,
     file: &Path,
     progress: Progress<'_>,
 ) -> Result<SqliteStore> {
     let archive = &survey.archive;
     let epoch = recovery_epoch(database, survey);
-    let mut store = restore_newest(database, survey, epoch, file, progress)?;
+    let limit = limit_of(survey, epoch, point)?;
+    let mut store = restore_up_to(database, survey, epoch, limit, file, progress)?;
 
     let keep_for = database.options().backup.as_ref().map(|backup| backup.keep_for);
     let begun = Begun::new(database.own_info(), keep_for);
@@ -271,7 +298,8 @@ fn take_over(
             .hint("`syncline backup list` shows the backup's state; start this node again"));
     }
     let mut catalog = catalog_before(&latest, epoch)?;
-    let version = catalog.find(Moment::Newest)?;
+    let version =
+        limit_of(&latest, epoch, point)?.map_or_else(|| catalog.find(Moment::Newest), Ok)?;
     catalog.advance(&mut store, version, progress)?;
 
     let branch = BranchId { epoch, tag: tag_for(database, &store, announced.tag) };
@@ -289,17 +317,43 @@ fn take_over(
     Ok(store)
 }
 
-fn restore_newest(
+/// The last version to restore of a backup that this node continues in `recovery`. None for all of it.
+fn limit_of(
+    survey: &Survey,
+    recovery: Epoch,
+    point: Option<RestorePoint>,
+) -> Result<Option<Version>> {
+    let standing = survey.choose(None)?;
+    let Some(RestorePoint::Planned { version, last, epoch }) = point else { return Ok(None) };
+    // Another candidate has made the cut already.
+    if standing.id.epoch == recovery {
+        return Ok(Some(standing.last));
+    }
+    // A plan must not discard commits that it has not seen.
+    let is_current = recoveries(standing.id.epoch) == recoveries(epoch) && standing.last == last;
+    if standing.last > last {
+        tracing::warn!(place = %survey.archive.place, "the backup has gone on since the restore was planned; check its last transactions over several databases");
+    }
+    Ok(is_current.then_some(version))
+}
+
+fn restore_up_to(
     database: &Database,
     survey: &Survey,
     epoch: Epoch,
+    limit: Option<Version>,
     file: &Path,
     progress: Progress<'_>,
 ) -> Result<SqliteStore> {
     let name = &database.options().name;
     let mut catalog = catalog_before(survey, epoch)?;
-    let version = catalog.find(Moment::Newest)?;
+    let newest = catalog.find(Moment::Newest)?;
+    let version = limit.map_or(newest, |limit| limit.min(newest));
     tracing::warn!(database = %name, place = %survey.archive.place, version = version.0, "no copy exists; restoring the backup");
+    if version < newest {
+        let branch = survey.choose(None)?.id;
+        tracing::warn!(database = %name, %branch, "the restore leaves out versions {} to {newest}, to keep transactions over several databases whole", version.next());
+    }
     for it in survey.left_out(survey.choose(None)?) {
         tracing::warn!(database = %name, branch = %it.branch, "the restore leaves out versions {} to {}", it.first, it.last);
     }

@@ -183,7 +183,7 @@ impl Database {
         let has_accepted_loss = lock(&self.shared().backup).has_accepted_loss;
         LeaderInfo {
             address: Some(options.advertise.clone()).filter(|url| !url.is_empty()),
-            address_proof: address_proof(self.shared(), &options.advertise),
+            address_proof: address_proof(&options.peers, &options.advertise),
             member: self.shared().own_view().contact.id,
             may_lose_commits: has_accepted_loss
                 || self.policy() <= Level::Disk

@@ -76,7 +76,9 @@ impl Candidacy {
         }
         self.ensure_nearly_caught_up(&ballots)?;
         // A restored copy has epochs of its own, and the term of step 2 must be above those.
-        if self.is_database_new(&ballots)? && recover_as_candidate(database)? {
+        if self.is_database_new(&ballots)?
+            && recover_as_candidate(database, manager.restore_point(name, &self.record)?)?
+        {
             ballots = self.canvass(database);
         }
 
@@ -310,21 +312,27 @@ fn withdraw(database: &Database, leader: OwnDiskLeader) -> Result<()> {
     follow(database, replica)
 }
 
+pub(super) fn loss_possible(nodes: &[String]) -> Error {
+    let message = format!(
+        "acknowledged writes may be only on members that are down or have lost their disks: {}",
+        nodes.join(", ")
+    );
+    Error::diverged(codes::LOSS_POSSIBLE, message).hint(
+        "start one of them; if their disks are gone, `syncline cluster recover URL --accept-loss` \
+         shows what may be lost, and asks before it continues",
+    )
+}
+
 fn refusal(obstacle: ElectionBlocker) -> Error {
     match obstacle {
         ElectionBlocker::NotMember => Error::diverged(codes::LOSS_POSSIBLE, "this node is not a member of the last complete epoch")
             .hint("wait until it has caught up, or promote a member"),
         ElectionBlocker::LeaderAlive => Error::retry(codes::LEADER_ALIVE, "this node cannot reach the leader, but other members still confirm it")
             .hint("check the network between this node and the leader"),
-        ElectionBlocker::Missing(names) => {
-            let message = format!("acknowledged writes may be only on members that are down or have lost their disks: {}", names.join(", "));
-            Error::diverged(codes::LOSS_POSSIBLE, message)
-                .hint("start one of them; if their disks are gone, `syncline promote --accept-loss` \
-                    continues without those writes")
-        }
+        ElectionBlocker::Missing(names) => loss_possible(&names),
         ElectionBlocker::TooFewFollowers { answer, needed } => {
             Error::unavailable(codes::TOO_FEW_MEMBERS, format!("a new epoch needs {needed} of its followers, and {answer} are ready"))
-                .hint("start the other members, or lower the level with `syncline cluster set`")
+                .hint("start the other members, replace those that are gone (`syncline cluster remove`), or lower the level with `syncline cluster set`")
         }
         ElectionBlocker::Unrelated(one, other) => Error::diverged(codes::HISTORIES_UNRELATED, format!("{one} and {other} have different histories of this database"))
             .hint("stop the node whose data you do not want, move this database's files out of its data directory, and start it again"),

@@ -49,6 +49,7 @@ impl Cluster {
     pub(super) fn findings_report(&self) -> FindingsReport {
         let mut verdict = Verdict::default();
         self.judge_disk(&mut verdict);
+        self.0.placed.judge_fleet_backup(&mut verdict);
         if let Some(judge) = &*lock(&self.0.server_judge) {
             judge(&mut verdict);
         }

@@ -12,6 +12,7 @@
 //! | `change_log` | which keys of the register or of the reports have changed |
 //! | `operations`, `requests` | what operators and other nodes ask for; the messages for that |
 //! | `drain` | whether the copies of a node have somewhere to go |
+//! | `reset`, `recovery` | what an operator does when most voters are lost; when most copies of a database are |
 //! | `status` | the cluster as this node sees it, with what is wrong and what to do |
 //! | `findings` | what each node finds wrong, and how that enters the status |
 //!
@@ -29,7 +30,9 @@ mod node;
 mod operations;
 mod placed;
 mod raft;
+mod recovery;
 mod requests;
+mod reset;
 mod sleep;
 mod status;
 mod supervisor;
@@ -39,6 +42,7 @@ pub use placed::DatabaseEntry;
 pub(crate) use placed::{
     CreateRequest, ListQuery, LocalCopies, Placed, PlacedHandle, PlacedOptions,
 };
+pub(crate) use recovery::{RecoveryPlan, StrandedDatabase};
 pub(crate) use requests::{ClusterCommand, FillSource};
 pub(crate) use status::ClusterReport;
 pub use status::{

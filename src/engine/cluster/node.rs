@@ -11,7 +11,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 use super::hosted::{Demand, Hosted, HostedSet};
 use super::idle;
 use super::manager::report::NodeTraits;
-use super::manager::{Manager, Seeds};
+use super::manager::{FormerCluster, Manager, Seeds};
 use super::placed::{Placed, PlacedOptions};
 use super::raft::RaftFile;
 use super::supervisor::supervise;
@@ -22,7 +22,7 @@ use crate::codes;
 use crate::engine::database::Database;
 use crate::engine::database::verdict::Verdict;
 use crate::engine::options::DatabaseOptions;
-use crate::engine::replica::files::{beside, io_failed, random};
+use crate::engine::replica::files::{io_failed, random};
 use crate::engine::state::lock;
 use crate::engine::state::membership::STALL_LEASES;
 use crate::engine::state::task::{closing, no_thread};
@@ -97,6 +97,7 @@ impl Cluster {
         is_alone: bool,
     ) -> Result<Cluster> {
         let ClusterOptions { node: name, url, data_dir, members, join, lease, peers } = options;
+        let memory_dir = data_dir.clone();
         let open = move || -> Result<_> {
             NativeDisk
                 .create_dir_all(&data_dir)
@@ -107,22 +108,27 @@ impl Cluster {
                 true => (Arc::new(MemoryDisk::new()), Path::new("/")),
                 false => (Arc::new(NativeDisk), &data_dir),
             };
+            let remember = |state| FormerCluster::save(&data_dir, state);
             let (file, id) =
-                RaftFile::open(storage, &folder.join(MANAGER_FILE), MemberId(random()?))?;
+                RaftFile::open(storage, &folder.join(MANAGER_FILE), MemberId(random()?), remember)?;
             file.use_reserve(disk.clone());
-            Ok((locked, disk, file, id))
+            let former =
+                if is_alone { FormerCluster::default() } else { FormerCluster::read(&data_dir)? };
+            Ok((locked, disk, file, id, former))
         };
-        let (_directory_lock, disk, file, id) =
+        let (_directory_lock, disk, file, id, former) =
             spawn_blocking(open).await.map_err(|_| closing())??;
-        let manager = Arc::new(
-            Manager::start(Contact { id, name, url }, file, Channels::new(peers, lease), random()?)
-                .await?,
-        );
+        let contact = Contact { id, name, url };
+        let channels = Channels::new(peers, lease);
+        let seeds = Seeds { members, join };
+        let manager =
+            Arc::new(Manager::start(contact, file, channels, seeds, former, random()?).await?);
         manager.presence.announce_traits(NodeTraits {
             zone: placed.zone.clone(),
             advertise: placed.template.advertise.clone(),
             takes_copies: placed.takes_copies,
             has_backup: placed.template.backup.is_some(),
+            plans_restores: placed.plans_restores(),
             is_disk_low: disk.is_low(),
             is_disk_stalled: disk.is_stalled(),
             capabilities: Some(Capabilities::OWN),
@@ -137,9 +143,8 @@ impl Cluster {
         let mut tasks = JoinSet::new();
         let voter = manager.clone();
         let voter_disk = disk.clone();
-        tasks.spawn(
-            async move { voter.keep_membership(&Seeds { members, join }, &voter_disk).await },
-        );
+        tasks.spawn(async move { voter.keep_membership(&voter_disk).await });
+        tasks.spawn(manager.clone().search_former_databases(memory_dir));
         tasks.spawn(supervise(manager.clone(), to_supervise, hosted.has_news.clone()));
         tasks.spawn(manager.presence.clone().nudge_others());
         placed.start(&mut tasks);
@@ -174,27 +179,6 @@ impl Cluster {
         for database in databases.iter().filter(|it| !it.shared().membership.is_managed()) {
             self.0.hosted.know_unmanaged(database);
         }
-    }
-
-    /// Makes the stopped node in `data_dir` forget its cluster, and keeps its databases. Returns the new name of the
-    /// voter's file; none if the node had none. Blocks on storage.
-    ///
-    /// At its next start the node joins the listed members. If all of them were reset, they form a cluster anew.
-    pub fn reset(data_dir: &Path) -> Result<Option<PathBuf>> {
-        let _locked = lock_voter(data_dir)?;
-        let file = data_dir.join(MANAGER_FILE);
-        if !file.exists() {
-            return Ok(None);
-        }
-        let kept = beside(&file, &format!(".reset-{:08x}", random()? as u32));
-        // The main file goes first: SQLite ignores a log without it.
-        for suffix in ["", "-wal", "-shm"] {
-            if beside(&file, suffix).exists() {
-                let renamed = NativeDisk.rename(&beside(&file, suffix), &beside(&kept, suffix));
-                renamed.map_err(io_failed("the voter's file cannot be renamed"))?;
-            }
-        }
-        Ok(Some(kept))
     }
 
     pub(crate) fn lease(&self) -> Duration {
@@ -279,12 +263,13 @@ impl Cluster {
     pub async fn stop(&self) {
         let Some((mut tasks, _idle)) = lock(&self.0.tasks).take() else { return };
         tasks.shutdown().await;
+        self.0.placed.flush_list().await;
         self.0.placed.clone().close_all().await;
         self.0.manager.stop().await;
     }
 }
 
-fn lock_voter(data_dir: &Path) -> Result<Box<dyn Send + Sync>> {
+pub(super) fn lock_voter(data_dir: &Path) -> Result<Box<dyn Send + Sync>> {
     let locked = NativeDisk.lock(&data_dir.join("manager.raft.lock"));
     locked.map_err(io_failed("the data directory cannot be locked"))?.ok_or_else(|| {
         Error::invalid(

@@ -62,6 +62,7 @@ impl Cluster {
             MANAGER => Box::pin(self.0.manager.answer(request)).await,
             NODE => match from_json(request)? {
                 NodeRequest::Inspect => Ok(to_json(&self.details())),
+                NodeRequest::Usage { keys } => Ok(to_json(&self.own_usage(keys).await)),
                 NodeRequest::PreparedParts => Ok(to_json(&self.0.placed.prepared_parts().await)),
                 NodeRequest::Fill { key, source } => {
                     let filled = Box::pin(self.0.placed.fill(&key, source)).await;
@@ -101,6 +102,7 @@ impl Cluster {
             details.entry(key).or_default().trouble = Some(trouble);
         }
         details.entry(NODE.into()).or_default().findings = Some(self.findings_report());
+        details.entry(NODE.into()).or_default().is_searching = self.0.manager.is_searching();
         details
     }
 
@@ -131,7 +133,11 @@ impl Cluster {
         let voter =
             nodes.iter().find(|node| node.name == name).ok_or_else(|| unknown_node(name))?;
         let database = &self.key_of(database).await?;
-        self.ensure_not_taken_back(database, name)?;
+        if !accept_loss {
+            self.ensure_not_taken_back(database, name)?;
+        } else if is_key(database) {
+            self.0.placed.replace_silent_nodes(database, name).await?;
+        }
         if is_key(database) {
             self.0
                 .placed
@@ -213,10 +219,14 @@ impl Cluster {
                 .await
                 .map_err(|_| closing())?;
             self.0.hosted.has_news.notify_one();
+            // The copies that replace the lost ones take a moment to open.
+            let awaits_copies = |error: &Error| {
+                accept_loss && is_key(database) && error.code() == codes::TOO_FEW_MEMBERS
+            };
             match stood {
                 // Another change is under way, or this node's copy of the register lags.
                 Err(error)
-                    if error.kind() == Kind::Retry
+                    if (error.kind() == Kind::Retry || awaits_copies(&error))
                         && began.elapsed() < self.lease() * EFFECT_LEASES =>
                 {
                     tokio::time::sleep(self.lease() / 20).await;
@@ -228,7 +238,7 @@ impl Cluster {
 
     /// A node that has just started answers requests before it has exchanged heartbeats with the voters. It would take
     /// them for down, and refuse a promotion.
-    async fn wait_for_voters(&self) {
+    pub(super) async fn wait_for_voters(&self) {
         let manager = &self.0.manager;
         let deadline = Instant::now() + self.lease();
         while Instant::now() < deadline {

@@ -30,6 +30,7 @@ pub(super) enum NodeRequest {
     Inspect,
     Promote { database: String, accept_loss: bool },
     PreparedParts,
+    Usage { keys: Vec<String> },
     Fill { key: String, source: FillSource },
 }
 
@@ -56,9 +57,10 @@ impl ClusterCommand {
             MANAGER if changes_voters(request) => Some(ClusterCommand::ChangeVoters),
             NODE => match from_json(request).ok()? {
                 NodeRequest::Promote { database, .. } => Some(ClusterCommand::Promote { database }),
-                NodeRequest::Inspect | NodeRequest::PreparedParts | NodeRequest::Fill { .. } => {
-                    None
-                }
+                NodeRequest::Inspect
+                | NodeRequest::Usage { .. }
+                | NodeRequest::PreparedParts
+                | NodeRequest::Fill { .. } => None,
             },
             _ => None,
         }
@@ -77,6 +79,9 @@ pub(super) struct CopyDetail {
     /// Set only in the entry with the key [`NODE`]. Versions up to 0.3.0 do not send that entry, and ignore it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub findings: Option<FindingsReport>,
+    /// In the same entry: the node still looks for databases that it remembers from before a reset.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_searching: bool,
 }
 
 /// Everything that one node finds wrong.

@@ -6,10 +6,12 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
+use super::candidacy::loss_possible;
 use super::manager::duty::ElectionInput;
 use super::manager::presence::{OF_ANOTHER_CLUSTER, REJOIN};
 use super::manager::report::{Activity, Neighbour};
 use super::node::Cluster;
+use super::recovery::indispensable_nodes;
 use super::requests::{CopyDetails, FindingsReport, NODE};
 use crate::change::member::{Contact, EPOCHS_PER_TERM};
 use crate::error::Kind;
@@ -164,19 +166,8 @@ impl Cluster {
 
     /// The same, and `database` is among the databases, however many there are.
     pub(crate) async fn status_with(&self, database: Option<&str>) -> ClusterReport {
-        let (manager, nodes) = (&self.0.manager, self.0.manager.presence.nodes());
-        let others: Vec<_> = nodes[1..]
-            .iter()
-            .filter(|node| node.answers)
-            .map(|node| node.contact.clone())
-            .collect();
-        let ask = |contact: Contact| async move {
-            let details = self.details_at(&contact).await.ok()?;
-            Some((contact.name, details))
-        };
-        let mut details: DetailsByNode =
-            join_all(others.into_iter().map(ask)).await.into_iter().flatten().collect();
-        details.insert(manager.contact.name.clone(), self.details());
+        let nodes = self.0.manager.presence.nodes();
+        let details = self.details_of(&nodes).await;
         let mut status = self.status_from(&nodes, &details, database);
         let mut unchecked = Vec::new();
         for node in nodes.iter().filter(|node| node.answers && node.belongs()) {
@@ -191,6 +182,23 @@ impl Cluster {
         }
         status.limit_problems(database);
         ClusterReport { status, unchecked: Some(unchecked) }
+    }
+
+    /// Asks the nodes that answer about their copies.
+    pub(super) async fn details_of(&self, nodes: &[Neighbour]) -> DetailsByNode {
+        let others: Vec<_> = nodes[1..]
+            .iter()
+            .filter(|node| node.answers)
+            .map(|node| node.contact.clone())
+            .collect();
+        let ask = |contact: Contact| async move {
+            let details = self.details_at(&contact).await.ok()?;
+            Some((contact.name, details))
+        };
+        let mut details: DetailsByNode =
+            join_all(others.into_iter().map(ask)).await.into_iter().flatten().collect();
+        details.insert(self.0.manager.contact.name.clone(), self.details());
+        details
     }
 
     /// The manager's leader, if this node reaches both that leader and a majority of the voters.
@@ -250,6 +258,7 @@ impl Cluster {
             placed.push(database);
         }
         self.note_placed_problems(nodes, &records, &mut status);
+        self.note_missing_databases(details, &mut status);
         status.note_findings(nodes, details);
         self.note_stuck_drains(nodes, &mut status);
         status.list_placed(placed, asked);
@@ -315,19 +324,38 @@ impl Cluster {
         }
     }
 
+    fn note_missing_databases(&self, details: &DetailsByNode, status: &mut ClusterStatus) {
+        for key in self.0.manager.missing_databases() {
+            status.note(
+                Some(name_in(&key)),
+                "it existed before the cluster was reset, and no copy of it was found",
+                "start a node that has a copy, or restore it from its backup; `syncline cluster recover URL` lists all such databases",
+            );
+        }
+        let is_searching =
+            details.values().filter_map(|all| all.get(NODE)).any(|it| it.is_searching);
+        if is_searching && status.manager.is_some() {
+            status.note(
+                None,
+                "the cluster still looks for the databases that it had before the reset",
+                "this takes a moment once all nodes answer",
+            );
+        }
+    }
+
     fn note_node_problems(&self, nodes: &[Neighbour], status: &mut ClusterStatus) {
         let (manager, me) = (&self.0.manager, &nodes[0]);
         if !me.belongs() {
-            return match manager.waiting_for.borrow().as_str() {
-                "" => status.note(
+            return match manager.waiting_for.borrow().as_ref() {
+                None => status.note(
                     None,
                     "this node is not a voter",
                     "a new node joins by itself; a removed one needs `syncline cluster add`",
                 ),
-                why => status.note(
+                Some(waiting) => status.note(
                     None,
-                    &format!("this node waits for its cluster: {why}"),
-                    "a new cluster forms when all of its members run",
+                    &format!("this node waits for its cluster: {}", waiting.why),
+                    &waiting.hint,
                 ),
             };
         }
@@ -376,7 +404,7 @@ impl Cluster {
                 status.note(
                     None,
                     &format!("{name} has a new data directory"),
-                    "it joins by itself while the manager has a majority",
+                    "it joins by itself while the manager has a majority; if it does not, use `syncline cluster add`",
                 );
             } else if !me.reached_by.contains(name) {
                 let hint = format!(
@@ -505,8 +533,7 @@ fn next_leader(situation: ElectionInput<'_>) -> Option<String> {
             .filter(|_| nodes.iter().all(|name| situation.node(name).is_some()))
             .cloned();
     };
-    let is_usable =
-        |member: &Contact| situation.copy_of(member).is_some_and(|copy| !copy.activity.is_out());
+    let is_usable = |member: &Contact| situation.is_usable(member);
     let first = [&last.leader].into_iter().chain(last.followers()).find(|it| is_usable(it))?;
     last.can_go_on_with(is_usable).then(|| first.name.clone())
 }
@@ -603,6 +630,7 @@ fn database_problems(
         details.iter().find_map(|(node, all)| Some((node, all.get(key)?.obstacle.as_ref()?)));
     let is_member =
         |member: &ClusterMember| !matches!(member.state.as_str(), "down" | "joining" | "disputed");
+    let indispensable = indispensable_nodes(situation);
     match (&database.leader, obstacle) {
         _ if situation.is_fill_cut_off() => note(
             "its creation was cut off, so it serves no client and does not move",
@@ -622,6 +650,11 @@ fn database_problems(
                  most up-to-date copy, without the writes that it lacks",
             ),
         ),
+        // An idle database has no candidate that would report this.
+        (None, None) if database.closed && may_advise_loss && !indispensable.is_empty() => {
+            let error = loss_possible(&indispensable);
+            note(&format!("no writes: {}", error.message()), error.hint_text());
+        }
         (None, None) => note(
             "no writes: no leader is confirmed",
             "a failover takes a few times cluster.lease; if this lasts, start the members that are down",

@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use crate::change::layout::PREPARED;
 use crate::change::layout::is_system_table;
 use crate::change::{DatabaseDigest, Digest, Position, Timestamp, Version};
 use crate::engine::backup::status::BackupStatus;
@@ -17,7 +18,6 @@ use crate::engine::state::health::State;
 use crate::engine::state::lock;
 use crate::engine::state::registry::ReaderStatus;
 use crate::engine::write::locks::LOCKS;
-use crate::engine::write::prepared::PREPARED;
 use crate::engine::writers::status::WritersStatus;
 use crate::error::Result;
 use crate::protocol::acknowledge::Level;

@@ -16,7 +16,7 @@ use crate::codes;
 use crate::engine::database::Database;
 use crate::engine::state::Shared;
 use crate::error::Result;
-use crate::net::run_blocking;
+use crate::net::{Peers, run_blocking};
 use crate::protocol::order::promotion::contacts;
 use crate::transport::message::PeerRequest;
 
@@ -50,7 +50,7 @@ pub(super) fn start(database: &Database) -> Result<()> {
 async fn confirmed_by(shared: &Shared, node: &str) -> Option<Vec<String>> {
     let link = &shared.membership.link;
     let url = shared.options.advertise.clone();
-    let request = PeerRequest::Introduce { proof: signature(shared, &url)?, url };
+    let request = PeerRequest::Introduce { proof: signature(&shared.options.peers, &url)?, url };
     match link.call(node, &request, HELLO_TIMEOUT).await {
         Ok(urls) => Some(urls),
         // Version 0.2.0 knows only this request.
@@ -64,7 +64,7 @@ async fn confirmed_by(shared: &Shared, node: &str) -> Option<Vec<String>> {
 
 /// Answers an introduction. A wrong proof still gets the answer, but its address is not recorded.
 pub(super) fn answer(shared: &Shared, url: &str, proof: &[u8]) -> Vec<String> {
-    if signature(shared, url).is_some_and(|expected| expected.ct_eq(proof).into()) {
+    if signature(&shared.options.peers, url).is_some_and(|expected| expected.ct_eq(proof).into()) {
         shared.addresses.add_proved(url);
     }
     let mut urls = members(&shared.own_view());
@@ -78,13 +78,13 @@ fn members(view: &NodeView) -> Vec<String> {
 }
 
 /// The signature of an address in hexadecimal, for a backup's notes.
-pub(in crate::engine) fn address_proof(shared: &Shared, url: &str) -> Option<String> {
-    Some(signature(shared, url)?.iter().map(|byte| format!("{byte:02x}")).collect())
+pub(in crate::engine) fn address_proof(peers: &Peers, url: &str) -> Option<String> {
+    Some(signature(peers, url)?.iter().map(|byte| format!("{byte:02x}")).collect())
 }
 
 /// None if this node has no token.
-fn signature(shared: &Shared, url: &str) -> Option<Bytes> {
-    let key = hmac::Key::new(hmac::HMAC_SHA256, shared.options.peers.token()?.as_bytes());
+fn signature(peers: &Peers, url: &str) -> Option<Bytes> {
+    let key = hmac::Key::new(hmac::HMAC_SHA256, peers.token()?.as_bytes());
     let signed = hmac::sign(&key, format!("syncline address {url}").as_bytes());
     Some(Bytes::copy_from_slice(signed.as_ref()))
 }

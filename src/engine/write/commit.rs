@@ -139,7 +139,19 @@ impl Draft<'_> {
             return Ok((work(&mut self)?, false));
         }
         self.store.begin_unit(self.shared.write_rules.needs_savepoint(self.kind))?;
+        let size_limit = match (self.kind, self.shared.options.max_size) {
+            (CommitKind::Replay | CommitKind::Restore, Some(max_size)) => {
+                self.store.size_mark()?.map(|mark| (mark, max_size))
+            }
+            // The other kinds are small, or record changes that have already happened.
+            _ => None,
+        };
         let written = work(&mut self).and_then(|value| {
+            if let Some((mark, max_size)) = size_limit
+                && self.store.has_group()
+            {
+                self.store.ensure_within_size(mark, max_size)?;
+            }
             let at = if self.store.has_group() { Some(self.stamp()?) } else { None };
             Ok((value, at))
         });

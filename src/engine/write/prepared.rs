@@ -5,14 +5,12 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::change::layout::{DECISIONS, PREPARED};
 use crate::change::{Timestamp, Value};
 use crate::codes;
 use crate::engine::replica::Replica;
 use crate::error::{Error, Result};
 use crate::store::sqlite::SqliteStore;
-
-pub(crate) const PREPARED: &str = "syncline_prepared";
-const DECISIONS: &str = "syncline_decisions";
 
 /// Names a prepared part by the commit that stored it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

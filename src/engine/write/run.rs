@@ -33,8 +33,8 @@ use crate::store::sqlite::text::{
     Begin, Control, StatementKind, begins_with, dropped_table, is_plain_vacuum,
 };
 use crate::store::sqlite::{
-    Budget, Draws, Footprint, Point, ResultQuota, Statement, StatementFailure, StatementResult,
-    broken_key, check_name,
+    Budget, Draws, Footprint, Point, ResultQuota, SqliteStore, Statement, StatementFailure,
+    StatementResult, broken_key, check_name,
 };
 
 /// Why a program could not go on in its group.
@@ -468,9 +468,15 @@ impl<'a> Runner<'a> {
         if is_legacy_alter {
             db.set_legacy_alter_table(true).map_err(StatementFailure::Statement)?;
         }
-        let ran = self.leader.store().track_statement(&mut self.draws, |store, draws| {
-            store.run_with(statement, budget, draws)
-        });
+        let run = |store: &mut SqliteStore| {
+            store.track_statement(&mut self.draws, |store, draws| {
+                store.run_with(statement, budget, draws)
+            })
+        };
+        let ran = match self.leader.shared().options.max_size {
+            None => run(self.leader.store()),
+            Some(max_size) => self.leader.store().run_within_size(&statement.sql, max_size, run),
+        };
         if is_legacy_alter {
             db.set_legacy_alter_table(false).map_err(StatementFailure::Unit)?;
         }

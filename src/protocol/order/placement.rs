@@ -12,7 +12,7 @@ use std::ops::RangeInclusive;
 use serde::{Deserialize, Serialize};
 
 use super::grant::{EpochRecord, Grant};
-use crate::change::Timestamp;
+use crate::change::{Epoch, Timestamp, Version};
 
 /// Stands between name and id in a key. No name has it.
 const KEY_SEPARATOR: char = '@';
@@ -83,9 +83,25 @@ pub struct Placement {
     /// It is dropped, but a copy may still serve it. Until that has ended, no other database gets its name.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_drop_pending: bool,
+    /// All its copies were lost, so its first leader starts from its backup.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restore: Option<RestorePoint>,
     /// Until when its drop has promised to keep the files. Release 0.3.0 records no such time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kept_until: Option<Timestamp>,
+}
+
+/// How much of its backup a lost database gets back.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum RestorePoint {
+    Newest,
+    /// `version` fits the other databases. When it was chosen, the backup ended at `last`, in `epoch`.
+    Planned {
+        version: Version,
+        last: Version,
+        epoch: Epoch,
+    },
 }
 
 impl Placement {
@@ -127,6 +143,11 @@ impl EpochRecord {
     /// Whether it is a placed database that was just created: it has had no epoch, and was not rebuilt from copies.
     pub fn is_new(&self) -> bool {
         self.complete.is_none() && self.placement.as_ref().is_some_and(|it| it.adopted_at.is_none())
+    }
+
+    /// Whether it is a placed database that waits for the rows of its backup.
+    pub(crate) fn is_restoring(&self) -> bool {
+        self.complete.is_none() && self.placement.as_ref().is_some_and(|it| it.restore.is_some())
     }
 
     /// Whether the last epoch has other members than the placement asks for.

@@ -83,6 +83,7 @@ impl SqliteStore {
             sequences: None,
             newest_held: None,
             releases_held: false,
+            size: Default::default(),
             compresses_log: false,
             is_vacuum_due: false,
             statistics: Default::default(),

@@ -69,6 +69,7 @@ impl SqliteStore {
         self.key_order.rows_moved();
         assert!(self.db.is_autocommit(), "a vacuum is a transaction of its own");
         self.is_vacuum_due = false;
+        self.size = Default::default();
         self.ensure_room_for_vacuum()?;
         let packed = connection::open_nameless(self.disk.as_ref(), &self.path)?;
         let db = Db::of(&packed);

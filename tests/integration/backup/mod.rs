@@ -5,6 +5,7 @@ mod buckets;
 mod clocks;
 mod damage;
 mod files;
+mod fleet;
 mod into;
 #[cfg(feature = "postgres")]
 mod into_postgres;

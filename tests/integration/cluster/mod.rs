@@ -2,6 +2,7 @@
 
 mod advice;
 mod audit;
+mod forming;
 mod health;
 mod members;
 mod operating;

@@ -26,6 +26,7 @@ use crate::api::hrana::program::{StoredSql, batch, missing};
 use crate::api::hrana::request::{Request, RequestType, Text};
 use crate::api::http::connection::{Busy, ClientConnection, ServerStage};
 use crate::api::http::headers::VALUES;
+use crate::api::http::shares::{Account, Priority};
 use crate::api::node::Node;
 use crate::buffers::{Buffers, Share};
 use crate::codes;
@@ -127,6 +128,7 @@ impl EventLoop {
                 self.receive(received).await?;
                 continue;
             }
+            self.update_busy();
             if self.transport.is_unflushed() {
                 self.flush().await?;
             }
@@ -180,6 +182,20 @@ impl EventLoop {
             (false, Some(_)) => self.state.busy = None,
             _ => {}
         }
+    }
+
+    /// A refusal closes the connection. The client may have sent a whole transaction, whose other statements must not run.
+    fn claim_connection(&mut self, database: &str) -> Result<()> {
+        if self.state.busy.is_some() {
+            return Ok(());
+        }
+        self.state.busy = Some(self.connection.busy());
+        let claimed = self.node.claim_connection(database, Priority::Normal, &self.connection);
+        if let Err(error) = &claimed {
+            self.state.draining = true;
+            self.state.close_reason = Some(CloseReason::of(error));
+        }
+        claimed
     }
 
     fn notified(&mut self) -> Next {
@@ -318,6 +334,7 @@ impl EventLoop {
             Some(copy) => principal.rights(&copy.options().name).map(|_| copy.clone())?,
             None => self.node.database_for_sql(self.name.as_deref(), &principal)?.clone(),
         };
+        self.node.connections.assign(&self.connection, Account::of(&database.options().name));
         let mut headers = self.headers.clone();
         // A WebSocket has only the protocol's typed values.
         headers.remove(VALUES);
@@ -354,6 +371,7 @@ impl EventLoop {
         let caller = self.caller()?.clone();
         let request = message.request()?;
         self.version.has(request.verb)?;
+        self.claim_connection(&caller.database.options().name)?;
         let id = message.request_id;
         match request.verb {
             RequestType::OpenStream => self.open_stream(id, &request),
@@ -380,7 +398,7 @@ impl EventLoop {
         let stream = request.stream_id.ok_or_else(|| missing("stream_id"))?;
         self.state.queues.admits(stream)?;
         let SocketCaller { node, database, principal, .. } = &**self.caller()?;
-        let taken = node.streams.enter(database, principal)?;
+        let taken = node.streams.enter(node.shared_streams(), database, principal)?;
         self.state.queues.open(stream, taken, Instant::now());
         let mut out = response_ok(id, usize::MAX, &Buffers::default());
         out.raw(r#"{"type":"open_stream"}}"#);

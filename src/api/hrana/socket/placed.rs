@@ -18,6 +18,7 @@ use super::transport::{CloseReason, Received};
 use crate::api::auth::principal::Principal;
 use crate::api::http::connection::ServerStage;
 use crate::api::http::routes::Route;
+use crate::api::http::shares::Priority;
 use crate::api::node::Node;
 use crate::api::relay::{self, LONGEST_SILENCE};
 use crate::buffers::Share;
@@ -176,6 +177,7 @@ async fn pass_messages(
     hello: Option<Text>,
 ) -> Option<CloseReason> {
     let (node, connection) = (client.node.clone(), client.connection.clone());
+    let database = client.name.as_deref().unwrap_or_default();
     let transport = &mut client.transport;
     transport.trust(node.limits.body);
     let (mut to_member, mut from_member) = member.split();
@@ -201,6 +203,9 @@ async fn pass_messages(
         tokio::select! {
             (place, received) = async { (upward.reserve().await, transport.receive().await) }, if stage == ServerStage::Serving => match received {
                 Received::Text(text, share) => {
+                    if let Err(error) = node.claim_connection(database, Priority::Normal, &connection) {
+                        return Some(CloseReason::of(&error));
+                    }
                     place.expect("the receiver outlives this loop").send((text, share));
                     unanswered += 1;
                 }

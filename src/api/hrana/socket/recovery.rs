@@ -138,7 +138,11 @@ impl LostSession {
             }
             return Err(RequestFailure::CloseSocket);
         };
-        let mut guard = caller.node.streams.enter(&caller.database, &caller.principal)?;
+        let mut guard = caller.node.streams.enter(
+            caller.node.shared_streams(),
+            &caller.database,
+            &caller.principal,
+        )?;
         let StreamLocation::Local(session) = &mut guard.stream().place else {
             unreachable!("a new stream is local")
         };

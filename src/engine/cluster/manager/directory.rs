@@ -5,6 +5,7 @@
 //! | `NAME` | the record of a database of the configuration |
 //! | `NAME@ID` | the record of a placed database |
 //! | `/name/NAME` | the key that has the name. It is swapped together with a record that takes the name, so only one does |
+//! | `/restore` | the plan of a restore, which `placed::restoring` reads |
 //! | `/cluster` | [`ClusterSettings`] |
 //!
 //! Version 0.2.0 knows only the first kind, and erases fields that it does not know. So `/cluster` is written only when

@@ -149,6 +149,11 @@ impl<'a> ElectionInput<'a> {
         self.copy_at(node).filter(|copy| copy.id == member.id)
     }
 
+    /// Whether the member answers, and its copy can take part in an election.
+    pub(crate) fn is_usable(&self, member: &Contact) -> bool {
+        self.copy_of(member).is_some_and(|copy| !copy.activity.is_out())
+    }
+
     /// The other nodes with a copy that this one reaches, and that reach it. A follower dials its leader, so a
     /// candidate must not count on a link that works in one direction.
     pub fn connected(&self) -> impl Iterator<Item = &'a Neighbour> {
@@ -311,8 +316,10 @@ impl<'a> ElectionInput<'a> {
         if copy.term.max(copy.promised) > last.promotion.term {
             return true;
         }
-        // No leader is there to catch up with, and the directory that it replaces will never answer.
-        replaces_member && !self.is_led(last)
+        // No leader is there to catch up with. It joins empty if the directory that it replaces will never answer, or if
+        // too few members are left to elect a leader without it.
+        let usable = last.members.iter().filter(|member| self.is_usable(member)).count();
+        (replaces_member || usable <= last.needed) && !self.is_led(last)
     }
 
     /// None for a node that will not stand, which is below every priority.

@@ -1,20 +1,34 @@
 //! How a node becomes a voter.
 //!
-//! A node without a cluster asks every listed member. If one has a cluster, the node joins that. Only if all of them
-//! answer and none has one, the first by name forms it. So a cluster forms once, and wiped nodes cannot form a second.
+//! A node without a cluster asks every node that `census` counts. If one has a cluster, the node joins that. Only if all of
+//! them answer and none has one, the first of them forms it. So a cluster forms once, and has every surviving copy.
+//!
+//! Asking also tells the other node of the caller. So of two nodes that ask a third, at least one learns of the other, and
+//! they do not both form a cluster.
+//!
+//! Left out: a survivor that is down, and that no running node knows of. It joins later, and keeps what the cluster lacks
+//! as held entries or as a conflicting history.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
-use super::group::Manager;
-use super::network::ManagerRequest;
+use super::census::{Census, FormationStep, KnownNodes, Waiting};
+use super::group::{Introduction, Manager};
+use super::network::{MANAGER, ManagerRequest, call_json};
 use super::report::NodeTraits;
 use super::voters::MAX_VOTERS;
+use crate::change::member::Contact;
+use crate::engine::state::lock;
+use crate::error::Result;
 use crate::store::disk_watch::DiskWatch;
 
 const LIMIT_ATTEMPTS: u32 = 25;
+const MAX_CALLERS: usize = 1024;
+/// However long the lease is, forming waits no longer for calls from unknown nodes.
+const MAX_CALL_WAIT: Duration = Duration::from_secs(1);
 
 /// Where a node looks for its cluster.
 #[derive(Clone)]
@@ -27,7 +41,7 @@ pub(crate) struct Seeds {
 
 impl Manager {
     /// Runs as long as the node.
-    pub async fn keep_membership(&self, seeds: &Seeds, disk: &DiskWatch) {
+    pub async fn keep_membership(&self, disk: &DiskWatch) {
         // A node that an operator has removed is not new, so it does not join again by itself.
         let mut is_new = self.voters().is_empty();
         loop {
@@ -41,11 +55,9 @@ impl Manager {
             // Joining again tells the group this node's address, or completes a join that stopped halfway.
             let has_moved = listed.is_some_and(|listed| *listed != self.contact);
             let is_learner = self.is_learner() && (listed.is_none() || !self.is_upgraded());
-            let mut waiting_for = String::new();
-            if (is_new || is_learner || has_moved)
-                && let Err(why) = self.form_or_join(seeds).await
-            {
-                waiting_for = why;
+            let mut waiting_for = None;
+            if is_new || is_learner || has_moved {
+                waiting_for = self.form_or_join().await.err();
             }
             self.report_waiting(waiting_for);
             if let Some(traits) = self.presence.traits() {
@@ -76,55 +88,110 @@ impl Manager {
         stored.membership().learner_ids().any(|learner| learner == self.contact.id.0)
     }
 
-    /// `why` is empty if the node waits for nothing. A reason is logged when it changes.
-    fn report_waiting(&self, why: String) {
-        let previous = self.waiting_for.send_replace(why.clone());
-        if why != previous && !why.is_empty() {
-            tracing::info!("waiting for the cluster: {why}");
+    /// A reason is logged when it changes.
+    fn report_waiting(&self, waiting: Option<Waiting>) {
+        let previous = self.waiting_for.send_replace(waiting.clone());
+        if waiting != previous
+            && let Some(Waiting { why, hint }) = waiting
+        {
+            tracing::info!("waiting for the cluster: {why}; {hint}");
         }
     }
 
-    /// One attempt. The error says what this node waits for.
-    async fn form_or_join(&self, seeds: &Seeds) -> Result<(), String> {
+    pub(super) async fn note_caller(&self, caller: &Contact) {
+        let mut callers = self.callers.lock().await;
+        if self.voters().is_empty() && callers.len() < MAX_CALLERS {
+            callers.insert(caller.name.clone(), caller.url.clone());
+        }
+    }
+
+    fn known_nodes(&self, callers: &BTreeMap<String, String>) -> KnownNodes {
+        let former = lock(&self.former);
+        KnownNodes {
+            configured: self.seeds.members.clone(),
+            callers: callers.clone(),
+            remembered: former.nodes.clone(),
+            without: former.without.clone(),
+        }
+    }
+
+    pub(super) async fn introduction(&self) -> Introduction {
+        let callers = self.callers.lock().await;
+        let voters = self.voters();
+        let known = voters.is_empty().then(|| self.known_nodes(&callers));
+        Introduction {
+            contact: self.contact.clone(),
+            voters,
+            traits: self.presence.traits(),
+            known,
+        }
+    }
+
+    async fn call_in(&self, url: &str) -> Result<Introduction> {
+        let within = 2 * self.channels.lease;
+        let other: Introduction =
+            call_json(&self.channels, (url, MANAGER), &ManagerRequest::Introduce, within).await?;
+        if other.known.is_none() {
+            return Ok(other);
+        }
+        let request = ManagerRequest::CallIn(self.contact.clone());
+        call_json(&self.channels, (url, MANAGER), &request, within).await
+    }
+
+    async fn take_census(&self) -> Census {
+        let known = self.known_nodes(&*self.callers.lock().await);
+        let mut census = Census::new(self.contact.clone(), known, self.seeds.join.clone());
+        loop {
+            let urls = census.unasked();
+            if urls.is_empty() {
+                return census;
+            }
+            let answers = join_all(urls.iter().map(|url| self.call_in(url))).await;
+            for (url, answer) in urls.into_iter().zip(answers) {
+                census.record(url, answer.map_err(|error| error.message().to_owned()));
+            }
+        }
+    }
+
+    /// One attempt.
+    async fn form_or_join(&self) -> Result<(), Waiting> {
         // Ask before forming: an empty directory cannot tell a new cluster from a wiped disk.
-        let others = seeds.members.iter().filter(|(name, _)| **name != self.contact.name);
-        let answers = join_all(others.map(|(name, url)| self.introduce(name, url))).await;
-
-        let mut cluster_urls = Vec::new();
-        for other in answers.iter().flatten() {
-            if other.voters.contains(&self.contact) {
-                // This node is a voter already. The group's leader will send its log.
-                return Ok(());
+        match self.take_census().await.next_step() {
+            FormationStep::Expect => Ok(()),
+            FormationStep::Wait(waiting) => Err(waiting),
+            FormationStep::Join(urls) => self.join(&urls).await.map_err(|why| Waiting {
+                why,
+                hint: "the cluster exists; `syncline cluster status` at one of its nodes says what it needs".into(),
+            }),
+            FormationStep::Form(nodes) => {
+                // If all configured members are empty, only a call reveals a survivor. One calls once an interval.
+                if nodes.len() > 1 {
+                    sleep((self.presence.interval() * 3 / 2).min(MAX_CALL_WAIT)).await;
+                }
+                let hint = "check this node's disk".into();
+                self.form().await.map_err(|why| Waiting { why, hint })
             }
-            if !other.voters.is_empty() {
-                cluster_urls.push(&other.contact.url);
-            }
         }
-        if let Some(url) = &seeds.join {
-            cluster_urls.push(url);
-        }
+    }
 
-        // Where a cluster exists this node never forms one, even if it cannot join.
-        if !cluster_urls.is_empty() {
-            return self.join(&cluster_urls).await;
+    /// Forms the cluster, if a second census still says so.
+    async fn form(&self) -> Result<(), String> {
+        let mut census = self.take_census().await;
+        // Under this lock, a caller either is counted, or is told of the new cluster.
+        let callers = self.callers.lock().await;
+        census.learn(&self.known_nodes(&callers));
+        let FormationStep::Form(nodes) = census.next_step() else { return Ok(()) };
+        if !self.voters().is_empty() {
+            return Ok(());
         }
-
-        // A member that is silent may have a cluster, so all must have answered.
-        let mut voters = BTreeMap::from([(self.contact.id.0, self.contact.clone())]);
-        for answer in answers {
-            let other = answer.map_err(|error| error.message().to_owned())?;
-            assert!(other.voters.is_empty(), "a node that knows of a cluster joins it");
-            voters.insert(other.contact.id.0, other.contact);
-        }
-        // One node forms it, so that the group begins with one list of voters.
-        let is_first_by_name = seeds.members.keys().next() == Some(&self.contact.name);
-        if is_first_by_name {
-            self.raft.initialize(voters).await.map_err(|error| error.to_string())?;
-            // The metrics, from which the voters are read, follow with the next request.
-            self.raft.is_initialized().await.map_err(|error| error.to_string())?;
-            tracing::info!("formed a cluster of {} nodes", seeds.members.len());
-            self.limit_first_voters().await;
-        }
+        let count = nodes.len();
+        let voters: BTreeMap<_, _> = nodes.into_iter().map(|node| (node.id.0, node)).collect();
+        self.raft.initialize(voters).await.map_err(|error| error.to_string())?;
+        // The metrics, from which the voters are read, follow with the next request.
+        self.raft.is_initialized().await.map_err(|error| error.to_string())?;
+        drop(callers);
+        tracing::info!("formed a cluster of {count} nodes");
+        self.limit_first_voters().await;
         Ok(())
     }
 
@@ -147,7 +214,7 @@ impl Manager {
     }
 
     /// Asks the nodes in turn to add this one. The error is the last refusal.
-    async fn join(&self, urls: &[&String]) -> Result<(), String> {
+    async fn join(&self, urls: &[String]) -> Result<(), String> {
         assert!(!urls.is_empty());
         let request = ManagerRequest::Join(self.contact.clone());
         let mut refusal = String::new();

@@ -16,6 +16,7 @@
 //!
 //! `voters` changes who belongs to the group.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -28,7 +29,10 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use super::census::{KnownNodes, Waiting};
 use super::directory::Directory;
+use super::formation::Seeds;
+use super::memory::FormerCluster;
 use super::network::{
     GroupChange, MANAGER, ManagerRequest, RaftRequest, call_json, from_json, to_json,
 };
@@ -54,6 +58,9 @@ pub(crate) struct Introduction {
     pub voters: Vec<Contact>,
     #[serde(default)]
     pub traits: Option<NodeTraits>,
+    /// None once it has a cluster, and from versions up to 0.3.0.
+    #[serde(default)]
+    pub known: Option<KnownNodes>,
 }
 
 pub(crate) struct Manager {
@@ -62,7 +69,11 @@ pub(crate) struct Manager {
     pub presence: Presence,
     pub register: watch::Receiver<Register>,
     /// What this node waits for before it is a voter.
-    pub waiting_for: watch::Sender<String>,
+    pub waiting_for: watch::Sender<Option<Waiting>>,
+    pub(super) seeds: Seeds,
+    pub(super) former: std::sync::Mutex<FormerCluster>,
+    /// The addresses of the nodes that have called while this one had no cluster, by name. Held while it forms one.
+    pub(super) callers: Mutex<BTreeMap<String, String>>,
     pub(super) raft: Raft<RaftTypes>,
     /// Held from reading the voters until their change is committed, so that no change undoes another.
     pub(super) changing_voters: Mutex<()>,
@@ -115,6 +126,8 @@ impl Manager {
         contact: Contact,
         file: RaftFile,
         channels: Channels,
+        seeds: Seeds,
+        former: FormerCluster,
         run: u64,
     ) -> Result<Manager> {
         let storage = RaftStorage::load(file).await.map_err(failed)?;
@@ -133,6 +146,9 @@ impl Manager {
             register,
             raft,
             waiting_for: watch::Sender::default(),
+            seeds,
+            former: former.into(),
+            callers: Mutex::default(),
             changing_voters: Mutex::default(),
             directory: Default::default(),
             was_reached: AtomicBool::default(),
@@ -411,12 +427,15 @@ impl Manager {
     /// Answers a request of another node's manager.
     pub async fn answer(&self, request: &[u8]) -> Result<Bytes> {
         Ok(match from_json(request)? {
-            ManagerRequest::Introduce => to_json(&Introduction {
-                contact: self.contact.clone(),
-                voters: self.voters(),
-                traits: self.presence.traits(),
-            }),
-            ManagerRequest::Beat { from, known, takes_changes } => {
+            ManagerRequest::Introduce => to_json(&self.introduction().await),
+            ManagerRequest::CallIn(caller) => {
+                self.note_caller(&caller).await;
+                to_json(&self.introduction().await)
+            }
+            ManagerRequest::Beat { from, known, takes_changes, caller } => {
+                if let Some(caller) = caller {
+                    self.note_caller(&caller).await;
+                }
                 to_json(&self.presence.answer(from, known, takes_changes))
             }
             ManagerRequest::Nudge(from) => to_json(&self.presence.nudged_by(&from)),
@@ -435,8 +454,9 @@ impl Manager {
                 to_json(&self.raft.install_snapshot(request).await)
             }
             ManagerRequest::Change(change) => to_json(&self.commit(change).await?),
-            ManagerRequest::Join(Contact { name, url, .. }) => {
-                to_json(&self.add(&name, &url).await?)
+            ManagerRequest::Join(caller) => {
+                self.note_caller(&caller).await;
+                to_json(&self.add(&caller.name, &caller.url).await?)
             }
         })
     }

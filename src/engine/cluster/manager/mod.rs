@@ -15,7 +15,8 @@
 //!    based on one fails.
 //! 2. **A voter is a data directory, not a name or an address.** A wiped node has forgotten its votes, so it has a new
 //!    id, and joins as a new voter.
-//! 3. **A cluster forms once**: only when every listed member answers that it has none.
+//! 3. **A cluster forms once**: only when every node that any participant knows of answers that it has none, or an
+//!    operator has given that node up.
 //! 4. **Heartbeats and timers decide only when to act.** A late or wrong report can cost a failover, and never a write.
 //!    What makes an epoch safe is in `order::grant`; `engine::cluster` takes the steps.
 //!
@@ -24,17 +25,21 @@
 //! | `group` | this node's voter: reads and swaps records |
 //! | `directory` | the register's keys, and its values parsed |
 //! | `voters` | adds and removes nodes; at most five of them vote |
-//! | `formation` | forms the group once, or joins it |
+//! | `formation`, `census` | forms the group once, or joins it; which nodes count for that |
+//! | `memory`, `missing` | the nodes and databases that outlast a reset; the databases that are not found again |
 //! | `presence`, `report` | one heartbeat between two nodes, whatever the number of databases |
 //! | `duty` | pure: when a node becomes a candidate, and with which members |
 //! | `plan` | pure: where placed databases should be, and which nodes should vote |
 //! | `network` | the messages, as JSON over `transport::channel` |
 
+mod census;
 pub(super) mod directory;
 #[doc(hidden)]
 pub mod duty;
 mod formation;
 mod group;
+mod memory;
+mod missing;
 mod network;
 #[doc(hidden)]
 pub mod plan;
@@ -45,5 +50,6 @@ mod voters;
 
 pub(crate) use formation::Seeds;
 pub(crate) use group::Manager;
+pub(crate) use memory::FormerCluster;
 pub(crate) use network::{MANAGER, call_json, changes_voters, from_json, to_json};
 pub(crate) use voters::{check_reachable, unknown_node};

@@ -28,6 +28,8 @@ pub(crate) const MANAGER: &str = "/manager";
 pub(super) enum ManagerRequest {
     /// Asks who the node is, and whether it has a cluster.
     Introduce,
+    /// Like `Introduce`, between nodes without a cluster. The receiver forms none without the sender.
+    CallIn(Contact),
     /// A heartbeat. `from` names the sender if the answers reach it. The copies are sent unless their revision is
     /// `known`.
     Beat {
@@ -35,6 +37,9 @@ pub(super) enum ManagerRequest {
         known: u64,
         #[serde(default)]
         takes_changes: bool,
+        /// The sender, if the receiver may have lost its disk and no longer knows its cluster.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        caller: Option<Contact>,
     },
     /// The node of this name has news, and asks for a heartbeat.
     Nudge(String),

@@ -346,14 +346,22 @@ impl Presence {
     fn heartbeat_for(&self, name: &str) -> ManagerRequest {
         let state = self.state();
         let Some(watched) = state.others.get(name) else {
-            return ManagerRequest::Beat { from: None, known: 0, takes_changes: true };
+            return ManagerRequest::Beat {
+                from: None,
+                known: 0,
+                takes_changes: true,
+                caller: None,
+            };
         };
         // This node gives its name only while the answers arrive. Otherwise the other would count a link that loses them.
         let mut from = None;
         if self.is_recent(watched.answered) {
             from = Some(state.own.contact.name.clone());
         }
-        ManagerRequest::Beat { from, known: watched.revision, takes_changes: true }
+        let may_be_empty = from.is_none() || watched.failure.is_some() || watched.node.is_replaced;
+        let are_peers = state.own.belongs() && watched.node.belongs();
+        let caller = (may_be_empty && are_peers).then(|| state.own.contact.clone());
+        ManagerRequest::Beat { from, known: watched.revision, takes_changes: true, caller }
     }
 
     /// Another directory under a voter's name is about to join, unless it has voters of its own.

@@ -100,6 +100,8 @@ pub struct NodeTraits {
     pub has_backup: bool,
     pub is_disk_low: bool,
     pub is_disk_stalled: bool,
+    /// Its settings ask it to restore several databases together.
+    pub(crate) plans_restores: bool,
     /// None from release 0.3.0.
     pub(crate) capabilities: Option<Capabilities>,
 }
@@ -136,6 +138,10 @@ pub struct Neighbour {
 }
 
 impl Neighbour {
+    pub(crate) fn plans_restores(&self) -> bool {
+        self.traits.as_ref().is_some_and(|it| it.plans_restores)
+    }
+
     /// Whether the node's last answer has shown the capability.
     pub(crate) fn supports(&self, capability: Capability) -> bool {
         capabilities_in(self.traits.as_ref()).has(capability)

@@ -119,7 +119,8 @@ impl Manager {
 
     /// Adds the running node at `url`, in place of a former directory of that name.
     pub async fn add(&self, name: &str, url: &str) -> Result<()> {
-        let Introduction { contact, voters: theirs, traits } = self.introduce(name, url).await?;
+        let Introduction { contact, voters: theirs, traits, .. } =
+            self.introduce(name, url).await?;
         let nodes = self.nodes();
         let refusal = |why: String| {
             Error::invalid(codes::MEMBER_REFUSED, format!("{name} cannot join: {why}"))

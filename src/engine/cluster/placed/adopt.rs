@@ -2,12 +2,12 @@
 //!
 //! Tombstones stay, so a register that lacks a copy of its own cluster has been lost. A node then records its copy if:
 //!
-//! - every node of the cluster, and every node that the copy's record names, answers; and
+//! - every node of the cluster, and every node that the copy's record names and that was not given up, answers; and
 //! - none of them has stored a later record. So a drop outranks the copy of a node that was away.
 //!
 //! The record gets no epoch, and lists every node with a copy. The first epoch then goes to the furthest of them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::StreamExt;
@@ -58,8 +58,10 @@ impl Placed {
         if !nodes[0].belongs() || nodes.iter().any(|node| node.belongs() && !node.answers) {
             return Ok(());
         }
-        unrecorded
-            .retain(|stored| self.is_alone || is_this_nodes_turn(placement_of(stored), &nodes));
+        let given_up = self.manager.given_up_nodes();
+        unrecorded.retain(|stored| {
+            self.is_alone || is_this_nodes_turn(placement_of(stored), &nodes, &given_up)
+        });
         let mut counts = BTreeMap::<u64, usize>::new();
         for stored in &unrecorded {
             *counts.entry(placement_of(stored).cluster).or_default() += 1;
@@ -144,7 +146,11 @@ impl Placed {
 }
 
 /// Whether all nodes that may have a copy answer, and this one has the latest record.
-fn is_this_nodes_turn(placement: &Placement, nodes: &[Neighbour]) -> bool {
+fn is_this_nodes_turn(
+    placement: &Placement,
+    nodes: &[Neighbour],
+    given_up: &BTreeSet<String>,
+) -> bool {
     let answers =
         |name: &String| nodes.iter().any(|node| node.contact.name == *name && node.answers);
     let key = placement.key();
@@ -152,6 +158,6 @@ fn is_this_nodes_turn(placement: &Placement, nodes: &[Neighbour]) -> bool {
         Activity::Unrecorded(serial) => Some((serial, &node.contact.name)),
         _ => None,
     });
-    placement.nodes.iter().all(answers)
+    placement.nodes.iter().all(|name| answers(name) || given_up.contains(name))
         && latest.max().is_some_and(|(_, name)| *name == nodes[0].contact.name)
 }

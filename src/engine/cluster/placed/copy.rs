@@ -294,7 +294,9 @@ impl LocalCopy {
         let input = around.input;
         let own = &input.nodes[0].contact;
         // A single node rebuilds its register at each start, and needs no epoch until a client comes.
-        let Some(last) = &input.record.complete else { return !around.is_alone };
+        let Some(last) = &input.record.complete else {
+            return !around.is_alone || input.record.is_restoring();
+        };
         input.record.trying.is_some()
             || input.record.is_moving()
             || has_new_level(input.record)

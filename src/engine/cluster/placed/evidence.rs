@@ -52,6 +52,18 @@ impl Placed {
         is_wanted: impl Fn(&str) -> bool,
     ) -> Result<(), String> {
         self.refresh().await?;
+        if self.awaits_restore_plan() {
+            return Err("the cluster is still looking for databases to restore".into());
+        }
+
+        if let Some(key) =
+            self.manager.missing_databases().iter().find(|key| is_wanted(name_in(key)))
+        {
+            return Err(format!(
+                "no copy of {} was found after the cluster was reset",
+                name_in(key)
+            ));
+        }
 
         // A register that is being rebuilt is current, but not complete.
         let nodes = self.manager.presence.nodes();

@@ -6,6 +6,7 @@
 //! | `unfinished` | nothing. It is there from opening the copy until that closes in step with its leader |
 //! | `held` | how many held entries it had when it closed. It is missing if there never were any |
 //! | `backup.json` | the state of its backup when it last closed as the leader |
+//! | `ended` | the last epoch of which this follower is known to have every write; see `last_copy` |
 //! | `NAME.…` | what a database of the configuration has in the data directory |
 
 use std::fs::{self, File};
@@ -27,6 +28,7 @@ use crate::protocol::order::placement::is_key;
 use crate::store::disk::{Disk, NativeDisk};
 
 const RECORD: &str = "record.json";
+const ENDED: &str = "ended";
 const UNFINISHED: &str = "unfinished";
 const HELD: &str = "held";
 const BACKUP: &str = "backup.json";
@@ -77,6 +79,14 @@ impl Folder {
             }
         }
         Ok(all)
+    }
+
+    /// Whether it has neither a record nor a file of its database.
+    pub fn is_blank(&self) -> bool {
+        let is_leftover = |entry: io::Result<fs::DirEntry>| {
+            entry.is_ok_and(|it| it.file_name().to_string_lossy().starts_with(".tmp"))
+        };
+        fs::read_dir(&self.0).is_ok_and(|mut it| it.all(is_leftover))
     }
 
     pub fn read(&self, options: &PlacedOptions) -> Found {
@@ -130,6 +140,15 @@ impl Folder {
         stored.map_err(io_failed("a database's record cannot be stored"))?;
         self.note_recount(recounted);
         Ok(())
+    }
+
+    /// Names an ended epoch of which the copy has every write. If this is lost, a recovery only needs an operator.
+    pub fn note_ended(&self, mark: &str) {
+        let _ = fs::write(self.0.join(ENDED), mark);
+    }
+
+    pub fn ended(&self) -> Option<String> {
+        fs::read_to_string(self.0.join(ENDED)).ok()
     }
 
     /// If this is lost, the rows are only recounted at another time.

@@ -11,6 +11,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::OnceCell;
 
+use super::backup_list::FleetBackup;
 use super::folder::Folder;
 use super::{Placed, PlacedOptions};
 use crate::codes;
@@ -40,15 +41,16 @@ impl PlacedHandle {
         }
     }
 
-    /// Starts its manager now if the data directory has placed databases.
+    /// Starts its manager now if the data directory has placed databases, or findings of a restore.
     pub async fn alone(options: PlacedOptions, configured: &[Database]) -> Result<PlacedHandle> {
         let has_copies = Folder::exist_in(&options.template.data_dir);
+        let has_findings = FleetBackup::load(&options.template.data_dir, true)?.has_findings();
         let handle = PlacedHandle {
             alone: Some(Arc::new(options)),
             configured: configured.into(),
             ..PlacedHandle::default()
         };
-        if has_copies {
+        if has_copies || has_findings {
             match handle.started().await {
                 Err(error) if error.code() == codes::NO_CLUSTER => {
                     tracing::warn!(

@@ -25,7 +25,7 @@ pub struct DatabaseEntry {
     pub name: String,
     /// 16 hex digits; none for a database of the configuration.
     pub id: Option<String>,
-    /// `open`, `closed`, `creating`, `moving`, `unavailable`, `dropped` or `configured`. An idle database is closed.
+    /// `open`, `closed`, `creating`, `restoring`, `moving`, `unavailable`, `dropped` or `configured`. An idle database is closed.
     pub state: String,
     /// The promised number of members.
     pub copies: usize,
@@ -47,6 +47,12 @@ pub struct DatabaseEntry {
     pub kept_until: Option<String>,
     /// The place of its backup.
     pub backup: Option<String>,
+    /// The bytes of its file at the leader, with the log and the free pages. Only a list has this and the next two.
+    pub size: Option<u64>,
+    /// Its commits in the last minute; 0 while it is closed.
+    pub writes_per_minute: Option<u64>,
+    /// Its backup has every write that is older than this. None if no restore point is known.
+    pub backup_age_ms: Option<u64>,
 }
 
 pub(crate) struct ListQuery<'a> {
@@ -160,6 +166,9 @@ impl Placed {
         if placed.placement().existence == Existence::Filling {
             return Ok(Some("its creation has not finished".into()));
         }
+        if placed.record.is_restoring() {
+            return Ok(Some("it is being restored".into()));
+        }
         let entry = self.entry(&key, &placed, &self.manager.presence.nodes());
         Ok(entry.leader.is_none().then(|| "no leader is confirmed".into()))
     }
@@ -204,6 +213,7 @@ impl Placed {
         let is_new = record.is_new() && !self.is_alone;
         let state = match () {
             () if input.is_fill_cut_off() => "unavailable",
+            () if record.is_restoring() => "restoring",
             () if is_new || placement.existence == Existence::Filling => "creating",
             () if described.leader.is_none() => "unavailable",
             () if record.is_moving() => "moving",

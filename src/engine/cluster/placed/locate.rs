@@ -42,11 +42,13 @@ impl Placed {
                 .await
                 .map_err(|error| not_known_yet(name_or_key).source(error))?;
         }
-        // A register that is being rebuilt soon has the copies that nodes report.
+        // A register that is being rebuilt soon has the copies that nodes report, and the databases of the backup.
         let patience = Patience::of(3 * self.lease());
         loop {
+            let may_come =
+                self.awaits_restore_plan() || self.is_about_to_be_adopted(name_in(name_or_key));
             let known = self.known(name_or_key);
-            if known.is_some() || !self.is_about_to_be_adopted(name_in(name_or_key)) {
+            if known.is_some() || !may_come {
                 return Ok(known);
             }
             if !patience.pause().await {
@@ -91,7 +93,7 @@ impl Placed {
         name_or_key: &str,
         within: Duration,
     ) -> Result<Option<Location>> {
-        let patience = Patience::of(within);
+        let mut patience = Patience::of(within);
         loop {
             let Some((key, placed)) = self.lookup(name_or_key).await? else { return Ok(None) };
             if placed.placement().existence == Existence::Filling {
@@ -101,8 +103,17 @@ impl Placed {
             if let Some(location) = self.try_locate(&key, &placed, patience.began.elapsed()) {
                 return Ok(Some(location));
             }
+            self.allow_for_room(&key, &mut patience);
             if !patience.pause().await {
-                let message = format!("{} has no confirmed leader", name_in(&key));
+                if self.waits_for_room(&key) {
+                    return Err(self.no_room(&key));
+                }
+                let why = if placed.record.is_restoring() {
+                    "is being restored"
+                } else {
+                    "has no confirmed leader"
+                };
+                let message = format!("{} {why}", name_in(&key));
                 return Err(Error::unavailable(codes::WRITER_UNAVAILABLE, message)
                     .hint("this request did nothing, but an earlier one with an unknown outcome may still take effect; `syncline cluster status` says what it waits for"));
             }

@@ -32,11 +32,15 @@
 //! | `purging` | how long a dropped database is kept, and deleting it |
 //! | `settings` | which settings must be the same at all nodes |
 //! | `evidence` | whether this node can tell that a database or an epoch does not exist |
-//! | `listing` | what operators see |
+//! | `room` | how many copies may be open |
+//! | `last_copy` | continuing after most copies are lost |
+//! | `listing`, `usage` | what operators see |
+//! | `backup_list`, `restore_plan`, `restoring` | the list of databases in the backup; what to restore from it; doing so |
 //!
 //! Left out: presets other than one leader with followers, and reads of the last copy while there is no leader.
 
 mod adopt;
+mod backup_list;
 mod copy;
 mod dropping;
 mod evidence;
@@ -44,13 +48,18 @@ mod fill;
 mod folder;
 mod handle;
 mod idle_backup;
+mod last_copy;
 mod listing;
 mod locate;
 mod mover;
 mod operations;
 mod purging;
+mod restore_plan;
+mod restoring;
+mod room;
 mod settings;
 mod tender;
+mod usage;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -62,11 +71,13 @@ use tokio::task::JoinSet;
 use super::hosted::HostedSet;
 use super::manager::Manager;
 use crate::backup::Place;
+use crate::backup::fleet::folder_of;
 use crate::codes;
 use crate::engine::options::{BackingPlace, DatabaseOptions, FormatUpgrade};
 use crate::error::{Error, Result};
 use crate::protocol::acknowledge::Level;
 use crate::protocol::order::placement::{Placement, name_in};
+use backup_list::FleetBackup;
 use copy::LocalCopy;
 use folder::Folder;
 pub(crate) use handle::PlacedHandle;
@@ -82,10 +93,14 @@ const MAX_CREATIONS: usize = 64;
 pub(crate) struct PlacedOptions {
     /// What each is opened with. Its backup's place is the parent of theirs.
     pub template: DatabaseOptions,
+    /// The databases of the configuration that are restored together with the placed ones.
+    pub configured: Vec<DatabaseOptions>,
     pub copies: usize,
     pub close_after: Duration,
     /// Beyond so many copies that clients have asked for here, those asked for longest ago close sooner.
     pub keep_open: usize,
+    /// How many open copies the limit on open files allows.
+    pub max_open: usize,
     pub keep_dropped: Duration,
     pub replace_after: Duration,
     /// How many the cluster may have.
@@ -99,9 +114,11 @@ impl PlacedOptions {
     pub fn around(template: DatabaseOptions) -> PlacedOptions {
         PlacedOptions {
             template: DatabaseOptions { acknowledge: Level::Quorum, ..template },
+            configured: Vec::new(),
             copies: 3,
             close_after: Duration::from_secs(60),
             keep_open: 200,
+            max_open: usize::MAX,
             keep_dropped: Duration::from_secs(24 * 3600),
             replace_after: Duration::from_secs(600),
             limit: 10_000,
@@ -112,8 +129,7 @@ impl PlacedOptions {
 
     fn backup_place(&self, placement: &Placement) -> Option<String> {
         let parent = &self.template.backup.as_ref()?.to;
-        // In a bucket's URL, `@` would mean credentials.
-        Some(Place::below(parent, &format!("{}.{}", placement.name, placement.id)))
+        Some(Place::below(parent, &folder_of(placement)))
     }
 
     fn database_options(&self, placement: &Placement) -> DatabaseOptions {
@@ -125,7 +141,11 @@ impl PlacedOptions {
         options.format_upgrade = FormatUpgrade::Now;
         if let (Some(backup), Some(place)) = (&mut options.backup, self.backup_place(placement)) {
             backup.to = place;
-            backup.restore_if_empty = false;
+            backup.restore_if_empty = placement.restore.is_some();
+        }
+        options.restore_from.take_if(|_| placement.restore.is_none());
+        if let Some(source) = &mut options.restore_from {
+            source.location = Place::below(&source.location, &folder_of(placement));
         }
         options
     }
@@ -143,7 +163,10 @@ pub(crate) struct Placed {
     /// The keys that the tender has to look at.
     due: Mutex<BTreeSet<String>>,
     has_due: Notify,
+    /// No other lock is taken while this one is held.
+    opening: Mutex<room::OpeningQueue>,
     creations: Semaphore,
+    fleet_backup: Mutex<FleetBackup>,
     started: Instant,
 }
 
@@ -163,6 +186,7 @@ impl Placed {
             copies.insert(key, copy);
         }
         Ok(Placed {
+            fleet_backup: Mutex::new(FleetBackup::load(&options.template.data_dir, is_alone)?),
             manager,
             hosted,
             options,
@@ -170,6 +194,7 @@ impl Placed {
             copies: Mutex::new(copies),
             due: Mutex::default(),
             has_due: Notify::new(),
+            opening: Mutex::default(),
             creations: Semaphore::new(MAX_CREATIONS),
             started: Instant::now(),
         })
@@ -178,7 +203,9 @@ impl Placed {
     pub(super) fn start(self: &Arc<Self>, tasks: &mut JoinSet<()>) {
         tasks.spawn(self.clone().tend());
         tasks.spawn(self.clone().keep_moving());
+        tasks.spawn(self.clone().keep_list());
         tasks.spawn(self.clone().keep_adopting());
+        tasks.spawn(self.clone().keep_inheriting());
     }
 
     fn lease(&self) -> Duration {

@@ -321,6 +321,9 @@ impl Placed {
             return Err(name_taken(name));
         }
         self.ensure_below_limit()?;
+        if !matches!(request.from, Some(FillSource::Backup { .. })) {
+            self.ensure_no_backup_awaits(name)?;
+        }
 
         let id = PlacedId(random()?);
         let placement = Placement {
@@ -335,6 +338,7 @@ impl Placed {
             adopted_at: None,
             grows_in_cluster: self.is_alone && request.copies.is_none() && request.to.is_empty(),
             is_drop_pending: false,
+            restore: None,
             kept_until: None,
         };
         let key = placement.key();

@@ -24,6 +24,10 @@ impl Placed {
                 ("template.foreign_keys", template.foreign_keys.to_string()),
                 ("template.log.keep_for", show_duration(template.log_keep_for)),
                 ("template.log.keep_size", format!("{} bytes", template.log_keep_size)),
+                (
+                    "template.max_size",
+                    template.max_size.map_or("none".into(), |size| format!("{size} bytes")),
+                ),
                 ("template.transactions", format!("{:?}", template.transactions).to_lowercase()),
             ]);
         }

@@ -97,8 +97,14 @@ impl Placed {
         let mut room = MAX_AT_WORK.saturating_sub(self.count_at_work(tender));
         for key in due {
             self.look_at(tender, key, &nodes, &mut room);
+            // If that copy has closed, the one that has waited longest takes its place.
+            while tender.active.len() < self.options.max_open {
+                let Some(key) = lock(&self.opening).pop() else { break };
+                self.look_at(tender, key, &nodes, &mut room);
+            }
         }
         while room > 0
+            && tender.active.len() < self.options.max_open
             && tender.steps.len() < MAX_STEPS
             && let Some(key) = tender.waiting.pop_first()
         {
@@ -112,7 +118,9 @@ impl Placed {
         let asked = active.iter().filter_map(|key| copies.get(key)?.asked);
         let mut ages: Vec<Duration> = asked.map(|asked| asked.elapsed()).collect();
         ages.sort_unstable();
-        let first_too_many = ages.get(self.options.keep_open).copied().unwrap_or(Duration::MAX);
+        let excess = self.excess_copies(active.len() + lock(&self.opening).len());
+        let kept = self.options.keep_open.min(ages.len().saturating_sub(excess));
+        let first_too_many = ages.get(kept).copied().unwrap_or(Duration::MAX);
         first_too_many.max(2 * self.lease()).min(self.options.close_after)
     }
 
@@ -183,6 +191,15 @@ impl Placed {
             && (copy.asked.is_some() || copy.stored.is_none() || matches!(step, Step::Open(_)));
         if is_work && *room == 0 {
             tender.waiting.insert(key);
+            return;
+        }
+        if matches!(step, Step::Open(_)) && tender.active.len() >= self.options.max_open {
+            // Clients come before the node's own work.
+            if is_work {
+                tender.waiting.insert(key);
+            } else {
+                lock(&self.opening).push(key, self.options.max_open);
+            }
             return;
         }
         if !is_awaited && tender.steps.len() >= MAX_STEPS {
@@ -289,6 +306,7 @@ impl Placed {
         if is_finished {
             folder.mark_finished();
         }
+        self.note_ended_epoch(&hosted, folder);
         let last = hosted.report();
         self.with_copy(key, |copy| {
             copy.closed = CopyReport {

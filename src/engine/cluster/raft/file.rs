@@ -12,11 +12,11 @@ use rusqlite::{Connection, OpenFlags, OptionalExtension};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::storage::has_gap;
+use super::storage::{LastState, has_gap, last_state};
 use crate::change::member::MemberId;
 use crate::codes;
 use crate::error::{Error, Result};
-use crate::store::disk::Disk;
+use crate::store::disk::{Disk, NativeDisk};
 use crate::store::disk_watch::DiskWatch;
 
 pub(super) type FileResult<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
@@ -55,10 +55,12 @@ pub(super) fn connect(disk: &dyn Disk, path: &Path) -> FileResult<Connection> {
 
 impl RaftFile {
     /// Returns the file and the voter's id, which is `new_id` for a new, copied or restored file.
+    /// `remember` gets the contents of such a file before it is emptied.
     pub fn open(
         disk: Arc<dyn Disk>,
         path: &Path,
         new_id: MemberId,
+        remember: impl FnOnce(LastState) -> Result<()>,
     ) -> Result<(RaftFile, MemberId)> {
         let open = || -> FileResult<_> {
             let mut connection = connect(disk.as_ref(), path)?;
@@ -68,6 +70,7 @@ impl RaftFile {
             let known = read::<VoterIdentity>(&transaction, "identity")?
                 .filter(|known| known.anchor == anchor && is_whole);
             if known.is_none() {
+                remember(last_state(&transaction)?)?;
                 transaction.execute_batch("DELETE FROM log; DELETE FROM state")?;
             }
             let (id, starts) = known.map_or((new_id, 0), |known| (known.id, known.starts + 1));
@@ -87,6 +90,12 @@ impl RaftFile {
             forgetful: None,
         };
         Ok((RaftFile(Arc::new(Mutex::new(open))), id))
+    }
+
+    /// Reads the file of a stopped voter. The error says why it cannot be read.
+    pub fn last_state_at(path: &Path) -> Result<LastState, String> {
+        let state = connect(&NativeDisk, path).and_then(|connection| last_state(&connection));
+        state.map_err(|error| error.to_string())
     }
 
     /// Lets the voter use the reserve of a full disk.

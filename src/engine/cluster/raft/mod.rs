@@ -19,4 +19,4 @@ mod tests;
 
 pub(crate) use file::RaftFile;
 pub(crate) use register::{RaftTypes, Register, Swap};
-pub(crate) use storage::RaftStorage;
+pub(crate) use storage::{LastState, RaftStorage};

@@ -1,5 +1,6 @@
 //! openraft's storage traits. The state machine lives in memory, and restarts from its snapshot and the committed log.
 
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::io::Cursor;
 use std::ops::{Bound, RangeBounds};
@@ -91,6 +92,35 @@ fn delete_purged(file: &Connection, purged: Option<LogId<u64>>) -> FileResult<()
 /// Whether entries were deleted that the snapshot does not cover. Version 0.2.0 can leave such a file.
 pub(super) fn has_gap(file: &Connection) -> FileResult<bool> {
     Ok(snapshot_end(file)? < read(file, "purged")?)
+}
+
+/// What a voter last knew, including entries that may not have committed.
+pub(crate) struct LastState {
+    /// The addresses by name.
+    pub nodes: BTreeMap<String, String>,
+    pub register: Register,
+}
+
+pub(super) fn last_state(file: &Connection) -> FileResult<LastState> {
+    let (applied, mut register): (Applied, Register) = read(file, "snapshot")?.unwrap_or_default();
+    let committed = read::<Option<LogId<u64>>>(file, "committed")?.flatten();
+    let address = |(_, node): (&u64, &Contact)| (node.name.clone(), node.url.clone());
+    let mut nodes: BTreeMap<_, _> = applied.last_membership.nodes().map(address).collect();
+    let first = applied.last_log_id.map_or(0, |id| id.index as i64 + 1);
+    for entry in entries(file, "WHERE position >= ?1 ORDER BY position", [first])? {
+        match entry.payload {
+            EntryPayload::Blank => {}
+            EntryPayload::Normal(swap) => _ = register.apply(swap),
+            EntryPayload::Membership(membership) => {
+                // A node counts until its removal is known to have committed.
+                if Some(entry.log_id) <= committed {
+                    nodes.clear();
+                }
+                nodes.extend(membership.nodes().map(address));
+            }
+        }
+    }
+    Ok(LastState { nodes, register })
 }
 
 fn last_entry(file: &Connection) -> FileResult<Option<LogId<u64>>> {

@@ -28,7 +28,7 @@ impl OpenRaftFile {
 
 fn forgetful_file() -> RaftFile {
     let disk = Arc::new(MemoryDisk::power_loss());
-    let (file, _) = RaftFile::open(disk.clone(), Path::new(PATH), MemberId(1)).unwrap();
+    let (file, _) = RaftFile::open(disk.clone(), Path::new(PATH), MemberId(1), |_| Ok(())).unwrap();
     file.0.lock().unwrap().forgetful = Some(disk);
     file
 }
@@ -99,8 +99,10 @@ async fn a_crash_between_purging_and_installing_a_snapshot_keeps_the_log() {
 #[test]
 fn a_file_with_a_gap_is_a_new_voter() {
     let dir = tempfile::tempdir().unwrap();
-    let open =
-        |id| RaftFile::open(Arc::new(NativeDisk), &dir.path().join("raft"), MemberId(id)).unwrap();
+    let open = |id| {
+        RaftFile::open(Arc::new(NativeDisk), &dir.path().join("raft"), MemberId(id), |_| Ok(()))
+            .unwrap()
+    };
     let (file, _) = open(1);
     write(&file.0.lock().unwrap().connection, "purged", &log_id::<u64>(1, 1, 900)).unwrap();
     drop(file);
@@ -112,7 +114,10 @@ async fn a_copied_file_is_a_new_voter() {
     let dir = tempfile::tempdir().unwrap();
     let vote_in = async |name: &str, new_id| {
         let (file, id) =
-            RaftFile::open(Arc::new(NativeDisk), &dir.path().join(name), MemberId(new_id)).unwrap();
+            RaftFile::open(Arc::new(NativeDisk), &dir.path().join(name), MemberId(new_id), |_| {
+                Ok(())
+            })
+            .unwrap();
         let mut storage = RaftStorage::load(file).await.unwrap();
         let had_voted = storage.read_vote().await.unwrap().is_some();
         storage.save_vote(&Vote::new(1, 1)).await.unwrap();

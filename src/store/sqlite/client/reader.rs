@@ -78,6 +78,10 @@ impl ReadConnection {
         log::extent(self.db)
     }
 
+    pub fn commits_since(&self, since: Timestamp) -> Result<u64> {
+        log::commits_since(self.db, since)
+    }
+
     /// The bytes of a copy without the log and without free pages, about.
     pub fn bytes_without_log(&self) -> Result<u64> {
         let (length, free) = self.file_extent()?;

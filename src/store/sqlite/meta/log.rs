@@ -107,6 +107,24 @@ pub(crate) fn extent(db: Db) -> Result<(u64, Option<Timestamp>)> {
     Ok((state::log_bytes(db)?, oldest.map(|at| Timestamp(at as u64))))
 }
 
+/// How many of the log's commits were made at `since` or later. It is a binary search, so it assumes a steady clock.
+pub(crate) fn commits_since(db: Db, since: Timestamp) -> Result<u64> {
+    let Some(Version(mut low)) = oldest(db)? else { return Ok(0) };
+    let end =
+        db.query_i64("SELECT max(version) + 1 FROM main._syncline_log", &[])?.unwrap_or(0) as u64;
+    let mut high = end;
+    while low < high {
+        let middle = low.midpoint(high);
+        let sql = "SELECT at FROM main._syncline_log WHERE version >= ?1 ORDER BY version LIMIT 1";
+        if db.query_i64(sql, &[int(middle)])?.is_some_and(|at| at as u64 >= since.0) {
+            high = middle;
+        } else {
+            low = middle + 1;
+        }
+    }
+    Ok(end.saturating_sub(low))
+}
+
 /// Offers the rows to `trim`, oldest first, until it keeps one.
 pub(crate) fn plan_trim(db: Db, trim: &mut Trim) -> Result<()> {
     let mut stmt =

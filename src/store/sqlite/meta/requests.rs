@@ -50,8 +50,10 @@ impl SqliteStore {
         version: Version,
         at: Timestamp,
     ) -> Result<()> {
-        self.insert_response(StoredResponse { id, version, at, response })?;
-        self.expire_responses(version, at)
+        self.write_overhead(|store| {
+            store.insert_response(StoredResponse { id, version, at, response })?;
+            store.expire_responses(version, at)
+        })
     }
 
     pub(crate) fn insert_response(&mut self, answer: StoredResponse<'_>) -> Result<()> {

@@ -169,6 +169,7 @@ impl SqliteStore {
         if self.sequences.is_none() {
             self.sequences = Some(self.read_sequences()?);
         }
+        self.begin_size_account()?;
         self.key_order.begin_unit(self.db);
         self.unit = Some(OpenUnit {
             ledger: self.ledger.mark(),
@@ -312,6 +313,7 @@ impl SqliteStore {
             self.keep_response(id, response, at)?;
         }
         self.capture.flush_digests(&mut self.ledger);
+        let data_pages = self.data_pages()?;
         // Seal before the release, so that a failure can still undo the unit.
         let commit = match self.capture.spool.is_empty() {
             true => None,
@@ -325,6 +327,7 @@ impl SqliteStore {
         self.unit = None;
         self.capture.mode = CaptureMode::Off;
         let Some(commit) = commit else { return Ok(None) };
+        self.size.unit_committed(commit.position(), data_pages);
         self.capture.clear();
         let group = self.group();
         (group.head, group.at) = (commit.position(), at);

@@ -1,11 +1,13 @@
 //! Databases that are created at run time. `cli::database` has their commands.
 
 mod agreement;
+mod budgets;
 mod closing;
 mod dropping;
 mod feed;
 mod filling;
 mod limits;
+mod losses;
 mod moving;
 mod relayed;
 mod restarts;

@@ -5,17 +5,9 @@ use serde_json::{Value as Json, json};
 use super::{BRIEF, assert_refused};
 use crate::support::client::run_on;
 use crate::support::process::Node;
-use crate::support::program::exit_and_text;
 use crate::support::retry;
 use crate::support::tenants::{admin, has_rows_of};
 use crate::support::voters::Voters;
-
-fn reset(voters: &mut Voters, i: usize) {
-    voters.kill(i);
-    let config = voters.group.nodes[i].folder().join("syncline.toml");
-    let (exit, printed) = exit_and_text(&["cluster", "reset", "-c", config.to_str().unwrap()]);
-    assert_eq!(exit, 0, "{printed}");
-}
 
 #[test]
 fn an_idle_database_closes_and_opens_without_its_last_leader() {
@@ -45,7 +37,7 @@ fn a_cluster_that_is_formed_anew_finds_every_database_and_no_dropped_one() {
     }
     voters.create(0, "again", &[0, 1, 3]);
 
-    voters.all().for_each(|i| reset(&mut voters, i));
+    voters.all().for_each(|i| drop(voters.reset(i, "")));
     let voters = voters.started_empty();
     assert_eq!(voters.rows_of(2, "kept"), [1]);
     assert_eq!(voters.rows_of(2, "again"), [0; 0]);
@@ -74,7 +66,7 @@ fn a_database_that_was_found_again_does_not_move_before_its_first_epoch() {
     voters.write_to(0, "shop", "INSERT INTO t VALUES (1)");
     // While it is dropped, it gets no epoch.
     voters.manage(0, "DELETE", "shop", Json::Null).unwrap();
-    voters.all().for_each(|i| reset(&mut voters, i));
+    voters.all().for_each(|i| drop(voters.reset(i, "")));
     let mut voters = voters.started_empty();
     voters.kill(1);
     retry("it is back", || voters.manage(0, "POST", "shop/undrop", Json::Null));

@@ -1,0 +1,21 @@
+//! The backups of all databases of a node or a cluster, below one parent location.
+//!
+//! ```text
+//! PARENT/main/…                     a database of the configuration
+//! PARENT/acme.f2bacbc9651a9f98/…    a placed database
+//! PARENT/databases.list/…           which placed databases exist, and which are dropped
+//! ```
+//!
+//! | file | subject |
+//! | --- | --- |
+//! | `list` | the list of placed databases |
+//! | `trace` | what one backup's commits say about transactions over several databases |
+//! | `cut` | the versions at which all those transactions are whole |
+
+mod cut;
+mod list;
+mod trace;
+
+pub(crate) use cut::{Member, PreparedParts, cut_together};
+pub(crate) use list::{DatabaseList, Lists, folder_of, name_in_folder, placement_of};
+pub(crate) use trace::Trace;

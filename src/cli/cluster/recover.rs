@@ -1,0 +1,118 @@
+//! `cluster recover`: shows the databases that have lost too many copies, and continues them with the rest.
+
+use clap::Args;
+use futures_util::{StreamExt, stream};
+use serde_json::json;
+
+use crate::cli::arguments::NodeArgs;
+use crate::cli::exit::{Exit, Failure, Outcome};
+use crate::cli::output::{note, print_line, printable};
+use crate::cli::{admin, confirm};
+use crate::client::Client;
+use crate::codes;
+use crate::engine::{RecoveryPlan, StrandedDatabase};
+use crate::protocol::order::placement::name_in;
+
+const RECOVERIES_AT_ONCE: usize = 8;
+
+#[derive(Debug, Args)]
+pub struct RecoverArgs {
+    #[command(flatten)]
+    target: NodeArgs,
+    /// Continues each listed database with its most advanced copy, although acknowledged writes may be lost.
+    #[arg(long)]
+    accept_loss: bool,
+    /// Stops reporting the databases of which no copy was found after a reset. Their backups stay.
+    #[arg(long)]
+    forget_missing: bool,
+    /// Does not ask for confirmation.
+    #[arg(long)]
+    yes: bool,
+}
+
+pub async fn run(arguments: &RecoverArgs) -> Outcome {
+    let client = arguments.target.client(admin::TIMEOUT)?;
+    if client.endpoint().database.is_some() {
+        let message = "this command covers all databases of the cluster";
+        let hint = "leave the database out of the URL; for one database, use `syncline promote`";
+        return Err(Failure::new(Exit::Usage, codes::CLUSTER_MANAGED, message, hint));
+    }
+    let plan = client.plan_recovery().await?;
+    let affected = plan.stranded.len() + plan.missing.len();
+    if affected == 0 {
+        print_line("no database waits for a decision about lost copies")?;
+        return Ok(Exit::Yes);
+    }
+    show(&plan, arguments)?;
+
+    let to_recover: Vec<_> =
+        plan.stranded.iter().filter(|it| arguments.accept_loss && it.node.is_some()).collect();
+    let to_forget: &[String] = if arguments.forget_missing { &plan.missing } else { &[] };
+    let chosen = to_recover.len() + to_forget.len();
+    let ask = || confirm::ask("Accept this loss?", codes::NOT_CONFIRMED, "nothing was changed");
+    if chosen == 0 || !(arguments.yes || ask()?) {
+        print_line("nothing was changed")?;
+        return Ok(Exit::Decision);
+    }
+    for key in to_forget {
+        client.change_cluster(json!({"action": "forget", "database": key})).await?;
+        print_line(format_args!("{} is no longer reported as missing", name_in(key)))?;
+    }
+    recover_all(&client, to_recover).await?;
+    Ok(if chosen == affected { Exit::Yes } else { Exit::Decision })
+}
+
+fn show(plan: &RecoveryPlan, arguments: &RecoverArgs) -> Result<(), Failure> {
+    for StrandedDatabase { database, without, node, version } in &plan.stranded {
+        let without = without.join(", ");
+        let version = version.map(|it| format!(" at version {it}")).unwrap_or_default();
+        let fate = match node {
+            Some(node) => {
+                format!("{node} has a copy{version}; later writes may be only on {without}")
+            }
+            None => format!("no copy is left without {without}"),
+        };
+        print_line(printable(&format!("{}: {fate}", name_in(database))))?;
+    }
+    for key in &plan.missing {
+        let folder = key.replace('@', ".");
+        print_line(printable(&format!(
+            "{}: no copy was found after the reset; look for {folder} in the backup location",
+            name_in(key)
+        )))?;
+    }
+    if !arguments.accept_loss && plan.stranded.iter().any(|it| it.node.is_some()) {
+        note("  hint: start those nodes if you can; if their disks are gone, add --accept-loss");
+    }
+    if plan.stranded.iter().any(|it| it.node.is_none()) {
+        note(
+            "  hint: if no copy of a database can come back, restore that database from its backup",
+        );
+    }
+    if !arguments.forget_missing && !plan.missing.is_empty() {
+        note(
+            "  hint: restore the missing databases from their backups; --forget-missing gives them up",
+        );
+    }
+    Ok(())
+}
+
+/// A database that fails does not stop the others. The last failure is returned.
+async fn recover_all(client: &Client, databases: Vec<&StrandedDatabase>) -> Result<(), Failure> {
+    let requests = stream::iter(databases).map(|it| async move {
+        let request = json!({"action": "recover", "database": it.database, "node": it.node, "without": it.without});
+        (name_in(&it.database), client.change_cluster(request).await)
+    });
+    let mut answers = requests.buffered(RECOVERIES_AT_ONCE);
+    let mut result = Ok(());
+    while let Some((name, answer)) = answers.next().await {
+        match answer {
+            Ok(_) => print_line(format_args!("{name} takes writes again"))?,
+            Err(failure) => {
+                print_line(printable(&format!("{name} has failed: {failure}")))?;
+                result = Err(failure.into());
+            }
+        }
+    }
+    result
+}

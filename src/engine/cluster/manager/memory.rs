@@ -1,0 +1,103 @@
+//! What a node remembers of a cluster that it no longer belongs to: the nodes, and the databases.
+//!
+//! While a node belongs to a cluster, its voter's file has both. Before that file is reset, or emptied because it is a
+//! copy, they are saved in `former-cluster.json`. `formation` then waits for those nodes, and `missing` looks for those
+//! databases, and deletes the file.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+
+use super::missing::{given_up_in, missing_in};
+use crate::codes;
+use crate::engine::cluster::raft::LastState;
+use crate::engine::replica::files::io_failed;
+use crate::error::{Error, Result};
+use crate::protocol::order::grant::{EpochRecord, Grant};
+use crate::protocol::order::placement::Existence;
+use crate::store::disk::{Disk, NativeDisk};
+
+const FILE: &str = "former-cluster.json";
+
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct FormerCluster {
+    /// The addresses by name. A reset gives a node a new id, so ids would be useless.
+    pub nodes: BTreeMap<String, String>,
+    /// The nodes that an operator has declared lost.
+    pub without: BTreeSet<String>,
+    /// The nodes that had left the cluster, although a placement may still name them.
+    pub removed: BTreeSet<String>,
+    /// By the register's key.
+    pub databases: BTreeMap<String, FormerDatabase>,
+}
+
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct FormerDatabase {
+    /// The placement's serial. Of two memories, the one with the higher serial is the later.
+    pub serial: u64,
+    pub is_dropped: bool,
+    /// The last epoch of a configured database, unless that database is known to be missing.
+    pub epoch: Option<Grant>,
+}
+
+impl FormerCluster {
+    /// Empty if the node remembers nothing. Blocks on storage.
+    pub fn read(data_dir: &Path) -> Result<FormerCluster> {
+        let path = data_dir.join(FILE);
+        let read = match std::fs::read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Self::default()),
+            read => read.and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)),
+        };
+        read.map_err(|error| {
+            let message = format!("{} cannot be read: {error}", path.display());
+            Error::storage(codes::MANAGER_FILE_FAILED, message).hint(
+                "check its permissions; if it is damaged, list every node in cluster.members, and move the file away",
+            )
+        })
+    }
+
+    /// Blocks on storage.
+    pub fn write(&self, data_dir: &Path) -> Result<()> {
+        let bytes = serde_json::to_vec(self).expect("it is plain data");
+        let written = NativeDisk.write_atomic(&data_dir.join(FILE), &bytes);
+        written.map_err(io_failed("the list of the cluster's nodes cannot be stored"))
+    }
+
+    /// If this fails, the node only looks for the same databases again at its next start.
+    pub fn delete(data_dir: &Path) {
+        let _ = std::fs::remove_file(data_dir.join(FILE));
+    }
+
+    /// Adds what a voter knew to the stored memory. Earlier databases stay, because the voter's cluster may have ended
+    /// before it found them. Blocks on storage.
+    pub fn save(data_dir: &Path, LastState { nodes, register }: LastState) -> Result<()> {
+        if nodes.is_empty() {
+            return Ok(());
+        }
+        let mut former = FormerCluster::read(data_dir)?;
+        former.nodes = nodes;
+        former.removed.append(&mut former.without);
+        former.removed.extend(given_up_in(&register).1);
+        for key in register.keys().filter(|key| !key.starts_with('/')) {
+            let text = register.get(key).unwrap_or_default().1;
+            let Ok(record) = serde_json::from_str::<EpochRecord>(text) else { continue };
+            let database = match (record.placement, record.complete) {
+                (Some(placement), _) => {
+                    former.removed.extend(placement.nodes);
+                    let is_dropped = placement.existence != Existence::Live;
+                    FormerDatabase { serial: placement.serial, is_dropped, epoch: None }
+                }
+                (None, None) => continue,
+                (None, epoch) => FormerDatabase { epoch, ..FormerDatabase::default() },
+            };
+            former.databases.insert(key.clone(), database);
+        }
+        former.databases.extend(missing_in(&register));
+        former.removed.retain(|name| !former.nodes.contains_key(name));
+        former.write(data_dir)
+    }
+}

@@ -1,0 +1,189 @@
+//! After a reset: looks for the databases that this node remembers, and records those that no node has.
+//!
+//! | key in the register | value |
+//! | --- | --- |
+//! | `/missing/KEY` | the latest [`FormerDatabase`] that any node remembers |
+//! | `/given-up` | the former nodes whose copies are not waited for |
+//!
+//! A database stays missing until a copy turns up, another database takes its name, or an operator gives it up. Version
+//! 0.3.0 ignores these keys.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+
+use super::directory::name_key;
+use super::group::Manager;
+use super::memory::{FormerCluster, FormerDatabase};
+use super::report::Neighbour;
+use crate::engine::cluster::raft::{Register, Swap};
+use crate::engine::state::lock;
+use crate::error::Result;
+use crate::protocol::order::grant::Grant;
+use crate::protocol::order::placement::{is_key, name_in};
+
+const MISSING_PREFIX: &str = "/missing/";
+const GIVEN_UP_KEY: &str = "/given-up";
+const SWAPS_AT_ONCE: usize = 64;
+
+enum Search {
+    Done,
+    Undecided,
+    Missing,
+}
+
+fn parsed<T: serde::de::DeserializeOwned + Default>(register: &Register, key: &str) -> (u64, T) {
+    let (revision, text) = register.get(key).unwrap_or_default();
+    (revision, serde_json::from_str(text).unwrap_or_default())
+}
+
+pub(super) fn given_up_in(register: &Register) -> (u64, BTreeSet<String>) {
+    parsed(register, GIVEN_UP_KEY)
+}
+
+pub(super) fn missing_in(register: &Register) -> BTreeMap<String, FormerDatabase> {
+    let mut missing = BTreeMap::new();
+    for mark in register.keys() {
+        let Some(key) = mark.strip_prefix(MISSING_PREFIX) else { continue };
+        let (_, database) = parsed::<FormerDatabase>(register, mark);
+        if !database.is_dropped && !is_accounted_for(register, key) {
+            missing.insert(key.to_owned(), database);
+        }
+    }
+    missing
+}
+
+/// Whether a placed database has a record again, or a successor under its name.
+fn is_accounted_for(register: &Register, key: &str) -> bool {
+    is_key(key) && (register.get(key).is_some() || register.get(&name_key(name_in(key))).is_some())
+}
+
+impl Manager {
+    /// The keys of the databases that existed before a reset, and of which no copy was found.
+    pub fn missing_databases(&self) -> Vec<String> {
+        missing_in(&self.register.borrow()).into_keys().collect()
+    }
+
+    pub fn given_up_nodes(&self) -> BTreeSet<String> {
+        given_up_in(&self.register.borrow()).1
+    }
+
+    /// Whether this node remembers databases that are neither found nor recorded as missing.
+    pub fn is_searching(&self) -> bool {
+        !lock(&self.former).databases.is_empty()
+    }
+
+    /// Stops reporting a missing database, whatever other nodes remember of it.
+    pub async fn forget_missing(&self, key: &str) -> Result<()> {
+        self.catch_up().await?;
+        if !self.missing_databases().iter().any(|missing| missing == key) {
+            return Ok(());
+        }
+        self.mark(key, FormerDatabase { serial: u64::MAX, is_dropped: true, epoch: None }).await
+    }
+
+    /// Ends when the register has everything that this node remembers.
+    pub async fn search_former_databases(self: Arc<Self>, data_dir: PathBuf) {
+        if *lock(&self.former) == FormerCluster::default() {
+            return;
+        }
+        loop {
+            match self.search_once().await {
+                Ok(()) if !self.is_searching() => break,
+                Ok(()) => {}
+                Err(error) => tracing::debug!(%error, "could not look for the former databases"),
+            }
+            tokio::time::sleep(self.presence.interval()).await;
+        }
+        *lock(&self.former) = FormerCluster::default();
+        let _ = tokio::task::spawn_blocking(move || FormerCluster::delete(&data_dir)).await;
+    }
+
+    async fn search_once(&self) -> Result<()> {
+        self.ensure_majority()?;
+        self.catch_up().await?;
+        let former = lock(&self.former).clone();
+        self.record_given_up(&former).await?;
+
+        let nodes = self.presence.nodes();
+        let mut missing = Vec::new();
+        for (key, database) in former.databases {
+            match self.search(&key, &database, &nodes)? {
+                Search::Done => _ = lock(&self.former).databases.remove(&key),
+                Search::Undecided => {}
+                Search::Missing => missing.push((key, FormerDatabase { epoch: None, ..database })),
+            }
+        }
+        for batch in missing.chunks(SWAPS_AT_ONCE) {
+            self.ensure_upgraded().await?;
+            let mut marks = Vec::new();
+            for (key, database) in batch {
+                marks.push(self.mark(key, database.clone()));
+            }
+            for (marked, (key, _)) in join_all(marks).await.into_iter().zip(batch) {
+                marked?;
+                lock(&self.former).databases.remove(key);
+            }
+        }
+        Ok(())
+    }
+
+    async fn record_given_up(&self, former: &FormerCluster) -> Result<()> {
+        let (revision, known) = given_up_in(&self.register.borrow());
+        let all = &known | &(&former.without | &former.removed);
+        if all != known {
+            self.ensure_upgraded().await?;
+            self.submit_and_learn(Swap::new(GIVEN_UP_KEY, revision, &all)).await?;
+        }
+        Ok(())
+    }
+
+    fn search(&self, key: &str, database: &FormerDatabase, nodes: &[Neighbour]) -> Result<Search> {
+        let may_have_copy =
+            |node: &Neighbour| node.belongs() && (!node.answers || node.copies.contains_key(key));
+        let may_be_hosted = nodes.iter().any(may_have_copy);
+        if let Some(former) = &database.epoch {
+            let current = self.record(key)?.1.complete;
+            return Ok(search_configured(former, current.as_ref(), may_be_hosted, nodes));
+        }
+        if is_accounted_for(&self.register.borrow(), key) {
+            return Ok(Search::Done);
+        }
+        Ok(if is_key(key) && may_be_hosted { Search::Undecided } else { Search::Missing })
+    }
+
+    /// Drops are marked too, because a node that lagged remembers such a database as live.
+    async fn mark(&self, key: &str, database: FormerDatabase) -> Result<()> {
+        let mark = format!("{MISSING_PREFIX}{key}");
+        let (revision, known) = parsed::<FormerDatabase>(&self.register.borrow(), &mark);
+        if revision == 0 || known.serial < database.serial {
+            self.submit_and_learn(Swap::new(&mark, revision, &database)).await?;
+        }
+        Ok(())
+    }
+}
+
+/// A configured database starts empty where it has no files, so only its epoch shows whether a copy has survived.
+fn search_configured(
+    former: &Grant,
+    current: Option<&Grant>,
+    may_be_hosted: bool,
+    nodes: &[Neighbour],
+) -> Search {
+    let was_member =
+        |node: &Neighbour| former.members.iter().any(|member| member.name == node.contact.name);
+    match current {
+        _ if was_member(&nodes[0]) => Search::Done,
+        // A term is above those of all copies, so the first term means that no copy had seen an epoch.
+        Some(now) if now.promotion.term == 1 && now.promotion != former.promotion => {
+            Search::Missing
+        }
+        Some(_) => Search::Done,
+        None if may_be_hosted => Search::Undecided,
+        // An operator has taken it out of the configuration.
+        None if nodes.iter().any(was_member) => Search::Done,
+        None => Search::Missing,
+    }
+}

@@ -1,0 +1,70 @@
+//! Takes a stopped node out of its consensus group, so that it can form or join one again.
+
+use std::path::{Path, PathBuf};
+
+use super::manager::FormerCluster;
+use super::node::{Cluster, MANAGER_FILE, lock_voter};
+use super::raft::RaftFile;
+use crate::codes;
+use crate::engine::replica::files::{beside, io_failed, random};
+use crate::error::{Error, Result};
+use crate::store::disk::{Disk, NativeDisk};
+
+pub(crate) struct ResetOutcome {
+    /// The new name of the voter's file; none if the node had none.
+    pub kept: Option<PathBuf>,
+    /// Why nothing could be saved from that file.
+    pub damage: Option<String>,
+    pub former: FormerCluster,
+}
+
+impl Cluster {
+    /// Makes the stopped node in `data_dir` leave its cluster. It keeps its databases, and remembers which nodes and
+    /// databases the cluster had. Returns the new name of the voter's file; none if the node had none. Blocks on storage.
+    ///
+    /// At its next start the node joins the other nodes. If all of them were reset, they form the cluster again.
+    pub fn reset(data_dir: &Path) -> Result<Option<PathBuf>> {
+        Ok(Cluster::reset_without(data_dir, &[])?.kept)
+    }
+
+    /// Like [`reset`](Self::reset), and the new cluster does not wait for the `lost` nodes.
+    pub(crate) fn reset_without(data_dir: &Path, lost: &[String]) -> Result<ResetOutcome> {
+        // A replacement that has never run has no directory, and nothing to reset.
+        let _locked = data_dir.exists().then(|| lock_voter(data_dir)).transpose()?;
+        let file = data_dir.join(MANAGER_FILE);
+        let mut damage = None;
+        if file.exists() {
+            match RaftFile::last_state_at(&file) {
+                Ok(state) => FormerCluster::save(data_dir, state)?,
+                Err(why) => damage = Some(why),
+            }
+        }
+
+        let mut former = FormerCluster::read(data_dir)?;
+        if !lost.is_empty() {
+            // An empty node could otherwise form a second cluster beside the real one.
+            if former.nodes.is_empty() {
+                let message = "this node remembers no cluster, so it cannot give up other nodes";
+                return Err(Error::invalid(codes::NO_CLUSTER, message).hint(
+                    "use --without at a node whose disk has survived; if there is none, correct cluster.members",
+                ));
+            }
+            former.without.extend(lost.iter().cloned());
+            former.write(data_dir)?;
+        }
+        let kept = file.exists().then(|| set_aside(&file)).transpose()?;
+        Ok(ResetOutcome { kept, damage, former })
+    }
+}
+
+fn set_aside(file: &Path) -> Result<PathBuf> {
+    let kept = beside(file, &format!(".reset-{:08x}", random()? as u32));
+    // The main file goes first: SQLite ignores a log without it.
+    for suffix in ["", "-wal", "-shm"] {
+        if beside(file, suffix).exists() {
+            let renamed = NativeDisk.rename(&beside(file, suffix), &beside(&kept, suffix));
+            renamed.map_err(io_failed("the voter's file cannot be renamed"))?;
+        }
+    }
+    Ok(kept)
+}

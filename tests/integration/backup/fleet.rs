@@ -1,0 +1,231 @@
+//! All databases of a node or a cluster: their list in the backup, and their restore together.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use rusqlite::Connection;
+use serde_json::{Value as Json, json};
+
+use super::{refused, run, succeed};
+use crate::support::client::run_on;
+use crate::support::process::Node;
+use crate::support::tenants::admin;
+use crate::support::voters::Voters;
+use crate::support::{retry, wait_until};
+
+fn if_empty(place: &Path) -> String {
+    format!("[backup]\nto = {place:?}\nevery = '50ms'\nrestore = 'if-empty'\n")
+}
+
+fn entries(folder: &Path) -> Vec<PathBuf> {
+    fs::read_dir(folder).into_iter().flatten().map(|entry| entry.unwrap().path()).collect()
+}
+
+fn lose_disk(node: &mut Node) {
+    node.kill();
+    for path in entries(node.folder()).iter().filter(|it| !it.ends_with("syncline.toml")) {
+        fs::remove_file(path).or_else(|_| fs::remove_dir_all(path)).unwrap();
+    }
+}
+
+fn backup_of(place: &Path, name: &str) -> PathBuf {
+    entries(place).into_iter().find(|path| path.file_stem().unwrap() == name).unwrap()
+}
+
+fn create(node: &Node, name: &str) -> Result<Json, String> {
+    admin(node.admin, "PUT", &format!("/v1/databases/{name}"), &json!({}))
+}
+
+fn sql(node: &Node, name: &str, sql: &str) -> Vec<u64> {
+    retry(sql, || run_on(node.listen, name, sql, &[])).numbers()
+}
+
+fn findings(node: &Node) -> String {
+    admin(node.admin, "GET", "/v1/status", &Json::Null).unwrap()["health"]["findings"].to_string()
+}
+
+/// What `restore` of the parent location gives, such as `acme=100 main=100`.
+fn restored(place: &Path) -> String {
+    let out = tempfile::tempdir().unwrap();
+    run(&format!("restore {} --to {}", place.display(), out.path().display()));
+    let balance = |file: &PathBuf| {
+        let sum =
+            Connection::open(file).unwrap().query_row("SELECT sum(n) FROM t", [], |it| it.get(0));
+        format!("{}={}", file.file_stem().unwrap().display(), sum.unwrap_or(-1))
+    };
+    let mut balances: Vec<String> = entries(out.path()).iter().map(balance).collect();
+    balances.sort();
+    balances.join(" ")
+}
+
+#[track_caller]
+fn wait_restorable(place: &Path, expected: &str) {
+    retry(expected, || match restored(place) {
+        found if found == expected => Ok(()),
+        found => Err(found),
+    });
+}
+
+/// A running node with 100 in `main` and in the tenant `acme`, and its complete backup.
+fn node_with_tenant(dir: &Path) -> (Node, PathBuf) {
+    let place = dir.join("backups");
+    let mut node = Node::new(dir, "a", &if_empty(&place));
+    node.start();
+    create(&node, "acme").unwrap();
+    for name in ["acme", "main"] {
+        sql(&node, name, "CREATE TABLE t AS SELECT 100 AS n");
+    }
+    wait_restorable(&place, "acme=100 main=100");
+    (node, place)
+}
+
+/// Moves 30 from `acme` to `main`, stops the node, and leaves the backup of `lagging` without that.
+fn transfer_behind_backup(node: &mut Node, place: &Path, lagging: &str) {
+    let backup = backup_of(place, lagging);
+    let earlier = place.with_file_name("earlier");
+    wait_until("no object is replaced during the copy", || {
+        let _ = fs::remove_dir_all(&earlier);
+        let mut copy = std::process::Command::new("cp");
+        copy.arg("-a").args([&backup, &earlier]).status().unwrap().success()
+    });
+    let parts = json!({"databases": {
+        "acme": [{"sql": "UPDATE t SET n = n - 30"}], "main": [{"sql": "UPDATE t SET n = n + 30"}],
+    }});
+    admin(node.listen, "POST", "/v1/transactions", &parts).unwrap();
+    wait_restorable(place, "acme=70 main=130");
+    node.kill();
+    fs::remove_dir_all(&backup).unwrap();
+    fs::rename(earlier, backup).unwrap();
+}
+
+#[test]
+fn a_cluster_gets_its_tenants_back_and_none_starts_empty() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = dir.path().join("backups");
+    let mut voters = Voters::for_tenants(3, &if_empty(&place));
+    for name in ["gone", "kept", "late"] {
+        voters.create(0, name, &[]);
+        voters.write_to(0, name, "INSERT INTO t VALUES (7)");
+    }
+    wait_restorable(&place, "gone=7 kept=7 late=7");
+    let id = voters.wait_entry(0, "kept", |_| true).id;
+    voters.manage(0, "DELETE", "gone", Json::Null).unwrap();
+    wait_restorable(&place, "kept=7 late=7");
+    voters.group.nodes.iter_mut().for_each(lose_disk);
+    let verify = format!("backup verify {}", place.display());
+    assert!(succeed(&verify).contains("3 databases: 2 placed, 1 dropped"));
+
+    let late = backup_of(&place, "late");
+    fs::rename(&late, dir.path().join("away")).unwrap();
+    refused(&verify, 1, "BACKUP_EMPTY");
+    voters.all().for_each(|i| voters.start(i));
+    wait_until("the name is taken, and never free", || {
+        create(&voters.group.nodes[2], "kept").unwrap_err().contains("DATABASE_EXISTS")
+    });
+    assert_eq!(voters.rows_of(1, "kept"), [7]);
+    assert_eq!(voters.wait_entry(0, "kept", |_| true).id, id);
+    voters.wait_problem(1, "1 of 2 placed databases are left: late");
+    wait_until("it refuses to start empty", || {
+        voters.group.nodes.iter().any(|node| node.logged().contains("BACKUP_EMPTY"))
+    });
+
+    voters.all().for_each(|i| voters.kill(i));
+    fs::rename(dir.path().join("away"), late).unwrap();
+    let voters = voters.started_empty();
+    assert_eq!(voters.rows_of(2, "late"), [7]);
+    assert!(voters.manage(0, "GET", "gone", Json::Null).unwrap_err().contains("DATABASE_UNKNOWN"));
+    voters.manage(0, "POST", "gone/undrop", Json::Null).unwrap();
+    voters.write_to(0, "gone", "INSERT INTO t VALUES (1)");
+    wait_restorable(&place, "gone=8 kept=7 late=7");
+}
+
+#[test]
+fn a_transfer_that_one_backup_lacks_is_left_out_of_both() {
+    for lagging in ["acme", "main"] {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut node, place) = node_with_tenant(dir.path());
+        transfer_behind_backup(&mut node, &place, lagging);
+        assert_eq!(restored(&place), "acme=100 main=100");
+
+        lose_disk(&mut node);
+        node.start();
+        // A write waits until a prepared part has ended.
+        for name in ["acme", "main"] {
+            assert_eq!(sql(&node, name, "UPDATE t SET n = n + 1 RETURNING n"), [101], "{lagging}");
+        }
+        wait_restorable(&place, "acme=101 main=101");
+        wait_until("all is well", || run(&format!("status http://{}", node.admin)).0 == 0);
+    }
+}
+
+#[test]
+fn a_surviving_database_does_not_go_back_and_the_mismatch_is_reported() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut node, place) = node_with_tenant(dir.path());
+    transfer_behind_backup(&mut node, &place, "acme");
+    fs::remove_dir_all(node.folder().join("databases")).unwrap();
+    node.start();
+    assert_eq!(["acme", "main"].map(|name| sql(&node, name, "SELECT n FROM t")), [[100], [130]]);
+
+    node.kill();
+    node.start();
+    assert!(findings(&node).contains("restore-mismatch"));
+    let report = node.folder().join("restore-mismatches.txt");
+    assert!(
+        fs::read_to_string(&report).unwrap().contains("of main is part of a transaction that acme")
+    );
+    fs::remove_file(report).unwrap();
+    wait_until("it is dealt with", || findings(&node) == "[]");
+}
+
+#[test]
+fn other_nodes_do_not_harm_the_list() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_production, place) = node_with_tenant(dir.path());
+
+    let mut drill = Node::new(dir.path(), "drill", &format!("[backup]\nrestore_from = {place:?}"));
+    drill.start();
+    assert_eq!(sql(&drill, "acme", "UPDATE t SET n = n + 1 RETURNING n"), [101]);
+    admin(drill.admin, "DELETE", "/v1/databases/acme", &Json::Null).unwrap();
+    drill.stop();
+
+    let own = format!("backup.to = {:?}\n{}", dir.path().join("own"), if_empty(&place));
+    let mut staging = Node::new(dir.path(), "staging", &own);
+    staging.start();
+    assert!(staging.logged().contains("BACKUP_IN_USE"));
+    create(&staging, "test").unwrap();
+    wait_until("it says so", || findings(&staging).contains("differ from this cluster about acme"));
+    assert!(restored(&place).starts_with("acme=100 main=100"));
+    refused(&format!("backup list {}", place.display()), 1, "come from several clusters");
+}
+
+#[test]
+fn a_backup_without_a_list_names_its_tenants_and_restores_none() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut node, place) = node_with_tenant(dir.path());
+    lose_disk(&mut node);
+    let list = place.join("databases.list");
+    fs::remove_dir_all(&list).unwrap();
+    assert!(
+        refused(&format!("backup list {}", place.display()), 1, "BACKUP_UNLISTED")
+            .contains("acme.")
+    );
+
+    node.start();
+    node.kill();
+    node.start();
+    assert!(findings(&node).contains("does not list them: acme."));
+    assert!(create(&node, "acme").unwrap_err().contains("BACKUP_UNLISTED"));
+
+    fs::write(&list, "no folder").unwrap();
+    let backup = backup_of(&place, "acme");
+    succeed(&format!(
+        "database create http://{} acme --from-backup {}",
+        node.admin,
+        backup.display()
+    ));
+    wait_until("the list cannot be stored", || findings(&node).contains("BACKUP_UNAVAILABLE"));
+    fs::remove_file(list).unwrap();
+    wait_until("all is well", || findings(&node) == "[]");
+    wait_restorable(&place, "acme=100 main=100");
+}
