@@ -66,6 +66,12 @@ impl Placed {
         }
 
         // A register that is being rebuilt is current, but not complete.
+        if self.manager.is_searching() {
+            return Err(
+                "the cluster is still looking for the databases that it had before its reset"
+                    .into(),
+            );
+        }
         let nodes = self.manager.presence.nodes();
         let directory = self.manager.directory();
         for node in &nodes {

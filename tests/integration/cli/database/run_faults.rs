@@ -131,7 +131,8 @@ fn a_lost_answer_is_retried_or_reported_as_unknown() {
     assert_eq!(counters(node, &names), "111");
 
     let run = start(node, &proxy.url, &["--name", "again", "--retry-for", "0s"]);
-    proxy.pass(1);
+    // A named script first reads the record of each database.
+    proxy.pass(names.len() + 1);
     drop(proxy.next());
     let report = expect_end(3, run);
     assert_has(&report, "outcome unknown on 1 database");
