@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use rusqlite::Connection;
 use serde_json::{Value as Json, json};
@@ -71,6 +72,7 @@ fn node_with_tenant(dir: &Path) -> (Node, PathBuf) {
     let place = dir.join("backups");
     let mut node = Node::new(dir, "a", &if_empty(&place));
     node.start();
+    node.wait_ready();
     create(&node, "acme").unwrap();
     for name in ["acme", "main"] {
         sql(&node, name, "CREATE TABLE t AS SELECT 100 AS n");
@@ -83,11 +85,10 @@ fn node_with_tenant(dir: &Path) -> (Node, PathBuf) {
 fn transfer_behind_backup(node: &mut Node, place: &Path, lagging: &str) {
     let backup = backup_of(place, lagging);
     let earlier = place.with_file_name("earlier");
-    wait_until("no object is replaced during the copy", || {
-        let _ = fs::remove_dir_all(&earlier);
-        let mut copy = std::process::Command::new("cp");
-        copy.arg("-a").args([&backup, &earlier]).status().unwrap().success()
-    });
+    // A running node merges segments during the copy.
+    node.signal(libc::SIGSTOP);
+    assert!(Command::new("cp").arg("-a").args([&backup, &earlier]).status().unwrap().success());
+    node.signal(libc::SIGCONT);
     let parts = json!({"databases": {
         "acme": [{"sql": "UPDATE t SET n = n - 30"}], "main": [{"sql": "UPDATE t SET n = n + 30"}],
     }});
@@ -149,6 +150,7 @@ fn a_transfer_that_one_backup_lacks_is_left_out_of_both() {
 
         lose_disk(&mut node);
         node.start();
+        node.wait_ready();
         // A write waits until a prepared part has ended.
         for name in ["acme", "main"] {
             assert_eq!(sql(&node, name, "UPDATE t SET n = n + 1 RETURNING n"), [101], "{lagging}");
@@ -165,10 +167,12 @@ fn a_surviving_database_does_not_go_back_and_the_mismatch_is_reported() {
     transfer_behind_backup(&mut node, &place, "acme");
     fs::remove_dir_all(node.folder().join("databases")).unwrap();
     node.start();
+    node.wait_ready();
     assert_eq!(["acme", "main"].map(|name| sql(&node, name, "SELECT n FROM t")), [[100], [130]]);
 
     node.kill();
     node.start();
+    node.wait_ready();
     assert!(findings(&node).contains("restore-mismatch"));
     let report = node.folder().join("restore-mismatches.txt");
     assert!(
@@ -185,6 +189,7 @@ fn other_nodes_do_not_harm_the_list() {
 
     let mut drill = Node::new(dir.path(), "drill", &format!("[backup]\nrestore_from = {place:?}"));
     drill.start();
+    drill.wait_ready();
     assert_eq!(sql(&drill, "acme", "UPDATE t SET n = n + 1 RETURNING n"), [101]);
     admin(drill.admin, "DELETE", "/v1/databases/acme", &Json::Null).unwrap();
     drill.stop();
@@ -192,6 +197,7 @@ fn other_nodes_do_not_harm_the_list() {
     let own = format!("backup.to = {:?}\n{}", dir.path().join("own"), if_empty(&place));
     let mut staging = Node::new(dir.path(), "staging", &own);
     staging.start();
+    staging.wait_ready();
     assert!(staging.logged().contains("BACKUP_IN_USE"));
     create(&staging, "test").unwrap();
     wait_until("it says so", || findings(&staging).contains("differ from this cluster about acme"));
@@ -212,8 +218,10 @@ fn a_backup_without_a_list_names_its_tenants_and_restores_none() {
     );
 
     node.start();
+    node.wait_ready();
     node.kill();
     node.start();
+    node.wait_ready();
     assert!(findings(&node).contains("does not list them: acme."));
     assert!(create(&node, "acme").unwrap_err().contains("BACKUP_UNLISTED"));
 
