@@ -21,12 +21,6 @@ FALSE_VERDICT = "false-verdict: all is well, but it is not true that "
 
 KNOWN_FAULTS = [
     KnownFault(
-        "`if-empty` restores no placed database",
-        "lose_everything",
-        "placed",
-        FALSE_VERDICT + "the database is back: DATABASE_UNKNOWN",
-    ),
-    KnownFault(
         "an ordinary purge stops the mirror",
         "nightly_job",
         "",

@@ -35,8 +35,8 @@
 //! # Left out
 //!
 //! Isolation: a reader can see one part a moment before another. Progress without the decider: a prepared database
-//! refuses writes until the decider has a leader, or an operator decides in its place. Atomicity across a restore, or a
-//! failover that loses acknowledged writes: these take back the parts of one database alone.
+//! refuses writes until the decider has a leader, or an operator decides in its place. Atomicity across a failover that
+//! loses acknowledged writes, or a restore of one database alone. `backup::fleet` restores several together.
 
 mod commit;
 mod joint;
