@@ -1,7 +1,8 @@
-//! Forming a cluster that has grown beyond its configured members.
+//! Forming a cluster, also one that has grown beyond its configured members.
 
 use std::fs;
 
+use crate::support::sickness::Sickness;
 use crate::support::voters::{QUORUM, Voters};
 
 /// n3 has joined through n0, and no configuration of another node names it.
@@ -73,5 +74,22 @@ fn a_configured_database_that_starts_empty_after_a_reset_is_named() {
     voters.wait_problem(0, "no copy of it was found");
     voters.assert_refused(0, "cluster recover URL", "main: no copy was found");
     voters.operate(0, "cluster recover URL --forget-missing --yes");
+    voters.healthy();
+}
+
+#[test]
+fn a_first_election_that_gets_no_votes_is_repeated() {
+    let mut voters = Voters::configured(&[QUORUM; 3]).with_faults();
+    for i in 1..3 {
+        voters.start(i);
+        Sickness::SyncsHang.begin(&voters.group.nodes[i]);
+    }
+    voters.start(0);
+    voters.wait_problem(0, "answers, but does not connect");
+    (1..3).for_each(|i| voters.kill(i));
+    for i in 1..3 {
+        Sickness::SyncsHang.end(&voters.group.nodes[i]);
+        voters.start(i);
+    }
     voters.healthy();
 }

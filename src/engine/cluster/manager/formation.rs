@@ -45,7 +45,9 @@ impl Manager {
         // A node that an operator has removed is not new, so it does not join again by itself.
         let mut is_new = self.voters().is_empty();
         loop {
-            self.allow_leading(self.has_majority() && !disk.is_stalled());
+            // The others call this node only once they have the first entry, so a failed first election must be repeated.
+            let is_unelected = self.raft.metrics().borrow().last_applied.is_none();
+            self.allow_leading((is_unelected || self.has_majority()) && !disk.is_stalled());
 
             let nodes = self.nodes();
             let listed = nodes.iter().find(|node| node.id == self.contact.id);

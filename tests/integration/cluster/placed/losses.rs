@@ -23,6 +23,9 @@ fn wait_ended(voters: &Voters, name: &str) {
         let database = status.databases.iter().find(|it| it.name == name).unwrap();
         let text = std::fs::read_to_string(&mark).unwrap_or_default();
         let is_current = text.starts_with(&format!("{} ", database.epoch / 1_000_000));
+        if !is_current && database.members.iter().all(|member| member.version.is_none()) {
+            voters.rows_of(0, name);
+        }
         if is_current { Ok(()) } else { Err(text) }
     });
 }
