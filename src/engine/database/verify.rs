@@ -9,7 +9,7 @@ use crate::codes;
 use crate::engine::options::Role;
 use crate::engine::replica::catch_up::HealError;
 use crate::engine::state::commit_kind::CommitKind;
-use crate::error::{Error, Result};
+use crate::error::{Error, Kind, Result};
 use crate::protocol::heal::recount::VerifyReport;
 
 /// What `verify` does about rows that do not give the digest.
@@ -25,10 +25,18 @@ pub enum VerifyMode {
 
 impl Database {
     pub(crate) fn recount_copy(&self) -> Result<VerifyReport> {
+        self.check_rows_and_schema().inspect_err(|error| {
+            if error.kind() == Kind::Corrupt {
+                self.shared().record_corruption(error);
+            }
+        })
+    }
+
+    fn check_rows_and_schema(&self) -> Result<VerifyReport> {
         let mut report = VerifyReport::of(self.with_reader(|reader| reader.recount())?);
         let logged = self.with_reader(|reader| reader.logged_schema())?;
         report.add(self.with_replica(move |replica| replica.check_drift(logged))?);
-        self.shared().forget_earlier_drift();
+        self.shared().forget_earlier_damage();
         if report.equal {
             let version = report.position.version;
             self.with_replica(move |replica| replica.set_verified(version))?;

@@ -196,8 +196,11 @@ impl Follower {
         if let Some(counted) = self.recount.as_ref().and_then(|(_, result)| result.try_recv().ok())
         {
             self.recount = None;
-            let report = counted.map_err(HealError::Copy)?;
-            return self.conclude_recount(report.equal, report.position.version);
+            return match counted {
+                Ok(report) => self.conclude_recount(report.equal, report.position.version),
+                Err(error) if error.kind() == Kind::Corrupt => self.conclude_recount(false, before),
+                Err(error) => Err(HealError::Copy(error)),
+            };
         }
         // After a failed rebuild the check is always due: the copy's own rows may have been the reason for it.
         let is_due = Instant::now() >= self.full_check.due || self.damaged.is_some();

@@ -256,7 +256,7 @@ impl Replica {
         first.serve()?;
         // A writer's copy comes from the very file that had drifted.
         if first.shared.role() == Role::Reader {
-            first.shared.forget_earlier_drift();
+            first.shared.forget_earlier_damage();
         }
         first.record_fill()
     }
@@ -270,7 +270,7 @@ impl Replica {
             old.set_aside();
         }
         self.shared.record_drift(&[], false);
-        self.shared.forget_earlier_drift();
+        self.shared.forget_earlier_damage();
         old.remove_files();
         drop(old);
         if self.location == Location::DataDir(FIXED) {

@@ -37,8 +37,8 @@ pub(super) mod tail;
 pub(super) mod task;
 pub(super) mod write_rules;
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
@@ -84,7 +84,7 @@ pub(crate) struct Shared {
     pub serving: Serving,
     health: Mutex<Health>,
     role: Mutex<Role>,
-    damage: damage::Damage,
+    damage: Arc<damage::Damage>,
     /// Where this copy stood before it last undid commits.
     pub undone: Mutex<Option<Position>>,
     pub source: SourceView,

@@ -73,6 +73,10 @@ fn a_damaged_leader_hands_over_and_is_repaired() {
     let file = files_below(&folder).into_iter().find(is_database).unwrap();
     let outside = rusqlite::Connection::open(file).unwrap();
     outside.execute_batch("UPDATE t SET n = 'balance 9000'").unwrap();
+    // With a corrupt log, `verify` ends with an error instead of a report.
+    let first = "(SELECT min(version) FROM _syncline_log)";
+    let corrupt = format!("UPDATE _syncline_log SET frames = x'00' WHERE version = {first}");
+    outside.execute_batch(&corrupt).unwrap();
     drop(outside);
     voters.cli(0, "verify URL/shop");
 
@@ -139,7 +143,8 @@ fn a_read_stores_nothing_in_the_backup_and_the_next_write_does() {
     let before = files_below(location.as_ref());
     run_on(node.listen, "shop", "SELECT n FROM t", &[]).unwrap();
     wait_closed(&node);
-    assert_eq!(files_below(location.as_ref()), before);
+    // The maintenance may delete a redundant object.
+    assert_eq!(files_below(location.as_ref()).difference(&before).next(), None);
 
     restart_with(&mut node, |config| config);
     assert!(has_metric(&node, "syncline_backup_up{database=\"*\"} 1"));
