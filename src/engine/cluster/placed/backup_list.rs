@@ -4,15 +4,15 @@
 //! leader may lack. If two do it for a moment, they store the same.
 
 use std::cmp::Reverse;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::Placed;
+use super::fleet_backup::Keeper;
 use crate::backup::fleet::{DatabaseList, Lists};
 use crate::change::capability::Capability;
 use crate::codes;
-use crate::engine::backup::plan::{RestorePlan, mismatch_file};
+use crate::engine::backup::plan::mismatch_file;
 use crate::engine::cluster::manager::report::Neighbour;
 use crate::engine::database::verdict::{Grade, Verdict};
 use crate::engine::leader::introductions::address_proof;
@@ -35,25 +35,6 @@ const MAX_NAMED: usize = 10;
 pub(super) const UNLISTED_HINT: &str = "`syncline backup list` on the parent location shows them; restore \
     each with `syncline database create --from-backup`, or move its folder out of the location if it was dropped";
 
-/// What this node knows about the backup of all databases together.
-#[derive(Default)]
-pub(super) struct FleetBackup {
-    /// With its revision in the register, or 0 at a single node.
-    pub plan: Option<(u64, Arc<RestorePlan>)>,
-    has_mismatches: bool,
-    /// Only at the node that keeps the list.
-    keeper: Option<Keeper>,
-}
-
-#[derive(Default)]
-struct Keeper {
-    /// The last list that the backup has taken.
-    stored: Option<DatabaseList>,
-    storing_since: Option<Instant>,
-    list_error: Option<Error>,
-    restore_error: Option<Error>,
-}
-
 /// The loop's own state.
 #[derive(Default)]
 struct Schedule {
@@ -62,22 +43,6 @@ struct Schedule {
     next_check: Option<Instant>,
     /// When the progress of a restore was last logged.
     logged: Option<Instant>,
-}
-
-impl FleetBackup {
-    /// Blocks on storage.
-    pub fn load(data_dir: &Path, is_alone: bool) -> Result<FleetBackup> {
-        let plan = if is_alone { RestorePlan::read(data_dir)? } else { None };
-        Ok(FleetBackup {
-            plan: plan.map(|plan| (0, Arc::new(plan))),
-            has_mismatches: mismatch_file(data_dir).exists(),
-            keeper: None,
-        })
-    }
-
-    pub fn has_findings(&self) -> bool {
-        self.has_mismatches || self.plan.iter().any(|(_, plan)| !plan.unlisted.is_empty())
-    }
 }
 
 /// Unlike `spawn_blocking`, this lets the process end while a location hangs.

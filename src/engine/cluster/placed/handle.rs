@@ -11,7 +11,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::OnceCell;
 
-use super::backup_list::FleetBackup;
+use super::fleet_backup::FleetBackup;
 use super::folder::Folder;
 use super::{Placed, PlacedOptions};
 use crate::codes;

@@ -35,7 +35,8 @@
 //! | `room` | how many copies may be open |
 //! | `last_copy` | continuing after most copies are lost |
 //! | `listing`, `usage` | what operators see |
-//! | `backup_list`, `restore_plan`, `restoring` | the list of databases in the backup; what to restore from it; doing so |
+//! | `backup_list`, `fleet_backup` | keeps the list of databases in the backup; the state of that |
+//! | `restore_plan`, `restoring` | what to restore from it; doing so |
 //!
 //! Left out: presets other than one leader with followers, and reads of the last copy while there is no leader.
 
@@ -45,6 +46,7 @@ mod copy;
 mod dropping;
 mod evidence;
 mod fill;
+mod fleet_backup;
 mod folder;
 mod handle;
 mod idle_backup;
@@ -77,8 +79,8 @@ use crate::engine::options::{BackingPlace, DatabaseOptions, FormatUpgrade};
 use crate::error::{Error, Result};
 use crate::protocol::acknowledge::Level;
 use crate::protocol::order::placement::{Placement, name_in};
-use backup_list::FleetBackup;
 use copy::LocalCopy;
+use fleet_backup::FleetBackup;
 use folder::Folder;
 pub(crate) use handle::PlacedHandle;
 pub use listing::DatabaseEntry;
