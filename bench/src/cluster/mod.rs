@@ -2,6 +2,7 @@
 
 mod coordination;
 mod etcd;
+mod flood;
 mod hiqlite;
 mod idle;
 pub mod pauses;
@@ -42,6 +43,7 @@ enum Part {
     Spanning,
     Tenants,
     Scaling,
+    Flood,
 }
 
 /// The `cluster` command.
@@ -55,6 +57,7 @@ pub fn run(settings: &Settings, args: &Args) -> Result<()> {
         Part::Spanning => coordination::spanning(settings),
         Part::Tenants => tenants::thousands(settings, args.tenants),
         Part::Scaling => tenants::scaling(settings),
+        Part::Flood => flood::run(settings),
         Part::Idle => idle::run(settings, args.databases),
     })
 }

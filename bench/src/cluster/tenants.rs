@@ -25,7 +25,7 @@ struct Fleet {
     has_backup: bool,
 }
 
-fn send(address: SocketAddr, line: &str, body: &str) -> Result<String> {
+pub(super) fn send(address: SocketAddr, line: &str, body: &str) -> Result<String> {
     let length = body.len();
     let request = format!(
         "{line} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}"
