@@ -251,11 +251,13 @@ impl Supervisor {
         let situation =
             ElectionInput { database: one.hosted.key(), record: &one.record, nodes: &self.nodes };
         let leader = || situation.copy_of(&one.record.complete.as_ref()?.leader);
-        let is_due = one.report.is_some_and(|own| own.is_damaged)
-            && one.confirming.is_some()
-            && leader().is_some_and(|copy| !copy.is_damaged);
+        let is_damaged = one.report.is_some_and(|own| own.is_damaged);
+        let is_due =
+            is_damaged && one.confirming.is_some() && leader().is_some_and(|copy| !copy.is_damaged);
         let membership = &one.hosted.database.shared().membership;
-        let was_due = std::mem::replace(&mut membership.state().cluster.is_repair_due, is_due);
+        let mut state = membership.state();
+        state.cluster.knows_damage = is_damaged;
+        let was_due = std::mem::replace(&mut state.cluster.is_repair_due, is_due);
         if is_due && !was_due {
             membership.alarm.notify_waiters();
             membership.interrupt.notify_one();

@@ -27,7 +27,7 @@ impl Database {
     pub(crate) fn recount_copy(&self) -> Result<VerifyReport> {
         self.check_rows_and_schema().inspect_err(|error| {
             if error.kind() == Kind::Corrupt {
-                self.shared().record_corruption(error);
+                self.shared().damage.record_corruption(error);
             }
         })
     }
@@ -36,7 +36,7 @@ impl Database {
         let mut report = VerifyReport::of(self.with_reader(|reader| reader.recount())?);
         let logged = self.with_reader(|reader| reader.logged_schema())?;
         report.add(self.with_replica(move |replica| replica.check_drift(logged))?);
-        self.shared().forget_earlier_damage();
+        self.shared().damage.forget_earlier();
         if report.equal {
             let version = report.position.version;
             self.with_replica(move |replica| replica.set_verified(version))?;

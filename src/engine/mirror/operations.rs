@@ -99,7 +99,7 @@ fn recount_both(database: &Database, state: &MirrorState) -> Result<VerifyReport
     let mut report = VerifyReport::of(database.with_reader(|reader| reader.recount())?);
     database.shared().record_recount(report.difference());
     report.add(database.with_replica(|replica| replica.check_drift(None))?);
-    database.shared().forget_earlier_damage();
+    database.shared().damage.forget_earlier();
     report.add(differences);
     Ok(report)
 }

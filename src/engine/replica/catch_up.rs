@@ -256,7 +256,7 @@ impl Replica {
         first.serve()?;
         // A writer's copy comes from the very file that had drifted.
         if first.shared.role() == Role::Reader {
-            first.shared.forget_earlier_damage();
+            first.shared.damage.forget_earlier();
         }
         first.record_fill()
     }
@@ -266,11 +266,13 @@ impl Replica {
     pub(super) fn replace_with(&mut self, fresh: Replica) -> Result<()> {
         let old = std::mem::replace(self, fresh.into_current()?);
         self.serve()?;
-        if self.shared.membership.is_managed() && self.shared.known_damage().is_some() {
+        if self.shared.known_damage().is_some()
+            && self.shared.membership.state().cluster.knows_damage
+        {
             old.set_aside();
         }
-        self.shared.record_drift(&[], false);
-        self.shared.forget_earlier_damage();
+        self.shared.damage.record_drift(&[], false);
+        self.shared.damage.forget_earlier();
         old.remove_files();
         drop(old);
         if self.location == Location::DataDir(FIXED) {

@@ -195,14 +195,18 @@ impl Replica {
             self.store.db().execute_batch("PRAGMA defer_foreign_keys = OFF")?;
         }
         self.store.begin()?;
-        self.shared.record_drift(self.store.drift_findings(), self.store.drift_blocks_writes());
+        self.shared
+            .damage
+            .record_drift(self.store.drift_findings(), self.store.drift_blocks_writes());
         Ok(())
     }
 
     /// Lists the schema objects that another program has changed, and shows them in the status.
     pub fn check_drift(&mut self, logged: Option<LoggedSchema>) -> Result<Vec<String>> {
         self.store.check_drift(logged)?;
-        self.shared.record_drift(self.store.drift_findings(), self.store.drift_blocks_writes());
+        self.shared
+            .damage
+            .record_drift(self.store.drift_findings(), self.store.drift_blocks_writes());
         Ok(self.store.drift_findings().to_vec())
     }
 

@@ -9,15 +9,15 @@
 //! No background check can end the last. A store takes the indexes, triggers and views that it finds at opening as
 //! committed, and a recount does not read the log.
 
-use std::path::Path;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Shared, lock};
-use crate::engine::options::{DatabaseOptions, Role};
+use super::mutex::lock;
+use crate::engine::options::DatabaseOptions;
 use crate::error::Error;
 use crate::store::disk::Disk;
 
@@ -51,7 +51,9 @@ struct Findings {
     earlier: Option<String>,
 }
 
-pub(super) struct Damage {
+pub(crate) struct Damage {
+    disk: Arc<dyn Disk>,
+    path: PathBuf,
     /// Never held while waiting for storage.
     findings: Mutex<Findings>,
     /// What the file has. Locked before `findings`.
@@ -66,6 +68,8 @@ impl Damage {
         let DamageFile { rows, other } = saved.clone();
         let findings = Findings { rows, earlier: other, ..Findings::default() };
         Arc::new(Damage {
+            disk: options.disk.clone(),
+            path: options.data_file(FILE),
             findings: Mutex::new(findings),
             saved: Mutex::new(saved),
             is_save_queued: AtomicBool::new(false),
@@ -78,7 +82,8 @@ impl Damage {
         DamageFile { rows: findings.rows.clone(), other }
     }
 
-    fn save(&self, disk: &dyn Disk, path: &Path) {
+    fn write_file(&self) {
+        let Damage { disk, path, .. } = self;
         let mut saved = lock(&self.saved);
         self.is_save_queued.store(false, Ordering::SeqCst);
         let current = self.current();
@@ -94,17 +99,9 @@ impl Damage {
             }
         }
     }
-}
 
-/// The known damage of a copy that is not open.
-pub(crate) fn stored_damage(options: &DatabaseOptions) -> Option<String> {
-    let DamageFile { rows, other } = DamageFile::read(options);
-    other.or(rows)
-}
-
-impl Shared {
-    pub fn known_damage(&self) -> Option<String> {
-        let findings = lock(&self.damage.findings);
+    pub fn note(&self) -> Option<String> {
+        let findings = lock(&self.findings);
         let earlier = findings
             .earlier
             .as_ref()
@@ -113,58 +110,59 @@ impl Shared {
     }
 
     pub fn drift_blocks_writes(&self) -> bool {
-        self.role() == Role::Writer && lock(&self.damage.findings).drift_blocks_writes
+        lock(&self.findings).drift_blocks_writes
     }
 
     /// Every group calls this, so it touches storage only for a change.
-    pub fn record_drift(&self, objects: &[String], blocks_writes: bool) {
+    pub fn record_drift(self: &Arc<Self>, objects: &[String], blocks_writes: bool) {
         let drift = (!objects.is_empty()).then(|| objects.join("; "));
-        let mut findings = lock(&self.damage.findings);
+        let mut findings = lock(&self.findings);
         findings.drift_blocks_writes = blocks_writes && drift.is_some();
         if findings.drift != drift {
             findings.drift = drift;
             drop(findings);
-            self.save_damage();
+            self.save();
         }
     }
 
-    pub fn record_corruption(&self, error: &Error) {
-        lock(&self.damage.findings).earlier = Some(error.message().into());
-        self.save_damage();
+    pub fn record_corruption(self: &Arc<Self>, error: &Error) {
+        lock(&self.findings).earlier = Some(error.message().into());
+        self.save();
     }
 
     /// Call it when `verify` has checked the copy, or the copy was replaced.
-    pub fn forget_earlier_damage(&self) {
-        lock(&self.damage.findings).earlier = None;
-        self.save_damage();
+    pub fn forget_earlier(self: &Arc<Self>) {
+        lock(&self.findings).earlier = None;
+        self.save();
     }
 
     /// A difference is reported until a later recount finds none.
-    pub fn record_recount(&self, difference: Option<String>) {
-        if difference.is_some() {
-            self.count_mismatch();
-        }
-        lock(&self.damage.findings).rows = difference;
-        self.save_damage();
+    pub fn record_recount(self: &Arc<Self>, difference: Option<String>) {
+        lock(&self.findings).rows = difference;
+        self.save();
     }
 
     /// A stalled disk must not hang the caller, so another thread writes. After a failure, the next recount tries again.
-    fn save_damage(&self) {
-        let is_saved = self.damage.saved.try_lock().is_ok_and(|it| *it == self.damage.current());
-        if is_saved || self.damage.is_save_queued.swap(true, Ordering::SeqCst) {
+    fn save(self: &Arc<Self>) {
+        let is_saved = self.saved.try_lock().is_ok_and(|it| *it == self.current());
+        if is_saved || self.is_save_queued.swap(true, Ordering::SeqCst) {
             return;
         }
-        let damage = self.damage.clone();
-        let disk = self.options.disk.clone();
-        let path = self.options.data_file(FILE);
+        let damage = self.clone();
         let (done, finished) = mpsc::channel();
         let save = move || {
-            damage.save(disk.as_ref(), &path);
+            damage.write_file();
             let _ = done.send(());
         };
         match std::thread::Builder::new().name("syncline-damage".into()).spawn(save) {
             Ok(_) => _ = finished.recv_timeout(SAVE_TIMEOUT),
-            Err(_) => self.damage.is_save_queued.store(false, Ordering::SeqCst),
+            Err(_) => self.is_save_queued.store(false, Ordering::SeqCst),
         }
     }
+}
+
+/// The known damage of a copy that is not open.
+pub(crate) fn stored_damage(options: &DatabaseOptions) -> Option<String> {
+    let DamageFile { rows, other } = DamageFile::read(options);
+    other.or(rows)
 }

@@ -130,6 +130,8 @@ pub(crate) struct ClusterView {
     pub complete: Option<Grant>,
     /// What this node answers to a candidate.
     pub misses_leader: bool,
+    /// The cluster has heard that this copy is damaged, and will replace it without asking an operator.
+    pub knows_damage: bool,
     /// This copy is damaged, and that of the confirmed leader is not known to be.
     pub is_repair_due: bool,
     /// The other nodes that are down or cannot confirm, each with a word on why.

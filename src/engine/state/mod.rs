@@ -84,7 +84,7 @@ pub(crate) struct Shared {
     pub serving: Serving,
     health: Mutex<Health>,
     role: Mutex<Role>,
-    damage: Arc<damage::Damage>,
+    pub damage: Arc<damage::Damage>,
     /// Where this copy stood before it last undid commits.
     pub undone: Mutex<Option<Position>>,
     pub source: SourceView,
@@ -302,6 +302,21 @@ impl Shared {
         if old.state != state {
             tracing::info!(database = %self.options.name, from = old.state.as_str(), to = state.as_str(), note, "state changed");
         }
+    }
+
+    pub fn known_damage(&self) -> Option<String> {
+        self.damage.note()
+    }
+
+    pub fn drift_blocks_writes(&self) -> bool {
+        self.role() == Role::Writer && self.damage.drift_blocks_writes()
+    }
+
+    pub fn record_recount(&self, difference: Option<String>) {
+        if difference.is_some() {
+            self.count_mismatch();
+        }
+        self.damage.record_recount(difference);
     }
 
     /// Fails with `NOT_READY` at a mirror that has yet to load its source. Its empty copy is no state of the application.

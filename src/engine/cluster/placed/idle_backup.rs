@@ -7,17 +7,13 @@
 //!
 //! - A closed database has a finding unless a record shows that its backup was complete when it closed.
 //! - A finding stays while the database reopens, until the running backup has a result of its own.
-//! - Only a few copies are open for a check, however many fail. Those that have waited longest go first.
 
 use std::time::{Duration, Instant, SystemTime};
 
-use super::Placed;
 use crate::backoff::Backoff;
 use crate::engine::backup::record::BackupRecord;
 use crate::engine::database::verdict::{Finding, Grade};
-use crate::engine::state::lock;
 
-const MAX_CHECKS: usize = 8;
 const CHECKS_PER_PERIOD: u32 = 4;
 const FIRST_RETRY: Duration = Duration::from_secs(2);
 const LONGEST_RETRY: Duration = Duration::from_secs(900);
@@ -28,7 +24,7 @@ pub(super) struct IdleBackup {
     is_responsible: Option<bool>,
     /// It is open for a check, or is to be opened.
     pub is_requested: bool,
-    not_before: Instant,
+    pub not_before: Instant,
     backoff: Backoff,
 }
 
@@ -95,7 +91,7 @@ impl IdleBackup {
         }
     }
 
-    fn is_due(&self, now: Instant, wall: SystemTime) -> bool {
+    pub fn is_due(&self, now: Instant, wall: SystemTime) -> bool {
         let Some(record) = &self.record else { return false };
         // A time in the future shows that the clock was wrong.
         let since_check = record.checked_at.and_then(|at| wall.duration_since(at).ok());
@@ -103,36 +99,5 @@ impl IdleBackup {
         self.is_responsible == Some(true)
             && now >= self.not_before
             && (record.finding.is_some() || since_check.is_none_or(|since| since >= interval))
-    }
-}
-
-impl Placed {
-    /// Chooses the copies to open for a check, and returns their keys.
-    pub(super) fn request_backup_checks(&self) -> Vec<String> {
-        if self.options.template.backup.is_none() {
-            return Vec::new();
-        }
-        let now = Instant::now();
-        let wall = SystemTime::now();
-        let mut copies = lock(&self.copies);
-        let mut room = MAX_CHECKS;
-        let mut due = Vec::new();
-        for (key, copy) in copies.iter_mut() {
-            if copy.open.is_some() || copy.is_busy {
-                room = room.saturating_sub(usize::from(copy.backup.is_requested));
-                continue;
-            }
-            copy.backup.is_requested = false;
-            if copy.backup.is_due(now, wall) && copy.may_retry() {
-                due.push((key, &mut copy.backup));
-            }
-        }
-        due.sort_by_key(|(_, backup)| backup.not_before);
-        let mut keys = Vec::new();
-        for (key, backup) in due.into_iter().take(room) {
-            backup.is_requested = true;
-            keys.push(key.clone());
-        }
-        keys
     }
 }

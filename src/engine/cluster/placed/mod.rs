@@ -25,7 +25,7 @@
 //! | `handle` | starts a manager of its own for a single node, when that is first needed |
 //! | `folder` | a copy's files |
 //! | `copy`, `tender` | what is next for one copy; the loop that does it |
-//! | `idle_backup` | keeps closed databases backed up |
+//! | `idle_backup`, `backup_checks` | what is known of a closed database's backup; which ones to check next |
 //! | `locate` | from a client's name to an open copy, here or at another node |
 //! | `operations`, `dropping`, `fill` | create, move and prefer; drop and undrop; starting from other rows |
 //! | `mover`, `adopt` | carries out `manager::plan`; rebuilds the register from copies |
@@ -41,6 +41,7 @@
 //! Left out: presets other than one leader with followers, and reads of the last copy while there is no leader.
 
 mod adopt;
+mod backup_checks;
 mod backup_list;
 mod copy;
 mod dropping;
