@@ -28,6 +28,23 @@ pub struct RecoverArgs {
     /// Does not ask for confirmation.
     #[arg(long)]
     yes: bool,
+    /// Prints one JSON object per line: the plan, and then the outcome for each database.
+    #[arg(long)]
+    json: bool,
+}
+
+impl RecoverArgs {
+    fn report(&self, key: &str, state: &str, sentence: &str) -> Result<(), Failure> {
+        let message = format!("{} {sentence}", name_in(key));
+        if self.json {
+            print_line(
+                json!({"type": "recover", "database": key, "state": state, "message": message}),
+            )?;
+        } else {
+            print_line(printable(&message))?;
+        }
+        Ok(())
+    }
 }
 
 pub async fn run(arguments: &RecoverArgs) -> Outcome {
@@ -39,11 +56,16 @@ pub async fn run(arguments: &RecoverArgs) -> Outcome {
     }
     let plan = client.plan_recovery().await?;
     let affected = plan.stranded.len() + plan.missing.len();
-    if affected == 0 {
+    if arguments.json {
+        print_line(json!({"type": "plan", "stranded": plan.stranded, "missing": plan.missing}))?;
+    } else if affected == 0 {
         print_line("no database waits for a decision about lost copies")?;
+    } else {
+        show(&plan, arguments)?;
+    }
+    if affected == 0 {
         return Ok(Exit::Yes);
     }
-    show(&plan, arguments)?;
 
     let to_recover: Vec<_> =
         plan.stranded.iter().filter(|it| arguments.accept_loss && it.node.is_some()).collect();
@@ -51,14 +73,14 @@ pub async fn run(arguments: &RecoverArgs) -> Outcome {
     let chosen = to_recover.len() + to_forget.len();
     let ask = || confirm::ask("Accept this loss?", codes::NOT_CONFIRMED, "nothing was changed");
     if chosen == 0 || !(arguments.yes || ask()?) {
-        print_line("nothing was changed")?;
+        note("nothing was changed");
         return Ok(Exit::Decision);
     }
     for key in to_forget {
         client.change_cluster(json!({"action": "forget", "database": key})).await?;
-        print_line(format_args!("{} is no longer reported as missing", name_in(key)))?;
+        arguments.report(key, "forgotten", "is no longer reported as missing")?;
     }
-    recover_all(&client, to_recover).await?;
+    recover_all(&client, to_recover, arguments).await?;
     Ok(if chosen == affected { Exit::Yes } else { Exit::Decision })
 }
 
@@ -98,18 +120,22 @@ fn show(plan: &RecoveryPlan, arguments: &RecoverArgs) -> Result<(), Failure> {
 }
 
 /// A database that fails does not stop the others. The last failure is returned.
-async fn recover_all(client: &Client, databases: Vec<&StrandedDatabase>) -> Result<(), Failure> {
+async fn recover_all(
+    client: &Client,
+    databases: Vec<&StrandedDatabase>,
+    arguments: &RecoverArgs,
+) -> Result<(), Failure> {
     let requests = stream::iter(databases).map(|it| async move {
         let request = json!({"action": "recover", "database": it.database, "node": it.node, "without": it.without});
-        (name_in(&it.database), client.change_cluster(request).await)
+        (&it.database, client.change_cluster(request).await)
     });
     let mut answers = requests.buffered(RECOVERIES_AT_ONCE);
     let mut result = Ok(());
-    while let Some((name, answer)) = answers.next().await {
+    while let Some((key, answer)) = answers.next().await {
         match answer {
-            Ok(_) => print_line(format_args!("{name} takes writes again"))?,
+            Ok(_) => arguments.report(key, "recovered", "takes writes again")?,
             Err(failure) => {
-                print_line(printable(&format!("{name} has failed: {failure}")))?;
+                arguments.report(key, "failed", &format!("has failed: {failure}"))?;
                 result = Err(failure.into());
             }
         }

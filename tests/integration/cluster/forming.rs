@@ -73,7 +73,9 @@ fn a_configured_database_that_starts_empty_after_a_reset_is_named() {
     voters.all().rev().for_each(|i| voters.start(i));
     voters.wait_problem(0, "no copy of it was found");
     voters.assert_refused(0, "cluster recover URL", "main: no copy was found");
-    voters.operate(0, "cluster recover URL --forget-missing --yes");
+    let printed = voters.operate(0, "cluster recover URL --forget-missing --yes --json");
+    assert!(printed.lines().all(|line| line.starts_with('{')), "{printed}");
+    assert!(printed.contains(r#""missing":["main"]"#), "{printed}");
     voters.healthy();
 }
 

@@ -7,8 +7,30 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::group::Introduction;
+use super::report::NodeTraits;
 use crate::change::member::Contact;
+
+/// Where a node looks for its cluster.
+#[derive(Clone)]
+pub(crate) struct Seeds {
+    /// The addresses of the first voters, by name.
+    pub members: BTreeMap<String, String>,
+    /// A node of a running cluster.
+    pub join: Option<String>,
+}
+
+/// Who a node is, and which cluster it belongs to.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Introduction {
+    pub contact: Contact,
+    /// Empty until it belongs to a cluster.
+    pub voters: Vec<Contact>,
+    #[serde(default)]
+    pub traits: Option<NodeTraits>,
+    /// None once it has a cluster, and from versions up to 0.3.0.
+    #[serde(default)]
+    pub known: Option<KnownNodes>,
+}
 
 /// The nodes that a node without a cluster knows of. The maps have addresses by name.
 #[derive(Clone, Default, Serialize, Deserialize)]

@@ -15,8 +15,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
-use super::census::{Census, FormationStep, KnownNodes, Waiting};
-use super::group::{Introduction, Manager};
+use super::census::{Census, FormationStep, Introduction, KnownNodes, Waiting};
+use super::group::Manager;
 use super::network::{MANAGER, ManagerRequest, call_json};
 use super::report::NodeTraits;
 use super::voters::MAX_VOTERS;
@@ -29,15 +29,6 @@ const LIMIT_ATTEMPTS: u32 = 25;
 const MAX_CALLERS: usize = 1024;
 /// However long the lease is, forming waits no longer for calls from unknown nodes.
 const MAX_CALL_WAIT: Duration = Duration::from_secs(1);
-
-/// Where a node looks for its cluster.
-#[derive(Clone)]
-pub(crate) struct Seeds {
-    /// The addresses of the first voters, by name.
-    pub members: BTreeMap<String, String>,
-    /// A node of a running cluster.
-    pub join: Option<String>,
-}
 
 impl Manager {
     /// Runs as long as the node.

@@ -25,19 +25,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::{Raft, SnapshotPolicy, StoredMembership};
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::census::{KnownNodes, Waiting};
+use super::census::{Introduction, Seeds, Waiting};
 use super::directory::Directory;
-use super::formation::Seeds;
 use super::memory::FormerCluster;
 use super::network::{
     GroupChange, MANAGER, ManagerRequest, RaftRequest, call_json, from_json, to_json,
 };
 use super::presence::{Presence, Watched};
-use super::report::NodeTraits;
 use crate::change::member::Contact;
 use crate::codes;
 use crate::engine::cluster::raft::{RaftFile, RaftStorage, RaftTypes, Register, Swap};
@@ -49,19 +46,6 @@ use crate::transport::message::refused;
 
 /// A change may take this many leases, which covers several elections of the group's own leader.
 const CHANGE_LEASES: u32 = 5;
-
-/// Who a node is, and which cluster it belongs to.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct Introduction {
-    pub contact: Contact,
-    /// Empty until it belongs to a cluster.
-    pub voters: Vec<Contact>,
-    #[serde(default)]
-    pub traits: Option<NodeTraits>,
-    /// None once it has a cluster, and from versions up to 0.3.0.
-    #[serde(default)]
-    pub known: Option<KnownNodes>,
-}
 
 pub(crate) struct Manager {
     pub contact: Contact,

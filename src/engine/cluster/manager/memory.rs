@@ -10,16 +10,18 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::missing::{given_up_in, missing_in};
+use super::directory::name_key;
 use crate::codes;
-use crate::engine::cluster::raft::LastState;
+use crate::engine::cluster::raft::{LastState, Register};
 use crate::engine::replica::files::io_failed;
 use crate::error::{Error, Result};
 use crate::protocol::order::grant::{EpochRecord, Grant};
-use crate::protocol::order::placement::Existence;
+use crate::protocol::order::placement::{Existence, is_key, name_in};
 use crate::store::disk::{Disk, NativeDisk};
 
 const FILE: &str = "former-cluster.json";
+pub(super) const MISSING_PREFIX: &str = "/missing/";
+pub(super) const GIVEN_UP_KEY: &str = "/given-up";
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -100,4 +102,33 @@ impl FormerCluster {
         former.removed.retain(|name| !former.nodes.contains_key(name));
         former.write(data_dir)
     }
+}
+
+pub(super) fn parsed<T: serde::de::DeserializeOwned + Default>(
+    register: &Register,
+    key: &str,
+) -> (u64, T) {
+    let (revision, text) = register.get(key).unwrap_or_default();
+    (revision, serde_json::from_str(text).unwrap_or_default())
+}
+
+pub(super) fn given_up_in(register: &Register) -> (u64, BTreeSet<String>) {
+    parsed(register, GIVEN_UP_KEY)
+}
+
+pub(super) fn missing_in(register: &Register) -> BTreeMap<String, FormerDatabase> {
+    let mut missing = BTreeMap::new();
+    for mark in register.keys() {
+        let Some(key) = mark.strip_prefix(MISSING_PREFIX) else { continue };
+        let (_, database) = parsed::<FormerDatabase>(register, mark);
+        if !database.is_dropped && !is_accounted_for(register, key) {
+            missing.insert(key.to_owned(), database);
+        }
+    }
+    missing
+}
+
+/// Whether a placed database has a record again, or a successor under its name.
+pub(super) fn is_accounted_for(register: &Register, key: &str) -> bool {
+    is_key(key) && (register.get(key).is_some() || register.get(&name_key(name_in(key))).is_some())
 }

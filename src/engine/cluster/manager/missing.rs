@@ -8,56 +8,30 @@
 //! A database stays missing until a copy turns up, another database takes its name, or an operator gives it up. Version
 //! 0.3.0 ignores these keys.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
 
-use super::directory::name_key;
 use super::group::Manager;
-use super::memory::{FormerCluster, FormerDatabase};
+use super::memory::{
+    FormerCluster, FormerDatabase, GIVEN_UP_KEY, MISSING_PREFIX, given_up_in, is_accounted_for,
+    missing_in, parsed,
+};
 use super::report::Neighbour;
-use crate::engine::cluster::raft::{Register, Swap};
+use crate::engine::cluster::raft::Swap;
 use crate::engine::state::lock;
 use crate::error::Result;
 use crate::protocol::order::grant::Grant;
-use crate::protocol::order::placement::{is_key, name_in};
+use crate::protocol::order::placement::is_key;
 
-const MISSING_PREFIX: &str = "/missing/";
-const GIVEN_UP_KEY: &str = "/given-up";
 const SWAPS_AT_ONCE: usize = 64;
 
 enum Search {
     Done,
     Undecided,
     Missing,
-}
-
-fn parsed<T: serde::de::DeserializeOwned + Default>(register: &Register, key: &str) -> (u64, T) {
-    let (revision, text) = register.get(key).unwrap_or_default();
-    (revision, serde_json::from_str(text).unwrap_or_default())
-}
-
-pub(super) fn given_up_in(register: &Register) -> (u64, BTreeSet<String>) {
-    parsed(register, GIVEN_UP_KEY)
-}
-
-pub(super) fn missing_in(register: &Register) -> BTreeMap<String, FormerDatabase> {
-    let mut missing = BTreeMap::new();
-    for mark in register.keys() {
-        let Some(key) = mark.strip_prefix(MISSING_PREFIX) else { continue };
-        let (_, database) = parsed::<FormerDatabase>(register, mark);
-        if !database.is_dropped && !is_accounted_for(register, key) {
-            missing.insert(key.to_owned(), database);
-        }
-    }
-    missing
-}
-
-/// Whether a placed database has a record again, or a successor under its name.
-fn is_accounted_for(register: &Register, key: &str) -> bool {
-    is_key(key) && (register.get(key).is_some() || register.get(&name_key(name_in(key))).is_some())
 }
 
 impl Manager {

@@ -48,7 +48,7 @@ pub(super) mod presence;
 pub mod report;
 mod voters;
 
-pub(crate) use formation::Seeds;
+pub(crate) use census::Seeds;
 pub(crate) use group::Manager;
 pub(crate) use memory::FormerCluster;
 pub(crate) use network::{MANAGER, call_json, changes_voters, from_json, to_json};

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
 use tokio::task::{AbortHandle, JoinSet};
 
-use super::group::Introduction;
+use super::census::Introduction;
 use super::network::{MANAGER, ManagerRequest, call_json};
 use super::report::{CopyReport, CopyReports, Neighbour, NodeTraits};
 use crate::change::capability::Capability;

@@ -11,8 +11,9 @@ use futures_util::future::join_all;
 use openraft::ChangeMembers;
 use tokio::time::timeout;
 
+use super::census::Introduction;
 use super::directory::{ClusterSettings, SETTINGS_KEY};
-use super::group::{Introduction, Manager, unavailable};
+use super::group::{Manager, unavailable};
 use super::network::GroupChange;
 use super::report::capabilities_in;
 use crate::change::capability::{Capability, Unsupported};
