@@ -145,6 +145,9 @@ _syncline() {
             syncline__subcmd__cluster,help)
                 cmd="syncline__subcmd__cluster__subcmd__help"
                 ;;
+            syncline__subcmd__cluster,recover)
+                cmd="syncline__subcmd__cluster__subcmd__recover"
+                ;;
             syncline__subcmd__cluster,remove)
                 cmd="syncline__subcmd__cluster__subcmd__remove"
                 ;;
@@ -165,6 +168,9 @@ _syncline() {
                 ;;
             syncline__subcmd__cluster__subcmd__help,help)
                 cmd="syncline__subcmd__cluster__subcmd__help__subcmd__help"
+                ;;
+            syncline__subcmd__cluster__subcmd__help,recover)
+                cmd="syncline__subcmd__cluster__subcmd__help__subcmd__recover"
                 ;;
             syncline__subcmd__cluster__subcmd__help,remove)
                 cmd="syncline__subcmd__cluster__subcmd__help__subcmd__remove"
@@ -235,6 +241,9 @@ _syncline() {
             syncline__subcmd__database,move)
                 cmd="syncline__subcmd__database__subcmd__move"
                 ;;
+            syncline__subcmd__database,purge)
+                cmd="syncline__subcmd__database__subcmd__purge"
+                ;;
             syncline__subcmd__database,run)
                 cmd="syncline__subcmd__database__subcmd__run"
                 ;;
@@ -255,6 +264,9 @@ _syncline() {
                 ;;
             syncline__subcmd__database__subcmd__help,move)
                 cmd="syncline__subcmd__database__subcmd__help__subcmd__move"
+                ;;
+            syncline__subcmd__database__subcmd__help,purge)
+                cmd="syncline__subcmd__database__subcmd__help__subcmd__purge"
                 ;;
             syncline__subcmd__database__subcmd__help,run)
                 cmd="syncline__subcmd__database__subcmd__help__subcmd__run"
@@ -418,6 +430,9 @@ _syncline() {
             syncline__subcmd__help__subcmd__cluster,drain)
                 cmd="syncline__subcmd__help__subcmd__cluster__subcmd__drain"
                 ;;
+            syncline__subcmd__help__subcmd__cluster,recover)
+                cmd="syncline__subcmd__help__subcmd__cluster__subcmd__recover"
+                ;;
             syncline__subcmd__help__subcmd__cluster,remove)
                 cmd="syncline__subcmd__help__subcmd__cluster__subcmd__remove"
                 ;;
@@ -456,6 +471,9 @@ _syncline() {
                 ;;
             syncline__subcmd__help__subcmd__database,move)
                 cmd="syncline__subcmd__help__subcmd__database__subcmd__move"
+                ;;
+            syncline__subcmd__help__subcmd__database,purge)
+                cmd="syncline__subcmd__help__subcmd__database__subcmd__purge"
                 ;;
             syncline__subcmd__help__subcmd__database,run)
                 cmd="syncline__subcmd__help__subcmd__database__subcmd__run"
@@ -755,7 +773,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__cluster)
-            opts="-h --help status add remove set drain reset help"
+            opts="-h --help status add remove set drain recover reset help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -797,7 +815,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__cluster__subcmd__help)
-            opts="status add remove set drain reset help"
+            opts="status add remove set drain recover reset help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -839,6 +857,20 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__cluster__subcmd__help__subcmd__help)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__cluster__subcmd__help__subcmd__recover)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
@@ -908,6 +940,20 @@ _syncline() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        syncline__subcmd__cluster__subcmd__recover)
+            opts="-h --accept-loss --forget-missing --yes --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         syncline__subcmd__cluster__subcmd__remove)
             opts="-h --database --accept-loss --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
@@ -927,7 +973,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__cluster__subcmd__reset)
-            opts="-c -h --config --help"
+            opts="-c -h --config --without --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -938,6 +984,10 @@ _syncline() {
                     return 0
                     ;;
                 -c)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --without)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
@@ -1253,7 +1303,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__database)
-            opts="-h --help create list move drop undrop run help"
+            opts="-h --help create list move drop undrop purge run help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1323,7 +1373,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__database__subcmd__help)
-            opts="create list move drop undrop run help"
+            opts="create list move drop undrop purge run help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1406,6 +1456,20 @@ _syncline() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        syncline__subcmd__database__subcmd__help__subcmd__purge)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         syncline__subcmd__database__subcmd__help__subcmd__run)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
@@ -1435,7 +1499,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__database__subcmd__list)
-            opts="-h --database --prefix --dropped --all --json --help"
+            opts="-h --database --prefix --dropped --sort --all --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1447,6 +1511,10 @@ _syncline() {
                     ;;
                 --prefix)
                     COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --sort)
+                    COMPREPLY=($(compgen -W "size writes backup-age" -- "${cur}"))
                     return 0
                     ;;
                 *)
@@ -1482,8 +1550,30 @@ _syncline() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        syncline__subcmd__database__subcmd__purge)
+            opts="-h --database --json --id --yes --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --database)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --id)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         syncline__subcmd__database__subcmd__run)
-            opts="-h --database --file --match --all --name --jobs --dry-run --clients --retry-for --timeout --no-foreign-key-check --json --help"
+            opts="-h --database --file --match --all --name --amend --jobs --dry-run --clients --retry-for --timeout --no-foreign-key-check --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2135,7 +2225,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__help__subcmd__cluster)
-            opts="status add remove set drain reset"
+            opts="status add remove set drain recover reset"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2163,6 +2253,20 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__help__subcmd__cluster__subcmd__drain)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__help__subcmd__cluster__subcmd__recover)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
@@ -2331,7 +2435,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__help__subcmd__database)
-            opts="create list move drop undrop run"
+            opts="create list move drop undrop purge run"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2387,6 +2491,20 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__help__subcmd__database__subcmd__move)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__help__subcmd__database__subcmd__purge)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )

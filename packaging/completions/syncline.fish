@@ -149,14 +149,15 @@ complete -c syncline -n "__fish_syncline_using_subcommand promote" -l database -
 complete -c syncline -n "__fish_syncline_using_subcommand promote" -l to -d 'The node to promote. Outside a cluster, this must be the node at URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand promote" -l accept-loss -d 'Proceeds although acknowledged writes may be lost'
 complete -c syncline -n "__fish_syncline_using_subcommand promote" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set drain reset help" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set drain reset help" -f -a "status" -d 'Shows nodes, leaders, and what is wrong. Outside a cluster: a leader\'s followers'
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set drain reset help" -f -a "add" -d 'Makes a running node a voter, and a member of the databases that it has'
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set drain reset help" -f -a "remove" -d 'Takes a node out of the cluster. Outside a cluster: takes a stopped follower off the leader\'s list. Also removes a retired destination or writer'
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set drain reset help" -f -a "set" -d 'Changes a database\'s acknowledge level, or where leaders should be, while the cluster runs'
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set drain reset help" -f -a "drain" -d 'Moves all databases that were created at run time off a node, and places no new ones there'
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set drain reset help" -f -a "reset" -d 'Makes a stopped node forget its cluster, and keeps its databases. Run it on all nodes to form a new cluster'
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set drain reset help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set drain recover reset help" -s h -l help -d 'Print help'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set drain recover reset help" -f -a "status" -d 'Shows nodes, leaders, and what is wrong. Outside a cluster: a leader\'s followers'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set drain recover reset help" -f -a "add" -d 'Makes a running node a voter, and a member of the databases that it has'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set drain recover reset help" -f -a "remove" -d 'Takes a node out of the cluster. Outside a cluster: takes a stopped follower off the leader\'s list. Also removes a retired destination or writer'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set drain recover reset help" -f -a "set" -d 'Changes a database\'s acknowledge level, or where leaders should be, while the cluster runs'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set drain recover reset help" -f -a "drain" -d 'Moves all databases that were created at run time off a node, and places no new ones there'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set drain recover reset help" -f -a "recover" -d 'Shows the databases that have lost too many copies, and what may be lost if they continue'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set drain recover reset help" -f -a "reset" -d 'Makes a stopped node leave its cluster, and keeps its databases. Run it on all survivors to form the cluster again'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set drain recover reset help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from status" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from status" -l json -d 'Prints one JSON object per line'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from status" -s h -l help -d 'Print help'
@@ -173,23 +174,30 @@ complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_se
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from drain" -l no-wait -d 'Returns at once. The copies keep moving in the background'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from drain" -l json -d 'Prints the result as JSON'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from drain" -s h -l help -d 'Print help'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from recover" -l accept-loss -d 'Continues each listed database with its most advanced copy, although acknowledged writes may be lost'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from recover" -l forget-missing -d 'Stops reporting the databases of which no copy was found after a reset. Their backups stay'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from recover" -l yes -d 'Does not ask for confirmation'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from recover" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from reset" -s c -l config -d 'The node\'s configuration' -r -F
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from reset" -l without -d 'Lets the cluster form without these lost nodes, and without the writes that only they have. Give it at one survivor' -r
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from reset" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from help" -f -a "status" -d 'Shows nodes, leaders, and what is wrong. Outside a cluster: a leader\'s followers'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from help" -f -a "add" -d 'Makes a running node a voter, and a member of the databases that it has'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from help" -f -a "remove" -d 'Takes a node out of the cluster. Outside a cluster: takes a stopped follower off the leader\'s list. Also removes a retired destination or writer'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from help" -f -a "set" -d 'Changes a database\'s acknowledge level, or where leaders should be, while the cluster runs'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from help" -f -a "drain" -d 'Moves all databases that were created at run time off a node, and places no new ones there'
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from help" -f -a "reset" -d 'Makes a stopped node forget its cluster, and keeps its databases. Run it on all nodes to form a new cluster'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from help" -f -a "recover" -d 'Shows the databases that have lost too many copies, and what may be lost if they continue'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from help" -f -a "reset" -d 'Makes a stopped node leave its cluster, and keeps its databases. Run it on all survivors to form the cluster again'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
-complete -c syncline -n "__fish_syncline_using_subcommand database; and not __fish_seen_subcommand_from create list move drop undrop run help" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand database; and not __fish_seen_subcommand_from create list move drop undrop run help" -f -a "create" -d 'Creates a database: empty, as a copy of another, or from a backup'
-complete -c syncline -n "__fish_syncline_using_subcommand database; and not __fish_seen_subcommand_from create list move drop undrop run help" -f -a "list" -d 'Lists the databases, problems first. Exits with 1 if one has a problem'
-complete -c syncline -n "__fish_syncline_using_subcommand database; and not __fish_seen_subcommand_from create list move drop undrop run help" -f -a "move" -d 'Moves a database to other nodes, or changes its number of copies'
-complete -c syncline -n "__fish_syncline_using_subcommand database; and not __fish_seen_subcommand_from create list move drop undrop run help" -f -a "drop" -d 'Drops a database. It can be brought back for template.keep_dropped'
-complete -c syncline -n "__fish_syncline_using_subcommand database; and not __fish_seen_subcommand_from create list move drop undrop run help" -f -a "undrop" -d 'Brings a dropped database back'
-complete -c syncline -n "__fish_syncline_using_subcommand database; and not __fish_seen_subcommand_from create list move drop undrop run help" -f -a "run" -d 'Runs a script on many databases, in one transaction and exactly once on each'
-complete -c syncline -n "__fish_syncline_using_subcommand database; and not __fish_seen_subcommand_from create list move drop undrop run help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
+complete -c syncline -n "__fish_syncline_using_subcommand database; and not __fish_seen_subcommand_from create list move drop undrop purge run help" -s h -l help -d 'Print help'
+complete -c syncline -n "__fish_syncline_using_subcommand database; and not __fish_seen_subcommand_from create list move drop undrop purge run help" -f -a "create" -d 'Creates a database: empty, as a copy of another, or from a backup'
+complete -c syncline -n "__fish_syncline_using_subcommand database; and not __fish_seen_subcommand_from create list move drop undrop purge run help" -f -a "list" -d 'Lists the databases, problems first. Exits with 1 if one has a problem'
+complete -c syncline -n "__fish_syncline_using_subcommand database; and not __fish_seen_subcommand_from create list move drop undrop purge run help" -f -a "move" -d 'Moves a database to other nodes, or changes its number of copies'
+complete -c syncline -n "__fish_syncline_using_subcommand database; and not __fish_seen_subcommand_from create list move drop undrop purge run help" -f -a "drop" -d 'Drops a database. It can be brought back for template.keep_dropped'
+complete -c syncline -n "__fish_syncline_using_subcommand database; and not __fish_seen_subcommand_from create list move drop undrop purge run help" -f -a "undrop" -d 'Brings a dropped database back'
+complete -c syncline -n "__fish_syncline_using_subcommand database; and not __fish_seen_subcommand_from create list move drop undrop purge run help" -f -a "purge" -d 'Deletes the files of a dropped database now. Its backups stay'
+complete -c syncline -n "__fish_syncline_using_subcommand database; and not __fish_seen_subcommand_from create list move drop undrop purge run help" -f -a "run" -d 'Runs a script on many databases, in one transaction and exactly once on each'
+complete -c syncline -n "__fish_syncline_using_subcommand database; and not __fish_seen_subcommand_from create list move drop undrop purge run help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from create" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from create" -l copies -d 'How many nodes store the database. Default: template.copies' -r
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from create" -l to -d 'Pins it to these nodes' -r
@@ -200,6 +208,9 @@ complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_s
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from create" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from list" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from list" -l prefix -d 'Only the databases whose names have this prefix' -r
+complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from list" -l sort -d 'Lists the databases with the largest figure first, instead of those with problems' -r -f -a "size\t''
+writes\t''
+backup-age\t''"
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from list" -l dropped -d 'Lists the dropped databases that can still be brought back'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from list" -l all -d 'Prints every row at a terminal, too. Without it, a terminal gets the first 40'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from list" -l json -d 'Prints one JSON object per line'
@@ -219,6 +230,11 @@ complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_s
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from undrop" -l id -d 'Which of several dropped databases of this name, as `list --dropped` shows it' -r
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from undrop" -l json -d 'Prints the result as JSON'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from undrop" -s h -l help -d 'Print help'
+complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from purge" -l database -d 'The database. You can also append /NAME to the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from purge" -l id -d 'Its id, as `list --dropped` shows it. Required if the name was reused' -r
+complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from purge" -l json -d 'Prints the result as JSON'
+complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from purge" -l yes -d 'Purges it without asking'
+complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from purge" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from run" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from run" -l file -d 'Reads the statements from a file, or with - from standard input' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from run" -l match -d 'The databases whose names match, such as \'tenant_*\'; * stands for any text. May be given several times' -r
@@ -228,7 +244,8 @@ complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_s
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from run" -l retry-for -d 'How long to retry a database that is busy or unavailable' -r
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from run" -l timeout -d 'How long to wait for one answer' -r
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from run" -l all -d 'Every database that `database list` shows, also those of the configuration'
-complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from run" -l dry-run -d 'Lists the databases that would run it, and changes nothing'
+complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from run" -l amend -d 'Corrects the script of this --name. Databases that ran an earlier text only record the new one'
+complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from run" -l dry-run -d 'Checks the syntax, lists the databases that would run it, and changes nothing'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from run" -l no-foreign-key-check -d 'Commits a script that runs with foreign keys off, even if rows then refer to missing ones'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from run" -l json -d 'One JSON object for each database, and a summary'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from run" -s h -l help -d 'Print help'
@@ -237,6 +254,7 @@ complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_s
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from help" -f -a "move" -d 'Moves a database to other nodes, or changes its number of copies'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from help" -f -a "drop" -d 'Drops a database. It can be brought back for template.keep_dropped'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from help" -f -a "undrop" -d 'Brings a dropped database back'
+complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from help" -f -a "purge" -d 'Deletes the files of a dropped database now. Its backups stay'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from help" -f -a "run" -d 'Runs a script on many databases, in one transaction and exactly once on each'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
 complete -c syncline -n "__fish_syncline_using_subcommand resolve" -l database -d 'The database. You can also append /NAME to the URL' -r
@@ -402,7 +420,7 @@ complete -c syncline -n "__fish_syncline_using_subcommand restore" -l key-file -
 complete -c syncline -n "__fish_syncline_using_subcommand restore" -l at -d 'The point in time to restore: an RFC 3339 time, or an age such as 5m. Default: the newest' -r
 complete -c syncline -n "__fish_syncline_using_subcommand restore" -l position -d 'Restores the state after this commit: its version, or its whole position' -r
 complete -c syncline -n "__fish_syncline_using_subcommand restore" -l branch -d 'Restores from this branch: EPOCH-TAG, as `backup list` shows it. Default: the only standing branch' -r
-complete -c syncline -n "__fish_syncline_using_subcommand restore" -l to -d 'Writes the restored database to a new SQLite file' -r -F
+complete -c syncline -n "__fish_syncline_using_subcommand restore" -l to -d 'Writes the restored database to a new SQLite file. If LOCATION is the parent of several backups, name an existing folder, which gets a file for each database' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand restore" -l into -d 'Restores into a running database, as one new commit: any node\'s admin address, or with /DATABASE. SYNCLINE_TOKEN holds a token with the scope `admin`' -r
 complete -c syncline -n "__fish_syncline_using_subcommand restore" -l database -d 'With --into: the database to change. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand restore" -l tables -d 'With --into: only these tables, with their indexes and triggers' -r
@@ -470,12 +488,14 @@ complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from cluster" -f -a "remove" -d 'Takes a node out of the cluster. Outside a cluster: takes a stopped follower off the leader\'s list. Also removes a retired destination or writer'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from cluster" -f -a "set" -d 'Changes a database\'s acknowledge level, or where leaders should be, while the cluster runs'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from cluster" -f -a "drain" -d 'Moves all databases that were created at run time off a node, and places no new ones there'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from cluster" -f -a "reset" -d 'Makes a stopped node forget its cluster, and keeps its databases. Run it on all nodes to form a new cluster'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from cluster" -f -a "recover" -d 'Shows the databases that have lost too many copies, and what may be lost if they continue'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from cluster" -f -a "reset" -d 'Makes a stopped node leave its cluster, and keeps its databases. Run it on all survivors to form the cluster again'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from database" -f -a "create" -d 'Creates a database: empty, as a copy of another, or from a backup'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from database" -f -a "list" -d 'Lists the databases, problems first. Exits with 1 if one has a problem'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from database" -f -a "move" -d 'Moves a database to other nodes, or changes its number of copies'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from database" -f -a "drop" -d 'Drops a database. It can be brought back for template.keep_dropped'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from database" -f -a "undrop" -d 'Brings a dropped database back'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from database" -f -a "purge" -d 'Deletes the files of a dropped database now. Its backups stay'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from database" -f -a "run" -d 'Runs a script on many databases, in one transaction and exactly once on each'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from token" -f -a "create" -d 'Creates a token and prints it once'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from token" -f -a "list" -d 'Lists tokens with their scopes and expiry'
