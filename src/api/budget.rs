@@ -93,6 +93,8 @@ impl Node {
             Replicate | Queue | Wake | Readers | Backup | TransactionPhase | LockRelease => {
                 Priority::Unblocking
             }
+            // The handler lowers this, unless the body continues a transaction.
+            Pipeline | Cursor => Priority::Unblocking,
             Changes => Priority::Waiting,
             _ => Priority::Normal,
         };

@@ -219,17 +219,17 @@ impl Node {
         second.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
         loop {
             tokio::select! {
-                            now = tick.tick() => {
-                                self.streams.expire(now.into_std());
-                                self.uploads.expire();
-            self.adjust_connection_limit();
-                                self.gateways().iter().for_each(|gateway| gateway.expire(now.into_std()));
-                                // An endpoint would keep its copy open.
-                                self.placed_endpoints().retain(|_, it| Arc::strong_count(it) > 1 || it.has_sessions());
-                            }
-                            _ = second.tick() => self.histories.sample(self.databases.configured(), || self.placed.open_databases()),
-                            _ = stage.wait_for(|stage| *stage != ServerStage::Serving) => return,
-                        }
+                now = tick.tick() => {
+                    self.streams.expire(now.into_std());
+                    self.uploads.expire();
+                    self.adjust_connection_limit();
+                    self.gateways().iter().for_each(|gateway| gateway.expire(now.into_std()));
+                    // An endpoint would keep its copy open.
+                    self.placed_endpoints().retain(|_, it| Arc::strong_count(it) > 1 || it.has_sessions());
+                }
+                _ = second.tick() => self.histories.sample(self.databases.configured(), || self.placed.open_databases()),
+                _ = stage.wait_for(|stage| *stage != ServerStage::Serving) => return,
+            }
         }
     }
 }

@@ -305,6 +305,12 @@ async function ofDatabases(browser, { folder }) {
       await page.click("#list-next");
       await page.until(shows("#list", "tenant_21"));
       check(!(await listed(page)).includes("tenant_20"), "the first page is gone");
+      check(await page.get(shows("#list", "KiB")), "sizes are shown");
+      const { clients } = await (await fetch(`${node.admin}/v1/databases`)).json();
+      const body = JSON.stringify({ stmt: { sql: "CREATE TABLE large AS SELECT randomblob(2000000) AS b" } });
+      await fetch(`${clients}/tenant_37/v1/execute`, { method: "POST", headers: { "content-type": "application/json" }, body });
+      await page.get(`Object.assign(document.querySelector("#list-sort"), { value: "size" }).dispatchEvent(new Event("change"))`);
+      await page.until(shows("#list tr", "tenant_37"));
       await page.fill("#list-search", "tenant_39");
       await page.until(`document.querySelector("#list").rows.length === 1`);
       await page.click("#list a");

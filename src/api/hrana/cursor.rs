@@ -75,8 +75,9 @@ pub(in crate::api) async fn answer(
     database: &Database,
     call: ApiRequest,
 ) -> ApiResult {
-    let ApiRequest { head, body, principal, .. } = call;
+    let ApiRequest { head, body, principal, connection } = call;
     let body = read(&node.limits, &head.headers, body, node.limits.body).await?;
+    pipeline::ensure_within_share(node, database, &connection, &body.bytes)?;
     let options = headers::options(&head.headers)?;
     let cursor: CursorBody<'_> = from_json(&body.bytes)?;
     let mut open =

@@ -12,11 +12,13 @@ use super::request::{Pipeline, RawPipeline, Request, RequestType, Text, from_jso
 use super::stream::{SqlStream, StreamGuard, StreamHolder, StreamLocation, expired};
 use crate::api::auth::principal::Principal;
 use crate::api::http::body::read;
+use crate::api::http::connection::ClientConnection;
 use crate::api::http::handler::ApiRequest;
 use crate::api::http::headers::{
     self, ACKNOWLEDGED, FORWARDED, POSITION, RECEIPT, set_position, set_stale,
 };
 use crate::api::http::reply::{self, ApiResult, Response};
+use crate::api::http::shares::Priority;
 use crate::api::node::Node;
 use crate::api::replicate::ensure_leads;
 use crate::change::Position;
@@ -30,9 +32,32 @@ pub(in crate::api) async fn answer(
     database: &Database,
     call: ApiRequest,
 ) -> ApiResult {
-    let ApiRequest { head, body, principal, .. } = call;
+    let ApiRequest { head, body, principal, connection } = call;
     let body = read(&node.limits, &head.headers, body, node.limits.body).await?;
+    ensure_within_share(node, database, &connection, &body.bytes)?;
     run(node, database, &head, &body.bytes, &principal).await
+}
+
+/// An open transaction may exceed its database's share, because the requests that fill the share may be waiting for it.
+pub(super) fn ensure_within_share(
+    node: &Node,
+    database: &Database,
+    connection: &ClientConnection,
+    body: &[u8],
+) -> Result<()> {
+    #[derive(serde::Deserialize)]
+    struct Continued {
+        baton: String,
+    }
+    let name = &database.options().name;
+    node.claim_connection(name, Priority::Normal, connection).or_else(|refusal| {
+        match serde_json::from_slice(body) {
+            Ok(Continued { baton }) if node.streams.may_be_in_transaction(&baton) => {
+                node.claim_connection(name, Priority::Unblocking, connection)
+            }
+            _ => Err(refusal),
+        }
+    })
 }
 
 /// Runs the pipeline in `body`.

@@ -281,6 +281,15 @@ impl Streams {
         Ok(StreamGuard { streams: self.clone(), key, stream: Some(stream) })
     }
 
+    pub(super) fn may_be_in_transaction(&self, baton: &str) -> bool {
+        let Some(key) = parse(baton) else { return false };
+        match self.table().slots.get(&key) {
+            Some(Slot::Idle(stream, _)) => stream.is_in_transaction(),
+            Some(Slot::Answering) => true,
+            Some(Slot::InUse) | None => false,
+        }
+    }
+
     pub fn count(&self) -> usize {
         self.table().slots.len()
     }

@@ -24,7 +24,7 @@ pub(crate) enum Priority {
     /// Lock waits and change feeds.
     Waiting,
     Normal,
-    /// Replication, the phases of a spanning transaction, and the release of a lock.
+    /// Replication, open transactions, the phases of a spanning transaction, and the release of a lock.
     Unblocking,
 }
 

@@ -180,7 +180,7 @@ pub struct SqliteStore {
     /// No held commit has a later version; none if it must be read again.
     newest_held: Option<Version>,
     releases_held: bool,
-    size: write::size_limit::SizeAccount,
+    size: write::size_account::SizeAccount,
     /// Whether large commits are stored compressed, which release 0.2.0 cannot read.
     pub(crate) compresses_log: bool,
     /// An applied commit has asked for a [`vacuum`](Self::vacuum).

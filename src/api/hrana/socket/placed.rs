@@ -203,7 +203,8 @@ async fn pass_messages(
         tokio::select! {
             (place, received) = async { (upward.reserve().await, transport.receive().await) }, if stage == ServerStage::Serving => match received {
                 Received::Text(text, share) => {
-                    if let Err(error) = node.claim_connection(database, Priority::Normal, &connection) {
+                    // Only the member knows whether a transaction is open, and it applies the usual share if not.
+                    if let Err(error) = node.claim_connection(database, Priority::Unblocking, &connection) {
                         return Some(CloseReason::of(&error));
                     }
                     place.expect("the receiver outlives this loop").send((text, share));

@@ -2,44 +2,17 @@
 //!
 //! Near `max_open`, idle copies close early. At `max_open`, further copies wait in line until one has closed.
 
-use std::collections::VecDeque;
+mod queue;
 
 use super::{Patience, Placed};
 use crate::codes;
 use crate::engine::state::lock;
 use crate::error::Error;
 use crate::protocol::order::placement::name_in;
+pub(super) use queue::OpeningQueue;
 
 /// An idle copy closes within four leases, and the next one then needs an epoch.
 const ROOM_WAIT_LEASES: u32 = 6;
-
-/// The copies that wait to open, oldest first.
-#[derive(Default)]
-pub(super) struct OpeningQueue {
-    keys: VecDeque<String>,
-    has_warned: bool,
-}
-
-impl OpeningQueue {
-    pub fn push(&mut self, key: String, max_open: usize) {
-        if !std::mem::replace(&mut self.has_warned, true) {
-            tracing::warn!(
-                "the limit on open files allows only {max_open} open databases, so others wait; raise it with LimitNOFILE or ulimit -n"
-            );
-        }
-        if !self.keys.contains(&key) {
-            self.keys.push_back(key);
-        }
-    }
-
-    pub fn pop(&mut self) -> Option<String> {
-        self.keys.pop_front()
-    }
-
-    pub fn len(&self) -> usize {
-        self.keys.len()
-    }
-}
 
 impl Placed {
     /// In the whole cluster.
@@ -53,7 +26,7 @@ impl Placed {
     }
 
     pub(super) fn waits_for_room(&self, key: &str) -> bool {
-        lock(&self.opening).keys.iter().any(|waiting| waiting == key)
+        lock(&self.opening).contains(key)
     }
 
     /// Gives a request whose copy waits in line the time that others need to close.

@@ -13,7 +13,7 @@
 //! | [`many_writers`], [`writer_share`] | the schemas that many writers accept |
 //! | [`generated_keys`] | the keys of repeated statements, of suspended transactions and of many writers |
 //! | [`key_order`] | the order of generated keys and times among concurrent transactions |
-//! | [`size_limit`] | `max_size` |
+//! | [`size_limit`], [`size_account`] | `max_size` |
 
 mod dropped_parents;
 pub(super) mod generated_keys;
@@ -28,6 +28,7 @@ mod rowids;
 mod rows;
 pub(super) mod run;
 mod schema_steps;
-pub(super) mod size_limit;
+pub(super) mod size_account;
+mod size_limit;
 pub(super) mod writer_share;
 mod written_orphans;

@@ -10,7 +10,6 @@
 use std::sync::Arc;
 
 use super::run::StatementFailure;
-use crate::change::Position;
 use crate::codes;
 use crate::error::{Error, Result};
 use crate::store::disk::capacity;
@@ -22,27 +21,6 @@ use crate::store::sqlite::{SqliteStore, StatementResult};
 const NO_PAGE_LIMIT: i64 = 4_294_967_294;
 /// Pages that a statement may need temporarily, however small the limit is.
 const SPARE_PAGES: i64 = 256;
-
-/// All numbers are pages.
-#[derive(Default)]
-pub(crate) struct SizeAccount {
-    /// Set when the data is first counted. Until then, units do no bookkeeping.
-    is_active: bool,
-    /// The data before the open group, which is needed again if the group is rolled back.
-    committed: Option<(Position, i64)>,
-    /// The data after the last unit.
-    latest: Option<(Position, i64)>,
-    /// Data and overhead when the open unit began.
-    used_at_begin: Option<i64>,
-    /// The overhead in the open unit.
-    overhead: Option<i64>,
-}
-
-impl SizeAccount {
-    pub(super) fn unit_committed(&mut self, head: Position, data: Option<i64>) {
-        self.latest = data.map(|data| (head, data));
-    }
-}
 
 impl SqliteStore {
     fn number(&self, sql: &str) -> Result<i64> {

@@ -60,7 +60,8 @@ async fn socket(node: SocketAddr, name: &str) -> Socket {
 /// Opens change feeds until one is refused.
 fn all_feeds(node: SocketAddr, name: &str) -> Vec<TcpStream> {
     let open = |_| {
-        let mut feed = ask(node, "GET", &format!("/v1/databases/{name}/changes"), "").unwrap();
+        let mut feed =
+            ask(node, "GET", &format!("/v1/databases/{name}/changes?follow=true"), "").unwrap();
         let mut status = [0; 12];
         feed.read_exact(&mut status).unwrap();
         status.ends_with(b"200").then_some(feed)
@@ -155,12 +156,18 @@ async fn no_kind_of_write_grows_past_max_size() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn beside_a_tenant_that_floods_everything_another_is_served() {
-    let limits = "[template]\nmax_size = '400KiB'\n[limits]\nconnections = 24\nstreams = 16\n";
+    let limits = "[template]\nmax_size = '400KiB'\n[limits]\nconnections = 24\nstreams = 16\n\
+        idle_stream = '9m'\nidle_transaction = '9m'\ntotal_transaction = '9m'\n";
     let (node, _dir) = single(limits, &["busy", "quiet"]);
     let mut quiet = socket(node.listen, "quiet").await;
     let mut busy = socket(node.listen, "busy").await;
     fill(&node, "busy");
-    for id in 1..8 {
+    let on_stream = |baton: &Json, sql: &str| {
+        let body = json!({"baton": baton, "requests": [{"type": "execute", "stmt": {"sql": sql}}]});
+        admin(node.listen, "POST", "/busy/v2/pipeline", &body)
+    };
+    let begun = on_stream(&Json::Null, "BEGIN").unwrap();
+    for id in 1..7 {
         busy.open(id).await;
     }
     assert_refused(busy.ask(json!({"type": "open_stream", "stream_id": 8})).await, "STREAMS_FULL");
@@ -182,7 +189,7 @@ async fn beside_a_tenant_that_floods_everything_another_is_served() {
     // Each of these has been admitted when the node asks for its body.
     let unfinished = |_| {
         let mut client = TcpStream::connect(node.listen).unwrap();
-        let head = "POST /busy/v2/pipeline HTTP/1.1\r\nhost: localhost\r\ncontent-length: 9\r\nexpect: 100-continue\r\n\r\n";
+        let head = "POST /busy/v1/execute HTTP/1.1\r\nhost: localhost\r\ncontent-length: 9\r\nexpect: 100-continue\r\n\r\n";
         std::io::Write::write_all(&mut client, head.as_bytes()).unwrap();
         let mut status = [0; 12];
         client.read_exact(&mut status).unwrap();
@@ -190,6 +197,9 @@ async fn beside_a_tenant_that_floods_everything_another_is_served() {
     };
     let requests: Vec<_> = (0..30).map_while(unfinished).collect();
     assert_eq!(requests.len(), 4);
+    let committed = on_stream(&begun["baton"], "COMMIT").unwrap();
+    assert_eq!(committed["results"][0]["type"], "ok");
+    assert_refused(on_stream(&committed["baton"], "BEGIN"), "CONNECTIONS_FULL");
     let spanning = json!({"databases": {"busy": [{"sql": "SELECT 1"}]}});
     assert_refused(admin(node.listen, "POST", "/v1/transactions", &spanning), "CONNECTIONS_FULL");
     assert_refused(busy.run(0, "BEGIN").await, "CONNECTIONS_FULL");
