@@ -480,6 +480,11 @@ impl<'a> Runner<'a> {
         if is_legacy_alter {
             db.set_legacy_alter_table(false).map_err(StatementFailure::Unit)?;
         }
+        if let Err(StatementFailure::Unit(error)) = &ran
+            && error.code() == codes::SOURCE_DAMAGED
+        {
+            self.leader.shared().record_recount(Some(error.message().into()));
+        }
         self.stream.last_insert_rowid = db.last_insert_rowid();
         ran
     }

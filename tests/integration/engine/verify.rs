@@ -45,6 +45,24 @@ fn both_readers(disk: &MemoryDisk) -> [Database; 2] {
         .map(|(node, copy)| open_reader(disk, node, copy))
 }
 
+#[test]
+fn a_migration_does_not_give_changed_rows_a_new_digest() {
+    for alter in ["ALTER TABLE T ADD z DEFAULT 1", "alter table main.\"t\" drop column v"] {
+        let disk = MemoryDisk::new();
+        let writer = open(&disk);
+        damage(&disk, MAIN);
+        let before = writer.position();
+        assert_eq!(run(&mut writer.session(), &[alter]), ["SOURCE_DAMAGED"]);
+        assert_eq!(writer.position(), before);
+        assert_eq!(writer.status().state, State::SourceDamaged);
+
+        writer.verify(VerifyMode::Repair).unwrap();
+        assert_eq!(values(&writer), texts(&["1a", "2b", "3c"]));
+        ok(&mut writer.session(), &["BEGIN", "INSERT INTO t VALUES (4, 'd')", alter, "COMMIT"]);
+        assert!(writer.verify(VerifyMode::Report).unwrap().equal);
+    }
+}
+
 /// What is there becomes a commit, and every copy follows it, in whatever state the reader is by then.
 #[test]
 fn changed_rows_are_adopted_at_the_writer() {

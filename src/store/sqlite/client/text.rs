@@ -95,6 +95,17 @@ pub(crate) fn renamed_table(sql: &str) -> Option<(String, String)> {
     }
 }
 
+/// The table whose rows an ALTER TABLE changes, by dropping a column or by adding one with a default.
+pub(crate) fn table_with_altered_rows(sql: &str) -> Option<String> {
+    let words = words_after(sql, ["ALTER", "TABLE"])?;
+    let ([_, SqlToken { text: ".", .. }, table, verb, ..] | [table, verb, ..]) = &words[..] else {
+        return None;
+    };
+    let has_default = count_phrase(sql, &["DEFAULT"]) > count_phrase(sql, &["DEFAULT", "NULL"]);
+    let table = table.unquoted()?.into_owned();
+    (verb.is("DROP") || has_default).then_some(table)
+}
+
 /// Up to eight further tokens of a statement that begins with `phrase`.
 fn words_after<'a>(sql: &'a str, phrase: [&str; 2]) -> Option<Vec<SqlToken<'a>>> {
     let mut words = tokens(sql).filter(|token| token.text != ";");

@@ -5,10 +5,9 @@
 
 use crate::change::TableShape;
 use crate::change::layout::{ROWIDS_COLUMNS, ROWIDS_TABLE};
-use crate::codes;
-use crate::error::{Error, Result};
+use crate::error::Result;
+use crate::store::sqlite::SqliteStore;
 use crate::store::sqlite::schema::is_keyed_anew;
-use crate::store::sqlite::{SqliteStore, recount};
 
 impl SqliteStore {
     pub(crate) fn replicates_rowids(&self) -> bool {
@@ -31,13 +30,8 @@ impl SqliteStore {
             self.schema.shapes.values().filter(|it| is_keyed_anew(it)).cloned().collect();
         tables.sort_by(|one, other| one.name.cmp(&other.name));
 
-        // Restating a table must not spread damage under a new digest.
         for table in &tables {
-            if self.ledger.get(&table.name) != Some(&recount::table(self.db, table)?) {
-                let message = format!("the rows of {:?} do not match its digest", table.name);
-                return Err(Error::diverged(codes::SOURCE_DAMAGED, message)
-                    .hint("`syncline verify` says more"));
-            }
+            self.ensure_matches_digest(table)?;
         }
 
         // An empty table has the same digest in both formats.

@@ -12,12 +12,29 @@ use crate::error::{Error, Kind, Result};
 use crate::store::sqlite::SqliteStore;
 use crate::store::sqlite::capture::CaptureMode;
 use crate::store::sqlite::raw::Db;
+use crate::store::sqlite::recount;
 use crate::store::sqlite::schema::SchemaEntry;
 use crate::store::sqlite::schema::new_functions::new_function_of;
 use crate::store::sqlite::schema::{self, Schema, keys};
-use crate::store::sqlite::text::has_quoted_operand;
+use crate::store::sqlite::text::{has_quoted_operand, table_with_altered_rows};
 
 impl SqliteStore {
+    /// Call it before a table gets a new digest from its stored rows, which would spread any damage to all copies.
+    pub(super) fn ensure_matches_digest(&self, table: &TableShape) -> Result<()> {
+        if self.ledger.get(&table.name) == Some(&recount::table(self.db, table)?) {
+            return Ok(());
+        }
+        let message = format!("the rows of {:?} do not match its digest", table.name);
+        Err(Error::diverged(codes::SOURCE_DAMAGED, message).hint("`syncline verify` says more"))
+    }
+
+    pub(super) fn check_rows_before_alter(&mut self, sql: &str) -> Result<()> {
+        let Some(name) = table_with_altered_rows(sql) else { return Ok(()) };
+        self.capture.flush_digests(&mut self.ledger);
+        let table = self.schema.shapes.values().find(|it| it.name.eq_ignore_ascii_case(&name));
+        table.map_or(Ok(()), |table| self.ensure_matches_digest(table))
+    }
+
     /// Captures a statement's schema changes. `altered` means that it was ALTER TABLE.
     pub(crate) fn capture_schema(
         &mut self,
