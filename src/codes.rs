@@ -490,7 +490,7 @@ codes! {
         "`syncline cluster status` shows the list";
     FORMAT_CORRUPT, retry: No,
         "a stored commit does not parse",
-        "`syncline verify` shows what is damaged; repair this copy from its source";
+        "`syncline verify` shows what is damaged; repair this copy from its source, or restore a backup if it is the only copy";
     FORMAT_UNKNOWN, retry: No,
         "a commit is in a format that this build does not read",
         "upgrade this node before the one that writes";

@@ -86,7 +86,7 @@ pub struct Decoder<'a>(pub &'a [u8]);
 
 pub(crate) fn malformed(what: &str) -> Error {
     Error::corrupt(codes::FORMAT_CORRUPT, format!("a stored commit does not parse: {what}"))
-        .hint("`syncline verify` shows what is damaged; repair this copy from its source")
+        .hint("`syncline verify` shows what is damaged; repair this copy from its source, or restore a backup if it is the only copy")
 }
 
 impl<'a> Decoder<'a> {

@@ -38,6 +38,9 @@ use crate::error::Error;
 use crate::protocol::order::grant::EpochRecord;
 use crate::protocol::order::placement::{Existence, Placement};
 
+pub(super) const FAILED_COPY_HINT: &str = "in a cluster, `syncline cluster status` says more; if the only \
+    copy is damaged, restore the database with `syncline database create --from-backup`";
+
 const RECOUNT_EVERY: Duration = Duration::from_secs(24 * 3600);
 
 /// Work that does not advance is put off after so many leases.
@@ -180,6 +183,12 @@ impl LocalCopy {
             grade: Grade::Degraded,
             what,
             hint: "run `syncline verify --database NAME` at that node".into(),
+        }));
+        findings.extend(self.obstacle.as_ref().filter(|_| self.has_failed).map(|error| Finding {
+            code: State::Failed.as_str().into(),
+            grade: Grade::Degraded,
+            what: format!("this node's copy has failed: {} ({})", error.message(), error.code()),
+            hint: FAILED_COPY_HINT.into(),
         }));
         findings.extend(match self.running_backup() {
             Some(_) if is_in_use => None,

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 
+use super::copy::FAILED_COPY_HINT;
 use super::{Patience, Placed, unknown_database};
 use crate::codes;
 use crate::engine::cluster::hosted::Hosted;
@@ -180,8 +181,7 @@ impl Placed {
                     self.obstacles().remove(&key).map(|obstacle| format!(": {}", obstacle.message));
                 let message =
                     format!("this node's copy of {name} does not open{}", why.unwrap_or_default());
-                return Err(Error::unavailable(codes::NOT_READY, message)
-                    .hint("`syncline cluster status` says more"));
+                return Err(Error::unavailable(codes::NOT_READY, message).hint(FAILED_COPY_HINT));
             }
         }
         let message = format!("this node has no copy of {name}");

@@ -63,6 +63,21 @@ fn has_metric(node: &Node, line: &str) -> bool {
 }
 
 #[test]
+fn a_single_node_reports_a_copy_that_does_not_open() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = single_with_tenant(dir.path(), "");
+    wait_closed(&node);
+    let mut files = files_below(&folders_of(&node, "shop")[0]).into_iter();
+    let file = files.find(|path| path.extension().is_some_and(|it| it == "db")).unwrap();
+    fs::File::options().write(true).open(file).unwrap().set_len(8192).unwrap();
+    assert!(run_on(node.listen, "shop", "SELECT n FROM t", &[]).is_err());
+    retry("the status has a finding", || {
+        let (exit, said) = exit_and_text(&["status", &format!("http://{}", node.admin)]);
+        if exit == 1 && said.contains("--from-backup") { Ok(()) } else { Err(said) }
+    });
+}
+
+#[test]
 fn a_damaged_leader_hands_over_and_is_repaired() {
     let voters = Voters::for_tenants(3, BRIEF);
     voters.create(0, "shop", &[0, 1, 2]);
