@@ -941,7 +941,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__cluster__subcmd__recover)
-            opts="-h --accept-loss --forget-missing --yes --help"
+            opts="-h --accept-loss --forget-missing --yes --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0

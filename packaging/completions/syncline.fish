@@ -177,6 +177,7 @@ complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_se
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from recover" -l accept-loss -d 'Continues each listed database with its most advanced copy, although acknowledged writes may be lost'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from recover" -l forget-missing -d 'Stops reporting the databases of which no copy was found after a reset. Their backups stay'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from recover" -l yes -d 'Does not ask for confirmation'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from recover" -l json -d 'Prints one JSON object per line: the plan, and then the outcome for each database'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from recover" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from reset" -s c -l config -d 'The node\'s configuration' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from reset" -l without -d 'Lets the cluster form without these lost nodes, and without the writes that only they have. Give it at one survivor' -r
