@@ -1,6 +1,7 @@
 //! Three nodes under `quorum`. They, the baselines' members and the load generator share this machine's cores and disk.
 
 mod coordination;
+mod disaster;
 mod etcd;
 mod flood;
 mod hiqlite;
@@ -43,6 +44,7 @@ enum Part {
     Spanning,
     Tenants,
     Scaling,
+    Disaster,
     Flood,
 }
 
@@ -58,6 +60,7 @@ pub fn run(settings: &Settings, args: &Args) -> Result<()> {
         Part::Tenants => tenants::thousands(settings, args.tenants),
         Part::Scaling => tenants::scaling(settings),
         Part::Flood => flood::run(settings),
+        Part::Disaster => disaster::run(settings, args.tenants.min(disaster::MAX_TENANTS)),
         Part::Idle => idle::run(settings, args.databases),
     })
 }

@@ -1,6 +1,7 @@
 //! Databases that are created at run time, with three copies each and every default.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -16,10 +17,10 @@ const CREATE: &str = "CREATE TABLE t (id INTEGER PRIMARY KEY, body BLOB)";
 const INSERT: &str = "INSERT INTO t (body) VALUES (randomblob(200))";
 /// How many databases are timed one after the other.
 const SAMPLES: usize = 100;
-const CLIENTS: usize = 6;
+pub(super) const CLIENTS: usize = 6;
 
-struct Fleet {
-    nodes: Vec<Node>,
+pub(super) struct Fleet {
+    pub nodes: Vec<Node>,
     addresses: Vec<SocketAddr>,
     dir: TempDir,
     has_backup: bool,
@@ -34,7 +35,7 @@ pub(super) fn send(address: SocketAddr, line: &str, body: &str) -> Result<String
 }
 
 impl Fleet {
-    fn start(settings: &Settings, nodes: usize, has_backup: bool) -> Result<Fleet> {
+    pub fn start(settings: &Settings, nodes: usize, has_backup: bool) -> Result<Fleet> {
         let addresses = (0..nodes).map(|_| free_address()).collect::<Result<_>>()?;
         let dir = settings.fresh_dir()?;
         let mut fleet = Fleet { nodes: Vec::new(), addresses, dir, has_backup };
@@ -43,7 +44,7 @@ impl Fleet {
         Ok(fleet)
     }
 
-    fn spawn(&mut self, settings: &Settings) -> Result<()> {
+    pub fn spawn(&mut self, settings: &Settings) -> Result<()> {
         let members = self
             .addresses
             .iter()
@@ -56,7 +57,7 @@ impl Fleet {
             let mut config =
                 format!("[node]\nname = '{i}'\n[cluster]\nmembers = {{ {members} }}\n");
             if self.has_backup {
-                config += &format!("[backup]\nto = {:?}\n", self.dir.path().join("backups"));
+                config += &format!("[backup]\nto = {:?}\nrestore = 'if-empty'\n", self.backups());
             }
             self.nodes.push(Node::spawn_at(*address, settings, &dir, Some(&config))?);
         }
@@ -64,7 +65,7 @@ impl Fleet {
     }
 
     /// Waits until no node sees a problem, and `holds` for the counts of the placed databases.
-    fn wait(&self, what: &str, holds: impl Fn(&Value) -> bool) -> Result<()> {
+    pub fn wait(&self, what: &str, holds: impl Fn(&Value) -> bool) -> Result<()> {
         for Node { admin, .. } in &self.nodes {
             wait_until(what, Duration::from_secs(600), || {
                 thread::sleep(Duration::from_millis(200));
@@ -81,7 +82,7 @@ impl Fleet {
     }
 
     /// Clients do not know where a database is, so `turn` chooses the node.
-    fn write(&self, turn: usize, tenant: usize, sql: &str) -> Result<()> {
+    pub fn write(&self, turn: usize, tenant: usize, sql: &str) -> Result<()> {
         let line = format!("POST /tenant_{tenant}/v1/execute");
         send(
             self.addresses[turn % self.nodes.len()],
@@ -91,13 +92,25 @@ impl Fleet {
         .map(drop)
     }
 
-    fn create(&self, tenant: usize) -> Result<()> {
+    pub fn create(&self, tenant: usize) -> Result<()> {
         send(
             self.nodes[tenant % self.nodes.len()].admin,
             &format!("PUT /v1/databases/tenant_{tenant}"),
             "",
         )?;
         self.write(tenant + 1, tenant, CREATE)
+    }
+
+    pub fn backups(&self) -> PathBuf {
+        self.dir.path().join("backups")
+    }
+
+    pub fn lose_disks(&mut self) -> Result<()> {
+        self.nodes.clear();
+        for i in 0..self.addresses.len() {
+            std::fs::remove_dir_all(self.dir.path().join(i.to_string()))?;
+        }
+        Ok(())
     }
 
     fn of_each(&self, figure: impl Fn(&Node) -> Result<f64>) -> Result<Vec<f64>> {
@@ -114,7 +127,7 @@ impl Fleet {
 }
 
 /// Calls `work` for each of `items`, from several clients.
-fn in_parallel(
+pub(super) fn in_parallel(
     items: std::ops::Range<usize>,
     work: impl Fn(usize) -> Result<()> + Sync,
 ) -> Result<()> {
