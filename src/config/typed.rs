@@ -158,19 +158,26 @@ impl FromSetting for Duration {
     }
 }
 
+const SIZE_HINT: &str = "write a number above zero and a unit: \"64KiB\", \"8MiB\", \"10GiB\"";
+
+fn positive_size(text: &str) -> Option<u64> {
+    units::size(text).filter(|size| *size > 0).map(|size| size.min(MAX_SIZE))
+}
+
 /// A size in bytes.
 impl FromSetting for u64 {
     fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
-        let hint = "write a number above zero and a unit: \"64KiB\", \"8MiB\", \"10GiB\"";
-        read.text(key, hint, |text| units::size(text).filter(|size| *size > 0)).min(MAX_SIZE)
+        read.text(key, SIZE_HINT, positive_size)
     }
 }
 
 /// A size without a default.
 impl FromSetting for Option<u64> {
     fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
-        read.written.get(key)?;
-        Some(u64::parse(read, key))
+        read.text(key, SIZE_HINT, |text| match text {
+            "" => Some(None),
+            _ => positive_size(text).map(Some),
+        })
     }
 }
 

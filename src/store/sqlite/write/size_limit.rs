@@ -135,9 +135,10 @@ impl SqliteStore {
             return run(self);
         }
         let mut allowed = max_size;
-        // Deleting can need pages, as in a full-text index. Only a trigger can make it add any amount.
+        // Deleting can need pages, as in a full-text index. Only a trigger or a default can make it add any amount.
         if begins_with(sql, &["DELETE", "DROP"]) {
-            let triggers = "SELECT 1 FROM main.sqlite_schema WHERE type = 'trigger' LIMIT 1";
+            let triggers = "SELECT 1 FROM main.sqlite_schema \
+                            WHERE type = 'trigger' OR sql LIKE '%DELETE%SET%DEFAULT%' LIMIT 1";
             if self.number(triggers).map_err(Unit)? == 0 {
                 return run(self);
             }
