@@ -90,7 +90,9 @@ fn objects_that_expire_during_a_verification_are_no_damage() {
         object.modified.0 -= 7_200_000_000;
     }
     s3.state().requests.clear();
-    s3.intercept(move |it| (it.method == "GET" && is_snapshot(&it.key)).then_some(Answer::Hang));
+    // Only the verification's download hangs. The expiry reads a snapshot too.
+    let mut hang = Some(Answer::Hang);
+    s3.intercept(move |it| hang.take_if(|_| it.method == "GET" && is_snapshot(&it.key)));
     std::thread::scope(|scope| {
         let verify = scope.spawn(|| exits_with(0, &format!("backup verify {place}")));
         wait_until("it reads a snapshot", || {
