@@ -13,7 +13,8 @@
 //! # What is left out
 //!
 //! A commit before a backup's oldest snapshot is not seen. A database that has survived does not go back, and neither does
-//! one whose partner went on without its side of a transaction. Those two cases are reported.
+//! one whose partner went on without its side of a transaction. Nor does any go back for a dropped one. These cases are
+//! reported.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,8 +37,16 @@ pub(crate) struct Member {
     pub key: String,
     /// None if its backup cannot be restored.
     pub trace: Option<Trace>,
+    pub fate: Fate,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Fate {
+    Lost,
     /// A copy exists, so it is not restored.
-    pub has_survived: bool,
+    Survived,
+    /// It is restored only if it is undropped, and then to its newest version.
+    Dropped,
 }
 
 /// What becomes of a part that is prepared at the cut.
@@ -96,8 +105,12 @@ pub(crate) fn cut_together(
 ) -> Result<Cut> {
     let mut needs = needs_of_decisions(members, parts);
     needs.extend(needs_of_applied_parts(members, scratch)?);
+    for need in &mut needs {
+        need.may_go_back &=
+            members[need.database].fate == Fate::Lost && members[need.other].fate != Fate::Dropped;
+    }
     let end = |member: &Member| match &member.trace {
-        _ if member.has_survived => UNSTORED,
+        _ if member.fate == Fate::Survived => UNSTORED,
         Some(trace) => trace.wanted,
         None => Version(0),
     };
@@ -107,8 +120,12 @@ pub(crate) fn cut_together(
     needs.retain(|need| need.is_broken(&versions));
     needs.sort_by_key(|need| need.commit);
     needs.retain(|need| pairs.insert((need.database, need.other)));
+    let name = |member: &Member| match member.fate {
+        Fate::Dropped => format!("{} (dropped)", name_in(&member.key)),
+        Fate::Lost | Fate::Survived => name_in(&member.key).to_owned(),
+    };
     let describe = |need: &Need| {
-        let [one, other] = [need.database, need.other].map(|it| name_in(&members[it].key));
+        let [one, other] = [need.database, need.other].map(|it| name(&members[it]));
         format!("version {} of {one} is part of a transaction that {other} may lack", need.commit)
     };
     Ok(Cut { versions, mismatches: needs.iter().map(describe).collect() })
@@ -125,14 +142,15 @@ fn event_from(events: Option<&Vec<Event>>, part: Version) -> Option<&Event> {
 }
 
 fn needs_of_decisions(members: &[Member], parts: PreparedParts) -> Vec<Need> {
-    let by_name: BTreeMap<_, _> = members.iter().map(|it| name_in(&it.key)).zip(0..).collect();
+    // Of several members with one name, the first counts.
+    let by_name: BTreeMap<_, _> =
+        members.iter().map(|it| name_in(&it.key)).zip(0..members.len()).rev().collect();
     let mut needs = Vec::new();
     for (database, decider) in traces(members) {
         for ((name, tag), events) in &decider.decided {
-            // A participant that was dropped asks for nothing.
+            // A participant that was purged asks for nothing.
             let Some(&other) = by_name.get(name.as_str()) else { continue };
             let mut need = |event: &Event, needed, may_go_back: bool| {
-                let may_go_back = may_go_back && !members[database].has_survived;
                 needs.push(Need { database, commit: event.commit, other, needed, may_go_back });
             };
             let Member { trace: Some(participant), .. } = &members[other] else {
@@ -169,7 +187,6 @@ fn needs_of_applied_parts(members: &[Member], scratch: &Path) -> Result<Vec<Need
         for ((key, tag), events) in &participant.finished {
             let Some(&other) = by_key.get(key) else { continue };
             let mut need = |event: &Event, needed, may_go_back: bool| {
-                let may_go_back = may_go_back && !members[database].has_survived;
                 needs.push(Need { database, commit: event.commit, other, needed, may_go_back });
             };
             let epoch = (name_in(&members[database].key).to_owned(), *tag);

@@ -10,6 +10,7 @@
 //! - A clone knows all, and can replace the list. The original then stores its own again, and from then on both stand.
 //! - Where standing lists differ, a database is live if any of them says so. No restore chooses between two databases of
 //!   one name.
+//! - The exception is a lost database that its own cluster has *settled*: given up, or created again under its name.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
@@ -21,7 +22,7 @@ use crate::backup::archive::Archive;
 use crate::codes;
 use crate::error::{Error, Kind, Result};
 use crate::protocol::order::grant::EpochRecord;
-use crate::protocol::order::placement::Placement;
+use crate::protocol::order::placement::{Existence, Placement, keys_of};
 
 /// No database has this folder: a name has no dot, and `list` is no id.
 const FOLDER: &str = "databases.list";
@@ -38,6 +39,9 @@ pub(crate) struct DatabaseList {
     pub databases: BTreeMap<String, EpochRecord>,
     /// The objects of the earlier lists that this one does not replace.
     pub beside: Vec<String>,
+    /// The folders of the settled databases. They get no tombstone, which would delete a copy that turns up.
+    #[serde(default)]
+    pub settled: BTreeSet<String>,
 }
 
 /// The lists of a parent location, as one listing shows them.
@@ -79,19 +83,22 @@ impl DatabaseList {
         self.databases.values().map(placement_of)
     }
 
-    /// The names of the databases of which `other` knows more.
-    pub fn lags_in<'a>(&self, other: &'a DatabaseList) -> Vec<&'a str> {
-        let live = self.placements().filter(|it| !it.is_dropped());
-        let names: BTreeSet<_> = live.map(|it| (it.cluster, &it.name)).collect();
+    /// The live database that has taken the name of `lost` since `other` was stored.
+    pub fn successor_of(&self, lost: &Placement, other: &DatabaseList) -> Option<&Placement> {
+        let mut named = self.databases.range(keys_of(&lost.name)).map(|(_, it)| placement_of(it));
+        named.find(|it| it.existence == Existence::Live && !other.databases.contains_key(&it.key()))
+    }
+
+    /// The databases of which `other` knows more.
+    pub fn lags_in<'a>(&self, other: &'a DatabaseList) -> Vec<&'a Placement> {
         let is_known = |theirs: &Placement| match self.databases.get(&theirs.key()) {
             Some(own) => {
                 let own = placement_of(own);
                 own.is_dropped() == theirs.is_dropped() || own.serial > theirs.serial
             }
-            // An operator may have created a lost database again.
-            None => theirs.is_dropped() || names.contains(&(theirs.cluster, &theirs.name)),
+            None => theirs.is_dropped() || self.settled.contains(&folder_of(theirs)),
         };
-        other.placements().filter(|it| !is_known(it)).map(|it| it.name.as_str()).collect()
+        other.placements().filter(|it| !is_known(it)).collect()
     }
 
     fn read(archive: &Archive, object: &str) -> Result<DatabaseList> {
@@ -162,11 +169,24 @@ impl Lists {
         Ok(Lists { archive: archive.clone(), standing, objects })
     }
 
-    /// The records of all standing lists, by key. Fails if two live databases have one name.
-    pub fn records(&self) -> Result<BTreeMap<String, EpochRecord>> {
+    /// The folders of the settled databases.
+    pub fn settled(&self) -> impl Iterator<Item = &String> {
+        self.standing.values().flat_map(|list| &list.settled)
+    }
+
+    /// The records of one standing list, without those that a later list has settled.
+    fn unsettled_in(&self, object: &String) -> Vec<(&String, &EpochRecord)> {
+        let later = self.standing.values().filter(|list| list.beside.contains(object));
+        let settled: BTreeSet<&String> = later.flat_map(|list| &list.settled).collect();
+        let records = self.standing[object].databases.iter();
+        records.filter(|(_, it)| !settled.contains(&folder_of(placement_of(it)))).collect()
+    }
+
+    /// The records of all standing lists, by key. Two live databases may have one name.
+    pub fn merged(&self) -> BTreeMap<String, EpochRecord> {
         let mut records = BTreeMap::<String, EpochRecord>::new();
         let rank = |it: &EpochRecord| (!placement_of(it).is_dropped(), placement_of(it).serial);
-        for (key, record) in self.standing.values().flat_map(|list| &list.databases) {
+        for (key, record) in self.standing.keys().flat_map(|object| self.unsettled_in(object)) {
             let known = records.entry(key.clone()).or_insert_with(|| record.clone());
             let serial = placement_of(known).serial.max(placement_of(record).serial);
             if rank(record) > rank(known) {
@@ -174,23 +194,48 @@ impl Lists {
             }
             known.placement.as_mut().expect("it is placed").serial = serial;
         }
-        let mut names = BTreeSet::new();
-        let mut live = records.values().map(placement_of).filter(|it| !it.is_dropped());
-        if let Some(twice) = live.find(|it| !names.insert(it.name.clone())) {
-            return Err(self.conflict(&format!("have different databases called {}", twice.name)));
+        records
+    }
+
+    /// The records to restore. Fails if two live databases have one name.
+    pub fn records(&self) -> Result<BTreeMap<String, EpochRecord>> {
+        let records = self.merged();
+        let describe = |placement: &Placement| {
+            let key = placement.key();
+            let list = self.standing.iter().rfind(|(_, list)| list.databases.contains_key(&key));
+            let sequence = list.map_or(0, |(object, _)| self.objects[object]);
+            format!("{} in list {sequence}", folder_of(placement))
+        };
+        let mut names = BTreeMap::new();
+        for one in records.values().map(placement_of).filter(|it| !it.is_dropped()) {
+            if let Some(other) = names.insert(&one.name, one) {
+                let both = [other, one].map(describe).join(", ");
+                let how = format!("have different databases called {} ({both})", one.name);
+                return Err(self.conflict(&how));
+            }
         }
         Ok(records)
     }
 
     /// `how` completes "the lists of databases …".
     pub fn conflict(&self, how: &str) -> Error {
-        let lists = self.standing.iter().map(|(name, it)| format!("{name} from {}", it.address));
-        let lists = lists.collect::<Vec<_>>().join(", and ");
+        let mut lists = Vec::new();
+        for (object, list) in &self.standing {
+            let sequence = self.objects[object];
+            let age =
+                if self.objects.values().max() == Some(&sequence) { "newest" } else { "older" };
+            let live = list.placements().filter(|it| !it.is_dropped()).count();
+            lists.push(format!(
+                "list {sequence} ({age}, {live} live, from {}) is {object}",
+                list.address
+            ));
+        }
+        let lists = lists.join(", and ");
         let message = format!("the lists of databases in {} {how}: {lists}", self.archive.place);
         Error::diverged(codes::BACKUP_BRANCHED, message).hint(
-            "give each cluster its own backup.to; a lost database comes back with backup.restore = \
-             \"if-empty\" or `syncline database create --from-backup`; to give a list up, move its \
-             object out of the location",
+            "give each cluster its own backup.to; bring a lost database back with `syncline database \
+             create --from-backup`; to give a list up, move its object out of the location, which \
+             deletes no backup",
         )
     }
 
@@ -202,6 +247,11 @@ impl Lists {
         for (object, other) in &self.standing {
             // Its writer has seen this cluster's list and gone on, so it is no predecessor.
             let is_rival = has_own && !is_own(other) && !other.beside.is_empty();
+            if is_rival {
+                for placement in other.placements() {
+                    own.settled.remove(&folder_of(placement));
+                }
+            }
             if is_rival || !own.lags_in(other).is_empty() {
                 own.beside.push(object.clone());
                 continue;
@@ -214,8 +264,8 @@ impl Lists {
             }
         }
         let is_same = |it: &DatabaseList| {
-            (&it.address, &it.address_proof, &it.databases)
-                == (&own.address, &own.address_proof, &own.databases)
+            (&it.address, &it.address_proof, &it.databases, &it.settled)
+                == (&own.address, &own.address_proof, &own.databases, &own.settled)
         };
         if self.standing.len() == own.beside.len() + 1 && self.standing.values().any(is_same) {
             return Ok(());
@@ -241,7 +291,7 @@ impl Lists {
 mod tests {
     use super::*;
     use crate::backup::Place;
-    use crate::protocol::order::placement::{Existence, PlacedId};
+    use crate::protocol::order::placement::PlacedId;
 
     /// Stores a list in which `-name` is dropped. Returns the names that a restore would bring back.
     fn store(archive: &Archive, address: &str, cluster: u64, names: &str) -> Result<String> {

@@ -16,6 +16,6 @@ mod cut;
 mod list;
 mod trace;
 
-pub(crate) use cut::{Member, PreparedParts, cut_together};
+pub(crate) use cut::{Fate, Member, PreparedParts, cut_together};
 pub(crate) use list::{DatabaseList, Lists, folder_of, name_in_folder, placement_of};
 pub(crate) use trace::Trace;

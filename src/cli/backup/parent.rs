@@ -8,7 +8,8 @@ use serde_json::json;
 use super::arguments::{PlaceArgs, RestoreArgs};
 use super::report::{print_problem, publish_file, size, with_progress};
 use crate::backup::fleet::{
-    Lists, Member, PreparedParts, Trace, cut_together, folder_of, name_in_folder, placement_of,
+    Fate, Lists, Member, PreparedParts, Trace, cut_together, folder_of, name_in_folder,
+    placement_of,
 };
 use crate::backup::restore::{Moment, ensure_free};
 use crate::backup::{self, Archive, Catalog, Place, Scratch};
@@ -55,13 +56,14 @@ impl<'a> Parent<'a> {
             Archive::open(&Place::parse(&arguments.place)?, arguments.key_file.as_deref())?;
         let Some(mut folders) = archive.nested_backups()? else { return Ok(None) };
         let mut parent = Parent { arguments, databases: Vec::new(), problems: Vec::new() };
-        let listed = Lists::load(&archive).and_then(|lists| Ok((lists.records()?, lists)));
-        match listed {
-            Ok((records, lists)) => {
-                if lists.standing.len() > 1 {
+        match Lists::load(&archive) {
+            Ok(lists) => {
+                if let Err(conflict) = lists.records() {
+                    parent.problems.push(conflict);
+                } else if lists.standing.len() > 1 {
                     parent.problems.push(lists.conflict("come from several clusters"));
                 }
-                for placement in records.values().map(placement_of) {
+                for placement in lists.merged().values().map(placement_of) {
                     let folder = folder_of(placement);
                     if placement.existence == Existence::Live {
                         folders.remove(&folder);
@@ -69,6 +71,9 @@ impl<'a> Parent<'a> {
                     } else if placement.is_dropped() && folders.remove(&folder) {
                         parent.databases.push((folder, State::Dropped));
                     }
+                }
+                for folder in lists.settled().filter_map(|it| folders.take(it)) {
+                    parent.databases.push((folder, State::Dropped));
                 }
             }
             Err(error) => parent.note_problem(error)?,
@@ -101,6 +106,11 @@ impl<'a> Parent<'a> {
                  database create --from-backup` for each database that you need",
             ));
         }
+    }
+
+    fn has_namesake(&self, folder: &str) -> bool {
+        let mut others = self.databases.iter().filter(|it| it.1 == State::Placed && it.0 != folder);
+        others.any(|it| name_in_folder(&it.0) == name_in_folder(folder))
     }
 
     /// Fails if the error would recur for every other database.
@@ -214,6 +224,8 @@ impl<'a> Parent<'a> {
         for (folder, state) in self.databases.clone() {
             let key = match state {
                 State::Configured => folder.clone(),
+                // `find` has noted the conflict.
+                State::Placed if self.has_namesake(&folder) => continue,
                 State::Placed => folder.replace('.', "@"),
                 State::Dropped | State::Unlisted => continue,
             };
@@ -223,7 +235,7 @@ impl<'a> Parent<'a> {
                 Trace::read(catalog, version)
             });
             let trace = read.map(Some).or_else(|error| self.note_problem(error).map(|()| None))?;
-            members.push(Member { key, trace, has_survived: false });
+            members.push(Member { key, trace, fate: Fate::Lost });
         }
         let cut = cut_together(&members, PreparedParts::Discarded, target)?;
         for mismatch in cut.mismatches {

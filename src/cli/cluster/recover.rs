@@ -14,6 +14,7 @@ use crate::engine::{RecoveryPlan, StrandedDatabase};
 use crate::protocol::order::placement::name_in;
 
 const RECOVERIES_AT_ONCE: usize = 8;
+pub(super) const PARTIAL_TRANSACTIONS: &str = "  warning: if writes are lost, a transaction over several databases may remain in only some of them";
 
 #[derive(Debug, Args)]
 pub struct RecoverArgs {
@@ -71,6 +72,9 @@ pub async fn run(arguments: &RecoverArgs) -> Outcome {
         plan.stranded.iter().filter(|it| arguments.accept_loss && it.node.is_some()).collect();
     let to_forget: &[String] = if arguments.forget_missing { &plan.missing } else { &[] };
     let chosen = to_recover.len() + to_forget.len();
+    if !to_recover.is_empty() {
+        note(PARTIAL_TRANSACTIONS);
+    }
     let ask = || confirm::ask("Accept this loss?", codes::NOT_CONFIRMED, "nothing was changed");
     if chosen == 0 || !(arguments.yes || ask()?) {
         note("nothing was changed");
@@ -108,7 +112,8 @@ fn show(plan: &RecoveryPlan, arguments: &RecoverArgs) -> Result<(), Failure> {
     }
     if plan.stranded.iter().any(|it| it.node.is_none()) {
         note(
-            "  hint: if no copy of a database can come back, restore that database from its backup",
+            "  hint: if no copy of a placed database can come back, run `syncline database drop`, then \
+             `cluster remove` for its lost nodes, then `database create --from-backup`",
         );
     }
     if !arguments.forget_missing && !plan.missing.is_empty() {

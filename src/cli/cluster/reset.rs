@@ -64,6 +64,7 @@ pub fn run(ResetArgs { config, without }: &ResetArgs) -> Outcome {
             "  warning: its cluster state cannot be read ({why}); if you reset all nodes, list each in cluster.members"
         ));
     }
+    note(super::recover::PARTIAL_TRANSACTIONS);
     note(
         "  hint: to form the cluster again, reset every survivor, start the survivors, and then the empty nodes",
     );

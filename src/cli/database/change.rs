@@ -107,6 +107,11 @@ pub async fn undrop(arguments: &UndropArgs) -> Outcome {
             )
         }
         ("dropped", _) => format!("{name} had been dropped, and its files are deleted"),
+        ("restoring", _) => format!(
+            "{name} is no longer dropped, but is not restored yet; if `syncline database list` keeps \
+             showing `restoring`, check that the backup location has the folder {name}.{}",
+            entry.id.as_deref().unwrap_or_default()
+        ),
         ("unavailable", Some(problem)) => {
             format!("{name} is no longer dropped, but is unavailable {}: {problem}", place(&entry))
         }

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use serde::{Deserialize, Serialize};
 
-use crate::backup::fleet::{Member, PreparedParts, Trace, cut_together};
+use crate::backup::fleet::{Fate, Member, PreparedParts, Trace, cut_together};
 use crate::backup::restore::Moment;
 use crate::backup::{Archive, Place, Survey};
 use crate::codes;
@@ -63,20 +63,27 @@ impl RestorePlan {
 }
 
 /// The restore points of the `lost` databases. Blocks on the backups of all.
+///
+/// The `dropped` ones, latest first, are only checked for mismatches, since an undrop would restore them.
 pub(in crate::engine) fn restore_points(
     lost: &[DatabaseOptions],
     survivors: &[DatabaseOptions],
+    dropped: &[DatabaseOptions],
 ) -> Result<BTreeMap<String, RestorePoint>> {
     let mut points = BTreeMap::new();
-    if lost.is_empty() || lost.len() + survivors.len() < 2 {
+    let Some(first) = lost.first().or(dropped.first()) else { return Ok(points) };
+    if lost.len() + survivors.len() + dropped.len() < 2 {
         return Ok(points);
     }
-    let mut members = read_members(lost, false)?;
-    if members.iter().all(|member| member.trace.is_none()) {
+    let mut members = read_members(lost, Fate::Lost)?;
+    let mut dropped = read_members(dropped, Fate::Dropped)?;
+    dropped.retain(|member| member.trace.is_some());
+    if dropped.is_empty() && members.iter().all(|member| member.trace.is_none()) {
         return Ok(points);
     }
-    members.extend(read_members(survivors, true)?);
-    let data_dir = &lost[0].data_dir;
+    members.extend(read_members(survivors, Fate::Survived)?);
+    members.extend(dropped);
+    let data_dir = &first.data_dir;
     let cut = cut_together(&members, PreparedParts::Finished, data_dir)?;
     for (member, version) in members.into_iter().zip(cut.versions).take(lost.len()) {
         let Some(trace) = member.trace else { continue };
@@ -98,14 +105,14 @@ pub(in crate::engine) fn restore_points(
     Ok(points)
 }
 
-fn read_members(databases: &[DatabaseOptions], has_survived: bool) -> Result<Vec<Member>> {
+fn read_members(databases: &[DatabaseOptions], fate: Fate) -> Result<Vec<Member>> {
     let count = AtomicUsize::new(1);
     let read = |options: &DatabaseOptions| {
         let trace = match read_trace(options) {
             Ok(trace) => trace,
             // Its own restore reports this, and the others need not wait.
             Err(error)
-                if has_survived
+                if fate != Fate::Lost
                     || matches!(error.kind(), Kind::Corrupt | Kind::Diverged)
                     || error.code() == codes::BACKUP_EMPTY =>
             {
@@ -117,7 +124,7 @@ fn read_members(databases: &[DatabaseOptions], has_survived: bool) -> Result<Vec
         if done.is_multiple_of(LOG_EVERY) {
             tracing::info!("planning the restore: {done} of {} backups read", databases.len());
         }
-        Ok(Member { key: options.key(), trace, has_survived })
+        Ok(Member { key: options.key(), trace, fate })
     };
     std::thread::scope(|scope| {
         let mut readers = Vec::new();

@@ -293,7 +293,10 @@ impl Cluster {
                         codes::TOO_FEW_MEMBERS,
                         format!("{name} has the only copy of {database}"),
                     )
-                    .hint("add a node with this database first"));
+                    .hint(if record.placement.is_some() {
+                        "move the database first; if that node's disk is gone, run `syncline database drop`, \
+                         repeat this command, and then run `syncline database create --from-backup`"
+                    } else { "add a node with this database first" }));
                 }
                 // It stays a member until another node has its copy.
                 _ if record.placement.is_some() => {}

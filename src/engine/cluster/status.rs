@@ -645,10 +645,7 @@ fn database_problems(
         ),
         (None, None) if !database.members.iter().any(is_member) => note(
             "no writes: every member is down or has lost its disk",
-            &safe(
-                "start one; if their disks are gone, `syncline promote --accept-loss` continues with the \
-                 most up-to-date copy, without the writes that it lacks",
-            ),
+            &safe(hint_without_members(situation, database, may_advise_loss)),
         ),
         // An idle database has no candidate that would report this.
         (None, None) if database.closed && may_advise_loss && !indispensable.is_empty() => {
@@ -723,4 +720,19 @@ fn database_problems(
         );
     }
     problems
+}
+
+fn hint_without_members(
+    situation: ElectionInput<'_>,
+    database: &ClusterDatabase,
+    may_advise_loss: bool,
+) -> &'static str {
+    let has_no_copy = database.members.iter().all(|member| member.state == "down");
+    if may_advise_loss && has_no_copy && situation.record.placement.is_some() {
+        "start one; if all their disks are gone, run `syncline database drop`, then `cluster remove` \
+         for the lost nodes, then `database create --from-backup`"
+    } else {
+        "start one; if their disks are gone, `syncline promote --accept-loss` continues with the \
+         most up-to-date copy, without the writes that it lacks"
+    }
 }

@@ -237,3 +237,83 @@ fn a_backup_without_a_list_names_its_tenants_and_restores_none() {
     wait_until("all is well", || findings(&node) == "[]");
     wait_restorable(&place, "acme=100 main=100");
 }
+
+#[test]
+fn a_listed_drop_outranks_the_copy_of_a_node_that_missed_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = dir.path().join("backups");
+    let mut voters = Voters::for_tenants(3, &if_empty(&place));
+    for name in ["gone", "reused"] {
+        voters.create(2, name, &[2, 0, 1]);
+        voters.write_to(2, name, "INSERT INTO t VALUES (1)");
+    }
+    assert!(voters.reset(2, "").contains("may remain in only some of them"));
+    for name in ["gone", "reused"] {
+        retry("it is dropped", || voters.manage(0, "DELETE", name, Json::Null));
+    }
+    // The purge is recorded, although n2 cannot confirm it.
+    assert!(voters.cli(0, "database purge URL gone --yes").1.contains("PURGE_PENDING"));
+    voters.create(0, "reused", &[0, 1]);
+    voters.write_to(0, "reused", "INSERT INTO t VALUES (2)");
+    wait_restorable(&place, "reused=2");
+    voters.group.nodes[..2].iter_mut().for_each(lose_disk);
+
+    (0..3).rev().for_each(|i| voters.start(i));
+    assert_eq!(voters.rows_of(2, "reused"), [2]);
+    wait_until("it is dropped", || voters.cli(2, "database list URL --dropped").1.contains("gone"));
+    retry("it is kept", || voters.manage(2, "POST", "gone/undrop", Json::Null));
+    assert_eq!(voters.rows_of(2, "gone"), [1]);
+}
+
+#[test]
+fn missing_databases_leave_the_list_one_by_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = dir.path().join("backups");
+    let mut voters = Voters::for_tenants(3, &format!("[backup]\nto = {place:?}\nevery = '50ms'\n"));
+    for name in ["again", "lost"] {
+        voters.create(1, name, &[0]);
+        voters.write_to(1, name, "INSERT INTO t VALUES (1)");
+    }
+    wait_restorable(&place, "again=1 lost=1");
+    lose_disk(&mut voters.group.nodes[0]);
+    (1..3).for_each(|i| drop(voters.reset(i, "")));
+    (0..3).rev().for_each(|i| voters.start(i));
+    wait_until("both are missing", || {
+        voters.cli(1, "cluster recover URL").1.matches("no copy was found").count() == 2
+    });
+
+    voters.create(1, "again", &[]);
+    voters.write_to(1, "again", "INSERT INTO t VALUES (2)");
+    wait_restorable(&place, "again=2 lost=1");
+    voters.operate(1, "cluster recover URL --forget-missing --yes");
+    wait_restorable(&place, "again=2");
+    voters.settled(1);
+    succeed(&format!("backup list {}", place.display()));
+}
+
+#[test]
+fn a_dropped_tenant_takes_no_database_back_and_is_not_back_without_its_backup() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut node, place) = node_with_tenant(dir.path());
+    transfer_behind_backup(&mut node, &place, "acme");
+    let backup = backup_of(&place, "acme");
+    let away = dir.path().join("away");
+    fs::rename(&backup, &away).unwrap();
+    fs::write(&backup, "no folder").unwrap();
+    node.start();
+    node.wait_ready();
+    retry("it is dropped", || admin(node.admin, "DELETE", "/v1/databases/acme", &Json::Null));
+    wait_until("the drop is listed", || run(&format!("backup list {}", place.display())).0 == 0);
+    lose_disk(&mut node);
+    fs::remove_file(&backup).unwrap();
+    fs::rename(&away, &backup).unwrap();
+
+    node.start();
+    node.wait_ready();
+    assert_eq!(sql(&node, "main", "SELECT n FROM t"), [130]);
+    assert!(findings(&node).contains("restore-mismatch"));
+    fs::remove_dir_all(backup).unwrap();
+    let list = format!("database list http://{} --dropped", node.admin);
+    wait_until("the drop is recorded", || matches!(run(&list), (0, said) if said.contains("acme")));
+    refused(&format!("database undrop http://{} acme", node.admin), 1, "not restored yet");
+}

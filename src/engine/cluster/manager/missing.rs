@@ -40,6 +40,11 @@ impl Manager {
         missing_in(&self.register.borrow()).into_keys().collect()
     }
 
+    /// What the nodes remember of a database that was not found after a reset. One that was given up counts as dropped.
+    pub fn missing_mark(&self, key: &str) -> Option<FormerDatabase> {
+        parsed(&self.register.borrow(), &format!("{MISSING_PREFIX}{key}")).1
+    }
+
     pub fn given_up_nodes(&self) -> BTreeSet<String> {
         given_up_in(&self.register.borrow()).1
     }

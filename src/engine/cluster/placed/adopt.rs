@@ -5,22 +5,28 @@
 //! - every node of the cluster, and every node that the copy's record names and that was not given up, answers; and
 //! - none of them has stored a later record. So a drop outranks the copy of a node that was away.
 //!
+//! With a restore setting, a later drop in the backup's list outranks the copy too, so the node reads that list first.
+//!
 //! The record gets no epoch, and lists every node with a copy. The first epoch then goes to the furthest of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::StreamExt;
 
 use super::Placed;
+use super::backup_list::on_thread;
 use crate::engine::cluster::manager::report::{Activity, Neighbour};
 use crate::engine::cluster::raft::Swap;
 use crate::engine::state::lock;
 use crate::error::Result;
 use crate::protocol::order::grant::EpochRecord;
-use crate::protocol::order::placement::Placement;
+use crate::protocol::order::placement::{Existence, Placement};
 
 const SWAPS_AT_ONCE: usize = 64;
+/// How long a copy is kept at least, if only the backup says that it was dropped.
+const MIN_KEPT: Duration = Duration::from_secs(24 * 3600);
 
 fn placement_of(stored: &EpochRecord) -> &Placement {
     stored.placement.as_ref().expect("a stored record has a placement")
@@ -53,7 +59,7 @@ impl Placed {
         lacking.filter_map(|(_, copy)| copy.stored.clone()).collect()
     }
 
-    async fn adopt_all(&self, mut unrecorded: Vec<EpochRecord>) -> Result<()> {
+    async fn adopt_all(self: &Arc<Self>, mut unrecorded: Vec<EpochRecord>) -> Result<()> {
         let nodes = self.manager.presence.nodes();
         if !nodes[0].belongs() || nodes.iter().any(|node| node.belongs() && !node.answers) {
             return Ok(());
@@ -73,6 +79,12 @@ impl Placed {
 
         // The copies of another cluster stay as they are.
         unrecorded.retain(|stored| placement_of(stored).cluster == cluster);
+        // A single node adopts at every start, and has missed no drop.
+        if !self.is_alone && !unrecorded.is_empty() {
+            self.apply_listed_drops(&mut unrecorded).await.inspect_err(|error| {
+                tracing::warn!(%error, "this node's copies wait for the backup's list of databases");
+            })?;
+        }
         let adoptions =
             futures_util::stream::iter(unrecorded).map(|stored| self.adopt(stored, &nodes));
         let mut outcomes = adoptions.buffer_unordered(SWAPS_AT_ONCE);
@@ -81,6 +93,27 @@ impl Placed {
             result = result.and(outcome);
         }
         result
+    }
+
+    /// Marks the records whose drop only the backup remembers. Their retention starts now, even if it lists a purge.
+    async fn apply_listed_drops(self: &Arc<Self>, records: &mut [EpochRecord]) -> Result<()> {
+        let this = self.clone();
+        let read = move || Ok(this.options.lists_to_restore()?.map(|(lists, _)| lists.merged()));
+        let Some(all_listed) = on_thread(read).await? else { return Ok(()) };
+        let now = self.options.template.clock.now();
+        for own in records.iter_mut().filter_map(|record| record.placement.as_mut()) {
+            let Some(listed) = all_listed.get(&own.key()).map(placement_of) else { continue };
+            // A copy that was restored or adopted since then counts its serials separately, as in a clone.
+            let is_later = listed.serial > own.serial && listed.adopted_at >= own.adopted_at;
+            if is_later && listed.is_dropped() && own.existence == Existence::Live {
+                tracing::warn!(database = own.key(), "the backup lists it as dropped");
+                own.existence = Existence::Dropped(now);
+                own.kept_until =
+                    listed.kept_until.max(Some(now + self.options.keep_dropped.max(MIN_KEPT)));
+                own.serial = listed.serial;
+            }
+        }
+        Ok(())
     }
 
     /// Fails if the register has a record by now, or another database has the name.

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use super::Placed;
 use super::fleet_backup::Keeper;
-use crate::backup::fleet::{DatabaseList, Lists};
+use crate::backup::fleet::{DatabaseList, Lists, folder_of};
 use crate::change::capability::Capability;
 use crate::codes;
 use crate::engine::backup::plan::mismatch_file;
@@ -34,6 +34,10 @@ const MAX_NAMED: usize = 10;
 
 pub(super) const UNLISTED_HINT: &str = "`syncline backup list` on the parent location shows them; restore \
     each with `syncline database create --from-backup`, or move its folder out of the location if it was dropped";
+
+const LISTED_DROP_HINT: &str = "a node that missed the drop has brought back its old copy; run \
+    `syncline database drop` again, and restore any later database of that name with `syncline database \
+    create --from-backup`; to keep the old copy instead, move the older list out of the location";
 
 /// The loop's own state.
 #[derive(Default)]
@@ -61,6 +65,22 @@ fn some_of(names: &[impl AsRef<str>]) -> String {
         0 => named.join(", "),
         more => format!("{}, and {more} more", named.join(", ")),
     }
+}
+
+fn conflict_with(own: &DatabaseList, lists: &Lists) -> Option<Error> {
+    let differing = || lists.standing.values().flat_map(|list| own.lags_in(list));
+    let dropped: Vec<String> = differing().filter(|it| it.is_dropped()).map(folder_of).collect();
+    if !dropped.is_empty() {
+        let how = format!("record the drop of {}, which this cluster serves", some_of(&dropped));
+        return Some(lists.conflict(&how).hint(LISTED_DROP_HINT));
+    }
+    let lacking: Vec<String> = differing().map(folder_of).collect();
+    if !lacking.is_empty() {
+        return Some(
+            lists.conflict(&format!("differ from this cluster about {}", some_of(&lacking))),
+        );
+    }
+    (lists.standing.len() > 1).then(|| lists.conflict("come from several clusters"))
 }
 
 /// Logs an error once, however often it is met.
@@ -223,15 +243,45 @@ impl Placed {
                 own.databases.insert(key.clone(), record.clone());
             }
         }
-        if !own.databases.is_empty() {
+        let newly_settled = self.newly_settled(&own, &lists, &present.addresses);
+        own.settled.extend(lists.settled().chain(&newly_settled).cloned());
+        // A copy may have turned up after all.
+        for folder in own.placements().map(folder_of).collect::<Vec<_>>() {
+            own.settled.remove(&folder);
+        }
+        if !own.databases.is_empty() || !newly_settled.is_empty() {
             lists.store(own.clone(), &present.addresses)?;
         }
-        let names: Vec<&str> = lists.standing.values().flat_map(|it| own.lags_in(it)).collect();
-        if !names.is_empty() {
-            let how = format!("differ from this cluster about {}", some_of(&names));
-            return Ok(Some(lists.conflict(&how)));
+        Ok(conflict_with(&own, &lists))
+    }
+
+    /// The folders of the listed databases that this cluster has lost, and has given up or created again.
+    fn newly_settled(
+        &self,
+        own: &DatabaseList,
+        lists: &Lists,
+        addresses: &[String],
+    ) -> Vec<String> {
+        let mut settled = Vec::new();
+        for list in lists.standing.values() {
+            for lost in own.lags_in(list) {
+                let successor = own.successor_of(lost, list);
+                let is_settled = match self.manager.missing_mark(&lost.key()) {
+                    Some(mark) => {
+                        successor.is_some() || (mark.is_dropped && mark.serial > lost.serial)
+                    }
+                    // A clone has the same cluster id, and a new cluster may have the same addresses.
+                    None => {
+                        successor.is_some_and(|it| it.cluster == lost.cluster)
+                            && addresses.contains(&list.address)
+                    }
+                };
+                if is_settled {
+                    settled.push(folder_of(lost));
+                }
+            }
         }
-        Ok((lists.standing.len() > 1).then(|| lists.conflict("come from several clusters")))
+        settled
     }
 
     /// Stores a last change before the node stops.

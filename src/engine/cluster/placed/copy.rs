@@ -165,9 +165,9 @@ impl LocalCopy {
         self.running_backup().or_else(|| self.backup.record().cloned())
     }
 
-    /// Also none without a known restore point.
+    /// Also none without a known restore point, or with a finding: the location may hold another history.
     pub fn backup_age(&self) -> Option<Duration> {
-        self.backup_record()?.age()
+        self.backup_record().filter(|record| record.finding.is_none())?.age()
     }
 
     /// The findings that outlast closing. For a copy in use, only those that its own verdict does not show yet.

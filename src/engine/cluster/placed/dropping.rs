@@ -216,7 +216,9 @@ impl Placed {
         let patience = Patience::of(3 * self.lease());
         loop {
             let entry = self.entry_of(&key)?;
-            if entry.state != "unavailable" || !patience.pause().await {
+            if !matches!(entry.state.as_str(), "unavailable" | "restoring")
+                || !patience.pause().await
+            {
                 return Ok(entry);
             }
         }

@@ -51,7 +51,7 @@ pub struct DatabaseEntry {
     pub size: Option<u64>,
     /// Its commits in the last minute; 0 while it is closed.
     pub writes_per_minute: Option<u64>,
-    /// Its backup has every write that is older than this. None if no restore point is known.
+    /// Its backup has every write that is older than this. None if it fails, or no restore point is known.
     pub backup_age_ms: Option<u64>,
 }
 

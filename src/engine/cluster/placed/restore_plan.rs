@@ -73,6 +73,9 @@ impl PlacedOptions {
             return Err(Error::invalid(codes::BACKUP_EMPTY, message)
                 .hint("set backup.restore_from to the `to` of the other nodes' [backup]"));
         }
+        for folder in lists.settled() {
+            unlisted.remove(folder);
+        }
         let mut live = BTreeSet::new();
         for placement in records.values().map(placement_of) {
             // A fill may have ended after the list was stored.
@@ -94,6 +97,7 @@ impl PlacedOptions {
         let (records, unlisted) =
             if with_placed { self.read_list(present)? } else { Default::default() };
         let mut databases = self.configured.clone();
+        let mut dropped = BTreeMap::new();
         let mut is_recording = false;
         for record in &records {
             let mut placement = placement_of(record).clone();
@@ -101,15 +105,24 @@ impl PlacedOptions {
             is_recording |= placement.restore.is_some();
             if placement.existence == Existence::Live {
                 databases.push(self.database_options(&placement));
+            } else if let Existence::Dropped(at) = placement.existence
+                && placement.restore.is_some()
+            {
+                dropped.insert((at, placement.key()), self.database_options(&placement));
             }
         }
+        let dropped: Vec<_> = dropped.into_values().rev().collect();
         let (survivors, mut lost): (Vec<_>, Vec<_>) =
             databases.into_iter().partition(|it| present.keys.contains(&it.key()));
         lost.retain(DatabaseOptions::starts_from_backup);
         for folder in &unlisted {
             tracing::warn!(folder, "not restored, because the backup does not list this database");
         }
-        Ok(RestorePlan { points: restore_points(&lost, &survivors)?, is_recording, unlisted })
+        Ok(RestorePlan {
+            points: restore_points(&lost, &survivors, &dropped)?,
+            is_recording,
+            unlisted,
+        })
     }
 
     /// The records that the nodes lack, each marked with its restore point. Their nodes are still the old ones.
@@ -182,7 +195,8 @@ impl PlacedOptions {
         let is_lost =
             |it: &DatabaseOptions| it.starts_from_backup() && !present.keys.contains(&it.name);
         let has_lost = self.configured.iter().any(is_lost);
-        if !has_lost && !(may_lack_placed && self.template.starts_from_backup()) {
+        let restores_placed = may_lack_placed && self.template.starts_from_backup();
+        if !has_lost && !restores_placed {
             return Ok(());
         }
         let mut plan = match self.plan(&present, true) {

@@ -43,7 +43,7 @@ impl Usage {
         let (size, writes_per_minute) = database
             .with_reader(|reader| Ok((reader.file_extent()?.0, reader.commits_since(since)?)))
             .ok()?;
-        let backup = database.backup_status().filter(|backup| backup.version.is_some());
+        let backup = database.backup_status().filter(|backup| backup.is_up());
         Some(Usage { size, writes_per_minute, backup_age_ms: backup.map(|backup| backup.age_ms) })
     }
 }
