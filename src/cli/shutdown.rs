@@ -29,13 +29,14 @@ pub(super) async fn close_databases(
     let mut open = configured.clone();
     open.extend(cluster.into_iter().flat_map(Cluster::open_placed_databases));
     let incomplete = blocking(move || finish_backups(&open, backup_timeout)).await;
-    if let Some(cluster) = cluster {
-        cluster.stop().await;
-    }
+    let stopped = match cluster {
+        Some(cluster) => cluster.stop_with_outcome().await,
+        None => Ok(()),
+    };
     blocking(move || configured.iter().for_each(Database::close)).await?;
 
     let mut incomplete = incomplete?.into_iter();
-    let Some(first) = incomplete.next() else { return Ok(()) };
+    let Some(first) = incomplete.next() else { return stopped.map_err(last_line) };
     let mut failure = last_line(first);
     if incomplete.len() > 0 {
         failure.text += &format!("; other incomplete backups, logged above: {}", incomplete.len());

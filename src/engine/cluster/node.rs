@@ -261,11 +261,18 @@ impl Cluster {
 
     /// Stops the voter. Closing the databases that the caller has opened is the caller's.
     pub async fn stop(&self) {
-        let Some((mut tasks, _idle)) = lock(&self.0.tasks).take() else { return };
+        // The error is logged.
+        let _ = self.stop_with_outcome().await;
+    }
+
+    /// Fails afterwards if the backup's list of databases is incomplete.
+    pub(crate) async fn stop_with_outcome(&self) -> Result<()> {
+        let Some((mut tasks, _idle)) = lock(&self.0.tasks).take() else { return Ok(()) };
         tasks.shutdown().await;
-        self.0.placed.flush_list().await;
+        let listed = self.0.placed.flush_list().await;
         self.0.placed.clone().close_all().await;
         self.0.manager.stop().await;
+        listed
     }
 }
 

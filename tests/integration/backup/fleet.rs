@@ -7,6 +7,7 @@ use std::process::Command;
 use rusqlite::Connection;
 use serde_json::{Value as Json, json};
 
+use super::stopping::{block, terminate};
 use super::{refused, run, succeed};
 use crate::support::client::run_on;
 use crate::support::process::Node;
@@ -97,6 +98,16 @@ fn transfer_behind_backup(node: &mut Node, place: &Path, lagging: &str) {
     node.kill();
     fs::remove_dir_all(&backup).unwrap();
     fs::rename(earlier, backup).unwrap();
+}
+
+#[test]
+fn a_stop_fails_if_the_backup_lacks_a_drop() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut node, place) = node_with_tenant(dir.path());
+    block(&place.join("databases.list"));
+    admin(node.admin, "DELETE", "/v1/databases/acme", &Json::Null).unwrap();
+    let (exit, line) = terminate(&mut node);
+    assert!(exit == 5 && line.contains("creations and drops"), "{exit}: {line}");
 }
 
 #[test]

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use super::Placed;
 use super::fleet_backup::Keeper;
 use crate::backup::fleet::{DatabaseList, Lists, folder_of};
+use crate::backup::incomplete::{incomplete, timed_out};
 use crate::change::capability::Capability;
 use crate::codes;
 use crate::engine::backup::plan::mismatch_file;
@@ -19,6 +20,7 @@ use crate::engine::leader::introductions::address_proof;
 use crate::engine::state::lock;
 use crate::engine::state::task::{closing, no_thread};
 use crate::error::{Error, Result};
+use crate::net::discreet;
 use crate::protocol::order::grant::EpochRecord;
 
 const TURN: Duration = Duration::from_millis(200);
@@ -285,15 +287,23 @@ impl Placed {
     }
 
     /// Stores a last change before the node stops.
-    pub(in crate::engine::cluster) async fn flush_list(self: &Arc<Self>) {
+    pub(in crate::engine::cluster) async fn flush_list(self: &Arc<Self>) -> Result<()> {
         let is_keeper = self.is_alone || lock(&self.fleet_backup).keeper.is_some();
         let is_empty = self.manager.directory().placed.is_empty();
         if !is_keeper || is_empty || self.awaits_restore_plan() || !self.has_list_changed() {
-            return;
+            return Ok(());
         }
-        let _ = tokio::time::timeout(SLOW_UPLOAD, self.store_list()).await;
-        if self.has_list_changed() {
-            tracing::warn!("the backup's list of databases lacks the last changes");
+        let Some(backup) = &self.options.template.backup else { return Ok(()) };
+        let stored = tokio::time::timeout(SLOW_UPLOAD, self.store_list()).await;
+        match stored.unwrap_or_else(|_| Err(timed_out())) {
+            // A conflict with another list does not keep this one from being stored.
+            Err(cause) if self.has_list_changed() => {
+                let missing = "may lack the last creations and drops of databases";
+                let error = incomplete(&discreet(&backup.to), missing, &cause);
+                tracing::error!("{error}");
+                Err(error)
+            }
+            _ => Ok(()),
         }
     }
 
