@@ -47,7 +47,9 @@ fn both_readers(disk: &MemoryDisk) -> [Database; 2] {
 
 #[test]
 fn a_migration_does_not_give_changed_rows_a_new_digest() {
-    for alter in ["ALTER TABLE T ADD z DEFAULT 1", "alter table main.\"t\" drop column v"] {
+    for alter in
+        ["ALTER TABLE T ADD z DEFAULT 1", "alter table main.\"t\" drop column v", "DROP TABLE t"]
+    {
         let disk = MemoryDisk::new();
         let writer = open(&disk);
         damage(&disk, MAIN);

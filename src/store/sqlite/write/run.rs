@@ -119,8 +119,8 @@ impl SqliteStore {
         if self.client.has_case_sensitive_like() && stores_like {
             return Err(StatementFailure::Statement(stored_like()));
         }
-        if facts.alters {
-            self.check_rows_before_alter(&statement.sql).map_err(StatementFailure::Unit)?;
+        if facts.alters || facts.drops {
+            self.check_rows_before_migration(&statement.sql).map_err(StatementFailure::Unit)?;
         }
         let (point, deadline) = (self.point(), budget.time.map(|time| budget.began + time));
         let StatementEffects { counts, sequence, pragma, .. } = facts;

@@ -16,7 +16,7 @@ use crate::store::sqlite::recount;
 use crate::store::sqlite::schema::SchemaEntry;
 use crate::store::sqlite::schema::new_functions::new_function_of;
 use crate::store::sqlite::schema::{self, Schema, keys};
-use crate::store::sqlite::text::{has_quoted_operand, table_with_altered_rows};
+use crate::store::sqlite::text::{dropped_table, has_quoted_operand, table_with_altered_rows};
 
 impl SqliteStore {
     /// Call it before a table gets a new digest from its stored rows, which would spread any damage to all copies.
@@ -28,8 +28,11 @@ impl SqliteStore {
         Err(Error::diverged(codes::SOURCE_DAMAGED, message).hint("`syncline verify` says more"))
     }
 
-    pub(super) fn check_rows_before_alter(&mut self, sql: &str) -> Result<()> {
-        let Some(name) = table_with_altered_rows(sql) else { return Ok(()) };
+    /// A dropped table counts too: a migration may have copied its rows, and the drop would erase the evidence.
+    pub(super) fn check_rows_before_migration(&mut self, sql: &str) -> Result<()> {
+        let Some(name) = table_with_altered_rows(sql).or_else(|| dropped_table(sql)) else {
+            return Ok(());
+        };
         self.capture.flush_digests(&mut self.ledger);
         let table = self.schema.shapes.values().find(|it| it.name.eq_ignore_ascii_case(&name));
         table.map_or(Ok(()), |table| self.ensure_matches_digest(table))
