@@ -144,7 +144,8 @@ impl Archive {
         Error::corrupt(codes::BACKUP_DAMAGED, format!("{}/{name} is damaged: {why}", self.place))
             .hint(
                 "points in time that do not need it can still be restored; move the damaged object away, and \
-                restart the leader or its `backup --follow`, which stores the rows again",
+                restart the leader or its `backup --follow`, which stores the rows again; an idle placed \
+                database does so when you send it a request",
             )
     }
 }

@@ -96,7 +96,7 @@ impl Survey {
         );
         Error::invalid(codes::BACKUP_EMPTY, message).hint(
             "a first snapshot takes a while; if objects were removed, restart the leader or its \
-             `backup --follow`, which stores them again",
+             `backup --follow`, which stores them again; for an idle placed database, send it a request",
         )
     }
 

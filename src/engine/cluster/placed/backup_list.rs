@@ -4,6 +4,7 @@
 //! leader may lack. If two do it for a moment, they store the same.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -70,13 +71,19 @@ fn some_of(names: &[impl AsRef<str>]) -> String {
 }
 
 fn conflict_with(own: &DatabaseList, lists: &Lists) -> Option<Error> {
-    let differing = || lists.standing.values().flat_map(|list| own.lags_in(list));
-    let dropped: Vec<String> = differing().filter(|it| it.is_dropped()).map(folder_of).collect();
+    let [dropped, lacking] = [true, false].map(|is_dropped| {
+        let differing = lists.standing.values().flat_map(|list| own.lags_in(list));
+        let folders = differing.filter(|it| it.is_dropped() == is_dropped).map(folder_of);
+        Vec::from_iter(BTreeSet::from_iter(folders))
+    });
     if !dropped.is_empty() {
-        let how = format!("record the drop of {}, which this cluster serves", some_of(&dropped));
+        let mut how =
+            format!("record the drop of {}, which this cluster serves", some_of(&dropped));
+        if !lacking.is_empty() {
+            how += &format!(", and have {}, which it lacks", some_of(&lacking));
+        }
         return Some(lists.conflict(&how).hint(LISTED_DROP_HINT));
     }
-    let lacking: Vec<String> = differing().map(folder_of).collect();
     if !lacking.is_empty() {
         return Some(
             lists.conflict(&format!("differ from this cluster about {}", some_of(&lacking))),
