@@ -54,7 +54,8 @@ fn a_migration_does_not_give_changed_rows_a_new_digest() {
         let writer = open(&disk);
         damage(&disk, MAIN);
         let before = writer.position();
-        assert_eq!(run(&mut writer.session(), &[alter]), ["SOURCE_DAMAGED"]);
+        let migration = ["BEGIN", "INSERT INTO other SELECT v FROM t", alter];
+        assert_eq!(run(&mut writer.session(), &migration), ["SOURCE_DAMAGED"]);
         assert_eq!(writer.position(), before);
         assert_eq!(writer.status().state, State::SourceDamaged);
 

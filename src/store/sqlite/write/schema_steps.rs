@@ -28,9 +28,11 @@ impl SqliteStore {
         Err(Error::diverged(codes::SOURCE_DAMAGED, message).hint("`syncline verify` says more"))
     }
 
-    /// A dropped table counts too: a migration may have copied its rows, and the drop would erase the evidence.
+    /// A transaction that has written may have copied the rows of a table that it drops, and the drop would erase the
+    /// evidence. A drop by itself is a way to get rid of damage.
     pub(super) fn check_rows_before_migration(&mut self, sql: &str) -> Result<()> {
-        let Some(name) = table_with_altered_rows(sql).or_else(|| dropped_table(sql)) else {
+        let rebuilt = dropped_table(sql).filter(|_| !self.capture.spool.is_empty());
+        let Some(name) = table_with_altered_rows(sql).or(rebuilt) else {
             return Ok(());
         };
         self.capture.flush_digests(&mut self.ledger);
