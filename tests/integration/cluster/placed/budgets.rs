@@ -60,10 +60,11 @@ async fn socket(node: SocketAddr, name: &str) -> Socket {
 /// Opens change feeds until one is refused.
 fn all_feeds(node: SocketAddr, name: &str) -> Vec<TcpStream> {
     let open = |_| {
+        // A full listener closes the connection without reading the request.
         let mut feed =
-            ask(node, "GET", &format!("/v1/databases/{name}/changes?follow=true"), "").unwrap();
+            ask(node, "GET", &format!("/v1/databases/{name}/changes?follow=true"), "").ok()?;
         let mut status = [0; 12];
-        feed.read_exact(&mut status).unwrap();
+        feed.read_exact(&mut status).ok()?;
         status.ends_with(b"200").then_some(feed)
     };
     (0..100).map_while(open).collect()
@@ -236,7 +237,10 @@ fn a_lone_database_gets_all_connections_and_operators_keep_their_own() {
         let feeds = all_feeds(node.listen, "main");
         assert_eq!(feeds.len(), limit);
         admin(node.admin, "GET", "/v1/status", &Json::Null).unwrap();
-        assert_eq!(matches!(request(node.listen, "GET", "/health", ""), Ok((200, _))), health);
+        // The refused feed may still have the spare connection.
+        wait_until("only a spare connection serves /health", || {
+            matches!(request(node.listen, "GET", "/health", ""), Ok((200, _))) == health
+        });
     }
 }
 
