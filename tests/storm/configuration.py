@@ -79,4 +79,7 @@ def preset_settings(node, database):
         # With the default limit, the known fault of `nightly_job` could also strike at every restart.
         "mirror": role | {"mirror.source": str(node.folder / "application.db"), "mirror.max_delete": "500"},
     }
+    if "secure" in world.setup:
+        # After a lost queue, a writer may have to load rows from another one.
+        settings["writers"]["trusted_nodes"] = others
     return {"preset": preset, **settings[preset]}
