@@ -20,7 +20,10 @@ fn a_damaged_snapshot_is_reported_and_an_earlier_one_replaces_it() {
         let file = &objects(&place, "snapshots")[index];
         let mut bytes = fs::read(file).unwrap();
         bytes[offset] ^= 0xff;
+        // A snapshot with a new time would be too young to replace an earlier one.
+        let modified = fs::metadata(file).unwrap().modified().unwrap();
         fs::write(file, bytes).unwrap();
+        fs::File::open(file).unwrap().set_modified(modified).unwrap();
     };
     let restore = format!("restore {} {key}", place.display());
     let to = |name| format!("{restore} --to {}", site.path(name).display());
