@@ -8,6 +8,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import test_failover
+import test_restore
 import test_tools
 from failover import Failover
 from workspace import Skip, Workspace
@@ -21,9 +22,10 @@ def all_tests():
         if name.startswith("test_"):
             for mode in ("serial", "concurrent"):
                 yield f"failover::{name.removeprefix('test_')}::{mode}", test, mode
-    for name, test in vars(test_tools).items():
-        if name.startswith("test_"):
-            yield f"tools::{name.removeprefix('test_')}", test, None
+    for group, module in {"tools": test_tools, "restore": test_restore}.items():
+        for name, test in vars(module).items():
+            if name.startswith("test_"):
+                yield f"{group}::{name.removeprefix('test_')}", test, None
 
 
 def print_logs(folder):

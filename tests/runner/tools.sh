@@ -32,6 +32,7 @@ install_packages() {
     has certutil || missing+=(libnss3-tools)
     has mvn || missing+=(maven)
     has go || missing+=(golang-go)
+    ! will_run applications || has fossil || missing+=(fossil)
     if [ ${#missing[@]} -gt 0 ]; then
         if [ "$(id -u)" != 0 ]; then
             echo "not root: cannot install ${missing[*]}"
