@@ -21,7 +21,8 @@ impl Walkthrough {
             return None;
         }
         let ports = Ports::reserve(4);
-        let mut page = fs::read_to_string(repository("docs/mirror.md")).unwrap();
+        let mut page =
+            fs::read_to_string(repository("docs/mirror.md")).unwrap().replace("\\\n", "");
         for (index, port) in (0..).zip([8080, 8079, 8180, 8179]) {
             page = page.replace(&format!("127.0.0.1:{port}"), &ports.address(index).to_string());
         }
@@ -55,9 +56,34 @@ impl Walkthrough {
 }
 
 #[test]
+fn the_recipes_bring_a_lost_file_back() {
+    let Some(mut walk) = Walkthrough::new() else { return };
+    walk.follow("Run your application");
+    walk.follow("Back up and restore by hand");
+}
+
+#[test]
+fn the_systemd_unit_restores_what_the_container_stored() {
+    let Some(Walkthrough { operator, page, .. }) = Walkthrough::new() else { return };
+    let page = page.replace("s3://acme-backups/app", "backups");
+    let setting = |name: &str| page.lines().find_map(|line| line.strip_prefix(name)).expect(name);
+
+    let entry_point: Vec<String> = serde_json::from_str(setting("ENTRYPOINT ")).unwrap();
+    let container = entry_point.join(" ").replace("/data/app.db", "old.db");
+    assert!(container.contains("--mirror old.db --backup backups "), "{container}");
+    operator.succeeds(&format!("{container} sqlite3 old.db 'CREATE TABLE t AS SELECT 42'"));
+
+    let unit = setting("ExecStart=/usr/bin/").replace("/var/lib/app/app.db", "new.db");
+    assert!(unit.contains("--mirror new.db --backup backups "), "{unit}");
+    let query = "sqlite3 new.db 'SELECT * FROM t' > rows";
+    operator.succeeds(&unit.replace("/usr/local/bin/server", query));
+    assert_eq!(operator.read("rows"), "42\n");
+}
+
+#[test]
 fn the_recipes_lead_from_a_file_to_a_failover() {
     let Some(mut walk) = Walkthrough::new() else { return };
-    for heading in ["Start", "A read replica", "A change feed", "Replacing Litestream"] {
+    for heading in ["Run the mirror as a separate service", "A read replica", "A change feed"] {
         walk.follow(heading);
     }
     walk.follow("Failing over by hand");
