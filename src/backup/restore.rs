@@ -19,7 +19,8 @@ use crate::change::{
 };
 use crate::codes;
 use crate::error::{Error, Kind, Result};
-use crate::store::sqlite::SqliteStore;
+use crate::store::sqlite::watch::FileOrigin;
+use crate::store::sqlite::{Inexact, PlainFile, SqliteStore};
 use crate::store::{Parts, Store};
 
 /// Bytes of commits that are applied in one transaction.
@@ -355,14 +356,28 @@ pub(crate) fn ensure_free(target: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Drops Syncline's tables, and gives the file its name, whole or not at all. It must lie on the target's file system.
-pub(crate) fn publish(store: SqliteStore, target: &Path) -> Result<()> {
-    let built = store.into_plain_file()?;
+/// Makes a scratch copy the plain file `target`, and returns how that differs from a mirror's source.
+pub(crate) fn publish(store: SqliteStore, target: &Path) -> Result<Inexact> {
+    let plain = store.into_plain_file()?;
+    publish_plain(&plain, target)?;
+    Ok(plain.inexact)
+}
+
+/// Gives the file its name, whole or not at all. It must lie on the target's file system.
+pub(crate) fn publish_plain(plain: &PlainFile, target: &Path) -> Result<()> {
+    let built = &plain.path;
     ensure_free(target)?;
+    let sync = || {
+        let file = File::open(built)?;
+        file.set_permissions(std::fs::Permissions::from_mode(plain.mode))?;
+        file.sync_all()
+    };
+    sync().map_err(scratch_failed)?;
+    if let Some(position) = plain.mirrored {
+        FileOrigin::record_export(built, target, position)?;
+    }
     let link = || {
-        std::fs::set_permissions(&built, std::fs::Permissions::from_mode(0o600))?;
-        File::open(&built)?.sync_all()?;
-        tempfile::TempPath::try_from_path(&built)?.persist_noclobber(target)?;
+        tempfile::TempPath::try_from_path(built)?.persist_noclobber(target)?;
         File::open(folder_of(target))?.sync_all()
     };
     link().map_err(scratch_failed)

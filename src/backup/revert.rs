@@ -28,7 +28,7 @@ use super::scratch::{Scratch, scratch_failed};
 use crate::change::Position;
 use crate::codes;
 use crate::error::{Error, Kind, Result};
-use crate::store::sqlite::{RevertPlan, SqliteStore, TableSelection};
+use crate::store::sqlite::{RevertPlan, SqliteStore, TableSelection, inexact_objects};
 use crate::transport::message::encode;
 
 /// Below the limit that proxies usually put on a request.
@@ -84,6 +84,7 @@ impl Preview {
         scratch: &Scratch,
     ) -> Result<Preview> {
         match_formats(now, moment)?;
+        let warnings = moment.regenerate_scratch_copy(tables)?;
         let selection = TableSelection::of(tables, now, moment)?;
         let file = File::create_new(scratch.file("difference")).map_err(scratch_failed)?;
         let mut output = BufWriter::new(file);
@@ -102,7 +103,7 @@ impl Preview {
             rows: found.rows,
             bytes,
             loses_rowids,
-            warnings: Vec::new(),
+            warnings,
             plan: found.plan,
             difference,
         })
@@ -118,8 +119,11 @@ impl Preview {
         progress: Progress<'_>,
     ) -> Result<Preview> {
         match_formats(now, moment)?;
+        let mut warnings = moment.regenerate_scratch_copy(tables)?;
         let selection = TableSelection::of(tables, now, moment)?;
-        let mut warnings = Vec::new();
+        for (name, reason) in inexact_objects(moment.db())? {
+            warnings.push(format!("{name} was not mirrored exactly: {reason}"));
+        }
         for index in selection.indexes_left_out(now, moment)? {
             warnings.push(format!(
                 "the virtual table {index} has changed too, and is not restored: rebuild it if it indexes these rows"
@@ -141,11 +145,12 @@ impl Preview {
     /// Creates the table `name`, with the rows that `table` had. Writes to other tables do not make it stale.
     pub fn of_copy(
         now: &mut SqliteStore,
-        moment: &SqliteStore,
+        moment: &mut SqliteStore,
         table: &str,
         name: &str,
         scratch: &Scratch,
     ) -> Result<Preview> {
+        moment.regenerate_scratch_copy(&[table.to_owned()])?;
         let mut copy = moment.copy_table(table, name, &scratch.file("table.db"))?;
         let is_taken = now.objects().any(|object| object.name.eq_ignore_ascii_case(name));
         let preview = Preview::of(now, &mut copy, &[name.to_owned()], scratch);

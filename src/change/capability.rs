@@ -46,6 +46,8 @@ capabilities! {
     TransactionRules = 2,
     /// The register's records about all databases together, such as the plan of a restore.
     FleetRecords = 3,
+    /// A mirror's copies hold STORED columns as plain ones, and may have triggers on shadow tables.
+    MirrorOriginals = 4,
 }
 
 /// A set of capabilities. It keeps those of later releases, which this program does not know.

@@ -8,7 +8,7 @@ pub(crate) const ROWIDS_TABLE: &str = "syncline_rowids";
 pub(crate) const ROWIDS_COLUMNS: &str = "unused INTEGER PRIMARY KEY";
 
 /// The objects of a mirror's source that the copies lack, or have in a plainer form: `type`, `name`, `tbl_name`, `sql`
-/// and `reason`.
+/// and `reason`. Rows of other types are notes about the source.
 pub(crate) const MIRROR_SCHEMA_TABLE: &str = "syncline_mirror_schema";
 
 /// Replicated like the user's tables, but hidden from the catalogue, and read-only for clients.

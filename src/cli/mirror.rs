@@ -3,11 +3,27 @@
 use super::comparison::counted;
 use super::output::printable;
 use crate::client::DatabaseStatus;
-use crate::engine::{InexactObject, MirrorStatus};
+use crate::engine::{InexactObject, LargeValues, MirrorStatus};
 
 /// The source, the work so far, and what the copies lack.
 pub fn describe(database: &DatabaseStatus) -> String {
-    let Some(mirror) = &database.mirror else { return String::new() };
+    let mut lines = database.mirror.as_ref().map(source_lines).unwrap_or_default();
+    let inexact = match &database.mirror {
+        // Release 0.3.0 reports them only there.
+        Some(mirror) if database.inexact.is_empty() => &mirror.inexact,
+        _ => &database.inexact,
+    };
+    for InexactObject { name, reason } in inexact {
+        lines.push(format!("{name} is not mirrored exactly: {reason}"));
+    }
+    let mut out = String::from(if lines.is_empty() { "" } else { "\n" });
+    for line in lines {
+        out += &format!("{}: {}\n", database.name, printable(&line));
+    }
+    out
+}
+
+fn source_lines(mirror: &MirrorStatus) -> Vec<String> {
     let mut lines = vec![source(mirror), work(mirror)];
     if let Some(error) = &mirror.lease_error {
         lines.push(format!(
@@ -16,17 +32,17 @@ pub fn describe(database: &DatabaseStatus) -> String {
         ));
         lines.push("to allow leases on Linux, run the node as the owner of the -shm file, or give it CAP_LEASE".into());
     }
-    for InexactObject { name, reason } in &mirror.inexact {
-        lines.push(format!("{name} is not mirrored exactly: {reason}"));
+    for LargeValues { table, updates, bytes } in &mirror.large_values {
+        lines.push(format!(
+            "{table}: large values were stored again {updates} times, {} MiB in all; raise mirror.every to store them \
+             less often",
+            bytes >> 20
+        ));
     }
     if !mirror.excluded.is_empty() {
         lines.push(format!("excluded: {}", mirror.excluded.join(", ")));
     }
-    let mut out = String::from("\n");
-    for line in lines {
-        out += &format!("{}: {}\n", database.name, printable(&line));
-    }
-    out
+    lines
 }
 
 /// The same in short, to append to a line of `status --watch`.

@@ -10,8 +10,8 @@ use serde_json::json;
 use super::databases::encode;
 use super::{Client, Result, TablePosition};
 use crate::engine::{
-    BackupStatus, ClusterStatus, Grade, Lock, MirrorStatus, PreparedTransaction, QueueStatus,
-    ReplicationStatus, Verdict, WritersStatus,
+    BackupStatus, ClusterStatus, Grade, InexactObject, Lock, MirrorStatus, PreparedTransaction,
+    QueueStatus, ReplicationStatus, Verdict, WritersStatus,
 };
 
 /// `GET /v1/status`.
@@ -126,6 +126,8 @@ pub struct DatabaseStatus {
     pub backup: Option<BackupStatus>,
     /// Set if this node leads, and mirrors an application's file.
     pub mirror: Option<MirrorStatus>,
+    /// At every copy of a mirrored database: what the copy does not have exactly as the application's file has it.
+    pub inexact: Vec<InexactObject>,
     /// The locks that are held.
     #[serde(default)]
     pub locks: Vec<Lock>,

@@ -8,11 +8,38 @@ pub(crate) const MAX_DEPTH: usize = 20;
 
 const LEAST_USABLE_BYTES: usize = 480;
 
+/// The numbers in a file's header that SQLite does not decrease.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub(crate) struct FileCounters {
+    /// In WAL mode, only some of the commits that write page 1 increase it.
+    changes: u32,
+    cookie: u32,
+    /// None with auto-vacuum. Otherwise only VACUUM shrinks a file, and that changes the cookie.
+    pages: Option<u32>,
+}
+
+impl FileCounters {
+    /// The name of a number which shows that this is not a later state of the `earlier` file.
+    pub fn fallen_since(self, earlier: FileCounters) -> Option<&'static str> {
+        let has_fallen = |now: u32, then: u32| now.wrapping_sub(then).cast_signed() < 0;
+        if has_fallen(self.changes, earlier.changes) {
+            return Some("change counter");
+        }
+        if has_fallen(self.cookie, earlier.cookie) {
+            return Some("schema version");
+        }
+        (self.cookie == earlier.cookie && self.pages? < earlier.pages?).then_some("size")
+    }
+}
+
 /// The beginning of page 1.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct FileHeader {
     /// Bytes of a page without those that are reserved at its end.
     pub usable: usize,
+    pub page_size: u32,
+    /// As the PRAGMA reports it: 0 is none, 1 full, and 2 incremental.
+    pub auto_vacuum: u32,
     pub is_wal: bool,
     /// Changes with the schema.
     pub cookie: u32,
@@ -20,10 +47,16 @@ pub(crate) struct FileHeader {
     pub encoding: u32,
     pub user_version: i32,
     pub application_id: i32,
+    pub counters: FileCounters,
 }
 
 impl FileHeader {
     pub const BYTES: usize = 100;
+
+    /// How much of this page the file's header takes.
+    pub fn bytes_on(page: u32) -> usize {
+        if page == 1 { Self::BYTES } else { 0 }
+    }
 
     pub fn parse(bytes: &[u8]) -> Result<FileHeader> {
         if bytes.len() < Self::BYTES || !bytes.starts_with(b"SQLite format 3\0") {
@@ -39,11 +72,22 @@ impl FileHeader {
         }
         Ok(FileHeader {
             usable,
+            page_size: page_size as u32,
+            auto_vacuum: match (u32_at(bytes, 52)?, u32_at(bytes, 64)?) {
+                (0, _) => 0,
+                (_, 0) => 1,
+                _ => 2,
+            },
             is_wal: bytes[19] == 2,
             cookie: u32_at(bytes, 40)?,
             encoding: u32_at(bytes, 56)?,
             user_version: u32_at(bytes, 60)?.cast_signed(),
             application_id: u32_at(bytes, 68)?.cast_signed(),
+            counters: FileCounters {
+                changes: u32_at(bytes, 24)?,
+                cookie: u32_at(bytes, 40)?,
+                pages: if u32_at(bytes, 52)? == 0 { Some(u32_at(bytes, 28)?) } else { None },
+            },
         })
     }
 }
@@ -56,7 +100,7 @@ pub(crate) enum TreeKind {
     Index,
 }
 
-/// A page of a b-tree other than page 1.
+/// A page of a b-tree.
 pub(crate) struct TreePage<'p> {
     /// Without the reserved bytes.
     bytes: &'p [u8],
@@ -82,17 +126,22 @@ pub(crate) struct Cell<'p> {
 }
 
 impl<'p> TreePage<'p> {
-    /// `usable` comes from the [`FileHeader`].
+    /// Parses any page but page 1. `usable` comes from the [`FileHeader`].
     pub fn parse(page: &'p [u8], usable: usize, kind: TreeKind) -> Result<TreePage<'p>> {
+        TreePage::parse_at(page, 0, usable, kind)
+    }
+
+    /// `start` is where the page's own header begins: see [`FileHeader::bytes_on`].
+    pub fn parse_at(page: &'p [u8], start: usize, usable: usize, kind: TreeKind) -> Result<Self> {
         assert!(usable >= LEAST_USABLE_BYTES, "the header was checked");
         let bytes = page.get(..usable).ok_or_else(damaged)?;
-        let last_child = match (kind, bytes[0]) {
+        let last_child = match (kind, bytes[start]) {
             (TreeKind::Table, 0x0d) | (TreeKind::Index, 0x0a) => None,
-            (TreeKind::Table, 0x05) | (TreeKind::Index, 0x02) => Some(u32_at(bytes, 8)?),
+            (TreeKind::Table, 0x05) | (TreeKind::Index, 0x02) => Some(u32_at(bytes, start + 8)?),
             _ => return Err(damaged()),
         };
-        let header = if last_child.is_some() { 12 } else { 8 };
-        let count = usize::from(u16::from_be_bytes([bytes[3], bytes[4]]));
+        let header = start + if last_child.is_some() { 12 } else { 8 };
+        let count = usize::from(u16::from_be_bytes([bytes[start + 3], bytes[start + 4]]));
         let content_begins = header + 2 * count;
         let pointers = bytes.get(header..content_begins).ok_or_else(damaged)?;
         Ok(TreePage { bytes, kind, pointers, content_begins, last_child })

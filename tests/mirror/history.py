@@ -7,6 +7,8 @@ from commits import read_commits
 from library import Connection
 from state import assert_same, exact, has_rows, shape_of
 
+NOTES_TABLE = "syncline_mirror_schema"
+
 
 def check_history(copy, states, forced):
     """Returns the number of commits.
@@ -51,16 +53,20 @@ def default_value(definition):
 
 
 class Replica:
-    """Applies the entries of commits to a `State`."""
+    """Applies the entries of commits to a `State`. `test_exact.py` covers the notes about the source."""
 
     def __init__(self, state):
         self.state = state
 
     def insert(self, table, row):
+        if table == NOTES_TABLE:
+            return
         self.add(table, row)
         self.count(table, row)
 
     def update(self, table, before, after):
+        if table == NOTES_TABLE:
+            return
         self.delete(table, before)
         self.add(table, after)
 
@@ -75,6 +81,8 @@ class Replica:
             self.state.sequences[table] = max(self.state.sequences.get(table, 0), row[0])
 
     def delete(self, table, row):
+        if table == NOTES_TABLE:
+            return
         assert exact(row) in self.state.tables[table], f"{table} lacks a before-image: {row!r:.200}"
         self.state.tables[table].remove(exact(row))
 

@@ -1,5 +1,6 @@
 """All that a mirror must carry, read by SQL alone: schema, rows with their rowids, sequences and settings."""
 
+import re
 from contextlib import closing
 from dataclasses import dataclass
 from functools import cache
@@ -7,6 +8,8 @@ from functools import cache
 from library import Connection, snapshot
 
 INTERNAL_PREFIXES = ("sqlite_", "syncline_", "_syncline_")
+# Copies hold STORED columns as plain ones. So does a state, which therefore has their values.
+STORED_CLAUSE = re.compile(r"AS \([^()]*\) STORED")
 
 
 @dataclass
@@ -90,9 +93,10 @@ def read_state(connection):
             state.sequences = dict(connection.query("SELECT name, coalesce(seq, 0) FROM sqlite_sequence"))
         if name.startswith(INTERNAL_PREFIXES):
             continue
-        state.objects[kind, name] = (table, sql)
+        plain_sql = STORED_CLAUSE.sub("", sql)
+        state.objects[kind, name] = (table, plain_sql)
         if has_rows(kind, sql):
-            shape = shape_of(name, sql)
+            shape = shape_of(name, plain_sql)
             columns = ["_rowid_"] * shape.has_hidden_rowid + [quoted(column) for column in shape.columns]
             state.tables[name] = set(map(exact, connection.query(f"SELECT {', '.join(columns)} FROM {quoted(name)}")))
     return state

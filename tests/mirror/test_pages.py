@@ -63,6 +63,7 @@ def test_vacuum_shrinks_the_file_and_renumbers_keyless_rows(scene):
 @on_every_version
 def test_a_round_without_a_difference_makes_no_commit(scene):
     app = scene.create_notes()
+    app.script("ANALYZE")
     mirror = scene.mirror()
     position = mirror.force_round()
     app.script("UPDATE notes SET body = body; VACUUM; ANALYZE")

@@ -10,7 +10,7 @@ def inexact(mirror):
 
 
 def left_out(node):
-    return dict(node.query("SELECT name, sql FROM syncline_mirror_schema"))
+    return dict(node.query("SELECT name, sql FROM syncline_mirror_schema WHERE sql <> ''"))
 
 
 def assert_same_rows(scene, app, mirror, follower):

@@ -117,6 +117,7 @@ fn database_json(status: &Status) -> Value {
         "writers_digest": status.writers_digest.map(|digest| digest.to_string()),
         "backup": status.backup,
         "mirror": status.mirror,
+        "inexact": status.inexact,
         "locks": status.locks,
         "prepared": status.prepared,
         "healed": healed,

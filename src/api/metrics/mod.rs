@@ -285,6 +285,7 @@ mod tests {
         let status = Status {
             backup: None,
             mirror: None,
+            inexact: Vec::new(),
             replication: None,
             queue: None,
             writers: None,

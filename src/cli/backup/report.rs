@@ -17,13 +17,16 @@ use crate::cli::runtime::stop_on_signals;
 use crate::codes;
 use crate::error::{Error, Result};
 use crate::store::Source;
-use crate::store::sqlite::SqliteStore;
+use crate::store::sqlite::{Inexact, SqliteStore};
 
 /// A line names no more changes of one commit.
 const MOST_CHANGES: usize = 4;
 
-const LEFT_OUT: &str = "the file lacks a part of the application's schema, which the mirror left out\n  \
-    hint: run the printed SQL on it, with the application's functions and collations loaded; excluded tables come back empty";
+const REPAIR_HINT: &str = "  hint: run the printed SQL on the file, with the application's SQLite, functions and collations";
+const CHECK_HINT: &str =
+    "  hint: the file is complete otherwise; check these tables before you start the application";
+const UNRECORDED: &str = "an older release mirrored this version, so these may differ from the application's file: \
+    text that is not UTF-8, indexes on expressions, the order of triggers, statistics, page size and auto-vacuum";
 
 static STOP: LazyLock<Option<Arc<AtomicBool>>> = LazyLock::new(|| stop_on_signals().ok());
 
@@ -51,13 +54,6 @@ pub(super) fn with_progress<T>(
     });
     line.clear();
     result
-}
-
-pub(super) fn size(bytes: u64) -> String {
-    match bytes {
-        0..0x10_0000 => format!("{} KiB", bytes.div_ceil(1024)),
-        _ => format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20)),
-    }
 }
 
 /// Such as `orders: 2 inserted, 1 deleted`.
@@ -102,8 +98,7 @@ pub(super) fn publish_file(mut store: SqliteStore, target: &Path, json: bool) ->
     let digests = store.digests()?;
     let tables: Vec<_> = digests.tables().filter(|(name, _)| !is_system_table(name)).collect();
     let rows: u64 = tables.iter().map(|(_, table)| table.rows).sum();
-    let schema_sql = store.sql_for_left_out()?;
-    publish(store, target)?;
+    let inexact = publish(store, target)?;
 
     let position = standing.position;
     let at = (standing.at.0 > 0).then(|| standing.at.to_string());
@@ -117,20 +112,37 @@ pub(super) fn publish_file(mut store: SqliteStore, target: &Path, json: bool) ->
         position.digest
     );
     if json {
+        let objects =
+            inexact.objects.iter().map(|(name, why)| json!({"name": name, "reason": why}));
         print_line(json!({
             "type": "summary", "file": target.to_string_lossy(), "position": position.to_string(),
             "version": position.version.0, "at": at, "digest": position.digest.to_string(),
-            "tables": tables.len(), "rows": rows, "schema_sql": schema_sql,
+            "tables": tables.len(), "rows": rows, "schema_sql": inexact.repair_sql,
+            "inexact": objects.collect::<Json>(), "inexact_unknown": inexact.is_unrecorded,
         }))?;
-    } else if let Some(sql) = &schema_sql {
-        // Standard output has only the SQL, so that it can go to a file.
-        print_data(sql)?;
-        note(summary);
-        note(LEFT_OUT);
     } else {
-        print_line(summary)?;
+        print_summary(&summary, &inexact)?;
     }
-    Ok(if schema_sql.is_some() { Exit::Decision } else { Exit::Yes })
+    Ok(if inexact.objects.is_empty() { Exit::Yes } else { Exit::Decision })
+}
+
+fn print_summary(summary: &str, inexact: &Inexact) -> Result<()> {
+    if inexact.is_unrecorded {
+        note(UNRECORDED);
+    }
+    if inexact.objects.is_empty() {
+        return print_line(summary);
+    }
+    // Standard output has only the SQL, so that it can go to a file.
+    if let Some(sql) = &inexact.repair_sql {
+        print_data(sql)?;
+    }
+    note(summary);
+    for (name, reason) in &inexact.objects {
+        note(printable(&format!("{name} is not restored exactly: {reason}")));
+    }
+    note(if inexact.repair_sql.is_some() { REPAIR_HINT } else { CHECK_HINT });
+    Ok(())
 }
 
 pub(super) fn print_problem(problem: &Error, json: bool) -> Result<()> {

@@ -11,7 +11,7 @@ use crate::engine::coordination::locks::Lock;
 use crate::engine::database::Database;
 use crate::engine::database::verdict::{Grade, STUCK_AFTER, Verdict};
 use crate::engine::leader::status::ReplicationStatus;
-use crate::engine::mirror::status::MirrorStatus;
+use crate::engine::mirror::status::{InexactObject, MirrorStatus};
 use crate::engine::options::Role;
 use crate::engine::relay::status::QueueStatus;
 use crate::engine::state::health::State;
@@ -23,6 +23,7 @@ use crate::error::Result;
 use crate::protocol::acknowledge::Level;
 use crate::protocol::merge::state::{CONFLICTS, REJECTED};
 use crate::store::Source;
+use crate::store::sqlite::{in_snapshot, inexact_objects};
 
 /// A table: its name, its rows, their digest.
 pub type TableSummary = (String, u64, Digest);
@@ -82,6 +83,8 @@ pub struct Status {
     pub backup: Option<BackupStatus>,
     /// Set if this node leads, and mirrors an application's file.
     pub mirror: Option<MirrorStatus>,
+    /// At every copy of a mirrored database: what the copy does not have exactly as the application's file has it.
+    pub inexact: Vec<InexactObject>,
     /// The locks that are held.
     pub locks: Vec<Lock>,
     /// The spanning transaction that waits for its decision.
@@ -170,9 +173,15 @@ impl Database {
             writers: self.writers_status(conflicts),
             backup: self.backup_status(),
             mirror: self.mirror_status(),
+            inexact: self.inexact_objects(),
             locks: if locks > 1 { self.locks().unwrap_or_default() } else { Vec::new() },
             prepared,
         }
+    }
+
+    fn inexact_objects(&self) -> Vec<InexactObject> {
+        let found = self.with_reader(|copy| in_snapshot(copy.db, || inexact_objects(copy.db)));
+        found.into_iter().flatten().map(|(name, reason)| InexactObject { name, reason }).collect()
     }
 
     /// The readers that registered, each compared with this history.

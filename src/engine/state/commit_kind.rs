@@ -25,7 +25,7 @@ pub(crate) enum CommitKind {
     Adopt,
     /// `verify --repair`. It writes back what the log already says, so it is not logged and gets no version.
     Repair,
-    /// The switch to format 2.
+    /// The switch to format 2, or from a mirror's copy to an ordinary database.
     FormatSwitch,
     /// The changes that a mirror has found in the application's file.
     MirrorRound,

@@ -19,12 +19,17 @@ impl Shared {
             return false;
         }
         let is_first_epoch = lock(&self.lineage).0.len() <= 1;
-        let state = self.membership.state();
-        let registry = lock(&self.readers);
         let report_within = if has_own_disk { FOLLOWER_SILENCE } else { READERS_REPORT_WITHIN };
-        if !is_first_epoch && registry.listened_for() < report_within {
+        if !is_first_epoch && lock(&self.readers).listened_for() < report_within {
             return false;
         }
+        self.known_copies_support(capability)
+    }
+
+    /// The same for the copies that have reported so far, or are in the roster.
+    pub fn known_copies_support(&self, capability: Capability) -> bool {
+        let state = self.membership.state();
+        let registry = lock(&self.readers);
         let followers = &state.file.record.roster.followers;
         registry.all_support(capability, followers.iter().map(|it| it.contact.name.as_str()))
     }

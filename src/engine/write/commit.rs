@@ -32,8 +32,11 @@ const SPARE_PAGES: i64 = 64;
 #[deny(clippy::wildcard_enum_match_arm)]
 pub(crate) fn admit(replica: &Replica, kind: CommitKind) -> Result<()> {
     replica.shared.write_rules.admit(kind)?;
-    if is_requested(kind) && *replica.shared.writes_ended.borrow() {
-        return Err(closing());
+    if is_requested(kind) {
+        if *replica.shared.writes_ended.borrow() {
+            return Err(closing());
+        }
+        replica.store.ensure_columns_are_generated()?;
     }
     let disk = &replica.shared.membership.disk;
     match kind {

@@ -11,12 +11,14 @@
 //! `job` is what travels that way, and `idempotency` answers retries. Between groups run tasks: `replay` and `repair` have those that
 //! write rows, and `recounter` checks the stored rows in the background.
 //! `locks` and `prepared` are the tables behind locks and spanning transactions. `format` switches a database to format 2.
+//! `former_mirror` makes a mirror's copy an ordinary database.
 
 mod attempt;
 mod brief;
 pub(super) mod commit;
 mod commit_wait;
 pub(super) mod format;
+mod former_mirror;
 mod group;
 pub(super) mod idempotency;
 pub(super) mod intake;

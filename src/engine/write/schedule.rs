@@ -424,9 +424,13 @@ impl Scheduler {
     }
 
     /// A prepared part is a body in the present format.
-    pub fn switch_format_if_due(&mut self) {
+    pub fn may_switch_format(&mut self) -> bool {
         let is_free = self.transactions.holder().is_none() && !self.leader.store().has_group();
-        if is_free && !self.intake.is_prepared {
+        is_free && !self.intake.is_prepared
+    }
+
+    pub fn switch_format_if_due(&mut self) {
+        if self.may_switch_format() {
             self.format_switch.run_if_due(self.leader.as_mut());
         }
     }

@@ -15,6 +15,7 @@
 use std::sync::mpsc::Receiver;
 use std::time::Instant;
 
+use super::former_mirror::MirrorEnding;
 use super::group::MAX_MEMBERS;
 use super::intake::Intake;
 use super::job::{WriteJob, WriterMessage};
@@ -32,6 +33,7 @@ pub(super) struct Writer {
     postponed: Vec<(u64, Task<dyn Leader>)>,
     /// A group has committed while chores waited for a holder. They come before the next holder.
     are_chores_late: bool,
+    mirror_ending: MirrorEnding,
     pub worked: Instant,
     renewed: Instant,
     flushed: Instant,
@@ -50,6 +52,7 @@ impl Writer {
             scheduler,
             postponed: Vec::new(),
             are_chores_late: false,
+            mirror_ending: MirrorEnding::default(),
             worked: now,
             renewed: now,
             flushed: now,
@@ -153,6 +156,9 @@ impl Writer {
         let mut has_worked = false;
         if self.scheduler.group.is_undone() {
             self.scheduler.end_group(arrivals);
+        }
+        if self.mirror_ending.is_due() && self.scheduler.may_switch_format() {
+            self.mirror_ending.run(self.scheduler.leader.as_mut());
         }
         for round in 0..2 * MAX_MEMBERS {
             if let Some(receiver) = arrivals {

@@ -5,10 +5,14 @@
 //!
 //! Left out: the grammar. Like SQLite's shell, we end a statement at an unquoted `;` in a virtual table's arguments.
 
+mod generated;
 mod statements;
 #[cfg(test)]
 pub(crate) mod tests;
 mod tokenizer;
+mod virtual_table;
 
+pub(crate) use generated::{StoredColumn, stored_columns, without_stored_clauses};
 pub(crate) use statements::{LineSplitter, split, terminated};
 pub(crate) use tokenizer::{SqlToken, SqlTokens, TokenKind, is_padding, tokens};
+pub(crate) use virtual_table::{ModuleCall, ModuleKind};

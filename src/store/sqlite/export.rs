@@ -1,16 +1,14 @@
 //! Copies of a database that no node serves: exports, snapshots of backups, and restores.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use rusqlite::{Connection, OpenFlags};
 
-use super::codes::from_rusqlite;
 use super::meta::log;
 use super::source::{self, Rowids};
 use super::{ReadConnection, SqliteStore, Sync, connection};
-use crate::change::layout::SYSTEM_TABLES;
-use crate::change::{Chain, Commit, DatabaseDigest, Version, quoted};
+use crate::change::{Chain, Commit, DatabaseDigest, Version};
 use crate::codes;
 use crate::error::{Error, Result};
 use crate::store::answers::StoredResponse;
@@ -92,44 +90,30 @@ impl SqliteStore {
         Err(Error::corrupt(codes::SOURCE_DAMAGED, format!("SQLite's own check finds: {finding}")))
     }
 
-    /// Brings a copy to format 2 without a commit, so its position no longer holds. It is only compared afterwards.
+    /// Brings a copy to format 2 without a commit.
     pub(crate) fn switch_scratch_copy(&mut self) -> Result<()> {
+        self.change_scratch_copy(SqliteStore::create_rowids_table)
+    }
+
+    /// Runs plain writes without a commit, so the copy's position no longer holds. It is only compared afterwards.
+    pub(super) fn change_scratch_copy<T>(
+        &mut self,
+        work: impl FnOnce(&mut SqliteStore) -> Result<T>,
+    ) -> Result<T> {
         self.begin()?;
         self.begin_unit(false)?;
-        self.create_rowids_table()?;
+        let result = work(self)?;
         self.end_plain_writes()?;
         self.db.execute_batch("COMMIT")?;
         self.rollback()?;
-        self.count_again()
+        self.count_again()?;
+        Ok(result)
     }
 
     pub(crate) fn drop_log(&mut self) -> Result<()> {
         self.db.execute_batch("BEGIN")?;
         log::delete_to(self.db, self.position.version)?;
         self.db.execute_batch("COMMIT")
-    }
-
-    /// Drops all of Syncline's tables, and closes the file. A mirror's file comes out in WAL mode, as its source was.
-    pub(crate) fn into_plain_file(self) -> Result<PathBuf> {
-        let sql =
-            "SELECT name FROM main.sqlite_schema WHERE type = 'table' AND name GLOB '_syncline_*'";
-        let mut tables = self.db.query_all(sql, &[], |row| Ok(row.text(0)?.to_owned()))?;
-        tables.extend(SYSTEM_TABLES.map(str::to_owned));
-        let came_from_mirror = self.came_from_mirror()?;
-        let path = self.path.clone();
-        self.close_without_log()?;
-
-        // Stored responses and rejected writes must not stay behind in free pages.
-        let mut sql = String::from("PRAGMA secure_delete = ON; PRAGMA synchronous = OFF; BEGIN;");
-        for table in tables {
-            sql += &format!("DROP TABLE IF EXISTS {};", quoted(&table));
-        }
-        sql += "COMMIT;";
-        if came_from_mirror {
-            sql += "PRAGMA journal_mode = WAL";
-        }
-        Connection::open(&path).and_then(|file| file.execute_batch(&sql)).map_err(from_rusqlite)?;
-        Ok(path)
     }
 }
 

@@ -1,23 +1,38 @@
-//! The SQL that gives an export of a mirrored database the schema that the copies lack.
+//! How a mirror's copy differs from the application's file, and the SQL that repairs an export.
 //!
-//! The application's own SQLite must run it, since only that has the functions and collations. A table that the copies
+//! The application's own SQLite must run that SQL, since only that has the functions and collations. A table that the copies
 //! have in a plainer form is parked in a temporary table, created anew and refilled. Nothing is renamed, because SQLite
 //! would rewrite the foreign keys, views and triggers that name the table.
 //!
 //! The `sqlite3` shell goes on after an error. So the script checks its result before it commits, and rolls back otherwise.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
-use super::mirror::plan::PLAIN_TABLE;
+use super::connection;
+use super::mirror::notes::{IS_OMISSION, MirrorForm, Note, NoteKind, came_from_mirror};
+use super::mirror::plan::{EXCLUDED, PLAIN_TABLE};
 use super::raw::Db;
-use super::{SqliteStore, connection};
 use crate::change::layout::MIRROR_SCHEMA_TABLE;
 use crate::change::{ValueRef, quoted, rowid_name};
-use crate::error::Result;
-use crate::sqlite_format::sql::terminated;
+use crate::error::{Kind, Result};
+use crate::sqlite_format::sql::{stored_columns, terminated};
 
 const GENERATED: &str = "hidden > 0";
 const NOT_GENERATED: &str = "hidden = 0";
+
+const RECOMPUTED: &str =
+    "its STORED columns were computed by Syncline, and may differ from the application's values";
+const NOT_CREATED: &str = "excluded, and only the application's SQLite can create it";
+
+/// How a plain file differs from the application's.
+#[derive(Debug, Default)]
+pub(crate) struct Inexact {
+    /// Names with reasons.
+    pub objects: Vec<(String, String)>,
+    pub repair_sql: Option<String>,
+    /// Release 0.3.0 wrote the copy, so more may differ than `objects` names.
+    pub is_unrecorded: bool,
+}
 
 /// An object as the source has it.
 struct Original {
@@ -26,7 +41,7 @@ struct Original {
     sql: String,
     /// The table or view that it belongs to, in lower case.
     owner: String,
-    is_plain_table: bool,
+    reason: String,
 }
 
 #[derive(Default)]
@@ -38,35 +53,75 @@ struct Script {
     parked: Vec<String>,
 }
 
-impl SqliteStore {
-    /// Whether a mirror has made this database.
-    pub(super) fn came_from_mirror(&self) -> Result<bool> {
-        has_object(self.db, "table", MIRROR_SCHEMA_TABLE)
+impl Inexact {
+    /// Call it after [`create_excluded`].
+    pub(super) fn of_file(db: Db) -> Result<Inexact> {
+        let mut objects = inexact_objects(db)?;
+        let excluded = missing(db)?.into_iter().filter(|it| it.reason == EXCLUDED);
+        objects.extend(excluded.map(|it| (it.name, NOT_CREATED.to_owned())));
+        let is_unrecorded = MirrorForm::recorded_in(db)?.is_none();
+        Ok(Inexact { objects, repair_sql: repair_sql(db)?, is_unrecorded })
     }
+}
 
-    /// None if this copy lacks nothing of its source's schema.
-    pub(crate) fn sql_for_left_out(&self) -> Result<Option<String>> {
-        if !self.came_from_mirror()? {
-            return Ok(None);
-        }
-        let mut script = Script::default();
-        for original in without_outdated(self.db, originals(self.db)?)? {
-            if !has_object(self.db, &original.kind, &original.name)? {
-                // A virtual table has created its shadow tables by now.
-                let table = original.sql.strip_prefix("CREATE TABLE ");
-                let table = table.map(|rest| format!("CREATE TABLE IF NOT EXISTS {rest}"));
-                script.steps.push(table.unwrap_or(original.sql));
-            } else if original.kind == "table" {
-                script.rebuild_table(self.db, &original)?;
-            } else {
-                continue;
-            }
-            script
-                .checks
-                .push(format!("{} IN (SELECT name FROM sqlite_master)", literal(&original.name)));
-        }
-        Ok((!script.steps.is_empty()).then(|| script.into_text()))
+/// The name of each object that this copy does not have as a mirror's source has it, with the reason.
+pub(crate) fn inexact_objects(db: Db) -> Result<Vec<(String, String)>> {
+    if !came_from_mirror(db)? {
+        return Ok(Vec::new());
     }
+    let omitted = missing(db)?.into_iter().filter(|it| it.reason != EXCLUDED);
+    let mut objects: Vec<_> = omitted.map(|it| (it.name, it.reason)).collect();
+    for kind in [NoteKind::Values, NoteKind::Reindex] {
+        objects.extend(kind.read(db)?.into_iter().map(Note::into_finding));
+    }
+    if matches!(MirrorForm::recorded_in(db)?, None | Some(MirrorForm::Computed)) {
+        let sql = format!(
+            "SELECT name, sql FROM main.sqlite_schema WHERE type = 'table' AND rootpage > 0 \
+             AND name NOT IN (SELECT name FROM main.{MIRROR_SCHEMA_TABLE} WHERE type = 'table')"
+        );
+        db.query(&sql, &[], |row| {
+            if !stored_columns(row.text(1)?).is_empty() {
+                objects.push((row.text(0)?.to_owned(), RECOMPUTED.to_owned()));
+            }
+            Ok(())
+        })?;
+    }
+    Ok(objects)
+}
+
+/// Creates the excluded tables without rows, and their indexes and triggers.
+pub(super) fn create_excluded(db: Db) -> Result<()> {
+    for original in missing(db)? {
+        // A virtual table has created its shadow tables by now.
+        if original.reason != EXCLUDED || has_object(db, &original.kind, &original.name)? {
+            continue;
+        }
+        match db.execute(&original.sql, &[]) {
+            // The object needs a function, collation or module of the application, so the repair SQL creates it.
+            Err(error) if error.kind() == Kind::Invalid => {}
+            created => created?,
+        }
+    }
+    Ok(())
+}
+
+fn repair_sql(db: Db) -> Result<Option<String>> {
+    let mut script = Script::default();
+    for original in missing(db)? {
+        if has_object(db, &original.kind, &original.name)? {
+            script.rebuild_table(db, &original)?;
+        } else {
+            // A virtual table has created its shadow tables by now.
+            let table = original.sql.strip_prefix("CREATE TABLE ");
+            let table = table.map(|rest| format!("CREATE TABLE IF NOT EXISTS {rest}"));
+            script.steps.push(table.unwrap_or(original.sql));
+        }
+        let name = literal(&original.name);
+        script.checks.push(format!("{name} IN (SELECT name FROM sqlite_master)"));
+    }
+    let tables: BTreeSet<_> = NoteKind::Reindex.read(db)?.into_iter().map(|it| it.table).collect();
+    script.steps.extend(tables.iter().map(|table| format!("REINDEX main.{}", quoted(table))));
+    Ok((!script.steps.is_empty()).then(|| script.into_text()))
 }
 
 impl Script {
@@ -131,7 +186,8 @@ impl Script {
 fn originals(db: Db) -> Result<Vec<Original>> {
     let sql = format!(
         "SELECT type, name, sql, lower(tbl_name), reason FROM main.{MIRROR_SCHEMA_TABLE} \
-         WHERE sql <> '' AND sql NOT IN (SELECT sql FROM main.sqlite_schema WHERE sql NOT NULL) \
+         WHERE {IS_OMISSION} AND sql <> '' \
+         AND sql NOT IN (SELECT sql FROM main.sqlite_schema WHERE sql NOT NULL) \
          ORDER BY type <> 'table', type = 'trigger', sql NOT GLOB 'CREATE VIRTUAL *', name"
     );
     db.query_all(&sql, &[], |row| {
@@ -140,27 +196,30 @@ fn originals(db: Db) -> Result<Vec<Original>> {
             name: row.text(1)?.into(),
             sql: row.text(2)?.into(),
             owner: row.text(3)?.into(),
-            is_plain_table: row.text(4)?.starts_with(PLAIN_TABLE),
+            reason: row.text(4)?.into(),
         })
     })
 }
 
-/// Once the database is no mirror any more, clients change its schema. The script must not undo that.
-fn without_outdated(db: Db, originals: Vec<Original>) -> Result<Vec<Original>> {
+/// The [`originals`] that are still wanted. Clients may have changed the schema of a former mirror, and the script must
+/// not undo that.
+fn missing(db: Db) -> Result<Vec<Original>> {
     let mut is_current_by_owner = HashMap::new();
     let mut current = Vec::new();
-    for original in originals {
+    for original in originals(db)? {
         let sql = "SELECT 1 FROM main.sqlite_schema WHERE lower(name) = ?1";
         let has_owner = db.query_i64(sql, &[ValueRef::Text(&original.owner)])?.is_some();
         let is_current = match original.kind.as_str() {
-            "table" if original.is_plain_table => {
+            "table" if original.reason.starts_with(PLAIN_TABLE) => {
                 present_columns(db, &original)? == original_columns(&original, NOT_GENERATED)?
             }
             "table" | "view" => !has_owner,
             _ => is_current_by_owner.get(&original.owner).copied().unwrap_or(has_owner),
         };
         is_current_by_owner.insert(original.owner.clone(), is_current);
-        if is_current {
+        if is_current
+            && (original.kind == "table" || !has_object(db, &original.kind, &original.name)?)
+        {
             current.push(original);
         }
     }

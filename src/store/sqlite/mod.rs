@@ -19,7 +19,8 @@
 //! | [`statistics`] | keeps the query planner's statistics current |
 //! | [`vacuum`] | gives free pages back |
 //! | [`export`], [`revert`] | copies for backups; commits the difference to such a copy |
-//! | [`page_copy`], [`left_out`] | writes a `copy_file`; restores the schema that a mirror's copies lack |
+//! | [`page_copy`] | writes a `copy_file` |
+//! | [`plain_file`], [`left_out`] | removes Syncline's tables from a copy; names what a mirror's copy lacks |
 //! | [`watch`], [`mirror`] | reads what an application writes to its own file; writes that to a copy |
 //! | [`expression`] | evaluates merge rules |
 //! | [`connection`], [`raw`], [`codes`] | wraps SQLite's C interface |
@@ -43,6 +44,7 @@ mod meta;
 mod mirror;
 mod open;
 mod page_copy;
+mod plain_file;
 #[cfg(test)]
 mod power_loss;
 #[cfg(test)]
@@ -85,7 +87,10 @@ pub(crate) use client::reader::ReadConnection;
 pub(crate) use client::{Budget, Deadline, Prepared, StatementRunner, text};
 pub(crate) use connection::{in_memory, open_for_others, set_temporary_directory};
 pub(crate) use expression::Evaluator;
+pub(crate) use left_out::{Inexact, inexact_objects};
+pub(crate) use mirror::notes::MirrorForm;
 pub(crate) use page_copy::is_foreign_file;
+pub(crate) use plain_file::PlainFile;
 pub(crate) use revert::{NextPart, RevertPlan, TableSelection};
 pub(crate) use schema::catalogue::Catalogue;
 pub(crate) use schema::is_virtual_sql;

@@ -3,6 +3,7 @@
 //! `rusqlite::Statement` borrows its connection, so a struct cannot own both. A [`RawStatement`] does not borrow; its
 //! owner must drop it before the connection.
 
+use std::borrow::Cow;
 use std::ffi::{CStr, c_int, c_void};
 use std::ptr;
 
@@ -374,6 +375,19 @@ impl RawStatement {
             ValueRef::Text(text) => text,
             _ => "",
         })
+    }
+
+    /// The bytes of a text that is not UTF-8. None for any other value.
+    pub fn invalid_text(&self, column: usize) -> Option<&[u8]> {
+        self.value(column).err().and_then(|_| self.stored_text(column, Encoding::Utf8))
+    }
+
+    /// Like [`text`](Self::text), with U+FFFD for bytes that are not UTF-8.
+    pub fn lossy_text(&self, column: usize) -> Cow<'_, str> {
+        match self.invalid_text(column) {
+            Some(bytes) => String::from_utf8_lossy(bytes),
+            None => Cow::Borrowed(self.text(column).unwrap_or_default()),
+        }
     }
 
     /// Empty for NULL.

@@ -13,6 +13,7 @@ use std::path::Path;
 
 use rusqlite::Connection;
 use rusqlite::backup::{Backup, StepResult};
+use rusqlite::limits::Limit;
 
 use super::codes::from_rusqlite;
 use super::meta::state;
@@ -73,7 +74,7 @@ impl SqliteStore {
         self.ensure_room_for_vacuum()?;
         let packed = connection::open_nameless(self.disk.as_ref(), &self.path)?;
         let db = Db::of(&packed);
-        attach(db, self.db, self.db, &self.path)?;
+        attach(db, self.db, &self.path, &[])?;
         let data_version = || db.query_i64("PRAGMA old.data_version", &[]);
         let before = data_version()?;
         copy_everything(db)?;
@@ -91,18 +92,32 @@ impl SqliteStore {
     /// A nameless copy with the page size of `layout`.
     pub(super) fn repack_like(&self, layout: Db) -> Result<Connection> {
         let packed = connection::open_nameless(self.disk.as_ref(), &self.path)?;
-        attach(Db::of(&packed), self.db, layout, &self.path)?;
-        copy_everything(Db::of(&packed))?;
+        let page_size = layout.query_i64("PRAGMA main.page_size", &[])?.unwrap_or(0);
+        repack_into(&packed, self.db, &self.path, &[("page_size", page_size)])?;
         Ok(packed)
     }
 }
 
-/// Gives the new database the header of the `original` with the page size of `layout`, and attaches the original as `old`.
-fn attach(db: Db, original: Db, layout: Db, path: &Path) -> Result<()> {
+/// Copies the `original` at `path` into an empty database. `changes` are PRAGMAs of the header that get other values.
+pub(super) fn repack_into(
+    packed: &Connection,
+    original: Db,
+    path: &Path,
+    changes: &[(&str, i64)],
+) -> Result<()> {
+    packed.set_limit(Limit::SQLITE_LIMIT_ATTACHED, 1).map_err(from_rusqlite)?;
+    attach(Db::of(packed), original, path, changes)?;
+    copy_everything(Db::of(packed))
+}
+
+/// Gives the new database the header of the `original` with these `changes`, and attaches the original as `old`.
+fn attach(db: Db, original: Db, path: &Path, changes: &[(&str, i64)]) -> Result<()> {
     connection::set_encoding(db, connection::encoding(original)?)?;
     for name in ["page_size", "auto_vacuum", "user_version", "application_id"] {
-        let from = if name == "page_size" { layout } else { original };
-        let value = from.query_i64(&format!("PRAGMA main.{name}"), &[])?.unwrap_or(0);
+        let value = match changes.iter().find(|(changed, _)| *changed == name) {
+            Some((_, value)) => *value,
+            None => original.query_i64(&format!("PRAGMA main.{name}"), &[])?.unwrap_or(0),
+        };
         db.execute_batch(&format!("PRAGMA main.{name} = {value}"))?;
     }
     // A writable schema lets `sqlite_stat1` be created.

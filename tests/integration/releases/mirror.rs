@@ -14,8 +14,9 @@ use super::{
     pass_for_the_original, release_0_2_0, save, upgrade_node, version,
 };
 use crate::support::ports::Ports;
-use crate::support::process::Node;
+use crate::support::process::{Node, execute};
 use crate::support::program::previous_version;
+use crate::support::wait_until;
 
 #[test]
 fn directories_of_a_mirror_open_and_go_on() {
@@ -58,13 +59,20 @@ fn opens_and_goes_on(fixture: &Path) {
         sample::wait_for(node, "main", &[FIRST, SECOND]);
     }
 
+    wait_until("the copies are converted", || {
+        let sql = "SELECT reason FROM syncline_mirror_schema WHERE type = 'form'";
+        execute(nodes[1].listen, sql, &[]).is_ok_and(|it| it.to_string().contains("originals"))
+    });
+    // One commit adds the notes about the source, and one converts the copy.
+    let upgrade_commits = if fixture.ends_with("v0.3.0/mirror") { 2 } else { 0 };
+
     run_application(dir.path(), LATER);
     let stored_version = expected(fixture)["version"].as_u64().unwrap();
     for node in &nodes {
         sample::wait_for(node, "main", &[FIRST, SECOND, LATER]);
         assert_verified(node);
         // A mirror that had loaded the file again would have the same rows, but another history.
-        assert_eq!(version(node), stored_version + 1);
+        assert_eq!(version(node), stored_version + upgrade_commits + 1);
         assert_never_copied(node);
     }
 }

@@ -12,7 +12,7 @@ use super::plan::value_if_added;
 use crate::change::{Column, TableShape, Value, ValueRef};
 use crate::error::Result;
 use crate::store::sqlite::raw::Db;
-use crate::store::sqlite::schema::catalogue::declared_default;
+use crate::store::sqlite::schema::catalogue::declared_defaults;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Alteration {
@@ -66,7 +66,7 @@ pub(super) fn between(old: Definition<'_>, new: Definition<'_>) -> Result<Option
         return Ok(None);
     }
     for (added, form) in new_forms.iter().enumerate().skip(old_forms.len()) {
-        let value = value_if_added(new.db, new.shape, added)?;
+        let value = value_if_added(new.shape, added, &form.default)?;
         let has_value = value.is_some_and(|value| value != Value::Null || !form.nameless.notnull);
         if !has_value || form.nameless.pk > 0 || !form.keys.is_empty() {
             return Ok(None);
@@ -81,10 +81,12 @@ pub(super) fn between(old: Definition<'_>, new: Definition<'_>) -> Result<Option
 impl Definition<'_> {
     fn forms(self) -> Result<Vec<ColumnForm>> {
         let mut forms = Vec::new();
-        for (index, column) in self.shape.columns.iter().enumerate() {
+        for (column, default) in
+            self.shape.columns.iter().zip(declared_defaults(self.db, self.shape)?)
+        {
             forms.push(ColumnForm {
                 nameless: Column { name: String::new(), ..column.clone() },
-                default: declared_default(self.db, self.shape, index)?,
+                default,
                 collation: self.collation(column)?,
                 keys: Vec::new(),
             });

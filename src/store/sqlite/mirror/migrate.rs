@@ -6,12 +6,13 @@
 //!
 //! Indexes come after the rows, because a new UNIQUE index need not hold for the old ones.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{HashMap, HashSet, VecDeque};
 
 use super::alteration::{self, Alteration, Definition};
+use super::notes::{IS_OMISSION, NoteKind};
 use super::plan::Plan;
 use crate::change::layout::{MIRROR_SCHEMA_TABLE, is_system_table};
-use crate::change::{Object, SchemaStep, ValueRef};
+use crate::change::{Object, ObjectKind, SchemaStep, ValueRef};
 use crate::error::{Kind, Result};
 use crate::store::sqlite::capture::CaptureMode;
 use crate::store::sqlite::schema::{self, has_rows};
@@ -37,11 +38,37 @@ impl SqliteStore {
             }
         }
         self.drop_where(is_outdated)?;
+        let misplaced = self.misplaced_triggers(plan);
+        self.drop_where(|object| misplaced.contains(object))?;
         for table in self.missing_objects(plan).into_iter().filter(has_rows) {
             self.mirror_step(&SchemaStep::Create(table))?;
         }
         self.record_omissions(plan)?;
+        self.set_notes(NoteKind::Form, &[plan.form.note()])?;
+        for (kind, notes) in plan.notes() {
+            self.set_notes(kind, notes)?;
+        }
         Ok(renames)
+    }
+
+    /// The order of a table's triggers decides in which order they fire, and a new trigger comes last. So only those can
+    /// stay that are the first of their table in the plan, too.
+    fn misplaced_triggers(&self, plan: &Plan) -> HashSet<Object> {
+        let is_trigger = |object: &&Object| object.kind == ObjectKind::Trigger;
+        let mut wanted: HashMap<String, VecDeque<&Object>> = HashMap::new();
+        for trigger in plan.objects().filter(is_trigger) {
+            wanted.entry(trigger.table.to_ascii_lowercase()).or_default().push_back(trigger);
+        }
+        let mut misplaced = HashSet::new();
+        for trigger in self.objects().filter(is_trigger) {
+            let rest = wanted.entry(trigger.table.to_ascii_lowercase()).or_default();
+            if rest.front() == Some(&trigger) {
+                rest.pop_front();
+            } else {
+                misplaced.insert(trigger.clone());
+            }
+        }
+        misplaced
     }
 
     pub(crate) fn missing_objects(&self, plan: &Plan) -> Vec<Object> {
@@ -115,7 +142,7 @@ impl SqliteStore {
     }
 
     fn record_omissions(&mut self, plan: &Plan) -> Result<()> {
-        let sql = format!("SELECT type, name FROM main.{MIRROR_SCHEMA_TABLE}");
+        let sql = format!("SELECT type, name FROM main.{MIRROR_SCHEMA_TABLE} WHERE {IS_OMISSION}");
         let mut outdated = self
             .db
             .query_all(&sql, &[], |row| Ok([row.text(0)?, row.text(1)?].map(str::to_owned)))?;

@@ -5,13 +5,19 @@
 //! | [`plan`] | the schema that copies get for the source's, and what it leaves out |
 //! | [`migrate`], [`alteration`] | the steps from the copy's schema to that one |
 //! | [`rows`] | puts and deletes rows by key |
+//! | [`notes`], [`catalogue`] | what the copies record about the source besides rows and schema |
+//! | [`original`], [`ending`] | makes a copy the application's file again, or an ordinary database |
 //! | [`unit`](mod@unit) | the transaction around it all: a commit, or a fill |
 //!
 //! The connection is in follow mode, so triggers, foreign keys and CHECKs are off. The ordinary capture supplies
 //! before-images, digest and chain.
 
 mod alteration;
+pub(super) mod catalogue;
+mod ending;
 pub(super) mod migrate;
+pub(super) mod notes;
+pub(super) mod original;
 pub(super) mod plan;
 pub(super) mod rows;
 mod unit;

@@ -5,6 +5,7 @@
 //! | in the source | in the copies |
 //! | --- | --- |
 //! | a virtual table of an unknown module | its entry, inert; its shadow tables are ordinary tables |
+//! | a STORED generated column | a plain column, because another SQLite may compute other values |
 //! | an index with an unknown function or collation | left out |
 //! | a table with one | a plain table of the same stored columns and key, without indexes |
 //!
@@ -14,18 +15,21 @@ use std::collections::{HashMap, HashSet};
 
 use rusqlite::{Connection, ffi};
 
+use super::catalogue::{SourceSchema, read_schema};
+use super::notes::{MirrorForm, Note, NoteKind};
 use crate::change::layout::{MIRROR_SCHEMA_TABLE, ROWIDS_COLUMNS, ROWIDS_TABLE, is_system_table};
 use crate::change::{Column, KeyKind, Object, ObjectKind, SchemaStep, TableShape, Value, quoted};
 use crate::codes;
 use crate::error::{Error, Result};
+use crate::sqlite_format::sql::without_stored_clauses;
 use crate::store::sqlite::client::authorizer::Authorizer;
 use crate::store::sqlite::client::text::has_prefix;
 use crate::store::sqlite::connection::in_memory;
 use crate::store::sqlite::raw::Db;
-use crate::store::sqlite::schema::catalogue::{added_column_value, declared_default};
+use crate::store::sqlite::schema::catalogue::added_column_value;
 use crate::store::sqlite::schema::{self, Schema, SchemaEntry, apply_schema, has_rows, keys};
 
-const EXCLUDED: &str = "excluded";
+pub(crate) const EXCLUDED: &str = "excluded";
 
 /// Begins the reason for a table that the copies have in a plainer form.
 pub(crate) const PLAIN_TABLE: &str = "a plain table of its stored columns and key";
@@ -54,18 +58,24 @@ pub(crate) struct Plan {
     pub schema: Schema,
     /// The whole schema of the source.
     pub source: Vec<SchemaEntry>,
-    /// The source's tables whose rows are mirrored.
+    /// The source's tables whose rows are mirrored. A STORED column is plain in the shape if it is plain in the copies.
     pub tables: Vec<(SchemaEntry, TableShape)>,
     pub omissions: Vec<Omission>,
+    pub form: MirrorForm,
+    generated: Vec<Note>,
+    bytes: Vec<Note>,
+    order: Vec<Note>,
 }
 
 impl Plan {
-    pub fn of(source: Db, exclude: &[String], unfit: &Unfit) -> Result<Plan> {
-        let mut plan = Plan::empty()?;
-        let mut entries = schema::entries(source)?;
+    pub fn of(source: Db, exclude: &[String], unfit: &Unfit, form: MirrorForm) -> Result<Plan> {
+        assert_ne!(form, MirrorForm::Ended, "a source is mirrored");
+        let SourceSchema { mut entries, bytes, order } = read_schema(source)?;
+        let mut plan = Plan { bytes, order: vec![order], ..Plan::empty(form)? };
         // Each object comes after the table or view that it belongs to.
         entries.sort_by_key(|entry| (entry.object.kind, entry.is_virtual()));
-        let excluded = excluded_tables(source, exclude)?;
+        let shadows = shadow_tables(source)?;
+        let excluded = excluded_tables(&shadows, exclude);
         let mut inexact_tables = HashSet::new();
 
         for entry in &entries {
@@ -79,6 +89,11 @@ impl Plan {
                 plan.add_table(source, entry, unfit)?
             } else if object.kind == ObjectKind::Index && inexact_tables.contains(&table) {
                 Some("left out: its table is not mirrored exactly".to_owned())
+            } else if object.kind == ObjectKind::Trigger
+                && form == MirrorForm::Computed
+                && shadows.contains(&table)
+            {
+                Some("left out until all nodes are upgraded: it is on a shadow table".to_owned())
             } else {
                 plan.create_if_fit(object, unfit).err().map(|why| format!("left out: {why}"))
             };
@@ -93,7 +108,7 @@ impl Plan {
         Ok(plan)
     }
 
-    fn empty() -> Result<Plan> {
+    fn empty(form: MirrorForm) -> Result<Plan> {
         let mut connection = in_memory()?;
         let db = Db::of(&connection);
         db.configure(ffi::SQLITE_DBCONFIG_TRUSTED_SCHEMA, false)?;
@@ -111,12 +126,25 @@ impl Plan {
             source: Vec::new(),
             tables: Vec::new(),
             omissions: Vec::new(),
+            form,
+            generated: Vec::new(),
+            bytes: Vec::new(),
+            order: Vec::new(),
         })
     }
 
     /// The copies' objects, in an order in which they can be created.
     pub fn objects(&self) -> impl Iterator<Item = &Object> {
         self.schema.entries.iter().map(|entry| &entry.object)
+    }
+
+    /// The notes that change only with the schema.
+    pub(super) fn notes(&self) -> [(NoteKind, &[Note]); 3] {
+        [
+            (NoteKind::Generated, &self.generated),
+            (NoteKind::Bytes, &self.bytes),
+            (NoteKind::Order, &self.order),
+        ]
     }
 
     pub fn excludes(&self, table: &str) -> bool {
@@ -131,7 +159,7 @@ impl Plan {
         unfit: &Unfit,
     ) -> Result<Option<String>> {
         let object = &entry.object;
-        let shape = match schema::shape(source, object, true) {
+        let mut shape = match schema::shape(source, object, true) {
             Err(error) if error.code() == codes::ROWID_SHADOWED => {
                 return Ok(Some(format!("left out: {}", error.message())));
             }
@@ -142,13 +170,30 @@ impl Plan {
             obstacle = keys::check_repeated(source, &shape.name).err().map(message_of);
         }
         if obstacle.is_none() {
-            obstacle = self.create_if_fit(object, unfit).err();
+            obstacle = unfit
+                .get(object)
+                .cloned()
+                .or_else(|| self.create_table(object, &mut shape).err().map(message_of));
         }
         if obstacle.is_some() {
             self.create(&Object { sql: plain_sql(&shape), ..object.clone() })?;
         }
         self.tables.push((entry.clone(), shape));
         Ok(obstacle.map(|why| format!("{PLAIN_TABLE}: {why}")))
+    }
+
+    /// If the table is created with plain columns for its STORED ones, `shape` gets those too.
+    fn create_table(&mut self, table: &Object, shape: &mut TableShape) -> Result<()> {
+        let sql = without_stored_clauses(&table.sql);
+        if self.form == MirrorForm::Computed || sql == table.sql {
+            return self.create(table);
+        }
+        self.create(&Object { sql, ..table.clone() })?;
+        for column in shape.columns.iter_mut().filter(|column| !column.is_virtual()) {
+            column.hidden = 0;
+        }
+        self.generated.push(Note::of_table(&table.name, &table.sql));
+        Ok(())
     }
 
     fn create_if_fit(&self, object: &Object, unfit: &Unfit) -> Result<(), String> {
@@ -167,22 +212,18 @@ fn message_of(error: Error) -> String {
     error.message().to_owned()
 }
 
+/// In lower case.
+fn shadow_tables(source: Db) -> Result<Vec<String>> {
+    let sql = "SELECT lower(name) FROM pragma_table_list WHERE type = 'shadow'";
+    source.query_all(sql, &[], |row| Ok(row.text(0)?.to_owned()))
+}
+
 /// The names in lower case, with those of the shadow tables of the virtual tables among them.
-fn excluded_tables(source: Db, exclude: &[String]) -> Result<HashSet<String>> {
+fn excluded_tables(shadows: &[String], exclude: &[String]) -> HashSet<String> {
     let named: HashSet<String> = exclude.iter().map(|name| name.to_ascii_lowercase()).collect();
-    let mut excluded = named.clone();
-    source.query(
-        "SELECT lower(name) FROM pragma_table_list WHERE type = 'shadow'",
-        &[],
-        |row| {
-            let shadow = row.text(0)?;
-            if shadow.rsplit_once('_').is_some_and(|(owner, _)| named.contains(owner)) {
-                excluded.insert(shadow.to_owned());
-            }
-            Ok(())
-        },
-    )?;
-    Ok(excluded)
+    let is_owned =
+        |shadow: &&String| shadow.rsplit_once('_').is_some_and(|(owner, _)| named.contains(owner));
+    shadows.iter().filter(is_owned).chain(&named).cloned().collect()
 }
 
 /// The declared type that gives a column the same affinity in a table that is not STRICT.
@@ -221,14 +262,17 @@ fn plain_sql(shape: &TableShape) -> String {
 }
 
 /// What a record that ends before this column has there. None if SQLite adds such a column only to an empty table.
-pub(crate) fn value_if_added(db: Db, shape: &TableShape, column: usize) -> Result<Option<Value>> {
-    let default = declared_default(db, shape, column)?;
+pub(crate) fn value_if_added(
+    shape: &TableShape,
+    column: usize,
+    default: &str,
+) -> Result<Option<Value>> {
     if default.is_empty() {
         return Ok(Some(Value::Null));
     }
     // SQLite reports an expression without its parentheses, and a bare word must have none.
     let decltype = plain_type(shape, &shape.columns[column]);
-    match added_column_value(&decltype, &default)? {
+    match added_column_value(&decltype, default)? {
         Some(value) => Ok(Some(value)),
         None => added_column_value(&decltype, &format!("({default}\n)")),
     }

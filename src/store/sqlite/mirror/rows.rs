@@ -6,13 +6,15 @@ use crate::change::{Value, ValueRef, quoted};
 use crate::error::Result;
 use crate::store::sqlite::apply::appliers::TableStatements;
 use crate::store::sqlite::apply::lookup::{KeyLookup, values};
-use crate::store::sqlite::schema::keys::key_names;
+use crate::store::sqlite::schema::keys::{all_of, key_names};
 use crate::store::sqlite::{Db, SqliteStore};
 
 /// What has become of a row that was put.
 pub(crate) struct Put {
     /// The copy had a row with its key.
     pub was_there: bool,
+    /// That row had other values.
+    pub is_update: bool,
     /// Another row still has one of its UNIQUE values. The copy now lacks the row, and the caller inserts it later.
     pub is_deferred: bool,
 }
@@ -68,7 +70,8 @@ impl SqliteStore {
         }
         self.check_hook()?;
         self.capture.read_back_uncertain(self.db)?;
-        Ok(Put { was_there: !matches!(found, Found::Nothing), is_deferred })
+        let is_update = matches!(found, Found::OtherValues);
+        Ok(Put { was_there: !matches!(found, Found::Nothing), is_update, is_deferred })
     }
 
     pub(crate) fn insert_mirrored(&mut self, table: &str, row: &[ValueRef<'_>]) -> Result<()> {
@@ -106,11 +109,8 @@ impl SqliteStore {
             return Ok(0);
         }
         let conditions: Vec<String> = key.iter().map(|column| format!("{column} IS ?")).collect();
-        let find = format!(
-            "SELECT 1 FROM main.{} WHERE {} LIMIT 1",
-            quoted(table),
-            conditions.join(" AND ")
-        );
+        let find =
+            format!("SELECT 1 FROM main.{} WHERE {} LIMIT 1", quoted(table), all_of(&conditions));
         let mut find = self.db.prepare(&find)?;
         let mut missing = 0;
         let old_keys = format!("SELECT {} FROM main.{}", key.join(", "), quoted(old_table));

@@ -66,7 +66,7 @@ impl Catalogue {
 
     /// The value of an added column in existing rows. NULL for a default that SQLite allows only on an empty table.
     pub fn default_of(&self, shape: &TableShape, column: usize) -> Result<Value> {
-        let default = declared_default(self.db, shape, column)?;
+        let default = declared_defaults(self.db, shape)?.swap_remove(column);
         if default.is_empty() {
             return Ok(Value::Null);
         }
@@ -76,10 +76,10 @@ impl Catalogue {
     }
 }
 
-/// The text of a column's default; empty if it has none.
-pub(crate) fn declared_default(db: Db, shape: &TableShape, column: usize) -> Result<String> {
-    let sql = "SELECT dflt_value FROM pragma_table_xinfo(?1, 'main') WHERE cid = ?2";
-    db.query_text(sql, &[ValueRef::Text(&shape.name), ValueRef::Integer(column as i64)])
+/// The text of each column's default; empty if it has none.
+pub(crate) fn declared_defaults(db: Db, shape: &TableShape) -> Result<Vec<String>> {
+    let sql = "SELECT dflt_value FROM pragma_table_xinfo(?1, 'main')";
+    db.query_all(sql, &[ValueRef::Text(&shape.name)], |row| Ok(row.lossy_text(0).into_owned()))
 }
 
 /// What an existing row gets when such a column is added. None if SQLite refuses to add it.

@@ -285,7 +285,7 @@ pub(crate) fn shape(db: Db, table: &Object, replicates_rowids: bool) -> Result<T
     let columns = db.query_all(sql, &[name], |row| {
         Ok(Column {
             name: row.text(0)?.to_owned(),
-            decltype: row.text(1)?.to_owned(),
+            decltype: row.lossy_text(1).into_owned(),
             notnull: row.i64(2) != 0,
             pk: row.i64(3) as u32,
             hidden: row.i64(4) as u32,

@@ -12,6 +12,7 @@ use crate::sqlite_format::{Field, TreeKind, damaged, split};
 use crate::store::Encoding;
 use crate::store::sqlite::mirror::plan::{plain_type, value_if_added};
 use crate::store::sqlite::raw::Db;
+use crate::store::sqlite::schema::catalogue::declared_defaults;
 use crate::store::sqlite::schema::keys::key_indexes;
 
 struct DecodedColumn {
@@ -20,6 +21,8 @@ struct DecodedColumn {
     affinity: Affinity,
     /// Its value in a record that was written before the column was added.
     default: Value,
+    /// Replaces `default` if that is a text that is not UTF-8.
+    invalid_default: Option<Vec<u8>>,
 }
 
 pub(super) struct RowDecoder {
@@ -65,21 +68,33 @@ impl RowDecoder {
             (0..shape.columns.len()).filter(|index| !shape.columns[*index].is_virtual()).collect()
         };
 
-        let rowid =
-            || DecodedColumn { field: None, affinity: Affinity::Integer, default: Value::Null };
+        let rowid = || DecodedColumn {
+            field: None,
+            affinity: Affinity::Integer,
+            default: Value::Null,
+            invalid_default: None,
+        };
         let mut columns = Vec::new();
         if shape.keyed_by_rowid() {
             columns.push(rowid());
         }
+        let defaults = declared_defaults(source, shape)?;
         for (index, column) in shape.stored_columns() {
             if shape.key == KeyKind::Alias(index) {
                 columns.push(rowid());
                 continue;
             }
+            let default = value_if_added(shape, index, &defaults[index])?.unwrap_or(Value::Null);
+            let is_text = matches!(default, Value::Text(_));
             columns.push(DecodedColumn {
                 field: Some(in_record.iter().position(|it| *it == index).ok_or_else(damaged)?),
                 affinity: Affinity::of(&plain_type(shape, column)),
-                default: value_if_added(source, shape, index)?.unwrap_or(Value::Null),
+                default,
+                invalid_default: if is_text {
+                    invalid_default(source, shape, index)?
+                } else {
+                    None
+                },
             });
         }
         Ok(RowDecoder {
@@ -110,7 +125,10 @@ impl RowDecoder {
                 Some(None) if crate::planted("mirror-no-default") => {
                     Mirrored::Exact(ValueRef::Null)
                 }
-                Some(None) => Mirrored::Exact(column.default.as_ref()),
+                Some(None) => match &column.invalid_default {
+                    Some(bytes) => self.text(bytes),
+                    None => Mirrored::Exact(column.default.as_ref()),
+                },
                 Some(Some(field)) => match field.text(record) {
                     Some(bytes) => self.text(bytes),
                     None => self.other_value(
@@ -149,6 +167,20 @@ impl RowDecoder {
             _ => Mirrored::Exact(value),
         }
     }
+}
+
+/// The bytes of a column's default, if that is a quoted string that is not UTF-8.
+fn invalid_default(source: Db, shape: &TableShape, column: usize) -> Result<Option<Vec<u8>>> {
+    let sql = "SELECT dflt_value FROM pragma_table_xinfo(?1, 'main') WHERE cid = ?2";
+    let args = [ValueRef::Text(&shape.name), ValueRef::Integer(column as i64)];
+    Ok(source.query_row(sql, &args, |row| Ok(row.invalid_text(0).and_then(unquoted)))?.flatten())
+}
+
+fn unquoted(literal: &[u8]) -> Option<Vec<u8>> {
+    let [quote @ (b'\'' | b'"'), inside @ .., last] = literal else { return None };
+    // A doubled quote leaves an empty piece between its two halves.
+    let pieces: Vec<&[u8]> = inside.split(|byte| byte == quote).step_by(2).collect();
+    (last == quote).then(|| pieces.join(quote))
 }
 
 fn from_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {

@@ -13,6 +13,7 @@ use super::decoder::{RowDecoder, encoded};
 use super::failure::RoundError;
 use super::page_map::{Aside, PageMap, TreeId};
 use super::page_set::PageSet;
+use super::recorder::Recorder;
 use super::snapshot::SourceConnection;
 use super::walk::{Tree, Trees, Walk};
 use crate::change::layout::is_system_table;
@@ -54,6 +55,7 @@ pub(super) struct Baseline {
     pub header: FileHeader,
     pub plan: Plan,
     pub trees: Trees,
+    pub recorder: Recorder,
     map: PageMap,
     last_tree: TreeId,
     dropped_roots: PageSet,
@@ -71,6 +73,7 @@ impl Baseline {
             header,
             plan,
             trees: Trees::new(),
+            recorder: Recorder::default(),
             map: PageMap::new()?,
             last_tree: 0,
             dropped_roots: PageSet::default(),
@@ -99,10 +102,12 @@ impl Baseline {
     /// A table with another definition is another tree, because its records may mean something else.
     fn match_trees(&mut self, source: Db) -> Result<()> {
         let mut roots = HashMap::new();
-        for (entry, _) in &self.plan.tables {
+        let mut shapes = HashMap::new();
+        for (entry, shape) in &self.plan.tables {
+            shapes.insert(entry.object.clone(), shape.clone());
             roots.insert(entry.object.clone(), u32::try_from(entry.root).map_err(|_| damaged())?);
         }
-        self.forget_trees(|tree| !roots.contains_key(&tree.definition));
+        self.forget_trees(|tree| shapes.get(&tree.definition) != Some(&tree.decoder.shape));
         for tree in self.trees.values_mut() {
             let root = roots.remove(&tree.definition).expect("the others are forgotten");
             #[cfg(feature = "planted")]
@@ -115,7 +120,14 @@ impl Baseline {
             self.last_tree += 1;
             self.trees.insert(
                 self.last_tree,
-                Tree { definition, decoder, root, mapped_root: None, inexact_rows: 0 },
+                Tree {
+                    definition,
+                    decoder,
+                    root,
+                    mapped_root: None,
+                    inexact_rows: 0,
+                    large_updates: Default::default(),
+                },
             );
         }
         Ok(())
@@ -133,6 +145,9 @@ impl Baseline {
             self.match_trees(snapshot.db)?;
             self.renames = copy.migrate_tables(&self.plan).map_err(RoundError::of_copy)?;
         }
+
+        let known_pages = written.as_ref().filter(|_| !self.is_plan_new);
+        self.recorder.record_statistics(snapshot.db, &self.plan, known_pages, copy)?;
 
         let dropped_roots = std::mem::take(&mut self.dropped_roots);
         let mut walk =
@@ -153,6 +168,7 @@ impl Baseline {
                 .map_err(|error| RoundError::of_object(ObjectKind::Table, table, error))
         })?;
 
+        self.recorder.record_values(&self.trees, copy).map_err(RoundError::of_copy)?;
         let mut sequences = snapshot.sequences()?;
         sequences.entries.retain(|(table, _)| !self.plan.excludes(table));
         copy.mirror_sequences(&sequences).map_err(RoundError::of_copy)
@@ -165,6 +181,7 @@ impl Baseline {
                 let created = copy.mirror_step(&SchemaStep::Create(object.clone()));
                 created.map_err(|error| RoundError::of_object(object.kind, &object.name, error))?;
             }
+            copy.migrate_index_findings().map_err(RoundError::of_copy)?;
         }
         let settings = [self.header.user_version, self.header.application_id];
         if self.settings.replace(settings) != Some(settings) {
@@ -208,15 +225,20 @@ fn put_rows(walk: &mut Walk<'_>, id: TreeId, copy: &mut SqliteStore) -> Result<(
     let rows_before = copy.row_count(&table);
     let refused = |error| RoundError::of_object(ObjectKind::Table, &table, error);
     let mut rows_met = 0;
+    let mut large_updates = walk.trees[&id].large_updates;
     let walked = walk.walk(id, &mut |row| {
         if rows_before == 0 {
             return copy.insert_mirrored(&table, row).map(|()| false).map_err(refused);
         }
         let put = copy.put_mirrored(&table, row).map_err(refused)?;
         rows_met += u64::from(put.was_there);
+        if put.is_update {
+            large_updates.count(row);
+        }
         Ok(put.is_deferred)
     });
     walked.map_err(|error| error.in_table(&table))?;
+    walk.trees.get_mut(&id).expect("it was walked").large_updates = large_updates;
 
     // Without a map, the former keys are those of the copy. They matter only if the walk has not met them all.
     if !was_mapped && rows_met < rows_before {

@@ -10,17 +10,24 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use super::checks::SourceStamp;
+use super::evidence::Evidence;
 use super::failure::{RoundError, damaged_source, explain};
 use super::file::{Closed, Condition, SourceFile};
+use super::index::SourceIndex;
+use super::index_checks::IndexChecks;
+use super::large_values::LargeUpdates;
 use super::openers::Openers;
+use super::page_set::PageSet;
 use super::recount::{self, Mismatch};
 use super::round::{Baseline, RoundOptions, RowLoss, encoding_of};
-use super::snapshot::{Progress, interrupted};
+use super::schema_pages::SchemaPages;
+use super::snapshot::{Progress, SourceConnection, interrupted};
 use super::wal::WalTail;
 use crate::change::{DatabaseDigest, ObjectKind};
 use crate::codes;
 use crate::error::{Error, Result};
-use crate::sqlite_format::FileHeader;
+use crate::sqlite_format::{FileCounters, FileHeader};
+use crate::store::sqlite::mirror::notes::MirrorForm;
 use crate::store::sqlite::mirror::plan::{Plan, Unfit};
 use crate::store::sqlite::{Db, SqliteStore};
 use crate::store::{Encoding, Source};
@@ -59,10 +66,16 @@ pub(crate) struct RoundReport {
     /// Every commit of the source before this moment is in the snapshot.
     pub began: Instant,
     pub held_snapshot: Duration,
+    /// Set if the file was opened since the last confirmed round.
+    pub evidence: Option<Evidence>,
     baseline: Box<Baseline>,
 }
 
 impl RoundReport {
+    pub fn counters(&self) -> FileCounters {
+        self.baseline.header.counters
+    }
+
     pub fn loss(
         &self,
         before: &DatabaseDigest,
@@ -86,7 +99,13 @@ pub(crate) struct SourceWatch {
     baseline: Option<Box<Baseline>>,
     /// Set while the file may have changed in ways that no WAL has shown.
     doubt: Option<ScanCause>,
+    evidence: Option<Evidence>,
     unfit: Unfit,
+    /// As of the baseline's plan.
+    schema_pages: SchemaPages,
+    indexes: IndexChecks,
+    /// The form that the next round gives the copy.
+    pub form: MirrorForm,
     encoding: Encoding,
 }
 
@@ -107,18 +126,22 @@ impl SourceWatch {
             closed: Closed::Unknown,
             baseline: None,
             doubt: Some(ScanCause::Start),
+            evidence: None,
             unfit: Unfit::new(),
+            schema_pages: SchemaPages::default(),
+            indexes: IndexChecks::default(),
+            form: MirrorForm::Originals,
             encoding: Encoding::Utf8,
         }
     }
 
-    pub fn is_open(&self) -> bool {
-        self.file.is_some()
+    /// The copy's form, unless the next round may find another file than the one that the copy equals.
+    pub fn settled_form(&self) -> Option<MirrorForm> {
+        self.baseline.as_ref().filter(|_| self.doubt.is_none()).map(|it| it.plan.form)
     }
 
-    /// Whether the next round may find another file than the last one did.
-    pub fn is_in_doubt(&self) -> bool {
-        self.doubt.is_some()
+    pub fn is_open(&self) -> bool {
+        self.file.is_some()
     }
 
     /// The source's, as of the last round that was tried.
@@ -138,7 +161,7 @@ impl SourceWatch {
         if self.file.as_mut().is_some_and(|file| file.inspect() != Condition::Intact) {
             self.close();
         }
-        let is_unsettled = self.baseline.is_none() || self.doubt.is_some();
+        let is_unsettled = self.settled_form() != Some(self.form) || self.indexes.needs_round();
         let Some(file) = &self.file else { return is_unsettled || !self.is_as_closed() };
         let has_commits = file.tail().poll();
         is_unsettled || has_commits
@@ -160,7 +183,9 @@ impl SourceWatch {
             _ => None,
         };
         let opened = SourceFile::open(&self.path, former_wal, self.progress.clone());
-        let file = self.file.insert(opened.map_err(|error| explain(&self.path, error))?);
+        let (file, evidence) = opened.map_err(|error| explain(&self.path, error))?;
+        self.evidence = Some(evidence.including(self.evidence.take()));
+        let file = self.file.insert(file);
         if was_used {
             file.used_at = Some(Instant::now());
         }
@@ -255,36 +280,53 @@ impl SourceWatch {
             doubt => doubt,
         };
 
-        let mut baseline = self.baseline_for(file, header, former)?;
-        let copied =
-            baseline.copy_rows(&mut file.connection, written.filter(|_| scan.is_none()), copy);
+        let written = written.filter(|_| scan.is_none());
+        if written.as_ref().is_none_or(|pages| !pages.is_empty()) {
+            self.indexes.note_changed_source();
+        }
+
+        let mut baseline =
+            self.baseline_for(&mut file.connection, header, written.as_ref(), former)?;
+        let copied = baseline.copy_rows(&mut file.connection, written, copy);
         copied.map_err(|error| self.learn_from(error, &baseline, has_map))?;
+        baseline.recorder.record_file(&self.path, &header, copy).map_err(RoundError::of_copy)?;
+        self.indexes.run_due(&mut file.connection, copy)?;
         self.end_snapshot(file, &baseline, copy, options)?;
         let held_snapshot = began.elapsed();
         baseline.complete(copy).map_err(|error| self.learn_from(error, &baseline, has_map))?;
-        Ok(RoundReport { scan, began, held_snapshot, baseline })
+        self.indexes.store(copy).map_err(RoundError::of_copy)?;
+        Ok(RoundReport { scan, began, held_snapshot, evidence: self.evidence.clone(), baseline })
     }
 
     fn baseline_for(
-        &self,
-        file: &mut SourceFile,
+        &mut self,
+        snapshot: &mut SourceConnection,
         header: FileHeader,
+        written: Option<&PageSet>,
         former: Option<Box<Baseline>>,
     ) -> Result<Box<Baseline>> {
-        let mut read_plan = || {
-            file.connection.select_sequences = Default::default();
-            Plan::of(file.connection.db, &self.exclude, &self.unfit)
-                .inspect(|plan| self.warn_of_unknown_excludes(plan))
-        };
         let Some(mut baseline) = former else {
-            return Baseline::new(header, read_plan()?).map(Box::new);
+            return Baseline::new(header, self.read_plan(snapshot, &header)?).map(Box::new);
         };
         // Another file can have the same cookie.
-        if baseline.header.cookie != header.cookie || self.doubt.is_some() {
-            baseline.set_plan(read_plan()?);
+        if baseline.plan.form != self.form
+            || baseline.header.cookie != header.cookie
+            || self.doubt.is_some()
+            || self.schema_pages.have_changed(snapshot, written)?
+        {
+            baseline.set_plan(self.read_plan(snapshot, &header)?);
         }
         baseline.header = header;
         Ok(baseline)
+    }
+
+    fn read_plan(&mut self, snapshot: &mut SourceConnection, header: &FileHeader) -> Result<Plan> {
+        snapshot.forget_schema()?;
+        let plan = Plan::of(snapshot.db, &self.exclude, &self.unfit, self.form)?;
+        self.warn_of_unknown_excludes(&plan);
+        self.schema_pages = SchemaPages::read(snapshot, header)?;
+        self.indexes.set_indexes(SourceIndex::list(snapshot.db, header.usable, &plan)?);
+        Ok(plan)
     }
 
     /// An unknown name is not an error, because the application may create the table later.
@@ -320,7 +362,8 @@ impl SourceWatch {
                 copy.present_digest(&tree.definition.name).expect("the copy has the table");
             tables.push((tree.decoder.clone(), digest));
         }
-        file.recount = Some(recount::start(file.take_snapshot()?, tables)?);
+        file.recount =
+            Some(recount::start(file.take_snapshot()?, tables, self.indexes.for_recount())?);
         Ok(())
     }
 
@@ -344,7 +387,14 @@ impl SourceWatch {
     pub fn confirm(&mut self, round: RoundReport) {
         self.baseline = Some(round.baseline);
         self.doubt = None;
+        self.evidence = None;
         self.file.as_mut().expect("the file is open").is_wal_trusted = true;
+    }
+
+    /// Makes the next round compare the indexes that may have changed. Returns whether that round is needed.
+    pub fn demand_index_check(&mut self) -> bool {
+        self.indexes.demand();
+        self.indexes.needs_round()
     }
 
     pub fn is_recounting(&self) -> bool {
@@ -354,13 +404,14 @@ impl SourceWatch {
     /// Once the recount has ended: a line for each table that differs. The next round compares all their rows.
     pub fn finished_recount(&mut self) -> Option<Result<Vec<String>>> {
         let mut recount = self.file.as_mut()?.recount.take_if(|it| it.is_finished())?;
-        let mismatches = match recount.join().unwrap_or_else(|| Err(interrupted())) {
-            Ok(mismatches) => mismatches,
+        let (mismatches, indexes) = match recount.join().unwrap_or_else(|| Err(interrupted())) {
+            Ok(outcome) => outcome,
             Err(error) => {
                 self.baseline = None;
                 return Some(Err(explain(&self.path, error)));
             }
         };
+        self.indexes.accept_recount(indexes);
         let mut findings = Vec::new();
         for Mismatch { table, source, copy } in mismatches {
             self.doubt = Some(ScanCause::Recount);
@@ -381,14 +432,16 @@ impl SourceWatch {
         let omitted = baseline.plan.omissions.iter().filter(|it| !it.is_excluded());
         let mut inexact: Vec<_> =
             omitted.map(|it| (it.object.name.clone(), it.reason.clone())).collect();
-        for tree in baseline.trees.values().filter(|tree| tree.inexact_rows > 0) {
-            let reason = format!(
-                "rows in which text that is not UTF-8 became a blob, or a real without a fraction became an integer: {}",
-                tree.inexact_rows
-            );
-            inexact.push((tree.definition.name.clone(), reason));
-        }
+        inexact.extend(baseline.recorder.inexact_tables());
+        inexact.extend_from_slice(self.indexes.stored_findings());
         inexact
+    }
+
+    /// The tables whose large rows are stored again and again.
+    pub fn large_updates(&self) -> Vec<(String, LargeUpdates)> {
+        let trees = self.baseline.iter().flat_map(|baseline| baseline.trees.values());
+        let notable = trees.filter(|tree| tree.large_updates.is_notable());
+        notable.map(|tree| (tree.definition.name.clone(), tree.large_updates)).collect()
     }
 
     pub fn excluded_tables(&self) -> Vec<String> {

@@ -11,6 +11,7 @@ use tempfile::TempDir;
 use super::openers::Openers;
 use super::snapshot::{SourceConnection, lock_unless_in_use};
 use super::{RoundError, RoundOptions, RowLoss, ScanCause, SourceWatch};
+use crate::change::layout::is_system_table;
 use crate::change::{
     BodyReader, Change, Decoder, Epoch, Lineage, SchemaStep, Tag, Timestamp, quoted,
 };
@@ -41,7 +42,7 @@ struct Copies {
 struct Outcome {
     scan: Option<ScanCause>,
     loss: RowLoss,
-    /// The entries of the commit: `row`, `create`, `drop` or `alter`.
+    /// The entries of the commit, without notes: `row`, `create`, `drop` or `alter`.
     entries: Vec<&'static str>,
 }
 
@@ -93,7 +94,9 @@ fn entries(body: &[u8]) -> Vec<&'static str> {
     let mut entries = Vec::new();
     while let Some(change) = reader.next(&mut decoder).unwrap() {
         match change {
-            Change::Row(_) => entries.push("row"),
+            Change::Row(row) if !is_system_table(&reader.table(row.table).name) => {
+                entries.push("row")
+            }
             Change::Schema(SchemaStep::Create(_)) => entries.push("create"),
             Change::Schema(SchemaStep::Drop(_)) => entries.push("drop"),
             Change::Schema(SchemaStep::Alter { .. }) => entries.push("alter"),

@@ -162,7 +162,7 @@ impl SqliteStore {
         }
     }
 
-    pub(super) fn begin_plain_writes(&mut self) -> Result<()> {
+    pub(crate) fn begin_plain_writes(&mut self) -> Result<()> {
         if self.rows.enforced_keys.is_some() {
             return Ok(());
         }

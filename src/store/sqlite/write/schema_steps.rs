@@ -20,7 +20,7 @@ use crate::store::sqlite::text::{dropped_table, has_quoted_operand, table_with_a
 
 impl SqliteStore {
     /// Call it before a table gets a new digest from its stored rows, which would spread any damage to all copies.
-    pub(super) fn ensure_matches_digest(&self, table: &TableShape) -> Result<()> {
+    pub(crate) fn ensure_matches_digest(&self, table: &TableShape) -> Result<()> {
         if self.ledger.get(&table.name) == Some(&recount::table(self.db, table)?) {
             return Ok(());
         }

@@ -1,0 +1,86 @@
+//! Keeps the copy's notes current that can change without a schema change. A round usually runs no SQL for them.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use super::failure::RoundError;
+use super::page_set::PageSet;
+use super::walk::Trees;
+use crate::change::ValueRef;
+use crate::error::Result;
+use crate::sqlite_format::FileHeader;
+use crate::store::sqlite::mirror::catalogue::read_statistics;
+use crate::store::sqlite::mirror::notes::{AUTO_VACUUM, MODE, Note, NoteKind, PAGE_SIZE};
+use crate::store::sqlite::mirror::plan::Plan;
+use crate::store::sqlite::{Db, SqliteStore};
+
+/// Remembers what the copy has.
+#[derive(Default)]
+pub(super) struct Recorder {
+    file: Option<[u32; 3]>,
+    values: Option<Vec<Note>>,
+    /// Any change of the statistics writes one of these pages, or changes the schema.
+    statistics_pages: Vec<u32>,
+}
+
+impl Recorder {
+    /// `written` are the pages that may have changed; none means all.
+    pub fn record_statistics(
+        &mut self,
+        source: Db,
+        plan: &Plan,
+        written: Option<&PageSet>,
+        copy: &mut SqliteStore,
+    ) -> Result<(), RoundError> {
+        if written.is_some_and(|it| !self.statistics_pages.iter().any(|page| it.contains(*page))) {
+            return Ok(());
+        }
+        let notes = read_statistics(source, |table| plan.excludes(table))?;
+        self.statistics_pages.clear();
+        for note in &notes {
+            // It still describes `main`. The prefix avoids an application's table of that name.
+            let sql = "SELECT pageno FROM temp.dbstat WHERE name = ?1";
+            let name = [ValueRef::Text(&note.name)];
+            self.statistics_pages
+                .extend(source.query_all(sql, &name, |row| Ok(row.i64(0) as u32))?);
+        }
+        copy.set_notes(NoteKind::Statistics, &notes).map_err(RoundError::of_copy)
+    }
+
+    pub fn record_file(
+        &mut self,
+        path: &Path,
+        header: &FileHeader,
+        copy: &mut SqliteStore,
+    ) -> Result<()> {
+        // The end of the round reports a file that has gone.
+        let Ok(metadata) = path.metadata() else { return Ok(()) };
+        let numbers = [header.page_size, header.auto_vacuum, metadata.mode() & 0o777];
+        if self.file.replace(numbers) == Some(numbers) {
+            return Ok(());
+        }
+        let named = [PAGE_SIZE, AUTO_VACUUM, MODE].into_iter().zip(numbers);
+        let notes: Vec<_> = named.map(|(name, it)| Note::of_text(name, &it.to_string())).collect();
+        copy.set_notes(NoteKind::File, &notes)
+    }
+
+    pub fn record_values(&mut self, trees: &Trees, copy: &mut SqliteStore) -> Result<()> {
+        let mut notes = Vec::new();
+        for tree in trees.values().filter(|tree| tree.inexact_rows > 0) {
+            let reason = format!(
+                "rows in which text that is not UTF-8 became a blob, or a real without a fraction became an integer: {}",
+                tree.inexact_rows
+            );
+            notes.push(Note::of_text(&tree.definition.name, &reason));
+        }
+        if self.values.as_ref() == Some(&notes) {
+            return Ok(());
+        }
+        copy.set_notes(NoteKind::Values, self.values.insert(notes))
+    }
+
+    /// Each table with inexact values, and the reason.
+    pub fn inexact_tables(&self) -> impl Iterator<Item = (String, String)> {
+        self.values.iter().flatten().cloned().map(Note::into_finding)
+    }
+}
