@@ -270,6 +270,9 @@ codes! {
     COLUMNS_DIFFER, retry: No,
         "a column is missing on one side, or its two types cannot be compared",
         "change one of the two, or leave the column out with --columns";
+    COMMAND_FAILED, retry: No,
+        "`run` or `lock` cannot start its command",
+        "check the command's path and permissions";
     COMMIT_TOO_LARGE, retry: No,
         "the transaction changes too much at once; under many writers the limit is 64 MiB",
         "write it in several transactions";
@@ -328,6 +331,9 @@ codes! {
     COPY_KEPT, retry: No,
         "a copy that has moved away is not deleted, because it has held entries",
         "replay or discard them at that node with `syncline held --database`";
+    COPY_LOST, retry: No,
+        "every node of a placed database has lost its files",
+        "restore the database from its backup; `syncline cluster recover` lists all such databases";
     COPY_REPLACED, retry: Unknown,
         "the database's files were removed or replaced while they were open",
         "promote a follower, or stop the node before you put a backup in place";
@@ -595,8 +601,8 @@ codes! {
         "a column would change a value, or fill in a missing key",
         "correct the line, or give the column's type with --types";
     IMPORT_VIRTUAL_TABLE, retry: No,
-        "the table is virtual, and its content belongs to its module",
-        "leave it out with --exclude, and create and fill it on the node";
+        "the node cannot create a virtual table, or the file does not give its rows back",
+        "leave it out with --exclude; if the node has its module, create and fill it there";
     INIT_CERTIFICATE, retry: No,
         "a certificate cannot be made, or would outlive the CA certificate",
         "check the host names in nodes.toml, or give fewer --days";
@@ -938,6 +944,9 @@ codes! {
     RESTORED, retry: No,
         "the backing database or a mirror's source was restored or replaced, and writing has stopped",
         "decide with `syncline resolve --keep node` or `--keep backing`, at a mirror `--keep source`; reads continue";
+    RESTORE_INEXACT, retry: No,
+        "`run` would restore a file that differs from what the application stored",
+        "add --allow-inexact, or write the file with `syncline restore --to` and repair it";
     RESTORE_REFUSED, retry: No,
         "the restore was not confirmed, names an unknown table, or would harm data that it should not change",
         "nothing was restored; the message names the next step";

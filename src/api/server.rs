@@ -251,8 +251,18 @@ impl Server {
     /// Serves clients on `listen` and operators on `admin` until `shutdown` resolves and what was
     /// accepted is answered. The databases stay open: closing them is the caller's.
     pub async fn serve(
-        mut self,
+        self,
         listen: TcpListener,
+        admin: Option<TcpListener>,
+        shutdown: impl Future<Output = ()>,
+    ) -> Result<()> {
+        self.serve_on(Some(listen), admin, shutdown).await
+    }
+
+    /// Like [`serve`](Self::serve), for a node that may have no client address.
+    pub(crate) async fn serve_on(
+        mut self,
+        listen: Option<TcpListener>,
         admin: Option<TcpListener>,
         shutdown: impl Future<Output = ()>,
     ) -> Result<()> {
@@ -264,7 +274,7 @@ impl Server {
         let node = Arc::new(self.into_node(watched)?);
         super::findings::share_with_cluster(&node);
         let listeners = [
-            (Some(listen), Listener::Clients),
+            (listen, Listener::Clients),
             (admin, Listener::Operators),
             (peers, Listener::Peers),
         ];

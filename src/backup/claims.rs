@@ -83,7 +83,7 @@ impl Claimant {
             return Err(epoch_changed());
         }
         let due = contests_due(&self.own, &stored, &notes);
-        if !due.is_empty() && self.still_leads(job)? {
+        if !due.is_empty() && self.contests_recoveries(job)? {
             for branch in due {
                 let note = NoteName { database: self.database, branch, kind: NoteKind::Contested };
                 job.archive.put_note(note)?;
@@ -95,6 +95,10 @@ impl Claimant {
         self.known_lineages =
             rivals.chain(stored.last()).chain([&self.own]).map(Branch::lineage).collect();
         Ok(())
+    }
+
+    fn contests_recoveries(&self, job: &BackupJob) -> Result<bool> {
+        Ok(self.still_leads(job)? && !job.origin.leader()?.yields_to_recovery)
     }
 
     /// A leader that was paused sees its successor as a rival. Its claim would make an ordinary failover a conflict.
@@ -111,7 +115,7 @@ impl Claimant {
     /// Fails unless a default restore gives this writer's history, or its successor's continuation of it.
     pub fn ensure_restored_by_default(&self, job: &BackupJob) -> Result<()> {
         if let Verdict::Continued(other) = self.verdict
-            && (is_promoted_after(other, self.own.id) || !self.still_leads(job)?)
+            && (is_promoted_after(other, self.own.id) || !self.contests_recoveries(job)?)
         {
             return Ok(());
         }

@@ -67,6 +67,9 @@ pub(crate) struct LeaderInfo {
     /// Whether its rows or its schema are known to differ from its commits.
     #[serde(default)]
     pub is_damaged: bool,
+    /// Whether a node that starts from its backup is its successor, as in a rolling deployment, and not a drill.
+    #[serde(default)]
+    pub yields_to_recovery: bool,
 }
 
 impl LeaderInfo {

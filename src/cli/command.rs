@@ -4,7 +4,7 @@ use clap::{Parser, Subcommand};
 
 use super::{
     arguments, backup, cluster, conflicts, database, diff, end, examples, forward, gateway, help,
-    import, init, lock, sites, sync, token,
+    import, init, lock, run, sites, sync, token,
 };
 
 /// Replicates SQLite databases, and compares and syncs SQLite, PostgreSQL and MySQL.
@@ -88,6 +88,11 @@ pub enum Command {
     ///
     /// Exits with 1 if a site is overdue or has a problem, or if there is no site.
     Sites(sites::SitesArgs),
+    /// Restores an application's SQLite file, runs the application, and backs it up.
+    ///
+    /// Forwards signals to the command, and works as a container's process 1. Exits with the command's code, but never
+    /// with 0 while the backup lacks a commit.
+    Run(run::RunArgs),
 }
 
 #[cfg(test)]

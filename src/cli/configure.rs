@@ -8,7 +8,7 @@ use super::exit::{Exit, Failure, Outcome};
 use super::output::{note, print, print_line};
 use crate::backup::{Place, check_key_file};
 use crate::codes;
-use crate::config::{Config, Database, Flag, Problems, Sources};
+use crate::config::{Config, Database, Flag, Problems, Sources, keys};
 use crate::engine::Role;
 use crate::net::cluster_folder::CONFIG;
 pub(super) use crate::net::host_name;
@@ -49,6 +49,13 @@ pub(super) fn check_backups(config: &Config) -> crate::error::Result<()> {
 /// Likely mistakes that do not keep a node from starting.
 pub(super) fn warnings(config: &Config) -> Vec<String> {
     let mut warnings = Vec::from_iter(no_default_database(config).map(String::from));
+    warnings.extend(shared_backups(config));
+    warnings
+}
+
+/// A warning for each backup location that two databases use.
+pub(super) fn shared_backups(config: &Config) -> Vec<String> {
+    let mut warnings = Vec::new();
     let mut owners = BTreeMap::new();
     for database in &config.databases {
         if let Some(backup) = &database.backup
@@ -96,6 +103,27 @@ pub fn role_name(db: &Database) -> &'static str {
 /// Reads a node's configuration: the file, this process's environment, the flags.
 pub fn load(file: Option<&Path>, flags: Vec<Flag>) -> Result<Config, Failure> {
     load_by(locate(file).as_deref(), flags, Config::load)
+}
+
+/// The configuration of one mirror, from flags and the environment alone. Its default data directory is `FILE-syncline`.
+pub(super) fn load_for_file(mut flags: Vec<Flag>) -> Result<Config, Failure> {
+    let config = load_by(None, flags.clone(), Config::load)?;
+    if config.written.is_explicit(keys::DATA_DIR) {
+        return Ok(config);
+    }
+    let mirror = config.databases[0].mirror.as_ref().expect("a flag names the source");
+    let value = format!("{}-syncline", mirror.source.display());
+    flags.push(Flag { flag: "--data-dir", key: keys::DATA_DIR, value });
+    load_by(None, flags, Config::load)
+}
+
+/// Takes each flag with its key, and its value if it was given.
+pub(super) fn given_flags(
+    all: impl IntoIterator<Item = (&'static str, &'static str, Option<String>)>,
+) -> Vec<Flag> {
+    all.into_iter()
+        .filter_map(|(flag, key, value)| Some(Flag { flag, key, value: value? }))
+        .collect()
 }
 
 /// A folder stands for its `syncline.toml`. The one in the working directory counts without `-c` only if it has

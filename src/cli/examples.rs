@@ -330,10 +330,22 @@ const ROWS: &[Row] = &[
         )],
     },
     Row {
+        command: "run",
+        address: "no node is contacted, and no port is opened unless you set one.",
+        examples: &[
+            (
+                "Run an application, and restore its file first if that is missing",
+                "--mirror app.db --backup s3://backups/app -- ./server --port 8080",
+            ),
+            ("Do that for every mirror of a configuration", "-c syncline.toml -- ./server"),
+        ],
+    },
+    Row {
         command: "backup",
         address: CLIENT,
         examples: &[
             ("Back up once to a folder", "http://127.0.0.1:8080 --to backups/main"),
+            ("Back up a SQLite file once, without a node", "app.db --to backups/app"),
             (
                 "Back up continuously to S3",
                 "http://127.0.0.1:8080 --database shop --to s3://backups/shop --follow",

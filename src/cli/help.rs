@@ -10,7 +10,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Configure", &["config", "explain", "token", "adopt", "release"]),
     ("Monitor", &["status", "health", "verify"]),
     ("Replicate", &["cluster", "promote", "forward"]),
-    ("Back up", &["backup", "restore", "export"]),
+    ("Back up", &["run", "backup", "restore", "export"]),
     ("Recover", &["held", "conflicts", "resolve"]),
     ("Locks and transactions", &["lock", "end"]),
     ("Compare and sync, without a node", &["diff", "sync", "gateway", "sites"]),

@@ -36,6 +36,7 @@ mod mirror;
 mod output;
 mod queues;
 mod reference;
+mod run;
 mod runtime;
 mod security;
 mod serve;
@@ -63,6 +64,7 @@ pub fn run(command: Command) -> Outcome {
         Command::Demo(arguments) => demo::run(&arguments),
         Command::Init(arguments) => init::run(&arguments),
         Command::Serve(arguments) => serve::run(&arguments),
+        Command::Run(arguments) => run::run(&arguments),
         Command::Shell(arguments) => shell::run(&arguments),
         Command::Status(arguments) => status::run(&arguments),
         Command::Health(arguments) => status::health(&arguments),

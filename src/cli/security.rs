@@ -50,6 +50,12 @@ impl ServerSecurity {
         }
     }
 
+    /// On another thread, so that a hung file system cannot block shutdown.
+    pub fn reload_in_background(&self) {
+        let security = self.clone();
+        tokio::task::spawn_blocking(move || security.reload());
+    }
+
     /// Reloads all files. An unusable file is logged, and its previous contents stay in effect.
     fn reload(&self) {
         tracing::info!("SIGHUP: reading secrets and certificates again");
@@ -105,11 +111,7 @@ impl Signals {
             tokio::select! {
                 _ = self.terminate.recv() => return "SIGTERM",
                 _ = self.interrupt.recv() => return "SIGINT",
-                // On another thread, so that a hung file system cannot block shutdown.
-                _ = self.hang_up.recv() => {
-                    let security = self.security.clone();
-                    tokio::task::spawn_blocking(move || security.reload());
-                }
+                _ = self.hang_up.recv() => self.security.reload_in_background(),
             }
         }
     }

@@ -70,17 +70,14 @@ fn start(arguments: &ServeArgs) -> Outcome {
 
 fn flags(arguments: &ServeArgs) -> Vec<Flag> {
     let data_dir = arguments.data_dir.as_ref().map(|dir| dir.display().to_string());
-    [
+    configure::given_flags([
         ("--data-dir", keys::DATA_DIR, data_dir),
         ("--listen", keys::LISTEN, arguments.listen.clone()),
         ("--admin-listen", keys::ADMIN_LISTEN, arguments.admin_listen.clone()),
         ("--peer-listen", keys::PEER_LISTEN, arguments.peer_listen.clone()),
         ("--follow", keys::FOLLOW, arguments.follow.clone()),
         ("--mirror", keys::MIRROR_SOURCE, arguments.mirror.clone()),
-    ]
-    .into_iter()
-    .filter_map(|(flag, key, value)| Some(Flag { flag, key, value: value? }))
-    .collect()
+    ])
 }
 
 async fn node(config: &Config, arguments: &ServeArgs) -> Outcome {
@@ -266,7 +263,7 @@ fn duplicate(listener: &TcpListener) -> std::io::Result<TcpListener> {
     TcpListener::from_std(std::net::TcpListener::from(handle))
 }
 
-fn server(config: &Config, security: &ServerSecurity, advertise: &str) -> Server {
+pub(super) fn server(config: &Config, security: &ServerSecurity, advertise: &str) -> Server {
     let server = Server::new(&config.node.name, advertise).limits(config.limits.http.clone());
     security.apply_to(server.host_queues(config.node.host_queues), config)
 }

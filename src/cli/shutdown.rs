@@ -49,7 +49,9 @@ pub(super) fn last_line(error: Error) -> Failure {
     Failure { text: format!("error: {error}").replace('\n', " "), ..error.into() }
 }
 
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+pub(super) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T> {
     let done = spawn_blocking(work).await;
     done.map_err(|error| Error::storage(codes::CLOSE_FAILED, error.to_string()))
 }

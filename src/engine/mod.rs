@@ -3,7 +3,7 @@
 //! A folder names only those below it (`tests/integration/project/layers.rs` checks that):
 //!
 //! ```text
-//!            cluster               `quorum`: the manager, elections, and all databases of a node
+//!     cluster   application        `quorum`: the manager, elections, and all databases of a node; `syncline run`
 //!       roles     inspect          put the presets together: opening and changing roles; health and status
 //!            backup                the leader's side of backups and restores, under every preset
 //!   relay   writers   mirror       `relay`; `writers`; `mirror`
@@ -56,6 +56,7 @@
 //!
 //! A promotion hands the replica from the follower's thread to a writer's, and a demotion hands it back.
 
+mod application;
 mod backup;
 pub(crate) mod cluster;
 mod coordination;
@@ -80,6 +81,7 @@ pub use crate::protocol::heal::recount::VerifyReport;
 pub use crate::store::sqlite::{
     Arguments, Description, ResultColumn, Row, Statement, StatementResult,
 };
+pub(crate) use application::{Launch, back_up_file, link_target};
 pub(crate) use backup::shutdown::{finish_backups, flush_backups};
 pub use backup::status::BackupStatus;
 pub use cluster::{
@@ -103,7 +105,7 @@ pub use database::verify::VerifyMode;
 pub use database::{Database, Keep};
 pub use inspect::status::{PreparedTransaction, Status};
 pub use leader::status::{FollowerStatus, ReplicationStatus};
-pub use mirror::status::{InexactObject, MirrorStatus};
+pub use mirror::status::{InexactObject, LargeValues, MirrorStatus};
 pub use options::{
     BackingPlace, BackupOptions, DatabaseOptions, FormatUpgrade, FullMode, Limits, MirrorOptions,
     OnRestore, OnTimeout, Replication, RestoreSource, Role, Ship, TransactionMode, WorkingCopy,

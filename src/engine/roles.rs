@@ -23,6 +23,7 @@ use crate::backup::incomplete::FINISH_TIMEOUT;
 use crate::change::Position;
 use crate::engine::state::registry::Registry;
 use crate::error::Result;
+use crate::net::run_blocking;
 use crate::protocol::heal::recount::VerifyReport;
 use crate::transport::channel::Channels;
 
@@ -64,21 +65,8 @@ impl Database {
         channels: Option<Channels>,
         election: &'static dyn Election,
     ) -> Result<Database> {
-        let created = options.disk.create_dir_all(&options.data_dir);
-        created.map_err(io_failed("the data directory cannot be made"))?;
-        readers::check_file_system(&options)?;
-        mirror::check_options(&options, channels.is_some())?;
-        let database = Database::lock(&options, channels, preset_of(&options, election))?
-            .ok_or_else(|| readers::data_dir_in_use(&options))?;
+        let database = Database::open_directory(&options, channels, election)?;
         let shared = database.shared();
-        copy_file::prepare(&options).inspect_err(|_| database.close())?;
-        if options.replication.returns_to_readers && leader::may_return_to_readers(shared) {
-            let returned =
-                readers::forget_mark(&options).and_then(|()| leader::return_to_readers(shared));
-            returned.inspect_err(|_| database.close())?;
-        }
-        relay::load_hints(shared);
-        backup::remove_leftovers(&options);
         backup::recover_at_start(&database).inspect_err(|_| database.close())?;
         let started = match options.role {
             _ if shared.membership.is_managed() => leader::open_as_member(&database),
@@ -95,8 +83,38 @@ impl Database {
         Ok(database)
     }
 
+    /// Locks and tidies the data directory. The database has no open copy and no threads yet.
+    pub(super) fn open_directory(
+        options: &DatabaseOptions,
+        channels: Option<Channels>,
+        election: &'static dyn Election,
+    ) -> Result<Database> {
+        let created = options.disk.create_dir_all(&options.data_dir);
+        created.map_err(io_failed("the data directory cannot be made"))?;
+        readers::check_file_system(options)?;
+        mirror::check_options(options, channels.is_some())?;
+        let database = Database::lock(options, channels, preset_of(options, election))?
+            .ok_or_else(|| readers::data_dir_in_use(options))?;
+        let shared = database.shared();
+        copy_file::prepare(options).inspect_err(|_| database.close())?;
+        if options.replication.returns_to_readers && leader::may_return_to_readers(shared) {
+            let returned =
+                readers::forget_mark(options).and_then(|()| leader::return_to_readers(shared));
+            returned.inspect_err(|_| database.close())?;
+        }
+        relay::load_hints(shared);
+        backup::remove_leftovers(options);
+        Ok(database)
+    }
+
     fn start_threads(&self) -> Result<()> {
         mirror::wait_for_first_round(self)?;
+        self.start_services()
+    }
+
+    /// Starts the threads that outlast a change of role.
+    pub(super) fn start_services(&self) -> Result<()> {
+        mirror::watch_former_source(self)?;
         leader::start_threads(self)?;
         if let Some(options) = &self.options().backup {
             backup::start(self, options)?;
@@ -155,6 +173,7 @@ impl Database {
         }
         self.confirm()?.wait()?;
         if self.shared().membership.has_own_disk() {
+            run_blocking(self.catch_up_for_handover())?;
             return leader::step_down(self).map(|()| self.position());
         }
         self.stop_confirming();

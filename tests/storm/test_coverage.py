@@ -9,6 +9,7 @@ from ledger import REPOSITORY
 
 EXCUSED_COMMANDS = {
     "demo": "starts nodes of its own",
+    "run": "starts a node of its own; tests/mirror covers it",
     "explain": "only reads a configuration",
     "config check": "only reads a configuration",
     "config show": "only reads a configuration",

@@ -37,7 +37,7 @@ pub struct BackupArgs {
     #[command(subcommand)]
     pub action: Option<BackupAction>,
     /// Any node's client address, or several with commas. Add /DATABASE to choose a database. SYNCLINE_TOKEN
-    /// holds a token with the scope `replicate`.
+    /// holds a token with the scope `replicate`. In place of a URL, you can name a SQLite file.
     #[arg(env = "SYNCLINE_URL", required = true)]
     pub url: Option<String>,
     #[arg(long, value_name = "DB", help = DATABASE_HELP)]
@@ -58,6 +58,12 @@ pub struct BackupArgs {
     /// Encrypts with the key in this file.
     #[arg(long, value_name = "FILE")]
     pub key_file: Option<PathBuf>,
+    /// With a file: where Syncline keeps its copy, so that the next backup stores only the changes. Default: FILE-syncline.
+    #[arg(long, value_name = "DIR")]
+    pub(super) data_dir: Option<PathBuf>,
+    /// With a file: stores it as the newest version, even if it may be older than the backup or unrelated.
+    #[arg(long)]
+    pub(super) keep_source: bool,
     /// Prints the result as JSON; with --follow, the log.
     #[arg(long)]
     pub json: bool,

@@ -4,6 +4,7 @@ mod arguments;
 mod branches;
 mod expire;
 mod export;
+mod file;
 mod follow;
 mod inspect;
 mod parent;
@@ -22,6 +23,7 @@ pub fn export(arguments: &ExportArgs) -> Outcome {
 
 pub fn backup(arguments: &BackupArgs) -> Outcome {
     match &arguments.action {
+        None if arguments.url.as_deref().is_some_and(file::is_file) => file::run(arguments),
         None => store::run(arguments),
         Some(BackupAction::List(list)) => inspect::list(&list.place, list.schema, list.branch),
         Some(BackupAction::Keep(arguments)) => branches::keep(arguments),

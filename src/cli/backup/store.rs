@@ -12,8 +12,14 @@ use crate::change::SystemClock;
 use crate::cli::exit::{Exit, Failure, Outcome};
 use crate::cli::log;
 use crate::cli::output::{note, print_line};
+use crate::codes;
 
 pub(super) fn run(arguments: &BackupArgs) -> Outcome {
+    if arguments.keep_source || arguments.data_dir.is_some() {
+        let message = "--keep-source and --data-dir are for the backup of a file";
+        let hint = "leave them out when you back up a node";
+        return Err(Failure::new(Exit::Usage, codes::ARGUMENT_INVALID, message, hint));
+    }
     if arguments.follow {
         log::begin(arguments.log_format());
         let outcome =

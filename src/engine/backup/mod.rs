@@ -26,5 +26,5 @@ mod thread;
 
 pub(super) use other_writers::{ensure_list_is_abandoned, ensure_not_in_use};
 pub(super) use recover::{has_copy, recover_as_candidate, recover_at_start};
-pub(super) use source::remove_leftovers;
-pub(super) use thread::start;
+pub(super) use source::{remove_leftovers, scratch_folder};
+pub(super) use thread::{job_of, start};

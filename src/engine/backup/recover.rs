@@ -27,11 +27,13 @@ use crate::change::{Epoch, Tag, Version};
 use crate::codes;
 use crate::engine::database::Database;
 use crate::engine::leader::transitions::{HELLO_TIMEOUT, ask};
+use crate::engine::mirror::forget_source;
 use crate::engine::options::{DatabaseOptions, RestoreSource, Role};
 use crate::engine::replica::Replica;
 use crate::engine::replica::files::{
     copy_failed, copy_path, current_copy, highest_copy_found, make_current, random, remove_database,
 };
+use crate::engine::state::backup_view::Host;
 use crate::engine::state::lock;
 use crate::error::{Error, Kind, Result};
 use crate::protocol::order::placement::RestorePoint;
@@ -85,6 +87,7 @@ pub(in crate::engine) fn recover_at_start(database: &Database) -> Result<()> {
     let built = scratch.file("recovered.db");
     let plan = RestorePlan::read(&options.data_dir)?.unwrap_or_default();
     if build(database, &built, plan.points.get(&options.name).copied())? {
+        forget_source(options)?;
         make_current(options, 0)?;
         // The WAL of a lost file must not be applied to this one.
         remove_database(options.disk.as_ref(), &path);
@@ -284,6 +287,8 @@ fn take_over(
     let mut store = restore_up_to(database, survey, epoch, limit, file, progress)?;
 
     let keep_for = database.options().backup.as_ref().map(|backup| backup.keep_for);
+    // A single backup has no default period, and records one only when it stores.
+    let keep_for = keep_for.filter(|_| lock(&database.shared().backup).host != Host::SingleBackup);
     let begun = Begun::new(database.own_info(), keep_for);
     let announced = BranchId { epoch, tag: tag_for(database, &store, Tag(random()?)) };
     let announcement = archive.put_begun(survey.database, announced, &begun);
@@ -349,7 +354,13 @@ fn restore_up_to(
     let mut catalog = catalog_before(survey, epoch)?;
     let newest = catalog.find(Moment::Newest)?;
     let version = limit.map_or(newest, |limit| limit.min(newest));
-    tracing::warn!(database = %name, place = %survey.archive.place, version = version.0, "no copy exists; restoring the backup");
+    let place = &survey.archive.place;
+    // A node has lost its disk, but a container without a volume always starts like this.
+    if lock(&database.shared().backup).host == Host::Node {
+        tracing::warn!(database = %name, %place, version = version.0, "no copy exists; restoring the backup");
+    } else {
+        tracing::info!(database = %name, %place, version = version.0, "restoring the backup");
+    }
     if version < newest {
         let branch = survey.choose(None)?.id;
         tracing::warn!(database = %name, %branch, "the restore leaves out versions {} to {newest}, to keep transactions over several databases whole", version.next());

@@ -15,6 +15,7 @@ use crate::engine::leader::introductions::address_proof;
 use crate::engine::leader::transitions::is_deposed;
 use crate::engine::options::{DatabaseOptions, OnTimeout, Role};
 use crate::engine::state::health::State;
+use crate::engine::state::backup_view::Host;
 use crate::engine::state::lock;
 use crate::error::{Error, Result};
 use crate::net::run_blocking;
@@ -29,7 +30,7 @@ const BATCH_BYTES: usize = 16 << 20;
 const SPARE_BYTES: u64 = 64 << 20;
 const ACKNOWLEDGE_TIMEOUT: Duration = Duration::from_secs(5);
 
-fn scratch_folder(options: &DatabaseOptions) -> PathBuf {
+pub(in crate::engine) fn scratch_folder(options: &DatabaseOptions) -> PathBuf {
     options.data_file("scratch")
 }
 
@@ -181,7 +182,9 @@ impl Database {
     pub(super) fn own_info(&self) -> LeaderInfo {
         let options = self.options();
         let has_accepted_loss = lock(&self.shared().backup).has_accepted_loss;
+        let yields_to_recovery = lock(&self.shared().backup).host != Host::Node;
         LeaderInfo {
+            yields_to_recovery,
             address: Some(options.advertise.clone()).filter(|url| !url.is_empty()),
             address_proof: address_proof(&options.peers, &options.advertise),
             member: self.shared().own_view().contact.id,

@@ -28,17 +28,21 @@ const FOLLOWER_PAUSE: Duration = Duration::from_millis(500);
 /// A placed copy stays open until a turn has seen the end of its maintenance.
 const MAINTENANCE_POLL: Duration = Duration::from_secs(1);
 
-/// Fails for a location or a key file that can never work. It does not wait for the location.
-pub(in crate::engine) fn start(database: &Database, options: &BackupOptions) -> Result<()> {
-    let place = Place::parse(&options.to)?;
-    let node = Arc::downgrade(&database.0);
-    let job = BackupJob {
-        origin: Arc::new(OwnDatabase(node.clone())),
-        archive: Archive::open(&place, options.key_file.as_deref())?,
+pub(in crate::engine) fn job_of(database: &Database, options: &BackupOptions) -> Result<BackupJob> {
+    Ok(BackupJob {
+        origin: Arc::new(OwnDatabase(Arc::downgrade(&database.0))),
+        archive: Archive::open(&Place::parse(&options.to)?, options.key_file.as_deref())?,
         keep_for: Some(options.keep_for),
         scratch: database.scratch_folder()?,
         clock: database.options().clock.clone(),
-    };
+    })
+}
+
+/// Fails for a location or a key file that can never work. It does not wait for the location.
+pub(in crate::engine) fn start(database: &Database, options: &BackupOptions) -> Result<()> {
+    let job = job_of(database, options)?;
+    let place = &job.archive.place;
+    let node = Arc::downgrade(&database.0);
     // The log is kept from the start, before the location has said how far it is.
     let tracked = TrackedBackup::new(&place.to_string(), options.every, database.shared().now());
     lock(&database.shared().backup).configured = Some(tracked);

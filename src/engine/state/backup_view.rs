@@ -18,8 +18,21 @@ use crate::error::Result;
 const MAX_EXTERNAL_BACKUPS: usize = 16;
 const MAX_MARKS: usize = 64;
 
+/// What this process has opened the database for.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Host {
+    #[default]
+    Node,
+    /// `syncline run`, while a failure of the mirror still fails the start.
+    StartingCommand,
+    Command,
+    /// `syncline backup FILE`.
+    SingleBackup,
+}
+
 #[derive(Default)]
 pub(crate) struct BackupView {
+    pub host: Host,
     /// The backup in this node's configuration. At a follower, it shows the end of its last leadership.
     pub configured: Option<TrackedBackup>,
     /// The processes of `backup --follow`, by location.

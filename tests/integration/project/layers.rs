@@ -271,7 +271,7 @@ const ENGINE: &[&[&str]] = &[
     &["relay", "writers", "mirror"],
     &["backup"],
     &["roles", "inspect"],
-    &["cluster"],
+    &["cluster", "application"],
 ];
 
 #[test]

@@ -64,7 +64,7 @@ const OTHERS: [&str; 3] = ["cluster set", "explain", "forward"];
 
 /// These act on a whole node, on files, or on a database outside any node.
 const WITHOUT_DATABASE: &str = "adopt, backup expire, backup keep, backup list, backup verify, cluster add, cluster drain, cluster recover, cluster reset, \
-    config check, config show, demo, gateway, init, release, serve, sites, token create, token list, token revoke";
+    config check, config show, demo, gateway, init, release, run, serve, sites, token create, token list, token revoke";
 
 fn two_databases() -> Single {
     let single = Single::start("[databases.shop]\n");

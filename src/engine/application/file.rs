@@ -1,0 +1,163 @@
+//! Makes sure that the application's file exists, and is in WAL mode.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::Mode;
+
+use super::own_copy::ChosenCopy;
+use crate::backup::restore::{folder_of, publish_plain};
+use crate::backup::scratch_failed;
+use crate::codes;
+use crate::engine::mirror::forget_source;
+use crate::engine::options::DatabaseOptions;
+use crate::error::{Error, Result};
+use crate::store::disk::beside;
+use crate::store::sqlite::SqliteStore;
+use crate::store::sqlite::watch::journal::{rollback_counter, turn_wal_on};
+
+const MAX_LINKS: usize = 40;
+
+/// What the user has decided for this start.
+#[derive(Clone, Copy)]
+pub(crate) struct Launch {
+    pub allows_inexact: bool,
+    pub keeps_source: bool,
+    pub new_file_mode: Mode,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Provided {
+    Found,
+    Restored,
+    Created,
+}
+
+/// Follows symbolic links, also to a file that does not exist yet.
+pub(crate) fn link_target(path: &Path) -> PathBuf {
+    let follow = |link: &PathBuf| Some(folder_of(link).join(link.read_link().ok()?));
+    let chain = std::iter::successors(Some(path.to_owned()), follow);
+    chain.take(MAX_LINKS).last().expect("the chain begins with the path")
+}
+
+pub(super) fn source_of(options: &DatabaseOptions) -> PathBuf {
+    link_target(&options.replication.mirror.as_ref().expect("the database has a source").source)
+}
+
+pub(super) fn provide(
+    options: &DatabaseOptions,
+    copy: &ChosenCopy,
+    launch: Launch,
+) -> Result<Provided> {
+    let source = source_of(options);
+    if source.try_exists().map_err(scratch_failed)? {
+        if rollback_counter(&source)?.is_some() {
+            // The file that was last mirrored was in WAL mode.
+            forget_source(options)?;
+            turn_wal_on(&source)?;
+        }
+        return Ok(Provided::Found);
+    }
+    // The new file may get the inode of the lost one.
+    forget_source(options)?;
+    let folder = WorkFolder::at(beside(&source, "-syncline.new"))?;
+    let built = folder.file();
+    let store = match copy {
+        ChosenCopy::None => return create(&built, &source, launch).map(|()| Provided::Created),
+        ChosenCopy::Restored(path) => {
+            fs::copy(path, &built).map_err(scratch_failed)?;
+            SqliteStore::open_scratch(&built)?
+        }
+        ChosenCopy::Kept(path) => {
+            tracing::info!("{} is missing; restoring it from {}", source.display(), path.display());
+            let mut store = SqliteStore::open_copy_of(path, &built)?;
+            let hint = "move the data directory away, so that the backup is restored";
+            store.prove().map_err(|error| error.hint(hint))?;
+            store
+        }
+    };
+    restore(store, &source, launch)?;
+    if rollback_counter(&source)?.is_none() {
+        return Ok(Provided::Restored);
+    }
+    // The backup is that of an ordinary database, so the mirror knows nothing of this file.
+    turn_wal_on(&source).map(|()| Provided::Found)
+}
+
+fn create(built: &Path, source: &Path, launch: Launch) -> Result<()> {
+    fs::write(built, []).map_err(scratch_failed)?;
+    turn_wal_on(built)?;
+    set_journals_aside(source)?;
+    let publish = || {
+        rustix::fs::chmod(built, launch.new_file_mode)?;
+        tempfile::TempPath::try_from_path(built)?.persist_noclobber(source)?;
+        fs::File::open(folder_of(source))?.sync_all()
+    };
+    publish().map_err(scratch_failed)
+}
+
+fn restore(store: SqliteStore, source: &Path, launch: Launch) -> Result<()> {
+    let version = store.position().version;
+    let plain = store.into_plain_file()?;
+    let objects = plain.inexact.objects.iter().map(|(name, reason)| format!("{name}: {reason}"));
+    let differences = objects.collect::<Vec<_>>().join("; ");
+    if !differences.is_empty() {
+        let message =
+            format!("a restore of {} differs from the original: {differences}", source.display());
+        if !launch.allows_inexact {
+            return Err(Error::diverged(codes::RESTORE_INEXACT, message).hint(
+                "add --allow-inexact to start anyway; or write the file with `syncline restore LOCATION \
+                 --to FILE`, and run the SQL that it prints",
+            ));
+        }
+        tracing::warn!(repair_sql = plain.inexact.repair_sql, "{message}");
+    }
+    set_journals_aside(source)?;
+    publish_plain(&plain, source)?;
+    tracing::info!("restored {} at version {version}", source.display());
+    Ok(())
+}
+
+/// SQLite would apply the journals of the lost file to the new one. They may hold commits, so they are kept.
+fn set_journals_aside(source: &Path) -> Result<()> {
+    for suffix in ["-wal", "-journal", "-shm"] {
+        let journal = beside(source, suffix);
+        let cleared = match journal.metadata() {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            Ok(file) if file.len() == 0 || suffix == "-shm" => fs::remove_file(&journal),
+            _ => {
+                let kept = beside(&journal, ".orphaned");
+                tracing::warn!(
+                    "{} belongs to a missing file; moving it to {}",
+                    journal.display(),
+                    kept.display()
+                );
+                fs::rename(&journal, kept)
+            }
+        };
+        cleared.map_err(scratch_failed)?;
+    }
+    Ok(())
+}
+
+/// A temporary folder with a fixed name, so that killed processes do not fill the disk. The caller holds a lock for it.
+struct WorkFolder(PathBuf);
+
+impl WorkFolder {
+    fn at(path: PathBuf) -> Result<WorkFolder> {
+        let _ = fs::remove_dir_all(&path);
+        fs::create_dir(&path).map_err(scratch_failed)?;
+        Ok(WorkFolder(path))
+    }
+
+    fn file(&self) -> PathBuf {
+        self.0.join("source.db")
+    }
+}
+
+impl Drop for WorkFolder {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.0);
+    }
+}

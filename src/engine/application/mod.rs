@@ -1,0 +1,26 @@
+//! A mirror that lives as long as one command: `syncline run`, and `syncline backup FILE`.
+//!
+//! ```text
+//! lock ─► choose the copy: its own, or the backup's ─► provide the file ─► lead ─► judge the file ─► back up
+//! ```
+//!
+//! # Invariants
+//!
+//! - An existing file is never replaced. A missing one appears whole or not at all.
+//! - A copy is discarded only if the backup has all of its commits.
+//! - A file is created empty only if the node has no copy, and the backup was listed and found empty.
+//!
+//! | file | subject |
+//! | --- | --- |
+//! | `own_copy` | whether the node's copy or the backup is newer |
+//! | `file` | restores or creates the application's file |
+//! | `session` | the start and the end of such a mirror |
+//! | `once` | the backup of a file, also of one with a rollback journal |
+
+mod file;
+mod once;
+mod own_copy;
+mod session;
+
+pub(crate) use file::{Launch, link_target};
+pub(crate) use once::back_up_file;

@@ -1,0 +1,136 @@
+//! Gives the node the newest copy. Another machine may have continued the backup since this one last ran.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use crate::backup::origin::DatabaseId;
+use crate::backup::{Archive, Branch, BranchId, Survey};
+use crate::change::{Lineage, Version};
+use crate::codes;
+use crate::engine::backup::{has_copy, recover_at_start};
+use crate::engine::database::Database;
+use crate::engine::mirror::forget_source;
+use crate::engine::options::DatabaseOptions;
+use crate::engine::replica::files::{
+    copy_failed, copy_path, current_number, highest_copy_found, make_current, open_synced,
+    remove_database,
+};
+use crate::engine::state::task::no_thread;
+use crate::error::{Error, Kind, Result};
+
+/// How long a hanging backup may delay an application that can start without it.
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(super) enum ChosenCopy {
+    /// Neither the node nor the backup has one.
+    None,
+    Kept(PathBuf),
+    /// Just built from the backup and recounted. It is closed, and has no WAL.
+    Restored(PathBuf),
+}
+
+/// Call it with the data directory locked, before the copy is opened. Blocks on the location.
+pub(super) fn choose(database: &Database, has_file: bool) -> Result<ChosenCopy> {
+    let options = database.options();
+    let path = copy_path(options, current_number(options)?);
+    if path.exists() {
+        if is_newest(options, &path, has_file)? {
+            return Ok(ChosenCopy::Kept(path));
+        }
+        discard(options)?;
+    }
+    if has_copy(options)? {
+        let message = format!("the data directory lacks its current copy, {}", path.display());
+        return Err(Error::corrupt(codes::COPY_FAILED, message)
+            .hint("move the data directory away, so that the backup is restored"));
+    }
+    recover_at_start(database)?;
+    let path = copy_path(options, 0);
+    Ok(if path.exists() { ChosenCopy::Restored(path) } else { ChosenCopy::None })
+}
+
+/// Also removes the member file, whose epoch would outrank the next history.
+pub(super) fn discard_closed(options: &DatabaseOptions) -> Result<()> {
+    options.disk.remove(&options.data_file("member")).map_err(copy_failed)?;
+    discard(options)
+}
+
+/// The current copy goes last, so that the next start repeats an interrupted call.
+fn discard(options: &DatabaseOptions) -> Result<()> {
+    forget_source(options)?;
+    let current = current_number(options)?;
+    let others = (0..=highest_copy_found(options).unwrap_or(0)).filter(|it| *it != current);
+    for number in others.chain([current]) {
+        remove_database(options.disk.as_ref(), &copy_path(options, number));
+    }
+    make_current(options, 0)
+}
+
+/// False if the backup has all that the copy has, and more. Fails if each has commits that the other lacks.
+fn is_newest(options: &DatabaseOptions, path: &Path, has_file: bool) -> Result<bool> {
+    let copy = open_synced(options, path)?;
+    let version = copy.position().version;
+    if version == Version(0) {
+        return Ok(false);
+    }
+    let Some(archive) = options.own_archive()? else { return Ok(true) };
+    let survey = if has_file { survey_in_time(archive) } else { Survey::unless_empty(archive) };
+    match survey {
+        Ok(Some(survey)) => compare(options, copy.lineage(), version, &survey),
+        Ok(None) => Ok(true),
+        Err(error) if has_file && matches!(error.kind(), Kind::Unavailable | Kind::Retry) => {
+            tracing::warn!(database = %options.name, "starting without knowing whether the backup is newer: {}", error.message());
+            Ok(true)
+        }
+        Err(error) => Err(error),
+    }
+}
+
+fn survey_in_time(archive: Archive) -> Result<Option<Survey>> {
+    let message = format!("{} does not answer", archive.place);
+    let (reply, answer) = std::sync::mpsc::channel();
+    let thread = std::thread::Builder::new().name("syncline-survey".into());
+    thread.spawn(move || drop(reply.send(Survey::unless_empty(archive)))).map_err(no_thread)?;
+    answer
+        .recv_timeout(SURVEY_TIMEOUT)
+        .map_err(|_| Error::unavailable(codes::BACKUP_UNAVAILABLE, message))?
+}
+
+fn compare(
+    options: &DatabaseOptions,
+    lineage: &Lineage,
+    version: Version,
+    survey: &Survey,
+) -> Result<bool> {
+    if survey.branches.is_empty() {
+        return Ok(true);
+    }
+    let place = &survey.archive.place;
+    let data_dir = options.data_dir.display();
+    if DatabaseId::of(lineage, "") != Some(survey.database) {
+        let message = format!("{place} holds the backup of another database than {data_dir}");
+        return Err(Error::invalid(codes::BACKUP_FOREIGN, message).hint(format!(
+            "choose an empty location; to continue that backup instead, move {data_dir} away"
+        )));
+    }
+    let common = |branch: &Branch| lineage.fork(version, &branch.lineage(), branch.last);
+    // Damage can hide a branch's lineage. The running backup repairs that in its own history.
+    let is_own_damaged = |branch: &Branch| {
+        branch.lineage().0.is_empty()
+            && branch.last <= version
+            && lineage.0.iter().any(|entry| BranchId::of(entry) == branch.id)
+    };
+    if survey.standing().any(|branch| common(branch) == branch.last || is_own_damaged(branch)) {
+        return Ok(true);
+    }
+    let fork = common(survey.choose(None)?);
+    if fork == version {
+        tracing::info!(database = %options.name, "the backup is newer than this machine's copy");
+        return Ok(false);
+    }
+    let message = format!("{place} and {data_dir} have different commits after version {fork}");
+    Err(Error::diverged(codes::BACKUP_SUPERSEDED, message).hint(format!(
+        "another machine has continued the backup. Move {data_dir} away. Then, if the backup is right, \
+         move the application's file away too; if that file is right, add --keep-source once"
+    )))
+}
