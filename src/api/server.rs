@@ -273,11 +273,8 @@ impl Server {
         let (drain, peers) = (self.limits.drain, self.peer_listener.take());
         let node = Arc::new(self.into_node(watched)?);
         super::findings::share_with_cluster(&node);
-        let listeners = [
-            (listen, Listener::Clients),
-            (admin, Listener::Operators),
-            (peers, Listener::Peers),
-        ];
+        let listeners =
+            [(listen, Listener::Clients), (admin, Listener::Operators), (peers, Listener::Peers)];
         for (socket, listener) in listeners {
             let Some(socket) = socket else { continue };
             tokio::spawn(accept(socket, listener, node.clone(), answering.clone()));
