@@ -133,6 +133,33 @@ const PATCHES: &[(&str, &str)] = &[
         "      sqlite3VdbeMultiLoad(v, 1, \"iss\",\n         i,\n",
         "      if( synclineFilter(pParse) ){ sqlite3VdbeMultiLoad(v, 1, \"iss\", 0, \"main\", \"\"); break; }\n",
     ),
+    // Defensive mode forbids creating a trigger on a shadow table. It must still load a schema that has one.
+    (
+        " ){\n    sqlite3ErrorMsg(pParse, \"cannot create triggers on shadow tables\");",
+        " && !db->init.busy",
+    ),
+    // Syncline's own statements name a row's key besides all its columns. CREATE TABLE AS keeps the limit of tables.
+    (
+        " ){\n      sqlite3ErrorMsg(pParse, \"too many columns in result set\");",
+        " && (p->pEList->nExpr>2*SQLITE_MAX_COLUMN || pParse->pNewTable || synclineFilter(pParse))",
+    ),
+    (
+        "  testcase( pEList && pEList->nExpr==mx );\n",
+        "  if( strcmp(zObject, \"set list\")==0 ) mx++;\n",
+    ),
+    // An application's function may have the name of one of ours that does not fit its place in the schema.
+    (
+        "      if( pDef==0 ){\n        pDef = sqlite3FindFunction(pParse->db, zId, -2, enc, 0);\n",
+        r"
+      if( pParse->db->init.busy && (pParse->db->flags & SQLITE_QueryOnly) && (pNC->ncFlags & NC_SelfRef)
+       && (pDef==0 || pDef->xFinalize
+           || !((pDef->funcFlags & SQLITE_FUNC_CONSTANT) || (pNC->ncFlags & NC_IsCheck)))
+      ){
+        pDef = 0;
+        no_such_func = 1;
+      }else
+",
+    ),
     // The hook that `ACCESS_CALLS` report to.
     ("  DbClientData *pDbData; ", "  struct SynclineAccessHook *pAccessHook;\n"),
     (

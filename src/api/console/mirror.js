@@ -12,6 +12,8 @@ export function showMirror({ mirror }) {
   say(by("mirror-state"), `${source}: this node ${lag}. The file is ${is_open ? "open" : "closed"} here, and its WAL has ${(wal_bytes / 2 ** 20).toFixed(1)} MiB.${lease}`);
   const causes = Object.entries(scans).filter(([, times]) => times > 0).map(([cause, times]) => `${number(times)} ${cause}`);
   say(by("mirror-work"), `${count(rounds, "round", "rounds")}, ${count(fills, "fill", "fills")}. Scans of the whole file: ${causes.join(", ") || "none"}.`);
+  const large = (mirror.large_values ?? []).map(({ table, updates, bytes }) => `${table} (${number(updates)} times, ${number(Math.floor(bytes / 2 ** 20))} MiB)`);
+  sayOrHide(by("mirror-large"), large.length ? `Large values were stored again in ${large.join(", ")}. Raise mirror.every to store them less often.` : "");
   sayOrHide(by("mirror-excluded"), excluded.length ? `Excluded: ${excluded.join(", ")}.` : "");
   showRows("inexact", inexact.map(({ name, reason }) => [`${name} ${reason}`, name, reason]));
 }

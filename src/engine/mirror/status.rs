@@ -49,6 +49,20 @@ pub struct MirrorStatus {
     pub inexact: Vec<InexactObject>,
     /// The tables that `mirror.exclude` leaves out.
     pub excluded: Vec<String>,
+    /// The tables whose large rows are updated often, which makes the log and the backup grow quickly.
+    pub large_values: Vec<LargeValues>,
+}
+
+/// A table whose large rows are stored whole at each update, however little of them has changed.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LargeValues {
+    /// Its name in the source.
+    pub table: String,
+    /// The updates of rows of at least 64 KiB, since the mirror last compared the whole table.
+    pub updates: u64,
+    /// The sum of those rows' new sizes.
+    pub bytes: u64,
 }
 
 /// A table, index, view or trigger that is not mirrored exactly.
@@ -72,6 +86,11 @@ impl Database {
         let inexact =
             view.inexact.iter().cloned().map(|(name, reason)| InexactObject { name, reason });
         let lag = state.freshness.age(self.shared().now());
+        let large_values = view.large_values.iter().map(|(table, counted)| LargeValues {
+            table: table.clone(),
+            updates: counted.updates,
+            bytes: counted.bytes,
+        });
         Some(MirrorStatus {
             source: options.source.display().to_string(),
             is_open: view.is_open,
@@ -85,6 +104,7 @@ impl Database {
             wal_bytes: view.wal_bytes,
             inexact: inexact.collect(),
             excluded: view.excluded.clone(),
+            large_values: large_values.collect(),
         })
     }
 }

@@ -4,7 +4,7 @@ use crate::change::{TableShape, ValueRef, quoted};
 use crate::error::Result;
 use crate::store::sqlite::raw::{Db, RawStatement};
 use crate::store::sqlite::recount;
-use crate::store::sqlite::schema::keys::{key_indexes, key_names};
+use crate::store::sqlite::schema::keys::{all_of, key_indexes, key_names};
 
 pub(crate) fn values(row: &RawStatement) -> Result<Vec<ValueRef<'_>>> {
     (0..row.columns()).map(|i| row.value(i)).collect()
@@ -36,7 +36,7 @@ impl KeyLookup {
                 condition.push(format!("{name} = ?{n}"));
             }
         }
-        let sql = format!("{} WHERE {}", recount::select(shape), condition.join(" AND "));
+        let sql = format!("{} WHERE {}", recount::select(shape), all_of(&condition));
         Ok(KeyLookup { stmt: db.prepare(&sql)?, keys: key_indexes(shape) })
     }
 

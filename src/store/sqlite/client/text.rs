@@ -279,7 +279,9 @@ pub(crate) fn index_parts(sql: &str) -> (Vec<&str>, &str) {
             ")" => depth -= 1,
             _ => {}
         }
-        if !token.is("ASC") && !token.is("DESC") {
+        // At the start of a term or after an operator, these words name a column.
+        let is_operand = end <= start || sql[..end].ends_with(|last| "|+-*/%&~<>=".contains(last));
+        if is_operand || !(token.is("ASC") || token.is("DESC")) {
             end = token.end();
         }
     }

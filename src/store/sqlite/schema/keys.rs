@@ -146,5 +146,12 @@ pub(crate) fn key_of(shape: &TableShape, rowid: Option<i64>, row: &[ValueRef<'_>
 /// A key's collation can differ from its column's. Each column is compared in both ways, so that either index is used.
 pub(crate) fn key_condition(shape: &TableShape, first: usize) -> String {
     let equals = |(name, n)| format!("{name} = ?{n} AND {name} = ?{n} COLLATE BINARY");
-    key_names(shape).into_iter().zip(first..).map(equals).collect::<Vec<_>>().join(" AND ")
+    all_of(&key_names(shape).into_iter().zip(first..).map(equals).collect::<Vec<_>>())
+}
+
+/// Joins conditions with AND. They are grouped, because SQLite limits the depth of an expression to 1,000.
+pub(crate) fn all_of(conditions: &[String]) -> String {
+    const GROUP: usize = 100;
+    let groups = conditions.chunks(GROUP).map(|group| format!("({})", group.join(" AND ")));
+    groups.collect::<Vec<_>>().join(" AND ")
 }

@@ -63,8 +63,13 @@ pub(super) fn explain(path: &Path, error: Error) -> Error {
             Error::unavailable(codes::SOURCE_LOCKED, format!("another process has locked {}", path.display()))
                 .hint("the mirror keeps trying; if the application sets locking_mode = EXCLUSIVE, remove that setting")
         }
+        // SQLite calls a schema malformed that a build with a higher limit has written.
+        _ if error.message().contains("too many columns") => unreadable(path, error.message())
+            .hint("a table can have at most 2,000 columns: split the table"),
+        codes::TEXT_NOT_UTF8 => unreadable(path, "a name in its schema is not valid UTF-8")
+            .hint("rename that table, column, index, view or trigger"),
         _ if error.kind() == Kind::Corrupt => damaged_source(path, error.message()),
-        code if code.starts_with("SQLITE_") || code == codes::TEXT_NOT_UTF8 => unreadable(path, error.message()),
+        code if code.starts_with("SQLITE_") => unreadable(path, error.message()),
         _ => error,
     }
 }

@@ -15,34 +15,53 @@
 //! | --- | --- |
 //! | [`source_watch`] | what lasts from one round to the next |
 //! | [`file`](mod@file), [`checks`] | opens and closes the file without harming its owner |
+//! | [`journal`] | turns WAL mode on, before a mirror starts |
 //! | [`openers`] | finds out whether another process has the file open |
+//! | [`origin`], [`evidence`] | which version a file came from; what has happened to it outside SQLite |
 //! | [`wal`], [`page_set`] | reads the WAL's frame headers, without a lock |
 //! | [`snapshot`], [`decoder`] | reads pages; makes rows of records |
 //! | [`page_map`], [`walk`] | remembers pages and cells; finds the rows that differ |
 //! | [`round`] | writes those rows to the copy |
+//! | [`recorder`] | notes the file's settings, its statistics and inexact values in the copy |
 //! | [`recount`] | the dumb twin: reads every row by SQL |
+//! | [`index_checks`], [`index`], [`index_value`] | finds indexes that the copies build differently |
+//! | [`schema_pages`], [`tree_reader`] | notices every change of the schema; reads a whole b-tree |
+//! | [`large_values`] | counts large rows that are stored again |
 //!
-//! Left out: the source's transactions. A round sees their net effect. Index pages are never read, so damage in an
-//! index goes unnoticed, and does not reach the copies.
+//! Left out: the source's transactions. A round sees their net effect. Ordinary indexes are never read, so damage in
+//! one goes unnoticed, and does not reach the copies.
 
 mod checks;
 mod decoder;
+mod evidence;
 mod failure;
 mod file;
+mod index;
+mod index_checks;
+mod index_value;
+mod large_values;
+pub(crate) mod journal;
 mod openers;
+mod origin;
 mod page_map;
 mod page_set;
+mod recorder;
 mod recount;
 mod round;
+mod schema_pages;
 mod snapshot;
 mod source_watch;
 #[cfg(test)]
 mod tests;
+mod tree_reader;
 mod wal;
 mod walk;
 
 pub(crate) use checks::SourceStamp;
+pub(crate) use evidence::{Evidence, sample_of};
 pub(crate) use failure::RoundError;
+pub(crate) use origin::{FileIdentity, FileOrigin};
+pub(crate) use large_values::LargeUpdates;
 pub(crate) use round::{RoundOptions, RowLoss};
 pub(crate) use snapshot::Progress;
 pub(crate) use source_watch::{RoundReport, ScanCause, SourceWatch};

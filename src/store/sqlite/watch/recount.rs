@@ -1,17 +1,19 @@
 //! Reads every row of a snapshot by SQL, and compares the digests with those that the copy had for that snapshot.
 //!
-//! It shares neither the WAL, nor the map, nor the page decoder with a round. It has a thread of its own, so rounds go on.
+//! That shares neither the WAL, nor the map, nor the page decoder with a round. The recount then compares the
+//! [indexes](super::index). It has a thread of its own, so rounds go on.
 
 use std::sync::Arc;
 
 use super::decoder::RowDecoder;
-use super::snapshot::{SourceConnection, interrupted};
+use super::index_checks::IndexCheck;
+use super::snapshot::{SourceConnection, interrupted, whole_table_clause};
 use crate::background::{Background, StopSignal};
-use crate::change::{RowHasher, TableDigest, TableShape, ValueRef, quoted};
+use crate::change::{RowHasher, TableDigest};
 use crate::codes;
 use crate::error::{Error, Result};
 use crate::store::sqlite::raw::Db;
-use crate::store::sqlite::recount::{select, select_rows};
+use crate::store::sqlite::recount::select;
 
 /// A table whose rows differ between source and copy.
 #[derive(Debug)]
@@ -21,13 +23,20 @@ pub(super) struct Mismatch {
     pub copy: TableDigest,
 }
 
-pub(super) type Recount = Background<Result<Vec<Mismatch>>>;
+pub(super) type Recount = Background<Result<(Vec<Mismatch>, Vec<IndexCheck>)>>;
 
 pub(super) fn start(
-    snapshot: SourceConnection,
+    mut snapshot: SourceConnection,
     tables: Vec<(Arc<RowDecoder>, TableDigest)>,
+    mut indexes: Vec<IndexCheck>,
 ) -> Result<Recount> {
-    let work = move |stop| compare(&snapshot, &tables, &stop);
+    let work = move |stop| {
+        let mismatches = compare(&snapshot, &tables, &stop)?;
+        for check in &mut indexes {
+            check.run(&mut snapshot, &stop)?;
+        }
+        Ok((mismatches, indexes))
+    };
     Background::spawn("syncline-recount", work).map_err(|error| {
         Error::unavailable(codes::THREAD_FAILED, format!("the recount has no thread: {error}"))
     })
@@ -52,20 +61,11 @@ fn compare(
     Ok(mismatches)
 }
 
-/// NOT INDEXED does not bind a table WITHOUT ROWID. Through another index, SQLite would need the key's collations.
-fn select_whole_table(db: Db, shape: &TableShape) -> Result<String> {
-    if !shape.without_rowid {
-        return Ok(select_rows(shape));
-    }
-    let sql = "SELECT name FROM pragma_index_list(?1, 'main') WHERE origin = 'pk'";
-    let key = db.query_text(sql, &[ValueRef::Text(&shape.name)])?;
-    Ok(format!("{} INDEXED BY {}", select(shape), quoted(&key)))
-}
-
 fn add_rows(db: Db, decoder: &RowDecoder, sum: &mut TableDigest, stop: &StopSignal) -> Result<()> {
     let mut hasher = RowHasher::default();
     let by_rowid = decoder.shape.keyed_by_rowid();
-    db.query(&select_whole_table(db, &decoder.shape)?, &[], |row| {
+    let sql = format!("{} {}", select(&decoder.shape), whole_table_clause(db, &decoder.shape)?);
+    db.query(&sql, &[], |row| {
         if stop.is_set() {
             return Err(interrupted());
         }

@@ -13,7 +13,8 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::checks::SourceStamp;
 use super::failure::unreadable;
 use super::openers::{Openers, sqlite_descriptor};
-use crate::change::ValueRef;
+use crate::background::StopSignal;
+use crate::change::{TableShape, ValueRef, quoted};
 use crate::codes;
 use crate::error::{Error, Result};
 use crate::sqlite_format::{FileHeader, damaged};
@@ -46,7 +47,7 @@ pub(super) struct SourceConnection {
     begin: RawStatement,
     rollback: RawStatement,
     select_page: RawStatement,
-    pub select_sequences: SequenceStatements,
+    select_sequences: SequenceStatements,
     pub db: Db,
     _connection: Connection,
     pub progress: Arc<Progress>,
@@ -61,6 +62,8 @@ impl SourceConnection {
             return Err(unreadable(path, "it is read-only for this node"));
         }
         connection.busy_timeout(BUSY_TIMEOUT).map_err(from_rusqlite)?;
+        // An index is compared by the functions with which the copies build it.
+        crate::functions::install(&connection).map_err(from_rusqlite)?;
         let db = Db::of(&connection);
         db.configure(ffi::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
         db.configure(ffi::SQLITE_DBCONFIG_DEFENSIVE, true)?;
@@ -96,6 +99,18 @@ impl SourceConnection {
         if self.db.is_autocommit() { Ok(()) } else { self.rollback.execute(&[]) }
     }
 
+    /// SQLite reads the schema again by itself only if the cookie has changed.
+    pub fn forget_schema(&mut self) -> Result<()> {
+        self.select_sequences = SequenceStatements::default();
+        self.db.execute_batch("PRAGMA writable_schema = RESET")
+    }
+
+    /// Fails once the mirror, or the thread that `stop` belongs to, is to stop.
+    pub fn ensure_running(&self, stop: &StopSignal) -> Result<()> {
+        let is_stopped = stop.is_set() || self.progress.is_interrupted.load(Ordering::Relaxed);
+        if is_stopped { Err(interrupted()) } else { Ok(()) }
+    }
+
     /// None if the snapshot has no such page.
     pub fn with_page<T>(
         &mut self,
@@ -124,6 +139,17 @@ impl SourceConnection {
     pub fn sequences(&mut self) -> Result<Sequences> {
         Sequences::read_by(&mut self.select_sequences, self.db)
     }
+}
+
+/// Makes a SELECT read the table itself. NOT INDEXED does not bind a table WITHOUT ROWID, and through another index,
+/// SQLite would need the key's collations.
+pub(super) fn whole_table_clause(db: Db, shape: &TableShape) -> Result<String> {
+    if !shape.without_rowid {
+        return Ok("NOT INDEXED".to_owned());
+    }
+    let sql = "SELECT name FROM pragma_index_list(?1, 'main') WHERE origin = 'pk'";
+    let key = db.query_text(sql, &[ValueRef::Text(&shape.name)])?;
+    Ok(format!("INDEXED BY {}", quoted(&key)))
 }
 
 /// SQLite creates an empty WAL even beside a file that turns out to be damaged.

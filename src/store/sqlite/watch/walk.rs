@@ -16,6 +16,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::decoder::{Mirrored, RowDecoder, encoded};
 use super::failure::RoundError;
+use super::large_values::LargeUpdates;
 use super::page_map::{KnownCell, NO_PAGE, Node, PageMap, TreeId, page_numbers};
 use super::page_set::PageSet;
 use super::snapshot::{SourceConnection, page_hash};
@@ -31,6 +32,7 @@ pub(super) struct Tree {
     /// Its root in the map. None if the map does not have it yet: all its rows are then put, and no key is noted.
     pub mapped_root: Option<u32>,
     pub inexact_rows: u64,
+    pub large_updates: LargeUpdates,
 }
 
 pub(super) type Trees = BTreeMap<TreeId, Tree>;
