@@ -199,6 +199,7 @@ mod tests {
         Status {
             backup: None,
             mirror: None,
+            inexact: Vec::new(),
             replication: None,
             queue: None,
             writers: None,
