@@ -16,6 +16,7 @@ use crate::codes;
 use crate::error::Error;
 use crate::net::discreet;
 use crate::net::http::Target;
+use crate::protocol::order::placement::is_name;
 use crate::reloading::SecretFile;
 
 /// Where a value came from.
@@ -387,10 +388,6 @@ fn followers(table: &DeTable<'_>) -> Option<i64> {
     let (key, value) = entries.next()?;
     let DeValue::Integer(n) = value.get_ref() else { return None };
     (key.get_ref() == "followers" && entries.next().is_none()).then(|| integer(n)).flatten()
-}
-
-fn is_name(name: &str) -> bool {
-    !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_' || c == '-')
 }
 
 fn bad_name(name: &str, origin: &Origin) -> Error {

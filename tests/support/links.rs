@@ -84,7 +84,10 @@ impl Link {
 /// Undoes the writes that a killed node had not synced. Returns how many of them were in write-ahead logs.
 pub fn forget_unsynced(folder: &Path) -> usize {
     let placed = fs::read_dir(folder.join("databases")).into_iter().flatten();
-    let mut undone = placed.map(|copy| forget_unsynced(&copy.unwrap().path())).sum();
+    // A folder that was being deleted lacks some of its files.
+    let kept =
+        placed.flatten().filter(|it| !it.file_name().to_string_lossy().starts_with(".deleted-"));
+    let mut undone = kept.map(|copy| forget_unsynced(&copy.path())).sum();
     for kept in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
         let Some(path) = kept.to_str().unwrap().strip_suffix(".unsynced") else { continue };
         let (bytes, file, mut writes) =

@@ -22,7 +22,7 @@ use crate::backup::archive::Archive;
 use crate::codes;
 use crate::error::{Error, Kind, Result};
 use crate::protocol::order::grant::EpochRecord;
-use crate::protocol::order::placement::{Existence, Placement, keys_of};
+use crate::protocol::order::placement::{Existence, Placement, is_name, keys_of};
 
 /// No database has this folder: a name has no dot, and `list` is no id.
 const FOLDER: &str = "databases.list";
@@ -54,7 +54,7 @@ pub(crate) struct Lists {
 }
 
 pub(crate) fn placement_of(record: &EpochRecord) -> &Placement {
-    record.placement.as_ref().expect("a listed record has a placement")
+    record.placement.as_ref().expect("a listed or stored record has a placement")
 }
 
 /// `NAME.ID`. In a bucket's URL, the `@` of a key would mean credentials.
@@ -67,10 +67,6 @@ pub(crate) fn name_in_folder(folder: &str) -> Option<&str> {
     let (name, id) = folder.split_once('.')?;
     let is_id = id.len() == 16 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
     (is_id && is_name(name)).then_some(name)
-}
-
-fn is_name(text: &str) -> bool {
-    !text.is_empty() && text.bytes().all(|it| it.is_ascii_alphanumeric() || b"_-".contains(&it))
 }
 
 fn sequence_of(object: &str) -> Option<u64> {

@@ -3,13 +3,13 @@
 use serde_json::json;
 
 use super::arguments::ExpireArgs;
-use super::report::{size, with_progress};
+use super::report::with_progress;
 use crate::backup::Shortening;
 use crate::change::{Clock, SystemClock};
 use crate::cli::comparison::counted;
 use crate::cli::confirm;
 use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::{note, print_line, short};
+use crate::cli::output::{note, print_line, short, size};
 use crate::codes;
 use crate::error::Result;
 use crate::quantity::show_duration;

@@ -7,13 +7,13 @@ use serde_json::json;
 use super::arguments::PlaceArgs;
 use super::branches::print_branches;
 use super::parent::Parent;
-use super::report::{print_commit, print_problem, size, with_progress};
+use super::report::{print_commit, print_problem, with_progress};
 use crate::backup::restore::CommitSummary;
 use crate::backup::{self, BranchId, Catalog, History, Verification};
 use crate::change::{Clock, SystemClock, Version};
 use crate::cli::comparison::counted;
 use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::{print_line, short};
+use crate::cli::output::{print_line, short, size};
 use crate::codes;
 use crate::error::{Error, Kind, Result};
 

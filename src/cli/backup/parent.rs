@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::arguments::{PlaceArgs, RestoreArgs};
-use super::report::{print_problem, publish_file, size, with_progress};
+use super::report::{print_problem, publish_file, with_progress};
 use crate::backup::fleet::{
     Fate, Lists, Member, PreparedParts, Trace, cut_together, folder_of, name_in_folder,
     placement_of,
@@ -16,7 +16,7 @@ use crate::backup::{self, Archive, Catalog, Place, Scratch};
 use crate::change::{Clock, SystemClock};
 use crate::cli::comparison::counted;
 use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::{note, print_line, short};
+use crate::cli::output::{note, print_line, short, size};
 use crate::codes;
 use crate::error::{Error, Kind, Result};
 use crate::protocol::order::placement::{Existence, name_in};

@@ -14,6 +14,8 @@ use crate::engine::{RecoveryPlan, StrandedDatabase};
 use crate::protocol::order::placement::name_in;
 
 const RECOVERIES_AT_ONCE: usize = 8;
+const BACKUP_AHEAD: &str = "  warning: --accept-loss continues without the commits that only a backup has; to keep them, \
+    copy that backup first, and run `syncline restore COPY --into URL/NAME` afterwards";
 pub(super) const PARTIAL_TRANSACTIONS: &str = "  warning: if writes are lost, a transaction over several databases may remain in only some of them";
 
 #[derive(Debug, Args)]
@@ -68,6 +70,9 @@ pub async fn run(arguments: &RecoverArgs) -> Outcome {
         return Ok(Exit::Yes);
     }
 
+    if plan.stranded.iter().any(|it| it.backup_ahead) {
+        note(BACKUP_AHEAD);
+    }
     let to_recover: Vec<_> =
         plan.stranded.iter().filter(|it| arguments.accept_loss && it.node.is_some()).collect();
     let to_forget: &[String] = if arguments.forget_missing { &plan.missing } else { &[] };
@@ -88,17 +93,30 @@ pub async fn run(arguments: &RecoverArgs) -> Outcome {
     Ok(if chosen == affected { Exit::Yes } else { Exit::Decision })
 }
 
+/// What is left of a database, with a backup that has more than its copy first.
+fn describe(entry: &StrandedDatabase) -> String {
+    let without = entry.without.join(", ");
+    let version = entry.version.map(|it| format!(" at version {it}")).unwrap_or_default();
+    let copies = match &entry.node {
+        Some(node) => format!("{node} has a copy{version}; later writes may be only on {without}"),
+        None if entry.files_lost => format!("its files are gone at {without}"),
+        None => format!("no copy is left without {without}"),
+    };
+    match (entry.backup_version, &entry.backup_error) {
+        (_, Some(why)) => format!("{copies}; its backup was not compared: {why}"),
+        (Some(last), None) if entry.backup_ahead => {
+            format!("its backup has commits that the copy lacks, up to version {last}; {copies}")
+        }
+        (Some(last), None) if entry.node.is_none() => {
+            format!("{copies}; its backup ends at version {last}")
+        }
+        _ => copies,
+    }
+}
+
 fn show(plan: &RecoveryPlan, arguments: &RecoverArgs) -> Result<(), Failure> {
-    for StrandedDatabase { database, without, node, version } in &plan.stranded {
-        let without = without.join(", ");
-        let version = version.map(|it| format!(" at version {it}")).unwrap_or_default();
-        let fate = match node {
-            Some(node) => {
-                format!("{node} has a copy{version}; later writes may be only on {without}")
-            }
-            None => format!("no copy is left without {without}"),
-        };
-        print_line(printable(&format!("{}: {fate}", name_in(database))))?;
+    for entry in &plan.stranded {
+        print_line(printable(&format!("{}: {}", name_in(&entry.database), describe(entry))))?;
     }
     for key in &plan.missing {
         let folder = key.replace('@', ".");
@@ -110,7 +128,12 @@ fn show(plan: &RecoveryPlan, arguments: &RecoverArgs) -> Result<(), Failure> {
     if !arguments.accept_loss && plan.stranded.iter().any(|it| it.node.is_some()) {
         note("  hint: start those nodes if you can; if their disks are gone, add --accept-loss");
     }
-    if plan.stranded.iter().any(|it| it.node.is_none()) {
+    if plan.stranded.iter().any(|it| it.files_lost) {
+        note(
+            "  hint: where the files are gone, run `syncline database drop`, then `database create --from-backup`",
+        );
+    }
+    if plan.stranded.iter().any(|it| it.node.is_none() && !it.files_lost) {
         note(
             "  hint: if no copy of a placed database can come back, run `syncline database drop`, then \
              `cluster remove` for its lost nodes, then `database create --from-backup`",

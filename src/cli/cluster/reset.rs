@@ -26,14 +26,16 @@ fn listed<'a>(names: impl Iterator<Item = &'a String>) -> String {
 }
 
 pub fn run(ResetArgs { config, without }: &ResetArgs) -> Outcome {
-    let node = configure::load(config.as_deref(), Vec::new())?.node;
+    let config = configure::load(config.as_deref(), Vec::new())?;
+    let members = Vec::from_iter(config.cluster.iter().flat_map(|it| it.members.keys().cloned()));
+    let node = &config.node;
     let name = &node.name;
     if without.contains(name) {
         let message = format!("--without names this node, {name}");
         let hint = "run the command with the configuration of a node that stays";
         return Err(Failure::new(Exit::Usage, codes::MEMBER_REFUSED, &message, hint));
     }
-    let outcome = Cluster::reset_without(&node.data_dir, without)?;
+    let outcome = Cluster::reset_without(&node.data_dir, without, &members)?;
     match &outcome.kept {
         Some(kept) => print_line(format_args!(
             "{name} has left its cluster; its cluster state is saved in {}",
@@ -54,10 +56,6 @@ pub fn run(ResetArgs { config, without }: &ResetArgs) -> Outcome {
         print_line(format_args!(
             "the cluster will not wait for {lost}; writes that no other node has are lost"
         ))?;
-    }
-    // Another survivor may remember such a node, so this is no error.
-    for unknown in without.iter().filter(|lost| !former.nodes.contains_key(*lost)) {
-        note(format_args!("  warning: {name} remembers no node {unknown:?}; check the spelling"));
     }
     if let Some(why) = &outcome.damage {
         note(format_args!(

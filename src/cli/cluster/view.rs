@@ -142,10 +142,38 @@ fn database_row(database: &ClusterDatabase) -> Vec<String> {
 }
 
 /// `unchecked` names the nodes whose findings are unknown.
+/// The nodes and the finding in `at NODES: FINDING`.
+fn finding_in(problem: &ClusterProblem) -> Option<(&str, &str)> {
+    problem.what.strip_prefix("at ")?.split_once(": ")
+}
+
+/// One problem for both, if they differ only in their nodes.
+fn merge(first: &ClusterProblem, second: &ClusterProblem) -> Option<ClusterProblem> {
+    let (nodes, finding) = finding_in(first)?;
+    let (node, other) = finding_in(second)?;
+    let is_equal = finding == other
+        && (&first.databases, first.more, &first.hint)
+            == (&second.databases, second.more, &second.hint);
+    is_equal
+        .then(|| ClusterProblem { what: format!("at {nodes}, {node}: {finding}"), ..first.clone() })
+}
+
+fn without_repeats(problems: &[ClusterProblem]) -> Vec<ClusterProblem> {
+    let mut shown = Vec::<ClusterProblem>::new();
+    for problem in problems {
+        match shown.iter_mut().find_map(|known| Some((merge(known, problem)?, known))) {
+            Some((both, known)) => *known = both,
+            None => shown.push(problem.clone()),
+        }
+    }
+    shown
+}
+
 fn verdict(problems: &[ClusterProblem], unchecked: &[String]) -> String {
     if problems.is_empty() && unchecked.is_empty() {
         return "\nall is well\n".into();
     }
+    let problems = without_repeats(problems);
     let mut out = String::from("\n");
     out.extend(problems.iter().take(MOST_PROBLEMS).map(problem));
     if problems.len() > MOST_PROBLEMS {
@@ -184,6 +212,14 @@ mod tests {
         let text = render(&ClusterStatus::default(), &["b".into()]);
         assert!(text.contains("no problem is known") && text.contains("version: b\n"), "{text}");
         assert!(!text.contains("all is well"), "{text}");
+    }
+
+    #[test]
+    fn a_finding_of_several_nodes_is_shown_once() {
+        let problems = ["at a: full", "at b: stalled", "at c: full"]
+            .map(|what| ClusterProblem { what: what.into(), ..ClusterProblem::default() });
+        let shown = Vec::from_iter(without_repeats(&problems).into_iter().map(|it| it.what));
+        assert_eq!(shown, ["at a, c: full", "at b: stalled"]);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use super::arguments::ListArgs;
 use crate::cli::admin::no_such;
 use crate::cli::comparison::{counted, number};
 use crate::cli::exit::{Exit, Failure, Outcome};
-use crate::cli::output::{note, print, printable, short};
+use crate::cli::output::{note, print, printable, short, size};
 use crate::cli::shell::table::align;
 use crate::client::ListEvidence;
 use crate::codes;
@@ -125,19 +125,13 @@ fn row(entry: &DatabaseEntry, has_figures: bool) -> Vec<String> {
     if has_figures {
         let backup_age =
             entry.backup_age_ms.map(age).or(entry.backup.as_ref().map(|_| "unknown".into()));
-        let figures = [entry.size.map(size), entry.writes_per_minute.map(number), backup_age];
+        // Scripts split the columns at spaces.
+        let bytes = entry.size.map(|bytes| size(bytes).replace(' ', ""));
+        let figures = [bytes, entry.writes_per_minute.map(number), backup_age];
         row.extend(figures.map(|figure| figure.unwrap_or_else(|| "-".into())));
     }
     row.push(printable(problem));
     row
-}
-
-fn size(bytes: u64) -> String {
-    match bytes {
-        ..0x10_0000 => format!("{}KiB", bytes.div_ceil(1024)),
-        0x10_0000..0x4000_0000 => format!("{:.1}MiB", bytes as f64 / f64::from(1 << 20)),
-        _ => format!("{:.1}GiB", bytes as f64 / f64::from(1 << 30)),
-    }
 }
 
 fn age(millis: u64) -> String {

@@ -76,10 +76,14 @@ impl Candidacy {
         }
         self.ensure_nearly_caught_up(&ballots)?;
         // A restored copy has epochs of its own, and the term of step 2 must be above those.
-        if self.is_database_new(&ballots)?
-            && recover_as_candidate(database, manager.restore_point(name, &self.record)?)?
-        {
-            ballots = self.canvass(database);
+        if self.is_database_new(&ballots)? {
+            let point = manager.restore_point(name, &self.record)?;
+            if point.is_none() && self.record.has_begun() && self.mandate != Mandate::AcceptLoss {
+                return Err(copy_lost());
+            }
+            if recover_as_candidate(database, point)? {
+                ballots = self.canvass(database);
+            }
         }
 
         // Step 2. Of the candidates that have read the same revision, compare-and-set lets one go on.
@@ -320,6 +324,13 @@ pub(super) fn loss_possible(nodes: &[String]) -> Error {
     Error::diverged(codes::LOSS_POSSIBLE, message).hint(
         "start one of them; if their disks are gone, `syncline cluster recover URL --accept-loss` \
          shows what may be lost, and asks before it continues",
+    )
+}
+
+pub(super) fn copy_lost() -> Error {
+    Error::diverged(codes::COPY_LOST, "every node of this database has lost its files").hint(
+        "set backup.restore = \"if-empty\" and restart its nodes; or run `syncline database drop`, and \
+         then `syncline database create`, with --from-backup if it has a backup",
     )
 }
 

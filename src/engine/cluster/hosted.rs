@@ -235,6 +235,7 @@ impl Hosted {
             starts_from_backup: state.cluster.complete.is_none()
                 && shared.options.starts_from_backup(),
             closed_at: None,
+            is_empty: self.is_placed() && !has_data,
             is_damaged: shared.known_damage().is_some(),
             id: state.file.id,
             term: term_of(position.epoch),

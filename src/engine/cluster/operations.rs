@@ -63,6 +63,7 @@ impl Cluster {
             NODE => match from_json(request)? {
                 NodeRequest::Inspect => Ok(to_json(&self.details())),
                 NodeRequest::Usage { keys } => Ok(to_json(&self.own_usage(keys).await)),
+                NodeRequest::Versions { keys } => Ok(to_json(&self.stored_versions(keys).await)),
                 NodeRequest::PreparedParts => Ok(to_json(&self.0.placed.prepared_parts().await)),
                 NodeRequest::Fill { key, source } => {
                     let filled = Box::pin(self.0.placed.fill(&key, source)).await;

@@ -31,6 +31,7 @@ pub(super) enum NodeRequest {
     Promote { database: String, accept_loss: bool },
     PreparedParts,
     Usage { keys: Vec<String> },
+    Versions { keys: Vec<String> },
     Fill { key: String, source: FillSource },
 }
 
@@ -59,6 +60,7 @@ impl ClusterCommand {
                 NodeRequest::Promote { database, .. } => Some(ClusterCommand::Promote { database }),
                 NodeRequest::Inspect
                 | NodeRequest::Usage { .. }
+                | NodeRequest::Versions { .. }
                 | NodeRequest::PreparedParts
                 | NodeRequest::Fill { .. } => None,
             },

@@ -1,5 +1,6 @@
 //! Takes a stopped node out of its consensus group, so that it can form or join one again.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use super::manager::FormerCluster;
@@ -24,37 +25,69 @@ impl Cluster {
     ///
     /// At its next start the node joins the other nodes. If all of them were reset, they form the cluster again.
     pub fn reset(data_dir: &Path) -> Result<Option<PathBuf>> {
-        Ok(Cluster::reset_without(data_dir, &[])?.kept)
+        Ok(Cluster::reset_without(data_dir, &[], &[])?.kept)
     }
 
-    /// Like [`reset`](Self::reset), and the new cluster does not wait for the `lost` nodes.
-    pub(crate) fn reset_without(data_dir: &Path, lost: &[String]) -> Result<ResetOutcome> {
+    /// Like [`reset`](Self::reset), and the new cluster does not wait for the `lost` nodes. Each of those must be
+    /// remembered or `configured`.
+    pub(crate) fn reset_without(
+        data_dir: &Path,
+        lost: &[String],
+        configured: &[String],
+    ) -> Result<ResetOutcome> {
         // A replacement that has never run has no directory, and nothing to reset.
         let _locked = data_dir.exists().then(|| lock_voter(data_dir)).transpose()?;
         let file = data_dir.join(MANAGER_FILE);
-        let mut damage = None;
-        if file.exists() {
-            match RaftFile::last_state_at(&file) {
-                Ok(state) => FormerCluster::save(data_dir, state)?,
-                Err(why) => damage = Some(why),
+        let (state, damage) =
+            match file.exists().then(|| RaftFile::last_state_at(&file)).transpose() {
+                Ok(state) => (state, None),
+                Err(why) => (None, Some(why)),
+            };
+        if !lost.is_empty() {
+            let earlier = FormerCluster::read(data_dir)?;
+            let mut remembered = BTreeSet::from_iter(earlier.nodes.keys());
+            if let Some(state) = &state {
+                remembered.extend(state.nodes.keys());
             }
+            let given_up = state.as_ref().map(FormerCluster::given_up).unwrap_or_default();
+            remembered.extend(earlier.removed.iter().chain(&given_up));
+            ensure_known(lost, remembered, configured)?;
+        }
+        if let Some(state) = state {
+            FormerCluster::save(data_dir, state)?;
         }
 
         let mut former = FormerCluster::read(data_dir)?;
         if !lost.is_empty() {
-            // An empty node could otherwise form a second cluster beside the real one.
-            if former.nodes.is_empty() {
-                let message = "this node remembers no cluster, so it cannot give up other nodes";
-                return Err(Error::invalid(codes::NO_CLUSTER, message).hint(
-                    "use --without at a node whose disk has survived; if there is none, correct cluster.members",
-                ));
-            }
             former.without.extend(lost.iter().cloned());
             former.write(data_dir)?;
         }
         let kept = file.exists().then(|| set_aside(&file)).transpose()?;
         Ok(ResetOutcome { kept, damage, former })
     }
+}
+
+fn ensure_known(
+    lost: &[String],
+    remembered: BTreeSet<&String>,
+    configured: &[String],
+) -> Result<()> {
+    // An empty node could otherwise form a second cluster beside the real one.
+    if remembered.is_empty() {
+        let message = "this node remembers no cluster, so it cannot give up other nodes";
+        return Err(Error::invalid(codes::NO_CLUSTER, message).hint(
+            "use --without at a node whose disk has survived; if there is none, correct cluster.members",
+        ));
+    }
+    let known = BTreeSet::from_iter(remembered.into_iter().chain(configured).map(String::as_str));
+    let Some(unknown) = lost.iter().find(|name| !known.contains(name.as_str())) else {
+        return Ok(());
+    };
+    let message =
+        format!("this node knows no node {unknown:?}, only {}", Vec::from_iter(known).join(", "));
+    Err(Error::invalid(codes::MEMBER_REFUSED, message).hint(
+        "nothing was changed; check the spelling, or use --without at a survivor that knows that node",
+    ))
 }
 
 fn set_aside(file: &Path) -> Result<PathBuf> {

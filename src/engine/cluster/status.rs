@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use super::candidacy::loss_possible;
+use super::candidacy::{copy_lost, loss_possible};
 use super::manager::duty::ElectionInput;
 use super::manager::presence::{OF_ANOTHER_CLUSTER, REJOIN};
 use super::manager::report::{Activity, Neighbour};
@@ -453,6 +453,10 @@ impl ClusterStatus {
     /// Bounds the problems and the names in each. The database `asked` is kept, because callers filter by its name.
     pub(super) fn limit_problems(&mut self, asked: Option<&str>) {
         let is_asked = |name: &String| asked == Some(name);
+        for problem in &mut self.problems {
+            let mut seen = BTreeSet::new();
+            problem.databases.retain(|name| seen.insert(name.clone()));
+        }
         if self.problems.len() > MAX_PROBLEMS {
             self.problems.sort_by_cached_key(|it| {
                 (!it.databases.iter().any(is_asked), !it.databases.is_empty())
@@ -523,7 +527,7 @@ fn nodes_without_backup(situation: ElectionInput<'_>) -> Vec<&str> {
 fn next_leader(situation: ElectionInput<'_>) -> Option<String> {
     let voters = || situation.nodes.iter().filter(|node| node.is_voter);
     let has_majority = 2 * voters().filter(|node| node.answers).count() > voters().count();
-    if !has_majority || situation.is_fill_cut_off() {
+    if !has_majority || situation.is_fill_cut_off() || situation.is_lost() {
         return None;
     }
     let Some(last) = &situation.record.complete else {
@@ -616,6 +620,10 @@ fn database_problems(
     status: &ClusterStatus,
 ) -> Vec<(String, String)> {
     let key = situation.database;
+    if situation.is_lost() {
+        let error = copy_lost();
+        return vec![(format!("{} ({})", error.message(), error.code()), error.hint_text().into())];
+    }
     // Giving up on members is advice only if some are gone, as a majority of the voters sees it.
     let is_gone = |member: &ClusterMember| matches!(member.state.as_str(), "down" | "joining");
     let may_advise_loss = status.manager.is_some() && database.members.iter().any(is_gone);
@@ -681,6 +689,19 @@ fn database_problems(
             "start the followers; the level returns when they have caught up",
         );
     }
+    problems.extend(copy_problems(situation, database, details));
+    problems
+}
+
+/// What is wrong with single copies of a database.
+fn copy_problems(
+    situation: ElectionInput<'_>,
+    database: &ClusterDatabase,
+    details: &DetailsByNode,
+) -> Vec<(String, String)> {
+    let key = situation.database;
+    let mut problems = Vec::new();
+    let mut note = |what: &str, hint: &str| problems.push((what.to_owned(), hint.to_owned()));
     for ClusterMember { node, state, .. } in &database.members {
         if let Some(trouble) = details.get(node).and_then(|all| all.get(key)?.trouble.as_ref()) {
             note(&format!("at {node}: {}", trouble.message), &trouble.hint);

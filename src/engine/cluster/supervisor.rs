@@ -95,8 +95,8 @@ pub(super) async fn supervise(
         let is_full = began >= next_full_turn;
         supervisor.turn(&mut all, has_new_records, is_full);
         let took = began.elapsed();
-        let pause =
-            if all.len() > MANY_DATABASES { supervisor.manager.presence.interval() } else { turn };
+        let is_slow = all.is_empty() || all.len() > MANY_DATABASES;
+        let pause = if is_slow { supervisor.manager.presence.interval() } else { turn };
         if is_full {
             // However long the lease is, an idle leader must hear of its followers before it reports them as silent.
             next_full_turn = Instant::now() + pause.min(FOLLOWER_SILENCE / 3);
@@ -160,6 +160,10 @@ impl Supervisor {
             members: self.members.clone(),
             prefer,
         });
+        // An idle node need not compare the reports of its closed copies.
+        if all.is_empty() {
+            return;
+        }
         let is_due = |one: &&mut Supervised| is_full || !one.is_at_rest;
         for one in all.iter_mut().filter(is_due) {
             // Looked at before the report, so that the report shows what the work has done.

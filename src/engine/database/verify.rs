@@ -36,7 +36,13 @@ impl Database {
         let mut report = VerifyReport::of(self.with_reader(|reader| reader.recount())?);
         let logged = self.with_reader(|reader| reader.logged_schema())?;
         report.add(self.with_replica(move |replica| replica.check_drift(logged))?);
-        self.shared().damage.forget_earlier();
+        // A recount reads no index, so it cannot refute the corruption that a statement has met.
+        let is_suspect = self.shared().known_damage().is_some();
+        let fault = if is_suspect { self.shared().file_fault()? } else { None };
+        match fault {
+            Some(fault) => report.add(vec![format!("the file is corrupt: {fault}")]),
+            None => self.shared().damage.forget_earlier(),
+        }
         if report.equal {
             let version = report.position.version;
             self.with_replica(move |replica| replica.set_verified(version))?;

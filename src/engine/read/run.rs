@@ -55,7 +55,10 @@ impl ReadRun<'_> {
                 None => StepOutcome::Skipped,
                 Some(Ok(result)) => StepOutcome::Done(result),
                 Some(Err(error)) if error.kind() == Kind::Storage => return Err(error),
-                Some(Err(error)) => StepOutcome::Failed(error),
+                Some(Err(error)) => {
+                    self.shared.note_if_corrupt(&error);
+                    StepOutcome::Failed(error)
+                }
             };
             if let Some(row_stream) = &mut self.row_stream {
                 outcome = row_stream.end(outcomes.len(), outcome)?;

@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | the rows do not match the digest | a recount that agrees, or a new copy |
 //! | the schema has drifted | a schema check that agrees, or a new copy |
-//! | the schema had drifted before this opening, or `verify` met corrupt data | `verify`, or a new copy |
+//! | the schema had drifted before this opening, or `verify` or a statement met corrupt data | `verify`, or a new copy |
 //!
 //! No background check can end the last. A store takes the indexes, triggers and views that it finds at opening as
 //! committed, and a recount does not read the log.
@@ -33,6 +33,10 @@ struct DamageFile {
 
 impl DamageFile {
     fn read(options: &DatabaseOptions) -> DamageFile {
+        #[cfg(feature = "planted")]
+        if crate::planted("damage-forgotten") {
+            return DamageFile::default();
+        }
         let parsed = match options.disk.read(&options.data_file(FILE)) {
             Ok(None) => return DamageFile::default(),
             Ok(Some(bytes)) => serde_json::from_slice(&bytes).ok(),
@@ -60,6 +64,8 @@ pub(crate) struct Damage {
     saved: Mutex<DamageFile>,
     /// A thread has yet to read `findings`, so no other is needed.
     is_save_queued: AtomicBool,
+    /// Held while a statement's report of corruption is checked.
+    pub(super) checking: Mutex<()>,
 }
 
 impl Damage {
@@ -73,6 +79,7 @@ impl Damage {
             findings: Mutex::new(findings),
             saved: Mutex::new(saved),
             is_save_queued: AtomicBool::new(false),
+            checking: Mutex::default(),
         })
     }
 

@@ -23,6 +23,7 @@ pub(super) mod commit_times;
 pub(super) mod contention;
 pub(super) mod coordination;
 mod copy_support;
+mod corruption;
 pub(super) mod damage;
 pub(super) mod freshness;
 pub(super) mod health;
@@ -439,6 +440,10 @@ impl Shared {
 
     /// The storage failed: nothing more is acknowledged, the process stops.
     pub fn storage_failed(&self, error: &Error) {
+        // Otherwise the copy would open as a sound one, and lead again.
+        if self.membership.has_own_disk() {
+            self.note_if_corrupt(error);
+        }
         self.set_health(State::Failed, error.to_string());
         self.stop(5, error.to_string());
     }

@@ -37,6 +37,11 @@ pub(crate) fn keys_of(name: &str) -> RangeInclusive<String> {
     key_of(name, PlacedId(0))..=key_of(name, PlacedId(u64::MAX))
 }
 
+/// Whether `text` is made of the characters that a database's name may have.
+pub(crate) fn is_name(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|it| it.is_ascii_alphanumeric() || b"_-".contains(&it))
+}
+
 pub fn is_key(text: &str) -> bool {
     text.contains(KEY_SEPARATOR)
 }
@@ -89,6 +94,9 @@ pub struct Placement {
     /// Until when its drop has promised to keep the files. Release 0.3.0 records no such time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kept_until: Option<Timestamp>,
+    /// It has had an epoch that the record no longer shows, so empty copies have lost their rows.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub had_epoch: bool,
 }
 
 /// How much of its backup a lost database gets back.
@@ -143,6 +151,11 @@ impl EpochRecord {
     /// Whether it is a placed database that was just created: it has had no epoch, and was not rebuilt from copies.
     pub fn is_new(&self) -> bool {
         self.complete.is_none() && self.placement.as_ref().is_some_and(|it| it.adopted_at.is_none())
+    }
+
+    /// Whether it is a placed database that has had an epoch, in this register or in an earlier one.
+    pub(crate) fn has_begun(&self) -> bool {
+        self.placement.as_ref().is_some_and(|it| it.had_epoch || self.complete.is_some())
     }
 
     /// Whether it is a placed database that waits for the rows of its backup.

@@ -3,6 +3,7 @@
 use serde_json::{Value as Json, json};
 use syncline::engine::Grade;
 
+use crate::support::client::run_on;
 use crate::support::process::{Node, execute};
 use crate::support::program::exit_and_text;
 use crate::support::sickness::{attempt, health};
@@ -225,4 +226,21 @@ fn explain_lists_all_that_writers_would_refuse_in_a_file() {
         "{:?}",
         explain(&[])
     );
+}
+
+#[test]
+fn a_writer_merges_past_its_own_max_size() {
+    let dir = tempfile::tempdir().unwrap();
+    let (hub, [free]) = processes(dir.path(), ["a"]);
+    let limited = writer(dir.path(), "b", &hub, "max_size = '400KiB'\n");
+    let grow = "INSERT INTO t (n) VALUES (randomblob(300000))";
+    for sql in ["CREATE TABLE t (id INTEGER PRIMARY KEY, n)", grow, grow] {
+        execute(free.listen, sql, &[]).unwrap();
+    }
+    wait_until("it has merged both rows", || {
+        let count = run_on(limited.listen, "main", "SELECT count(*) FROM t", &[]);
+        count.is_ok_and(|count| count.numbers() == [2])
+    });
+    let refusal = execute(limited.listen, grow, &[]).unwrap_err();
+    assert!(refusal.contains("max_size"), "{refusal}");
 }

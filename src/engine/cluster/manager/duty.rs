@@ -389,6 +389,22 @@ impl<'a> ElectionInput<'a> {
         self.is_up_to_date(own) && !self.record.needs_copy_at(&self.this_node().contact.name)
     }
 
+    /// Whether every node of this placed database reports that its files are gone, and no restore is under way.
+    pub(crate) fn is_lost(&self) -> bool {
+        let record = self.record;
+        let Some(placement) = &record.placement else { return false };
+        let members = record.complete.iter().chain(&record.trying).flat_map(|it| &it.members);
+        let is_empty = |name: &String| {
+            self.node(name).and_then(|node| self.copy_at(node)).is_some_and(|copy| copy.is_empty)
+        };
+        placement.existence == Existence::Live
+            && record.has_begun()
+            && !record.is_restoring()
+            && placement.nodes.iter().chain(members.map(|it| &it.name)).all(is_empty)
+            // A leader that loses its files draws a new id. Under its old id, the report is from before the epoch.
+            && record.complete.iter().all(|last| self.copy_of(&last.leader).is_none())
+    }
+
     /// Whether any node needs this placed database open.
     pub fn is_wanted(&self) -> bool {
         self.nodes.iter().any(|node| self.copy_at(node).is_some_and(|copy| copy.is_wanted))

@@ -74,6 +74,11 @@ impl FormerCluster {
         let _ = std::fs::remove_file(data_dir.join(FILE));
     }
 
+    /// The nodes that earlier resets have given up, as far as a voter knew.
+    pub fn given_up(state: &LastState) -> BTreeSet<String> {
+        given_up_in(&state.register).1
+    }
+
     /// Adds what a voter knew to the stored memory. Earlier databases stay, because the voter's cluster may have ended
     /// before it found them. Blocks on storage.
     pub fn save(data_dir: &Path, LastState { nodes, register }: LastState) -> Result<()> {

@@ -29,6 +29,9 @@ pub struct CopyReport {
     /// Its rows or its schema are known to differ from its commits.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_damaged: bool,
+    /// A placed copy is known to have no commit: it is new, or its files are gone.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_empty: bool,
     /// This node needs a placed database open: for a client, or for work of its own.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_wanted: bool,

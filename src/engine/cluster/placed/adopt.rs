@@ -17,6 +17,7 @@ use futures_util::StreamExt;
 
 use super::Placed;
 use super::backup_list::on_thread;
+use crate::backup::fleet::placement_of;
 use crate::engine::cluster::manager::report::{Activity, Neighbour};
 use crate::engine::cluster::raft::Swap;
 use crate::engine::state::lock;
@@ -27,10 +28,6 @@ use crate::protocol::order::placement::{Existence, Placement};
 const SWAPS_AT_ONCE: usize = 64;
 /// How long a copy is kept at least, if only the backup says that it was dropped.
 const MIN_KEPT: Duration = Duration::from_secs(24 * 3600);
-
-fn placement_of(stored: &EpochRecord) -> &Placement {
-    stored.placement.as_ref().expect("a stored record has a placement")
-}
 
 impl Placed {
     /// Ends when the register has all of this node's copies. It loses records only while the node is stopped.

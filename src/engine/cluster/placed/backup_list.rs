@@ -53,7 +53,7 @@ struct Schedule {
 }
 
 /// Unlike `spawn_blocking`, this lets the process end while a location hangs.
-pub(super) async fn on_thread<T: Send + 'static>(
+pub(in crate::engine::cluster) async fn on_thread<T: Send + 'static>(
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
     let (sender, result) = tokio::sync::oneshot::channel();
@@ -213,7 +213,9 @@ impl Placed {
         for (key, placed) in &self.manager.directory().placed {
             let mut record =
                 EpochRecord { complete: None, trying: None, ..(*placed.record).clone() };
-            record.placement.as_mut().expect("it is placed").restore = None;
+            let placement = record.placement.as_mut().expect("it is placed");
+            placement.restore = None;
+            placement.had_epoch = false;
             list.databases.insert(key.clone(), record);
         }
         list

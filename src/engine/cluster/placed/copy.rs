@@ -29,6 +29,7 @@ use super::folder::Found;
 use super::idle_backup::IdleBackup;
 use crate::backoff::Backoff;
 use crate::engine::backup::record::{BackupDuty, BackupRecord};
+use crate::engine::cluster::candidacy::copy_lost;
 use crate::engine::cluster::hosted::{Demand, Hosted};
 use crate::engine::cluster::manager::duty::ElectionInput;
 use crate::engine::cluster::manager::report::{Activity, CopyReport};
@@ -55,6 +56,7 @@ pub(super) enum Step {
     Store(Box<EpochRecord>),
     Open(Box<Placement>),
     Recount,
+    RequestRestore,
     Close {
         is_finished: bool,
     },
@@ -73,6 +75,7 @@ pub(super) struct Surroundings<'a> {
     pub close_after: Duration,
     pub is_alone: bool,
     pub has_backup: bool,
+    pub restores_lost: bool,
     /// Few enough other copies are open for work.
     pub may_begin_work: bool,
 }
@@ -108,18 +111,36 @@ pub(super) struct LocalCopy {
     /// It is no longer needed, but has held entries.
     pub is_kept: bool,
     pub has_failed: bool,
+    /// A single node has lost the files. In a cluster, the reports show that.
+    is_lost_alone: bool,
     retry_at: Option<Instant>,
     backoff: Backoff,
 }
 
 impl LocalCopy {
     pub fn found(found: Found) -> LocalCopy {
-        let Found { stored, id, term, is_unfinished, has_data, held, damage, backup, recounted } =
-            found;
+        let Found {
+            stored,
+            id,
+            term,
+            is_unfinished,
+            has_data,
+            is_empty,
+            held,
+            damage,
+            backup,
+            recounted,
+        } = found;
         LocalCopy {
             stored,
             open: None,
-            closed: CopyReport { id, term, activity: Activity::Closed, ..CopyReport::default() },
+            closed: CopyReport {
+                id,
+                term,
+                is_empty,
+                activity: Activity::Closed,
+                ..CopyReport::default()
+            },
             is_busy: false,
             asked: None,
             is_unfinished,
@@ -131,6 +152,7 @@ impl LocalCopy {
             obstacle: None,
             is_kept: false,
             has_failed: false,
+            is_lost_alone: false,
             retry_at: None,
             backoff: Backoff::new(FIRST_RETRY, LONGEST_RETRY),
         }
@@ -190,6 +212,12 @@ impl LocalCopy {
             what: format!("this node's copy has failed: {} ({})", error.message(), error.code()),
             hint: FAILED_COPY_HINT.into(),
         }));
+        findings.extend(self.is_lost_alone.then(copy_lost).map(|error| Finding {
+            code: State::Failed.as_str().into(),
+            grade: Grade::Degraded,
+            what: format!("{} ({})", error.message(), error.code()),
+            hint: error.hint_text().into(),
+        }));
         findings.extend(match self.running_backup() {
             Some(_) if is_in_use => None,
             Some(running) => running.finding,
@@ -247,6 +275,8 @@ impl LocalCopy {
             self.asked = None;
         }
         self.backup.set_responsible(self.is_responsible_for_backup(around), self.open.is_some());
+        let is_lost = input.is_lost();
+        self.is_lost_alone = is_lost && around.is_alone;
 
         // Closing is what fences a dropped database, so it does not wait for a disk that cannot store the tombstone.
         if placement.is_dropped() && self.open.is_some() {
@@ -255,13 +285,15 @@ impl LocalCopy {
         if self.has_failed && !self.may_retry() {
             return None;
         }
-        let record = EpochRecord { complete: None, trying: None, ..input.record.clone() };
+        let mut record = EpochRecord { complete: None, trying: None, ..input.record.clone() };
+        record.placement.as_mut().expect("it is placed").had_epoch = input.record.has_begun();
         if self.stored.as_ref() != Some(&record) && self.may_store() {
             return Some(Step::Store(Box::new(record)));
         }
         match placement.existence {
             Existence::Purged if self.has_data => Some(Step::Purge),
             Existence::Purged | Existence::Dropped(_) => None,
+            Existence::Live if is_lost && around.restores_lost => Some(Step::RequestRestore),
             Existence::Live | Existence::Filling if self.open.is_some() => {
                 self.step_while_open(around)
             }

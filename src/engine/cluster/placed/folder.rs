@@ -17,6 +17,7 @@ use std::time::SystemTime;
 use super::PlacedOptions;
 use super::idle_backup::unchecked;
 use crate::change::member::{MemberId, term_of};
+use crate::engine::backup::has_copy;
 use crate::engine::backup::record::{BackupRecord, BackupSettings};
 use crate::engine::options::{DatabaseOptions, PLACED_FOLDER};
 use crate::engine::replica::files::io_failed;
@@ -32,6 +33,8 @@ const ENDED: &str = "ended";
 const UNFINISHED: &str = "unfinished";
 const HELD: &str = "held";
 const BACKUP: &str = "backup.json";
+/// Begins the name of a folder that is being deleted. No key has a dot.
+const DELETED_PREFIX: &str = ".deleted-";
 
 pub(super) struct Folder(PathBuf);
 
@@ -44,6 +47,8 @@ pub(super) struct Found {
     pub term: u64,
     pub is_unfinished: bool,
     pub has_data: bool,
+    /// It has its record, but no database file.
+    pub is_empty: bool,
     pub held: usize,
     pub damage: Option<String>,
     pub backup: Option<BackupRecord>,
@@ -91,21 +96,27 @@ impl Folder {
 
     pub fn read(&self, options: &PlacedOptions) -> Found {
         let record = self.0.join(RECORD);
-        let stored: Option<EpochRecord> =
+        let mut stored: Option<EpochRecord> =
             fs::read(&record).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
-        let placement = stored.as_ref().and_then(|stored| stored.placement.as_ref());
+        let placement = stored.as_mut().and_then(|stored| stored.placement.as_mut());
         let Some(placement) = placement.filter(|placement| self.0.ends_with(placement.key()))
         else {
             return Found { has_data: true, ..Found::default() };
         };
         let database = options.database_options(placement);
-        let member = stored_member(&database).unwrap_or_default();
+        let member = stored_member(&database);
+        // Older releases did not store this with the record.
+        placement.had_epoch |= member.as_ref().is_some_and(|it| it.record.vouched.0 > 0);
+        let is_empty = has_copy(&database).is_ok_and(|has_copy| !has_copy);
+        // Without its file, a copy is no longer the member that it was.
+        let member = member.filter(|_| !is_empty).unwrap_or_default();
         let term = term_of(member.record.roster.epoch);
         // Until the register names the last leader, the placement's first node answers for a missing record.
         let should_lead = placement.nodes.first() == Some(&database.node);
         let missing = (should_lead && database.backup.is_some()).then(unchecked);
         Found {
             id: member.id,
+            is_empty,
             term,
             damage: stored_damage(&database),
             backup: self.read_backup(&database, term).or(missing),
@@ -130,6 +141,10 @@ impl Folder {
         if let Ok(bytes) = serde_json::to_vec(record) {
             let _ = fs::write(self.0.join(BACKUP), bytes);
         }
+    }
+
+    pub fn has_record(&self) -> bool {
+        self.0.join(RECORD).exists()
     }
 
     pub fn store(&self, record: &EpochRecord, recounted: SystemTime) -> Result<()> {
@@ -192,9 +207,33 @@ impl Folder {
         delete().map_err(io_failed("a database's files cannot be deleted"))
     }
 
+    /// Renames the folder first, so that no late thread creates a file in it, and a crash leaves no half of a copy.
     pub fn delete(&self) -> Result<()> {
-        self.delete_data()?;
-        fs::remove_dir_all(&self.0).map_err(io_failed("a database's folder cannot be deleted"))
+        let key = self.0.file_name().expect("it is named by its key").to_string_lossy();
+        let renamed = self.0.with_file_name(format!("{DELETED_PREFIX}{key}"));
+        // An earlier copy of this database may have left one.
+        remove_renamed(&renamed);
+        let moved = NativeDisk.rename(&self.0, &renamed);
+        moved.map_err(io_failed("a database's folder cannot be deleted"))?;
+        remove_renamed(&renamed);
+        Ok(())
+    }
+
+    /// Removes what [`delete`](Self::delete) has left.
+    pub fn finish_deletions(data_dir: &Path) {
+        for entry in fs::read_dir(data_dir.join(PLACED_FOLDER)).into_iter().flatten().flatten() {
+            if entry.file_name().to_string_lossy().starts_with(DELETED_PREFIX) {
+                remove_renamed(&entry.path());
+            }
+        }
+    }
+}
+
+fn remove_renamed(folder: &Path) {
+    if let Err(error) = fs::remove_dir_all(folder)
+        && error.kind() != io::ErrorKind::NotFound
+    {
+        tracing::warn!(folder = %folder.display(), %error, "a deleted copy's files stay until the next start");
     }
 }
 

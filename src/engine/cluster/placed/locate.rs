@@ -104,6 +104,7 @@ impl Placed {
             if let Some(location) = self.try_locate(&key, &placed, patience.began.elapsed()) {
                 return Ok(Some(location));
             }
+            self.ensure_not_lost(&key, &placed.record)?;
             self.allow_for_room(&key, &mut patience);
             if !patience.pause().await {
                 if self.waits_for_room(&key) {

@@ -33,7 +33,7 @@
 //! | `settings` | which settings must be the same at all nodes |
 //! | `evidence` | whether this node can tell that a database or an epoch does not exist |
 //! | `room` | how many copies may be open |
-//! | `last_copy` | continuing after most copies are lost |
+//! | `last_copy`, `lost` | continuing after most copies are lost; after the files of all are gone |
 //! | `listing`, `usage` | what operators see |
 //! | `backup_list`, `fleet_backup` | keeps the list of databases in the backup; the state of that |
 //! | `restore_plan`, `restoring` | what to restore from it; doing so |
@@ -54,6 +54,7 @@ mod idle_backup;
 mod last_copy;
 mod listing;
 mod locate;
+mod lost;
 mod mover;
 mod operations;
 mod purging;
@@ -80,6 +81,7 @@ use crate::engine::options::{BackingPlace, DatabaseOptions, FormatUpgrade};
 use crate::error::{Error, Result};
 use crate::protocol::acknowledge::Level;
 use crate::protocol::order::placement::{Placement, name_in};
+pub(super) use backup_list::on_thread;
 use copy::LocalCopy;
 use fleet_backup::FleetBackup;
 use folder::Folder;
@@ -182,7 +184,9 @@ impl Placed {
         is_alone: bool,
     ) -> Result<Placed> {
         let mut copies = BTreeMap::new();
-        for (key, folder) in Folder::all_in(&options.template.data_dir)? {
+        Folder::finish_deletions(&options.template.data_dir);
+        let folders = Folder::all_in(&options.template.data_dir)?;
+        for (key, folder) in folders.into_iter().filter(|(_, folder)| !folder.is_blank()) {
             let copy = LocalCopy::found(folder.read(&options));
             // Before the first heartbeat, or the others would take this copy for lost.
             manager.presence.report(&key, Some(copy.unrecorded_report()));
@@ -209,6 +213,12 @@ impl Placed {
         tasks.spawn(self.clone().keep_list());
         tasks.spawn(self.clone().keep_adopting());
         tasks.spawn(self.clone().keep_inheriting());
+    }
+
+    /// What a copy of this database is opened with.
+    pub(super) fn options_of(&self, key: &str) -> Option<DatabaseOptions> {
+        let directory = self.manager.directory();
+        Some(self.options.database_options(directory.placed.get(key)?.placement()))
     }
 
     fn lease(&self) -> Duration {

@@ -18,7 +18,7 @@ use crate::engine::replica::files::random;
 use crate::engine::state::lock;
 use crate::error::{Error, Kind, Result};
 use crate::protocol::order::grant::EpochRecord;
-use crate::protocol::order::placement::{Existence, PlacedId, Placement};
+use crate::protocol::order::placement::{Existence, PlacedId, Placement, is_name};
 
 const MAX_NAME_BYTES: usize = 64;
 const MAX_COPIES: usize = 9;
@@ -34,8 +34,7 @@ pub(crate) struct CreateRequest {
 }
 
 fn check_name(name: &str) -> Result<()> {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-');
-    if (1..=MAX_NAME_BYTES).contains(&name.len()) && name.bytes().all(is_plain) {
+    if is_name(name) && name.len() <= MAX_NAME_BYTES {
         return Ok(());
     }
     let shown: String = name.chars().take(MAX_NAME_BYTES + 1).collect();
@@ -340,6 +339,7 @@ impl Placed {
             is_drop_pending: false,
             restore: None,
             kept_until: None,
+            had_epoch: false,
         };
         let key = placement.key();
         let record = EpochRecord { placement: Some(placement), ..EpochRecord::default() };
@@ -492,7 +492,7 @@ impl Placed {
         } else {
             self.check_nodes(&to, copies, &present.nodes)?;
         }
-        // A record never loses its epoch, so this look from before the swap errs only towards refusing.
+        // Only a record without copies loses its epoch, so this look from before the swap errs only towards refusing.
         let has_epoch = placed.record.complete.is_some();
         let change = |placement: &mut Placement| {
             if !has_epoch {

@@ -29,6 +29,8 @@ const MAX_STEPS: usize = 8;
 /// Copies that this node has open for work of its own.
 const MAX_AT_WORK: usize = 8;
 const LEASES_PER_SWEEP: u32 = 10;
+/// With more copies than this, those without a pending retry take turns in the sweeps.
+const COPIES_PER_SWEEP: usize = 1000;
 /// How long a copy that closes waits for its backup to store the last commits.
 const BACKUP_WAIT: Duration = Duration::from_secs(1);
 
@@ -68,7 +70,7 @@ impl Placed {
                     due.extend(self.request_backup_checks());
                     tender.close_after = self.close_after(&tender.active);
                     if ticks % LEASES_PER_SWEEP == 0 {
-                        due.extend(lock(&self.copies).keys().cloned());
+                        due.extend(self.to_sweep((ticks / LEASES_PER_SWEEP) as usize));
                     }
                     ticks += 1;
                 }
@@ -79,6 +81,15 @@ impl Placed {
             }
             self.turn(&mut tender, due);
         }
+    }
+
+    fn to_sweep(&self, sweep: usize) -> Vec<String> {
+        let copies = lock(&self.copies);
+        let shares = copies.len().div_ceil(COPIES_PER_SWEEP);
+        let due = copies.iter().enumerate().filter(|(index, (_, copy))| {
+            copy.is_unfinished || copy.has_failed || index % shares == sweep % shares
+        });
+        due.map(|(_, (key, _))| key.clone()).collect()
     }
 
     fn turn(self: &Arc<Self>, tender: &mut Tender, mut due: BTreeSet<String>) {
@@ -165,6 +176,7 @@ impl Placed {
                     close_after: tender.close_after,
                     is_alone: self.is_alone,
                     has_backup: self.options.template.backup.is_some(),
+                    restores_lost: self.options.restores_lost(),
                     may_begin_work: false,
                 };
                 copy.next_step(&around).or_else(|| {
@@ -223,12 +235,21 @@ impl Placed {
                 self.with_copy(key, |copy| copy.stored = Some(*record));
                 Ok(())
             }
+            // The folder was deleted while the copy was closed. The next step stores the record again.
+            Step::Open(_) if !folder.has_record() => {
+                self.with_copy(key, |copy| copy.stored = None);
+                Ok(())
+            }
             Step::Open(placement) => {
                 folder.mark_unfinished()?;
                 expect_databases(lock(&self.copies).len());
                 let demand = Demand { is_wanted: true, is_opening: true };
                 let hosted = self.hosted.open(self.options.database_options(&placement), demand)?;
                 self.with_copy(key, |copy| copy.opened(hosted));
+                Ok(())
+            }
+            Step::RequestRestore => {
+                self.request_restore(key);
                 Ok(())
             }
             Step::Recount => {
@@ -313,6 +334,7 @@ impl Placed {
                 id: last.id,
                 term: last.term,
                 promised: last.promised,
+                is_empty: last.is_empty,
                 activity: Activity::Closed,
                 closed_at: Some(hosted.database.position().version),
                 ..CopyReport::default()

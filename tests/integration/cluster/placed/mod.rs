@@ -8,6 +8,7 @@ mod feed;
 mod filling;
 mod limits;
 mod losses;
+mod lost_files;
 mod moving;
 mod relayed;
 mod restarts;

@@ -1,0 +1,198 @@
+//! Databases whose nodes are still there, but whose files are gone or corrupt.
+
+use std::fs;
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+
+use serde_json::{Value as Json, json};
+
+use super::{BRIEF, assert_refused};
+use crate::support::client::run_on;
+use crate::support::process::Node;
+use crate::support::program::exit_and_text;
+use crate::support::tenants::{admin, folders_of, has_rows_of};
+use crate::support::voters::Voters;
+use crate::support::{retry, wait_until};
+
+fn files_of(node: &Node, name: &str) -> impl Iterator<Item = PathBuf> {
+    fs::read_dir(&folders_of(node, name)[0]).unwrap().map(|entry| entry.unwrap().path())
+}
+
+fn database_file(node: &Node, name: &str) -> PathBuf {
+    files_of(node, name).find(|path| path.extension().is_some_and(|it| it == "db")).unwrap()
+}
+
+fn keep_only_record(node: &Node, name: &str) {
+    for path in files_of(node, name).filter(|path| !path.ends_with("record.json")) {
+        fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path)).unwrap();
+    }
+}
+
+fn wait_closed(nodes: &[Node], name: &str) {
+    wait_until("all copies have closed", || {
+        let mut folders = nodes.iter().flat_map(|node| folders_of(node, name));
+        folders.all(|folder| !folder.join("unfinished").exists())
+    });
+}
+
+/// Three nodes, and a closed database with one row for each name, which the first of `nodes` has led.
+fn with_idle(config: &str, names: &[&str], nodes: &[usize]) -> Voters {
+    let voters = Voters::for_tenants(3, &format!("{BRIEF}{config}"));
+    for name in names {
+        voters.create(0, name, nodes);
+        voters.write_to(0, name, "INSERT INTO t VALUES (1)");
+    }
+    names.iter().for_each(|name| wait_closed(&voters.group.nodes, name));
+    voters
+}
+
+#[track_caller]
+fn wait_refused_as_lost(node: &Node, name: &str) {
+    retry("it is refused as lost", || {
+        let refusal = run_on(node.listen, name, "SELECT 1", &[]).map(drop).unwrap_err();
+        if refusal.contains("COPY_LOST") { Ok(()) } else { Err(refusal) }
+    });
+}
+
+#[test]
+fn a_single_node_refuses_a_database_without_files_until_it_may_restore_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = format!("{BRIEF}[backup]\nto = {:?}\n", dir.path().join("backups"));
+    let mut node = Node::new(dir.path(), "n0", &config);
+    node.start();
+    node.wait_ready();
+    admin(node.admin, "PUT", "/v1/databases/shop", &json!({})).unwrap();
+    run_on(node.listen, "shop", "CREATE TABLE t AS SELECT 7 AS n", &[]).unwrap();
+    wait_closed(std::slice::from_ref(&node), "shop");
+    node.stop();
+    keep_only_record(&node, "shop");
+    let leftover = node.folder().join("databases/.deleted-moved@00000000000000ff");
+    fs::create_dir_all(leftover.join("scratch")).unwrap();
+
+    node.start();
+    let url = format!("http://{}", node.admin);
+    wait_until("it says so", || exit_and_text(&["status", &url]).1.contains("has lost its files"));
+    wait_refused_as_lost(&node, "shop");
+    assert!(!leftover.exists());
+
+    node.kill();
+    let path = node.folder().join("syncline.toml");
+    fs::write(&path, fs::read_to_string(&path).unwrap() + "restore = 'if-empty'\n").unwrap();
+    node.start();
+    let rows = retry("it is restored", || run_on(node.listen, "shop", "SELECT n FROM t", &[]));
+    assert_eq!(rows.numbers(), [7]);
+    wait_until("all is well", || exit_and_text(&["status", &url]).0 == 0);
+}
+
+#[test]
+fn a_database_without_files_is_named_before_and_after_a_reset() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = format!("[backup]\nto = {:?}\n", dir.path());
+    let mut voters = with_idle(&config, &["lost", "spared"], &[0, 1]);
+    let backup = voters.wait_entry(0, "lost", |_| true).backup.unwrap();
+    let nodes = &voters.group.nodes;
+    fs::remove_file(database_file(&nodes[0], "lost")).unwrap();
+    fs::remove_dir_all(&folders_of(&nodes[1], "lost")[0]).unwrap();
+    fs::remove_dir_all(&folders_of(&nodes[0], "spared")[0]).unwrap();
+    assert_eq!(voters.rows_of(0, "spared"), [1]);
+    wait_until("it is repaired", || has_rows_of(&nodes[0], "spared"));
+
+    let assert_named = |voters: &Voters| {
+        wait_refused_as_lost(&voters.group.nodes[2], "lost");
+        voters.wait_problem(2, "has lost its files");
+        retry("it is listed", || match voters.cli(2, "cluster recover URL") {
+            (4, plan) if plan.contains("lost: its files are gone at n0, n1; its backup") => Ok(()),
+            (_, plan) => Err(plan),
+        });
+    };
+    assert_named(&voters);
+    voters.assert_refused(0, "cluster recover URL --accept-loss --yes", "nothing was changed");
+
+    voters.all().for_each(|i| voters.kill(i));
+    voters.assert_refused(0, &voters.reset_command(0, " --without n7"), "knows no node");
+    let printed = voters.reset(0, "");
+    assert!(printed.contains("has left its cluster") && !printed.contains("n7"), "{printed}");
+    (1..3).for_each(|i| drop(voters.reset(i, "")));
+    voters.all().for_each(|i| voters.start(i));
+    assert_named(&voters);
+
+    retry("it is dropped", || voters.manage(0, "DELETE", "lost", Json::Null));
+    voters.operate(0, &format!("database create URL lost --from-backup {backup}"));
+    assert_eq!(voters.rows_of(1, "lost"), [1]);
+    voters.settled(0);
+}
+
+#[test]
+fn a_running_cluster_restores_a_database_without_files() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = format!("[backup]\nto = {:?}\nrestore = 'if-empty'\n", dir.path());
+    let voters = with_idle(&config, &["shop"], &[0, 1, 2]);
+    for node in &voters.group.nodes {
+        fs::remove_file(database_file(node, "shop")).unwrap();
+    }
+    voters.write_to(1, "shop", "INSERT INTO t VALUES (2)");
+    assert_eq!(voters.rows_of(2, "shop"), [1, 2]);
+    voters.settled(0);
+}
+
+#[test]
+fn recover_shows_first_that_the_backup_has_more_than_an_idle_copy() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = format!("[backup]\nto = {:?}\n", dir.path());
+    let mut voters = with_idle(&config, &["read", "written"], &[1, 2, 0]);
+    voters.kill(0);
+    voters.rows_of(1, "read");
+    voters.write_to(1, "written", "INSERT INTO t VALUES (2)");
+    wait_closed(&voters.group.nodes[1..], "written");
+    for i in 1..3 {
+        voters.kill(i);
+        fs::remove_dir_all(voters.group.nodes[i].folder().join("databases")).unwrap();
+    }
+    voters.all().for_each(|i| voters.start(i));
+    let plan = retry("both are listed", || {
+        let plan = voters.cli(1, "cluster recover URL").1;
+        if plan.matches("n0 has a copy at version").count() == 2 { Ok(plan) } else { Err(plan) }
+    });
+    assert!(plan.starts_with("written: its backup has commits that the copy lacks"), "{plan}");
+    assert!(!plan.contains("read: its backup"), "{plan}");
+}
+
+#[test]
+fn corruption_that_a_statement_meets_is_repaired() {
+    let statements = [("read", "SELECT n FROM t"), ("written", "UPDATE t SET n = 1")];
+    let voters = with_idle("", &statements.map(|(name, _)| name), &[0, 1, 2]);
+    let node = &voters.group.nodes[0];
+    for (name, sql) in statements {
+        let path = database_file(node, name);
+        let outside = rusqlite::Connection::open(&path).unwrap();
+        outside.execute_batch("PRAGMA wal_checkpoint(TRUNCATE)").unwrap();
+        let root = "SELECT (rootpage - 1) * page_size FROM sqlite_schema, pragma_page_size WHERE name = 't'";
+        let offset: i64 = outside.query_row(root, [], |row| row.get(0)).unwrap();
+        drop(outside);
+        let file = fs::File::options().write(true).open(&path).unwrap();
+        file.write_all_at(&[0xff; 64], offset as u64).unwrap();
+
+        let kept = path.with_file_name(format!("{name}.before-repair"));
+        wait_until("the copy is replaced", || {
+            let _ = run_on(node.listen, name, sql, &[]);
+            kept.exists()
+        });
+        assert_eq!(voters.rows_of(0, name), [1]);
+    }
+    voters.settled(0);
+}
+
+#[test]
+fn a_client_cannot_fake_corruption() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut node = Node::new(dir.path(), "n0", "");
+    node.start();
+    node.wait_ready();
+    let run = |sql| run_on(node.listen, "main", sql, &[]).map(drop);
+    run("CREATE TABLE t (n)").unwrap();
+    run("CREATE VIRTUAL TABLE words USING fts5(n, content = t)").unwrap();
+    run("INSERT INTO words (rowid, n) VALUES (1, 'missing')").unwrap();
+    assert_refused(run("SELECT n FROM words('missing')"), "SQLITE_CORRUPT");
+    let (exit, printed) = exit_and_text(&["status", &format!("http://{}", node.admin)]);
+    assert_eq!(exit, 0, "{printed}");
+}
