@@ -52,6 +52,7 @@ pub mod sqlite;
 pub(crate) mod survey;
 pub mod table;
 pub mod version;
+mod virtual_table;
 pub mod wire;
 
 use serde::{Deserialize, Serialize};
@@ -66,6 +67,7 @@ pub(crate) use short::short;
 pub use skipped::{Skipped, SkippedKind};
 pub use survey::{Probe, Summary};
 pub use table::{Column, ForeignKey, OnDelete, Table, Type};
+pub(crate) use virtual_table::VirtualTable;
 
 use crate::error::Result;
 
@@ -216,6 +218,12 @@ pub trait Endpoint: Send {
 
     /// What else had rows when `tables` was called, and cannot be compared: views, for instance.
     fn skipped(&mut self) -> Result<Vec<Skipped>> {
+        Ok(Vec::new())
+    }
+
+    /// Describes the virtual tables among [`skipped`](Self::skipped), if the endpoint can.
+    #[doc(hidden)]
+    fn virtual_tables(&mut self) -> Result<Vec<VirtualTable>> {
         Ok(Vec::new())
     }
 

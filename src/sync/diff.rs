@@ -21,7 +21,7 @@ use super::held::show_key;
 use super::long_reads::is_long;
 use super::options::DiffOptions;
 use super::pair::{NotCompared, Pair, Pairs};
-use super::site;
+use super::{shadows, site};
 
 /// Rows rechecked per table. The report counts the rest.
 const MAX_RECHECKED: usize = 50_000;
@@ -127,7 +127,7 @@ fn diff_once(
     options: &DiffOptions,
     events: &mut Events<'_>,
 ) -> Result<DiffReport> {
-    let mut pairs = options.selection.pair(ends.0, ends.1)?;
+    let mut pairs = shadows::pair(ends, &options.selection)?;
     if ends.1.site().is_some() {
         site::check(ends.1, &pairs, &mut |_, error| Err(error))?;
         site::ignore_central_schema(ends.1, &options.selection, &mut pairs)?;

@@ -3,11 +3,12 @@
 //! The endpoints fail rather than risk a deadlock with the application. We then end both snapshots, which releases our
 //! locks, and try again after a pause.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::codes;
+use crate::endpoint::sort::OUT_OF_ORDER;
 use crate::endpoint::{Applied, Engine};
 use crate::error::{Error, Result};
 
@@ -42,6 +43,20 @@ impl UnreportedWrites {
 
 pub(super) fn is_contention(error: &Error) -> bool {
     matches!(error.code(), codes::ENDPOINT_BUSY | codes::ENDPOINT_CONFLICT)
+}
+
+/// Repeats `attempt` once for each table that an endpoint turns out to have to sort. A first copy learns that only
+/// while it writes, since it takes no digests before.
+pub(super) fn until_sorted<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+    let mut seen = HashSet::new();
+    loop {
+        match attempt() {
+            // The message names the table.
+            Err(error)
+                if error.code() == OUT_OF_ORDER && seen.insert(error.message().to_owned()) => {}
+            result => return result,
+        }
+    }
 }
 
 /// Repeats `attempt` while it fails because of another session.

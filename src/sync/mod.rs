@@ -66,6 +66,7 @@ mod relink;
 pub(crate) mod reporter;
 mod retry;
 pub mod run;
+mod shadows;
 mod site;
 mod source_check;
 mod sources;

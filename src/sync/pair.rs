@@ -88,6 +88,23 @@ pub struct Pairs {
     pub unknown_excludes: Vec<String>,
 }
 
+/// What A and B contain, before anything is selected.
+pub(super) struct Catalogues {
+    pub engines: (Engine, Engine),
+    pub tables: [Vec<Table>; 2],
+    pub not_compared: Vec<NotCompared>,
+}
+
+impl Catalogues {
+    pub fn read(a: &mut dyn Endpoint, b: &mut dyn Endpoint) -> Result<Catalogues> {
+        Ok(Catalogues {
+            engines: (a.engine(), b.engine()),
+            tables: [a.tables()?, b.tables()?],
+            not_compared: not_compared(a.skipped()?, b.skipped()?),
+        })
+    }
+}
+
 /// A table that both sides have, but whose columns cannot be compared as requested.
 pub(super) struct Mismatch {
     /// The table's name in A.
@@ -231,7 +248,11 @@ impl Selection {
 
     /// Pairs the tables of two endpoints by name, and then those whose names differ in case only.
     pub fn pair(&self, a: &mut dyn Endpoint, b: &mut dyn Endpoint) -> Result<Pairs> {
-        let (pairs, mismatches) = self.pair_leniently(a, b)?;
+        self.pair_strictly(Catalogues::read(a, b)?)
+    }
+
+    pub(super) fn pair_strictly(&self, catalogues: Catalogues) -> Result<Pairs> {
+        let (pairs, mismatches) = self.pair_catalogues(catalogues)?;
         mismatches.into_iter().next().map_or(Ok(pairs), |mismatch| Err(mismatch.cause))
     }
 
@@ -241,9 +262,11 @@ impl Selection {
         a: &mut dyn Endpoint,
         b: &mut dyn Endpoint,
     ) -> Result<(Pairs, Vec<Mismatch>)> {
-        let engines = (a.engine(), b.engine());
-        let (of_a, of_b) = (a.tables()?, b.tables()?);
-        let mut not_compared = not_compared(a.skipped()?, b.skipped()?);
+        self.pair_catalogues(Catalogues::read(a, b)?)
+    }
+
+    fn pair_catalogues(&self, catalogues: Catalogues) -> Result<(Pairs, Vec<Mismatch>)> {
+        let Catalogues { engines, tables: [of_a, of_b], mut not_compared } = catalogues;
         let known: Vec<&Table> = of_a.iter().chain(&of_b).collect();
         self.refuse_unknown(&known, &not_compared)?;
         let unknown_excludes = self.unknown_excludes(&known, &not_compared);

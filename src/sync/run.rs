@@ -149,7 +149,9 @@ pub(super) fn sync_reporting_waits(
     let mut unreported = UnreportedWrites::default();
     let mut attempt = |ends: &mut Ends<'_>, pauses: &mut Pauses| {
         give_way::retry(ends, stop, events, on_wait, |ends, events| {
-            round(ends, RunContext { options, stop, on_wait }, pauses, &mut unreported, events)
+            give_way::until_sorted(|| {
+                round(ends, RunContext { options, stop, on_wait }, pauses, &mut unreported, events)
+            })
         })
     };
     let mut report = pauses.run(ends, options, &mut attempt)?;

@@ -59,6 +59,7 @@ pub(super) fn authorize_call(context: &SessionContext, call: &Call) -> Result<()
     match call {
         Call::Tables
         | Call::Catalogue
+        | Call::VirtualTables
         | Call::Begin
         | Call::BeginApart
         | Call::SnapshotWarning

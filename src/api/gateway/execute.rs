@@ -41,6 +41,7 @@ fn run(
     match call {
         Call::Tables => reply.json(&endpoint.tables()?),
         Call::Catalogue => reply.json(&(endpoint.tables()?, endpoint.skipped()?)),
+        Call::VirtualTables => reply.json(&endpoint.virtual_tables()?),
         Call::CatalogueIfChanged { known } => {
             reply.json(&CatalogueUpdate::new((endpoint.tables()?, endpoint.skipped()?), &known))
         }

@@ -1,7 +1,7 @@
 //! Reads a SQLite file for import, in this order:
 //!
 //! ```text
-//! CREATE TABLE …      in the order in which they were made
+//! CREATE TABLE …      in the order in which they were made, virtual tables last
 //! rows                in the order of rowids or primary keys, foreign keys not enforced
 //! sqlite_sequence     the counters of AUTOINCREMENT
 //! CREATE INDEX, VIEW, TRIGGER …      last: no trigger fires for a row that is brought in
@@ -15,8 +15,8 @@
 //! copy is read instead. Implicit rowids are preserved, because they identify the rows of a table without a key. The
 //! node recomputes generated columns.
 //!
-//! Left out: virtual tables (`--exclude` skips one with its shadow tables), tables with Syncline's reserved names, and
-//! ANALYZE statistics, which the node gathers again.
+//! Left out: virtual tables of unknown modules, tables with Syncline's reserved names, and ANALYZE statistics, which
+//! the node gathers again.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -30,10 +30,13 @@ use super::super::exit::{Exit, Failure};
 use super::dependents::{broken_dependents, with_unknown_functions};
 use super::items::{InsertTarget, Packer};
 use super::order::{CircleOrder, CircleRow, References};
+use super::virtual_tables::{self, VirtualRows};
 use crate::change::layout::is_system_table;
 use crate::change::{ValueRef, quoted, rowid_name};
 use crate::codes;
-use crate::endpoint::sqlite::open_to_read;
+use crate::endpoint::sqlite::{LossySql, mirrored_original, open_to_read};
+use crate::functions;
+use crate::sqlite_format::sql::{ModuleCall, ModuleKind, stored_columns, tokens};
 
 /// Rows of a larger file are not counted beforehand, nor is it copied: that would read all of it.
 const COUNTED: u64 = 1 << 30;
@@ -45,11 +48,13 @@ pub struct SqliteFile {
     early_indexes: Vec<String>,
     /// Whether each transaction must keep the foreign keys.
     keeps_references: bool,
-    /// The other indexes, views and triggers.
+    /// The other indexes, views and triggers, and the settings of virtual tables.
     others: Vec<String>,
     versions: Vec<String>,
     /// Views and triggers that need a table that is left out, and are left out with it.
     pub broken: Vec<String>,
+    /// Triggers and indexes on shadow tables, which are left out.
+    pub on_shadows: Vec<String>,
     /// Views that call a function which a node lacks, each with that function.
     pub unreadable_views: Vec<String>,
     /// Rows that were read.
@@ -60,11 +65,14 @@ pub struct SqliteFile {
     pub locks: bool,
 }
 
+#[derive(Default)]
 pub(super) struct SourceTable {
     pub name: String,
     sql: String,
     /// What is read and written, the rowid first where it is no column.
     columns: Vec<String>,
+    /// The rest of the query for all rows, after FROM.
+    from: String,
     /// The columns that identify a row: the primary key, or the rowid if that is missing or may be NULL.
     pub key: Vec<String>,
     /// The first of `columns` is a rowid that is not the key.
@@ -92,6 +100,8 @@ pub(super) struct SourceObject {
     pub name: String,
     pub table: String,
     pub sql: String,
+    /// Whether `sql` is UTF-8 in the file, apart from comments.
+    is_readable: bool,
 }
 
 impl SqliteFile {
@@ -108,42 +118,37 @@ impl SqliteFile {
         }
         let small = path.metadata().is_ok_and(|about| about.len() <= COUNTED);
         let file = open_to_read(path)?;
-        let open = || -> rusqlite::Result<(Connection, Vec<SourceObject>, bool)> {
-            file.execute_batch("BEGIN; PRAGMA cache_size = -8000")?;
-            let entries = catalogue(&file)?;
-            let mode: String = file.pragma_query_value(None, "journal_mode", |row| row.get(0))?;
-            let locks = mode != "wal";
-            match locks && small {
-                // Where there is no room for a copy, the file itself is read.
-                true => match copied(&file) {
-                    Ok(copy) => Ok((copy, entries, false)),
-                    Err(_) => Ok((file, entries, true)),
-                },
-                false => Ok((file, entries, locks)),
-            }
-        };
         let (connection, mut entries, locks) =
-            open().map_err(|e| unreadable(path, &e.to_string()))?;
-        let kinds = kinds(&connection).map_err(|e| failed(&e))?;
+            snapshot(file, small).map_err(|e| unreadable(path, &e.to_string()))?;
+        functions::install(&connection).map_err(|e| failed(&e))?;
         check_excluded(exclude, &entries)?;
         let left_out = |name: &str| exclude.iter().any(|e| e.eq_ignore_ascii_case(name));
         // A node's own file, or a backup's snapshot.
         let is_of_a_node = entries.iter().any(|entry| entry.name == "_syncline_state");
         let is_ours = |table: &str| table.starts_with("_syncline_") || is_system_table(table);
         entries.retain(|entry| !(is_of_a_node && is_ours(&entry.table)));
-        entries.retain(|entry| {
-            let shadow = kinds.iter().any(|(name, kind)| kind == "shadow" && *name == entry.table);
-            !left_out(&entry.table) && !left_out(&entry.name) && !shadow
-        });
-        entries.iter().try_for_each(|entry| check(entry, &kinds))?;
+        for entry in entries.iter_mut().filter(|entry| entry.kind == "table") {
+            if let Some(original) = mirrored_original(&connection, &entry.name)? {
+                entry.sql = original;
+            }
+        }
+        let shadows = shadow_tables(&entries);
+        entries.retain(|entry| !left_out(&entry.table) && !left_out(&entry.name));
+        let of_shadows =
+            entries.extract_if(.., |it| shadows.contains(&it.table.to_ascii_lowercase()));
+        let on_shadows = of_shadows.filter(|it| it.kind != "table").map(|it| it.name).collect();
+        entries.iter().try_for_each(check)?;
+        check_collations(&entries)?;
         let broken = match exclude.is_empty() {
             true => Vec::new(),
             false => broken_dependents(&entries),
         };
         entries.retain(|entry| !broken.contains(&entry.name));
+        let virtual_tables = plan_virtual_tables(&connection, &entries)?;
         let unreadable_views = check_functions(&entries)?;
         let mut file = SqliteFile {
             broken,
+            on_shadows,
             unreadable_views,
             tables: Vec::new(),
             early_indexes: Vec::new(),
@@ -155,16 +160,30 @@ impl SqliteFile {
             locks,
             connection,
         };
-        file.sort(entries).map_err(|e| failed(&e))?;
+        file.sort(&entries).map_err(|e| failed(&e))?;
+        file.add_virtual_tables(virtual_tables);
         file.tables.iter().try_for_each(reachable)?;
         file.size = if small { Some(file.count().map_err(|e| failed(&e))?) } else { None };
         Ok(file)
     }
 
-    fn sort(&mut self, entries: Vec<SourceObject>) -> rusqlite::Result<()> {
+    fn add_virtual_tables(&mut self, planned: Vec<(&SourceObject, VirtualRows)>) {
+        for (entry, VirtualRows { columns, from, settings }) in planned {
+            let (name, sql) = (entry.name.clone(), entry.sql.clone());
+            self.tables.push(SourceTable { name, sql, columns, from, ..SourceTable::default() });
+            self.others.extend(settings);
+        }
+    }
+
+    fn tables_with_rows(&self) -> impl Iterator<Item = &SourceTable> {
+        self.tables.iter().filter(|table| !table.columns.is_empty())
+    }
+
+    fn sort(&mut self, entries: &[SourceObject]) -> rusqlite::Result<()> {
         for wanted in ["table", "index", "view", "trigger"] {
             for entry in entries.iter().filter(|entry| entry.kind == wanted) {
                 match wanted {
+                    "table" if ModuleCall::of(&entry.sql).is_some() => {}
                     "table" => self.tables.push(self.table(entry)?),
                     _ => self.others.push(entry.sql.clone()),
                 }
@@ -177,6 +196,9 @@ impl SqliteFile {
         let name = entry.name.clone();
         let (mut columns, key) = columns(&self.connection, &name)?;
         let rowid = rowid_name(&columns);
+        // A mirror's copy has these as plain columns.
+        let generated = stored_columns(&entry.sql);
+        columns.retain(|name| !generated.iter().any(|it| it.name == *name));
         let shadowed = rowid.is_none() && key == RowIdentity::Rowid;
         if key != RowIdentity::Columns {
             columns.splice(0..0, rowid.map(str::to_owned));
@@ -188,15 +210,16 @@ impl SqliteFile {
             RowIdentity::Either | RowIdentity::Columns => primary_key(&self.connection, &name)?,
         };
         let sql = entry.sql.clone();
-        Ok(SourceTable { name, sql, columns, key, has_spare_rowid, counter, shadowed })
+        let from = format!("{} NOT INDEXED", quoted(&name));
+        Ok(SourceTable { name, sql, columns, from, key, has_spare_rowid, counter, shadowed })
     }
 
     fn count(&self) -> rusqlite::Result<u64> {
         let count = |table: &SourceTable| {
-            let sql = format!("SELECT count(*) FROM {}", quoted(&table.name));
+            let sql = format!("SELECT count(*) FROM {}", table.from);
             self.connection.query_row(&sql, [], |row| row.get::<_, i64>(0)).map(|n| n as u64)
         };
-        self.tables.iter().map(count).sum()
+        self.tables_with_rows().map(count).sum()
     }
 
     pub fn tables(&self) -> impl Iterator<Item = &str> {
@@ -205,6 +228,12 @@ impl SqliteFile {
 
     /// Chooses the order that many writers accept. Fails if a row has no parent, since no order would help.
     pub fn prepare_for_many_writers(&mut self) -> Result<(), Failure> {
+        let virtual_tables =
+            self.tables.iter().filter(|table| ModuleCall::of(&table.sql).is_some());
+        let reason = "a multi-master database has none";
+        refuse_virtual_tables(
+            virtual_tables.map(|it| (it.name.as_str(), reason.to_owned())).collect(),
+        )?;
         for table in &mut self.tables {
             check_references(&self.connection, &table.name)?;
             // A merge may give such rows other rowids, which later rows of the file would collide with.
@@ -230,7 +259,7 @@ impl SqliteFile {
         if self.keeps_references {
             self.rows_with_parents_first(packer)?;
         } else {
-            self.tables.iter().try_for_each(|table| self.rows(table, packer))?;
+            self.tables_with_rows().try_for_each(|table| self.rows(table, packer))?;
         }
         for table in &self.tables {
             if let Some(counter) = table.counter {
@@ -249,7 +278,7 @@ impl SqliteFile {
     }
 
     fn rows(&self, table: &SourceTable, packer: &mut Packer) -> Result<(), Failure> {
-        let sql = format!("{} NOT INDEXED", table.select());
+        let sql = table.select(&table.from);
         let goal = InsertTarget::new(&table.name, &table.columns, "row");
         let mut statement = self.connection.prepare(&sql).map_err(|e| failed(&e))?;
         each(&mut statement, [], |values, at| {
@@ -307,7 +336,7 @@ impl SqliteFile {
     ) -> Result<(), Failure> {
         let table = &self.tables[row.table];
         let key: Vec<String> = table.key.iter().map(|it| format!("{} = ?", quoted(it))).collect();
-        let sql = format!("{} WHERE {}", table.select(), key.join(" AND "));
+        let sql = table.select(&format!("{} WHERE {}", quoted(&table.name), key.join(" AND ")));
         let mut statement = self.connection.prepare_cached(&sql).map_err(|e| failed(&e))?;
         each(&mut statement, params_from_iter(&row.key), |values, _| {
             let values = values.map_err(|column| not_text(table, column, row.at))?;
@@ -317,9 +346,9 @@ impl SqliteFile {
 }
 
 impl SourceTable {
-    fn select(&self) -> String {
+    fn select(&self, from: &str) -> String {
         let names: Vec<String> = self.columns.iter().map(|name| quoted(name)).collect();
-        format!("SELECT {} FROM {}", names.join(", "), quoted(&self.name))
+        format!("SELECT {} FROM {from}", names.join(", "))
     }
 }
 
@@ -361,6 +390,25 @@ fn each(
     Ok(())
 }
 
+/// Begins to read the file or a copy. Also returns the schema, and whether the read blocks writers.
+fn snapshot(
+    file: Connection,
+    small: bool,
+) -> rusqlite::Result<(Connection, Vec<SourceObject>, bool)> {
+    file.execute_batch("BEGIN; PRAGMA cache_size = -8000")?;
+    let entries = catalogue(&file)?;
+    let mode: String = file.pragma_query_value(None, "journal_mode", |row| row.get(0))?;
+    let locks = mode != "wal";
+    match locks && small {
+        // Where there is no room for a copy, the file itself is read.
+        true => match copied(&file) {
+            Ok(copy) => Ok((copy, entries, false)),
+            Err(_) => Ok((file, entries, true)),
+        },
+        false => Ok((file, entries, locks)),
+    }
+}
+
 /// A private copy of the snapshot that is being read. SQLite deletes it with its connection.
 fn copied(file: &Connection) -> rusqlite::Result<Connection> {
     let mut copy = Connection::open("")?;
@@ -381,38 +429,100 @@ fn catalogue(connection: &Connection) -> rusqlite::Result<Vec<SourceObject>> {
     )?;
     let entry = |row: &rusqlite::Row<'_>| {
         let (kind, name) = (row.get(0)?, row.get(1)?);
-        Ok(SourceObject { kind, name, table: row.get(2)?, sql: row.get(3)? })
+        let LossySql { sql, keeps_meaning } = row.get(3)?;
+        Ok(SourceObject { kind, name, table: row.get(2)?, sql, is_readable: keeps_meaning })
     };
     statement.query_map([], entry)?.collect()
 }
 
-/// Each table's name and what it is: table, view, shadow or virtual.
-fn kinds(connection: &Connection) -> rusqlite::Result<Vec<(String, String)>> {
-    // SQLite reports shadow tables only after their virtual table was accessed.
-    for (name, _) in table_list(connection)?.iter().filter(|(_, kind)| kind == "virtual") {
-        drop(connection.prepare(&format!("SELECT * FROM {}", quoted(name))));
+/// The shadow tables of known modules, in lower case. Those of other modules cannot be told from ordinary tables.
+fn shadow_tables(entries: &[SourceObject]) -> Vec<String> {
+    let mut shadows = Vec::new();
+    for owner in entries {
+        if let Some(call) = ModuleCall::of(&owner.sql).filter(|it| it.kind() != ModuleKind::Unknown)
+        {
+            let own = entries
+                .iter()
+                .filter(|it| it.kind == "table" && call.has_shadow(&owner.name, &it.name));
+            shadows.extend(own.map(|it| it.name.to_ascii_lowercase()));
+        }
     }
-    table_list(connection)
+    shadows
 }
 
-fn table_list(connection: &Connection) -> rusqlite::Result<Vec<(String, String)>> {
-    let mut statement =
-        connection.prepare("SELECT name, type FROM pragma_table_list WHERE schema = 'main'")?;
-    statement.query_map([], |row| Ok((row.get(0)?, row.get(1)?)))?.collect()
+fn plan_virtual_tables<'e>(
+    connection: &Connection,
+    entries: &'e [SourceObject],
+) -> Result<Vec<(&'e SourceObject, VirtualRows)>, Failure> {
+    let is_missing = |name: &str| !entries.iter().any(|it| it.name.eq_ignore_ascii_case(name));
+    let mut planned = Vec::new();
+    let mut refused = Vec::new();
+    for entry in entries {
+        let Some(call) = ModuleCall::of(&entry.sql) else { continue };
+        let rows = match call.option("content").filter(|it| !it.is_empty() && is_missing(it)) {
+            Some(content) => Err(format!("its content table {content} is not imported")),
+            None => virtual_tables::plan(connection, &entry.name, &call),
+        };
+        match rows {
+            Ok(rows) => planned.push((entry, rows)),
+            Err(reason) => refused.push((entry.name.as_str(), reason)),
+        }
+    }
+    refuse_virtual_tables(refused)?;
+    Ok(planned)
+}
+
+/// Names all of these tables at once, each with its reason.
+fn refuse_virtual_tables(refused: Vec<(&str, String)>) -> Result<(), Failure> {
+    if refused.is_empty() {
+        return Ok(());
+    }
+    let (names, reasons): (Vec<_>, Vec<_>) =
+        refused.into_iter().map(|(name, reason)| (name, format!("{name} ({reason})"))).unzip();
+    Err(Failure::new(
+        Exit::Usage,
+        codes::IMPORT_VIRTUAL_TABLE,
+        &format!("these virtual tables cannot be imported: {}", reasons.join(", ")),
+        &format!("import the rest with --exclude {}", names.join(",")),
+    ))
 }
 
 /// Refuses objects that cannot be imported.
-fn check(entry: &SourceObject, kinds: &[(String, String)]) -> Result<(), Failure> {
+fn check(entry: &SourceObject) -> Result<(), Failure> {
     let SourceObject { name, .. } = entry;
-    if kinds.iter().any(|(table, kind)| kind == "virtual" && table == name) {
+    if !entry.is_readable {
         return Err(Failure::new(
             Exit::Usage,
-            codes::IMPORT_VIRTUAL_TABLE,
-            &format!("{name} is a virtual table, and its content belongs to its module"),
-            &format!("import with --exclude {name}, and make and fill it on the node"),
+            codes::IMPORT_UNREADABLE,
+            &format!("the definition of {name} has a name or a string that is not UTF-8"),
+            &format!("correct it in the file, or leave it out with --exclude {name}"),
         ));
     }
     check_name(name, &format!("rename it, or leave it out with --exclude {name}"))
+}
+
+/// Refuses tables and indexes with a collation that only the application has.
+fn check_collations(entries: &[SourceObject]) -> Result<(), Failure> {
+    let is_built_in =
+        |name: &str| ["BINARY", "NOCASE", "RTRIM"].iter().any(|it| it.eq_ignore_ascii_case(name));
+    let mut names = Vec::new();
+    for entry in entries.iter().filter(|entry| entry.kind == "table" || entry.kind == "index") {
+        let words: Vec<_> = tokens(&entry.sql).collect();
+        let mut collations =
+            words.windows(2).filter(|it| it[0].is("COLLATE")).filter_map(|it| it[1].unquoted());
+        if collations.any(|name| !is_built_in(&name)) {
+            names.push(entry.name.as_str());
+        }
+    }
+    if names.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::new(
+        Exit::Usage,
+        codes::IMPORT_UNREADABLE,
+        &format!("these use a collation that a node lacks: {}", names.join(", ")),
+        &format!("import the rest with --exclude {}", names.join(",")),
+    ))
 }
 
 /// Refuses a misspelled name, because the rows that it should leave out would be imported.

@@ -20,6 +20,7 @@
 //! node serializes writes anyway.
 
 mod arguments;
+mod contentless;
 mod dependents;
 mod dialect;
 mod encodings;
@@ -33,6 +34,7 @@ mod records;
 mod refused;
 mod sheet;
 mod target;
+mod virtual_tables;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -154,17 +156,17 @@ async fn file_job(
             path.display()
         ));
     }
-    if !file.broken.is_empty() {
-        note(format_args!(
-            "note: also left out, because they use excluded tables: {}",
-            file.broken.join(", ")
-        ));
-    }
-    if !file.unreadable_views.is_empty() {
-        note(format_args!(
-            "note: these views cannot be read, since a node lacks their functions: {}",
-            file.unreadable_views.join(", ")
-        ));
+    for (what, names) in [
+        ("also left out, because they use excluded tables", &file.broken),
+        (
+            "left out, because a node allows no triggers or indexes on shadow tables",
+            &file.on_shadows,
+        ),
+        ("these views cannot be read, since a node lacks their functions", &file.unreadable_views),
+    ] {
+        if !names.is_empty() {
+            note(format_args!("note: {what}: {}", names.join(", ")));
+        }
     }
     let names = target.names().await?;
     let there = |table: &str| names.iter().any(|name| name.eq_ignore_ascii_case(table));

@@ -270,7 +270,8 @@ impl ImportTarget {
         let Ok(there) = self.names().await else { return };
         let none = Arguments::default();
         let mut last = Transaction::new(&[]);
-        for table in made.iter().filter(|made| there.contains(made)) {
+        // A virtual table may read the tables before it.
+        for table in made.iter().rev().filter(|made| there.contains(made)) {
             let table = quoted(table);
             last.push(&ONLY_IF_EMPTY.replace("$table", &table), &none);
             last.push(&format!("DROP TABLE {table}"), &none);

@@ -34,7 +34,7 @@ use super::sqlite::Access;
 use super::wire::{self, Call, Kind as Piece};
 use super::{
     Applied, Batch, Chunk, Column, Endpoint, Engine, Horizon, Key, Plan, Probe, Range, Sink,
-    Skipped, Summary, Table, Traffic, survey,
+    Skipped, Summary, Table, Traffic, VirtualTable, survey,
 };
 use crate::codes;
 use crate::error::{Error, Kind, Result};
@@ -192,6 +192,10 @@ impl Endpoint for HttpEndpoint {
         };
         self.skipped = skipped;
         Ok(tables)
+    }
+
+    fn virtual_tables(&mut self) -> Result<Vec<VirtualTable>> {
+        Ok(self.ask_if_known(&Call::VirtualTables)?.unwrap_or_default())
     }
 
     fn skipped(&mut self) -> Result<Vec<Skipped>> {

@@ -1,6 +1,6 @@
 //! Writing rows into a SQLite file.
 //!
-//! Every statement says `OR ABORT`: a table may be declared with `ON CONFLICT REPLACE`, which would remove an equal row
+//! Statements say `OR ABORT`: a table may be declared with `ON CONFLICT REPLACE`, which would remove an equal row
 //! that is in the way of another one, or with `IGNORE`, which would drop the new one silently.
 
 use std::collections::HashMap;
@@ -11,6 +11,7 @@ use rusqlite::{
 
 use super::describe::{rows, texts};
 use super::failure::{failed, is_taken};
+use super::index_triggers::IndexTriggers;
 use super::read::{self, Bound, KeyLookup};
 use crate::change::affinity::Affinity;
 use crate::change::{Digest, Value, quoted};
@@ -70,13 +71,27 @@ fn apply_in(
     let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
     let mut applied = Applied::default();
     if batch.plan.has_table() {
+        let triggers = IndexTriggers::install(&transaction, &batch.plan.table)?;
+        let conflict = conflict_clause(&transaction, batch.plan, &triggers)?;
         // Deletes come first: a row that is put may need a unique value of one that goes.
         delete(&transaction, batch.plan, batch.deletes, &mut applied)?;
-        put(&transaction, batch.plan, batch.puts, strategy, &mut applied)?;
+        put(&transaction, batch.plan, batch.puts, strategy, conflict, &mut applied)?;
+        triggers.remove(&transaction)?;
     }
     keep_state(&transaction, batch.state)?;
     transaction.commit()?;
     Ok(applied)
+}
+
+/// `OR ABORT` would also override an `OR REPLACE` in the triggers. With triggers, only a table that needs the clause gets it.
+fn conflict_clause(
+    connection: &Connection,
+    plan: &Plan,
+    triggers: &IndexTriggers,
+) -> Result<&'static str> {
+    let sql = "SELECT name FROM sqlite_schema WHERE name = ? AND sql LIKE '%ON%CONFLICT%'";
+    let is_omitted = !triggers.is_empty() && texts(connection, sql, &[&plan.table])?.is_empty();
+    Ok(if is_omitted { "" } else { "OR ABORT" })
 }
 
 /// Writes the rows of a batch that are not so already.
@@ -85,10 +100,11 @@ fn put(
     plan: &Plan,
     puts: &[(Key, Row)],
     strategy: SqliteStrategy,
+    conflict: &str,
     applied: &mut Applied,
 ) -> Result<(), WriteError> {
-    let insert = RowWriter::new(plan, insert_sql(plan, &plan.names()));
-    let update = RowWriter::new(plan, update_sql(plan));
+    let insert = RowWriter::new(plan, insert_sql(plan, &plan.names(), conflict));
+    let update = RowWriter::new(plan, update_sql(plan, conflict));
     let mut lookup = KeyLookup::new(transaction, plan)?;
     let mut removed = Vec::new();
     for (key, row) in puts {
@@ -117,7 +133,7 @@ fn put(
     for (values, old, row) in removed {
         match old {
             None => insert.write(transaction, &values, row)?,
-            Some(old) => old.put_back(transaction, plan, values, row)?,
+            Some(old) => old.put_back(transaction, plan, values, row, conflict)?,
         };
     }
     Ok(())
@@ -220,12 +236,13 @@ impl RemovedRow {
         plan: &Plan,
         values: Vec<Value>,
         wanted: &[u8],
+        conflict: &str,
     ) -> Result<(), WriteError> {
         for (column, value) in plan.columns.iter().zip(values) {
             let place = self.names.iter().position(|name| *name == column.name);
             self.values[place.expect("the table has the plan's columns")] = value;
         }
-        let sql = insert_sql(plan, &self.names);
+        let sql = insert_sql(plan, &self.names, conflict);
         RowWriter::new(plan, sql).write_checked(transaction, &self.values, wanted)
     }
 }
@@ -239,7 +256,7 @@ fn key_condition(plan: &Plan) -> String {
     of_key.collect::<Vec<_>>().join(" AND ") + &plan.and_site()
 }
 
-fn insert_sql(plan: &Plan, names: &[String]) -> String {
+fn insert_sql(plan: &Plan, names: &[String], conflict: &str) -> String {
     let mut places = vec!["?"; names.len()];
     let mut names = names.to_vec();
     if let Some(site) = plan.site_to_insert(&names) {
@@ -247,14 +264,14 @@ fn insert_sql(plan: &Plan, names: &[String]) -> String {
         places.push(&site.literal);
     }
     let places = places.join(", ");
-    format!("INSERT OR ABORT INTO {} ({}) VALUES ({places})", quoted(&plan.table), list(&names))
+    format!("INSERT {conflict} INTO {} ({}) VALUES ({places})", quoted(&plan.table), list(&names))
 }
 
-fn update_sql(plan: &Plan) -> String {
+fn update_sql(plan: &Plan, conflict: &str) -> String {
     let columns = plan.columns.iter().enumerate();
     let set = columns.map(|(i, column)| format!("{} = ?{}", quoted(&column.name), i + 1));
     let set = set.collect::<Vec<_>>().join(", ");
-    format!("UPDATE OR ABORT {} SET {set} WHERE {}", quoted(&plan.table), key_condition(plan))
+    format!("UPDATE {conflict} {} SET {set} WHERE {}", quoted(&plan.table), key_condition(plan))
 }
 
 /// The values of a canonical row as this file's columns keep them.

@@ -3,22 +3,59 @@
 use rusqlite::{Connection, OptionalExtension};
 
 use super::failure::failed;
-use crate::change::layout::is_system_table;
+use super::schema_text::LossySql;
+use crate::change::layout::{MIRROR_SCHEMA_TABLE, is_system_table};
 use crate::change::quoted;
 use crate::endpoint::table::numbers;
-use crate::endpoint::{Column, ForeignKey, OnDelete, Skipped, SkippedKind, Table, Type};
+use crate::endpoint::{
+    Column, ForeignKey, OnDelete, Skipped, SkippedKind, Table, Type, VirtualTable,
+};
 use crate::error::Result;
+use crate::sqlite_format::sql::{ModuleCall, ModuleKind, stored_columns};
 
-/// All tables but SQLite's own, virtual ones with what lies under them, and ours.
+/// All tables but SQLite's own, ours, virtual ones, and the shadow tables of known modules.
 pub(super) fn tables(connection: &Connection) -> Result<Vec<Table>> {
-    let names = texts(
+    let mut names = stored_tables(connection)?;
+    for (owner, statement) in virtual_statements(connection)? {
+        if let Some(call) =
+            ModuleCall::of(&statement.sql).filter(|it| it.kind() != ModuleKind::Unknown)
+        {
+            names.retain(|name| !call.has_shadow(&owner, name));
+        }
+    }
+    names.iter().map(|name| table(connection, name)).collect()
+}
+
+pub(super) fn virtual_tables(connection: &Connection) -> Result<Vec<VirtualTable>> {
+    let stored = stored_tables(connection)?;
+    let mut described = Vec::new();
+    for (name, statement) in virtual_statements(connection)? {
+        let Some(call) = ModuleCall::of(&statement.sql) else { continue };
+        let shadows = stored.iter().filter(|table| call.has_shadow(&name, table));
+        let shadows = shadows.map(|name| table(connection, name)).collect::<Result<_>>()?;
+        described.push(VirtualTable { name, definition: call.words(), shadows });
+    }
+    Ok(described)
+}
+
+/// The names of the application's tables that have pages.
+fn stored_tables(connection: &Connection) -> Result<Vec<String>> {
+    let mut names = texts(
         connection,
-        "SELECT name FROM pragma_table_list WHERE schema = 'main' AND type = 'table' \
+        "SELECT name FROM pragma_table_list WHERE schema = 'main' AND type IN ('table', 'shadow') \
          AND name NOT LIKE 'sqlite\\_%' ESCAPE '\\' AND name NOT LIKE '\\_syncline\\_%' ESCAPE '\\' \
          ORDER BY name",
         &[],
     )?;
-    names.iter().filter(|name| !is_system_table(name)).map(|name| table(connection, name)).collect()
+    names.retain(|name| !is_system_table(name));
+    Ok(names)
+}
+
+/// Each virtual table's name and CREATE statement.
+pub(super) fn virtual_statements(connection: &Connection) -> Result<Vec<(String, LossySql)>> {
+    let sql =
+        "SELECT name, sql FROM sqlite_schema WHERE type = 'table' AND coalesce(rootpage, 0) = 0";
+    rows(connection, sql, &[])
 }
 
 /// Views and virtual tables.
@@ -49,6 +86,16 @@ pub(super) fn texts(connection: &Connection, sql: &str, arguments: &[&str]) -> R
 
 fn table(connection: &Connection, name: &str) -> Result<Table> {
     let (mut columns, mut primary) = columns(connection, name)?;
+    let mut made_by = made_by(connection, name)?;
+    if let Some(original) = mirrored_original(connection, name)? {
+        let stored = stored_columns(&original);
+        for column in &mut columns {
+            column.generated |= stored.iter().any(|it| it.name == column.name);
+        }
+        if let Some(statement) = made_by.first_mut() {
+            statement.clone_from(&original);
+        }
+    }
     if may_hold_null(connection, name, &columns, &primary)? {
         primary.clear();
     }
@@ -77,9 +124,19 @@ fn table(connection: &Connection, name: &str) -> Result<Table> {
         )?,
         rows: about_rows(connection, name),
         bytes: None,
-        made_by: made_by(connection, name)?,
+        made_by,
         details: None,
     })
+}
+
+/// The source's CREATE TABLE, if this is a mirror's copy that keeps the table's STORED columns as plain ones.
+pub(crate) fn mirrored_original(connection: &Connection, table: &str) -> Result<Option<String>> {
+    if !connection.table_exists(None, MIRROR_SCHEMA_TABLE).map_err(failed)? {
+        return Ok(None);
+    }
+    let sql =
+        format!("SELECT sql FROM {MIRROR_SCHEMA_TABLE} WHERE type = 'generated' AND name = ?");
+    Ok(rows::<(LossySql,)>(connection, &sql, &[table])?.pop().map(|(original,)| original.sql))
 }
 
 /// Whether a primary key tells no rows apart: SQLite lets it be NULL as often as one likes, unless it is the rowid or
@@ -102,12 +159,14 @@ fn may_hold_null(
     Ok(found.is_some())
 }
 
-/// The statements that made a table and its unique indexes.
+/// The statements that made a table and its unique indexes; none if one of them cannot be read exactly.
 fn made_by(connection: &Connection, table: &str) -> Result<Vec<String>> {
     let sql = "SELECT sql FROM sqlite_schema WHERE tbl_name = ? AND (type = 'table' OR type = 'index' \
                AND name IN (SELECT name FROM pragma_index_list(tbl_name) WHERE \"unique\")) \
                AND sql IS NOT NULL ORDER BY type = 'index', name";
-    texts(connection, sql, &[table])
+    let statements: Vec<(LossySql,)> = rows(connection, sql, &[table])?;
+    let exact = statements.into_iter().map(|(it,)| it.keeps_meaning.then_some(it.sql));
+    Ok(exact.collect::<Option<_>>().unwrap_or_default())
 }
 
 /// The columns, and the primary key in its own order.

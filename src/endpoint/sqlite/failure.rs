@@ -47,6 +47,16 @@ pub(super) fn failed(error: rusqlite::Error) -> Error {
             Error::invalid(codes::ENDPOINT_NOT_FOUND, format!("this is not a SQLite file: {text}"))
                 .hint("name a SQLite file, or a URL: postgres://, mysql://, http://")
         }
+        _ if error
+            .sqlite_error()
+            .is_some_and(|it| it.extended_code == rusqlite::ffi::SQLITE_CORRUPT_VTAB) =>
+        {
+            Error::corrupt(
+                codes::ENDPOINT_CORRUPT,
+                format!("an index does not match its table: {text}"),
+            )
+            .hint("rebuild the full-text index: INSERT INTO name (name) VALUES ('rebuild')")
+        }
         Some(ErrorCode::DatabaseCorrupt) => Error::corrupt(codes::ENDPOINT_CORRUPT, text.clone())
             .hint("is it a SQLite file? PRAGMA integrity_check says more"),
         Some(ErrorCode::ReadOnly | ErrorCode::PermissionDenied) => {

@@ -4,6 +4,7 @@
 
 use rusqlite::{Connection, Row};
 
+use super::collations::with_stand_ins;
 use super::failure::failed;
 use crate::change::quoted;
 use crate::endpoint::ddl::is_standard;
@@ -43,7 +44,7 @@ fn aggregates(connection: &Connection, table: &str, list: Vec<String>) -> Result
     let values = |row: &Row<'_>| {
         (0..list.len()).map(|i| row.get(i).map(Option::unwrap_or_default)).collect()
     };
-    connection.query_row(&sql, [], values).map_err(failed)
+    with_stand_ins(connection, table, || connection.query_row(&sql, [], values).map_err(failed))
 }
 
 fn with_own_names_resolved(connection: &Connection, mut table: Table) -> Result<Table> {

@@ -3,6 +3,7 @@
 use rusqlite::Connection;
 
 use super::describe::rows;
+use super::schema_text::LossySql;
 use crate::endpoint::table::{Index, IndexColumn, TableDetails};
 use crate::error::Result;
 
@@ -14,7 +15,9 @@ const COLUMNS: &str =
 
 pub(super) fn details(connection: &Connection, table: &str) -> Result<TableDetails> {
     let mut details = TableDetails::default();
-    for (name, is_partial, sql) in rows::<(String, bool, String)>(connection, INDEXES, &[table])? {
+    for (name, is_partial, LossySql { sql, .. }) in
+        rows::<(String, bool, LossySql)>(connection, INDEXES, &[table])?
+    {
         let parts: Vec<(Option<String>, bool, String)> = rows(connection, COLUMNS, &[&name])?;
         // Without a COLLATE clause, an index has the collations of its columns.
         let has_own_collation = parts.iter().any(|(.., collation)| collation != "BINARY")

@@ -2,24 +2,27 @@
 //!
 //! A file that is only read is opened so: nothing of it changes. On one that is written, triggers are off and
 //! foreign keys are not enforced, as they are on no SQLite connection that does not ask for it: rows arrive as
-//! they are on the other side, orphans too, and nothing cascades.
+//! they are on the other side, orphans too, and nothing cascades. `index_triggers` has the one exception.
 //!
 //! SQLite's columns hold any class of value. What a column declares is taken for what it means: `DATETIME` for
 //! timestamps, `UUID`, `JSON`, `DECIMAL(10,2)` and so on ([`describe`]).
 
 mod affinity;
 mod apply;
+mod collations;
 mod create;
 mod describe;
 mod failure;
 mod filter;
 mod held_types;
+mod index_triggers;
 mod indexes;
 mod pages;
 mod read;
 mod read_only;
 mod record;
 mod registry;
+mod schema_text;
 mod site;
 mod snapshot_copy;
 #[cfg(test)]
@@ -32,10 +35,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use rusqlite::config::DbConfig;
-use rusqlite::{Connection, InterruptHandle, OpenFlags};
+use rusqlite::{Connection, InterruptHandle, MAIN_DB, OpenFlags};
 
 pub(crate) use create::makes_the_table;
+pub(crate) use describe::mirrored_original;
 pub use read_only::open_to_read;
+pub(crate) use schema_text::LossySql;
 
 use super::chunk::{Chunk, Range};
 use super::digests::Leaves;
@@ -44,6 +49,7 @@ use super::site::{Central, SchemaCache, refuse_unscoped};
 use super::table::Index;
 use super::{
     Applied, Batch, Column, Endpoint, Engine, Horizon, Interrupt, Key, Plan, Sink, Skipped, Table,
+    VirtualTable,
 };
 use crate::change::quoted;
 use crate::codes;
@@ -87,6 +93,12 @@ fn prepare(connection: &Connection) -> rusqlite::Result<()> {
     connection.execute_batch("PRAGMA foreign_keys = OFF; PRAGMA cache_size = -8000")
 }
 
+/// In this mode, our SQLite also loads a schema that uses the application's own function under a name that we have.
+fn query_only(connection: Connection) -> Result<Connection> {
+    connection.execute_batch("PRAGMA query_only = ON").map_err(failed)?;
+    Ok(connection)
+}
+
 /// The device and inode. No other file can get them while this one is open.
 fn file_id(path: &Path) -> Option<(u64, u64)> {
     path.metadata().ok().map(|file| (file.dev(), file.ino()))
@@ -109,7 +121,7 @@ impl SqliteEndpoint {
             | OpenFlags::SQLITE_OPEN_CREATE
             | OpenFlags::SQLITE_OPEN_NO_MUTEX;
         let connection = match access {
-            Access::Read => open_to_read(path)?,
+            Access::Read => query_only(open_to_read(path)?)?,
             Access::Write => {
                 Connection::open_with_flags(path, flags).map_err(|e| cannot(e.to_string()))?
             }
@@ -169,6 +181,18 @@ impl Endpoint for SqliteEndpoint {
         describe::skipped(&self.connection)
     }
 
+    fn virtual_tables(&mut self) -> Result<Vec<VirtualTable>> {
+        describe::virtual_tables(&self.connection)
+    }
+
+    fn warnings(&mut self, tables: &[Table]) -> Result<Vec<String>> {
+        // The trial creates TEMP triggers.
+        if self.connection.is_readonly(MAIN_DB).map_err(failed)? {
+            return Ok(Vec::new());
+        }
+        index_triggers::warnings(&self.connection, tables)
+    }
+
     fn begin(&mut self) -> Result<Horizon> {
         self.end()?;
         // A transaction begins with its first read.
@@ -186,6 +210,7 @@ impl Endpoint for SqliteEndpoint {
         let copied = snapshot_copy::copy(&self.connection, BUSY);
         // Without space for a copy the file itself is read, and `snapshot_warning` says what that means.
         let Ok(copy) = copied else { return self.begin() };
+        let copy = query_only(copy)?;
         prepare(&copy).map_err(failed)?;
         self.own = Some(self.read_by(copy));
         Ok(Horizon::Serial)
@@ -256,6 +281,9 @@ impl Endpoint for SqliteEndpoint {
         let of_site = plan.where_clause(&[]);
         let sql = format!("SELECT count(*) FROM {}{of_site}", quoted(&plan.table));
         let count = self.connection.query_row(&sql, [], |row| row.get::<_, i64>(0));
+        if count.is_err() && !collations::unknown(&self.connection, &plan.table)?.is_empty() {
+            return Ok(None);
+        }
         Ok(u64::try_from(count.map_err(failed)?).ok())
     }
 

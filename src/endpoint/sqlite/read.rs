@@ -8,17 +8,20 @@ use rusqlite::{
 };
 
 use super::affinity::compares_as_agreed;
+use super::collations;
 use super::failure::failed;
 use super::pages::Rowids;
 use super::record::RecordReader;
+use crate::change::affinity::Affinity;
 use crate::change::{Digest, Value, ValueRef, quoted};
+use crate::codes;
 use crate::endpoint::canon::{self, form};
 use crate::endpoint::chunk::Range;
 use crate::endpoint::sort::{OUT_OF_ORDER, check_ascending, sorted, sorted_apart};
 use crate::endpoint::table::list;
 use crate::endpoint::version::{self, lowest_spelling};
 use crate::endpoint::{Key, Plan, PlannedColumn, Row, Sink, Type, nth_of};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::sqlite_format::text;
 
 /// The most ranges that are read one by one if no index has the key's order, since each costs a scan.
@@ -28,13 +31,17 @@ pub(super) struct Bound<'a>(pub &'a Value);
 
 impl rusqlite::ToSql for Bound<'_> {
     fn to_sql(&self) -> rusqlite::Result<ToSqlOutput<'_>> {
-        Ok(ToSqlOutput::Borrowed(match self.0 {
-            Value::Null => Sql::Null,
-            Value::Integer(i) => Sql::Integer(*i),
-            Value::Real(r) => Sql::Real(*r),
-            Value::Text(text) => Sql::Text(text.as_bytes()),
-            Value::Blob(blob) => Sql::Blob(blob),
-        }))
+        Ok(ToSqlOutput::Borrowed(sql_value(self.0)))
+    }
+}
+
+fn sql_value(value: &Value) -> Sql<'_> {
+    match value {
+        Value::Null => Sql::Null,
+        Value::Integer(i) => Sql::Integer(*i),
+        Value::Real(r) => Sql::Real(*r),
+        Value::Text(text) => Sql::Text(text.as_bytes()),
+        Value::Blob(blob) => Sql::Blob(blob),
     }
 }
 
@@ -139,8 +146,20 @@ fn every(connection: &Connection, plan: &Plan, sink: &mut Sink<'_>) -> Result<()
     if let Some(mut records) = RecordReader::of(connection, plan)? {
         return records.each(plan, Rowids { after: None, upto: None }, sink);
     }
-    let mut all = connection.prepare_cached(&selection(plan, &[])).map_err(failed)?;
-    each(plan, &mut all, &[], |key, row| sink(key, row))
+    let mut scan = || {
+        let mut all = connection.prepare(&selection(plan, &[])).map_err(failed)?;
+        each(plan, &mut all, &[], |key, row| sink(key, row))
+    };
+    if plan.where_clause(&[]).is_empty() && lacks_collation(connection, plan)? {
+        return collations::with_stand_ins(connection, &plan.table, scan);
+    }
+    scan()
+}
+
+/// Whether SQLite cannot search the table by key, because only the application has the key's collation.
+fn lacks_collation(connection: &Connection, plan: &Plan) -> Result<bool> {
+    Ok(connection.prepare_cached(&by_key(plan)).is_err()
+        && !collations::unknown(connection, &plan.table)?.is_empty())
 }
 
 /// The rowids of the rows whose hash is wanted, by that hash.
@@ -177,7 +196,7 @@ pub(super) fn ranges(
     ranges: &[Range],
     sink: &mut Sink<'_>,
 ) -> Result<()> {
-    if is_sorted_here(plan, unordered) {
+    if is_sorted_here(plan, unordered) || lacks_collation(connection, plan)? {
         let read = |plan: &Plan, sink: &mut Sink<'_>| every(connection, plan, sink);
         return sorted_apart(plan, ranges, |_| Type::Stored, read, sink);
     }
@@ -248,7 +267,9 @@ impl<'a> KeyLookup<'a> {
 
     pub fn find(&mut self, key: &[u8]) -> Result<Option<Row>> {
         let mut there = None;
-        each(self.plan, &mut self.select, &canon::decode_key(key)?, |found, row| {
+        let values = canon::decode_key(key)?;
+        self.refuse_invalid_text(&values)?;
+        each(self.plan, &mut self.select, &values, |found, row| {
             // The collation may match other keys too.
             if found == key {
                 there = Some(row.to_vec());
@@ -256,6 +277,24 @@ impl<'a> KeyLookup<'a> {
             Ok(())
         })?;
         Ok(there)
+    }
+
+    /// Fails if the table has this key as text that is not UTF-8. A write would add a second row, with a blob as its key.
+    fn refuse_invalid_text(&mut self, key: &[Value]) -> Result<()> {
+        let cells = self.plan.columns.iter().zip(key);
+        if cells.clone().all(|cell| invalid_text(cell).is_none()) {
+            return Ok(());
+        }
+        let as_text = cells.map(|cell| invalid_text(cell).map_or(sql_value(cell.1), Sql::Text));
+        if !self
+            .select
+            .exists(params_from_iter(as_text.map(ToSqlOutput::Borrowed)))
+            .map_err(failed)?
+        {
+            return Ok(());
+        }
+        let what = format!("{}: the row's key is text that is not UTF-8", self.plan.table);
+        Err(Error::invalid(codes::ROW_REFUSED, what).hint("correct the key on both sides"))
     }
 }
 
@@ -271,7 +310,7 @@ pub(super) fn keys(
     keys: &[Key],
     sink: &mut Sink<'_>,
 ) -> Result<()> {
-    if plan.is_multiset() {
+    if plan.is_multiset() || lacks_collation(connection, plan)? {
         let wanted: HashSet<&Key> = keys.iter().collect();
         let mut matching = |key: &[u8], row: &[u8]| match wanted.contains(&key.to_vec()) {
             true => sink(key, row),
@@ -291,7 +330,9 @@ pub(super) fn keys(
             false => Ok(()),
         })?;
     }
-    if missing.is_empty() || plan.columns[..plan.key].iter().all(is_spelled_once) {
+    let has_other_spellings = !plan.columns[..plan.key].iter().all(is_spelled_once)
+        || missing.iter().any(|key| may_be_invalid_text(plan, key));
+    if missing.is_empty() || !has_other_spellings {
         return Ok(());
     }
     // They may be there in another spelling, of which no index knows.
@@ -299,6 +340,18 @@ pub(super) fn keys(
         true => sink(key, row),
         false => Ok(()),
     })
+}
+
+/// Whether the key has a blob in a column of texts. Text that is not UTF-8 is read as a blob, but is not found as one.
+fn may_be_invalid_text(plan: &Plan, key: &[u8]) -> bool {
+    canon::decode_key(key)
+        .is_ok_and(|key| plan.columns.iter().zip(&key).any(|it| invalid_text(it).is_some()))
+}
+
+fn invalid_text<'v>((column, value): (&PlannedColumn, &'v Value)) -> Option<&'v [u8]> {
+    let Value::Blob(bytes) = value else { return None };
+    let is_text = Affinity::of(&column.declared) == Affinity::Text;
+    (is_text && std::str::from_utf8(bytes).is_err()).then_some(bytes)
 }
 
 /// Whether a column holds each value in its canonical form only: a uuid in a column of texts may be in upper case.
@@ -385,7 +438,7 @@ pub(super) fn nth_key(
     n: usize,
 ) -> Result<Option<Key>> {
     let range = Range { after: after.cloned(), upto: None };
-    if is_sorted_here(plan, unordered) {
+    if is_sorted_here(plan, unordered) || lacks_collation(connection, plan)? {
         let range = [range];
         return nth_of(n, |sink| ranges(connection, unordered, plan, &range, sink));
     }

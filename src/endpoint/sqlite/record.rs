@@ -118,7 +118,7 @@ fn rowid(key: Option<&[u8]>) -> Result<Option<Option<i64>>> {
 /// The page at the root of a rowid table.
 fn root(connection: &Connection, table: &str) -> Result<Option<u32>> {
     let sql = "SELECT s.rootpage FROM sqlite_schema s JOIN pragma_table_list l \
-               ON l.schema = 'main' AND l.name = s.name AND l.type = 'table' AND NOT l.wr \
+               ON l.schema = 'main' AND l.name = s.name AND l.type IN ('table', 'shadow') AND NOT l.wr \
                WHERE s.type = 'table' AND s.name = ?";
     connection.query_row(sql, [table], |row| row.get(0)).optional().map_err(failed)
 }

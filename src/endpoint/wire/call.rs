@@ -60,6 +60,7 @@ pub enum Call {
     Survey { request: super::unchanged::SurveyRequest },
     Registry { request: crate::endpoint::RegistryRequest },
     ApplyTogether { plans: Vec<Plan>, states: Vec<Vec<(String, Option<String>)>> },
+    VirtualTables,
 }
 
 impl Call {

@@ -16,7 +16,7 @@ use crate::support::program::command;
 use crate::support::{Random, repository, wait_until};
 
 /// A writer on `main.db` in a folder of its own.
-fn node(dir: &Path) -> Node {
+pub(super) fn node(dir: &Path) -> Node {
     let mut node = Node::new(dir, "w", "role = \"writer\"\nbacking = \"sqlite:main.db\"");
     node.start();
     node.wait_ready();
@@ -27,19 +27,19 @@ fn url(node: &Node) -> String {
     format!("http://{}", node.listen)
 }
 
-fn import(node: &Node, arguments: &[&str]) -> Output {
+pub(super) fn import(node: &Node, arguments: &[&str]) -> Output {
     command(&[&["import", &url(node)], arguments].concat()).output().unwrap()
 }
 
 /// An import that must succeed; what it printed, on both.
-fn imported(node: &Node, arguments: &[&str]) -> String {
+pub(super) fn imported(node: &Node, arguments: &[&str]) -> String {
     let output = import(node, arguments);
     let text = said(&output);
     assert_eq!(output.status.code(), Some(0), "{arguments:?}: {text}");
     text
 }
 
-fn said(output: &Output) -> String {
+pub(super) fn said(output: &Output) -> String {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     text(&output.stdout) + &text(&output.stderr)
 }
@@ -487,7 +487,15 @@ fn what_cannot_come_from_a_sqlite_file_is_refused_before_anything_is_written() {
         Connection::open(&path).unwrap().execute_batch(sql).unwrap();
         path.to_str().unwrap().to_owned()
     };
-    let words = source("fts.db", "CREATE VIRTUAL TABLE words USING fts5(w); CREATE TABLE t (x)");
+    let words = source(
+        "fts.db",
+        "CREATE VIRTUAL TABLE words USING fts4(w, content=''); CREATE TABLE t (x)",
+    );
+    let collated = source(
+        "collated.db",
+        "CREATE TABLE c (x COLLATE NOCASE); PRAGMA writable_schema = ON;
+         UPDATE sqlite_schema SET sql = replace(sql, 'NOCASE', 'own')",
+    );
     let ours = source("ours.db", "CREATE TABLE syncline_mine (x)");
     let shadowed = source("rowid.db", "CREATE TABLE a (x); CREATE TABLE s (rowid, _rowid_, oid)");
     let shadowed_key = source(
@@ -499,6 +507,7 @@ fn what_cannot_come_from_a_sqlite_file_is_refused_before_anything_is_written() {
     let text = file(dir.path(), "text.db", "this is no database, however long it may go on and on");
     for (path, code) in [
         (&words, "IMPORT_VIRTUAL_TABLE"),
+        (&collated, "a collation that a node lacks: c"),
         (&ours, "IMPORT_NAME_TAKEN"),
         (&shadowed, "ROWID_SHADOWED"),
         (&folder, "it is not a file (IMPORT_UNREADABLE)"),

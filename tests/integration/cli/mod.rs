@@ -7,6 +7,7 @@ mod database;
 mod escapes;
 mod help;
 mod import;
+mod import_virtual;
 mod import_writers;
 mod nodes;
 mod output;

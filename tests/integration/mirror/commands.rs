@@ -126,6 +126,19 @@ fn no_command_hides_what_is_inexact() {
     }
 }
 
+/// The copy keeps a STORED column as a plain one, which must not look like a column that the file lacks.
+#[test]
+fn diff_and_sync_see_the_generated_columns_of_the_source() {
+    let site = Site::new();
+    let path = |name| site.path(name).to_str().unwrap().to_owned();
+    let schema = "CREATE TABLE t (v, g AS (v * 2) STORED); INSERT INTO t VALUES (1)";
+    let (original, a) = mirror(&site, schema, "");
+    run(&["diff", &path("app.db"), &a.url()], 0);
+    run(&["sync", &a.url(), &path("new.db"), "--create"], 0);
+    let query = "SELECT sql, g FROM sqlite_schema, t WHERE name = 't'";
+    assert_eq!(rows(&application(&site.path("new.db")), query), rows(&original, query));
+}
+
 #[test]
 fn a_virtual_table_of_an_unknown_module_stops_no_command() {
     let site = Site::new();
@@ -149,7 +162,7 @@ fn a_virtual_table_of_an_unknown_module_stops_no_command() {
             assert_eq!(rows(&application(&site.path(file)), query), rows(&original, query));
         }
     }
-    run(&["diff", &path("app.db"), &b.url(), "--exclude", "vectors"], 0);
+    run(&["diff", &path("app.db"), &b.url()], 0);
     run(&["status", &admin(&b)], 0);
     run(&["verify", &admin(&b)], 0);
     for route in [format!("changes?after={before}"), "snapshot".into()] {

@@ -31,9 +31,16 @@ fn virtual_tables_are_named_and_not_equal() {
         "a.db",
         "CREATE VIRTUAL TABLE notes USING fts5(body); INSERT INTO notes VALUES ('the only copy')",
     );
+    let out = place.run(&["diff", "a.db", "b.db"]).exits(1).out();
+    assert!(out.contains("table notes: only in A"), "{out}");
+    assert!(place.sync(&[]).exits(1).out().contains("notes: a virtual table in A"));
+    place.sql(
+        "b.db",
+        "CREATE VIRTUAL TABLE notes USING fts5(title); INSERT INTO notes VALUES ('the only copy')",
+    );
     for command in ["diff", "sync"] {
         let out = place.run(&[command, "a.db", "b.db"]).exits(1).out();
-        assert!(out.contains("not compared: notes: a virtual table in A"), "{out}");
+        assert!(out.contains("not compared: notes: a virtual table in both"), "{out}");
         assert!(verdict(&out).starts_with("not all was"), "{out}");
         let lines = place.run(&[command, "a.db", "b.db", "--json"]).exits(1).lines();
         let summary = lines.last().unwrap();
@@ -43,7 +50,7 @@ fn virtual_tables_are_named_and_not_equal() {
         );
         place.run(&[command, "a.db", "b.db", "--exclude", "notes"]).exits(0);
         let named = place.run(&[command, "a.db", "b.db", "--tables", "notes"]).exits(2).err();
-        assert!(named.contains("a virtual table in A"), "{named}");
+        assert!(named.contains("a virtual table in both"), "{named}");
     }
 }
 

@@ -4,6 +4,7 @@ mod commands;
 mod compared;
 mod create;
 mod engines;
+mod extensions;
 mod gateway;
 mod gateway_links;
 #[cfg(all(feature = "mysql", feature = "postgres"))]

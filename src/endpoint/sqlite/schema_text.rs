@@ -1,0 +1,22 @@
+//! Reads the statements in `sqlite_schema`, which SQLite does not require to be UTF-8.
+
+use rusqlite::types::{FromSql, FromSqlResult, ValueRef};
+
+use crate::sqlite_format::sql::tokens;
+
+/// A statement in which U+FFFD replaces any invalid bytes.
+pub(crate) struct LossySql {
+    pub sql: String,
+    /// False if a byte was replaced outside comments. Such a statement must not be run.
+    pub keeps_meaning: bool,
+}
+
+impl FromSql for LossySql {
+    fn column_result(value: ValueRef<'_>) -> FromSqlResult<LossySql> {
+        let bytes = value.as_bytes()?;
+        let sql = String::from_utf8_lossy(bytes).into_owned();
+        let keeps_meaning = sql.as_bytes() == bytes
+            || !tokens(&sql).any(|token| token.text.contains(char::REPLACEMENT_CHARACTER));
+        Ok(LossySql { sql, keeps_meaning })
+    }
+}
