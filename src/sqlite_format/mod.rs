@@ -19,5 +19,5 @@ mod record;
 pub(crate) mod sql;
 
 pub(crate) use bytes::{damaged, u32_at};
-pub(crate) use page::{Cell, FileHeader, MAX_DEPTH, TreeKind, TreePage};
+pub(crate) use page::{Cell, FileCounters, FileHeader, MAX_DEPTH, TreeKind, TreePage};
 pub(crate) use record::{Field, split, text};

@@ -171,7 +171,7 @@ def test_new_rows_and_a_restart_are_no_decision(scene):
     scene.connect().insert("notes", notes(600))
     mirrored.mirror.stop()
     mirrored.mirror.start()
-    mirrored.assert_stops("restored", "lacked more rows")
+    mirrored.assert_stops("restored", "another file")
     mirrored.assert_needs_decision()
     # The decision holds.
     mirrored.mirror.stop()
@@ -201,27 +201,32 @@ def replace_keys_while_down(scene, key_type, body_bytes):
     scene.assert_mirrored(app, scene.start_mirror(mirror))
     mirror.stop()
     app.query("UPDATE named SET id = id + 1000, body = randomblob(?)", body_bytes)
+    scene.assert_mirrored(app, scene.start_mirror(mirror))
+    mirror.stop()
+    # Earlier releases kept no record of the file.
+    (mirror.folder / "data/main.source").unlink()
+    app.query("UPDATE named SET id = id + 1000, body = randomblob(?)", body_bytes)
     scene.wait_for_state(mirror.start(), "restored", "lacks 100 of")
 
 
-def test_other_keys_under_the_same_rowids_are_a_loss(scene):
+def test_other_keys_under_the_same_rowids_are_a_loss_only_in_an_unknown_file(scene):
     replace_keys_while_down(scene, "TEXT", 10)
 
 
-def test_other_keys_in_a_fill_are_a_loss(scene):
+def test_other_keys_in_a_fill_are_a_loss_only_in_an_unknown_file(scene):
     replace_keys_while_down(scene, "INTEGER", 20_000)
 
 
-def test_the_first_change_of_a_closed_file_is_limited_although_it_commits_late(scene):
+def test_a_purge_that_commits_after_the_mirror_has_reopened_the_file(scene):
     mirrored = Mirrored(scene)
     mirrored.close_file()
     app = scene.connect()
-    # Like `.restore`, it writes frames long before it commits.
+    # It writes frames long before it commits.
     app.script("PRAGMA cache_size = 10; BEGIN; DELETE FROM notes; INSERT INTO notes VALUES (1, zeroblob(1000000))")
     scene.wait_until("the mirror has reopened the file", lambda: mirrored.mirror.status()["mirror"]["is_open"])
     mirrored.mirror.force_round()
     app.script("COMMIT")
-    mirrored.assert_needs_decision()
+    mirrored.assert_goes_on()
 
 
 def test_deletes_that_the_mirror_watches_need_no_decision(scene):

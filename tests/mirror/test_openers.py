@@ -110,10 +110,9 @@ def test_a_start_spares_an_exclusive_application_that_has_lost_its_lock(scene):
 def test_a_failed_round_spares_a_hidden_application(scene):
     app = scene.create_notes()
     mirror = launch_mirror(scene, as_nobody(), linger="1h")
-    mirror.stop()
-    scene.start_mirror(mirror)
     app.read_files(scene.source, scene.shm)
-    app.script("DELETE FROM notes")
+    # The lower schema version makes this look like an older file.
+    app.script("BEGIN; DELETE FROM notes; PRAGMA schema_version = 0; COMMIT")
     scene.wait_until("the round has failed", lambda: not mirror.status()["mirror"]["is_open"])
     app.insert("notes", notes(1))
     app.kill()

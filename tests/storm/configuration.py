@@ -76,8 +76,7 @@ def preset_settings(node, database):
         "quorum": {},
         "relay": role,
         "writers": {'merge.columns."counters.value"': "sum", 'merge.columns."settings.value"': "versions"},
-        # With the default limit, the known fault of `nightly_job` could also strike at every restart.
-        "mirror": role | {"mirror.source": str(node.folder / "application.db"), "mirror.max_delete": "500"},
+        "mirror": role | {"mirror.source": str(node.folder / "application.db")},
     }
     if "secure" in world.setup:
         # After a lost queue, a writer may have to load rows from another one.

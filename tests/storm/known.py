@@ -21,18 +21,6 @@ FALSE_VERDICT = "false-verdict: all is well, but it is not true that "
 
 KNOWN_FAULTS = [
     KnownFault(
-        "an ordinary purge stops the mirror",
-        "nightly_job",
-        "",
-        r"(stuck: waiting until (the verdict is good|every copy has the writes)).*more than mirror.max_delete",
-    ),
-    KnownFault(
-        "promoting a mirror with the export of a lagging follower undoes commits",
-        "export_too_early",
-        "",
-        r"feed: version \d+ of alpha: requests lacks \[\d+\] and adds \[\]",
-    ),
-    KnownFault(
         "a replayed update reaches a row that its writer never saw",
         "replay_blindly",
         "",

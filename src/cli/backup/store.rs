@@ -7,11 +7,12 @@ use serde_json::json;
 use super::arguments::{BackupArgs, remote_node};
 use super::follow;
 use super::report::with_progress;
+use crate::backup::incomplete::incomplete;
 use crate::backup::{Archive, BackupJob, Place, RemoteNode, Shipper};
 use crate::change::SystemClock;
 use crate::cli::exit::{Exit, Failure, Outcome};
 use crate::cli::log;
-use crate::cli::output::{note, print_line};
+use crate::cli::output::print_line;
 use crate::codes;
 
 pub(super) fn run(arguments: &BackupArgs) -> Outcome {
@@ -32,7 +33,9 @@ pub(super) fn run(arguments: &BackupArgs) -> Outcome {
     let last_round = node(arguments)?.catch_up();
     let tip = with_progress(arguments.json, |progress| Shipper::once(job, progress))?;
     if let Err(error) = last_round {
-        note(format!("warning: the node may lack its application's latest commits: {error}"));
+        let missing = format!("may lack the application's commits after version {}", tip.version);
+        let hint = "the node's copy was stored; check `syncline status` there, and back up again";
+        return Err(incomplete(&place, &missing, &error).hint(hint).into());
     }
     if arguments.json {
         print_line(json!({"type": "summary", "place": place, "version": tip.version.0}))?;

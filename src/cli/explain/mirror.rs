@@ -89,11 +89,13 @@ fn failures(db: &Database) -> Vec<FailureCost> {
             "loss of power",
             "what the application's own `synchronous` setting allows",
             "followers may show commits that the file has lost",
-            "start both in any order: the copies are updated to match the file",
+            "start both in any order: the copies follow the file, or the mirror stops with `restored` if it notices the loss",
         ),
         cost(
             "the file is replaced or emptied",
-            &format!("nothing if that deletes more than {limit}; a smaller change is mirrored"),
+            &format!(
+                "nothing, unless an emptied file lacks at most {limit}, or an overwrite leaves no trace"
+            ),
             "the mirror stops with `restored`, and the copies keep the earlier state",
             "`syncline resolve --keep source` accepts the file; `syncline export` recovers the earlier state",
         ),

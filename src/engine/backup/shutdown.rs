@@ -107,6 +107,10 @@ impl Database {
         let _ = tokio::time::timeout(time_until(deadline) / 2, self.end_writes()).await;
         self.shared().writes_ended.send_replace(true);
         let last_round = self.take_last_round(deadline).await;
+        if last_round.is_ok() && self.shared().write_rules.has_source() {
+            // Storing the rows matters more than knowing which indexes are inexact.
+            let _ = tokio::time::timeout(time_until(deadline) / 3, self.finish_source()).await;
+        }
         let stored = self.store_up_to(self.required_version(), check, deadline).await;
 
         // The commits that the mirror could not read have no versions yet.

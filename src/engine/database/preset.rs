@@ -19,7 +19,7 @@ use futures_util::future::BoxFuture;
 use super::Database;
 use super::verdict::Verdict;
 use crate::background::Background;
-use crate::change::{Position, Timestamp};
+use crate::change::Position;
 use crate::engine::follow::follower::Upstream;
 use crate::engine::sql::program::ClassifiedProgram;
 use crate::engine::state::Shared;
@@ -103,8 +103,8 @@ pub(crate) trait WriteOrder: Sync {
     /// Fails if this follower could not read an application's database as the leader.
     fn ensure_source_exists(&self, shared: &Shared) -> Result<()>;
 
-    /// Called before a follower leads, with the time of its copy's last commit.
-    fn take_over_source(&self, shared: &Shared, last_commit: Timestamp) -> Result<()>;
+    /// Called before a follower leads.
+    fn take_over_source(&self, shared: &Shared) -> Result<()>;
 
     /// Adds what is wrong with the application's database.
     fn judge_source(&self, shared: &Shared, verdict: &mut Verdict);
@@ -172,7 +172,7 @@ impl WriteOrder for OneWriter {
         Ok(())
     }
 
-    fn take_over_source(&self, _: &Shared, _: Timestamp) -> Result<()> {
+    fn take_over_source(&self, _: &Shared) -> Result<()> {
         Ok(())
     }
 

@@ -35,7 +35,6 @@ use crate::engine::state::membership::PinnedSource;
 use crate::engine::state::{Shared, lock};
 use crate::error::{Error, Result};
 use crate::protocol::order::promotion::{LossRisk, contacts, plan, rivals};
-use crate::store::Source;
 use crate::transport::message::PeerRequest;
 
 /// How long a node may take to be sealed. A leader finishes its open transactions first.
@@ -141,13 +140,12 @@ fn take_lead(database: &Database, policy: LossPolicy) -> Result<()> {
         }
 
         // Step 4. The furthest sealed node has every acknowledged write.
-        let mut replica = take_replica(database, promotion, plan.furthest)?;
+        let replica = take_replica(database, promotion, plan.furthest)?;
 
         // Step 5. The follower's thread has ended, so a node that cannot lead now has to restart.
         let stop_node = |error: &Error| shared.storage_failed(error);
         if was_follower {
-            let last_commit = replica.store.standing().inspect_err(stop_node)?.at;
-            database.preset().order.take_over_source(shared, last_commit).inspect_err(stop_node)?;
+            database.preset().order.take_over_source(shared).inspect_err(stop_node)?;
         }
         lead(database, replica, Some((promotion, roster))).inspect_err(stop_node)
     })
@@ -270,7 +268,8 @@ fn seal_refused(node: &NodeView) -> Error {
     if node.record.leads {
         let message = format!("the leader {name} answered, but did not hand over");
         return Error::diverged(codes::LOSS_POSSIBLE, message)
-            .hint("repeat, or stop that node first");
+            .hint("repeat, or stop that node first. A mirror does not hand over while it cannot read its source: \
+             check `syncline status` there, or give up the unread commits with --accept-loss");
     }
     promotion_overtaken()
 }

@@ -70,6 +70,7 @@ impl Database {
             PeerRequest::PreVote => Ok(encode(&self.ballot())),
             PeerRequest::Hello => Ok(encode(&shared.own_view())),
             PeerRequest::Seal(promise) => {
+                self.catch_up_for_handover().await?;
                 let sealed = self.blocking(move |node| {
                     let _role = try_lock_role(node)?;
                     seal(node, &promise)

@@ -32,6 +32,7 @@ use crate::engine::follow::thread::FollowerThread;
 use crate::engine::options::Role;
 use crate::engine::replica::Replica;
 use crate::engine::replica::files::{make_current, random};
+use crate::engine::state::backup_view::Host;
 use crate::engine::state::health::State;
 use crate::engine::state::registry::Registry;
 use crate::engine::state::task::closing;
@@ -46,6 +47,16 @@ use crate::transport::message::PeerRequest;
 
 /// How long a node may take to say where it stands.
 pub(in crate::engine) const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long a mirror may take to read its source before it hands over. A candidate waits longer for its seal.
+const HANDOVER_ROUND_TIMEOUT: Duration = Duration::from_secs(20);
+
+impl Database {
+    /// A leader that hands over vouches for every write. A mirror can do that only if it can read its source.
+    pub(in crate::engine) async fn catch_up_for_handover(&self) -> Result<()> {
+        self.catch_up_for_backup(HANDOVER_ROUND_TIMEOUT).await
+    }
+}
 
 /// The role lock, for work that another node causes. Waiting for it could deadlock two candidates.
 pub(crate) fn try_lock_role(database: &Database) -> Result<MutexGuard<'_, impl Sized>> {
@@ -153,9 +164,12 @@ pub(super) fn check_before_leading(database: &Database) -> Result<()> {
     let shared = database.shared();
     let me = shared.own_view();
     let roster = &me.record.roster;
+    // `run` and `backup FILE` compare their copy with the backup instead, and leave no node running to promote.
+    let is_node = lock(&shared.backup).host == Host::Node;
     // A backup with an empty roster may be older than the first follower. One of many writers reads back what it lacks.
     let may_have_followers = !roster.followers.is_empty()
         || (shared.membership.has_own_disk()
+            && is_node
             && roster.serial > 0
             && !shared.write_rules.has_shared_log());
     // The roster names another id if this directory was copied or restored. Its followers may have more than it has.

@@ -1,159 +1,287 @@
-//! Keeps a wrong file from reaching the copies. A round that fails here stops the mirror until an operator decides.
+//! Keeps a stale file from reaching the copies. A round that fails here stops the mirror until an operator decides.
 //!
-//! | the file | a round may |
-//! | --- | --- |
-//! | has stayed open since the last change | do anything |
-//! | was opened anew since then, and may be another one | delete up to `max_delete` |
-//! | is *suspect* | find no difference |
+//! The size of a change says little: a purge deletes most rows, and yesterday's copy may lack only one. So the guard
+//! asks whether the file *continues* the copy, which means that it once had the copy's last version, and that only
+//! SQLite has changed it since. Such a file may do anything but turn up empty. Any other file must equal the copy.
 //!
-//! A file is suspect once it has stopped the mirror, so that neither new rows nor a restart decide for the operator. At a
-//! promotion, so is a file that is too old to be an export of the copy. `NAME.suspect` names the cause and the file.
+//! # Invariants
+//!
+//! - A file is recorded as accepted before its first commit, so a crash does not make it suspect.
+//! - A refusal leaves that record alone, so the right file can be moved back.
+//!
+//! Left out: old rows that SQLite itself writes into the file, as `.restore` does. That is a transaction like any other.
 
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
-use super::state::options_of;
-use crate::change::{DatabaseDigest, Timestamp};
+use super::provenance::{FileState, Provenance, clear_suspect, mark_suspect, suspicion};
+use crate::change::DatabaseDigest;
+use crate::change::layout::is_system_table;
 use crate::codes;
-use crate::engine::replica::files::io_failed;
+use crate::engine::options::MirrorOptions;
 use crate::engine::state::Shared;
 use crate::error::{Error, Result};
-use crate::store::sqlite::SqliteStore;
-use crate::store::sqlite::watch::{RoundReport, RowLoss};
+use crate::store::Source;
+use crate::store::sqlite::watch::{
+    Evidence, FileIdentity, FileOrigin, RoundReport, RowLoss, SourceStamp, sample_of,
+};
+use crate::store::sqlite::{ReadConnection, SqliteStore};
 
-const SUSPECT: &str = "suspect";
+/// After a crash, older counters only detect fewer stale files, so they are not worth a sync in each round.
+const SAVE_EVERY: Duration = Duration::from_secs(60);
 
-/// Why a file is suspect.
-#[derive(Clone, Copy)]
-enum Suspicion {
-    LackedRows,
-    TooOld,
+#[derive(Default)]
+pub(super) struct Guard {
+    /// None until a file is accepted after the node has begun to lead.
+    accepted: Option<Accepted>,
 }
 
-impl Suspicion {
-    const ALL: [Suspicion; 2] = [Self::LackedRows, Self::TooOld];
+struct Accepted {
+    record: Provenance,
+    saved_at: Instant,
+}
 
-    /// The content of `NAME.suspect` for this source.
-    fn record(self, source: &Path) -> Vec<u8> {
-        let cause = match self {
-            Self::LackedRows => "lacked-rows",
-            Self::TooOld => "too-old",
+/// A round that has been written to `copy`, but not committed.
+pub(super) struct PendingRound<'a> {
+    pub shared: &'a Shared,
+    pub options: &'a MirrorOptions,
+    pub report: &'a RoundReport,
+    pub copy: &'a mut SqliteStore,
+    pub keeps_source: bool,
+}
+
+impl Guard {
+    pub fn check(&mut self, mut round: PendingRound<'_>) -> Result<()> {
+        let PendingRound { shared, report, .. } = round;
+        let Some(evidence) = &report.evidence else { return self.check_watched(&mut round) };
+        let record = match &self.accepted {
+            Some(accepted) => Some(accepted.record.clone()),
+            None => Provenance::load(&shared.options)?,
         };
-        format!("{cause} {}", identity_of(source).unwrap_or_default()).into_bytes()
+        if let Some(why) = self.doubt(&mut round, evidence, record.as_ref())? {
+            round.refuse_unless_equal(&evidence.identity, &why)?;
+        }
+        if self.accepted.is_none() {
+            round.warn_of_lost_rows()?;
+        }
+        self.accept(&mut round, evidence, record.unwrap_or_default())
     }
 
-    fn describe(self) -> &'static str {
-        match self {
-            Self::LackedRows => {
-                "lacked more rows than mirror.max_delete allows when it was read earlier"
-            }
-            Self::TooOld => {
-                "was not exported from the copy: the file is older than the copy's last commit"
-            }
+    /// The file has stayed open since the last round, but no lock keeps `cp` out.
+    fn check_watched(&mut self, round: &mut PendingRound<'_>) -> Result<()> {
+        let accepted =
+            self.accepted.as_mut().expect("the round after opening the file was accepted");
+        let file = accepted.record.file.as_mut().expect("an accepted file is recorded");
+        let went_back = round.went_back(file);
+        if let Some(why) = &went_back {
+            round.refuse_unless_equal(&file.identity, why)?;
+        }
+        file.counters = round.report.counters();
+        if went_back.is_some() || accepted.saved_at.elapsed() >= SAVE_EVERY {
+            accepted.record.save(&round.shared.options)?;
+            accepted.saved_at = Instant::now();
+        }
+        Ok(())
+    }
+
+    /// Why a file that was just opened may not continue the copy. The text follows "its source".
+    fn doubt(
+        &self,
+        round: &mut PendingRound<'_>,
+        evidence: &Evidence,
+        record: Option<&Provenance>,
+    ) -> Result<Option<String>> {
+        if let Some(why) = suspicion(&round.shared.options, &evidence.identity)? {
+            return Ok(Some(why));
+        }
+        let mut served = round.shared.serving.snapshot()?;
+        let mirrored =
+            record.and_then(|it| it.file.as_ref()).filter(|it| it.identity == evidence.identity);
+        let export = FileOrigin::of_export(&round.options.source);
+        let Some(origin) = mirrored.or(export.as_ref()) else {
+            return Ok(match record {
+                Some(_) => Some(
+                    "is another file, which was not exported from the copy to this path".into(),
+                ),
+                None => {
+                    let loss =
+                        round.report.loss(&served.digests()?, Some(served.db), round.copy)?;
+                    round.excess(loss)
+                }
+            });
+        };
+
+        let record = record.filter(|_| mirrored.is_some());
+        let head = round.shared.position();
+        if !record.is_some_and(|it| it.is_mirroring) && origin.position.chain != head.chain {
+            return Ok(Some(format!(
+                "was not exported from the copy's version {}: the file dates from position {}",
+                head.version, origin.position
+            )));
+        }
+        if evidence.is_overwritten {
+            return Ok(Some("was overwritten outside SQLite".into()));
+        }
+        let was_unwatched = self.accepted.is_none() || evidence.was_disturbed;
+        if let Some(record) = record.filter(|_| was_unwatched)
+            && let Some(why) = round.lost_commits(evidence, record, &mut served)?
+        {
+            return Ok(Some(why.into()));
+        }
+        match round.went_back(origin) {
+            // An application that was started on an export may drain its only table before the first round.
+            None if record.is_some() => round.lost_rows(evidence, &served.digests()?),
+            why => Ok(why),
         }
     }
+
+    fn accept(
+        &mut self,
+        round: &mut PendingRound<'_>,
+        evidence: &Evidence,
+        mut record: Provenance,
+    ) -> Result<()> {
+        let shared = round.shared;
+        let former = record.file.replace(FileOrigin {
+            identity: evidence.identity.clone(),
+            counters: round.report.counters(),
+            position: shared.position(),
+        });
+        record.is_mirroring = true;
+        record.needs_wal = true;
+        if self.accepted.is_none()
+            && let Some(state) = round.state(evidence)
+        {
+            record.remember(state);
+        }
+        let is_same = former
+            .is_some_and(|it| it.identity == evidence.identity && round.went_back(&it).is_none());
+        let saved_at = match &self.accepted {
+            Some(accepted) if is_same && accepted.saved_at.elapsed() < SAVE_EVERY => {
+                accepted.saved_at
+            }
+            _ => {
+                record.save(&shared.options)?;
+                FileOrigin::forget_export(&round.options.source);
+                Instant::now()
+            }
+        };
+        self.accepted = Some(Accepted { record, saved_at });
+        clear_suspect(&shared.options)
+    }
+
+    /// Records how the mirror has left the file. Call it after the last round, with the file closed.
+    pub fn finish(&mut self, shared: &Shared, source: &Path) -> Result<()> {
+        let Some(Accepted { mut record, .. }) = self.accepted.take() else { return Ok(()) };
+        // After a failed sync, the copy may have a later commit than its position says.
+        if shared.ensure_not_failed().is_err() {
+            return Ok(());
+        }
+        record.file.as_mut().expect("an accepted file is recorded").position = shared.position();
+        record.is_mirroring = false;
+        if let Some(sample) = sample_of(source) {
+            let rows = shared.serving.snapshot()?.digests()?.user_total();
+            record.remember(FileState { rows, sample });
+            record.needs_wal = false;
+        }
+        record.save(&shared.options)
+    }
 }
 
-/// Checks one round of a file that was opened anew since its last change.
-pub(super) struct Guard<'a> {
-    pub shared: &'a Shared,
-    /// The served copy's.
-    pub before: DatabaseDigest,
-    /// `total_changes` of the copy that the round writes, before it.
-    pub changes_before: u64,
-}
+impl PendingRound<'_> {
+    fn state(&mut self, evidence: &Evidence) -> Option<FileState> {
+        Some(FileState { sample: evidence.sample?, rows: self.copy.present_digests().user_total() })
+    }
 
-impl Guard<'_> {
-    pub fn check(&self, round: &RoundReport, copy: &mut SqliteStore) -> Result<()> {
+    fn went_back(&self, origin: &FileOrigin) -> Option<String> {
+        let counter = self.report.counters().fallen_since(origin.counters)?;
+        Some(format!("is an older file, or has lost its WAL: its {counter} has decreased"))
+    }
+
+    /// Finds the losses that are too small to change the file's header.
+    fn lost_commits(
+        &mut self,
+        evidence: &Evidence,
+        record: &Provenance,
+        served: &mut ReadConnection,
+    ) -> Result<Option<&'static str>> {
+        // This stamp is from after the snapshot, so it shows any write that could explain a difference.
+        let source = SourceStamp::at(&self.options.source);
+        if record.needs_wal && source.is_unwritten_since(served.standing()?.at) {
+            return Ok(Some(
+                "has lost its WAL: the file was last written before the copy's last commit",
+            ));
+        }
+        let rows = served.digests()?.user_total();
+        let state = self.state(evidence);
+        let is_older = state.is_some_and(|it| it.rows != rows && record.states.contains(&it));
+        Ok(is_older.then_some("is an older file, which the mirror saw at an earlier start or stop"))
+    }
+
+    fn lost_rows(
+        &mut self,
+        evidence: &Evidence,
+        before: &DatabaseDigest,
+    ) -> Result<Option<String>> {
+        let loss = self.report.loss(before, None, self.copy)?;
+        let Some(excess) = self.excess(loss) else { return Ok(None) };
+        let after = self.copy.present_digests();
+        if after.tables().all(|(name, table)| table.rows == 0 || is_system_table(name)) {
+            return Ok(Some("has been emptied".into()));
+        }
+        Ok(evidence.was_disturbed.then_some(excess))
+    }
+
+    /// A purge cannot be told from an old file that was copied over the source and then written.
+    fn warn_of_lost_rows(&mut self) -> Result<()> {
+        let before = self.shared.serving.snapshot()?.digests()?;
+        let loss = self.report.loss(&before, None, self.copy)?;
+        if let Some(excess) = self.excess(loss) {
+            tracing::warn!(
+                database = %self.shared.options.name,
+                "the source changed while it was not mirrored, and {excess}. If that was not intended, get the rows \
+                 back with `syncline restore LOCATION --position {} --to FILE`",
+                self.shared.position().version
+            );
+        }
+        Ok(())
+    }
+
+    fn excess(&self, RowLoss { deleted, before }: RowLoss) -> Option<String> {
+        let limit = self.options.max_delete;
+        limit.exceeded_by(deleted, before).then(|| {
+            format!(
+                "lacks {deleted} of the copy's {before} rows, more than mirror.max_delete = {limit}"
+            )
+        })
+    }
+
+    fn refuse_unless_equal(&mut self, file: &FileIdentity, why: &str) -> Result<()> {
         #[cfg(feature = "planted")]
         if crate::planted("mirror-no-guard") {
             return Ok(());
         }
-        let limit = options_of(self.shared).max_delete;
-        let RowLoss { deleted, before } = self.loss(round, copy)?;
-        let why = if limit.exceeded_by(deleted, before) {
-            mark_suspect(self.shared, Suspicion::LackedRows)?;
-            format!(
-                "lacks {deleted} of the copy's {before} rows, more than mirror.max_delete = {limit}"
-            )
-        } else if let Some(suspicion) = suspicion(self.shared)?
-            && self.differs(copy)?
-        {
-            format!("differs from the copy, and {}", suspicion.describe())
-        } else {
+        if self.keeps_source || self.undoes_nothing()? {
             return Ok(());
-        };
-        Err(Error::diverged(codes::RESTORED, format!("the mirror has stopped: its source {why}")).hint(
+        }
+        mark_suspect(&self.shared.options, file, why)?;
+        let message =
+            format!("the mirror has stopped: its source differs from the copy, and {why}");
+        Err(Error::diverged(codes::RESTORED, message).hint(
             "if the copy is right, move the file and its -wal and -shm away, and run `syncline export` to its path. \
              If the file is right, run `syncline resolve --keep source` to make every copy match the file",
         ))
     }
 
-    /// The digest leaves out indexes, views, triggers and settings.
-    fn differs(&self, copy: &mut SqliteStore) -> Result<bool> {
-        if copy.present_digests().total() != self.before.total() {
+    /// Whether the served copy has no tables yet, or equals the file.
+    fn undoes_nothing(&mut self) -> Result<bool> {
+        let mut served = self.shared.serving.snapshot()?;
+        let before = served.digests()?;
+        if before.tables().all(|(name, _)| is_system_table(name)) {
             return Ok(true);
         }
-        let served = self.shared.serving.snapshot()?;
-        Ok(!copy.has_schema_of(served.db)?)
+        // The digest leaves out indexes, views, triggers and settings.
+        Ok(self.copy.present_digests().user_total() == before.user_total()
+            && self.copy.has_schema_of(served.db)?)
     }
-
-    /// Comparing keys reads whole tables. It is left out if the round has written too few rows to exceed the limit.
-    fn loss(&self, round: &RoundReport, copy: &mut SqliteStore) -> Result<RowLoss> {
-        let by_count = round.loss(&self.before, None, copy)?;
-        let written = copy.db().total_changes() - self.changes_before;
-        if !options_of(self.shared)
-            .max_delete
-            .exceeded_by(by_count.deleted + written, by_count.before)
-        {
-            return Ok(by_count);
-        }
-        let served = self.shared.serving.snapshot()?;
-        round.loss(&self.before, Some(served.db), copy)
-    }
-}
-
-/// For a follower that becomes the mirror. A file from before the copy's last commit would undo what came since.
-pub(super) fn suspect_if_older(shared: &Shared, last_commit: Timestamp) -> Result<()> {
-    let metadata = options_of(shared).source.metadata();
-    let created = metadata.and_then(|it| it.created().or_else(|_| it.modified()));
-    if created.is_ok_and(|at| at < UNIX_EPOCH + Duration::from_micros(last_commit.0)) {
-        mark_suspect(shared, Suspicion::TooOld)?;
-    }
-    Ok(())
-}
-
-/// A round has accepted the source.
-pub(super) fn clear_suspect(shared: &Shared) -> Result<()> {
-    if stored_record(shared)?.is_none() {
-        return Ok(());
-    }
-    let removed = shared.options.disk.remove(&shared.options.data_file(SUSPECT));
-    removed.map_err(io_failed("the mirror cannot record that it has resumed"))
-}
-
-fn mark_suspect(shared: &Shared, suspicion: Suspicion) -> Result<()> {
-    let record = suspicion.record(&options_of(shared).source);
-    let written = shared.options.disk.write_atomic(&shared.options.data_file(SUSPECT), &record);
-    written.map_err(io_failed("the mirror cannot record that its source needs a decision"))
-}
-
-/// None unless the record names the file that is at the source's path now.
-fn suspicion(shared: &Shared) -> Result<Option<Suspicion>> {
-    let Some(stored) = stored_record(shared)? else { return Ok(None) };
-    let source = &options_of(shared).source;
-    Ok(Suspicion::ALL.into_iter().find(|suspicion| suspicion.record(source) == stored))
-}
-
-fn stored_record(shared: &Shared) -> Result<Option<Vec<u8>>> {
-    let read = shared.options.disk.read(&shared.options.data_file(SUSPECT));
-    read.map_err(io_failed("the mirror cannot tell whether its source needs a decision"))
-}
-
-/// With the time of creation, because inodes are reused. Without the device, whose number can change at a boot.
-fn identity_of(source: &Path) -> Option<String> {
-    let metadata = source.metadata().ok()?;
-    let created = metadata.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
-    Some(format!("{} {}", metadata.ino(), created.unwrap_or_default().as_nanos()))
 }

@@ -10,26 +10,33 @@
 //!
 //! 1. **Every commit is a state that the application has committed**, over all mirrored tables, in its order.
 //! 2. **The source's faults never reach the copy.** The mirror closes the file and reports them, and reads go on.
-//! 3. **A file that may be another one deletes no more than `max_delete`**, until an operator decides.
+//! 3. **A file that does not continue the copy changes no row**, until an operator decides.
 //! 4. **Only a recount of the source moves `verified`.**
 //!
 //! | file | subject |
 //! | --- | --- |
 //! | `thread` | when a round or a recount runs, and what follows a failure |
 //! | `round` | one commit, or a fill under a new epoch |
-//! | `guard` | which differences need an operator's decision |
+//! | `form` | when the copies may hold STORED columns as plain ones |
+//! | `guard`, `provenance` | which files need an operator's decision; what is remembered for that |
+//! | `deposed` | reports writes to the file of a former mirror |
 //! | `state`, `status` | what other threads ask of the mirror; what they see of it |
 //! | `preset`, `operations` | how it differs from other leaders; its start, `verify` and `resolve` |
 //!
 //! Left out: waiting for anything. The application has its answer before the mirror has the commit.
 
+mod deposed;
+mod form;
 mod guard;
 mod operations;
 mod preset;
+mod provenance;
 mod round;
 mod state;
 pub(super) mod status;
 mod thread;
 
+pub(super) use deposed::watch_former_source;
 pub(super) use operations::{check_options, keep_source, verify, wait_for_first_round};
 pub(super) use preset::BySource;
+pub(super) use provenance::forget_source;

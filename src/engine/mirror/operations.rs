@@ -1,8 +1,8 @@
-//! What a start, `verify` and `resolve` do at a mirror. All of them block.
+//! What a start, `verify` and `resolve` do at a mirror. All of them wait for its thread.
 
 use std::time::Duration;
 
-use super::state::{Command, MirrorState};
+use super::state::{Command, MirrorState, options_of};
 use crate::codes;
 use crate::engine::database::Database;
 use crate::engine::database::verify::VerifyMode;
@@ -12,6 +12,7 @@ use crate::engine::state::lock;
 use crate::error::{Error, Kind, Result};
 use crate::net::{run_blocking, wait};
 use crate::protocol::heal::recount::VerifyReport;
+use crate::store::sqlite::watch::FileOrigin;
 
 /// A small file is loaded before the first client arrives.
 const FIRST_ROUND: Duration = Duration::from_secs(2);
@@ -43,6 +44,11 @@ pub(crate) fn check_options(options: &DatabaseOptions, is_in_cluster: bool) -> R
 pub(crate) fn wait_for_first_round(database: &Database) -> Result<()> {
     let shared = database.shared();
     let Some(state) = MirrorState::if_leading(shared) else { return Ok(()) };
+    // The file was just written from this copy, so clients need not wait for the comparison.
+    let export = FileOrigin::of_export(&options_of(shared).source);
+    if export.is_some_and(|export| export.position.chain == shared.position().chain) {
+        return Ok(());
+    }
     match wait(FIRST_ROUND, state.ask(Command::CatchUp)) {
         Some(Err(error)) if error.kind() == Kind::Invalid && shared.own_view().is_empty() => {
             Err(error)
@@ -51,7 +57,28 @@ pub(crate) fn wait_for_first_round(database: &Database) -> Result<()> {
     }
 }
 
-/// Goes on after a round that would have deleted too much.
+impl Database {
+    /// Waits until the mirror has accepted its source and has all its commits, however long that takes.
+    pub(crate) async fn read_source(&self, keep_source: bool) -> Result<()> {
+        self.ask_mirror(if keep_source { Command::KeepSource } else { Command::CatchUp }).await
+    }
+
+    /// The last round, however long it takes. It also finds the indexes that a restore would get wrong.
+    pub(crate) async fn finish_source(&self) -> Result<()> {
+        self.ask_mirror(Command::Finish).await
+    }
+
+    async fn ask_mirror(&self, command: Command) -> Result<()> {
+        let Some(state) = MirrorState::if_leading(self.shared()) else {
+            let message = "this node is not the mirror, so no copy gets the file's commits";
+            return Err(Error::retry(codes::NOT_WRITER, message)
+                .hint("run the application at the node that leads, or promote this node"));
+        };
+        state.ask(command).await.map(drop)
+    }
+}
+
+/// Accepts a file that has stopped the mirror.
 pub(crate) fn keep_source(database: &Database) -> Result<()> {
     let has_stopped = |state: &&MirrorState| {
         lock(&state.view).problem.as_ref().is_some_and(|error| error.code() == codes::RESTORED)
@@ -96,6 +123,8 @@ fn verify_and_mend(
 
 fn recount_both(database: &Database, state: &MirrorState) -> Result<VerifyReport> {
     let differences = run_blocking(state.ask(Command::Recount))?;
+    // The next round stores what the recount has found in the indexes.
+    run_blocking(state.ask(Command::CatchUp))?;
     let mut report = VerifyReport::of(database.with_reader(|reader| reader.recount())?);
     database.shared().record_recount(report.difference());
     report.add(database.with_replica(|replica| replica.check_drift(None))?);

@@ -6,9 +6,9 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 
 use super::state::{Command, MirrorState, options_of};
-use super::{guard, status, thread};
+use super::{deposed, provenance, status, thread};
 use crate::background::Background;
-use crate::change::{Position, Timestamp};
+use crate::change::Position;
 use crate::codes;
 use crate::engine::database::Database;
 use crate::engine::database::preset::{Demand, WriteOrder};
@@ -61,12 +61,13 @@ impl WriteOrder for BySource {
             .hint("nothing has changed; first write that file with `syncline export`"))
     }
 
-    fn take_over_source(&self, shared: &Shared, last_commit: Timestamp) -> Result<()> {
-        guard::suspect_if_older(shared, last_commit)
+    fn take_over_source(&self, shared: &Shared) -> Result<()> {
+        provenance::take_over(&shared.options)
     }
 
     fn judge_source(&self, shared: &Shared, verdict: &mut Verdict) {
         status::judge(shared, verdict);
+        deposed::judge(shared, verdict);
     }
 
     fn begin_leading(&self, _: &Shared, _: &WriteQueue) {}

@@ -2,7 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use super::guard::Guard;
+use super::form;
+use super::guard::PendingRound;
+use super::state::{MirrorState, options_of};
 use crate::change::Version;
 use crate::engine::leader::own_disk_leader::OwnDiskLeader;
 use crate::engine::replica::refill::Refill;
@@ -13,16 +15,16 @@ use crate::engine::write::leader::Leader;
 use crate::engine::write::unacknowledged::Waiver;
 use crate::error::Result;
 use crate::protocol::acknowledge::Level;
+use crate::store::sqlite::SqliteStore;
 use crate::store::sqlite::watch::{RoundError, RoundOptions, RoundReport, ScanCause, SourceWatch};
-use crate::store::sqlite::{Db, SqliteStore};
 
 const BACKUP_WAIT: Duration = Duration::from_secs(5);
 const BACKUP_POLL: Duration = Duration::from_millis(5);
 
 pub(super) struct Round {
     pub options: RoundOptions,
-    /// The file, or all of its content, may be another one than in the last round.
-    pub is_guarded: bool,
+    /// An operator has decided that the file is right.
+    pub keeps_source: bool,
 }
 
 /// A round that is durable.
@@ -42,6 +44,10 @@ impl Round {
     ) -> Result<RoundSummary> {
         // A fill replaces the copy instead of committing to it, but needs the same admission.
         admit(leader.replica(), CommitKind::MirrorRound)?;
+        if watch.settled_form().is_none() {
+            let replica = leader.replica();
+            watch.form = form::of_copy(&replica.shared, &replica.store)?;
+        }
         // It ends: the watch refuses each object once, and a fill is needed only once for an encoding.
         let report = loop {
             let tried = if self.options.fills {
@@ -97,12 +103,14 @@ impl Round {
         store: &mut SqliteStore,
         watch: &mut SourceWatch,
     ) -> Result<RoundReport, RoundError> {
-        let written = store.db();
-        let guard = self.guard(shared, store, written);
         let report = watch.round(store, self.options)?;
-        if let Some(guard) = guard {
-            guard.check(&report, store)?;
-        }
+        lock(&MirrorState::of(shared).guard).check(PendingRound {
+            shared,
+            options: options_of(shared),
+            report: &report,
+            copy: store,
+            keeps_source: self.keeps_source,
+        })?;
         Ok(report)
     }
 
@@ -115,27 +123,10 @@ impl Round {
         let shared = leader.shared().clone();
         let mut refill =
             Refill::begin(leader.shared(), watch.encoding()).map_err(RoundError::Copy)?;
-        let guard = self.guard(&shared, leader.store(), refill.store.db());
-        let report = watch.round(&mut refill.store, self.options)?;
-        if let Some(guard) = guard {
-            guard.check(&report, &mut refill.store)?;
-        }
+        let report = self.write_difference(&shared, &mut refill.store, watch)?;
         wait_for_backup(&shared);
         OwnDiskLeader::of(leader).switch_to(refill).map_err(RoundError::Copy)?;
         Ok(report)
-    }
-
-    fn guard<'a>(
-        &self,
-        shared: &'a Shared,
-        served: &mut SqliteStore,
-        written: Db,
-    ) -> Option<Guard<'a>> {
-        if !self.is_guarded {
-            return None;
-        }
-        let before = served.present_digests().clone();
-        Some(Guard { shared, before, changes_before: written.total_changes() })
     }
 }
 

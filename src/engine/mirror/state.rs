@@ -2,11 +2,13 @@
 
 use std::any::Any;
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::oneshot;
 
+use super::guard::Guard;
 use crate::change::Timestamp;
 use crate::codes;
 use crate::engine::options::{MirrorOptions, Role};
@@ -17,14 +19,16 @@ use crate::engine::state::write_rules::WriteRules;
 use crate::engine::state::{Shared, lock};
 use crate::error::{Error, Result};
 use crate::store::sqlite::SqliteStore;
-use crate::store::sqlite::watch::Progress;
+use crate::store::sqlite::watch::{LargeUpdates, Progress, SourceStamp};
 
 /// Each of these also brings the copy up to date.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Command {
     CatchUp,
     Recount,
-    /// Lets one round delete any number of rows.
+    /// Also compares the indexes that the copies may compute differently.
+    Finish,
+    /// Accepts a file that the guard would refuse.
     KeepSource,
     /// Builds the copy anew.
     Fill,
@@ -50,6 +54,8 @@ pub(super) struct MirrorView {
     /// Names with reasons.
     pub inexact: Vec<(String, String)>,
     pub excluded: Vec<String>,
+    /// By table.
+    pub large_values: Vec<(String, LargeUpdates)>,
     /// Why the last round failed.
     pub problem: Option<Error>,
     /// What the last recount found.
@@ -64,6 +70,11 @@ pub(super) struct MirrorState {
     /// When the copy last equalled the source.
     pub freshness: Freshness,
     pub progress: Arc<Progress>,
+    pub guard: Mutex<Guard>,
+    /// The source as it was last seen after the mirror's thread had ended.
+    pub former_source: Mutex<Option<SourceStamp>>,
+    /// The source was written to since then.
+    pub has_stray_writes: AtomicBool,
 }
 
 pub(super) fn options_of(shared: &Shared) -> &MirrorOptions {

@@ -8,7 +8,7 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use super::guard::clear_suspect;
+use super::form;
 use super::round::{Round, RoundSummary, wait_for_backup};
 use super::state::{Command, MirrorState, Request, options_of};
 use crate::background::{Background, StopSignal};
@@ -16,6 +16,7 @@ use crate::backoff::Backoff;
 use crate::change::Version;
 use crate::codes;
 use crate::engine::options::MirrorOptions;
+use crate::engine::state::backup_view::Host;
 use crate::engine::state::freshness::age_of;
 use crate::engine::state::health::State;
 use crate::engine::state::task::{closing, no_thread};
@@ -79,9 +80,6 @@ struct Mirror<'a> {
     recount_due: Instant,
     recount: Option<RunningRecount>,
     failure: Option<Failure>,
-    /// No round has found a change since the file was opened. A program that opens it to replace its content, as
-    /// `.restore` does, commits only after the first round.
-    awaits_first_change: bool,
     backoff: Backoff,
 }
 
@@ -102,7 +100,6 @@ impl<'a> Mirror<'a> {
             recount_due: Instant::now(),
             recount: None,
             failure: None,
-            awaits_first_change: true,
             backoff: Backoff::new(2 * LONGEST_TICK, LONGEST_PAUSE),
         }
     }
@@ -112,9 +109,18 @@ impl<'a> Mirror<'a> {
             let is_last = self.stop.is_set();
             self.turn();
             if is_last {
-                return lock(&self.watch).close();
+                return self.finish();
             }
             self.stop.sleep(self.until_next_turn());
+        }
+    }
+
+    fn finish(&self) {
+        lock(&self.watch).close();
+        *lock(&self.state.former_source) = Some(SourceStamp::at(&self.options.source));
+        // Without this record, the next start is like one after a crash.
+        if let Err(error) = lock(&self.state.guard).finish(self.shared, &self.options.source) {
+            tracing::warn!(database = %self.shared.options.name, "{error}");
         }
     }
 
@@ -132,7 +138,7 @@ impl<'a> Mirror<'a> {
         // The requests come before the look at the source, which therefore shows all that their callers have committed.
         self.requests.append(lock(&self.state.requests).as_mut().expect("this thread runs"));
         let began = Instant::now();
-        if let Err(error) = self.conclude_recount().and_then(|()| self.catch_up(began)) {
+        if let Err(error) = self.work(began) {
             self.fail(error, began);
         }
         self.publish();
@@ -146,6 +152,17 @@ impl<'a> Mirror<'a> {
         }
     }
 
+    fn work(&mut self, now: Instant) -> Result<()> {
+        self.conclude_recount()?;
+        self.catch_up(now)?;
+        // This takes a round of its own, so that the rows are safe if it is interrupted.
+        let is_finishing = self.is_asked(Command::Finish) && self.failure.is_none();
+        if is_finishing && lock(&self.watch).demand_index_check() {
+            self.catch_up(Instant::now())?;
+        }
+        Ok(())
+    }
+
     fn is_asked(&self, command: Command) -> bool {
         self.requests.iter().any(|request| request.command == command)
     }
@@ -154,20 +171,19 @@ impl<'a> Mirror<'a> {
         if !self.may_try(now) {
             return Ok(());
         }
+        form::convert_if_due(self.shared, &mut lock(&self.watch));
         let has_news = lock(&self.watch).has_news() || self.failure.is_some();
         let is_recount_due = now >= self.recount_due || self.is_asked(Command::Recount);
         let options = RoundOptions {
             fills: self.is_asked(Command::Fill),
             recounts: is_recount_due && self.recount.is_none() && !self.stop.is_set(),
         };
-        let is_awaited = self.is_asked(Command::CatchUp) || self.is_asked(Command::KeepSource);
+        let is_awaited = self.requests.iter().any(|it| it.command != Command::Recount);
         let is_round_due = now >= self.round_due || is_awaited || self.stop.is_set();
         let is_leaving = lock(&self.watch).has_lingered(self.options.linger);
 
         if options.fills || options.recounts || (has_news && (is_round_due || is_leaving)) {
-            let version = self.shared.position().version;
             let round = self.run_round(options)?;
-            self.awaits_first_change &= round.version == version;
             self.record_round(&round);
             if options.recounts {
                 let requests =
@@ -177,9 +193,6 @@ impl<'a> Mirror<'a> {
                     began: Instant::now(),
                     requests,
                 });
-            }
-            if round.scan.is_some() {
-                clear_suspect(self.shared)?;
             }
             if round.was_fill {
                 wait_for_backup(self.shared);
@@ -209,12 +222,9 @@ impl<'a> Mirror<'a> {
     }
 
     fn run_round(&mut self, options: RoundOptions) -> Result<RoundSummary> {
-        self.awaits_first_change |= !lock(&self.watch).is_open();
         let tail = lock(&self.watch).open()?;
         lock(&self.state.view).is_open = true;
-        let is_in_doubt = self.awaits_first_change || lock(&self.watch).is_in_doubt();
-        let is_guarded = is_in_doubt && !self.is_asked(Command::KeepSource);
-        let round = Round { options, is_guarded };
+        let round = Round { options, keeps_source: self.is_asked(Command::KeepSource) };
 
         let watch = self.watch.clone();
         let (reply, answer) = channel();
@@ -266,6 +276,7 @@ impl<'a> Mirror<'a> {
         }
         view.inexact = inexact;
         view.excluded = watch.excluded_tables();
+        view.large_values = watch.large_updates();
         if view.rounds == 1 {
             for table in &self.options.exclude {
                 if !view.excluded.iter().any(|found| found.eq_ignore_ascii_case(table)) {
@@ -313,7 +324,8 @@ impl<'a> Mirror<'a> {
         lock(&self.watch).close();
         let source = lock(&self.watch).opened_as;
         let is_new = self.failure.as_ref().is_none_or(|known| known.error.code() != error.code());
-        if is_new && error.code() != codes::CLOSING {
+        let fails_start = lock(&self.shared.backup).host == Host::StartingCommand;
+        if is_new && !fails_start && error.code() != codes::CLOSING {
             tracing::warn!(database = %self.shared.options.name, "{error}");
         }
         let pause = self.backoff.next_pause().max(began.elapsed() * FAILURE_PAUSES);

@@ -241,7 +241,7 @@ impl WriteOrder for ManyWriters {
         Ok(())
     }
 
-    fn take_over_source(&self, _: &Shared, _: Timestamp) -> Result<()> {
+    fn take_over_source(&self, _: &Shared) -> Result<()> {
         Ok(())
     }
 

@@ -96,6 +96,10 @@ fn written_by(line: &str) -> Vec<String> {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("out.db");
     succeed(&format!("{line} --to {}", file.display()));
+    // Only a mirror's file is in WAL mode, and comes with a note of its version.
+    if std::fs::read(&file).unwrap()[19] == 2 {
+        std::fs::remove_file(folder.path().join("out.db-version")).unwrap();
+    }
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 1, "nothing is left beside it");
     contents(&Connection::open(file).unwrap())
 }

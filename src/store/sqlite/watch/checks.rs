@@ -240,7 +240,7 @@ fn unlocked(path: &Path, process: Option<u32>) -> Error {
     )
 }
 
-fn not_sqlite(path: &Path) -> Error {
+pub(super) fn not_sqlite(path: &Path) -> Error {
     let message = format!("{} is not a SQLite database, or is encrypted", path.display());
     Error::invalid(codes::SOURCE_NOT_SQLITE, message)
         .hint("check mirror.source; an encrypted file cannot be mirrored")

@@ -18,6 +18,7 @@ use std::time::{Duration, Instant};
 use rusqlite::ffi::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE;
 
 use super::checks::{Claim, FileStamp, SourceStamp, is_at};
+use super::evidence::Evidence;
 use super::failure::unreadable;
 use super::openers::{
     INDEX_USERS_BYTE, Openers, is_locked_by_another, is_sole_opener, sqlite_descriptor,
@@ -75,8 +76,10 @@ impl SourceFile {
         path: &Path,
         former_wal: Option<&File>,
         progress: Arc<Progress>,
-    ) -> Result<SourceFile> {
+    ) -> Result<(SourceFile, Evidence)> {
         let claim = Claim::take(path, former_wal)?;
+        let evidence = Evidence::collect(&claim.path, former_wal.is_some())
+            .map_err(|error| unreadable(path, error))?;
         let connection = SourceConnection::open(&claim.path, progress)?;
         let open = |suffix| {
             File::open(beside(&claim.path, suffix)).map_err(|error| unreadable(path, error))
@@ -105,7 +108,7 @@ impl SourceFile {
         file.inspect();
         // The status reports a missing lease from the start, and not only once the application has left.
         file.probe_lease();
-        Ok(file)
+        Ok((file, evidence))
     }
 
     pub fn tail(&self) -> MutexGuard<'_, WalTail> {

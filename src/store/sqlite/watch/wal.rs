@@ -14,6 +14,7 @@ use std::fs::File;
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
+use std::path::Path;
 
 use super::page_set::PageSet;
 use crate::sqlite_format::u32_at;
@@ -73,6 +74,36 @@ impl Checksum {
     fn matches(&self, stored: &[u8]) -> bool {
         self.sums.map(u32::to_be_bytes).as_flattened() == stored
     }
+}
+
+/// Whether the database file has a page of this WAL, as it does after even part of a checkpoint. Fails for a WAL without
+/// a header. No connection of this process may have the file open.
+pub(super) fn shares_a_page(wal: &Path, database: &Path) -> io::Result<bool> {
+    let number_at = |bytes: &[u8], at| u32_at(bytes, at).map_or(0, u64::from);
+    let wal = File::open(wal)?;
+    let mut header = [0; WAL_HEADER_BYTES as usize];
+    wal.read_exact_at(&mut header, 0)?;
+    let page_size = number_at(&header, 8);
+    if !(512..=65_536).contains(&page_size) {
+        return Err(io::ErrorKind::InvalidData.into());
+    }
+    let database = File::open(database)?;
+    let mut page = vec![0; page_size as usize];
+    let mut frame = vec![0; FRAME_HEADER_BYTES + page.len()];
+    let mut offset = WAL_HEADER_BYTES;
+    while wal.read_exact_at(&mut frame, offset).is_ok() {
+        let place = number_at(&frame, 0).saturating_sub(1) * page_size;
+        // Frames under an older salt were checkpointed long ago. Old versions write some frames without a salt.
+        let is_current = frame[8..16] == header[16..24] || frame[8..16] == [0; 8];
+        if is_current
+            && database.read_exact_at(&mut page, place).is_ok()
+            && page == frame[FRAME_HEADER_BYTES..]
+        {
+            return Ok(true);
+        }
+        offset += frame.len() as u64;
+    }
+    Ok(false)
 }
 
 pub(crate) struct WalTail {
