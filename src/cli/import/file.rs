@@ -253,8 +253,32 @@ impl SqliteFile {
         self.tables.iter().map(|table| &table.sql).chain(&self.early_indexes)
     }
 
+    /// A note for each STORED column whose values at the node differ from the file's.
+    pub fn recomputed_columns(&self) -> Vec<String> {
+        let mut notes = Vec::new();
+        for SourceTable { name: table, sql, from, .. } in self.tables_with_rows() {
+            for column in stored_columns(sql) {
+                // The plus sign makes the comparison apply the column's affinity, as storing does.
+                let sql = format!(
+                    "SELECT count(*) FROM {from} WHERE {} COLLATE BINARY IS NOT +{}",
+                    quoted(&column.name),
+                    column.expression
+                );
+                let name = format!("the generated column {table}.{}", column.name);
+                match self.connection.query_row(&sql, [], |row| row.get::<_, i64>(0)) {
+                    Ok(0) => {}
+                    Ok(changed) => notes.push(format!(
+                        "Syncline computes {name} differently than the application did; changed values: {changed}"
+                    )),
+                    Err(error) => notes.push(format!("{name} may differ from the file's: {error}")),
+                }
+            }
+        }
+        notes
+    }
+
     /// Sends the schema and all rows to `packer`.
-    pub fn feed(self, packer: &mut Packer) -> Result<(), Failure> {
+    pub fn feed(&self, packer: &mut Packer) -> Result<(), Failure> {
         self.preamble().try_for_each(|sql| packer.statement(sql))?;
         if self.keeps_references {
             self.rows_with_parents_first(packer)?;

@@ -193,7 +193,8 @@ async fn file_job(
     let show = ImportProgress::new(arguments.json, Box::new(part), resume);
     let made = file.tables().map(str::to_owned).collect();
     let preamble = file.preamble().count();
-    let feed: ReadSource = Box::new(move |packer| file.feed(packer).map(|()| Vec::new()));
+    let feed: ReadSource =
+        Box::new(move |packer| file.feed(packer).map(|()| file.recomputed_columns()));
     let before = &["PRAGMA foreign_keys = OFF"];
     Ok(ImportJob { target, resume, made, preamble, before, feed, show })
 }

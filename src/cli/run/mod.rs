@@ -184,7 +184,7 @@ async fn finish(config: &Config, databases: &[Database], drain: impl Future<Outp
                 tracing::error!(database = %database.options().name, "{error}");
                 errors.push(error);
             }
-            database.close();
+            database.close_after_command();
         }
         errors.into_iter().next()
     });

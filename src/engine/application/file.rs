@@ -111,7 +111,12 @@ fn restore(store: SqliteStore, source: &Path, launch: Launch) -> Result<()> {
                  --to FILE`, and run the SQL that it prints",
             ));
         }
-        tracing::warn!(repair_sql = plain.inexact.repair_sql, "{message}");
+        tracing::warn!(
+            repair_sql = plain.inexact.repair_sql,
+            "{message}. A plain table lacks its other constraints, collations and generated definitions. Later \
+             backups take this file for the original, so keep this warning: `syncline restore LOCATION \
+             --position {version} --to FILE` repeats it only until that version expires"
+        );
     }
     set_journals_aside(source)?;
     publish_plain(&plain, source)?;

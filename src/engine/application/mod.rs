@@ -16,10 +16,12 @@
 //! | `file` | restores or creates the application's file |
 //! | `session` | the start and the end of such a mirror |
 //! | `once` | the backup of a file, also of one with a rollback journal |
+//! | `rollback` | recognizes such a file later |
 
 mod file;
 mod once;
 mod own_copy;
+mod rollback;
 mod session;
 
 pub(crate) use file::{Launch, link_target};

@@ -1,15 +1,13 @@
 //! Backs a file up once: one round of a mirror, and one pass of its backup.
 //!
 //! A mirror reads only files in WAL mode. So a file with a rollback journal is copied first, and the mirror reads that
-//! snapshot. The mirror cannot know where a snapshot comes from: `NAME.rollback` records that.
+//! snapshot.
 
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::time::{Duration, SystemTime};
-
-use serde::{Deserialize, Serialize};
+use std::time::Duration;
 
 use super::file::source_of;
+use super::rollback::RollbackRecord;
 use super::session::{abandon, lead, prepare};
 use crate::backup::origin::Progress;
 use crate::backup::{BackupJob, Shipper, scratch_failed};
@@ -20,24 +18,12 @@ use crate::engine::database::Database;
 use crate::engine::mirror::forget_source;
 use crate::engine::mirror::status::InexactObject;
 use crate::engine::options::DatabaseOptions;
-use crate::engine::replica::files::io_failed;
 use crate::engine::state::backup_view::Host;
 use crate::error::{Error, Result};
+use crate::store::sqlite::watch::FileIdentity;
 use crate::store::sqlite::watch::journal::{copy_as_wal, rollback_counter};
 
-const RECORD: &str = "rollback";
 const REPORT_EVERY: Duration = Duration::from_millis(200);
-
-/// The file with a rollback journal that was last backed up.
-#[derive(Serialize, Deserialize)]
-struct RollbackRecord {
-    /// The inode, with its time of creation because inodes are reused.
-    identity: (u64, Option<SystemTime>),
-    /// SQLite raises it with each commit.
-    counter: u32,
-    /// The copy's chain afterwards.
-    chain: String,
-}
 
 /// Returns the stored version, and what a restore of it does not give back exactly. Blocks.
 pub(crate) fn back_up_file(
@@ -63,10 +49,11 @@ pub(crate) fn back_up_file(
     let read = if needs_snapshot {
         read_snapshot(&database, &file, keeps_source, progress)
     } else {
-        lead(&database).and_then(|()| read(&database, keeps_source, progress))
+        read_in_place(&database, &file, keeps_source, progress)
     };
     let stored = read.and_then(|()| store(&database, keep_for, progress));
-    let stored = stored.map_err(|error| explain(abandon(&database, &copy, error), &file));
+    let source = source_of(database.options());
+    let stored = stored.map_err(|error| explain(abandon(&database, &copy, error), &source, &file));
     database.close();
     remove_leftovers(database.options());
     stored
@@ -80,6 +67,17 @@ fn read(database: &Database, keeps_source: bool, progress: Progress<'_>) -> Resu
     database.report_reading(rounds, REPORT_EVERY, &mut |bytes| progress("bytes read", bytes, 0))
 }
 
+fn read_in_place(
+    database: &Database,
+    file: &Path,
+    keeps_source: bool,
+    progress: Progress<'_>,
+) -> Result<()> {
+    let last = RollbackRecord::take(database.options(), file)?;
+    lead(database)?;
+    read(database, keeps_source || last.is_some_and(|it| it.is_current(database)), progress)
+}
+
 fn read_snapshot(
     database: &Database,
     file: &Path,
@@ -87,25 +85,18 @@ fn read_snapshot(
     progress: Progress<'_>,
 ) -> Result<()> {
     let options = database.options();
-    let path = options.data_file(RECORD);
-    let failed = io_failed("the record of the last backup cannot be kept");
-    let last = options.disk.read(&path).map_err(&failed)?;
-    let last = last.and_then(|bytes| serde_json::from_slice::<RollbackRecord>(&bytes).ok());
-
+    let last = RollbackRecord::load(options)?;
     progress("copying the file", 0, 0)?;
-    let metadata = file.metadata().map_err(scratch_failed)?;
-    let identity = (metadata.ino(), metadata.created().ok());
+    let identity = FileIdentity::at(file).map_err(scratch_failed)?;
     database.scratch_folder()?;
     let counter = copy_as_wal(file, &source_of(options))?;
     forget_source(options)?;
     lead(database)?;
 
-    let chain = || database.position().chain.0.to_string();
-    let has_advanced = last
-        .is_some_and(|it| it.identity == identity && it.counter < counter && it.chain == chain());
+    let has_advanced =
+        last.is_some_and(|it| it.precedes(&identity, counter) && it.is_current(database));
     read(database, keeps_source || has_advanced, progress)?;
-    let record = serde_json::to_vec(&RollbackRecord { identity, counter, chain: chain() });
-    options.disk.write_atomic(&path, &record.expect("it is plain data")).map_err(&failed)
+    RollbackRecord::save(database, identity, counter)
 }
 
 fn store(
@@ -118,9 +109,12 @@ fn store(
     Ok((tip.version, database.mirror_status().unwrap_or_default().inexact))
 }
 
-fn explain(error: Error, file: &Path) -> Error {
+/// `source` is what the mirror has read: `file`, or its snapshot.
+fn explain(error: Error, source: &Path, file: &Path) -> Error {
     if error.code() != codes::RESTORED {
-        return error;
+        let rename = |text: &str| text.replace(&*source.to_string_lossy(), &file.to_string_lossy());
+        return Error::new(error.kind(), error.code(), rename(error.message()))
+            .hint(rename(error.hint_text()));
     }
     let message = format!(
         "{} differs from its last backup, and may be older, emptied or unrelated",

@@ -4,6 +4,8 @@ use std::time::{Duration, Instant};
 
 use super::file::{self, Launch, Provided, source_of};
 use super::own_copy::{self, ChosenCopy};
+use super::rollback::RollbackRecord;
+use crate::change::layout::is_system_table;
 use crate::codes;
 use crate::engine::database::Database;
 use crate::engine::leader;
@@ -12,6 +14,8 @@ use crate::engine::state::backup_view::Host;
 use crate::engine::state::lock;
 use crate::error::{Error, Result};
 use crate::net::{run_blocking, wait};
+use crate::store::Source;
+use crate::store::sqlite::watch::is_open_elsewhere;
 
 const POLL: Duration = Duration::from_millis(2);
 const LOG_EVERY: Duration = Duration::from_secs(5);
@@ -29,20 +33,33 @@ pub(super) fn prepare(
     if let Some(backup) = &mut options.backup {
         backup.restore_if_empty = true;
     }
-    let database = Database::open_directory(&options, None, &leader::ByHand)?;
+    let explain = |error| with_command_hint(error, &options);
+    let database = Database::open_directory(&options, None, &leader::ByHand).map_err(explain)?;
     lock(&database.shared().backup).host = host;
     let member = database.shared().membership.state().file.clone();
     let leads = if member.own_disk { member.record.leads } else { options.role == Role::Writer };
     if !leads {
         return Err(not_the_mirror(&options));
     }
-    let copy = own_copy::choose(&database, has_file)?;
+    let copy = own_copy::choose(&database, has_file).map_err(explain)?;
     // The node that was found running has the rows, so an empty file would be wrong.
     let has_found_node = database.shared().membership.state().file.other_urls != member.other_urls;
     if has_found_node {
         return Err(not_the_mirror(&options));
     }
     Ok((database, copy))
+}
+
+/// The usual hints assume `syncline serve`.
+fn with_command_hint(error: Error, options: &DatabaseOptions) -> Error {
+    match error.code() {
+        codes::HOLDER_ALIVE => error.hint("stop that process, or give this command another --data-dir"),
+        codes::BACKUP_EMPTY if options.restore_from.is_none() => error.hint(
+            "if objects were removed, put them back. If the first snapshot was interrupted, nothing can be \
+             restored: name an empty location, or move this one's contents away, and run again",
+        ),
+        _ => error,
+    }
 }
 
 /// Starts the mirror's thread.
@@ -65,16 +82,16 @@ pub(super) fn abandon(database: &Database, copy: &ChosenCopy, error: Error) -> E
 }
 
 fn not_the_mirror(options: &DatabaseOptions) -> Error {
-    let source = source_of(options);
     let message = format!(
-        "another node leads {}, so commits in {} are not backed up",
-        options.name,
-        source.display()
+        "this node does not lead {}, so the file's commits are not backed up",
+        options.name
     );
-    Error::diverged(codes::NOT_WRITER, message).hint(
-        "run the application at that node; `syncline diff` shows what only this file has. To fail back, \
-         start this node with `syncline serve`, and promote it",
-    )
+    Error::diverged(codes::NOT_WRITER, message).hint(format!(
+        "if another node leads, run the application there; `syncline diff` shows what only this file has. To \
+         lead here, start this node with `syncline serve`, and promote it. If no other node is left, move {} \
+         away, and run again",
+        options.data_dir.display()
+    ))
 }
 
 impl Database {
@@ -95,12 +112,14 @@ impl Database {
     }
 
     fn start_for_command(&self, copy: &ChosenCopy, launch: Launch) -> Result<()> {
+        let last = RollbackRecord::take(self.options(), &source_of(self.options()))?;
         let provided = file::provide(self.options(), copy, launch)?;
         lead(self)?;
         match provided {
             Provided::Restored => self.wait_until_source_is_open()?,
             Provided::Found | Provided::Created => {
-                self.log_reading(self.read_source(launch.keeps_source))?
+                let has_advanced = last.is_some_and(|it| it.is_current(self));
+                self.log_reading(self.read_source(launch.keeps_source || has_advanced))?
             }
         }
         lock(&self.shared().backup).host = Host::Command;
@@ -176,6 +195,29 @@ impl Database {
                 tracing::info!(database = %self.options().name, "waiting for the backup to store version {version}");
             }
             std::thread::sleep(POLL);
+        }
+    }
+
+    /// Closes the database, and warns of signs that the command's commits have bypassed the mirror.
+    pub(crate) fn close_after_command(&self) {
+        if self.options().replication.mirror.is_none() {
+            return self.close();
+        }
+        let source = source_of(self.options());
+        let digests = self.shared().serving.snapshot().and_then(|mut copy| copy.digests());
+        if digests.is_ok_and(|it| it.tables().all(|(name, _)| is_system_table(name))) {
+            tracing::warn!(
+                "no table of {} was mirrored; check that your application uses this path",
+                source.display()
+            );
+        }
+        self.close();
+        if is_open_elsewhere(&source) {
+            tracing::warn!(
+                "another process still has {} open, and its further commits are not backed up; keep your \
+                 application in the foreground",
+                source.display()
+            );
         }
     }
 

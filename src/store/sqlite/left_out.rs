@@ -12,6 +12,7 @@ use super::connection;
 use super::mirror::notes::{IS_OMISSION, MirrorForm, Note, NoteKind, came_from_mirror};
 use super::mirror::plan::{EXCLUDED, PLAIN_TABLE};
 use super::raw::Db;
+use super::schema::is_internal;
 use crate::change::layout::MIRROR_SCHEMA_TABLE;
 use crate::change::{ValueRef, quoted, rowid_name};
 use crate::error::{Kind, Result};
@@ -108,7 +109,7 @@ pub(super) fn create_excluded(db: Db) -> Result<()> {
 fn repair_sql(db: Db) -> Result<Option<String>> {
     let mut script = Script::default();
     for original in missing(db)? {
-        if has_object(db, &original.kind, &original.name)? {
+        if !is_internal(&original.name) && has_object(db, &original.kind, &original.name)? {
             script.rebuild_table(db, &original)?;
         } else {
             // A virtual table has created its shadow tables by now.
@@ -213,6 +214,8 @@ fn missing(db: Db) -> Result<Vec<Original>> {
             "table" if original.reason.starts_with(PLAIN_TABLE) => {
                 present_columns(db, &original)? == original_columns(&original, NOT_GENERATED)?
             }
+            // The copy may have a table of its own under this name.
+            "table" if is_internal(&original.name) => original.reason != EXCLUDED,
             "table" | "view" => !has_owner,
             _ => is_current_by_owner.get(&original.owner).copied().unwrap_or(has_owner),
         };

@@ -78,3 +78,17 @@ fn all_virtual_tables_that_cannot_be_imported_are_named_at_once() {
     assert!(said(&refused).contains("--exclude stems,leak,split,vectors"), "{}", said(&refused));
     imported(&node, &[&arguments[..], &["--exclude", "stems,leak,split,vectors"]].concat());
 }
+
+#[test]
+fn stored_values_that_the_node_computes_differently_are_named() {
+    let place = Place::with(
+        "CREATE TABLE t (x, same TEXT AS (x + 1) STORED, other AS (x * 2) STORED);
+         INSERT INTO t VALUES (0), (1), (2);
+         PRAGMA writable_schema = ON;
+         UPDATE sqlite_schema SET sql = replace(sql, '* 2', '* 3')",
+    );
+    let node = node(&place.file(""));
+    let said = imported(&node, &["--sqlite", place.file("a.db").to_str().unwrap()]);
+    assert!(said.contains("t.other") && said.contains("changed values: 2"), "{said}");
+    assert!(!said.contains("t.same"), "{said}");
+}

@@ -9,9 +9,10 @@ use super::notes::Note;
 use crate::change::{Decoder, Encoder, Object, ObjectKind, ValueRef};
 use crate::error::Result;
 use crate::store::Encoding;
+use crate::store::sqlite::client::text::has_prefix;
 use crate::store::sqlite::connection::encoding;
 use crate::store::sqlite::raw::{Db, RawStatement};
-use crate::store::sqlite::schema::{SchemaEntry, is_internal};
+use crate::store::sqlite::schema::SchemaEntry;
 
 /// The statistics tables of all versions of SQLite, with their columns.
 const STATISTICS: [(&str, &str); 4] = [
@@ -51,7 +52,7 @@ pub(super) fn read_schema(source: Db) -> Result<SourceSchema> {
         for part in [kind, name, table] {
             order.bytes(part.as_bytes());
         }
-        let Some(kind) = ObjectKind::parse(kind).filter(|_| !is_internal(name)) else {
+        let Some(kind) = ObjectKind::parse(kind).filter(|_| !has_prefix(name, "sqlite_")) else {
             return Ok(());
         };
         if is_utf8 && let Some(original) = row.invalid_text(4) {
@@ -94,6 +95,35 @@ pub(super) fn write_order(file: Db, order: &Note) -> Result<()> {
         renumber.execute(&[ValueRef::Integer(new), ValueRef::Integer(old)])?;
     }
     file.execute_batch("UPDATE main.sqlite_schema SET rowid = -rowid")
+}
+
+/// The order of these names in `sqlite_sequence`, which shows in a dump.
+pub(crate) fn read_sequence_order(source: Db, sorted_names: &[String]) -> Result<Option<Note>> {
+    if sorted_names.len() < 2 {
+        return Ok(None);
+    }
+    let mut order = Encoder::default();
+    source.query("SELECT name FROM main.sqlite_sequence ORDER BY rowid", &[], |row| {
+        let name = row.lossy_text(0).into_owned();
+        if sorted_names.binary_search(&name).is_ok() {
+            order.bytes(name.as_bytes());
+        }
+        Ok(())
+    })?;
+    Ok(Some(Note::of_bytes("", &order.0)))
+}
+
+pub(super) fn write_sequence_order(file: Db, order: &Note) -> Result<()> {
+    file.execute_batch("UPDATE main.sqlite_sequence SET rowid = -rowid")?;
+    let mut move_to_end = file.prepare(
+        "UPDATE main.sqlite_sequence SET rowid = 1 + max(0, (SELECT max(rowid) FROM main.sqlite_sequence)) \
+         WHERE name = ?1",
+    )?;
+    let mut decoder = Decoder(order.bytes());
+    while !decoder.is_empty() {
+        move_to_end.execute(&[ValueRef::Text(decoder.text()?)])?;
+    }
+    Ok(())
 }
 
 /// Leaves out the rows about excluded tables, because samples contain a table's values.

@@ -24,6 +24,8 @@ pub(crate) enum NoteKind {
     File,
     /// The order of `sqlite_schema`.
     Order,
+    /// The order of `sqlite_sequence`.
+    Sequences,
     /// The rows of one `sqlite_stat*` table.
     Statistics,
     /// The original SQL of a table whose STORED columns are plain in the copies.
@@ -37,10 +39,11 @@ pub(crate) enum NoteKind {
 }
 
 impl NoteKind {
-    pub const ALL: [NoteKind; 8] = [
+    pub const ALL: [NoteKind; 9] = [
         Self::Form,
         Self::File,
         Self::Order,
+        Self::Sequences,
         Self::Statistics,
         Self::Generated,
         Self::Bytes,
@@ -53,6 +56,7 @@ impl NoteKind {
             Self::Form => "form",
             Self::File => "file",
             Self::Order => "order",
+            Self::Sequences => "sequences",
             Self::Statistics => "statistics",
             Self::Generated => "generated",
             Self::Bytes => "bytes",

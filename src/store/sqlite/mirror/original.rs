@@ -10,6 +10,7 @@ use crate::store::sqlite::raw::Db;
 pub(crate) struct OriginalFile {
     file: Vec<Note>,
     order: Option<Note>,
+    sequences: Option<Note>,
     statistics: Vec<Note>,
     generated: Vec<Note>,
     bytes: Vec<Note>,
@@ -20,6 +21,7 @@ impl OriginalFile {
         Ok(OriginalFile {
             file: NoteKind::File.read(copy)?,
             order: NoteKind::Order.read(copy)?.pop(),
+            sequences: NoteKind::Sequences.read(copy)?.pop(),
             statistics: NoteKind::Statistics.read(copy)?,
             generated: NoteKind::Generated.read(copy)?,
             bytes: NoteKind::Bytes.read(copy)?,
@@ -53,6 +55,9 @@ impl OriginalFile {
         file.execute_batch("PRAGMA writable_schema = ON; BEGIN")?;
         catalogue::write_statistics(file, &self.statistics)?;
         catalogue::write_order(file, order)?;
+        if let Some(order) = &self.sequences {
+            catalogue::write_sequence_order(file, order)?;
+        }
         for Note { sql, .. } in &self.generated {
             file.execute(
                 "UPDATE main.sqlite_schema SET sql = ?1 WHERE sql = ?2",

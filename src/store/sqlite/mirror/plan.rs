@@ -7,7 +7,7 @@
 //! | a virtual table of an unknown module | its entry, inert; its shadow tables are ordinary tables |
 //! | a STORED generated column | a plain column, because another SQLite may compute other values |
 //! | an index with an unknown function or collation | left out |
-//! | a table with one | a plain table of the same stored columns and key, without indexes |
+//! | a table with one | a plain table of the same stored columns, defaults and key, without indexes |
 //!
 //! No collation stands in for the application's: an index in another order would look corrupt to it.
 
@@ -21,13 +21,15 @@ use crate::change::layout::{MIRROR_SCHEMA_TABLE, ROWIDS_COLUMNS, ROWIDS_TABLE, i
 use crate::change::{Column, KeyKind, Object, ObjectKind, SchemaStep, TableShape, Value, quoted};
 use crate::codes;
 use crate::error::{Error, Result};
-use crate::sqlite_format::sql::without_stored_clauses;
+use crate::sqlite_format::sql::{tokens, without_stored_clauses};
 use crate::store::sqlite::client::authorizer::Authorizer;
 use crate::store::sqlite::client::text::has_prefix;
 use crate::store::sqlite::connection::in_memory;
 use crate::store::sqlite::raw::Db;
-use crate::store::sqlite::schema::catalogue::added_column_value;
-use crate::store::sqlite::schema::{self, Schema, SchemaEntry, apply_schema, has_rows, keys};
+use crate::store::sqlite::schema::catalogue::{added_column_value, declared_defaults};
+use crate::store::sqlite::schema::{
+    self, Schema, SchemaEntry, apply_schema, has_rows, is_internal, keys,
+};
 
 pub(crate) const EXCLUDED: &str = "excluded";
 
@@ -83,7 +85,7 @@ impl Plan {
             let table = object.table.to_ascii_lowercase();
             let reason = if excluded.contains(&table) {
                 Some(EXCLUDED.to_owned())
-            } else if is_system_table(&table) {
+            } else if is_system_table(&table) || is_internal(&table) || is_internal(&object.name) {
                 Some("left out: the name is Syncline's own".to_owned())
             } else if has_rows(object) {
                 plan.add_table(source, entry, unfit)?
@@ -176,7 +178,11 @@ impl Plan {
                 .or_else(|| self.create_table(object, &mut shape).err().map(message_of));
         }
         if obstacle.is_some() {
-            self.create(&Object { sql: plain_sql(&shape), ..object.clone() })?;
+            let create = |defaults: &[String]| {
+                self.create(&Object { sql: plain_sql(&shape, defaults), ..object.clone() })
+            };
+            // A default may be the obstacle.
+            create(&declared_defaults(source, &shape)?).or_else(|_| create(&[]))?;
         }
         self.tables.push((entry.clone(), shape));
         Ok(obstacle.map(|why| format!("{PLAIN_TABLE}: {why}")))
@@ -235,7 +241,16 @@ pub(crate) fn plain_type(shape: &TableShape, column: &Column) -> String {
     quoted(decltype)
 }
 
-fn plain_sql(shape: &TableShape) -> String {
+/// SQLite reports an expression without its parentheses, and a bare word must have none.
+fn default_clause(default: &str) -> String {
+    match tokens(default).next() {
+        None => String::new(),
+        Some(only) if only.text == default => format!(" DEFAULT {default}"),
+        Some(_) => format!(" DEFAULT ({default}\n)"),
+    }
+}
+
+fn plain_sql(shape: &TableShape, defaults: &[String]) -> String {
     let mut parts = Vec::new();
     for (index, column) in shape.stored_columns() {
         let definition = match &shape.key {
@@ -246,7 +261,8 @@ fn plain_sql(shape: &TableShape) -> String {
             _ if column.pk > 0 && column.notnull => plain_type(shape, column) + " NOT NULL",
             _ => plain_type(shape, column),
         };
-        parts.push(format!("{} {definition}", quoted(&column.name)));
+        let default = default_clause(defaults.get(index).map_or("", String::as_str));
+        parts.push(format!("{} {definition}{default}", quoted(&column.name)));
     }
 
     let mut key: Vec<&Column> = shape.columns.iter().filter(|column| column.pk > 0).collect();

@@ -21,6 +21,16 @@ const CHANGE_COUNTER_OFFSET: usize = 24;
 
 /// The file's change counter, which is 0 for an empty file. None in WAL mode.
 pub(crate) fn rollback_counter(path: &Path) -> Result<Option<u32>> {
+    read_counter(path).map(|(counter, is_wal)| (!is_wal).then_some(counter))
+}
+
+/// The change counter in either mode.
+pub(crate) fn change_counter(path: &Path) -> Result<u32> {
+    read_counter(path).map(|(counter, _)| counter)
+}
+
+/// Also returns whether the file is in WAL mode.
+fn read_counter(path: &Path) -> Result<(u32, bool)> {
     if !path.is_file() {
         return Err(not_sqlite(path));
     }
@@ -28,11 +38,11 @@ pub(crate) fn rollback_counter(path: &Path) -> Result<Option<u32>> {
     let read =
         File::open(path).and_then(|it| it.take(FileHeader::BYTES as u64).read_to_end(&mut bytes));
     if read.map_err(|error| unreadable(path, error))? == 0 {
-        return Ok(Some(0));
+        return Ok((0, false));
     }
     let header = FileHeader::parse(&bytes).map_err(|_| not_sqlite(path))?;
     let counter = bytes[CHANGE_COUNTER_OFFSET..].first_chunk().expect("the header is whole");
-    Ok((!header.is_wal).then_some(u32::from_be_bytes(*counter)))
+    Ok((u32::from_be_bytes(*counter), header.is_wal))
 }
 
 fn open(path: &Path, flags: OpenFlags) -> rusqlite::Result<Connection> {

@@ -18,6 +18,8 @@ use std::os::fd::{AsRawFd, FromRawFd, RawFd};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use crate::store::disk::beside;
+
 /// Every connection holds a shared lock on this byte of `-shm`.
 pub(super) const INDEX_USERS_BYTE: i32 = 128;
 /// In WAL mode, every connection holds a shared lock on this byte of the database file.
@@ -49,6 +51,11 @@ impl Openers {
             Err(_) => Openers::Unknown,
         }
     }
+}
+
+/// Call it only after this process has closed the database, whose locks it would otherwise drop.
+pub(crate) fn is_open_elsewhere(database: &Path) -> bool {
+    File::open(beside(database, "-shm")).is_ok_and(|it| Openers::of_index(&it) == Openers::Others)
 }
 
 /// Takes a write lease and releases it at once. A process that opens the file in between only waits.

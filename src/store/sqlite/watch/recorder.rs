@@ -9,9 +9,10 @@ use super::walk::Trees;
 use crate::change::ValueRef;
 use crate::error::Result;
 use crate::sqlite_format::FileHeader;
-use crate::store::sqlite::mirror::catalogue::read_statistics;
+use crate::store::sqlite::mirror::catalogue::{read_sequence_order, read_statistics};
 use crate::store::sqlite::mirror::notes::{AUTO_VACUUM, MODE, Note, NoteKind, PAGE_SIZE};
 use crate::store::sqlite::mirror::plan::Plan;
+use crate::store::sqlite::schema::sequences::Sequences;
 use crate::store::sqlite::{Db, SqliteStore};
 
 /// Remembers what the copy has.
@@ -19,6 +20,7 @@ use crate::store::sqlite::{Db, SqliteStore};
 pub(super) struct Recorder {
     file: Option<[u32; 3]>,
     values: Option<Vec<Note>>,
+    sequence_names: Option<Vec<String>>,
     /// Any change of the statistics writes one of these pages, or changes the schema.
     statistics_pages: Vec<u32>,
 }
@@ -45,6 +47,22 @@ impl Recorder {
                 .extend(source.query_all(sql, &name, |row| Ok(row.i64(0) as u32))?);
         }
         copy.set_notes(NoteKind::Statistics, &notes).map_err(RoundError::of_copy)
+    }
+
+    /// SQLite updates a counter in place, so the order changes only with the names.
+    pub fn record_sequence_order(
+        &mut self,
+        source: Db,
+        sequences: &Sequences,
+        copy: &mut SqliteStore,
+    ) -> Result<(), RoundError> {
+        let names = || sequences.entries.iter().map(|(name, _)| name);
+        if self.sequence_names.as_ref().is_some_and(|known| known.iter().eq(names())) {
+            return Ok(());
+        }
+        let note =
+            read_sequence_order(source, self.sequence_names.insert(names().cloned().collect()))?;
+        copy.set_notes(NoteKind::Sequences, note.as_slice()).map_err(RoundError::of_copy)
     }
 
     pub fn record_file(

@@ -171,6 +171,7 @@ impl Baseline {
         self.recorder.record_values(&self.trees, copy).map_err(RoundError::of_copy)?;
         let mut sequences = snapshot.sequences()?;
         sequences.entries.retain(|(table, _)| !self.plan.excludes(table));
+        self.recorder.record_sequence_order(snapshot.db, &sequences, copy)?;
         copy.mirror_sequences(&sequences).map_err(RoundError::of_copy)
     }
 
