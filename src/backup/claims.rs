@@ -140,10 +140,18 @@ impl Claimant {
             }
             Verdict::Closed => format!("this database's branch {own} is closed in {place}"),
         };
-        Some(Error::diverged(codes::BACKUP_SUPERSEDED, message).hint(
-            "`syncline backup list` shows who wrote each branch; stop the node that should not back \
+        let warning = match self.verdict {
+            Verdict::Closed => "",
+            _ => {
+                "the backup has commits that this database lacks, and keeping this database's branch \
+                 gives them up; to replace the current rows with the other branch's, first run \
+                 `syncline restore LOCATION --branch OTHER --into URL`. "
+            }
+        };
+        Some(Error::diverged(codes::BACKUP_SUPERSEDED, message).hint(format!(
+            "{warning}`syncline backup list` shows who wrote each branch; stop the node that should not back \
              up there, and choose a branch with `syncline backup keep`",
-        ))
+        )))
     }
 }
 

@@ -141,7 +141,6 @@ fn database_row(database: &ClusterDatabase) -> Vec<String> {
         .into()
 }
 
-/// `unchecked` names the nodes whose findings are unknown.
 /// The nodes and the finding in `at NODES: FINDING`.
 fn finding_in(problem: &ClusterProblem) -> Option<(&str, &str)> {
     problem.what.strip_prefix("at ")?.split_once(": ")
@@ -169,6 +168,7 @@ fn without_repeats(problems: &[ClusterProblem]) -> Vec<ClusterProblem> {
     shown
 }
 
+/// `unchecked` names the nodes whose findings are unknown.
 fn verdict(problems: &[ClusterProblem], unchecked: &[String]) -> String {
     if problems.is_empty() && unchecked.is_empty() {
         return "\nall is well\n".into();

@@ -143,7 +143,8 @@ impl Cluster {
         let mut tasks = JoinSet::new();
         let voter = manager.clone();
         let voter_disk = disk.clone();
-        tasks.spawn(async move { voter.keep_membership(&voter_disk).await });
+        let voter_dir = memory_dir.clone();
+        tasks.spawn(async move { voter.keep_membership(&voter_disk, &voter_dir).await });
         tasks.spawn(manager.clone().search_former_databases(memory_dir));
         tasks.spawn(supervise(manager.clone(), to_supervise, hosted.has_news.clone()));
         tasks.spawn(manager.presence.clone().nudge_others());

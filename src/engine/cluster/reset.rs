@@ -29,7 +29,7 @@ impl Cluster {
     }
 
     /// Like [`reset`](Self::reset), and the new cluster does not wait for the `lost` nodes. Each of those must be
-    /// remembered or `configured`.
+    /// remembered, `configured`, or counted by an attempt to form.
     pub(crate) fn reset_without(
         data_dir: &Path,
         lost: &[String],
@@ -50,7 +50,7 @@ impl Cluster {
                 remembered.extend(state.nodes.keys());
             }
             let given_up = state.as_ref().map(FormerCluster::given_up).unwrap_or_default();
-            remembered.extend(earlier.removed.iter().chain(&given_up));
+            remembered.extend(earlier.removed.iter().chain(&given_up).chain(&earlier.counted));
             ensure_known(lost, remembered, configured)?;
         }
         if let Some(state) = state {
@@ -86,7 +86,8 @@ fn ensure_known(
     let message =
         format!("this node knows no node {unknown:?}, only {}", Vec::from_iter(known).join(", "));
     Err(Error::invalid(codes::MEMBER_REFUSED, message).hint(
-        "nothing was changed; check the spelling, or use --without at a survivor that knows that node",
+        "nothing was changed; check the spelling. If only other nodes know that name, run this node \
+         after a plain reset until `syncline cluster status` there names it as missing",
     ))
 }
 

@@ -300,7 +300,9 @@ impl Cluster {
     ) {
         let directory = self.0.manager.directory();
         status.placed.dropped = directory.dropped().count();
-        for node in nodes {
+        // Until the cluster has formed, it has no record of any copy.
+        let has_formed = !self.0.manager.voters().is_empty();
+        for node in nodes.iter().filter(|_| has_formed) {
             let name = &node.contact.name;
             for (key, copy) in node.copies.iter() {
                 if matches!(copy.activity, Activity::Unrecorded(_)) {

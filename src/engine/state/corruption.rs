@@ -10,7 +10,7 @@ use crate::store::sqlite::ReadConnection;
 /// How `integrity_check` begins the findings that no SQL can cause. The others concern constraints and virtual tables.
 const FILE_FAULTS: [&str; 3] = ["*** in database ", "wrong # of entries in index ", "row "];
 
-fn is_sqlite_corruption(error: &Error) -> bool {
+pub(crate) fn is_sqlite_corruption(error: &Error) -> bool {
     error.kind() == Kind::Corrupt && ["SQLITE_CORRUPT", "SQLITE_NOTADB"].contains(&error.code())
 }
 

@@ -23,7 +23,7 @@ pub(super) mod commit_times;
 pub(super) mod contention;
 pub(super) mod coordination;
 mod copy_support;
-mod corruption;
+pub(super) mod corruption;
 pub(super) mod damage;
 pub(super) mod freshness;
 pub(super) mod health;

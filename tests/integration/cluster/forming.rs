@@ -34,6 +34,23 @@ fn a_reset_waits_for_the_added_node_that_has_the_last_write() {
 }
 
 #[test]
+fn a_survivor_gives_up_a_node_that_only_other_configurations_name() {
+    let mut voters = grown();
+    voters.operate(0, "cluster remove URL n2");
+    voters.wait(3, "n2 is gone", |status| status.problems.is_empty() && status.nodes.len() == 3);
+    (0..3).for_each(|i| drop(voters.take_files(i)));
+    voters.reset(3, "");
+    [3, 0, 1].into_iter().for_each(|i| voters.start(i));
+    voters.wait_problem(3, "n2 is missing");
+
+    voters.kill(3);
+    voters.assert_refused(3, &voters.reset_command(3, " --without n7"), "knows no node");
+    voters.reset(3, " --without n2");
+    voters.start(3);
+    voters.insert(3, 1);
+}
+
+#[test]
 fn empty_members_form_no_cluster_without_a_survivor_that_calls_them() {
     let mut voters = grown();
     voters.insert(3, 1);

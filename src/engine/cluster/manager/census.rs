@@ -76,7 +76,7 @@ impl Census {
     }
 
     /// The other nodes' addresses by name. A configured address wins, and a remembered one is the last resort.
-    fn others(&self) -> BTreeMap<&String, &String> {
+    pub fn others(&self) -> BTreeMap<&String, &String> {
         let KnownNodes { configured, callers, remembered, .. } = &self.known;
         let mut others = BTreeMap::new();
         others.extend(remembered.iter().chain(callers).chain(configured));

@@ -10,9 +10,11 @@
 //! as held entries or as a conflicting history.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use super::census::{Census, FormationStep, Introduction, KnownNodes, Waiting};
@@ -32,7 +34,7 @@ const MAX_CALL_WAIT: Duration = Duration::from_secs(1);
 
 impl Manager {
     /// Runs as long as the node.
-    pub async fn keep_membership(&self, disk: &DiskWatch) {
+    pub async fn keep_membership(&self, disk: &DiskWatch, data_dir: &Path) {
         // A node that an operator has removed is not new, so it does not join again by itself.
         let mut is_new = self.voters().is_empty();
         loop {
@@ -50,7 +52,7 @@ impl Manager {
             let is_learner = self.is_learner() && (listed.is_none() || !self.is_upgraded());
             let mut waiting_for = None;
             if is_new || is_learner || has_moved {
-                waiting_for = self.form_or_join().await.err();
+                waiting_for = self.form_or_join(data_dir).await.err();
             }
             self.report_waiting(waiting_for);
             if let Some(traits) = self.presence.traits() {
@@ -146,12 +148,32 @@ impl Manager {
         }
     }
 
+    /// Lets `cluster reset --without`, which runs while this survivor is stopped, tell an awaited node from a typo.
+    async fn remember_counted(&self, census: &Census, data_dir: &Path) {
+        let mut former = {
+            let former = lock(&self.former);
+            let is_stored = census.others().into_keys().all(|name| former.counted.contains(name));
+            if is_stored || former.nodes.is_empty() {
+                return;
+            }
+            former.clone()
+        };
+        former.counted.extend(census.others().into_keys().cloned());
+        let data_dir = data_dir.to_owned();
+        let store = move || former.write(&data_dir).map(|()| former.counted);
+        // After a failure, the next attempt to form stores the names.
+        if let Ok(Ok(counted)) = spawn_blocking(store).await {
+            lock(&self.former).counted = counted;
+        }
+    }
+
     /// One attempt.
-    async fn form_or_join(&self) -> Result<(), Waiting> {
+    async fn form_or_join(&self, data_dir: &Path) -> Result<(), Waiting> {
         // Ask before forming: an empty directory cannot tell a new cluster from a wiped disk.
-        match self.take_census().await.next_step() {
+        let census = self.take_census().await;
+        match census.next_step() {
             FormationStep::Expect => Ok(()),
-            FormationStep::Wait(waiting) => Err(waiting),
+            FormationStep::Wait(waiting) => { self.remember_counted(&census, data_dir).await; Err(waiting) }
             FormationStep::Join(urls) => self.join(&urls).await.map_err(|why| Waiting {
                 why,
                 hint: "the cluster exists; `syncline cluster status` at one of its nodes says what it needs".into(),

@@ -84,6 +84,11 @@ fn raft_config(lease: Duration) -> openraft::Config {
 }
 
 pub(super) fn unavailable(why: impl Display) -> Error {
+    let mut why = why.to_string();
+    // Several of openraft's error types have this text, followed by internal ids.
+    if why.contains("has to forward request to") {
+        why = "the node that was asked is not the manager at present".into();
+    }
     Error::unavailable(
         codes::MANAGER_UNAVAILABLE,
         format!("the cluster's manager has not confirmed the change: {why}"),

@@ -30,6 +30,8 @@ pub(crate) struct FormerCluster {
     pub nodes: BTreeMap<String, String>,
     /// The nodes that an operator has declared lost.
     pub without: BTreeSet<String>,
+    /// The nodes that forming has counted since the reset. Some may be known only to other nodes.
+    pub counted: BTreeSet<String>,
     /// The nodes that had left the cluster, although a placement may still name them.
     pub removed: BTreeSet<String>,
     /// By the register's key.
@@ -87,6 +89,7 @@ impl FormerCluster {
         }
         let mut former = FormerCluster::read(data_dir)?;
         former.nodes = nodes;
+        former.counted.clear();
         former.removed.append(&mut former.without);
         former.removed.extend(given_up_in(&register).1);
         for key in register.keys().filter(|key| !key.starts_with('/')) {

@@ -39,8 +39,9 @@ use crate::error::Error;
 use crate::protocol::order::grant::EpochRecord;
 use crate::protocol::order::placement::{Existence, Placement};
 
-pub(super) const FAILED_COPY_HINT: &str = "in a cluster, `syncline cluster status` says more; if the only \
-    copy is damaged, restore the database with `syncline database create --from-backup`";
+pub(super) const FAILED_COPY_HINT: &str = "the node tries again, and replaces a corrupt copy once another node \
+    has a sound one; if no sound copy is left, run `syncline database drop`, and then \
+    `syncline database create --from-backup`";
 
 const RECOUNT_EVERY: Duration = Duration::from_secs(24 * 3600);
 
@@ -57,6 +58,8 @@ pub(super) enum Step {
     Open(Box<Placement>),
     Recount,
     RequestRestore,
+    /// Renames the folder of a corrupt copy, so that a new copy is loaded.
+    SetAside,
     Close {
         is_finished: bool,
     },
@@ -111,6 +114,10 @@ pub(super) struct LocalCopy {
     /// It is no longer needed, but has held entries.
     pub is_kept: bool,
     pub has_failed: bool,
+    /// The last attempt to open it found a corrupt file.
+    pub is_corrupt: bool,
+    /// All nodes of the database have lost its files.
+    is_lost: bool,
     /// A single node has lost the files. In a cluster, the reports show that.
     is_lost_alone: bool,
     retry_at: Option<Instant>,
@@ -152,6 +159,8 @@ impl LocalCopy {
             obstacle: None,
             is_kept: false,
             has_failed: false,
+            is_corrupt: false,
+            is_lost: false,
             is_lost_alone: false,
             retry_at: None,
             backoff: Backoff::new(FIRST_RETRY, LONGEST_RETRY),
@@ -175,7 +184,20 @@ impl LocalCopy {
             _ if self.has_failed => Activity::Failed,
             _ => Activity::Closed,
         };
-        Some(CopyReport { activity, is_damaged: self.damage.is_some(), ..self.closed })
+        // The other copies must open to show that they are sound.
+        let is_wanted = activity == Activity::Failed && self.awaits_replacement();
+        Some(CopyReport { activity, is_wanted, is_damaged: self.damage.is_some(), ..self.closed })
+    }
+
+    /// No other copy has this one's held entries, so those need an operator.
+    fn awaits_replacement(&self) -> bool {
+        self.is_corrupt && self.held == 0
+    }
+
+    /// Forgets the files that a step has set aside.
+    pub fn start_empty(&mut self) {
+        let empty = LocalCopy::found(Found { is_unfinished: true, ..Found::default() });
+        *self = LocalCopy { asked: self.asked, is_busy: self.is_busy, ..empty };
     }
 
     fn running_backup(&self) -> Option<BackupRecord> {
@@ -219,6 +241,8 @@ impl LocalCopy {
             hint: error.hint_text().into(),
         }));
         findings.extend(match self.running_backup() {
+            // There is nothing to back up.
+            _ if self.is_lost => None,
             Some(_) if is_in_use => None,
             Some(running) => running.finding,
             None => self.backup.record().and_then(|record| record.finding.clone()),
@@ -275,12 +299,15 @@ impl LocalCopy {
             self.asked = None;
         }
         self.backup.set_responsible(self.is_responsible_for_backup(around), self.open.is_some());
-        let is_lost = input.is_lost();
-        self.is_lost_alone = is_lost && around.is_alone;
+        self.is_lost = input.is_lost();
+        self.is_lost_alone = self.is_lost && around.is_alone;
 
         // Closing is what fences a dropped database, so it does not wait for a disk that cannot store the tombstone.
         if placement.is_dropped() && self.open.is_some() {
             return Some(Step::Close { is_finished: false });
+        }
+        if self.awaits_replacement() && !placement.is_dropped() && has_sound_copy_elsewhere(input) {
+            return Some(Step::SetAside);
         }
         if self.has_failed && !self.may_retry() {
             return None;
@@ -293,7 +320,7 @@ impl LocalCopy {
         match placement.existence {
             Existence::Purged if self.has_data => Some(Step::Purge),
             Existence::Purged | Existence::Dropped(_) => None,
-            Existence::Live if is_lost && around.restores_lost => Some(Step::RequestRestore),
+            Existence::Live if self.is_lost && around.restores_lost => Some(Step::RequestRestore),
             Existence::Live | Existence::Filling if self.open.is_some() => {
                 self.step_while_open(around)
             }
@@ -430,6 +457,16 @@ impl LocalCopy {
             .is_some_and(|leader| leader.term == own.term && leader.closed_at == Some(version));
         Some(Step::Close { is_finished })
     }
+}
+
+/// Only an open copy counts: a closed one may be corrupt too. Whether it has every write is for the election to decide.
+fn has_sound_copy_elsewhere(input: &ElectionInput<'_>) -> bool {
+    input.nodes[1..]
+        .iter()
+        .filter(|node| node.answers && input.record.needs_copy_at(&node.contact.name))
+        .filter_map(|node| input.copy_at(node))
+        .filter(|copy| !copy.activity.is_inactive() && copy.activity != Activity::Disputed)
+        .any(|copy| copy.term > 0 && !copy.is_empty && !copy.is_damaged)
 }
 
 /// Whether an operator has set a level that the last epoch does not have. One copy cannot go beyond `disk`.

@@ -17,13 +17,14 @@ use std::time::SystemTime;
 use super::PlacedOptions;
 use super::idle_backup::unchecked;
 use crate::change::member::{MemberId, term_of};
+use crate::codes;
 use crate::engine::backup::has_copy;
 use crate::engine::backup::record::{BackupRecord, BackupSettings};
 use crate::engine::options::{DatabaseOptions, PLACED_FOLDER};
 use crate::engine::replica::files::io_failed;
 use crate::engine::state::damage::stored_damage;
 use crate::engine::state::membership::stored_member;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::protocol::order::grant::EpochRecord;
 use crate::protocol::order::placement::is_key;
 use crate::store::disk::{Disk, NativeDisk};
@@ -35,6 +36,8 @@ const HELD: &str = "held";
 const BACKUP: &str = "backup.json";
 /// Begins the name of a folder that is being deleted. No key has a dot.
 const DELETED_PREFIX: &str = ".deleted-";
+/// Keeps a disk that corrupts every new copy of a database from filling up.
+const MAX_SET_ASIDE: u32 = 3;
 
 pub(super) struct Folder(PathBuf);
 
@@ -217,6 +220,22 @@ impl Folder {
         moved.map_err(io_failed("a database's folder cannot be deleted"))?;
         remove_renamed(&renamed);
         Ok(())
+    }
+
+    /// Renames the folder to one that the node neither reads nor deletes, and returns that.
+    pub fn set_aside(&self) -> Result<PathBuf> {
+        let key = self.0.file_name().expect("it is named by its key").to_string_lossy();
+        let mut names =
+            (1..=MAX_SET_ASIDE).map(|n| self.0.with_file_name(format!("corrupt-{n}.{key}")));
+        let kept = names.find(|path| !path.exists()).ok_or_else(|| {
+            let message = format!("the copy is corrupt, as {MAX_SET_ASIDE} earlier ones were");
+            Error::storage(codes::COPY_FAILED, message)
+                .hint("check that node's disk, and move its folders databases/corrupt-*.* away")
+        })?;
+        NativeDisk
+            .rename(&self.0, &kept)
+            .map_err(io_failed("a corrupt copy cannot be set aside"))?;
+        Ok(kept)
     }
 
     /// Removes what [`delete`](Self::delete) has left.

@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use tokio::task::{JoinSet, spawn_blocking};
 
 use super::Placed;
-use super::copy::{LocalCopy, Step, Surroundings};
+use super::copy::{FAILED_COPY_HINT, LocalCopy, Step, Surroundings};
 use super::folder::{Folder, Found};
 use super::idle_backup::at_closing;
 use crate::background::{StopSignal, expect_databases};
@@ -20,6 +20,7 @@ use crate::engine::cluster::idle;
 use crate::engine::cluster::manager::duty::ElectionInput;
 use crate::engine::cluster::manager::report::{Activity, CopyReport, Neighbour};
 use crate::engine::database::Database;
+use crate::engine::state::corruption::is_sqlite_corruption;
 use crate::engine::state::lock;
 use crate::error::{Error, Result};
 use crate::wire_error::WireError;
@@ -237,17 +238,24 @@ impl Placed {
             }
             // The folder was deleted while the copy was closed. The next step stores the record again.
             Step::Open(_) if !folder.has_record() => {
-                self.with_copy(key, |copy| copy.stored = None);
+                self.with_copy(key, |copy| {
+                    copy.stored = None;
+                    copy.is_corrupt = false;
+                });
                 Ok(())
             }
             Step::Open(placement) => {
                 folder.mark_unfinished()?;
                 expect_databases(lock(&self.copies).len());
                 let demand = Demand { is_wanted: true, is_opening: true };
-                let hosted = self.hosted.open(self.options.database_options(&placement), demand)?;
+                let opened = self.hosted.open(self.options.database_options(&placement), demand);
+                let is_corrupt = opened.as_ref().is_err_and(is_sqlite_corruption);
+                self.with_copy(key, |copy| copy.is_corrupt = is_corrupt);
+                let hosted = opened?;
                 self.with_copy(key, |copy| copy.opened(hosted));
                 Ok(())
             }
+            Step::SetAside => self.set_aside(key, &folder),
             Step::RequestRestore => {
                 self.request_restore(key);
                 Ok(())
@@ -299,6 +307,15 @@ impl Placed {
         self.with_copy(key, |copy| {
             copy.open.as_ref().expect("the step is for an open copy").hosted.clone()
         })
+    }
+
+    fn set_aside(&self, key: &str, folder: &Folder) -> Result<()> {
+        // After a failure, the next attempt waits, and begins with opening the copy again.
+        self.with_copy(key, |copy| copy.is_corrupt = false);
+        let kept = folder.set_aside()?;
+        self.with_copy(key, LocalCopy::start_empty);
+        tracing::warn!(database = key, folder = %kept.display(), "set a corrupt copy aside; loading a new one");
+        Ok(())
     }
 
     fn recount(&self, key: &str, folder: &Folder) {
@@ -385,9 +402,13 @@ impl Placed {
     /// Why copies cannot be opened or deleted, by key.
     pub(in crate::engine::cluster) fn obstacles(&self) -> BTreeMap<String, WireError> {
         let copies = lock(&self.copies);
-        let obstacles = copies
-            .iter()
-            .filter_map(|(key, copy)| Some((key.clone(), copy.obstacle.as_ref()?.into())));
+        let obstacles = copies.iter().filter_map(|(key, copy)| {
+            let mut obstacle = WireError::from(copy.obstacle.as_ref()?);
+            if obstacle.hint.is_empty() {
+                obstacle.hint = FAILED_COPY_HINT.into();
+            }
+            Some((key.clone(), obstacle))
+        });
         obstacles.collect()
     }
 

@@ -183,6 +183,33 @@ fn corruption_that_a_statement_meets_is_repaired() {
 }
 
 #[test]
+fn a_copy_that_does_not_open_is_set_aside_only_if_another_is_sound() {
+    const GARBAGE: [u8; 5000] = [b'x'; 5000];
+    let voters = with_idle("", &["all", "most"], &[0, 1, 2]);
+    let nodes = &voters.group.nodes;
+    let corrupt = |node: &Node, name: &str| {
+        let path = database_file(node, name);
+        let _ = fs::remove_file(path.with_extension("db-wal"));
+        fs::write(&path, GARBAGE).unwrap();
+        path
+    };
+    let last = Vec::from_iter(nodes.iter().map(|node| corrupt(node, "all")));
+    let replaced = Vec::from_iter(nodes[1..].iter().map(|node| corrupt(node, "most")));
+    run_on(nodes[0].listen, "all", "SELECT 1", &[]).map(drop).unwrap_err();
+
+    voters.write_to(0, "most", "INSERT INTO t VALUES (2)");
+    for path in replaced {
+        let kept = path.to_str().unwrap().replace("/most@", "/corrupt-1.most@");
+        wait_until("the file is kept", || fs::read(&kept).is_ok_and(|it| it == GARBAGE));
+    }
+    assert_eq!(voters.rows_of(2, "most"), [1, 2]);
+
+    let status = voters.wait_problem(0, "not a database");
+    assert!(status.problems.iter().all(|it| !it.hint.is_empty()), "{status:?}");
+    assert!(last.iter().all(|path| fs::read(path).unwrap() == GARBAGE));
+}
+
+#[test]
 fn a_client_cannot_fake_corruption() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::new(dir.path(), "n0", "");
