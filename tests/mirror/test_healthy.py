@@ -42,6 +42,8 @@ def assert_carried(scene, app, changes, queries):
     early = scene.follower(mirror)
     for change in changes:
         app.script(change)
+        # A round of the widest table can outlast one request on a busy machine.
+        scene.wait_until("the mirror has the change", mirror.force_round)
         scene.catch_up(mirror, early)
     mirror.stop()
     scene.start_mirror(mirror)
