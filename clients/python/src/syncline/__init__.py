@@ -17,6 +17,7 @@ A statement passes through these modules, from the top down:
 
 `syncline.aio` replaces only the top layer and the way of waiting.
 `syncline.sqlalchemy` and `syncline.django` build on this interface.
+`syncline.held` resolves the conflicts of a multi-master database, and shares the layers from `nodes` down.
 """
 
 import datetime
@@ -39,6 +40,7 @@ from .errors import (
     ProgrammingError,
     Warning,
 )
+from .held import HeldTransactions
 from .row import Row
 
 apilevel = "2.0"
@@ -90,6 +92,7 @@ __all__ = [
     "Date",
     "DateFromTicks",
     "Error",
+    "HeldTransactions",
     "IntegrityError",
     "InterfaceError",
     "InternalError",

@@ -6,11 +6,33 @@ this form sends each value with its type, and the same decoder reads that too.
 
 import binascii
 import json
-from collections.abc import Iterable
+from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, Generic, Protocol, TypeVar
 
 from .errors import Error, from_json
+
+T_co = TypeVar("T_co", covariant=True)
+
+
+class Parser(Protocol[T_co]):
+    """Reads one response's body as it arrives."""
+
+    def feed(self, chunk: bytes) -> None: ...
+
+    def finish(self) -> T_co: ...
+
+
+class WholeBody(Generic[T_co]):
+    def __init__(self, parse: Callable[[bytes], T_co]) -> None:
+        self._parse = parse
+        self._chunks: list[bytes] = []
+
+    def feed(self, chunk: bytes) -> None:
+        self._chunks.append(chunk)
+
+    def finish(self) -> T_co:
+        return self._parse(b"".join(self._chunks))
 
 
 @dataclass(slots=True)
@@ -60,8 +82,12 @@ def _decode_object(item: dict[str, Any]) -> Any:
 _decoder = json.JSONDecoder(object_hook=_decode_object)
 
 
-def pipeline(body: Iterable[bytes]) -> Answer:
-    document = _decoder.decode(b"".join(body).decode())
+def value(item: Any) -> Any:
+    return _decode_object(item) if isinstance(item, dict) else item
+
+
+def pipeline(body: bytes) -> Answer:
+    document = _decoder.decode(body.decode())
     answer = Answer(document["baton"])
     for entry in document["results"]:
         if entry["type"] == "error":
@@ -110,8 +136,11 @@ class CursorLines:
             self._unfinished.clear()
         self._unfinished.append(rest)
 
+    def finish(self) -> Answer:
+        return _cursor(self.lines)
 
-def cursor(lines: list[Any]) -> Answer:
+
+def _cursor(lines: list[Any]) -> Answer:
     # The rows stand between a few lines at the start and a few at the end.
     answer = Answer(lines[0]["baton"])
     end = len(lines)

@@ -1,16 +1,20 @@
 """Sends one request to the current node, and sorts its failures by whether the request may have run."""
 
+import copy
 import json
 import random
 import ssl
 import time
+from typing import TypeVar
 
 from . import decode, silence, tls
 from .channel import Channel, is_silence
 from .errors import Error, from_json, make_error
 from .options import Options
-from .transport import HttpConnection
+from .transport import Headers, HttpConnection
 from .waiting import Waiter
+
+T = TypeVar("T")
 
 PIPELINE = "/v3/pipeline"
 CURSOR = "/v3/cursor"
@@ -76,6 +80,12 @@ class Nodes:
             self._headers += f"Syncline-Timeout: {max(1, round(options.timeout * 1000))}ms\r\n"
         self.has_connected = False
 
+    def clone(self) -> "Nodes":
+        """Starts at the same node, with a socket of its own."""
+        clone = copy.copy(self)
+        clone._http = None
+        return clone
+
     def disconnect(self) -> None:
         if self._http is not None:
             self._http.close()
@@ -93,22 +103,29 @@ class Nodes:
             self._index = index
 
     async def post(self, route: str, headers: str, body: bytes, timeout: float) -> tuple[decode.Answer, str | None]:
-        """Returns the answer and its receipt. Raises NodeFailure, or an Error if the node refused the whole request."""
+        """Returns the answer and its receipt."""
+        parser: decode.Parser[decode.Answer] = (
+            decode.CursorLines() if route == CURSOR else decode.WholeBody(decode.pipeline)
+        )
+        answer, response_headers = await self.request("POST", route, headers, body, timeout, parser)
+        receipt = response_headers.get(b"syncline-receipt")
+        return answer, receipt.decode() if receipt else None
+
+    async def request(
+        self, method: str, route: str, headers: str, body: bytes, timeout: float, parser: decode.Parser[T]
+    ) -> tuple[T, Headers]:
+        """Raises NodeFailure, or an Error if the node refused the whole request."""
         http = self._http
         if http is None or not http.is_reusable():
             http = await self._connect()
         try:
-            status, response_headers = await http.post(route, self._headers + headers, body, timeout)
-            if status == 200 and route == CURSOR:
-                parser = decode.CursorLines()
-                await http.read_body(response_headers, parser.feed)
-                answer = decode.cursor(parser.lines)
-            else:
+            status, response_headers = await http.request(method, route, self._headers + headers, body, timeout)
+            if status != 200:
                 chunks: list[bytes] = []
                 await http.read_body(response_headers, chunks.append)
-                if status != 200:
-                    raise self._refusal(status, b"".join(chunks))
-                answer = decode.pipeline(chunks)
+                raise self._refusal(status, b"".join(chunks))
+            await http.read_body(response_headers, parser.feed)
+            return parser.finish(), response_headers
         except OSError as cause:
             self.disconnect()
             self._remember_silence(cause)
@@ -120,8 +137,6 @@ class Nodes:
             # After a KeyboardInterrupt, the rest of this response must not be taken for the next one.
             self.disconnect()
             raise
-        receipt = response_headers.get(b"syncline-receipt")
-        return answer, receipt.decode() if receipt else None
 
     async def _connect(self) -> HttpConnection:
         self.disconnect()

@@ -1,7 +1,7 @@
 """HTTP/1.1 on one kept-alive socket.
 
 `http.client` takes longer to parse a response's head than a node takes to answer a small query, so this module speaks
-the part of HTTP that the driver needs: POST, and bodies with a length, in chunks, or up to the end of the connection.
+the part of HTTP that the driver needs: bodies with a length, in chunks, or up to the end of the connection.
 """
 
 from collections.abc import Callable
@@ -32,10 +32,10 @@ class HttpConnection:
         """An idle socket becomes readable when the peer closes it. Seeing that first keeps a write's outcome known."""
         return self._keeps_alive and not self._unread and not self._channel.is_readable()
 
-    async def post(self, route: str, headers: str, body: bytes, timeout: float) -> tuple[int, Headers]:
+    async def request(self, method: str, route: str, headers: str, body: bytes, timeout: float) -> tuple[int, Headers]:
         """Returns the status and the headers; call `read_body` next. `timeout` bounds each wait for the node."""
         self._channel.timeout = timeout
-        head = f"POST {self._path}{route} HTTP/1.1\r\n{self._host}{headers}Content-Length: {len(body)}\r\n\r\n"
+        head = f"{method} {self._path}{route} HTTP/1.1\r\n{self._host}{headers}Content-Length: {len(body)}\r\n\r\n"
         try:
             await self._channel.send(head.encode() + body)
         except (BrokenPipeError, ConnectionResetError):

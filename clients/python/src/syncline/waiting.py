@@ -8,8 +8,9 @@ import select
 import socket
 import time
 from collections.abc import Coroutine, Sequence
-from typing import Any, Protocol
+from typing import Any, Protocol, TypeVar, cast
 
+T = TypeVar("T")
 Call = Coroutine[Any, Any, None]
 
 
@@ -34,9 +35,12 @@ class BlockingWaiter:
         time.sleep(seconds)
 
 
-def run_blocking(call: Call) -> None:
-    for _ in call.__await__():
-        raise AssertionError("a blocking call never suspends")
+def run_blocking(call: Coroutine[Any, Any, T]) -> T:
+    try:
+        call.send(None)
+    except StopIteration as end:
+        return cast(T, end.value)
+    raise AssertionError("a blocking call never suspends")
 
 
 def is_ready(sock: socket.socket, for_writing: bool, timeout: float) -> bool:

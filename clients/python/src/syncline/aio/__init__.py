@@ -12,5 +12,6 @@
 
 from .connection import Connection, connect
 from .cursor import Cursor
+from .held import HeldTransactions
 
-__all__ = ["Connection", "Cursor", "connect"]
+__all__ = ["Connection", "Cursor", "HeldTransactions", "connect"]

@@ -1,0 +1,14 @@
+"""Reads and decides the transactions that lost a conflict in a multi-master database.
+
+    held = syncline.HeldTransactions("http://berlin:8079/shop")
+    for entry in held.watch():
+        held.resolve(entry.id, [("INSERT INTO lost (reason) VALUES (?)", (entry.reason,))])
+
+`entries` has the data, `routes` the requests, and `watching` the order in which a resolver gets its entries.
+`blocking` and `syncline.aio.held` are the two interfaces to them.
+"""
+
+from .blocking import HeldTransactions
+from .entries import Change, Clash, Entry, ListedEntry, RemainingEntry, ReplayReport
+
+__all__ = ["Change", "Clash", "Entry", "HeldTransactions", "ListedEntry", "RemainingEntry", "ReplayReport"]
