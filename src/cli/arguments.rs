@@ -252,40 +252,6 @@ pub struct VerifyArgs {
 }
 
 #[derive(Debug, Args)]
-pub struct HeldArgs {
-    #[command(subcommand)]
-    pub action: HeldAction,
-}
-
-/// What to do with held things.
-#[derive(Debug, Subcommand)]
-pub enum HeldAction {
-    /// Lists the held entries.
-    List {
-        #[command(flatten)]
-        target: DatabaseArgs,
-        /// Prints one JSON object per line.
-        #[arg(long)]
-        json: bool,
-    },
-    /// Shows an entry with its changes.
-    Show(HeldOne),
-    /// Applies an entry as a new commit at the writer.
-    Replay(HeldOne),
-    /// Deletes an entry.
-    Discard(HeldOne),
-}
-
-/// One held thing.
-#[derive(Debug, Args)]
-pub struct HeldOne {
-    #[command(flatten)]
-    pub target: DatabaseArgs,
-    /// Its id, as `held list` shows it.
-    pub id: i64,
-}
-
-#[derive(Debug, Args)]
 pub struct PromoteArgs {
     #[command(flatten)]
     pub target: DatabaseArgs,

@@ -3,8 +3,8 @@
 use clap::{Parser, Subcommand};
 
 use super::{
-    arguments, backup, cluster, conflicts, database, diff, end, examples, forward, gateway, help,
-    import, init, lock, run, sites, sync, token,
+    arguments, backup, cluster, conflicts, database, diff, end, examples, forward, gateway, held,
+    help, import, init, lock, run, sites, sync, token,
 };
 
 /// Replicates SQLite databases, and compares and syncs SQLite, PostgreSQL and MySQL.
@@ -46,8 +46,8 @@ pub enum Command {
     Import(import::ImportArgs),
     /// Checks every row of a node's copy against its recorded digest.
     Verify(arguments::VerifyArgs),
-    /// Shows, replays or discards writes that a node could not apply or had to undo.
-    Held(arguments::HeldArgs),
+    /// Shows, replays, resolves or discards writes that a node could not apply or had to undo.
+    Held(held::HeldArgs),
     /// Makes a reader the writer, or a follower the leader.
     Promote(arguments::PromoteArgs),
     /// Shows or changes a cluster's nodes, or a leader's followers.

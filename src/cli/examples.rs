@@ -409,17 +409,41 @@ const ROWS: &[Row] = &[
     Row {
         command: "held show",
         address: ADMIN,
-        examples: &[("Show the changes of entry 1", "http://127.0.0.1:8079 1")],
+        examples: &[
+            ("Show the changes of entry 1", "http://127.0.0.1:8079 1"),
+            ("Print a held transaction as SQL", "http://127.0.0.1:8079 5116180743698286 --sql"),
+        ],
     },
     Row {
         command: "held replay",
         address: ADMIN,
-        examples: &[("Apply entry 1 again", "http://127.0.0.1:8079 1")],
+        examples: &[
+            ("Apply entry 1 again", "http://127.0.0.1:8079 1"),
+            ("See which transactions can be replayed", "http://127.0.0.1:8079 --all --dry-run"),
+            (
+                "Replay them, with a value for a column that was added meanwhile",
+                "http://127.0.0.1:8079 --all --set orders.gift=0",
+            ),
+        ],
+    },
+    Row {
+        command: "held resolve",
+        address: ADMIN,
+        examples: &[(
+            "Commit the statements of a file in place of a held transaction",
+            "http://127.0.0.1:8079 5116180743698286 --sql fix.sql",
+        )],
     },
     Row {
         command: "held discard",
         address: ADMIN,
-        examples: &[("Delete entry 1 permanently", "http://127.0.0.1:8079 1")],
+        examples: &[
+            ("Delete entry 1 permanently", "http://127.0.0.1:8079 1"),
+            (
+                "Delete a held transaction and all that build on it",
+                "http://127.0.0.1:8079 5116180743698286 --dependents",
+            ),
+        ],
     },
     Row {
         command: "conflicts list",

@@ -43,6 +43,7 @@ mod serve;
 mod shell;
 mod shutdown;
 mod sites;
+mod sql_file;
 mod status;
 mod supervisor;
 mod sync;

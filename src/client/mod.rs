@@ -19,6 +19,7 @@
 mod admin;
 mod databases;
 mod failure;
+pub(crate) mod held;
 mod local;
 mod locks;
 mod sql;
@@ -47,6 +48,7 @@ pub(crate) use databases::ListEvidence;
 pub use databases::{DatabaseList, NewDatabase};
 pub use failure::{Failure, Refusal};
 pub(crate) use local::LocalProbe;
+pub(crate) use sql::from_json as value_from_json;
 pub use sql::{Part, Rows, SqlError, Stream};
 pub use transaction::{Arguments, StepError, Transaction};
 

@@ -288,7 +288,7 @@ fn to_json(value: &Value) -> Json {
     }
 }
 
-fn from_json(json: &Json) -> Value {
+pub(crate) fn from_json(json: &Json) -> Value {
     use base64::Engine as _;
     let text = |key: &str| json[key].as_str().unwrap_or_default();
     match text("type") {

@@ -18,7 +18,7 @@ pub struct Hosted {
     database: Database,
     server: Option<Runtime>,
     _folder: tempfile::TempDir,
-    _ports: Ports,
+    ports: Ports,
 }
 
 impl Hosted {
@@ -29,7 +29,7 @@ impl Hosted {
         adjust: impl FnOnce(&mut DatabaseOptions),
     ) -> Hosted {
         let folder = tempfile::tempdir().unwrap();
-        let ports = Ports::reserve(1);
+        let ports = Ports::reserve(2);
         let mut options = DatabaseOptions {
             node: node.into(),
             name: database.into(),
@@ -43,7 +43,7 @@ impl Hosted {
             database: Database::open(options).unwrap(),
             server: None,
             _folder: folder,
-            _ports: ports,
+            ports,
         };
         hosted.serve();
         hosted
@@ -67,10 +67,15 @@ impl Hosted {
                 options.advertise.trim_start_matches("http://"),
             ))
             .unwrap();
+        let admin = runtime.block_on(tokio::net::TcpListener::bind(self.ports.address(1))).unwrap();
         let server =
             Server::new(&options.node, &options.advertise).database(self.database.clone()).unwrap();
-        runtime.spawn(server.serve(listener, None, std::future::pending()));
+        runtime.spawn(server.serve(listener, Some(admin), std::future::pending()));
         self.server = Some(runtime);
+    }
+
+    pub fn admin_url(&self) -> String {
+        format!("http://{}", self.ports.address(1))
     }
 
     /// From now on other nodes reach this one only through the queue.

@@ -2,8 +2,7 @@
 //!
 //! | file | job |
 //! | --- | --- |
-//! | [`source`] | reads and decodes the text |
-//! | [`script`] | splits it, and decides about foreign keys |
+//! | [`script`] | splits the text, and decides about foreign keys |
 //! | [`syntax`] | checks it for a dry run |
 //! | [`selection`] | chooses the databases |
 //! | [`attempt`] | runs it once on one database, together with its record there |
@@ -19,7 +18,6 @@ mod report;
 mod runner;
 mod script;
 mod selection;
-mod source;
 mod syntax;
 
 use std::pin::pin;
@@ -29,6 +27,7 @@ use futures_util::StreamExt;
 use super::arguments::RunArgs;
 use crate::cli::exit::Outcome;
 use crate::cli::runtime::stop_on_signals;
+use crate::cli::sql_file;
 use crate::client::Endpoint;
 use attempt::State;
 use report::Report;
@@ -38,7 +37,7 @@ use selection::Selection;
 
 pub async fn run(arguments: &RunArgs) -> Outcome {
     let text = match &arguments.file {
-        Some(file) => source::read(file)?,
+        Some(file) => sql_file::read(file)?,
         None => arguments.sql.clone().expect("the arguments require SQL or a file"),
     };
     let mut script = Script::parse(&text, arguments.name.as_deref())?;

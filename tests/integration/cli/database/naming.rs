@@ -34,6 +34,7 @@ const ON_SHOP: &[Case] = &[
     ("held list", "@", 0, "nothing is held"),
     ("held show", "@ 1", 2, "HELD_UNKNOWN"),
     ("held replay", "@ 1", 2, "HELD_UNKNOWN"),
+    ("held resolve", "@ 1 --sql fix.sql", 2, "NOT_WRITERS"),
     ("held discard", "@ 1", 2, "HELD_UNKNOWN"),
     ("conflicts list", "@", 0, "there are no conflicts"),
     ("conflicts show", "@ 1", 2, "CONFLICT_UNKNOWN"),
@@ -71,6 +72,7 @@ fn two_databases() -> Single {
     sql(&single.node, "shop", "CREATE TABLE orders (id INTEGER PRIMARY KEY, item TEXT)");
     sql(&single.node, "shop", "INSERT INTO orders VALUES (1, 'teapot')");
     fs::write(single.dir.path().join("orders.csv"), "id,item\n2,kettle\n").unwrap();
+    fs::write(single.dir.path().join("fix.sql"), "DELETE FROM orders").unwrap();
     single
 }
 

@@ -1,0 +1,109 @@
+//! `held list`: undone commits in order, and held transactions under the conflict that caused them.
+
+use std::collections::HashMap;
+
+use super::arguments::HeldListArgs;
+use super::json::json_line;
+use crate::cli::admin::connect;
+use crate::cli::comparison::{counted, number};
+use crate::cli::exit::{Exit, Outcome};
+use crate::cli::output::{print, printable};
+use crate::cli::shell::table;
+use crate::client::HeldItem;
+use crate::client::held::HeldEntry;
+
+/// A list of up to this many transactions is never shortened.
+const SHORT_LIST: usize = 40;
+/// What a shortened list shows.
+const GROUPS_SHOWN: usize = 20;
+const SHOWN_PER_GROUP: usize = 4;
+
+/// The cause of a conflict, and then the transactions that build on the cause.
+type ConflictGroup<'a> = Vec<&'a HeldItem>;
+
+pub async fn run(arguments: &HeldListArgs) -> Outcome {
+    let (client, database, _) = connect(&arguments.target).await?;
+    let entries = client.held_entries(&database).await?;
+    let output = if arguments.json {
+        entries.iter().map(|entry| json_line("held", &database, entry)).collect()
+    } else {
+        text(&entries, arguments.all)
+    };
+    print(&output)?;
+    Ok(Exit::Yes)
+}
+
+fn text(entries: &[HeldEntry], all: bool) -> String {
+    if entries.is_empty() {
+        return "nothing is held\n".into();
+    }
+    // An older node names no writers and no groups, so all of its entries get the plain table.
+    let (transactions, commits): (Vec<_>, Vec<_>) =
+        entries.iter().partition(|entry| entry.writer.is_some());
+    let mut parts = Vec::new();
+    if !commits.is_empty() {
+        parts.push(commit_table(&commits));
+    }
+    let groups = group(&transactions);
+    if !groups.is_empty() {
+        parts.push(group_table(&groups, all || transactions.len() <= SHORT_LIST));
+    }
+    if transactions.len() > 1 {
+        parts.push(format!(
+            "{} are held, from {}\n  hint: `syncline held replay URL --all --dry-run` shows which of them can be replayed\n",
+            counted(transactions.len(), "transaction"),
+            counted(groups.len(), "conflict"),
+        ));
+    }
+    parts.join("\n")
+}
+
+fn commit_table(commits: &[&HeldEntry]) -> String {
+    let mut rows = Vec::new();
+    for HeldEntry { item, .. } in commits {
+        let HeldItem { id, reason, position, changes, .. } = item;
+        let reason = printable(reason);
+        rows.push(vec![id.to_string(), time(item), reason, position.clone(), changes.to_string()]);
+    }
+    table::align(&["ID", "AT", "REASON", "POSITION", "CHANGES"], &rows)
+}
+
+/// Keeps the node's order, in which a cause precedes its dependents.
+fn group<'a>(transactions: &[&'a HeldEntry]) -> Vec<ConflictGroup<'a>> {
+    let mut groups: Vec<ConflictGroup<'a>> = Vec::new();
+    let mut index_of = HashMap::new();
+    for entry in transactions {
+        let index = *index_of.entry(entry.group.unwrap_or(entry.item.id)).or_insert(groups.len());
+        if index == groups.len() {
+            groups.push(Vec::new());
+        }
+        groups[index].push(&entry.item);
+    }
+    groups
+}
+
+fn group_table(groups: &[ConflictGroup<'_>], is_complete: bool) -> String {
+    let max_groups = if is_complete { usize::MAX } else { GROUPS_SHOWN };
+    let max_per_group = if is_complete { usize::MAX } else { SHOWN_PER_GROUP };
+    let mut rows = Vec::new();
+    let omitted = |text: String| vec![String::new(), String::new(), text + " (--all lists them)"];
+    for group in groups.iter().take(max_groups) {
+        for (index, item) in group.iter().take(max_per_group).enumerate() {
+            let branch = if index == 0 { "" } else { "└ " };
+            let reason = format!("{branch}{}", printable(&item.reason));
+            rows.push(vec![item.id.to_string(), time(item), reason, item.changes.to_string()]);
+        }
+        if group.len() > max_per_group {
+            let more = number((group.len() - max_per_group) as u64);
+            rows.push(omitted(format!("└ and {more} more")));
+        }
+    }
+    if groups.len() > max_groups {
+        rows.push(omitted(format!("and {}", counted(groups.len() - max_groups, "more conflict"))));
+    }
+    table::align(&["ID", "AT", "REASON", "CHANGES"], &rows)
+}
+
+fn time(item: &HeldItem) -> String {
+    item.at.as_str().map_or_else(|| item.at.to_string(), String::from)
+}
