@@ -404,9 +404,62 @@ async function ofWriters(browser, { folder, writer: queue }) {
       await confirm(page, "#conflicts button:last-child");
       await until("west has the chosen value", async () => (await note(west)) === EVIL);
     });
+    await ofHeldTransactions(browser, queue, east, west);
   } finally {
     await Promise.all([east, west].map((node) => node.stop("SIGKILL")));
   }
+}
+
+/** West loses a sign-up and its 25 updates, and then an update of a row that east has changed too. */
+async function holdTransactions(queue, east, west) {
+  await east.run("CREATE TABLE users (id INT NOT NULL PRIMARY KEY, mail TEXT UNIQUE, name TEXT, visits INT)");
+  await east.run("INSERT INTO users VALUES (1, 'kim@example.com', 'Kim', 0)");
+  await until("west has the row", async () => (await west.run("SELECT * FROM users")).rows.length);
+  await queue.stop();
+  await west.run("INSERT INTO users VALUES (3, 'sam@example.com', ?, 0)", EVIL);
+  for (let i = 0; i < 25; i++) await west.run("UPDATE users SET visits = visits + 1 WHERE id = 3");
+  await west.run("UPDATE users SET mail = 'k@example.com', name = 'Kim West' WHERE id = 1");
+  await west.stop("SIGKILL");
+  await queue.start();
+  await east.run("INSERT INTO users VALUES (2, 'sam@example.com', 'Sam East', 0), (4, 'k@example.com', 'Kay', 0)");
+  await east.run("UPDATE users SET name = 'Kim East' WHERE id = 1");
+  await until("east's writes are confirmed", async () => (await east.status()).writers.unconfirmed === 0);
+  await west.start();
+  await until("west's writes are held", async () => (await east.status()).held === 27);
+}
+
+async function ofHeldTransactions(browser, queue, east, west) {
+  await holdTransactions(queue, east, west);
+  await test("held transactions are grouped, and show both sides", { browser, url: east.admin }, async (page) => {
+    const entries = (n) => page.until(`document.querySelectorAll("#held .held-title").length === ${n}`);
+    const marked = async (entry) => {
+      await page.click(`${entry} button[aria-expanded]`);
+      return page.until(`[...document.querySelectorAll("${entry} mark")].map((it) => JSON.parse(it.innerText)).sort().join()`);
+    };
+    const update = "#held > li:last-child";
+    await page.until(shows("#held-summary", "27 transactions, from 2 conflicts"));
+    await entries(2);
+    check((await marked("#held > li:first-child")) === "sam@example.com,sam@example.com", "the clash is marked");
+    for (const name of ["Sam East", EVIL]) await page.until(shows("#held .sides", name));
+    check((await marked(update)) === "Kim East,Kim West,k@example.com,k@example.com", "both updates are marked");
+    for (const [name, size, dark] of [["sides-360-dark", NARROW, true], ["sides", WIDE, false]]) {
+      await page.look({ ...size, dark });
+      await picture(page, name, size, dark);
+      await wellMade(page);
+    }
+    for (const shown of [22, 27]) {
+      await page.click("#held .more");
+      await entries(shown);
+    }
+    await east.run("DELETE FROM users WHERE id = 4");
+    await east.run("DELETE FROM users WHERE id = 1");
+    await until("the writers are equal", async () => (await east.status()).writers.equal);
+    await page.click(`${update} button[aria-label^=Replay]`);
+    await page.until(shows("#ask", "may overwrite newer data"));
+    await page.click("#ask-yes");
+    await page.until(shows("#held-result", "Warning: "));
+    await entries(26);
+  });
 }
 
 /** An application with a collation of its own. */

@@ -1,11 +1,14 @@
-// What is held, with its changes in words, and the two ways on: apply it again, or forget it.
+// The held entries, grouped under the conflict that caused them. Each can be inspected, replayed or discarded.
 
 import { ask, of } from "./api.js";
 import { by, el, list, mark, say, sayOrHide, show } from "./dom.js";
+import { bothSides, contested } from "./sides.js";
 import { REASONS, count, number, place, time } from "./words.js";
 
 /** Lines of a held thing that are shown before the operator asks for all. */
 const FIRST = 12;
+/** Entries that one click adds to the list. */
+const PAGE = 20;
 
 /** Asks in a dialog; true for yes. */
 export function sure({ title, text, lines, yes, danger }) {
@@ -38,10 +41,29 @@ export function decision(label, text, result, path, body) {
   return button;
 }
 
+/** Lists of a cause and its dependents. In the node's order, the cause comes first. */
+function grouped(items) {
+  const groups = new Map();
+  for (const item of items) {
+    const cause = item.group ?? item.id;
+    if (!groups.has(cause)) groups.set(cause, []);
+    groups.get(cause).push(item);
+  }
+  return [...groups.values()];
+}
+
+function replayText(rows) {
+  const text = "It becomes a new commit at the writer, or nothing happens and the node reports the conflict.";
+  const changed = contested(rows).filter(({ old }) => old).length;
+  if (!changed) return text;
+  return `${count(changed, "row is", "rows are")} not as its writer saw, so the replay may overwrite newer data. ${text}`;
+}
+
 export class HeldPanel {
   constructor(report) {
     this.report = report;
-    this.details = new Map();
+    /** How often the operator has asked for more: of the dependents of an entry, or of the "groups". */
+    this.pages = new Map();
     this.items = [];
   }
 
@@ -53,7 +75,7 @@ export class HeldPanel {
     const other = this.database !== database.name;
     Object.assign(this, { key, asked: Date.now(), database: database.name });
     if (other) {
-      this.details.clear();
+      this.pages.clear();
       sayOrHide(by("held-result"), "");
     }
     this.items = database.held > 0 ? (await ask(of(database.name, "held"))).held : [];
@@ -67,14 +89,46 @@ export class HeldPanel {
   }
 
   show() {
-    const none = this.items.length ? [] : [{ id: "none" }];
-    const items = [...this.items, ...none];
-    list(by("held"), items, (item) => `${this.database} ${item.id}`, (item) => this.make(item), () => {});
+    const groups = grouped(this.items);
+    const shown = PAGE + this.extra("groups");
+    const rows = groups.slice(0, shown).flatMap((group) => this.rowsOf(group));
+    if (groups.length > shown) rows.push(this.moreRow("groups", "", `Show more (${number(groups.length - shown)} left)`));
+    if (!rows.length) rows.push({ key: "none", kind: "nothing", make: () => el("li", "", "Nothing is held.") });
+    list(by("held"), rows, ({ key }) => `${this.database} ${key}`, ({ make }) => make(), (made, { kind, label }) => {
+      mark(made, "class", kind);
+      if (label) say(made.firstChild, label);
+    });
+    const conflicts = groups.filter(([cause]) => cause.writer);
+    const held = conflicts.flat().length;
+    const summary = `${number(held)} transactions, from ${count(conflicts.length, "conflict", "conflicts")}. To replay all that are safe, run: syncline held replay URL --all`;
+    sayOrHide(by("held-summary"), held > 1 ? summary : "");
+  }
+
+  extra(key) {
+    return PAGE * (this.pages.get(key) ?? 0);
+  }
+
+  rowsOf([cause, ...dependents]) {
+    const row = (item, kind) => ({ key: item.id, kind, make: () => this.make(item) });
+    const shown = dependents.slice(0, this.extra(cause.id));
+    const rows = [row(cause, ""), ...shown.map((item) => row(item, "dependent"))];
+    const left = dependents.length - shown.length;
+    if (left) rows.push(this.moreRow(cause.id, "dependent", `Show what builds on it (${number(left)}${shown.length ? " left" : ""})`));
+    return rows;
+  }
+
+  /** A row whose button shows one more page. */
+  moreRow(key, kind, label) {
+    const onclick = () => {
+      this.pages.set(key, (this.pages.get(key) ?? 0) + 1);
+      this.show();
+    };
+    const make = () => el("li", "", Object.assign(el("button", "quiet more"), { type: "button", onclick }));
+    return { key: `more ${key}`, kind, label, make };
   }
 
   make(item) {
-    if (item.id === "none") return el("li", "nothing", "Nothing is held.");
-    const lines = el("ul", "lines mono");
+    const changes = el("div");
     const more = el("button", "quiet", "Show its changes");
     const replay = el("button", "", "Replay");
     const discard = el("button", "quiet", "Discard");
@@ -82,54 +136,51 @@ export class HeldPanel {
     mark(more, "aria-expanded", "false");
     mark(replay, "aria-label", `Replay held ${item.id}`);
     mark(discard, "aria-label", `Discard held ${item.id}`);
-    show(lines, false);
-    const title = el("p", "held-title", `#${item.id} · ${count(item.changes, "change", "changes")} at version ${number(place(item.position).version)}`);
+    show(changes, false);
+    const origin = item.writer ? `from ${item.writer}` : `at version ${number(place(item.position).version)}`;
+    const title = el("p", "held-title", `#${item.id} · ${count(item.changes, "change", "changes")} ${origin}`);
     const why = el("p", "hint", `${REASONS[item.reason] ?? item.reason}; held ${item.at.slice(0, 10)} ${time(item.at)}`);
-    more.onclick = () => this.open(item, lines, more);
+    more.onclick = () => this.open(item, changes, more);
     replay.onclick = () => this.decide(item, "replay");
     discard.onclick = () => this.decide(item, "discard");
-    return el("li", "", title, why, el("div", "row", more, replay, discard), lines);
+    return el("li", "", title, why, el("div", "row", more, replay, discard), changes);
   }
 
-  async detail(id) {
-    if (!this.details.has(id)) {
-      const { detail } = await ask(of(this.database, `held/${id}`));
-      this.details.set(id, detail);
-    }
-    return this.details.get(id);
+  /** Not cached, because the current rows change. */
+  entry(id) {
+    return ask(of(this.database, `held/${id}`));
   }
 
-  async open(item, lines, more) {
-    const opens = lines.hidden;
+  async open(item, changes, more) {
+    const opens = changes.hidden;
     try {
-      const detail = opens ? await this.detail(item.id) : [];
-      lines.replaceChildren(...detail.map((line) => el("li", "", line)));
+      const { detail, rows } = opens ? await this.entry(item.id) : { detail: [] };
+      changes.replaceChildren(el("ul", "lines mono", ...detail.map((line) => el("li", "", line))), ...bothSides(rows));
     } catch (error) {
-      lines.replaceChildren(el("li", "", error.message));
+      changes.replaceChildren(el("p", "refusal", error.message));
     }
-    show(lines, opens);
+    show(changes, opens);
     mark(more, "aria-expanded", opens);
     say(more, opens ? "Hide its changes" : "Show its changes");
   }
 
   async decide(item, what) {
-    const detail = await this.detail(item.id).catch(() => []);
+    const { detail, rows } = await this.entry(item.id).catch(() => ({ detail: [] }));
     const rest = detail.length - FIRST;
     const lines = rest > 0 ? [...detail.slice(0, FIRST), `… and ${count(rest, "line", "lines")} more`] : detail;
     const replays = what === "replay";
     const agreed = await sure({
       title: replays ? `Apply held #${item.id} again?` : `Forget held #${item.id}?`,
-      text: replays
-        ? "It becomes a new commit at the writer, or nothing happens and the node reports the conflict."
-        : "Its changes are gone for good: nothing else keeps them.",
+      text: replays ? replayText(rows) : "Its changes are gone for good: nothing else keeps them.",
       lines, yes: replays ? "Replay it" : "Discard it", danger: !replays,
     });
     if (!agreed) return;
     const result = by("held-result");
     try {
-      const { position } = await ask(of(this.database, `held/${item.id}/${what}`), { method: "POST", patient: true });
-      sayOrHide(result, replays ? `#${item.id} was applied again, at version ${number(place(position).version)}.` : `#${item.id} was discarded.`);
-      mark(result, "data-level", "good");
+      const { position, warnings = [] } = await ask(of(this.database, `held/${item.id}/${what}`), { method: "POST", patient: true });
+      const done = replays ? `was applied again, at version ${number(place(position).version)}` : "was discarded";
+      sayOrHide(result, [`#${item.id} ${done}.`, ...warnings.map((warning) => `Warning: ${warning}.`)].join(" "));
+      mark(result, "data-level", warnings.length ? "warn" : "good");
       this.items = this.items.filter((other) => other.id !== item.id);
       this.key = "";
       this.show();

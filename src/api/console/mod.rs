@@ -7,7 +7,7 @@
 //!           ├─ dom.js                elements whose text is never parsed as markup
 //!           ├─ words.js followers.js states, positions, times in words
 //!           ├─ picture.js chart.js   drawn as SVG
-//!           └─ panels: backup.js cluster.js copies.js databases.js tables.js held.js query.js queue.js writers.js locks.js mirror.js
+//!           └─ panels: backup.js cluster.js copies.js databases.js tables.js held.js sides.js query.js queue.js writers.js locks.js mirror.js
 //! ```
 //!
 //! The files are compiled in and hold no data of the node, so they need no token. The page uses the same routes as
@@ -64,6 +64,7 @@ const FILES: &[File] = &[
     ("writers.js", SCRIPT, include_bytes!("writers.js")),
     ("picture.js", SCRIPT, include_bytes!("picture.js")),
     ("query.js", SCRIPT, include_bytes!("query.js")),
+    ("sides.js", SCRIPT, include_bytes!("sides.js")),
     ("tables.js", SCRIPT, include_bytes!("tables.js")),
     ("theme.js", SCRIPT, include_bytes!("theme.js")),
     ("words.js", SCRIPT, include_bytes!("words.js")),

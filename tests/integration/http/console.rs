@@ -10,7 +10,7 @@ use syncline::engine::{Database, DatabaseOptions};
 
 use crate::support::http::{Answer, Running, SOON, ServedWriter, send};
 
-const FILES: [&str; 14] = [
+const FILES: [&str; 15] = [
     "console.css",
     "icon.svg",
     "api.js",
@@ -22,6 +22,7 @@ const FILES: [&str; 14] = [
     "held.js",
     "picture.js",
     "query.js",
+    "sides.js",
     "tables.js",
     "theme.js",
     "words.js",
