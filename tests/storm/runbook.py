@@ -47,7 +47,7 @@ def held_entries(world, node, database=DATABASE):
     entries = {}
     for entry in world.command("held list", *at(node, database), "--json").lines:
         if "id" in entry:
-            text = world.command("held show", *at(node, database), entry["id"]).text
+            text = world.command("held show", *at(node, database), entry["id"]).text.partition("\ncurrent rows:")[0]
             entries[entry["id"]] = [
                 world.ledger.requests[int(n)] for n in re.findall(r"(?:request = |edits: \()(\d+)", text)
             ]
