@@ -12,7 +12,7 @@ use super::name::{DatabaseId, NoteName, ObjectName};
 use super::objects::{Listed, Objects, Place};
 use super::scratch::scratch_failed;
 use crate::codes;
-use crate::error::{Error, Result};
+use crate::error::{Error, Kind, Result};
 
 const LEVEL: i32 = 3;
 
@@ -90,6 +90,21 @@ impl Archive {
         listing.notes.retain(|note| database.is_none_or(|id| id == note.name.database));
         let has_foreign_notes = listing.notes.len() < all_notes;
         Ok(Contents { database, listing, nested, has_foreign_notes })
+    }
+
+    /// Deletes the snapshots that have no bytes, because an object is never overwritten.
+    pub(super) fn remove_empty_snapshots(&self, listing: &mut Listing) {
+        listing.snapshots.retain(|snapshot| {
+            let name = snapshot.name.to_string();
+            // The size in a listing is not enough for a deletion.
+            let is_empty =
+                snapshot.bytes == 0 && self.get(&name).is_err_and(|it| it.kind() == Kind::Corrupt);
+            if !is_empty {
+                return true;
+            }
+            tracing::warn!("{}/{name} is empty; removing it", self.place);
+            self.objects.delete(&name).inspect_err(|error| tracing::warn!("{error}")).is_err()
+        });
     }
 
     pub(super) fn put(&self, name: &str, content: impl Read, size_hint: u64) -> Result<()> {

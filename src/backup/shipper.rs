@@ -429,11 +429,12 @@ impl Shipper {
 
     fn enter(&mut self) -> Result<(Session, Catalog)> {
         let began = Instant::now();
-        let (claimant, listing) = Claimant::enter(&self.job).inspect_err(|error| {
+        let (claimant, mut listing) = Claimant::enter(&self.job).inspect_err(|error| {
             if matches!(error.code(), codes::BACKUP_FOREIGN | codes::BACKUP_SUPERSEDED) {
                 self.tip = None;
             }
         })?;
+        self.job.archive.remove_empty_snapshots(&mut listing);
         let lineage = claimant.own.lineage();
         let is_epoch_stored = listing.segments.iter().any(|it| it.name.branch() == claimant.own.id);
         let catalog = Catalog::under(self.job.archive.clone(), listing, lineage.clone());

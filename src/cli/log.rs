@@ -37,8 +37,12 @@ const PAYLOAD_LOGGERS: [&str; 6] =
 /// Logs to standard error for as long as the process lives.
 pub(super) fn begin(format: LogFormat) {
     // openraft logs several errors for each heartbeat to a node that is down, so it must be asked for by name.
+    // object_store logs every retry, and the backup reports the failure itself.
     let filter_for = |asked: &str| {
-        EnvFilter::try_new(format!("openraft=off,async_nats=off,rskafka=off,{asked}")).ok()
+        EnvFilter::try_new(format!(
+            "openraft=off,async_nats=off,rskafka=off,object_store::client::retry=off,{asked}"
+        ))
+        .ok()
     };
     let asked = std::env::var("SYNCLINE_LOG").ok().and_then(|asked| filter_for(&asked));
     let filter = asked.or_else(|| filter_for("info")).unwrap_or_default();

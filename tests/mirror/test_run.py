@@ -2,8 +2,10 @@
 
 import json
 import os
+import shlex
 import shutil
 import signal
+import socket
 import sqlite3
 import subprocess
 import sys
@@ -33,6 +35,7 @@ signal.alarm(0)
 PYTHON = [sys.executable, "-S", "-c"]
 INSERT = "INSERT INTO t SELECT count(*) FROM t"
 COUNT = "SELECT count(*) FROM t"
+SLOW_UPLOAD = "WARN still waiting for the backup"
 
 
 class Machine:
@@ -71,6 +74,10 @@ class Machine:
     def assert_refused(self, code, *flags, exits=4):
         assert self.run(COUNT, flags=flags, exits=exits) == "", "the command has started"
         assert self.log.count(f"({code})") == 1, self.log
+
+    def assert_no_warning(self):
+        """On a busy machine, any upload may be slow."""
+        assert "WARN" not in self.log.replace(SLOW_UPLOAD, ""), self.log
 
     def wipe(self):
         shutil.rmtree(self.folder)
@@ -113,7 +120,7 @@ def test_short_runs_without_a_volume_lose_no_row(scene):
             process.terminate()
             process.wait(PATIENCE)
         machine.end(process, "" if number % 2 else INSERT)
-        assert "WARN" not in machine.log, machine.log
+        machine.assert_no_warning()
         assert machine.file.stat().st_mode & 0o777 == 0o644
         machine.wipe()
     assert stored_rows(scene) == list(range(runs))
@@ -135,7 +142,7 @@ def test_a_killed_run_is_continued_with_or_without_its_volume(scene):
     kill_after_storing(1)
     machine.wipe()
     machine.assert_rows(1)
-    assert "WARN" not in machine.log, machine.log
+    machine.assert_no_warning()
     kill_after_storing(2)
     machine.run()
     assert len(stored_rows(scene)) >= 3
@@ -330,3 +337,51 @@ def test_a_file_does_not_bury_the_backup_of_another(scene):
     machine.run(INSERT)
     assert stored_rows(scene) == [0, 1]
     assert stored_rows(scene, "right") == [8, 9]
+
+
+def test_an_empty_snapshot_is_stored_again(scene):
+    backup = scene.folder / "backup"
+    execute(scene.source, f"CREATE TABLE t (n); {INSERT}")
+    scene.command("backup", scene.source, "--to", backup)
+    (snapshot,) = backup.glob("*/snapshots/*")
+    snapshot.write_bytes(b"")
+    scene.command("backup", scene.source, "--to", backup)
+    scene.command("backup", "verify", backup)
+    assert stored_rows(scene) == [0]
+
+
+def test_a_silent_store_is_warned_of(scene):
+    machine = Machine(scene)
+    machine.run()
+    port = scene.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1]
+    machine.settings[-1] = f"s3://bucket/app?endpoint=http://127.0.0.1:{port}&region=us-east-1"
+    process = machine.start(command=["true"], launcher=["env", "AWS_ACCESS_KEY_ID=x", "AWS_SECRET_ACCESS_KEY=x"])
+    assert any(SLOW_UPLOAD in line for line in process.stderr)
+
+
+def test_the_hints_for_an_unusable_location_suit_a_mirror(scene):
+    machine = Machine(scene)
+    machine.run(INSERT)
+    machine.run(INSERT)
+    machine.wipe()
+    machine.settings[-1] = scene.folder
+    machine.assert_refused("BACKUP_EMPTY", exits=2)
+    assert "append /backup" in machine.log, machine.log
+
+    max(machine.backup.glob("*/commits/*")).write_bytes(bytes(20))
+    machine.settings[-1] = machine.backup
+    machine.assert_refused("BACKUP_DAMAGED")
+    _, *restore, target = shlex.split(machine.log.split("`")[-2])
+    assert target == "FILE", machine.log
+    scene.command(*restore, machine.file)
+    machine.settings[-1] = scene.folder / "new"
+    machine.assert_rows(1)
+
+
+def test_an_unknown_exclude_is_warned_of_once(scene):
+    machine = Machine(scene)
+    config = scene.folder / "exclude.toml"
+    config.write_text(f'backup.to = "{machine.backup}"\n[databases.app.mirror]\nsource = "app.db"\nexclude = ["cash"]\n')
+    machine.settings = ["-c", config]
+    machine.run(INSERT)
+    assert machine.log.count("mirror.exclude") == 1, machine.log

@@ -4,8 +4,9 @@
 //! would then be corrupt. TEMP triggers still fire. So for the time of a batch, each trigger gets a TEMP copy that has
 //! only the statements which write an index. Rows and index commit together.
 //!
-//! Left out, with a warning: indexes without triggers, those that need the application's functions or tokenizer, and
-//! those with several triggers for one event, since TEMP triggers fire in no fixed order.
+//! Left out, with a warning: indexes without triggers, and those that need the application's functions or tokenizer.
+//! Also those with several triggers for one event, since TEMP triggers fire in no fixed order; and those whose triggers
+//! read a table or are fired by another trigger, since `sync` writes rows in another order than the application did.
 
 use std::collections::HashSet;
 
@@ -31,15 +32,18 @@ impl IndexTriggers {
     pub fn install(connection: &Connection, table: &str) -> Result<IndexTriggers> {
         assert!(!connection.is_autocommit(), "the triggers must not outlive a failure");
         let mut installed = IndexTriggers::default();
-        for (index, statement) in virtual_statements(connection)? {
+        let indexes = virtual_statements(connection)?;
+        let triggers = if indexes.is_empty() { Vec::new() } else { Trigger::all(connection)? };
+        for (index, statement) in indexes {
             // The shadow tables of an unknown module are synced as ordinary tables.
             let call = ModuleCall::of(&statement.sql).filter(|it| it.kind() != ModuleKind::Unknown);
             let Some(call) = call else { continue };
-            let definitions = definitions(connection, table, &index)?;
-            let is_unmaintained = if definitions.is_empty() {
+            let definitions = definitions(&triggers, table, &index);
+            let is_unmaintained = if !reaches(&triggers, table, &index) {
                 call.option("content").is_some_and(|content| content.eq_ignore_ascii_case(table))
             } else {
-                share_an_event(&definitions)
+                !are_self_contained(&triggers, &index)
+                    || share_an_event(&definitions)
                     || !installed.try_add(connection, table, &definitions)?
             };
             if is_unmaintained {
@@ -129,30 +133,93 @@ fn accepts_writes(connection: &Connection, table: &str) -> Result<bool> {
     Ok(writes.iter().all(|sql| connection.prepare(sql).is_ok()))
 }
 
-/// The table's triggers that write `index`, each from after its name.
-fn definitions(connection: &Connection, table: &str, index: &str) -> Result<Vec<String>> {
-    let sql =
-        "SELECT sql FROM sqlite_schema WHERE type = 'trigger' AND tbl_name = ? COLLATE NOCASE";
-    let triggers: Vec<(LossySql,)> = rows(connection, sql, &[table])?;
-    Ok(triggers.iter().filter_map(|(trigger,)| only_writes_to(index, &trigger.sql)).collect())
+/// The table's triggers that write `index`, each from after its name, and without their other statements.
+fn definitions(triggers: &[Trigger], table: &str, index: &str) -> Vec<String> {
+    let own = triggers.iter().filter(|it| it.table.eq_ignore_ascii_case(table) && it.writes(index));
+    own.map(|it| it.only_writes_to(index)).collect()
 }
 
-fn only_writes_to(index: &str, trigger: &str) -> Option<String> {
-    const VERBS: [&str; 7] = ["INSERT", "REPLACE", "UPDATE", "DELETE", "SELECT", "VALUES", "WITH"];
-    let words: Vec<SqlToken<'_>> = tokens(trigger).collect();
-    // BEGIN can also be a name.
-    let begin = words
-        .windows(2)
-        .rposition(|it| it[0].is("BEGIN") && VERBS.iter().any(|verb| it[1].is(verb)))?;
-    let mut body = String::new();
-    for statement in words[begin + 1..].split_inclusive(|word| word.text == ";") {
-        if written_table(statement).is_some_and(|table| table.eq_ignore_ascii_case(index)) {
-            body += &trigger[statement.first()?.start..statement.last()?.end()];
+/// Whether a write to `table` can change `index`, through any number of triggers.
+fn reaches(triggers: &[Trigger], table: &str, index: &str) -> bool {
+    let mut sources = HashSet::new();
+    let mut pending = vec![index];
+    while let Some(target) = pending.pop() {
+        for trigger in triggers.iter().filter(|it| it.writes(target)) {
+            if sources.insert(trigger.table.to_ascii_lowercase()) {
+                pending.push(&trigger.table);
+            }
         }
     }
-    // SQLite stores `CREATE TRIGGER name`, without IF NOT EXISTS or a schema.
-    let event = trigger.get(words.get(3)?.start..words[begin].start)?;
-    (!body.is_empty()).then(|| format!("{event} BEGIN {body} END"))
+    sources.contains(&table.to_ascii_lowercase())
+}
+
+/// Whether every write to `index` follows from one changed row alone.
+fn are_self_contained(triggers: &[Trigger], index: &str) -> bool {
+    triggers.iter().filter(|it| it.writes(index)).all(|trigger| {
+        let is_nested = triggers.iter().any(|other| other.writes(&trigger.table));
+        !is_nested && !trigger.may_end_early && !reads_beyond_row(&trigger.only_writes_to(index))
+    })
+}
+
+fn reads_beyond_row(sql: &str) -> bool {
+    const STATE_FUNCTIONS: [&str; 3] = ["LAST_INSERT_ROWID", "CHANGES", "TOTAL_CHANGES"];
+    tokens(sql).zip(tokens(sql).skip(1)).any(|(word, next)| {
+        if next.text == "(" {
+            return STATE_FUNCTIONS.iter().any(|name| word.is(name));
+        }
+        // Without a parenthesis, IN is followed by a table.
+        word.is("IN") || (next.is("FROM") && !word.is("DELETE") && !word.is("DISTINCT"))
+    })
+}
+
+struct Trigger {
+    /// The table or view whose changes fire the trigger.
+    table: String,
+    /// The text between the name and BEGIN.
+    event: String,
+    /// Each statement that writes: its target, and its text.
+    statements: Vec<(String, String)>,
+    /// Whether it has `RAISE(IGNORE)`.
+    may_end_early: bool,
+}
+
+impl Trigger {
+    fn all(connection: &Connection) -> Result<Vec<Trigger>> {
+        let sql = "SELECT tbl_name, sql FROM sqlite_schema WHERE type = 'trigger'";
+        let found: Vec<(LossySql, LossySql)> = rows(connection, sql, &[])?;
+        Ok(found.iter().filter_map(|(table, text)| Trigger::parse(&table.sql, &text.sql)).collect())
+    }
+
+    fn parse(table: &str, sql: &str) -> Option<Trigger> {
+        const VERBS: [&str; 7] =
+            ["INSERT", "REPLACE", "UPDATE", "DELETE", "SELECT", "VALUES", "WITH"];
+        let words: Vec<SqlToken<'_>> = tokens(sql).collect();
+        // BEGIN can also be a name.
+        let begin = words
+            .windows(2)
+            .rposition(|it| it[0].is("BEGIN") && VERBS.iter().any(|verb| it[1].is(verb)))?;
+        let mut statements = Vec::new();
+        for statement in words[begin + 1..].split_inclusive(|word| word.text == ";") {
+            if let Some(target) = written_table(statement) {
+                let text = &sql[statement.first()?.start..statement.last()?.end()];
+                statements.push((target, text.to_owned()));
+            }
+        }
+        // SQLite stores `CREATE TRIGGER name`, without IF NOT EXISTS or a schema.
+        let event = sql.get(words.get(3)?.start..words[begin].start)?.to_owned();
+        let may_end_early = words.windows(3).any(|it| it[0].is("RAISE") && it[2].is("IGNORE"));
+        Some(Trigger { table: table.to_owned(), event, statements, may_end_early })
+    }
+
+    fn writes(&self, table: &str) -> bool {
+        self.statements.iter().any(|(target, _)| target.eq_ignore_ascii_case(table))
+    }
+
+    fn only_writes_to(&self, index: &str) -> String {
+        let kept = self.statements.iter().filter(|(target, _)| target.eq_ignore_ascii_case(index));
+        let body: String = kept.map(|(_, text)| text.as_str()).collect();
+        format!("{} BEGIN {body} END", self.event)
+    }
 }
 
 fn written_table(statement: &[SqlToken<'_>]) -> Option<String> {

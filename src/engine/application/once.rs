@@ -117,7 +117,7 @@ fn explain(error: Error, source: &Path, file: &Path) -> Error {
             .hint(rename(error.hint_text()));
     }
     let message = format!(
-        "{} differs from its last backup, and may be older, emptied or unrelated",
+        "{} differs from the backup in this location, and may be older, emptied or unrelated",
         file.display()
     );
     Error::diverged(codes::RESTORED, message)

@@ -18,6 +18,7 @@ use crate::store::Source;
 use crate::store::sqlite::watch::is_open_elsewhere;
 
 const POLL: Duration = Duration::from_millis(2);
+/// Well below the 10 seconds after which `docker stop` kills the process.
 const LOG_EVERY: Duration = Duration::from_secs(5);
 const FIRST_SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(10);
 /// For an upload that has not failed. Each of its requests has a much shorter limit.
@@ -33,15 +34,15 @@ pub(super) fn prepare(
     if let Some(backup) = &mut options.backup {
         backup.restore_if_empty = true;
     }
-    let explain = |error| with_command_hint(error, &options);
-    let database = Database::open_directory(&options, None, &leader::ByHand).map_err(explain)?;
+    let database =
+        Database::open_directory(&options, None, &leader::ByHand).map_err(with_command_hint)?;
     lock(&database.shared().backup).host = host;
     let member = database.shared().membership.state().file.clone();
     let leads = if member.own_disk { member.record.leads } else { options.role == Role::Writer };
     if !leads {
         return Err(not_the_mirror(&options));
     }
-    let copy = own_copy::choose(&database, has_file).map_err(explain)?;
+    let copy = own_copy::choose(&database, has_file).map_err(with_command_hint)?;
     // The node that was found running has the rows, so an empty file would be wrong.
     let has_found_node = database.shared().membership.state().file.other_urls != member.other_urls;
     if has_found_node {
@@ -50,16 +51,12 @@ pub(super) fn prepare(
     Ok((database, copy))
 }
 
-/// The usual hints assume `syncline serve`.
-fn with_command_hint(error: Error, options: &DatabaseOptions) -> Error {
-    match error.code() {
-        codes::HOLDER_ALIVE => error.hint("stop that process, or give this command another --data-dir"),
-        codes::BACKUP_EMPTY if options.restore_from.is_none() => error.hint(
-            "if objects were removed, put them back. If the first snapshot was interrupted, nothing can be \
-             restored: name an empty location, or move this one's contents away, and run again",
-        ),
-        _ => error,
+/// The usual hint assumes `syncline serve`.
+fn with_command_hint(error: Error) -> Error {
+    if error.code() != codes::HOLDER_ALIVE {
+        return error;
     }
+    error.hint("stop that process, or give this command another --data-dir")
 }
 
 /// Starts the mirror's thread.
@@ -192,7 +189,7 @@ impl Database {
             drop(view);
             if logged.elapsed() >= LOG_EVERY {
                 logged = Instant::now();
-                tracing::info!(database = %self.options().name, "waiting for the backup to store version {version}");
+                tracing::warn!(database = %self.options().name, "still waiting for the backup: version {version} is not stored yet, so keep the application's file");
             }
             std::thread::sleep(POLL);
         }

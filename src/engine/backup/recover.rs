@@ -169,8 +169,9 @@ fn build(database: &Database, file: &Path, point: Option<RestorePoint>) -> Resul
         Ok(())
     };
     let store = if let (Some(survey), Some(backup)) = (own_backup, &options.backup) {
-        take_over(database, &survey, point, file, progress)
-            .map_err(|it| with_next_step(it, &survey, &backup.to, backup.key_file.as_deref()))?
+        take_over(database, &survey, point, file, progress).map_err(|it| {
+            with_next_step(it, options, &survey, &backup.to, backup.key_file.as_deref())
+        })?
     } else if let Some(source) = &options.restore_from {
         let archive = Archive::open(&Place::parse(&source.location)?, source.key_file.as_deref())?;
         let survey = Survey::load(archive).map_err(with_source_key_hint)?;
@@ -182,7 +183,7 @@ fn build(database: &Database, file: &Path, point: Option<RestorePoint>) -> Resul
         };
         let mut store =
             restore_up_to(database, &survey, epoch, limit, file, progress).map_err(|it| {
-                with_next_step(it, &survey, &source.location, source.key_file.as_deref())
+                with_next_step(it, options, &survey, &source.location, source.key_file.as_deref())
             })?;
         let tag = tag_for(database, &store, Tag(random()?));
         begin_epoch(&mut store, BranchId { epoch, tag })?;
@@ -233,13 +234,23 @@ fn with_source_key_hint(error: Error) -> Error {
 }
 
 /// The usual hints for a damaged backup assume a running leader, or the options of `syncline restore`.
-fn with_next_step(error: Error, survey: &Survey, location: &str, key_file: Option<&Path>) -> Error {
-    const START_EMPTY: &str =
-        "start all nodes with an empty location as backup.to and without restore_from";
+fn with_next_step(
+    error: Error,
+    options: &DatabaseOptions,
+    survey: &Survey,
+    location: &str,
+    key_file: Option<&Path>,
+) -> Error {
+    // A mirror refuses `restore --into`: its rows come from the application's file.
+    let is_mirror = options.replication.mirror.is_some();
+    let start_empty = match (is_mirror, &options.restore_from) {
+        (true, None) => "start again with an empty backup location",
+        _ => "start all nodes with an empty location as backup.to and without restore_from",
+    };
     if error.code() == codes::BACKUP_EMPTY {
         return error.hint(format!(
             "objects were lost, or the first snapshot was never completed; put them back if you can; to \
-             begin with an empty database, {START_EMPTY}"
+             begin with an empty database, {start_empty}"
         ));
     }
     if error.kind() != Kind::Corrupt {
@@ -247,12 +258,21 @@ fn with_next_step(error: Error, survey: &Survey, location: &str, key_file: Optio
     }
     let key = key_file.map(|it| format!(" --key-file '{}'", it.display())).unwrap_or_default();
     let hint = match survey.catalog(None).ok().and_then(|it| it.version_before(&error)) {
+        Some(version) if is_mirror => format!(
+            "if the application's file is lost, `syncline restore '{location}'{key} --position {version} \
+             --to FILE` writes it without any later commits; with the file in place, {start_empty}"
+        ),
+        None if is_mirror => format!(
+            "put an intact copy of that object back, or {start_empty}; if the application's file is lost, \
+             first use `syncline restore --to FILE` with an earlier range or branch that `syncline backup \
+             list '{location}'{key}` shows"
+        ),
         Some(version) => format!(
-            "to continue without any commits after version {version}, {START_EMPTY}, and run \
+            "to continue without any commits after version {version}, {start_empty}, and run \
              `syncline restore '{location}'{key} --position {version} --into URL`"
         ),
         None => format!(
-            "put an intact copy of that object back; otherwise {START_EMPTY}, and use `syncline restore \
+            "put an intact copy of that object back; otherwise {start_empty}, and use `syncline restore \
              --into` if `syncline backup list '{location}'{key}` shows an earlier range or branch"
         ),
     };

@@ -277,13 +277,6 @@ impl<'a> Mirror<'a> {
         view.inexact = inexact;
         view.excluded = watch.excluded_tables();
         view.large_values = watch.large_updates();
-        if view.rounds == 1 {
-            for table in &self.options.exclude {
-                if !view.excluded.iter().any(|found| found.eq_ignore_ascii_case(table)) {
-                    tracing::warn!(%database, table, "mirror.exclude names a table that the source does not have");
-                }
-            }
-        }
     }
 
     fn conclude_recount(&mut self) -> Result<()> {

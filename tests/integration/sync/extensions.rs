@@ -82,6 +82,28 @@ fn sync_names_the_indexes_that_it_cannot_update() {
 }
 
 #[test]
+fn sync_runs_no_trigger_for_an_index_that_depends_on_more_than_the_row() {
+    for body in [
+        "INSERT INTO entry VALUES (new.v)",
+        "INSERT INTO map VALUES (new.id); INSERT INTO search SELECT new.v FROM map WHERE id = new.id",
+        "INSERT INTO map VALUES (new.id); INSERT INTO search (rowid, v) VALUES (last_insert_rowid(), new.v)",
+        "INSERT INTO search SELECT new.v WHERE new.id NOT IN map",
+        "SELECT RAISE(IGNORE) WHERE new.id = 1; INSERT INTO search VALUES (new.v)",
+    ] {
+        let place = Place::with(&format!(
+            "CREATE TABLE t (id INTEGER PRIMARY KEY, v); CREATE TABLE map (id);
+             CREATE VIRTUAL TABLE search USING fts5(v); CREATE VIEW entry AS SELECT v FROM t;
+             CREATE TRIGGER entered INSTEAD OF INSERT ON entry BEGIN INSERT INTO search VALUES (new.v); END;
+             CREATE TRIGGER added AFTER INSERT ON t BEGIN {body}; END"
+        ));
+        place.sql("a.db", "INSERT INTO t VALUES (1, 'new')");
+        let said = place.sync(&["--tables", "t"]).exits(0).err();
+        assert!(said.contains("index search"), "{body}: {said}");
+        assert!(place.rows("b.db", "SELECT * FROM search").is_empty(), "{body}");
+    }
+}
+
+#[test]
 fn unknown_collations_and_functions_and_latin_1_do_not_hide_a_difference() {
     let columns: Vec<String> = (2..2000).map(|n| format!("c{n}")).collect();
     let tables = [

@@ -89,6 +89,8 @@ impl RoundReport {
 pub(crate) struct SourceWatch {
     path: PathBuf,
     exclude: Vec<String>,
+    /// The names in `exclude` that the last schema lacked.
+    unknown_excludes: Vec<String>,
     progress: Arc<Progress>,
     file: Option<SourceFile>,
     /// The source before the last attempt to open it.
@@ -120,6 +122,7 @@ impl SourceWatch {
         SourceWatch {
             path: path.to_owned(),
             exclude: exclude.to_vec(),
+            unknown_excludes: Vec::new(),
             progress,
             file: None,
             opened_as: SourceStamp::at(path),
@@ -330,9 +333,14 @@ impl SourceWatch {
     }
 
     /// An unknown name is not an error, because the application may create the table later.
-    fn warn_of_unknown_excludes(&self, plan: &Plan) {
+    fn warn_of_unknown_excludes(&mut self, plan: &Plan) {
+        let reported = std::mem::take(&mut self.unknown_excludes);
         for name in &self.exclude {
-            if !plan.source.iter().any(|entry| entry.object.table.eq_ignore_ascii_case(name)) {
+            if plan.source.iter().any(|entry| entry.object.table.eq_ignore_ascii_case(name)) {
+                continue;
+            }
+            self.unknown_excludes.push(name.clone());
+            if !reported.contains(name) {
                 let path = self.path.display();
                 tracing::warn!("mirror.exclude names the table {name}, which {path} does not have");
             }
