@@ -49,6 +49,7 @@ pub(crate) struct Layout {
     pub key: Vec<usize>,
     /// The first column is [`ROWID`].
     pub has_rowid: bool,
+    pub not_null: Vec<usize>,
     pub unique: Vec<Vec<usize>>,
     /// A unique index is partial, or on an expression.
     pub has_computed_unique: bool,

@@ -13,6 +13,10 @@ pub struct Acknowledged {
     /// A write to a note also writes the name.
     pub is_grouped: bool,
     pub edits: Vec<Edit>,
+    /// What its client saw at its end.
+    pub rows: Rows,
+    /// The held transactions that it decides.
+    pub closes: Vec<i64>,
 }
 
 /// A write to a customer's row, in a transaction that the stream has.

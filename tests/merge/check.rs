@@ -1,5 +1,6 @@
 //! Checks `src/protocol/merge` against a dumb twin: `merge-check orders RULES`, `merge-check random RULES FIRST_SEED COUNT`,
-//! `merge-check stamps`, or `merge-check stories`. RULES is `legacy` (those of 0.2.0) or `current`; random histories can also be `mixed`.
+//! `merge-check stamps`, or `merge-check stories`. RULES is `legacy` (those of 0.2.0) or `current`; random histories can also be `mixed`,
+//! or have `decisions`.
 
 #[allow(dead_code, unused_imports, reason = "the engine uses the rest")]
 #[path = "../../src"]
@@ -20,7 +21,9 @@ mod support {
 }
 mod account;
 mod current;
+mod decisions;
 mod memory;
+mod replay_stories;
 mod stamps;
 mod stories;
 mod twin;
@@ -61,6 +64,8 @@ enum Era {
     Current,
     /// Writers are upgraded one by one, and some go back.
     Mixed,
+    /// The current rules, and operators decide what is held.
+    Decisions,
 }
 
 /// Any three transactions, by three writers or by two, arrive in any order; the first arrives twice.
@@ -120,10 +125,14 @@ fn random_write(world: &mut World, w: usize, era: Era, random: &mut Random) {
 fn random_history(era: Era, seed: usize) -> World {
     let (mut random, mut delayed) = (Random::new(seed as u64), Vec::new());
     let together = [None, None, None, Some("customer.name,note"), Some("visit.*")][seed % 5];
-    let mut world = World::new(era != Era::Current, together);
+    let mut world = World::new(matches!(era, Era::Legacy | Era::Mixed), together);
+    if era == Era::Decisions && seed.is_multiple_of(7) {
+        world.older = Some(2);
+        world.exchange();
+    }
     let loses = seed.is_multiple_of(8);
     world.skew = [0, 7, 500][random.below(3)];
-    let steps: usize = 10 + random.below(40);
+    let steps: usize = 10 + random.below(40) + if era == Era::Decisions { 40 } else { 0 };
     for step in 0..steps {
         let w = random.below(3);
         if era == Era::Mixed {
@@ -138,6 +147,14 @@ fn random_history(era: Era, seed: usize) -> World {
         }
         if era == Era::Current && seed.is_multiple_of(3) && random.below(8) == 0 {
             world.ahead = world.ahead.is_none().then_some(w);
+        }
+        if era == Era::Decisions {
+            match random.below(12) {
+                0 => world.exchange(),
+                1 | 2 => decisions::lose_for_a_while(&mut world, w, random_statement(&mut random)),
+                3 | 4 => decisions::random_decision(&mut world, w, &mut random),
+                _ => {}
+            }
         }
         match random.below(32) {
             0..=12 => random_write(&mut world, w, era, &mut random),
@@ -172,16 +189,18 @@ fn main() {
         return println!("{STAMP_CASES} cases");
     }
     if std::env::args().nth(1).is_some_and(|what| what == "stories") {
-        for case in (0..stories::ALL.len()).map(Case) {
-            stories::ALL[case.0]().finish();
+        let all = [&stories::ALL[..], &replay_stories::ALL].concat();
+        for case in (0..all.len()).map(Case) {
+            all[case.0]().finish();
         }
-        return println!("{} cases", stories::ALL.len());
+        return println!("{} cases", all.len());
     }
     let era = match std::env::args().nth(2).as_deref() {
         Some("legacy") => Era::Legacy,
         Some("current") => Era::Current,
         Some("mixed") => Era::Mixed,
-        _ => panic!("name the rules: legacy, current or mixed"),
+        Some("decisions") => Era::Decisions,
+        _ => panic!("name the rules: legacy, current, mixed or decisions"),
     };
     let numbers: Vec<usize> = std::env::args().skip(3).map(|text| text.parse().unwrap()).collect();
     let (cases, make): (_, fn(Era, usize) -> World) = match numbers[..] {
@@ -189,13 +208,15 @@ fn main() {
         _ => (0..12 * TRANSACTIONS.len().pow(3), in_order),
     };
     let (mut held, mut undoing, mut reloads) = (0, 0, 0);
+    let mut replays = 0;
     for case in cases.clone().map(Case) {
         let mut world = make(era, case.0);
         held += world.finish();
+        replays += world.replays;
         (undoing, reloads) = (undoing + world.undoing_rounds, reloads + world.reloads);
     }
     println!(
-        "{} cases: {undoing} rounds undid, {held} transactions held, {reloads} reloads",
+        "{} cases: {undoing} rounds undid, {held} transactions held, {replays} replayed, {reloads} reloads",
         cases.len()
     );
 }

@@ -164,6 +164,7 @@ impl<'a> Trial<'a> {
         require(!evidence.fired.contains(&index))?;
         if key.0 == COUNTER && !self.is_late {
             row[1] += new[1];
+            twin.changes += 1;
             let stamps = twin.stamps.entry(key).or_default();
             stamps[0] = stamps[0].min(self.stamp);
         } else {

@@ -16,6 +16,7 @@ use crate::change::identity::{Collation, Identity, IdentityColumn};
 use crate::change::layout::{Layout, SYSTEM_TABLES};
 use crate::change::{Object, ObjectKind, SchemaStep, Value};
 use crate::error::Result;
+use crate::merge::state::WRITERS;
 use crate::merge::tables::{Tables, Values, refusal};
 
 pub const NAMES: [&str; 3] = ["customer", "visit", "counter"];
@@ -107,6 +108,11 @@ impl Memory {
 
     pub fn table(&self, name: &str) -> &Table {
         &self.0[self.place(name)].1
+    }
+
+    pub fn note(&self, key: i64) -> Option<Vec<u8>> {
+        let Value::Blob(bytes) = &self.table(WRITERS).get(&(key, None))?[1] else { unreachable!() };
+        Some(bytes.clone())
     }
 
     pub fn rows(&self) -> Rows {

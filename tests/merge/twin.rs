@@ -42,12 +42,13 @@ pub fn has_orphan(rows: &Rows) -> bool {
 
 pub fn edits(batch: &WriterBatch, transaction: &WriterTransaction) -> Vec<Edit> {
     let plain = |operation: &Operation| {
-        let Operation::Row { table, before, after } = operation else { unreachable!() };
+        let Operation::Row { table, before, after } = operation else { return None };
         let [before, after] =
             [before, after].map(|row| Some(row.as_ref()?.iter().map(number).collect()));
-        (NAMES.iter().position(|name| *name == batch.tables[*table].name).unwrap(), before, after)
+        let table = NAMES.iter().position(|name| *name == batch.tables[*table].name).unwrap();
+        Some((table, before, after))
     };
-    transaction.operations.iter().map(plain).collect()
+    transaction.operations.iter().filter_map(plain).collect()
 }
 
 #[derive(Default, Clone, Copy)]
@@ -74,6 +75,8 @@ pub struct Twin {
     /// One for each column that clients update; that of the id is the INSERT's.
     pub stamps: BTreeMap<Key, [Stamp; 6]>,
     pub events: Vec<Event>,
+    /// How often a row has changed.
+    pub changes: usize,
     /// For each note in conflict, the stamp of the value that shows, and the other values.
     pub conflicts: BTreeMap<Key, (Stamp, Vec<Version>)>,
     /// By the hash of the writer's name.
@@ -149,11 +152,19 @@ impl Twin {
                     && !has_orphan(&self.rows)
             }
         };
-        if applies {
+        let mut is_first_decision = true;
+        for closed in transaction.operations.iter().filter_map(Operation::closed_entry) {
+            is_first_decision &= self.held.remove(&closed);
+        }
+        // Version 0.3.0 lets a second decision pass if that changes no row.
+        let is_harmless = !batch.is_exclusive && self.changes == before.changes;
+        if applies && (is_first_decision || is_harmless) {
             return;
         }
         *self = before;
-        self.held.insert(id);
+        if !batch.is_exclusive {
+            self.held.insert(id);
+        }
         for (table, old, new) in edits(batch, transaction) {
             if let Some(new) = &new
                 && old.as_ref().is_none_or(|old| old[0] != new[0])
@@ -175,6 +186,7 @@ impl Twin {
     /// Like [`edit`], and records what that does to keys.
     pub fn put(&mut self, change: &Edit) -> bool {
         let (table, old, new) = change;
+        self.changes += usize::from(old != new);
         let [old, new] = [old, new].map(|row| row.as_ref().map(|row| (*table, row[0])));
         if let Some(key) = old.filter(|_| old != new) {
             self.conflicts.remove(&key);

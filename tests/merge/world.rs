@@ -1,6 +1,6 @@
 //! Three writers and a stream, moved one event at a time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::account::{Account, Acknowledged};
 use crate::change::Value;
@@ -15,8 +15,8 @@ use crate::merge::progress::{PROGRESS_KEY, Progress};
 use crate::merge::reload::{confirmed_state, obstacle};
 use crate::merge::stamps::RowStamps;
 use crate::merge::state::{
-    self, CONFLICTS, CellConflict, ORIGINS, OUTBOX, RECENT, REJECTED, Rejected, STAMPS, UNDO,
-    WRITERS, rejected_id,
+    self, CONFLICTS, CellConflict, DISCARDED, ORIGINS, OUTBOX, RECENT, REJECTED, Rejected, STAMPS,
+    UNDO, WRITERS, rejected_id,
 };
 use crate::merge::tables::Tables;
 use crate::merge::{Rule, Rules};
@@ -115,6 +115,7 @@ fn remove_annexes(tables: &mut Memory) {
             let plain = match (table, number(&row[0]) as u64) {
                 (WRITERS, PROGRESS_KEY) => encode_again::<Progress>(bytes),
                 (WRITERS, CURSOR_KEY) => encode_again::<OwnCursor>(bytes),
+                (WRITERS, _) => continue,
                 (RECENT, _) => encode_again::<Vec<(Vec<u8>, RowStamps)>>(bytes),
                 _ => encode_again::<RowStamps>(bytes),
             };
@@ -161,10 +162,10 @@ pub struct World {
     stream: Vec<(u64, StreamMessage)>,
     /// The twin before each message, and after the last. Empty once the stream has lost what a writer had read.
     twins: Vec<Twin>,
-    acknowledged: Vec<Acknowledged>,
+    pub acknowledged: Vec<Acknowledged>,
     /// Those that a restore may have taken.
     excused: Vec<TransactionId>,
-    rules: Rules,
+    pub rules: Rules,
     /// Whether a writer has been legacy, and whether one has used the current rules.
     had_legacy: bool,
     had_current: bool,
@@ -175,6 +176,11 @@ pub struct World {
     pub ahead: Option<usize>,
     pub undoing_rounds: usize,
     pub reloads: usize,
+    pub replays: usize,
+    /// A revived row has values that the account cannot trace.
+    pub has_revived: bool,
+    /// The writer whose beats announce only what 0.3.0 supports.
+    pub older: Option<usize>,
 }
 
 impl World {
@@ -223,6 +229,9 @@ impl World {
             skew: 0,
             undoing_rounds: 0,
             reloads: 0,
+            replays: 0,
+            has_revived: false,
+            older: None,
         };
         (0..3).for_each(|w| world.restart(w));
         (0..3).for_each(|w| world.beat(w, None));
@@ -275,18 +284,55 @@ impl World {
         disk.version += 1;
         let id = TransactionId { tag: *tag, version: disk.version };
         evidence.ignoring.retain(|index| edits.get(*index).is_some_and(|edit| edit.1.is_none()));
-        disk.log.transactions.push(WriterTransaction { id, at, operations, evidence });
+        let transaction = WriterTransaction { id, at, operations, evidence };
+        disk.log.transactions.push(transaction.clone());
+        self.acknowledge(w, &transaction, edits);
+    }
 
+    /// Commits an operator's decision. Returns false if the writer's database refuses it.
+    pub fn submit(
+        &mut self,
+        w: usize,
+        mut batch: WriterBatch,
+        operations: Vec<Operation>,
+        evidence: Evidence,
+    ) -> bool {
+        self.commit(w, |_, _| Ok(()));
+        let at = self.stamp(w);
+        let Writer { disk, merger, tag, .. } = &mut self.writers[w];
+        let id = TransactionId { tag: *tag, version: disk.version + 1 };
+        let transaction = WriterTransaction { id, at, operations, evidence };
+        let edits = edits(&batch, &transaction);
+        batch.transactions.push(transaction.clone());
+        let mut tables = disk.tables.clone();
+        if merger.cursor.clone().submit(&mut tables, batch, &merger.progress).is_err() {
+            return false;
+        }
+        disk.tables = tables;
+        disk.version += 1;
+        merger.refresh(&mut disk.tables).unwrap();
+        self.acknowledge(w, &transaction, edits);
+        true
+    }
+
+    pub fn tables(&mut self, w: usize) -> &mut Memory {
+        &mut self.writers[w].disk.tables
+    }
+
+    fn acknowledge(&mut self, w: usize, transaction: &WriterTransaction, edits: Vec<Edit>) {
+        let WriterTransaction { id, at, .. } = *transaction;
+        let closes = transaction.operations.iter().filter_map(Operation::closed_entry).collect();
+        let rows = self.tables(w).rows();
         let is_current = self.writers[w].merger.progress.has_current_rules();
         self.had_current |= is_current;
         let is_grouped =
             is_current && self.rules.together.iter().any(|it| it.starts_with("customer"));
         let is_ahead = at > MOST_AHEAD;
-        self.acknowledged.push(Acknowledged { id, at, is_ahead, is_grouped, edits });
+        self.acknowledged.push(Acknowledged { id, at, is_ahead, is_grouped, edits, rows, closes });
     }
 
     /// One commit of the writer's thread.
-    fn commit<T>(
+    pub fn commit<T>(
         &mut self,
         w: usize,
         work: impl FnOnce(&mut Merger, &mut Memory) -> crate::error::Result<T>,
@@ -329,6 +375,9 @@ impl World {
         let mut beat = self.writers[w].merger.beat(id, at);
         if self.writers[w].is_legacy {
             beat.support = RuleSupport::Legacy;
+        }
+        if self.older == Some(w) {
+            beat.capabilities = None;
         }
         beat.removes.extend(removes.map(|other| other.to_string()));
         self.append(StreamMessage::Beat(beat));
@@ -419,6 +468,18 @@ impl World {
         self.restart(w);
     }
 
+    /// Restarts a writer with the cursor that 0.3.0 stores, so that it cannot trust its notes.
+    pub fn upgrade_from_0_3(&mut self, w: usize) {
+        let tables = self.tables(w);
+        let cursor = OwnCursor::load(tables).unwrap().unwrap();
+        let row = [
+            Value::Integer(CURSOR_KEY as i64),
+            Value::Blob(state::encode(&(&cursor, &cursor.pending))),
+        ];
+        tables.put(WRITERS, Some(&row), Some(&row)).unwrap();
+        self.restart(w);
+    }
+
     /// Each writer publishes, and then each reads all.
     pub fn exchange(&mut self) {
         (0..3).for_each(|w| self.beat(w, None));
@@ -461,9 +522,10 @@ impl World {
 
     fn is_at_rest(&self) -> bool {
         let is_clean = |writer: &Writer| {
-            [RECENT, STAMPS, OUTBOX, UNDO]
-                .iter()
-                .all(|table| writer.disk.tables.table(table).is_empty())
+            let tables = &writer.disk.tables;
+            let has_notes = tables.table(WRITERS).keys().any(|key| key.0 < 0);
+            [RECENT, STAMPS, OUTBOX, UNDO].iter().all(|table| tables.table(table).is_empty())
+                && has_notes != tables.table(REJECTED).is_empty()
         };
         self.writers.iter().all(|writer| {
             is_clean(writer)
@@ -506,7 +568,7 @@ impl World {
             }
         }
         let first = &self.writers[0].disk.tables;
-        for table in NAMES.into_iter().chain([CONFLICTS, ORIGINS]) {
+        for table in NAMES.into_iter().chain([CONFLICTS, DISCARDED, ORIGINS]) {
             self.writers.iter().for_each(|other| {
                 assert_eq!(other.disk.tables.table(table), first.table(table), "{table}")
             });
@@ -522,12 +584,21 @@ impl World {
         for Acknowledged { id, .. } in &self.acknowledged {
             assert!(merger.progress.knows(*id) || self.excused.contains(id), "{id:?} is lost");
         }
-        let is_held = |id| disk.tables.table(REJECTED).contains_key(&(rejected_id(id), None));
+        let is_in = |table, id| disk.tables.table(table).contains_key(&(id, None));
+        let is_held = |id| is_in(REJECTED, rejected_id(id)) || is_in(DISCARDED, rejected_id(id));
         let merged = self.acknowledged.iter().filter(|it| merger.progress.knows(it.id));
+        let mut decided = BTreeSet::new();
+        for decision in merged.clone().filter(|it| self.older.is_none() && !it.closes.is_empty()) {
+            assert!(!is_in(REJECTED, rejected_id(decision.id)), "a decision is held");
+            for id in decision.closes.iter().filter(|_| !is_held(decision.id)) {
+                assert!(decided.insert(id), "{id} was decided twice");
+                assert!(is_in(DISCARDED, *id) && !is_in(REJECTED, *id), "{id} is not closed");
+            }
+        }
         let account = Account::new(merged.map(|it| (it, is_held(it.id))));
         if self.had_legacy {
             account.check_keys(&disk.tables.rows());
-        } else {
+        } else if !self.has_revived {
             account.check_rows(&disk.tables.rows());
         }
     }

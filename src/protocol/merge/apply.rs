@@ -7,7 +7,7 @@ use super::marks::Viewpoint;
 use super::message::{Operation, Stamp, WriterBatch, WriterTransaction, name_hash};
 use super::migration::Migration;
 use super::stamps::Stamps;
-use super::state::{Overlay, Rejected, StateKey, rejected_id};
+use super::state::{DECIDED_MEANWHILE, Overlay, Rejected, StateKey, rejected_id};
 use super::tables::{Tables, is_refusal, refusal};
 use super::transaction::{Links, OpenTransaction, StreamPlace};
 use crate::error::{Error, Result};
@@ -135,10 +135,12 @@ fn discard(open: &mut OpenTransaction<'_>, id: i64) -> Result<()> {
     let key = StateKey::Rejected(id);
     let is_replay = !open.journal.entries.is_empty();
     let rejected: Option<Rejected> = open.overlay.get(open.tables, &key)?;
-    if rejected.is_none() && is_replay {
-        return Err(refusal(
-            "it replays a held transaction that was replayed or discarded meanwhile",
-        ));
+    #[cfg(feature = "planted")]
+    if rejected.is_none() && crate::planted("decided-twice") {
+        return Ok(());
+    }
+    if rejected.is_none() && (is_replay || open.batch.is_exclusive) {
+        return Err(refusal(DECIDED_MEANWHILE));
     }
     if rejected.is_some_and(|it| it.has_lost()) {
         open.overlay.set(StateKey::Discarded(id), &true);
@@ -149,6 +151,10 @@ fn discard(open: &mut OpenTransaction<'_>, id: i64) -> Result<()> {
 
 fn hold(open: &mut OpenTransaction<'_>, reason: &str, operations: Vec<Operation>, is_whole: bool) {
     let WriterTransaction { id, at, .. } = *open.transaction;
+    if open.batch.is_exclusive {
+        // Its entry is still held, or another decision has closed it. Either way, there is nothing new to decide.
+        return open.overlay.set(StateKey::Discarded(rejected_id(id)), &true);
+    }
     let batch = WriterBatch {
         writer: open.batch.writer.clone(),
         tables: open.batch.tables.clone(),

@@ -7,12 +7,15 @@ use super::marks::{Mark, MarkKind, Viewpoint};
 use super::message::{Operation, TableHeader};
 use super::rules::Rule;
 use super::stamps::{RowStamps, identity_key};
-use super::tables::refusal;
+use super::tables::{Tables, refusal};
 use super::transaction::{OpenTransaction, RowAddress, RowUpdate};
 use crate::change::Value;
 use crate::change::identity::is_same_value;
 use crate::change::layout::{Layout, ROWID};
 use crate::error::Result;
+
+/// Begins a stored reason, which a replay looks for.
+pub(super) const PASSES_KEY: &str = "it passes a key to another row";
 
 #[derive(Clone, Copy)]
 pub(super) enum Principle {
@@ -274,39 +277,12 @@ impl<'a> Judge<'a> {
         Ok(is_unsure || was_counted)
     }
 
-    /// Whether the transaction changes a `sum` of a row that it has not inserted itself.
     fn changes_a_sum(&mut self, open: &mut OpenTransaction<'_>) -> Result<bool> {
         if let Some(known) = self.changes_a_sum {
             return Ok(known);
         }
-        let mut inserted = HashSet::new();
-        for operation in &open.transaction.operations {
-            let Operation::Row { table, before, after } = operation else { continue };
-            let header = &open.batch.tables[*table];
-            if !header.rules.contains(&Rule::Sum) {
-                continue;
-            }
-            let key = match (open.tables.layout(&header.name)?, after) {
-                (Some(layout), Some(row)) => {
-                    identity_key(&layout.identities[0], &header.align(&layout, row, &[]))
-                }
-                _ => None,
-            };
-            let Some(before) = before else {
-                inserted.extend(key);
-                continue;
-            };
-            let differs = |(i, old): (usize, &Value)| {
-                let new = after.as_ref().and_then(|row| row.get(i)).unwrap_or(&Value::Null);
-                header.rules.get(i) == Some(&Rule::Sum) && old != new
-            };
-            if before.iter().enumerate().any(differs)
-                && key.is_none_or(|it| !inserted.contains(&it))
-            {
-                return Ok(*self.changes_a_sum.insert(true));
-            }
-        }
-        Ok(*self.changes_a_sum.insert(false))
+        let changes = changes_a_sum(open.tables, &open.batch.tables, &open.transaction.operations)?;
+        Ok(*self.changes_a_sum.insert(changes))
     }
 
     /// Rules 2 and 3 for the references that the transaction wrote, and the keys that it passed to other rows.
@@ -354,11 +330,47 @@ impl<'a> Judge<'a> {
                 view.beyond_seen(&marks, MarkKind::UnlinkHeld).any(|it| view.saw(it));
             OnlyTheRowSeen.hold_if(
                 view.is_late || view.missed(&marks, MarkKind::Referred) || is_still_linked,
-                format_args!("it passes a key to another row, and rows that its writer had not seen may refer to that key"),
+                format_args!(
+                    "{PASSES_KEY}, and rows that its writer had not seen may refer to that key"
+                ),
             )?;
         }
         Ok(())
     }
+}
+
+/// Whether the transaction changes a `sum` of a row that it has not inserted itself.
+pub(super) fn changes_a_sum(
+    tables: &mut dyn Tables,
+    headers: &[TableHeader],
+    operations: &[Operation],
+) -> Result<bool> {
+    let mut inserted = HashSet::new();
+    for operation in operations {
+        let Operation::Row { table, before, after } = operation else { continue };
+        let header = &headers[*table];
+        if !header.rules.contains(&Rule::Sum) {
+            continue;
+        }
+        let key = match (tables.layout(&header.name)?, after) {
+            (Some(layout), Some(row)) => {
+                identity_key(&layout.identities[0], &header.align(&layout, row, &[]))
+            }
+            _ => None,
+        };
+        let Some(before) = before else {
+            inserted.extend(key);
+            continue;
+        };
+        let differs = |(i, old): (usize, &Value)| {
+            let new = after.as_ref().and_then(|row| row.get(i)).unwrap_or(&Value::Null);
+            header.rules.get(i) == Some(&Rule::Sum) && old != new
+        };
+        if before.iter().enumerate().any(differs) && key.is_none_or(|it| !inserted.contains(&it)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn table_marks<'a>(open: &'a OpenTransaction<'_>, table: &str) -> &'a [Mark] {

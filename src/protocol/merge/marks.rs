@@ -121,8 +121,16 @@ impl Viewpoint<'_> {
 
     /// Rule 3: whether what the writer saw there was the work of an own transaction that is held now.
     pub fn relies_on(&self, marks: &[Mark], kind: MarkKind) -> bool {
+        self.relied_on(marks, kind).is_some()
+    }
+
+    /// The mark of the last such transaction.
+    pub fn relied_on(&self, marks: &[Mark], kind: MarkKind) -> Option<Mark> {
         let since = self.seen_birth(marks).unwrap_or(0).max(self.seen);
-        self.of_kind(marks, kind).any(|mark| mark.place > since && self.saw(mark))
+        self.of_kind(marks, kind)
+            .filter(|mark| mark.place > since && self.saw(mark))
+            .last()
+            .copied()
     }
 
     /// Rule 4: whether the name of a table or column means something else than the writer saw.

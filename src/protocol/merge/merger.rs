@@ -15,6 +15,7 @@ use super::stamps::{Horizon, Stamps};
 use super::state::{self, OUTBOX, UNDO};
 use super::tables::Tables;
 use super::transaction::StreamPlace;
+use super::watch::{Merged, Watch, adopt_entries};
 use crate::change::Value;
 use crate::change::capability::Capabilities;
 use crate::error::Result;
@@ -31,6 +32,7 @@ pub(crate) struct Merger {
     pub agreement: Agreement,
     pub stamps: Stamps,
     pub unconfirmed: VecDeque<OwnBatch>,
+    pub(super) watch: Watch,
     pub(super) kept: VecDeque<OwnBatch>,
     /// The number of the next batch to publish.
     pub(super) unpublished: u64,
@@ -58,6 +60,10 @@ impl Merger {
                 }
             }
         }
+        if !std::mem::replace(&mut merger.cursor.has_current_notes, true) {
+            adopt_entries(tables, &merger.stamps, merger.progress.summary.count)?;
+        }
+        merger.watch = Watch::load(tables)?;
         merger.unpublished = merger.first_unconfirmed();
         Ok(merger)
     }
@@ -119,6 +125,7 @@ impl Merger {
             }
         }
         self.stamps.save(tables, self.horizon())?;
+        self.watch.sweep(tables, &self.progress)?;
         self.repeat(tables)?;
         self.release(tables)
     }
@@ -201,7 +208,8 @@ impl Merger {
             let at = progress.plausible_time(transaction.at, arrived);
             let place = StreamPlace { count, at, horizon: progress.horizons(), is_in_place };
             let view = view.map(|view| Viewpoint { horizon: place.horizon.place, ..view });
-            let refused = applier.apply(tables, batch, transaction, view, place)?;
+            let merged = Merged { batch, transaction, view, place };
+            let refused = self.watch.apply(tables, &mut applier, &merged)?;
             // A message that is lost and published again arrives at another time. Writers must notice if that mattered.
             let moved_by = u128::from(transaction.at - at);
             progress.count(transaction.id, applier.journal.digest.wrapping_add(moved_by));
@@ -382,9 +390,9 @@ impl Merger {
         Ok(())
     }
 
-    /// Whether a round without messages would delete stamps.
+    /// Whether a round without messages would delete stamps or notes.
     pub fn is_sweeping(&self) -> bool {
-        self.stamps.is_sweeping(self.horizon())
+        self.stamps.is_sweeping(self.horizon()) || self.watch.is_sweeping(&self.progress)
     }
 
     /// Stamps and marks up to here may be forgotten.

@@ -64,6 +64,11 @@ impl Operation {
     pub fn step(&self) -> Option<&SchemaStep> {
         if let Operation::Schema(step) = self { Some(step) } else { None }
     }
+
+    /// The held transaction that it decides.
+    pub fn closed_entry(&self) -> Option<i64> {
+        if let Operation::Discard(id) = self { Some(*id) } else { None }
+    }
 }
 
 /// What the rules must know about a transaction beyond its operations.
@@ -220,6 +225,9 @@ pub(crate) struct WriterBatch {
     /// None if the rules of 0.2.0 apply to it.
     #[serde(skip)]
     pub sight: Option<Sight>,
+    /// It decides a held transaction, and its writer had read that all writers support `ExclusiveDecisions`.
+    #[serde(skip)]
+    pub is_exclusive: bool,
     /// When the queue got it, by the queue's clock. The reader sets it.
     #[serde(skip)]
     pub arrived: Option<u64>,
@@ -292,6 +300,9 @@ pub(crate) struct WriterBeat {
     pub merged: Vec<(String, u64)>,
     /// Writers that the horizon no longer waits for.
     pub removes: Vec<String>,
+    /// Those of them that were silent for too long. An operator has removed the others.
+    #[serde(skip)]
+    pub expires: Vec<String>,
     #[serde(skip)]
     pub support: RuleSupport,
     /// None from releases up to 0.3.0.

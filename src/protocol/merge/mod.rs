@@ -31,6 +31,9 @@
 //! | `outbox`, `footprint` | a writer's own batches; whether their order matters |
 //! | `progress`, `merger` | what counts, and the horizons; a round |
 //! | `agreement`, `reload` | whether writers are equal; taking over another writer's state |
+//! | `notes`, `key_use`, `watch` | which rows the writer of a held transaction saw, and what has become of them |
+//! | `backlog`, `replay`, `hazard` | the order of held transactions; the plan of a replay; what may forbid it |
+//! | `rebase`, `recognition` | a held transaction's writes on the present rows; whether those are the rows it meant |
 //!
 //! Nothing here knows SQLite, a socket or a clock: `tests/merge` builds this folder alone, beside a dumb twin.
 //!
@@ -41,25 +44,33 @@
 
 pub(crate) mod agreement;
 mod apply;
+pub(crate) mod backlog;
 mod cell;
 mod footprint;
+pub(crate) mod hazard;
 mod journal;
 mod judge;
+mod key_use;
 mod legacy;
 pub(crate) mod marks;
 pub(crate) mod merger;
 pub(crate) mod message;
 pub(crate) mod migration;
+mod notes;
 pub(crate) mod outbox;
 pub(crate) mod packing;
 mod parking;
 pub(crate) mod progress;
+mod rebase;
+mod recognition;
 pub(crate) mod reload;
+pub(crate) mod replay;
 mod rules;
 mod sight;
 pub(crate) mod stamps;
 pub(crate) mod state;
 pub(crate) mod tables;
 mod transaction;
+mod watch;
 
 pub use rules::{Rule, Rules};

@@ -13,6 +13,7 @@ use super::stamps::Stamps;
 use super::state::{self, OUTBOX, UNDO, WRITERS, broken};
 use super::tables::Tables;
 use super::transaction::StreamPlace;
+use crate::change::capability::Capability;
 use crate::error::Result;
 
 /// The row of [`WRITERS`].
@@ -33,17 +34,21 @@ pub(crate) struct OwnCursor {
     /// Stored in an annex.
     #[serde(skip)]
     pub pending: Pending,
+    /// Stored in a second annex. An older release drops it, and so shows that it has merged without keeping the notes.
+    #[serde(skip)]
+    pub(super) has_current_notes: bool,
 }
 
 impl OwnCursor {
     pub fn load(tables: &mut dyn Tables) -> Result<Option<OwnCursor>> {
         let Some(stored) = state::read(tables, WRITERS, CURSOR_KEY)? else { return Ok(None) };
-        let (cursor, pending) = state::decode_with_annex(&stored)?;
-        Ok(Some(OwnCursor { pending, ..cursor }))
+        let (cursor, pending, has_current_notes) = state::decode_with_annexes(&stored)?;
+        Ok(Some(OwnCursor { pending, has_current_notes, ..cursor }))
     }
 
     pub fn save(&self, tables: &mut dyn Tables) -> Result<()> {
-        state::write(tables, WRITERS, CURSOR_KEY, Some(state::encode(&(self, &self.pending))))
+        let stored = state::encode(&(self, &self.pending, self.has_current_notes));
+        state::write(tables, WRITERS, CURSOR_KEY, Some(stored))
     }
 
     /// Adds transactions whose rows their clients have written, while the stream was merged as far as `progress` says.
@@ -65,6 +70,8 @@ impl OwnCursor {
             let digest = progress.summary.digest as u64;
             let wrote = progress.writers.get(&self.name).map_or(0, |me| me.wrote);
             batch.sight = Some(Sight { digest, wrote, pending: self.pending.clone() });
+            let decides = batch.operations().any(|it| it.closed_entry().is_some());
+            batch.is_exclusive = decides && progress.all_support(Capability::ExclusiveDecisions);
         } else {
             for table in &mut batch.tables {
                 table.together.clear();

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use zstd::bulk::Compressor;
 
 use super::message::{Evidence, Sight, WriterBatch};
-use super::state::{broken, decode_with_annex, encode};
+use super::state::{broken, decode_with_annexes, encode};
 use crate::error::Result;
 
 const COMPRESS_FROM: usize = 1024;
@@ -30,11 +30,17 @@ fn encode_batch(batch: &WriterBatch) -> Vec<u8> {
     let together = batch.tables.iter().map(|table| table.together.clone()).collect();
     let all = batch.transactions.iter().map(|it| it.evidence.clone()).enumerate();
     let evidence = all.filter(|(_, it)| *it != Evidence::default()).collect();
-    encode(&(batch, Some(Annex { sight, together, evidence })))
+    let mut plain = encode(&(batch, Some(Annex { sight, together, evidence })));
+    if batch.is_exclusive {
+        plain.extend(encode(&true));
+    }
+    plain
 }
 
 fn decode_batch(plain: &[u8]) -> Result<WriterBatch> {
-    let (mut batch, annex): (WriterBatch, Option<Annex>) = decode_with_annex(plain)?;
+    let (mut batch, annex, is_exclusive): (WriterBatch, Option<Annex>, bool) =
+        decode_with_annexes(plain)?;
+    batch.is_exclusive = is_exclusive;
     let Some(annex) = annex else { return Ok(batch) };
     batch.sight = Some(annex.sight);
     for (table, together) in batch.tables.iter_mut().zip(annex.together) {

@@ -4,6 +4,7 @@
 
 use super::merger::Merger;
 use super::message::TransactionId;
+use super::notes;
 use super::outbox::Presence;
 use super::packing::pack;
 use super::parking::discard_parked;
@@ -11,6 +12,7 @@ use super::progress::Progress;
 use super::stamps::{SCHEMA_MARKS_KEY, Stamps};
 use super::state::{self, DISCARDED, OUTBOX, REJECTED, Rejected, UNDO, WRITERS};
 use super::tables::{Tables, each_row};
+use super::watch::Watch;
 use crate::change::{ObjectKind, SchemaStep, Value};
 use crate::error::Result;
 
@@ -50,6 +52,8 @@ impl Merger {
             SCHEMA_MARKS_KEY,
             state::read(source, WRITERS, SCHEMA_MARKS_KEY)?,
         )?;
+        notes::replace_all(tables, source)?;
+        self.watch = Watch::load(tables)?;
         discard_parked(tables)?;
         for (id, mut rejected) in overturned {
             rejected.reason = format!("{OVERTURNED}: {}", rejected.reason);

@@ -13,12 +13,12 @@
 //! an earlier time than the one that it replaces. That is why chunks retire in order, and delete what they have hidden.
 
 use std::collections::hash_map::Entry;
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::marks::{Mark, SchemaMarks};
+use super::marks::{Mark, MarkKind, SchemaMarks};
 use super::message::{Stamp, name_hash};
 use super::state::{self, RECENT, STAMPS, WRITERS};
 use super::tables::{Tables, Values};
@@ -221,6 +221,13 @@ impl Stamps {
 
     pub(crate) fn savepoint(&self) -> StampsSavepoint {
         StampsSavepoint { unsaved: self.unsaved.len(), schema: self.schema.clone() }
+    }
+
+    /// The keys that the transaction at `place`, which began at `savepoint`, has given to rows.
+    pub(super) fn born_since(&self, savepoint: &StampsSavepoint, place: u64) -> BTreeSet<RowKey> {
+        let is_birth = |mark: &Mark| mark.kind == MarkKind::Born && mark.place == place;
+        let keys = self.unsaved[savepoint.unsaved..].iter().map(|(key, _)| key);
+        keys.filter(|key| self.recent[*key].stamps.marks.iter().any(is_birth)).cloned().collect()
     }
 
     pub(crate) fn roll_back(&mut self, savepoint: StampsSavepoint) {

@@ -20,11 +20,12 @@ pub(crate) const STAMPS: &str = "syncline_row";
 pub(crate) const CONFLICTS: &str = "syncline_version";
 /// Each [`Rejected`].
 pub(crate) const REJECTED: &str = "syncline_rejected";
-/// The ids of lost transactions that an operator has taken from [`REJECTED`]. Their receipts must still say that they lost.
+/// The ids of lost transactions that an operator has taken from [`REJECTED`], and of decisions that lost.
+/// Their receipts must still say that they lost.
 pub(crate) const DISCARDED: &str = "syncline_discarded";
 /// For each epoch's tag, the last version that counts.
 pub(crate) const ORIGINS: &str = "syncline_origin";
-/// The progress of all writers, this one's own cursor, and the marks on tables and columns.
+/// The progress of all writers, this one's own cursor, the marks on tables and columns, and the [notes](super::notes).
 pub(crate) const WRITERS: &str = "syncline_writer";
 /// This writer's batches, and how to undo those that were repeated.
 pub(crate) const OUTBOX: &str = "syncline_outbox";
@@ -32,6 +33,9 @@ pub(crate) const UNDO: &str = "syncline_undo";
 
 /// The ids of rejected transactions lie above those of a node's own held commits, and fit a JavaScript number.
 pub(crate) const FIRST_REJECTED: i64 = 1 << 52;
+
+pub(super) const DECIDED_MEANWHILE: &str =
+    "it replays a held transaction that was replayed or discarded meanwhile";
 
 pub(super) fn create_tables(tables: &mut dyn Tables) -> Result<()> {
     for name in [RECENT, STAMPS, CONFLICTS, REJECTED, DISCARDED, ORIGINS, WRITERS, OUTBOX, UNDO] {
@@ -64,6 +68,19 @@ pub(super) fn decode_with_annex<T: DeserializeOwned, A: DeserializeOwned + Defau
     let (value, rest) = postcard::take_from_bytes(bytes).map_err(broken)?;
     let annex = if rest.is_empty() { A::default() } else { decode(rest)? };
     Ok((value, annex))
+}
+
+/// The same with a second annex, which version 0.3.0 ignores in turn.
+pub(super) fn decode_with_annexes<T, A, B>(bytes: &[u8]) -> Result<(T, A, B)>
+where
+    T: DeserializeOwned,
+    A: DeserializeOwned + Default,
+    B: DeserializeOwned + Default,
+{
+    let (value, rest) = postcard::take_from_bytes(bytes).map_err(broken)?;
+    let (first, second) =
+        if rest.is_empty() { Default::default() } else { decode_with_annex(rest)? };
+    Ok((value, first, second))
 }
 
 pub(crate) fn broken(why: impl std::fmt::Display) -> Error {
@@ -148,6 +165,14 @@ pub(crate) struct Rejected {
 }
 
 impl Rejected {
+    pub fn id(&self) -> i64 {
+        rejected_id(self.batch.transactions[0].id)
+    }
+
+    pub fn operations(&self) -> &[Operation] {
+        &self.batch.transactions[0].operations
+    }
+
     /// The part of an encoded one that all writers share: of two broken constraints, each SQLite may name another.
     pub fn without_reason(encoded: &[u8]) -> &[u8] {
         postcard::take_from_bytes::<&str>(encoded).map_or(encoded, |(_, rest)| rest)

@@ -69,7 +69,7 @@ pub(super) struct RowAddress<'a> {
 
 impl RowAddress<'_> {
     /// The columns beside the key, with their rules.
-    fn columns(&self) -> impl Iterator<Item = (usize, &String, &Rule)> {
+    pub fn columns(&self) -> impl Iterator<Item = (usize, &String, &Rule)> {
         let plain =
             self.layout.columns.iter().enumerate().filter(|(i, _)| self.layout.is_plain(*i));
         plain.map(|(i, name)| (i, name, self.header.rule(name)))
@@ -82,7 +82,7 @@ impl RowAddress<'_> {
     }
 
     /// The columns that win or lose as one with `column`, itself among them; none if it stands alone.
-    fn group_of(&self, column: &str) -> Vec<usize> {
+    pub fn group_of(&self, column: &str) -> Vec<usize> {
         let Some(group) = self.header.together.iter().find(|it| it.iter().any(|it| it == column))
         else {
             return Vec::new();
@@ -107,14 +107,7 @@ impl OpenTransaction<'_> {
     }
 
     pub fn layout_of(&mut self, header: &TableHeader) -> Result<Arc<Layout>> {
-        let has_key = |layout: &Layout| {
-            let mut needed = (0..layout.columns.len()).filter(|column| !layout.is_plain(*column));
-            needed.all(|column| header.place_of(&layout.columns[column]).is_some())
-        };
-        let layout = self.tables.layout(&header.name)?;
-        layout
-            .filter(|layout| has_key(layout) && !is_system_table(&layout.name))
-            .ok_or_else(|| missing_table(&header.name))
+        writable_layout(self.tables, header)
     }
 
     pub fn defaults(&mut self, header: &TableHeader, layout: &Layout) -> Result<Vec<Value>> {
@@ -450,6 +443,21 @@ impl OpenTransaction<'_> {
             self.overlay.set(key, &conflict)
         }
     }
+}
+
+/// Refuses if the table is gone, or if `header` lacks its key.
+pub(super) fn writable_layout(
+    tables: &mut dyn Tables,
+    header: &TableHeader,
+) -> Result<Arc<Layout>> {
+    let has_key = |layout: &Layout| {
+        let mut needed = (0..layout.columns.len()).filter(|column| !layout.is_plain(*column));
+        needed.all(|column| header.place_of(&layout.columns[column]).is_some())
+    };
+    let layout = tables.layout(&header.name)?;
+    layout
+        .filter(|layout| has_key(layout) && !is_system_table(&layout.name))
+        .ok_or_else(|| missing_table(&header.name))
 }
 
 pub(super) fn missing_table(name: &str) -> Error {

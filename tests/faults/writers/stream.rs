@@ -6,6 +6,7 @@ use std::time::Duration;
 use syncline::engine::{Keep, RequestOptions};
 
 use crate::support::brokers::finish;
+use crate::support::program::exit_and_text;
 use crate::support::wait_until;
 use crate::support::writers::{A, B, C, NAMES, Writers};
 
@@ -100,10 +101,10 @@ fn a_writer_that_was_removed_and_whose_place_has_expired_comes_back() {
     writers.queue.lies().cut_off = vec!["c"];
     writers[C].sql("UPDATE customers SET name = 'c' WHERE id = 1; UPDATE customers SET name = 'c' WHERE id = 2; UPDATE orders SET customer = 2");
     writers[A].sql("UPDATE customers SET name = 'a' WHERE id = 1; DELETE FROM orders; ALTER TABLE hits ADD day");
-    let is_removed =
-        || writers.status(A).others.iter().any(|it| it.writer == "c" && it.state == "removed");
+    let has_expired =
+        || writers.status(A).others.iter().any(|it| it.writer == "c" && it.state == "expired");
     let left = "SELECT (SELECT count(*) FROM syncline_recent) + (SELECT count(*) FROM syncline_row) + (SELECT count(*) FROM syncline_outbox)";
-    wait_until("the horizon passes c", || is_removed() && writers.text(A, left) == "0");
+    wait_until("the horizon passes c", || has_expired() && writers.text(A, left) == "0");
     expire_all(&writers);
     writers.queue.lies().cut_off.clear();
     writers.wait_equal();
@@ -116,7 +117,12 @@ fn a_writer_that_was_removed_and_whose_place_has_expired_comes_back() {
         held.len() == 2 && held[0].reason.contains("too old to merge") && writers.reloads() == 1,
         "{held:?}"
     );
-    finish(writers[C].held_replay(held[0].id)).unwrap();
+    // The marks that could tell a changed row from a replaced one are gone.
+    let refused = finish(writers[C].held_replay(held[0].id)).unwrap_err();
+    assert!(refused.contains("may not be the one its writer saw"), "{refused}");
+    let id = held[0].id.to_string();
+    let (exit, text) = exit_and_text(&["held", "replay", &writers[C].admin_url(), &id, "--force"]);
+    assert_eq!(exit, 0, "{text}");
     assert_eq!(writers.text(C, "SELECT name FROM customers"), "c, c");
 }
 

@@ -120,10 +120,12 @@ pub(crate) fn layout(db: Db, shape: &TableShape, keys: &[ForeignKey<'_>]) -> Res
         "SELECT count(*) FROM pragma_index_list(?1, 'main') WHERE \"unique\" AND (origin <> 'pk' OR ?2)",
         &[ValueRef::Text(&shape.name), ValueRef::Integer(has_rowid.into())],
     )?;
+    let stored = shape.stored_columns().zip(usize::from(has_rowid)..);
     let mut layout = Layout {
         name: shape.name.clone(),
         columns: layout_columns(shape),
         has_rowid,
+        not_null: stored.filter(|((_, column), _)| column.notnull).map(|(_, i)| i).collect(),
         has_computed_unique: all_unique != Some(unique.len() as i64),
         unique: unique.iter().filter_map(|it| places(shape, &column_names(shape, it))).collect(),
         identities: vec![identity(db, shape, &key, key.clone())?],

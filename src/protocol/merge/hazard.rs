@@ -1,0 +1,68 @@
+//! What a replay could do that the transaction's writer did not intend, and who may accept that.
+
+/// In the order in which an operator should hear of them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum HazardKind {
+    BuildsOnHeld,
+    /// The cause was discarded, or resolved without the row that this transaction uses.
+    BuildsOnDecided,
+    /// A key names another row or parent than the writer saw.
+    OtherRow,
+    /// A NOT NULL column would get no value.
+    LacksValue,
+    /// Nothing tells whether a key or a name still means what the writer saw.
+    Unverified,
+    Overwrites,
+    DeletesChanged,
+    Revives,
+    /// Its other writes account for a change to a row that somebody else has changed, too.
+    Miscounts,
+    /// It replaces a parent, whose present children then refer to the new row.
+    PassesKey,
+}
+
+/// How an operator has asked for a replay.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Consent {
+    /// The operator has named this one entry.
+    pub is_single: bool,
+    pub is_forced: bool,
+}
+
+impl HazardKind {
+    pub(super) fn is_accepted(self, consent: Consent) -> bool {
+        #[cfg(feature = "planted")]
+        if crate::planted("replay-by-key") && self <= Self::OtherRow
+            || crate::planted("bulk-overwrites") && self == Self::Overwrites
+        {
+            return true;
+        }
+        match self {
+            Self::LacksValue => false,
+            Self::BuildsOnHeld | Self::BuildsOnDecided | Self::OtherRow => {
+                consent.is_single && consent.is_forced
+            }
+            Self::Unverified => consent.is_forced,
+            Self::Overwrites
+            | Self::DeletesChanged
+            | Self::Revives
+            | Self::Miscounts
+            | Self::PassesKey => consent.is_single,
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Hazard {
+    pub kind: HazardKind,
+    /// A clause about the transaction, such as "it revives a deleted row of orders".
+    pub message: String,
+    /// The `TABLE.COLUMN` that lacks a value.
+    pub column: Option<String>,
+}
+
+impl Hazard {
+    pub(super) fn new(kind: HazardKind, message: String) -> Hazard {
+        Hazard { kind, message, column: None }
+    }
+}
