@@ -290,6 +290,14 @@ groups:
           summary: "The writers of {{ $labels.database }} have different data"
           description: "Automatic repair has not removed the difference. `syncline status` shows the next step."
           runbook: docs/writers.md#coming-and-going
+      - alert: SynclineWriterExpired
+        expr: syncline_writers_expired > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A writer of {{ $labels.database }} has expired"
+          description: "It may have writes that the others lack. `syncline status` names it. Reconnect it, or remove it."
+          runbook: docs/writers.md#coming-and-going
       - alert: SynclineTransactionStuck
         expr: syncline_prepared_seconds > 10
         for: 1m

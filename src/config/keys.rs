@@ -259,7 +259,7 @@ declare_keys! {
         [.keep_size] key("databases.*.log.keep_size", Size, Some("10GiB"), "How large the log may grow, even if a reader still needs it."),
         [.reader_expiry READER_EXPIRY] key("databases.*.log.reader_expiry", Duration, Some("1h"), "How long the log is kept for \
             a reader that has stopped reporting. Under `relay` the default is 30d. Under `writers` it \
-            is 24h, and a writer that is silent for so long is removed."),
+            is 24h, and a writer that is silent for so long expires."),
         [BACKUP_TO] key("databases.*.backup.to", Text, None, "Where the leader keeps a continuous backup: a folder, `s3://BUCKET/PATH`, `gs://BUCKET/PATH` or `az://CONTAINER/PATH`. Default: the database's name below `backup.to`."),
         [BACKUP_EVERY] key("databases.*.backup.every", Duration, Some("1s"), "How far the backup may be behind. Each interval with a commit costs one request."),
         [BACKUP_KEEP_FOR] key("databases.*.backup.keep_for", Duration, Some("7d"), "The retention period: how far back in time you can restore."),

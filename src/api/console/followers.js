@@ -51,6 +51,11 @@ function ofMirror({ source, inexact }) {
 
 function ofWriters({ problem, others, equal, conflicts }) {
   if (problem) return { level: "bad", title: "This writer needs attention", text: problem };
+  const expired = others.filter(({ state }) => state === "expired").map(({ writer }) => `${writer}: expired`);
+  if (expired.length) {
+    return { level: "warn", title: expired.join(", "), text: "An expired writer was silent for a long time, and may have writes that the others lack.",
+      todo: "Reconnect it to the queue. Remove one that is gone for good: syncline cluster remove URL NAME" };
+  }
   const odd = others.filter(({ state }) => ["silent", "differs"].includes(state)).map(({ writer, state }) => `${writer}: ${state}`);
   if (odd.length) return { level: "warn", title: odd.join(", "), text: "Writes continue. Writers catch up by themselves." };
   const title = equal ? "All writers are equal" : "Merging";

@@ -36,6 +36,9 @@ pub(super) fn render(text: &mut String, databases: &[&Status]) {
     of_writer("syncline_writers_differing", |it| {
         it.others.iter().filter(|other| other.state == "differs").count() as u64
     });
+    of_writer("syncline_writers_expired", |it| {
+        it.others.iter().filter(|other| other.state == "expired").count() as u64
+    });
     let mut of_destination = |name, value: fn(&DestinationStatus) -> f64| {
         head(text, name);
         for (database, it) in queues()

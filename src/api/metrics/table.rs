@@ -73,6 +73,7 @@ pub(super) const METRICS: &[Metric] = &[
     metric("syncline_unconfirmed_transactions", Gauge, DB, "With many writers: own transactions that this one has not read back"),
     metric("syncline_conflicts", Gauge, DB, "With many writers: columns that have several versions"),
     metric("syncline_writers_differing", Gauge, DB, "With many writers: others that differ from this one at the same position in the stream"),
+    metric("syncline_writers_expired", Gauge, DB, "With many writers: others that were silent for too long, and have neither returned nor been removed"),
     metric("syncline_backup_up", Gauge, DB, "With a backup, at the leader: 1 while every continuous backup has a restore point and no problem, else 0"),
     metric("syncline_backup_age_seconds", Gauge, DB, "With a backup, at the leader: the age of the \
         newest point in time that it can restore; 0 while it lacks no commit. With several backups, the highest age"),

@@ -94,7 +94,7 @@ fn failures(db: &Database) -> Vec<FailureCost> {
         cost(
             "a writer is offline for a long time",
             "nothing",
-            &format!("after {expiry} the others remove it"),
+            &format!("after {expiry} it expires, and status names it"),
             "its old writes apply where their rows are unchanged, and are held otherwise",
         ),
         cost(

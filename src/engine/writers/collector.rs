@@ -121,19 +121,27 @@ fn next_beat(shared: &Shared, merger: &mut Merger, id: u64, rows: u128) -> Write
 
     // A silent writer holds back the horizon. Its removal travels in the beat, so all writers apply it at one place.
     let mut removes = std::mem::take(&mut *lock(&merge_state.removals));
+    let mut expires = Vec::new();
     for (name, writer) in &merger.progress.writers {
-        if !writer.counts || *name == merger.cursor.name {
+        if !writer.counts || *name == merger.cursor.name || removes.contains(name) {
             continue;
         }
         let is_silent = returned >= BEATS_BEFORE_REMOVING
             && merger.agreement.others.get(name).is_none_or(|it| it.is_silent());
         if is_silent && at.since(Timestamp(writer.heard)) > shared.options.reader_expiry {
-            tracing::warn!(database = %shared.options.name, writer = name, "removing a writer that was silent for log.reader_expiry");
+            tracing::warn!(database = %shared.options.name, writer = name, "a writer has expired: it was silent for log.reader_expiry");
             removes.push(name.clone());
+            expires.push(name.clone());
         }
     }
 
     // Unconfirmed transactions show in the tables, so the digest is comparable only without them.
     let rows = merger.unconfirmed.is_empty().then_some(rows);
-    WriterBeat { url: shared.options.advertise.clone(), rows, removes, ..merger.beat(id, at.0) }
+    WriterBeat {
+        url: shared.options.advertise.clone(),
+        rows,
+        removes,
+        expires,
+        ..merger.beat(id, at.0)
+    }
 }

@@ -40,28 +40,32 @@ pub(super) struct Announcement {
     /// The identity of the stream that the beat's writer reads.
     pub stream: Option<NonZeroU64>,
     pub capabilities: Option<Capabilities>,
+    pub expires: Vec<String>,
 }
 
-/// Precedes the capabilities. Release 0.3.0 sends none, but may pad a large record with random bytes in their place.
+/// Precedes the capabilities and the expired writers. Release 0.3.0 sends neither, but may pad a large record with random
+/// bytes in their place.
 const CAPABILITIES_MARKER: [u8; 8] = *b"supports";
 
 #[derive(Default)]
-struct MarkedCapabilities(Option<Capabilities>);
+struct MarkedPart(Option<Capabilities>, Vec<String>);
 
-impl<'de> Deserialize<'de> for MarkedCapabilities {
+impl<'de> Deserialize<'de> for MarkedPart {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         match Deserialize::deserialize(deserializer) {
-            Ok((CAPABILITIES_MARKER, capabilities)) => Ok(MarkedCapabilities(capabilities)),
-            _ => Ok(MarkedCapabilities(None)),
+            Ok((CAPABILITIES_MARKER, capabilities, expires)) => {
+                Ok(MarkedPart(capabilities, expires))
+            }
+            _ => Ok(MarkedPart::default()),
         }
     }
 }
 
 impl<'de> Deserialize<'de> for Announcement {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let (support, outdated, stream, MarkedCapabilities(capabilities)) =
+        let (support, outdated, stream, MarkedPart(capabilities, expires)) =
             Deserialize::deserialize(deserializer).unwrap_or_default();
-        Ok(Announcement { support, outdated, stream, capabilities })
+        Ok(Announcement { support, outdated, stream, capabilities, expires })
     }
 }
 
@@ -123,9 +127,8 @@ impl Unpublished {
         Some(match taken.envelope.last()? {
             StreamMessage::Beat(beat) => {
                 let stream = lock(&merge_state.streams).own();
-                let capabilities = (CAPABILITIES_MARKER, beat.capabilities);
-                let announced =
-                    (&taken.envelope, beat.support, &beat.outdated, stream, capabilities);
+                let marked = (CAPABILITIES_MARKER, beat.capabilities, &beat.expires);
+                let announced = (&taken.envelope, beat.support, &beat.outdated, stream, marked);
                 encode_for_queue(&announced, taken.bytes)
             }
             StreamMessage::Batch(_) => encode_for_queue(&taken.envelope, taken.bytes),

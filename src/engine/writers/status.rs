@@ -29,7 +29,7 @@ pub struct WritersStatus {
     pub unconfirmed: u64,
     /// The digest of the user's tables.
     pub digest: String,
-    /// Whether all writers that count have merged the same, have nothing unconfirmed, and have this digest.
+    /// Whether all writers but the removed ones have merged the same, have nothing unconfirmed, and have this digest.
     pub equal: bool,
     /// Stamps before this time are deleted.
     pub horizon: String,
@@ -49,7 +49,8 @@ pub struct WritersStatus {
 pub struct WriterStatus {
     /// Its name.
     pub writer: String,
-    /// `equal` now; `agrees` at the last place that both have compared; `differs`, `unknown`, `silent` or `removed`.
+    /// `equal` now; `agrees` at the last place that both have compared; `differs`, `unknown` or `silent`; `expired`
+    /// after `log.reader_expiry` of silence; `removed` by an operator.
     pub state: String,
     /// None if it was not heard since this writer started.
     pub merged: Option<u64>,
@@ -65,16 +66,22 @@ fn rules_name(is_legacy: bool) -> String {
     if is_legacy { "0.2.0" } else { "current" }.into()
 }
 
+/// A writer's first beats count from zero, because it has not yet checked its clock against the queue's.
+fn when_heard(heard: &str) -> String {
+    if heard.starts_with("1970-") { "when it joined".into() } else { format!("at {heard}") }
+}
+
 fn state_of(
     me: &MergeView,
     progress: &WriterProgress,
     other: Option<&OtherWriter>,
 ) -> &'static str {
+    let uncounted = if progress.is_expired { "expired" } else { "removed" };
     let Some(other) = other.filter(|other| !other.is_silent()) else {
-        return if progress.counts { "silent" } else { "removed" };
+        return if progress.counts { "silent" } else { uncounted };
     };
     match other.comparison {
-        _ if !progress.counts && progress.heard >= other.beat.at => "removed",
+        _ if !progress.counts && progress.heard >= other.beat.at => uncounted,
         Comparison::Agrees
             if (other.beat.summary, other.beat.rows, me.unconfirmed)
                 == (me.summary, Some(me.rows), 0) =>
@@ -184,6 +191,16 @@ impl Database {
             let may_write = merge_state.ensure_may_write(shared.now()).is_ok();
             let grade = if may_write { Grade::Degraded } else { Grade::ReadOnly };
             verdict.add("writers", grade, problem, "");
+        }
+        for WriterStatus { writer, heard, .. } in
+            status.others.iter().filter(|it| it.state == "expired")
+        {
+            verdict.add(
+                "writer-expired",
+                Grade::Degraded,
+                format!("the writer {writer} has expired: it was last heard {}, and may have writes that the others lack", when_heard(heard)),
+                &format!("reconnect it to the queue; if it is gone for good, run `syncline cluster remove URL {writer} --database {}`", shared.options.name),
+            );
         }
         let view = lock(&merge_state.view);
         verdict.add_held(view.held);

@@ -220,6 +220,7 @@ impl Subscriber {
                         support: announcement.support,
                         capabilities: announcement.capabilities,
                         outdated: announcement.outdated.clone(),
+                        expires: announcement.expires.clone(),
                         arrived,
                         ..beat
                     }));

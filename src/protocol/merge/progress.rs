@@ -35,6 +35,9 @@ pub(crate) struct WriterProgress {
     pub wrote: u64,
     /// False from its removal until its next message.
     pub counts: bool,
+    /// It stopped counting because it was silent, and no operator has removed it. Only status depends on this.
+    #[serde(skip)]
+    pub is_expired: bool,
     /// How many transactions it had merged at its last message.
     #[serde(skip)]
     pub seen: u64,
@@ -54,9 +57,12 @@ struct Annex {
     /// In the same order. Release 0.3.0 neither writes nor reads them.
     #[serde(deserialize_with = "if_stored")]
     capabilities: Vec<Capabilities>,
+    /// The same for `is_expired`.
+    #[serde(deserialize_with = "if_stored")]
+    expired: Vec<bool>,
 }
 
-fn if_stored<'de, D: Deserializer<'de>>(rest: D) -> Result<Vec<Capabilities>, D::Error> {
+fn if_stored<'de, T: Deserialize<'de>, D: Deserializer<'de>>(rest: D) -> Result<Vec<T>, D::Error> {
     Ok(Vec::deserialize(rest).unwrap_or_default())
 }
 
@@ -83,9 +89,9 @@ pub(crate) struct Progress {
     /// It has judged a transaction by the current rules, so a writer of 0.2.0 may have other rows.
     #[serde(skip)]
     pub has_merged_current: bool,
-    /// What all writers support has changed. That must survive a restart.
+    /// Which writers count, or what all of them support, has changed. That must survive a restart.
     #[serde(skip)]
-    has_unsaved_support: bool,
+    has_unsaved_writers: bool,
     #[serde(skip)]
     origins: BTreeMap<u64, u64>,
     #[serde(skip)]
@@ -107,6 +113,9 @@ impl Progress {
             writer.seen = seen;
             writer.capabilities = Capabilities::of_sender(knows_rules, capabilities.next());
         }
+        for (writer, is_expired) in progress.writers.values_mut().zip(annex.expired) {
+            writer.is_expired = is_expired;
+        }
         for row in tables.scan(ORIGINS, None, usize::MAX)? {
             if let [Value::Integer(tag), Value::Blob(version)] = &row[..] {
                 progress.origins.insert(*tag as u64, state::decode(version)?);
@@ -119,19 +128,20 @@ impl Progress {
         while let Some(tag) = self.unsaved.pop_first() {
             state::write(tables, ORIGINS, tag, self.origins.get(&tag).map(state::encode))?;
         }
-        self.has_unsaved_support = false;
+        self.has_unsaved_writers = false;
         let annex = Annex {
             place_horizon: self.place_horizon,
             marks_since: self.marks_since,
             has_merged_current: self.has_merged_current,
             writers: self.writers.values().map(|it| (it.seen, it.knows_rules())).collect(),
             capabilities: self.writers.values().map(|it| it.capabilities).collect(),
+            expired: self.writers.values().map(|it| it.is_expired).collect(),
         };
         state::write(tables, WRITERS, PROGRESS_KEY, Some(state::encode(&(&*self, annex))))
     }
 
     pub fn must_be_saved(&self) -> bool {
-        !self.unsaved.is_empty() || self.has_unsaved_support
+        !self.unsaved.is_empty() || self.has_unsaved_writers
     }
 
     pub fn horizons(&self) -> Horizon {
@@ -213,10 +223,14 @@ impl Progress {
         let supported_before = Capability::ALL.map(|it| self.all_support(it));
         self.hear(&beat.writer, at, beat.summary.count).capabilities =
             Capabilities::of_sender(beat.support != RuleSupport::Legacy, beat.capabilities);
-        for (name, writer) in &mut self.writers {
-            writer.counts &= !beat.removes.contains(name);
+        for name in &beat.removes {
+            let Some(writer) = self.writers.get_mut(name) else { continue };
+            // An expiry that was on its way does not undo an operator's removal.
+            writer.is_expired = beat.expires.contains(name) && (writer.counts || writer.is_expired);
+            writer.counts = false;
+            self.has_unsaved_writers = true;
         }
-        self.has_unsaved_support |=
+        self.has_unsaved_writers |=
             Capability::ALL.map(|it| self.all_support(it)) != supported_before;
         self.advance_horizon();
     }
@@ -234,6 +248,7 @@ impl Progress {
         writer.heard = writer.heard.max(at);
         writer.seen = seen.min(self.summary.count);
         writer.counts = true;
+        self.has_unsaved_writers |= std::mem::take(&mut writer.is_expired);
         writer
     }
 

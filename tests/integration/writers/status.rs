@@ -4,7 +4,7 @@ use serde_json::{Value as Json, json};
 use syncline::engine::Grade;
 
 use crate::support::client::run_on;
-use crate::support::process::{Node, execute};
+use crate::support::process::{Node, execute, request};
 use crate::support::program::exit_and_text;
 use crate::support::sickness::{attempt, health};
 use crate::support::trio::http;
@@ -82,6 +82,66 @@ fn two_writers_of_one_name_say_so() {
     assert!(!writers.status(B).equal && !complains(&writers, A));
     writers.all.pop();
     wait_until("it is alone again", || !complains(&writers, B));
+}
+
+/// A writer that was cut off for long may have writes that nobody else has, so the writers are not "all equal".
+#[test]
+fn an_expired_writer_is_named_until_it_returns_or_is_removed() {
+    let dir = tempfile::tempdir().unwrap();
+    let (hub, [mut returning, mut gone]) = processes(dir.path(), ["b", "c"]);
+    let mut first = writer(dir.path(), "a", &hub, "log.reader_expiry = '1s'");
+    let says = |node: &Node, exit: i32, parts: &[&str]| {
+        retry(&parts.join(", "), || match status(node) {
+            (code, said) if code == exit && parts.iter().all(|it| said.contains(it)) => Ok(said),
+            (_, said) => Err(said),
+        })
+    };
+    says(&first, 0, &["\nb ", "\nc ", "all writers are equal"]);
+    returning.kill();
+    gone.kill();
+    let both = ["writer b has expired", "writer c has expired", "cluster remove URL c"];
+    let said = says(&first, 1, &both);
+    assert!(!said.contains("are equal") && !said.contains("1970-"), "{said}");
+    let metrics = request(first.admin, "GET", "/metrics", "").unwrap().1;
+    assert!(metrics.contains("syncline_writers_expired{database=\"main\"} 2"), "{metrics}");
+
+    first.stop();
+    first.start();
+    says(&first, 1, &both);
+    let new = writer(dir.path(), "d", &hub, "");
+    says(&new, 1, &both);
+
+    returning.start();
+    says(&returning, 1, &["writer c has expired"]);
+    let admin = format!("http://{}", new.admin);
+    let mistyped = exit_and_text(&["cluster", "remove", &admin, "cc", "--database", "main"]).1;
+    assert!(mistyped.contains("no other writer"), "{mistyped}");
+    assert_eq!(exit_and_text(&["cluster", "remove", &admin, "c", "--database", "main"]).0, 0);
+    for node in [&first, &returning, &new] {
+        says(node, 0, &["removed", "all writers are equal"]);
+    }
+}
+
+/// Writers keep what they know about a table across the schema steps of other tables. Some of those concern it.
+#[test]
+fn a_table_that_was_merged_before_gets_a_child_and_a_trigger() {
+    let writers = Writers::start();
+    let at_all = |sql: &str| {
+        writers[A].sql(sql);
+        writers.wait_merged();
+    };
+    at_all(r#"CREATE TABLE "p""q" (id INTEGER PRIMARY KEY); INSERT INTO [p"q] VALUES (1), (2)"#);
+    at_all(r#"CREATE TABLE kids (id INTEGER PRIMARY KEY, p REFERENCES "P""Q")"#);
+    let delete = r#"DELETE FROM [p"q] WHERE id = 1"#;
+    writers.race(B, &[(A, "INSERT INTO kids VALUES (1, 1)"), (B, delete)]);
+    assert_eq!(writers.text(C, r#"SELECT id FROM [p"q]"#), "1, 2");
+    at_all("DROP TABLE kids");
+    at_all(delete);
+    assert_eq!(writers.text(C, r#"SELECT id FROM [p"q]"#), "2");
+
+    at_all(r#"CREATE TRIGGER t AFTER INSERT ON [P"q] BEGIN INSERT INTO hits VALUES ('p', 1); END"#);
+    at_all(r#"INSERT INTO [p"q] VALUES (3)"#);
+    assert_eq!(writers.text(C, "SELECT n FROM hits"), "1");
 }
 
 #[test]
