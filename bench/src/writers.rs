@@ -3,6 +3,8 @@
 //! Each rate includes the time until every writer has merged everything.
 
 use std::net::TcpStream;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use rusqlite::{Connection, OpenFlags};
@@ -24,8 +26,11 @@ const CLIENTS: usize = 64;
 #[derive(clap::Args)]
 pub struct Args {
     /// Only these parts.
-    #[arg(long, value_delimiter = ',', default_values = ["http", "engine", "galera", "visible", "state"])]
+    #[arg(long, value_delimiter = ',', default_values = ["http", "engine", "galera", "visible", "state", "schema"])]
     only: Vec<Part>,
+    /// The file that `schema` imports. The default is a generated one with about as many objects as django-oscar has.
+    #[arg(long)]
+    sqlite: Option<PathBuf>,
 }
 
 #[derive(clap::ValueEnum, Clone, Copy)]
@@ -35,6 +40,7 @@ enum Part {
     Galera,
     Visible,
     State,
+    Schema,
 }
 
 /// The `writers` command.
@@ -46,6 +52,7 @@ pub fn run(settings: &Settings, args: &Args) -> Result<()> {
             Part::Galera => beside_galera(settings),
             Part::Visible => visible(settings),
             Part::State => state(settings),
+            Part::Schema => schema(settings, args.sqlite.as_deref()),
         }?
         .publish(settings)
     })
@@ -238,6 +245,57 @@ fn probe(settings: &Settings, writers: &Writers) -> Result<Latencies> {
         times.record(begun.elapsed());
     }
     Ok(times)
+}
+
+/// 90 tables, each with two foreign keys and three indexes.
+fn generate_schema(file: &Path) -> Result<()> {
+    let db = Connection::open(file)?;
+    db.execute_batch("BEGIN")?;
+    for i in 0..90 {
+        db.execute_batch(&format!(
+            "CREATE TABLE t{i:02} (id INTEGER NOT NULL PRIMARY KEY AUTOINCREMENT, name TEXT NOT NULL,
+                 amount INT CHECK (amount >= 0), owner INT REFERENCES t{:02} (id), kind INT REFERENCES t{:02} (id));
+             CREATE UNIQUE INDEX t{i:02}_name ON t{i:02} (name);
+             CREATE INDEX t{i:02}_owner ON t{i:02} (owner);
+             CREATE INDEX t{i:02}_kind ON t{i:02} (kind);
+             INSERT INTO t{i:02} VALUES (1, 'first', 0, 1, 1)",
+            i / 2,
+            i / 10
+        ))?;
+    }
+    Ok(db.execute_batch("COMMIT")?)
+}
+
+/// The processor time of the node that takes the import, until all is merged.
+fn import_seconds(settings: &Settings, writers: usize, file: &Path) -> Result<f64> {
+    let writers = Writers::start(settings, writers)?;
+    let node = writers.nodes.last().expect("there is a node");
+    let before = node.process.processor_time()?;
+    let output = Command::new(&settings.syncline)
+        .args(["import", &format!("http://{}", node.address), "--sqlite"])
+        .arg(file)
+        .output()?;
+    if !output.status.success() {
+        return Err(String::from_utf8_lossy(&output.stderr).into_owned().into());
+    }
+    writers.wait_merged()?;
+    Ok(node.process.processor_time()? - before)
+}
+
+fn schema(settings: &Settings, file: Option<&Path>) -> Result<Row> {
+    let dir = settings.fresh_dir()?;
+    let generated = dir.path().join("schema.db");
+    generate_schema(&generated)?;
+    let seconds = |writers| import_seconds(settings, writers, file.unwrap_or(&generated));
+    let [ours, base] = medians(settings, || Ok([seconds(2)?, seconds(0)?]))?;
+    let name = file.map_or("90 tables with 270 indexes".into(), Path::to_string_lossy);
+    Ok(Row {
+        what: format!("writers: processor time to import {name}, {}", settings.sync_label()),
+        ours: format!("{ours:.2} s"),
+        baseline: format!("{base:.2} s as the only writer"),
+        ratio: Some(base / ours),
+        notes: "at one of two writers; only there do schema statements share transactions".into(),
+    })
 }
 
 /// Pages of the table, and of all that merging keeps. The log is left out: `log.keep_size` bounds it under any preset.

@@ -40,6 +40,9 @@ use crate::sqlite_format::sql::{ModuleCall, ModuleKind, stored_columns, tokens};
 
 /// Rows of a larger file are not counted beforehand, nor is it copied: that would read all of it.
 const COUNTED: u64 = 1 << 30;
+/// These keep a transaction of several schema statements far below a node's time limits.
+const STEPS_PER_TRANSACTION: u64 = 32;
+const INDEXED_ROWS_PER_TRANSACTION: u64 = 1_000_000;
 
 pub struct SqliteFile {
     connection: Connection,
@@ -279,7 +282,7 @@ impl SqliteFile {
 
     /// Sends the schema and all rows to `packer`.
     pub fn feed(&self, packer: &mut Packer) -> Result<(), Failure> {
-        self.preamble().try_for_each(|sql| packer.statement(sql))?;
+        self.send_schema(&self.preamble().collect::<Vec<_>>(), packer)?;
         if self.keeps_references {
             self.rows_with_parents_first(packer)?;
         } else {
@@ -298,7 +301,17 @@ impl SqliteFile {
                 ))?;
             }
         }
-        self.others.iter().chain(&self.versions).try_for_each(|sql| packer.statement(sql))
+        self.send_schema(&self.others, packer)?;
+        self.versions.iter().try_for_each(|sql| packer.statement(sql))
+    }
+
+    /// One of many writers reloads its schema for each transaction that changes it, so quick statements share one.
+    fn send_schema(&self, all: &[impl AsRef<str>], packer: &mut Packer) -> Result<(), Failure> {
+        let most = if self.keeps_references { STEPS_PER_TRANSACTION } else { 1 };
+        // At worst, each statement indexes all rows that were sent.
+        let rows = self.read.load(Ordering::Relaxed).max(1);
+        let count = (INDEXED_ROWS_PER_TRANSACTION / rows).clamp(1, most);
+        all.chunks(count as usize).try_for_each(|some| packer.statements(some))
     }
 
     fn rows(&self, table: &SourceTable, packer: &mut Packer) -> Result<(), Failure> {

@@ -224,18 +224,23 @@ impl Packer {
 
     /// A statement, which is a transaction of its own.
     pub fn statement(&mut self, sql: &str) -> Result<(), Failure> {
-        let passed = self.passed();
-        if !passed {
-            self.flush()?;
+        self.statements(&[sql])
+    }
+
+    /// Statements that share a transaction with nothing but each other.
+    pub fn statements(&mut self, all: &[impl AsRef<str>]) -> Result<(), Failure> {
+        self.flush()?;
+        for sql in all.iter().map(AsRef::as_ref) {
+            let passed = self.passed();
+            self.scratch.clear();
+            hash_bytes(&mut self.scratch, 5, sql.as_bytes());
+            self.count(0)?;
+            if !passed {
+                self.transaction.push(sql, &Arguments::default());
+                self.about.push(StatementOrigin::Statement(sql.to_owned()));
+                self.flush_if_full()?;
+            }
         }
-        self.scratch.clear();
-        hash_bytes(&mut self.scratch, 5, sql.as_bytes());
-        self.count(0)?;
-        if passed {
-            return Ok(());
-        }
-        self.transaction.push(sql, &Arguments::default());
-        self.about.push(StatementOrigin::Statement(sql.to_owned()));
         self.flush()
     }
 

@@ -27,8 +27,7 @@ struct Origins(BTreeMap<String, String>);
 
 impl Origins {
     fn of(tables: &dyn Tables) -> Origins {
-        let all = tables.objects().into_iter().filter(|it| it.kind == ObjectKind::Table);
-        Origins(all.map(|table| (table.name.clone(), table.name)).collect())
+        Origins(tables.table_names().into_iter().map(|name| (name.clone(), name)).collect())
     }
 
     fn follow(&mut self, step: &SchemaStep) {
@@ -174,13 +173,13 @@ impl Migration {
                 } else {
                     self.meet(open, judge, &object.table)?;
                 }
-                if !open.tables.objects().contains(object) {
+                if open.tables.namesake(object).as_ref() != Some(object) {
                     open.journal.create(open.tables, object)?;
                 }
             }
             SchemaStep::Drop(gone) => {
                 self.meet(open, judge, &gone.table)?;
-                if let Some(object) = namesake(open.tables, gone) {
+                if let Some(object) = open.tables.namesake(gone) {
                     self.drop_object(open, &object)?;
                 }
             }
@@ -353,10 +352,6 @@ fn layout_of(tables: &mut dyn Tables, table: &Object) -> Result<std::sync::Arc<L
     tables.layout(&table.name)?.ok_or_else(|| missing_table(&table.name))
 }
 
-fn namesake(tables: &dyn Tables, object: &Object) -> Option<Object> {
-    tables.objects().into_iter().find(|it| it.kind == object.kind && it.name == object.name)
-}
-
 /// It matters only where the name has a past.
 fn mark_born(open: &mut OpenTransaction<'_>, table: &str, column: Option<&str>) {
     let marks = open.stamps.schema_marks().get(table);
@@ -370,7 +365,7 @@ fn rename(open: &mut OpenTransaction<'_>, objects: &[(Object, Object)]) -> Resul
     let mut pairs = Vec::new();
     for (was, is) in objects {
         // An earlier step may have changed the quotes in the writer's text, and that is not exchanged.
-        let present = namesake(open.tables, was);
+        let present = open.tables.namesake(was);
         let present = present.ok_or_else(|| refusal(format_args!("{} is gone", was.name)))?;
         pairs.push((present, is.clone()));
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::change::layout::Layout;
-use crate::change::{Object, SchemaStep, Value};
+use crate::change::{Object, ObjectKind, SchemaStep, Value};
 use crate::codes;
 use crate::error::{Error, Kind, Result};
 
@@ -61,6 +61,16 @@ pub(crate) trait Tables {
     fn defaults(&mut self, table: &str) -> Result<Values>;
 
     fn objects(&self) -> Vec<Object>;
+
+    /// The object with the same kind and name. A large schema should not be copied for this, or for the next.
+    fn namesake(&self, object: &Object) -> Option<Object> {
+        self.objects().into_iter().find(|it| it.kind == object.kind && it.name == object.name)
+    }
+
+    fn table_names(&self) -> Vec<String> {
+        let tables = self.objects().into_iter().filter(|it| it.kind == ObjectKind::Table);
+        tables.map(|table| table.name).collect()
+    }
 
     fn change_schema(&mut self, step: &SchemaStep) -> Result<()>;
 

@@ -1,5 +1,6 @@
 //! Turns clients' commits into the transactions that writers exchange.
 
+use super::altered::AlteredTables;
 use crate::change::layout::is_system_table;
 use crate::change::{
     BodyReader, Change, Commit, Decoder, Image, RowNote, Timestamp, Value, ValueRef, Version,
@@ -16,7 +17,7 @@ use crate::protocol::merge::outbox::{LARGEST_TRANSACTION, OwnCursor};
 use crate::protocol::merge::progress::Progress;
 use crate::protocol::merge::state::broken;
 use crate::store::Source;
-use crate::store::sqlite::{Catalogue, SqliteStore, layout_columns};
+use crate::store::sqlite::SqliteStore;
 
 /// A batch is undone as a whole, so it ends after about so many bytes.
 const BATCH: usize = 64 << 10;
@@ -26,7 +27,7 @@ pub(in crate::engine) fn rules(shared: &Shared) -> &Rules {
 }
 
 /// Reads a body that begins under the store's present schema.
-fn read_body(
+pub(in crate::engine) fn read_body(
     store: &mut SqliteStore,
     rules: &Rules,
     batch: &mut WriterBatch,
@@ -37,7 +38,7 @@ fn read_body(
     let (mut before, mut after) = (Vec::new(), Vec::new());
     let mut operations = Vec::with_capacity(1);
     let mut evidence = Evidence::default();
-    let mut altered: Option<Catalogue> = None;
+    let mut altered: Option<AlteredTables> = None;
     let owned = |image: Image<'_>, values: &[ValueRef<'_>]| {
         let values = values.iter().map(|value| ValueRef::to_owned(*value));
         image.rowid.map(Value::Integer).into_iter().chain(values).collect()
@@ -46,8 +47,8 @@ fn read_body(
         match change {
             Change::Row(row) if !is_system_table(&reader.table(row.table).name) => {
                 let name = &reader.table(row.table).name;
-                let table = match altered.as_ref().and_then(|catalogue| catalogue.shape(name)) {
-                    Some(shape) => batch.declare(name, &layout_columns(shape), rules),
+                let table = match &mut altered {
+                    Some(altered) => batch.declare(name, altered.columns(store, name)?, rules),
                     None => {
                         let layout =
                             store.layout(name)?.ok_or_else(|| broken("a table is missing"))?;
@@ -62,9 +63,7 @@ fn read_body(
                 });
             }
             Change::Schema(step) => {
-                let catalogue =
-                    altered.take().map_or_else(|| Catalogue::of(store.objects()), Ok)?;
-                altered.insert(catalogue).carry_out(&step)?;
+                altered.get_or_insert_default().follow(&step);
                 operations.push(Operation::Schema(step.into()));
             }
             Change::Setting { name, before, after } => {

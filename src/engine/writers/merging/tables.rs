@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::change::layout::Layout;
-use crate::change::{Object, SchemaStep, Value};
+use crate::change::{Object, ObjectKind, SchemaStep, Value};
 use crate::error::Result;
 use crate::protocol::merge::tables::{Tables, Values};
 use crate::store::sqlite::text::count_phrase;
@@ -79,6 +79,17 @@ impl Tables for SqliteStore {
         SqliteStore::objects(self).cloned().collect()
     }
 
+    fn namesake(&self, object: &Object) -> Option<Object> {
+        SqliteStore::objects(self)
+            .find(|it| it.kind == object.kind && it.name == object.name)
+            .cloned()
+    }
+
+    fn table_names(&self) -> Vec<String> {
+        let tables = SqliteStore::objects(self).filter(|it| it.kind == ObjectKind::Table);
+        tables.map(|table| table.name.clone()).collect()
+    }
+
     fn change_schema(&mut self, step: &SchemaStep) -> Result<()> {
         self.write_step(step)
     }
@@ -114,7 +125,7 @@ fn appended_column(
         dropped_column,
     };
     let adds = |words: &[&str]| count(&is.sql, words) > count(&was.sql, words);
-    let mut catalogue = Catalogue::of(store.objects()).ok()?;
+    let mut catalogue = Catalogue::of(store.objects_for_trial(&was.name)).ok()?;
     let width = catalogue.shape(&was.name)?.columns.len();
     catalogue.carry_out(&altering(was, is, None)).ok()?;
     let shape = catalogue.shape(&is.name)?;

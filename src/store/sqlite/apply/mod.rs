@@ -278,11 +278,20 @@ impl SqliteStore {
         if step.begins_format_2() {
             state::require_layout_2(self.db)?;
         }
-        let after = self.schema.load_again(self.db)?;
-        let before = std::mem::replace(&mut self.schema, after);
-        self.schema_changed();
-        apply_schema::check_outcome(step, &before, &self.schema)?;
-        self.update_digests(std::slice::from_ref(step), &before)?;
+        let steps = std::slice::from_ref(step);
+        if self.writer_share.is_some()
+            && let Some(object) = self.schema.follow(self.db, step)?
+        {
+            self.objects_changed(std::slice::from_ref(object));
+            // Only an alteration needs the former schema.
+            self.update_digests(steps, &Schema::default())?;
+        } else {
+            let after = self.schema.load_again(self.db)?;
+            let before = std::mem::replace(&mut self.schema, after);
+            self.objects_changed(&self.schema.changed_since(&before));
+            apply_schema::check_outcome(step, &before, &self.schema)?;
+            self.update_digests(steps, &before)?;
+        }
         self.capture.mode = mode;
         Ok(())
     }

@@ -28,11 +28,34 @@ pub(crate) fn places(shape: &TableShape, columns: &[String]) -> Option<Vec<usize
     columns.iter().map(place).collect()
 }
 
+/// A part of a name that any SQL with the name contains, in some case and however it is quoted.
+pub(crate) fn unquoted_part(name: &str) -> &str {
+    name.split(['"', '\'', '`']).next().unwrap_or_default()
+}
+
 pub(crate) fn foreign_keys(db: Db, schema: &Schema) -> Result<Vec<ForeignKey<'_>>> {
+    keys_of_texts_with(db, schema, "REFERENCES")
+}
+
+/// The foreign keys that have `table` as child or as parent. The table need not exist.
+pub(crate) fn foreign_keys_at<'a>(
+    db: Db,
+    schema: &'a Schema,
+    table: &str,
+) -> Result<Vec<ForeignKey<'a>>> {
+    let mut keys = keys_of_texts_with(db, schema, unquoted_part(table))?;
+    keys.retain(|key| {
+        key.child.name.eq_ignore_ascii_case(table) || key.parent_name.eq_ignore_ascii_case(table)
+    });
+    Ok(keys)
+}
+
+/// Asks only about the tables whose SQL contains `part`, because SQLite compiles a statement for each.
+fn keys_of_texts_with<'a>(db: Db, schema: &'a Schema, part: &str) -> Result<Vec<ForeignKey<'a>>> {
     let sql = "SELECT t.name, k.seq, k.\"table\", k.\"from\", k.\"to\", k.on_delete FROM main.sqlite_schema AS t, pragma_foreign_key_list(t.name, 'main') AS k \
-        WHERE t.type = 'table' AND instr(upper(t.sql), 'REFERENCES') ORDER BY t.name, k.id, k.seq";
+        WHERE t.type = 'table' AND instr(upper(t.sql), upper(?1)) ORDER BY t.name, k.id, k.seq";
     let mut keys: Vec<ForeignKey<'_>> = Vec::new();
-    db.query(sql, &[], |row| {
+    db.query(sql, &[ValueRef::Text(part)], |row| {
         let (Some(child), place, parent) =
             (schema.shapes.get(row.text(0)?), row.i64(1), row.text(2)?)
         else {

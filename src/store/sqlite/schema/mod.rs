@@ -4,11 +4,13 @@
 //! | --- | --- |
 //! | [`apply_schema`] | applies a schema step to a copy |
 //! | [`drift`], [`logged`] | detects another program's schema changes |
+//! | [`incremental`] | follows a step without reading the whole schema |
 //! | [`keys`] | how rows are addressed |
 //! | [`constraints`] | unique and foreign keys |
 //! | [`layout`] | a table as merging sees it |
 //! | [`new_functions`] | what release 0.2.0 could not compute |
 //! | [`sequences`] | AUTOINCREMENT counters |
+//! | [`trial`] | the objects that an alteration depends on |
 //! | `catalogue` | a schema without rows, for stores on other engines |
 //!
 //! Schema is logged as the difference of `sqlite_schema` before and after a statement, never as the
@@ -21,17 +23,19 @@ pub(super) mod apply_schema;
 pub(super) mod catalogue;
 pub(super) mod constraints;
 pub(super) mod drift;
+mod incremental;
 pub(super) mod keys;
 pub(super) mod layout;
 pub(super) mod logged;
 pub(super) mod new_functions;
 pub(super) mod sequences;
+mod trial;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use self::keys::key_kind;
 use super::client::text::{count_phrase, has_prefix, has_word, names};
-use super::raw::Db;
+use super::raw::{Db, RawStatement};
 use crate::change::layout::{ROWIDS_TABLE, is_system_table};
 use crate::change::{Column, KeyKind, Object, ObjectKind, SchemaStep, TableShape, ValueRef};
 use crate::codes;
@@ -81,21 +85,26 @@ pub(crate) fn entries(db: Db) -> Result<Vec<SchemaEntry>> {
     Ok(all_entries(db)?.0)
 }
 
+const ENTRIES: &str = "SELECT type, name, tbl_name, rootpage, sql FROM main.sqlite_schema";
+
+/// Reads a row of [`ENTRIES`]. None if it is not replicated.
+fn entry_of(row: &RawStatement) -> Result<Option<SchemaEntry>> {
+    let name = row.text(1)?;
+    let Some(kind) = ObjectKind::parse(row.text(0)?).filter(|_| !is_internal(name)) else {
+        return Ok(None);
+    };
+    let object =
+        Object { kind, name: name.into(), table: row.text(2)?.into(), sql: row.text(4)?.into() };
+    Ok(Some(SchemaEntry { object, root: row.i64(3) }))
+}
+
 /// Also returns the number of Syncline's own entries.
 fn all_entries(db: Db) -> Result<(Vec<SchemaEntry>, usize)> {
     let (mut entries, mut ours) = (Vec::new(), 0);
-    let sql = "SELECT type, name, tbl_name, rootpage, sql FROM main.sqlite_schema ORDER BY rowid";
-    db.query(sql, &[], |row| {
-        let (kind, name) = (ObjectKind::parse(row.text(0)?), row.text(1)?);
-        ours += usize::from(is_ours(name));
-        if let Some(kind) = kind.filter(|_| !is_internal(name)) {
-            let object = Object {
-                kind,
-                name: name.to_owned(),
-                table: row.text(2)?.to_owned(),
-                sql: row.text(4)?.to_owned(),
-            };
-            entries.push(SchemaEntry { object, root: row.i64(3) });
+    db.query(&format!("{ENTRIES} ORDER BY rowid"), &[], |row| {
+        match entry_of(row)? {
+            Some(entry) => entries.push(entry),
+            None => ours += usize::from(is_ours(row.text(1)?)),
         }
         Ok(())
     })?;
@@ -211,7 +220,7 @@ impl Schema {
                 shapes.insert(entry.object.name.clone(), shape);
             }
         }
-        let needs_rowids = shapes.values().any(is_keyed_anew) && entries.iter().any(may_use_rowids);
+        let needs_rowids = needs_rowids(&entries, &shapes);
         let stores_like = entries.iter().any(|entry| may_store_like(&entry.object, &shapes));
         let makes_tables = |entry: &SchemaEntry| {
             let sql = entry.object.sql.to_ascii_lowercase();
@@ -230,6 +239,10 @@ impl Schema {
 /// Whether format 2 keys this table by its rowid, and format 1 does not.
 pub(crate) fn is_keyed_anew(shape: &TableShape) -> bool {
     shape.has_hidden_rowid() && !is_system_table(&shape.name)
+}
+
+fn needs_rowids(entries: &[SchemaEntry], shapes: &HashMap<String, TableShape>) -> bool {
+    shapes.values().any(is_keyed_anew) && entries.iter().any(may_use_rowids)
 }
 
 /// The text of a virtual table does not show whether the application fills it with another table's rowids.

@@ -14,8 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::orphans::DroppedParent;
 use crate::change::{
-    Commit, DeclaredTable, Header, LineageEntry, Position, RequestId, Tag, Timestamp, ValueRef,
-    Version,
+    Commit, DeclaredTable, Header, LineageEntry, Object, Position, RequestId, Tag, Timestamp,
+    ValueRef, Version,
 };
 use crate::codes;
 use crate::error::{Error, Result};
@@ -270,10 +270,18 @@ impl SqliteStore {
     }
 
     pub(crate) fn schema_changed(&mut self) {
+        self.rows.tables.clear();
+        self.objects_changed(&[]);
+    }
+
+    /// Like [`schema_changed`](Self::schema_changed), if `changed` has every object that came or went.
+    pub(crate) fn objects_changed(&mut self, changed: &[Object]) {
         self.capture.set_schema(self.db, &self.schema);
         self.statistics.believed = None;
         self.appliers.clear();
-        self.rows.tables.clear();
+        for object in changed {
+            self.rows.forget_dependents(object);
+        }
         self.rows.mirrored.clear();
         self.rows.has_foreign_keys = None;
         self.statements.sequences = Default::default();
@@ -453,7 +461,9 @@ impl SqliteStore {
             self.statements.release.execute(&[])?;
         }
         if unit.schema_changed {
-            self.reload_schema()?;
+            let restored = self.schema.load_again(self.db)?;
+            let undone = std::mem::replace(&mut self.schema, restored);
+            self.objects_changed(&self.schema.changed_since(&undone));
         }
         Ok(())
     }

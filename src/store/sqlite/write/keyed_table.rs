@@ -4,15 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::change::identity::IdentityColumn;
-use crate::change::layout::Layout;
-use crate::change::{ObjectKind, TableShape, Value, ValueRef, quoted};
+use crate::change::layout::{Layout, is_system_table};
+use crate::change::{Object, ObjectKind, TableShape, Value, ValueRef, quoted};
 use crate::error::Result;
 use crate::store::sqlite::Evaluator;
 use crate::store::sqlite::apply::appliers::TableStatements;
 use crate::store::sqlite::apply::lookup::KeyLookup;
+use crate::store::sqlite::client::text::has_prefix;
 use crate::store::sqlite::raw::{Db, RawStatement};
 use crate::store::sqlite::schema::Schema;
-use crate::store::sqlite::schema::constraints::{foreign_keys, places};
+use crate::store::sqlite::schema::constraints::{foreign_keys_at, places, unquoted_part};
 use crate::store::sqlite::schema::layout::{layout, merge_key};
 
 #[derive(Default)]
@@ -25,6 +26,26 @@ pub(crate) struct RowAccess {
     /// Set while triggers and foreign keys are off: whether the keys were on before.
     pub enforced_keys: Option<bool>,
     pub evaluator: Option<Evaluator>,
+}
+
+impl RowAccess {
+    /// Forgets the tables that depend on an object that was created, dropped or altered. SQLite itself prepares the
+    /// statements of the others again.
+    pub fn forget_dependents(&mut self, changed: &Object) {
+        if self.tables.is_empty() || has_prefix(&changed.sql, "CREATE INDEX ") {
+            return;
+        }
+        // One of Syncline's own tables decides how all others are keyed.
+        if is_system_table(&changed.name) {
+            self.tables.clear();
+        }
+        // Its text names its own table, and the parents to which it may give a new child.
+        let sql = changed.sql.to_ascii_lowercase();
+        self.tables.retain(|name, table| {
+            !sql.contains(&unquoted_part(name).to_ascii_lowercase())
+                && !table.relatives.iter().any(|it| it.eq_ignore_ascii_case(&changed.table))
+        });
+    }
 }
 
 /// A foreign key that a write to a table can break.
@@ -44,6 +65,8 @@ pub(crate) struct KeyedTable {
     pub first: RawStatement,
     pub after: RawStatement,
     references: Vec<ReferenceCheck>,
+    /// The tables at both ends of those foreign keys, even missing ones.
+    relatives: Vec<String>,
     pub has_side_effects: bool,
     pub counts: bool,
     /// It has nothing but its rowid to tell rows apart.
@@ -53,7 +76,7 @@ pub(crate) struct KeyedTable {
 
 impl KeyedTable {
     pub fn new(db: Db, schema: &Schema, shape: &TableShape) -> Result<KeyedTable> {
-        let (keys, mut references) = (foreign_keys(db, schema)?, Vec::new());
+        let (keys, mut references) = (foreign_keys_at(db, schema, &shape.name)?, Vec::new());
         let mut has_side_effects = schema.entries.iter().any(|it| {
             it.object.kind == ObjectKind::Trigger
                 && it.object.table.eq_ignore_ascii_case(&shape.name)
@@ -109,6 +132,11 @@ impl KeyedTable {
             is_keyless: merge_key(db, shape)?.is_none(),
             counts: shape.autoincrement,
             defaults: None,
+            relatives: keys
+                .iter()
+                .flat_map(|it| [&it.child.name, &it.parent_name])
+                .cloned()
+                .collect(),
             layout,
             references,
             has_side_effects,

@@ -19,6 +19,11 @@ impl SqliteStore {
         refusals.into_iter().next().map_or(Ok(()), |refusal| Err(refusal.error))
     }
 
+    /// The objects that can take part in an alteration of `table`.
+    pub(crate) fn objects_for_trial(&self, table: &str) -> Vec<&Object> {
+        self.schema.objects_for_trial(table)
+    }
+
     /// The tables that the open unit has written since its last schema step.
     pub(crate) fn written_tables(&self) -> impl Iterator<Item = &TableShape> {
         self.capture.declared_tables().iter().map(|table| &table.shape)

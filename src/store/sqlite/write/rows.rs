@@ -3,6 +3,7 @@
 //! Switching those off makes SQLite prepare every statement anew, so it happens only for a table that has any.
 //! [`SqliteStore::end_plain_writes`] switches them back.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use rusqlite::ffi::{
@@ -22,7 +23,7 @@ use crate::store::sqlite::apply::appliers::TableStatements;
 use crate::store::sqlite::capture::CaptureMode;
 use crate::store::sqlite::client::text::has_word;
 use crate::store::sqlite::raw::RawStatement;
-use crate::store::sqlite::schema::constraints::foreign_keys;
+use crate::store::sqlite::schema::constraints::foreign_keys_at;
 use crate::store::sqlite::schema::{SETTINGS, sequences, settings};
 use crate::store::sqlite::{Catalogue, Evaluator, SqliteStore};
 
@@ -174,6 +175,18 @@ impl SqliteStore {
         self.rows.enforced_keys.take().map_or(Ok(()), |keys| self.switch_side_effects(true, keys))
     }
 
+    /// Turns triggers and foreign keys off for a client's statements. Unlike plain writes, these stay in defensive mode.
+    pub(crate) fn suspend_side_effects(&mut self) -> Result<()> {
+        self.begin_plain_writes()?;
+        self.db.configure(SQLITE_DBCONFIG_DEFENSIVE, true)
+    }
+
+    /// Drops the statements that were prepared meanwhile, because their recorded effects lack those of triggers.
+    pub(crate) fn resume_side_effects(&mut self) -> Result<()> {
+        self.client.forget_statements();
+        self.end_plain_writes()
+    }
+
     /// Unlike the PRAGMA, this also works within a transaction.
     fn switch_side_effects(&self, on: bool, keys: bool) -> Result<()> {
         self.db.configure(SQLITE_DBCONFIG_ENABLE_FKEY, keys)?;
@@ -224,13 +237,15 @@ impl SqliteStore {
         concerned: &[&str],
         spares_missing: bool,
     ) -> Result<Option<String>> {
-        let is_concerned = |table: &str| concerned.iter().any(|it| it.eq_ignore_ascii_case(table));
-        for key in foreign_keys(self.db, &self.schema)? {
-            if (is_concerned(&key.child.name) || is_concerned(&key.parent_name))
-                && (key.parent.is_some() || !spares_missing)
-                && self.db.query_i64(&key.orphans(), &[])?.is_some()
-            {
-                return Ok(Some(key.child.name.clone()));
+        let mut keys = Vec::new();
+        for table in BTreeSet::from_iter(concerned) {
+            keys.extend(foreign_keys_at(self.db, &self.schema, table)?);
+        }
+        keys.retain(|key| key.parent.is_some() || !spares_missing);
+        let scans: BTreeSet<_> = keys.iter().map(|key| (&key.child.name, key.orphans())).collect();
+        for (child, scan) in scans {
+            if self.db.query_i64(&scan, &[])?.is_some() {
+                return Ok(Some(child.clone()));
             }
         }
         Ok(None)

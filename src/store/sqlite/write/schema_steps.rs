@@ -76,7 +76,7 @@ impl SqliteStore {
         self.unit().schema_changed = true;
         self.mark_schema_changed();
         self.capture.flush_digests(&mut self.ledger);
-        self.schema_changed();
+        self.objects_changed(&self.schema.changed_since(&before));
         for step in &steps {
             self.capture.record_step(step);
         }

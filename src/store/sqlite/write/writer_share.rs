@@ -10,7 +10,9 @@ use crate::codes;
 use crate::error::{Error, Result};
 use crate::store::sqlite::client::text::called_in_checks;
 use crate::store::sqlite::raw::Db;
-use crate::store::sqlite::schema::constraints::{ForeignKey, foreign_keys, places};
+use crate::store::sqlite::schema::constraints::{
+    ForeignKey, foreign_keys, foreign_keys_at, places,
+};
 use crate::store::sqlite::schema::layout::{merge_key, nullable_key};
 use crate::store::sqlite::schema::{Schema, has_rows, is_virtual_sql};
 
@@ -101,7 +103,11 @@ impl WriterShare {
         }
 
         // Steps of two writers can add up to a schema that each would have refused. That must not block all others.
-        let mut refusals = schema_refusals(db, after)?;
+        let mut refusals = table_refusals(db, after, |table| changed.contains(&table.name))?;
+        for table in changed.iter().filter(|name| after.shapes.contains_key(**name)) {
+            refusals
+                .extend(foreign_keys_at(db, after, table)?.iter().filter_map(reference_refusal));
+        }
         if self.is_legacy {
             refusals.extend(after.shapes.values().filter_map(legacy_key_refusal));
             refusals.extend(circle_refusal(&foreign_keys(db, after)?));
@@ -158,7 +164,10 @@ pub(crate) fn refusals_of_file(file: &Connection) -> Result<Vec<SchemaRefusal>> 
 /// The user's tables that have rows of their own, without the shadow tables of virtual ones.
 fn ordinary_tables(db: Db, schema: &Schema) -> Result<Vec<&Object>> {
     let sql = "SELECT name FROM pragma_table_list WHERE schema = 'main' AND type = 'shadow'";
-    let shadows = db.query_all(sql, &[], |row| Ok(row.text(0)?.to_owned()))?;
+    let mut shadows = Vec::new();
+    if schema.has_virtual {
+        shadows = db.query_all(sql, &[], |row| Ok(row.text(0)?.to_owned()))?;
+    }
     let objects = schema.entries.iter().map(|entry| &entry.object);
     Ok(objects
         .filter(|it| has_rows(it) && !is_system_table(&it.name) && !shadows.contains(&it.name))
@@ -184,19 +193,29 @@ pub(super) fn key_refusals(db: Db, schema: &Schema) -> Result<Vec<SchemaRefusal>
 }
 
 pub(super) fn schema_refusals(db: Db, schema: &Schema) -> Result<Vec<SchemaRefusal>> {
+    let mut refusals = table_refusals(db, schema, |_| true)?;
+    refusals.extend(foreign_keys(db, schema)?.iter().filter_map(reference_refusal));
+    Ok(refusals)
+}
+
+/// What is wrong with each chosen table by itself.
+fn table_refusals(
+    db: Db,
+    schema: &Schema,
+    is_chosen: impl Fn(&Object) -> bool,
+) -> Result<Vec<SchemaRefusal>> {
     let mut refusals = Vec::new();
     let objects = schema.entries.iter().map(|entry| &entry.object);
-    for Object { name, .. } in objects.filter(|it| is_virtual_sql(it)) {
+    for Object { name, .. } in objects.filter(|it| is_virtual_sql(it) && is_chosen(it)) {
         refusals.push(SchemaRefusal::of(
             name,
             format!("the full-text or R-Tree table {name}"),
             "keep it in another database, and fill that from the change feed",
         ));
     }
-    for table in ordinary_tables(db, schema)? {
+    for table in ordinary_tables(db, schema)?.into_iter().filter(|it| is_chosen(it)) {
         refusals.extend(check_refusal(db, table)?);
     }
-    refusals.extend(foreign_keys(db, schema)?.iter().filter_map(reference_refusal));
     Ok(refusals)
 }
 
