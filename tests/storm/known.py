@@ -17,16 +17,7 @@ class KnownFault(NamedTuple):
         return action == self.action and setup.has(self.needs)
 
 
-FALSE_VERDICT = "false-verdict: all is well, but it is not true that "
-
-KNOWN_FAULTS = [
-    KnownFault(
-        "a replayed update reaches a row that its writer never saw",
-        "replay_blindly",
-        "",
-        r"torn: request \d+ \(update, alpha, done\) .*took effect without request \d+ \(sign-up,",
-    ),
-]
+KNOWN_FAULTS: list[KnownFault] = []
 
 
 def explanation(setup, action, violation):

@@ -33,7 +33,7 @@ FIXED = [
     "leader concurrent copy_file secure: adopt_edit+isolate rotate_secrets migrate+kill+twice clone_disk",
     "quorum placed fourth_node concurrent backup locks spanning: move idle undo_delete+kill watch+flap drop_by_mistake",
     "relay backup bucket copy_file spanning: import_csv+stop replay_undone+twice lose_queue switch_format",
-    "writers backup websocket: replay_conflict migrate+isolate adopt_edit undo_delete",
+    "writers backup websocket: replay_conflict replay_blindly race_decisions migrate+isolate adopt_edit undo_delete",
     "mirror backup copy_file secure: migrate+kill restart_application vacuum+pause move_application",
 ]
 # These run with the fixed setups. `tests/planted` shows that their steps find bugs.

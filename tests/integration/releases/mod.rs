@@ -6,6 +6,7 @@
 mod backups;
 mod deployment;
 mod gateways;
+mod held;
 mod mirror;
 mod own_disks;
 mod placed;

@@ -8,6 +8,7 @@ use std::path::Path;
 use serde_json::{Value as Json, json};
 
 use super::deployment::{A, B, C, Deployment};
+use super::held::assert_stored_entry_is_shown_and_replayed;
 use super::{
     assert_verified, copy_data, expected, fixture_to_write, fixtures, listed, operate,
     pass_for_the_original, save,
@@ -78,6 +79,9 @@ fn opens_and_goes_on(mut deployment: Deployment, fixture: &Path) {
 
     deployment.write_everywhere(100);
     assert_eq!(deployment.wait_equal().len(), rows.len() + 3);
+    if deployment.preset == "writers" {
+        assert_stored_entry_is_shown_and_replayed(&deployment);
+    }
     for node in [A, B, C] {
         deployment.assert_never_copied(node);
         assert_verified(&deployment.nodes[node]);

@@ -116,7 +116,7 @@ impl Drop for Collisions {
 }
 
 /// A restart resets the count of reloads, so this checks it first.
-fn stop(deployment: &mut Deployment, node: usize) {
+pub fn stop(deployment: &mut Deployment, node: usize) {
     deployment.assert_never_copied(node);
     deployment.nodes[node].stop();
 }

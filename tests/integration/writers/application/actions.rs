@@ -32,6 +32,7 @@ pub const SCHEMA: &str = "BEGIN;
 pub const SUMS: [&str; 5] =
     ["orders.count", "accounts.balance", "pages.hits", "topics.hits", "totals.count"];
 
+pub const USERS: [&str; 4] = ["ann", "bob", "cyd", "dan"];
 const MEANINGS: [&str; 2] = ["password", "address"];
 
 type Name = &'static str;
@@ -84,7 +85,7 @@ impl Migration {
 
 impl Action {
     pub fn random(random: &mut Random) -> Action {
-        let [user, other_user] = [(); 2].map(|()| random.pick(&["ann", "bob", "cyd", "dan"]));
+        let [user, other_user] = [(); 2].map(|()| random.pick(&USERS));
         let [name, other_name] = [(); 2].map(|()| random.pick(&["x", "y", "z"]));
         let [nth, other_nth] = [(); 2].map(|()| random.below(60));
         match random.below(50) {
@@ -113,6 +114,12 @@ impl Action {
             48 => Action::Migrate(Migration::Copy, nth),
             _ => Action::Migrate(random.pick(&Migration::ALL), nth),
         }
+    }
+
+    /// Any action but a migration.
+    pub fn random_write(random: &mut Random) -> Action {
+        let mut actions = std::iter::repeat_with(|| Action::random(random));
+        actions.find(|action| !matches!(action, Action::Migrate(..))).unwrap()
     }
 
     pub fn is_barrier(self) -> bool {

@@ -2,6 +2,8 @@
 //! writers that are cut off in turn, and account for every value that its clients wrote.
 
 mod actions;
+mod decisions;
+mod operator;
 mod oracle;
 
 use std::time::Duration;
@@ -22,11 +24,15 @@ struct Acknowledged {
     action: Action,
     receipt: Position,
     effect: Effect,
+    /// Whether a command has reported that it replayed, resolved or discarded the transaction.
+    is_decided: bool,
 }
 
 struct Application {
     writers: Writers,
     acknowledged: Vec<Acknowledged>,
+    /// What replays and resolutions have done to the tables.
+    decisions: Vec<Effect>,
     /// How many transactions have begun. The values that one writes carry its number.
     begun: u32,
 }
@@ -45,7 +51,7 @@ impl Application {
         wait_until("all writers use the current rules", || {
             (0..3).all(|it| serde_json::to_value(writers.status(it)).unwrap()["rules"] != "0.2.0")
         });
-        Application { writers, acknowledged: Vec::new(), begun: 0 }
+        Application { writers, acknowledged: Vec::new(), decisions: Vec::new(), begun: 0 }
     }
 
     /// Runs one transaction. Returns false if there was nothing to do, or if its writer refused it.
@@ -71,7 +77,13 @@ impl Application {
             });
         match outcome {
             Ok((effect, receipt)) => {
-                self.acknowledged.push(Acknowledged { writer, action, receipt, effect });
+                self.acknowledged.push(Acknowledged {
+                    writer,
+                    action,
+                    receipt,
+                    effect,
+                    is_decided: false,
+                });
                 true
             }
             // A migration neither writes nor removes a value, so the oracle need not know a barrier's outcome.
@@ -111,12 +123,17 @@ impl Application {
     fn is_confirmed(&self, it: &Acknowledged) -> bool {
         match self.writers[it.writer].confirmation(it.receipt).unwrap() {
             Some(Confirmation::Confirmed) => true,
-            Some(Confirmation::Held(_)) => false,
+            Some(Confirmation::Held(_)) if !it.is_decided => false,
+            Some(Confirmation::Discarded) if it.is_decided => false,
             other => panic!("{:?} is {other:?}", it.action),
         }
     }
 
-    /// Ends all cuts and asks the oracle. Returns how many transactions are held.
+    fn tables(&self, writer: usize) -> Tables {
+        Tables::read(|sql| self.writers[writer].rows(sql).unwrap())
+    }
+
+    /// Ends all cuts and asks the oracle. Returns how many transactions have lost a conflict.
     fn check(&self) -> usize {
         self.cut_off(&[]);
         self.writers.wait_merged();
@@ -130,11 +147,13 @@ impl Application {
             let verdict = if is_confirmed { "confirmed" } else { "held" };
             history += &format!("{} {:?}, {verdict}: {}\n", NAMES[it.writer], it.action, it.effect);
         }
-        let tables = Tables::read(|sql| self.writers[C].rows(sql).unwrap());
+        let lost = self.acknowledged.len() - confirmed.len();
+        confirmed.extend(&self.decisions);
+        let tables = self.tables(C);
         let faults = [tables.broken_invariants(), tables.unaccounted(&confirmed)].concat();
         assert!(faults.is_empty(), "{faults:#?}\n{history}");
         assert_eq!(self.writers.reloads(), 0, "a reload would hide a wrong merge");
-        self.acknowledged.len() - confirmed.len()
+        lost
     }
 }
 

@@ -29,8 +29,12 @@ impl Text {
         Some(Text { owner, meaning: words.next()?.into(), at: words.next()?.parse().ok()? })
     }
 
+    fn shares_cell_with(&self, other: &Text) -> bool {
+        self.owner == other.owner && self.meaning == other.meaning
+    }
+
     fn overwrites(&self, old: &Text) -> bool {
-        self.owner == old.owner && self.meaning == old.meaning && self.at > old.at
+        self.shares_cell_with(old) && self.at > old.at
     }
 }
 
@@ -189,6 +193,7 @@ impl Tables {
 }
 
 /// What a client saw its transaction do.
+#[derive(Default)]
 pub struct Effect {
     wrote: BTreeSet<Text>,
     removed: BTreeSet<Text>,
@@ -200,6 +205,34 @@ impl Effect {
         let old = before.texts();
         let new = after.texts();
         Effect { wrote: &new - &old, removed: &old - &new, hits: after.hits() - before.hits() }
+    }
+
+    /// Checks the effect of a decision against the transactions that it claims to have applied. A value may lose to one
+    /// that `rival` wrote at the same time. Only a decision that has warned may remove a value that no writer saw.
+    pub fn deviations(&self, claimed: &[&Effect], rival: &Effect, has_warned: bool) -> Vec<String> {
+        let written: BTreeSet<Text> = claimed.iter().flat_map(|it| it.wrote.clone()).collect();
+        let removed: BTreeSet<Text> = claimed.iter().flat_map(|it| it.removed.clone()).collect();
+        let lasting = &written - &removed;
+        let mut faults = Vec::new();
+        for text in &self.wrote - &lasting {
+            faults.push(format!("the value '{text}' appeared unasked"));
+        }
+        for text in &lasting - &self.wrote {
+            if !rival.wrote.iter().any(|other| other.shares_cell_with(&text)) {
+                faults.push(format!("the value '{text}' did not arrive"));
+            }
+        }
+        if !has_warned {
+            for text in &self.removed - &removed {
+                faults.push(format!("the value '{text}' was removed without a warning"));
+            }
+        }
+        let hits: i64 = claimed.iter().map(|it| it.hits).sum();
+        if self.hits != hits {
+            faults
+                .push(format!("{hits} hits were applied, and the counters grew by {}", self.hits));
+        }
+        faults
     }
 }
 
