@@ -14,6 +14,7 @@
 //! | `cluster` | three nodes under `quorum` | etcd and hiqlite with three members |
 //! | `relay` | a leader and a destination, joined by NATS | NATS alone |
 //! | `writers` | one and three of many writers | the same engine as the only writer; Galera with three nodes |
+//! | `held` | listing and replaying 10,000 held transactions | a tenth as many |
 //! | `backup` | a continuous backup, and its restore | Litestream; the same node without a backup |
 //! | `previous` | `quorum`, `relay`, `writers`, transactions and a backup | another version of Syncline |
 //! | `sync` | `diff` and `sync` of two databases | sqldiff, EXCEPT both ways, COPY |
@@ -49,6 +50,7 @@ mod facts;
 mod frames;
 mod grouped;
 mod groups;
+mod held;
 mod http;
 mod import;
 mod leader;
@@ -167,6 +169,8 @@ enum Bench {
     Relay(relay::Args),
     /// Many writers.
     Writers(writers::Args),
+    /// Listing and replaying held transactions.
+    Held(held::Args),
     /// A continuous backup.
     Backup(backup::Args),
     /// This program beside another version of it.
@@ -223,6 +227,7 @@ fn run(settings: &Settings, command: Bench) -> Result<()> {
         Bench::Cluster(args) => cluster::run(settings, &args),
         Bench::Relay(args) => relay::run(settings, &args),
         Bench::Writers(args) => writers::run(settings, &args),
+        Bench::Held(args) => held::run(settings, &args),
         Bench::Backup(args) => backup::run(settings, &args),
         Bench::Previous(args) => previous::run(settings, &args),
         Bench::Sync(args) => sync::run(settings, &args),
