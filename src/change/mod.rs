@@ -80,6 +80,7 @@ mod digest;
 pub mod hex;
 pub(crate) mod identity;
 pub(crate) mod layout;
+pub(crate) mod literal;
 #[doc(hidden)]
 pub mod member;
 mod position;

@@ -134,6 +134,10 @@ pub use state::health::State;
 pub use state::registry::ReaderStatus;
 pub use writers::confirmation::Confirmation;
 pub use writers::conflicts::{Conflict, ConflictVersion, Resolution};
+pub(crate) use writers::held::bulk::BulkReport;
+pub(crate) use writers::held::list::ListedEntry;
+pub(crate) use writers::held::replay::SuppliedValues;
+pub(crate) use writers::held::rows::HeldRow;
 pub use writers::status::{WriterStatus, WritersStatus};
 
 /// The former name of [`MetricsSnapshot`].

@@ -3,9 +3,7 @@
 //! | request | does |
 //! | --- | --- |
 //! | `GET /v1/status` | everything the node says of its databases |
-//! | `GET …/held`, `GET …/held/ID` | lists what is held; shows one with its changes in words |
-//! | `POST …/held/ID/replay` | applies it again as a new commit, at the writer |
-//! | `DELETE …/held/ID`, `POST …/held/ID/discard` | forgets it |
+//! | `…/held` | see [`held`] |
 //! | `POST …/transactions/ID/end` | ends a prepared transaction; `{"commit": false}` applies if its decider is gone |
 //! | `POST …/verify` | recounts: `{"mode": "report" \| "adopt" \| "repair"}` |
 //! | `POST …/promote` | makes this node the writer: `{"accept_loss": false}` |
@@ -14,6 +12,7 @@
 
 mod compare;
 pub(super) mod conflicts;
+pub(super) mod held;
 pub(super) mod history;
 pub(super) mod placed;
 mod query;
@@ -35,7 +34,7 @@ use super::http::reply::{self, ApiResult};
 use super::node::Node;
 use crate::change::{Position, Timestamp};
 use crate::codes;
-use crate::engine::{Database, Held, Keep, Role, Status, VerifyMode};
+use crate::engine::{Database, Keep, Role, Status, VerifyMode};
 use crate::error::{Error, Kind, Result};
 use crate::net::forward::{NodeResponse, outcome_unknown};
 use crate::protocol::heal::RUNGS;
@@ -45,6 +44,7 @@ pub(super) use query::query;
 
 /// Bytes of a held commit that one node sends to another.
 const MAX_COMMIT_BYTES: usize = 64 << 20;
+const MAX_OPTIONS_BYTES: usize = 64 << 10;
 /// Placed databases in each list of a status.
 const MAX_NAMED: usize = 20;
 
@@ -138,53 +138,6 @@ fn timestamp_json(at: Option<Timestamp>) -> Value {
     at.map_or(Value::Null, |at| at.to_string().into())
 }
 
-fn id(text: &str) -> Result<i64> {
-    text.parse().map_err(|_| {
-        Error::invalid(codes::HELD_UNKNOWN, format!("nothing is held as {text:?}"))
-            .hint("`syncline held list` shows the ids")
-    })
-}
-
-/// `GET …/held`.
-pub(super) async fn held_list(database: &Database) -> ApiResult {
-    let list = on_database(database, Database::held_list).await?;
-    let list: Vec<_> = list.iter().map(held_json).collect();
-    Ok(reply::json(StatusCode::OK, &json!({ "held": list })))
-}
-
-/// `GET …/held/ID`.
-pub(super) async fn held_show(database: &Database, item: &str) -> ApiResult {
-    let id = id(item)?;
-    let held = on_database(database, move |db| db.held_show(id)).await?;
-    Ok(reply::json(StatusCode::OK, &held_json(&held)))
-}
-
-/// `POST …/held/ID/replay`.
-pub(super) async fn held_replay(
-    node: &Node,
-    database: &Database,
-    item: &str,
-    call: &ApiRequest,
-) -> ApiResult {
-    let position = replay(node, database, id(item)?, (&call.principal, &call.head.headers)).await?;
-    note_fewer_held(node, database);
-    position_response(position)
-}
-
-/// `DELETE …/held/ID`, `POST …/held/ID/discard`.
-pub(super) async fn held_discard(node: &Node, database: &Database, item: &str) -> ApiResult {
-    let id = id(item)?;
-    on_database(database, move |db| db.held_discard(id)).await?;
-    note_fewer_held(node, database);
-    Ok(reply::json(StatusCode::OK, &json!({"discarded": id})))
-}
-
-fn note_fewer_held(node: &Node, database: &Database) {
-    if let Some(placed) = node.placed.get() {
-        placed.held_has_changed(&database.options().key());
-    }
-}
-
 /// `POST …/transactions/ID/end`.
 pub(super) async fn end_transaction(
     node: &Node,
@@ -204,25 +157,14 @@ pub(super) async fn end_transaction(
     Ok(reply::json(StatusCode::OK, &json!({"committed": committed})))
 }
 
-fn held_json(held: &Held) -> Value {
-    json!({
-        "id": held.id,
-        "at": held.at.to_string(),
-        "reason": held.reason,
-        "position": held.position.to_string(),
-        "changes": held.changes,
-        "detail": held.detail,
-    })
-}
-
 /// Replays a held commit at the writer, then discards it here.
-async fn replay(
+async fn replay_commit(
     node: &Node,
     database: &Database,
     id: i64,
     (who, headers): (&Principal, &HeaderMap),
 ) -> Result<Position> {
-    if database.role() == Role::Writer || id >= crate::protocol::merge::state::FIRST_REJECTED {
+    if database.role() == Role::Writer {
         return database.held_replay(id).await;
     }
     let body = on_database(database, move |db| db.held_body(id)).await?;
@@ -278,8 +220,26 @@ pub(super) async fn read_options<T: DeserializeOwned + Default>(
     node: &Node,
     call: ApiRequest,
 ) -> Result<T> {
-    let body = read(&node.limits, &call.head.headers, call.body, 64 << 10).await?;
-    if body.bytes.is_empty() {
+    read_body(node, call, MAX_OPTIONS_BYTES, <[u8]>::is_empty).await
+}
+
+/// Like [`read_options`], for a route that once ignored its body: whatever is not a JSON object means the defaults.
+async fn read_added_options<T: DeserializeOwned + Default>(
+    node: &Node,
+    call: ApiRequest,
+) -> Result<T> {
+    read_body(node, call, MAX_OPTIONS_BYTES, |body| !body.trim_ascii_start().starts_with(b"{"))
+        .await
+}
+
+async fn read_body<T: DeserializeOwned + Default>(
+    node: &Node,
+    call: ApiRequest,
+    max_bytes: usize,
+    means_defaults: fn(&[u8]) -> bool,
+) -> Result<T> {
+    let body = read(&node.limits, &call.head.headers, call.body, max_bytes).await?;
+    if means_defaults(&body.bytes) {
         return Ok(T::default());
     }
     serde_json::from_slice(&body.bytes).map_err(|error| {

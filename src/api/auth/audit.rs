@@ -9,7 +9,7 @@
 //! | `login` | a refused token; `who` is `nobody` |
 //! | `schema` | SQL that did what needs the scope `ddl`; also if it is rolled back later; tables that a gateway makes |
 //! | `restored` | a reader's report made the writer stop: the backing database was put back from a backup |
-//! | `verify`, `promote`, `resolve`, `held_replay`, `held_discard`, `replay` | what operators and nodes decided |
+//! | `verify`, `promote`, `resolve`, `held_replay`, `held_replay_all`, `held_resolve`, `held_discard`, `replay` | what operators and nodes decided |
 //! | `cluster_change`, `voters` | an operator or another node asked for a change of the cluster; the voters have changed |
 //! | `site_release`, `site_forget` | `syncline sites` changed a site's record through a gateway |
 //! | `gateway_write` | a session began that may write through a gateway, and make tables |
@@ -175,6 +175,8 @@ fn describe(what: &str) -> &str {
         "promote" => "a promotion was asked for",
         "resolve" => "a restore was resolved",
         "held_replay" | "replay" => "a held commit was replayed",
+        "held_replay_all" => "a replay of all held transactions was asked for",
+        "held_resolve" => "a held transaction was resolved",
         "held_discard" => "a held commit was discarded",
         other => other,
     }

@@ -14,7 +14,7 @@ use crate::error::{Error, Result};
 
 /// A JSON writer.
 #[derive(Debug)]
-pub(super) struct Json {
+pub(in crate::api) struct Json {
     pub bytes: Vec<u8>,
     /// Rows are no longer written beyond this many bytes.
     pub limit: usize,

@@ -43,8 +43,9 @@ mod streamed_batch;
 
 pub(super) use base_url::own_base;
 pub(super) use cursor::answer as answer_cursor;
+pub(super) use json::Json as JsonWriter;
 pub(super) use pipeline::answer;
-pub(super) use program::BASE64;
+pub(super) use program::{BASE64, parse_statement};
 pub(super) use socket::{answer as answer_socket, is_wanted as wants_socket, switch_to_socket};
 pub(super) use stateless::answer as answer_stateless;
 pub(super) use statements::answer as answer_statements;

@@ -157,6 +157,13 @@ pub(super) fn statement(stmt: Option<Stmt<'_>>, texts: &StoredSql) -> Result<Sta
     Ok(Statement { sql, arguments, want_rows: stmt.want_rows.unwrap_or(true) })
 }
 
+/// Reads a statement that belongs to no stream.
+pub(in crate::api) fn parse_statement(json: &str) -> Result<Statement> {
+    let stmt = super::request::from_json(json.as_bytes())
+        .map_err(|error| error.hint(r#"write each statement as {"sql": "…", "args": […]}"#))?;
+    statement(stmt, &StoredSql::new(Default::default()))
+}
+
 pub(super) fn batch(batch: Option<Batch<'_>>, texts: &StoredSql) -> Result<Program> {
     let batch = batch.ok_or_else(|| missing("batch"))?;
     let mut steps = Vec::with_capacity(batch.steps.len());

@@ -98,7 +98,10 @@ pub(crate) enum Route {
     Status,
     HeldList,
     HeldShow,
+    HeldSql,
     HeldReplay,
+    HeldReplayAll,
+    HeldResolve,
     HeldDiscard,
     ConflictList,
     ConflictShow,
@@ -130,6 +133,7 @@ impl Route {
             Route::Replay => Some("replay"),
             Route::Restore => Some("restore"),
             Route::HeldReplay => Some("held_replay"),
+            Route::HeldResolve => Some("held_resolve"),
             Route::HeldDiscard => Some("held_discard"),
             Route::Verify => Some("verify"),
             Route::ConflictResolve => Some("conflict_resolve"),
@@ -156,9 +160,10 @@ impl Route {
             | Snapshot | Export | Backup | RestoreUpload | Restore | Wake | Readers | Replicate
             | Replay | LockAcquire | LockRelease | TransactionPhase | SessionBegin
             | SessionCall | SessionEnd => ServedBy::AnyCopy,
-            LockEnd | TransactionEnd | HeldList | HeldShow | HeldReplay | HeldDiscard
-            | ConflictList | ConflictShow | ConflictResolve | Verify | Promote | Resolve
-            | RemoveFollower | History | Compare | Query => ServedBy::OwnCopy,
+            LockEnd | TransactionEnd | HeldList | HeldShow | HeldSql | HeldReplay
+            | HeldReplayAll | HeldResolve | HeldDiscard | ConflictList | ConflictShow
+            | ConflictResolve | Verify | Promote | Resolve | RemoveFollower | History | Compare
+            | Query => ServedBy::OwnCopy,
             Health | Ready | Version | Greeting | Socket | Queue | Transaction | Metrics
             | Status | Channel | ClusterStatus | ClusterChange | Console | DatabaseList
             | DatabaseShow | DatabaseCreate | DatabaseDrop | DatabaseUndrop | DatabasePurge
@@ -277,6 +282,9 @@ pub(crate) const ROUTES: &[RouteSpec] = &[
     row(OPERATORS, Delete,  "/v1/databases/{db}/held/{item}",         Route::HeldDiscard,  ADMIN),
     row(OPERATORS, Post,    "/v1/databases/{db}/held/{item}/discard", Route::HeldDiscard,  ADMIN),
     row(OPERATORS, Post,    "/v1/databases/{db}/held/{item}/replay",  Route::HeldReplay,   ADMIN),
+    row(OPERATORS, Post,    "/v1/databases/{db}/held/{item}/resolve", Route::HeldResolve,  ADMIN),
+    row(OPERATORS, Get,     "/v1/databases/{db}/held/{item}/sql",     Route::HeldSql,      ADMIN),
+    row(OPERATORS, Post,    "/v1/databases/{db}/held/replay",         Route::HeldReplayAll, ADMIN),
     row(OPERATORS, Get,     "/v1/databases/{db}/conflicts",           Route::ConflictList, ADMIN),
     row(OPERATORS, Get,     "/v1/databases/{db}/conflicts/{item}",    Route::ConflictShow, ADMIN),
     row(OPERATORS, Post,    "/v1/databases/{db}/conflicts/{item}/resolve", Route::ConflictResolve, ADMIN),

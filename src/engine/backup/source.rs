@@ -21,7 +21,7 @@ use crate::error::{Error, Result};
 use crate::net::run_blocking;
 use crate::protocol::acknowledge::Level;
 use crate::store::disk::capacity;
-use crate::store::sqlite::in_snapshot;
+use crate::store::sqlite::{ReadConnection, in_snapshot};
 use crate::store::{Source, frames};
 
 /// Bytes of commits in one answer, and so in one new segment.
@@ -53,9 +53,19 @@ impl Database {
         file: &Path,
         progress: &mut (dyn FnMut(u64, u64) -> Result<()> + Send),
     ) -> Result<()> {
-        let mut snapshot = self.shared().serving.snapshot()?;
+        let snapshot = self.shared().serving.snapshot()?;
         let version = snapshot.position()?.version;
         lock(&self.shared().backup).snapshot = Some(version);
+        self.copy_snapshot(snapshot, file, progress)
+    }
+
+    /// The same for a given snapshot, which no backup will store. Blocks on storage.
+    pub(in crate::engine) fn copy_snapshot(
+        &self,
+        mut snapshot: ReadConnection,
+        file: &Path,
+        progress: &mut (dyn FnMut(u64, u64) -> Result<()> + Send),
+    ) -> Result<()> {
         let needed = snapshot.bytes_without_log()? + SPARE_BYTES;
         // A copy that fills the disk would stop the writes that it is meant to protect.
         if capacity(&self.scratch_folder()?).is_ok_and(|disk| disk.free < needed) {

@@ -15,7 +15,7 @@
 use super::leader::Leader;
 use super::prepared::{awaits_decision, is_prepared};
 use super::unacknowledged::Unacknowledged;
-use crate::change::Timestamp;
+use crate::change::{Position, Timestamp};
 use crate::codes;
 use crate::engine::replica::Replica;
 use crate::engine::state::Shared;
@@ -86,7 +86,7 @@ fn ensure_not_prepared(replica: &Replica) -> Result<()> {
 }
 
 /// On a full disk, the reserve is for statements that free pages. Other writes need free pages in the file.
-pub(super) fn ensure_space(replica: &Replica) -> Result<()> {
+pub(in crate::engine) fn ensure_space(replica: &Replica) -> Result<()> {
     let disk = &replica.shared.membership.disk;
     if !disk.is_low() {
         return Ok(());
@@ -133,6 +133,22 @@ impl Draft<'_> {
         let at = self.shared.write_rules.stamp_unit(self.kind, self.shared, self.store)?;
         self.stamped = Some(at);
         Ok(at)
+    }
+
+    /// Seals the decision written so far as a commit of its own, and begins the next one in the same group. The
+    /// position counts only once the whole group is acknowledged.
+    pub fn seal_decision(&mut self) -> Result<Position> {
+        assert_eq!(
+            self.kind,
+            CommitKind::MergeDecision,
+            "other kinds are checked once, as a whole"
+        );
+        assert!(!self.store.unit().is_barrier, "only the last commit's barrier is awaited");
+        let at = self.stamp()?;
+        let position = self.store.commit_unit(at, None)?.expect("a decision writes to the outbox");
+        self.stamped = None;
+        self.store.begin_unit(false)?;
+        Ok(position)
     }
 
     /// Runs `work` as a unit, and seals the unit. Also returns whether the commit is a barrier.

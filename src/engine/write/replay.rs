@@ -220,7 +220,7 @@ pub(crate) fn check_sent(body: &[u8]) -> Result<()> {
     if changes == 0 { Err(wrong("it holds no change")) } else { Ok(()) }
 }
 
-pub(crate) fn replay_conflict(error: Error) -> Error {
+fn replay_conflict(error: Error) -> Error {
     if error.code() == codes::STEP_REFUSED {
         return Error::invalid(codes::STEP_REFUSED, error.message()).hint(error.hint_text());
     }

@@ -93,8 +93,9 @@ impl Database {
         Ok(if is_discarded { Confirmation::Discarded } else { Confirmation::Confirmed })
     }
 
-    pub(super) fn is_kept(&self, receipt: Position) -> bool {
-        matches!(self.outcome_in_stream(receipt), Ok(Confirmation::Confirmed))
+    /// For a write that the stream has brought back. Blocks on storage.
+    pub(super) fn has_won(&self, receipt: Position) -> Result<bool> {
+        Ok(self.outcome_in_stream(receipt)? == Confirmation::Confirmed)
     }
 
     /// For a receipt of this writer; none unless the preset is `writers`. Blocks on storage.

@@ -184,7 +184,7 @@ impl WriteOrder for ManyWriters {
 
     fn level_reached(&self, database: &Database, receipt: Position) -> Option<Level> {
         let is_sequenced = receipt.version <= *state_of(database.shared()).confirmed.borrow();
-        (is_sequenced && database.is_kept(receipt)).then_some(Level::All)
+        (is_sequenced && database.has_won(receipt).unwrap_or(false)).then_some(Level::All)
     }
 
     fn prepare_migration<'a>(

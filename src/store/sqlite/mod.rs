@@ -22,7 +22,7 @@
 //! | [`page_copy`] | writes a `copy_file` |
 //! | [`plain_file`], [`left_out`] | removes Syncline's tables from a copy; names what a mirror's copy lacks |
 //! | [`watch`], [`mirror`] | reads what an application writes to its own file; writes that to a copy |
-//! | [`expression`] | evaluates merge rules |
+//! | [`expression`], [`row_lookup`] | evaluates merge rules; finds the rows that a held transaction meets |
 //! | [`connection`], [`raw`], [`codes`] | wraps SQLite's C interface |
 //!
 //! One struct both writes and applies, because any copy can be promoted: [`SqliteStore::serve_clients`] and
@@ -52,6 +52,7 @@ pub(crate) mod random;
 mod raw;
 mod recount;
 mod revert;
+mod row_lookup;
 mod schema;
 mod source;
 mod statistics;
@@ -90,6 +91,7 @@ pub(crate) use expression::Evaluator;
 pub(crate) use left_out::{Inexact, inexact_objects};
 pub(crate) use mirror::notes::MirrorForm;
 pub(crate) use page_copy::is_foreign_file;
+pub(crate) use row_lookup::{Clash, RowLookup};
 pub(crate) use plain_file::PlainFile;
 pub(crate) use revert::{NextPart, RevertPlan, TableSelection};
 pub(crate) use schema::catalogue::Catalogue;

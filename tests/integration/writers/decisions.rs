@@ -33,7 +33,7 @@ fn nothing_is_decided_while_another_writer_may_have_applied_it() {
 }
 
 #[test]
-fn a_replay_that_lost_to_another_cannot_be_replayed() {
+fn a_replay_that_lost_to_another_is_told_so_and_leaves_no_entry() {
     let writers = Writers::start();
     let take = "UPDATE customers SET stock = stock - 6 WHERE id = 1";
     writers.race(A, &[(A, take), (B, take)]);
@@ -50,14 +50,11 @@ fn a_replay_that_lost_to_another_cannot_be_replayed() {
         });
         finish(writers[B].held_replay(original)).unwrap();
         writers.queue.lies().cut_off.clear();
-        assert!(late.join().unwrap().unwrap_err().contains("WRITE_HELD"));
+        assert!(late.join().unwrap().unwrap_err().contains("HELD_UNKNOWN"));
     });
     writers.wait_merged();
 
-    let again = finish(writers[B].held_replay(only_held())).unwrap_err();
-    assert!(again.contains("replayed or discarded meanwhile (REPLAY_CONFLICT)"), "{again}");
-    writers[B].held_discard(only_held()).unwrap();
-    writers.wait_merged();
+    assert!(writers[B].held_list().unwrap().is_empty());
     assert_eq!(writers.text(C, "SELECT stock FROM customers WHERE id = 1"), "94");
 }
 

@@ -267,6 +267,10 @@ impl StatementRunner {
         self.authorizer.set_autoincrement_tables(counted);
     }
 
+    pub fn forget_statements(&mut self) {
+        self.statements.clear();
+    }
+
     fn refresh_schema(&mut self) -> Result<()> {
         if let Some(watch) = &mut self.watch
             && watch.has_changed()?

@@ -9,7 +9,7 @@ use rusqlite::Connection;
 
 use super::functions::Context;
 use super::{Deadline, Row, StatementRunner};
-use crate::change::{DatabaseDigest, Object, Position, Timestamp, Value};
+use crate::change::{DatabaseDigest, Object, Position, Timestamp, Value, ValueRef};
 use crate::error::{Error, Result};
 use crate::store::Standing;
 use crate::store::disk::Disk;
@@ -67,6 +67,14 @@ impl ReadConnection {
     /// Sets what `pragma_foreign_keys` reports. Unlike the PRAGMA, this also works while a snapshot is open.
     pub fn set_foreign_keys(&self, on: bool) -> Result<()> {
         self.db.configure(rusqlite::ffi::SQLITE_DBCONFIG_ENABLE_FKEY, on)
+    }
+
+    /// The recorded digest of a table's rows; empty if the table has none.
+    pub fn stored_digest(&self, table: &str) -> Result<Vec<u8>> {
+        let sql = "SELECT digest FROM main._syncline_state WHERE name = ?1 AND rows > 0";
+        let found =
+            self.db.query_all(sql, &[ValueRef::Text(table)], |row| Ok(row.blob(0)?.to_vec()))?;
+        Ok(found.concat())
     }
 
     pub fn held_count(&self) -> Result<u64> {

@@ -1,0 +1,199 @@
+//! Replays all entries in order, and reports those that need a person or a resolver.
+//!
+//! Each entry is a transaction of its own that closes the entry, so a run can stop anywhere and be repeated. Entries that
+//! arrive during a run are left for the next one.
+//!
+//! Whether an entry fits depends on all replays before it. A dry run therefore applies them all, to a temporary copy of
+//! the database: in the database itself, it would block clients until its rollback.
+
+use serde::Serialize;
+use tokio::sync::watch;
+
+use super::decision::{UNDONE_HINT, ignore_loss, lost_to_write};
+use super::replay::{Attempt, ReplayTerms, SubmittedReplay, SuppliedValues, next_step};
+use crate::backup::Scratch;
+use crate::engine::database::Database;
+use crate::engine::database::held::Held;
+use crate::engine::state::task::closing;
+use crate::engine::write::commit::ensure_space;
+use crate::engine::writers::merging::collect::{Submitter, rules};
+use crate::error::{Error, Result};
+use crate::protocol::merge::backlog::Listed;
+use crate::protocol::merge::hazard::Consent;
+use crate::protocol::merge::replay::Planner;
+use crate::protocol::merge::state::FIRST_REJECTED;
+use crate::store::sqlite::SqliteStore;
+
+/// The entries that share one sync and one round trip through the stream, at most.
+const STEP_ENTRIES: usize = 256;
+
+#[derive(Default)]
+pub(crate) struct BulkReport {
+    pub replayed: Vec<i64>,
+    pub decided_elsewhere: Vec<i64>,
+    pub remaining: Vec<SkippedEntry>,
+}
+
+#[derive(Serialize)]
+pub(crate) struct SkippedEntry {
+    id: i64,
+    group: i64,
+    kind: &'static str,
+    reason: String,
+    hint: String,
+}
+
+impl SkippedEntry {
+    fn refused(entry: &Listed, kind: &'static str, error: &Error) -> SkippedEntry {
+        let hint = next_step(error);
+        SkippedEntry {
+            id: entry.id,
+            group: entry.group,
+            kind,
+            reason: error.message().into(),
+            hint: hint.into(),
+        }
+    }
+
+    fn undone(Held { id, reason, .. }: Held) -> SkippedEntry {
+        SkippedEntry { id, group: id, kind: "undone", reason, hint: UNDONE_HINT.into() }
+    }
+}
+
+impl BulkReport {
+    /// Somebody else may have decided an entry since the run skipped it. Blocks on storage.
+    fn rechecked(mut self, database: &Database) -> Result<BulkReport> {
+        for entry in std::mem::take(&mut self.remaining) {
+            if entry.id < FIRST_REJECTED || database.is_rejected(entry.id)? {
+                self.remaining.push(entry);
+            } else {
+                self.decided_elsewhere.push(entry.id);
+            }
+        }
+        Ok(self)
+    }
+
+    fn add<T>(&mut self, entry: &Listed, attempt: Attempt<T>) {
+        match attempt {
+            Attempt::Done(_) => self.replayed.push(entry.id),
+            Attempt::Closed => self.decided_elsewhere.push(entry.id),
+            Attempt::Refused { kind, error } => {
+                self.remaining.push(SkippedEntry::refused(entry, kind, &error))
+            }
+        }
+    }
+}
+
+pub(crate) struct BulkReplay {
+    terms: ReplayTerms,
+    entries: Vec<Listed>,
+    report: BulkReport,
+}
+
+impl Database {
+    /// `is_forced` accepts only the entries whose rows are too old to be identified.
+    pub(crate) async fn prepare_bulk_replay(
+        &self,
+        values: SuppliedValues,
+        is_forced: bool,
+    ) -> Result<BulkReplay> {
+        self.ensure_many_writers()?;
+        self.ensure_may_decide()?;
+        let terms = self.replay_terms(values, Consent { is_single: false, is_forced }).await?;
+        self.blocking(move |database| {
+            database.discard_merged()?;
+            let remaining =
+                database.held_commits()?.into_iter().map(SkippedEntry::undone).collect();
+            let report = BulkReport { remaining, ..BulkReport::default() };
+            Ok(BulkReplay { terms, entries: database.backlog()?, report })
+        })
+        .await
+    }
+
+    /// What has become of an attempt, once the stream has judged it. Blocks on storage.
+    fn final_outcome(&self, id: i64, attempt: Attempt<SubmittedReplay>) -> Result<Attempt<()>> {
+        Ok(match attempt {
+            Attempt::Done(replay) if self.has_won(replay.receipt)? => Attempt::Done(()),
+            _ if !self.is_rejected(id)? => Attempt::Closed,
+            Attempt::Done(_) | Attempt::Closed => {
+                Attempt::Refused { kind: "refused", error: lost_to_write(id) }
+            }
+            Attempt::Refused { kind, error } => Attempt::Refused { kind, error },
+        })
+    }
+}
+
+impl BulkReplay {
+    pub fn total(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// `progress` gets the number of entries that are done.
+    pub async fn run(
+        mut self,
+        database: &Database,
+        progress: &watch::Sender<usize>,
+    ) -> Result<BulkReport> {
+        let mut done = 0;
+        while done < self.entries.len() {
+            let next = &self.entries[done..];
+            let ids = next.iter().take(STEP_ENTRIES).map(|entry| entry.id).collect();
+            let outcomes = step(database, self.terms.clone(), ids).await?;
+            assert!(!outcomes.is_empty(), "each step makes progress");
+            done += outcomes.len();
+            for (entry, outcome) in next.iter().zip(outcomes) {
+                self.report.add(entry, outcome);
+            }
+            progress.send_replace(done);
+        }
+        database.blocking(move |it| self.report.rechecked(it)).await
+    }
+
+    /// Predicts [`run`](Self::run). It stops once nobody watches `progress`. Blocks on storage.
+    pub fn rehearse(
+        mut self,
+        database: &Database,
+        progress: &watch::Sender<usize>,
+    ) -> Result<BulkReport> {
+        if self.entries.is_empty() {
+            return Ok(self.report);
+        }
+        let advance = |done| progress.send(done).map_err(|_| closing());
+        let scratch = Scratch::below(&database.scratch_folder()?)?;
+        let path = scratch.file("dry-run.db");
+        let snapshot = database.preset().order.snapshot_for_peer(database)?;
+        database.copy_snapshot(snapshot, &path, &mut |_, _| advance(0))?;
+
+        let mut copy = SqliteStore::open_scratch(&path)?;
+        // A copy that follows would skip CHECK constraints.
+        copy.serve_clients()?;
+        let mut planner = Planner::load(&mut copy)?;
+        let shared = database.shared();
+        copy.begin()?;
+        copy.begin_unit(false)?;
+        for (done, entry) in self.entries.iter().enumerate() {
+            advance(done)?;
+            let submitter = Submitter { rules: rules(shared), at: shared.now() };
+            let attempt = self.terms.attempt(&mut copy, &mut planner, &submitter, entry.id)?;
+            self.report.add(entry, attempt);
+        }
+        Ok(self.report)
+    }
+}
+
+/// Returns the final outcomes for the first of `ids`.
+async fn step(database: &Database, terms: ReplayTerms, ids: Vec<i64>) -> Result<Vec<Attempt<()>>> {
+    database.ensure_verdicts_are_shared().await?;
+    // A single decision may use the disk's reserve, but thousands must not.
+    let space = database.write_queue()?.task(|leader| ensure_space(leader.replica()));
+    database.unless_stalled(space.get()).await??;
+    let attempts = database.replay_step(terms, ids.clone()).await?;
+    if attempts.iter().any(|attempt| matches!(attempt, Attempt::Closed)) {
+        // An interrupted run may have left replays that the stream has not judged yet.
+        ignore_loss(database.confirm_unchanged(database.position()).await)?;
+    }
+    let pairs = ids.into_iter().zip(attempts);
+    database
+        .blocking(move |it| pairs.map(|(id, attempt)| it.final_outcome(id, attempt)).collect())
+        .await
+}

@@ -1,0 +1,114 @@
+//! What replays, resolutions and discards share: when one may be made, and what its caller is told if it loses.
+
+use crate::codes;
+use crate::engine::database::Database;
+use crate::engine::database::held::unknown;
+use crate::engine::options::Role;
+use crate::engine::state::commit_kind::not_writers;
+use crate::error::{Error, Result};
+use crate::protocol::merge::backlog;
+use crate::protocol::merge::message::{Operation, WriterBatch};
+use crate::protocol::merge::replay::Planner;
+use crate::protocol::merge::state::{DISCARDED, FIRST_REJECTED};
+
+pub(super) const UNDONE_HINT: &str = "check an undone commit with `syncline held show URL ID`, then replay or discard it by its id, without options";
+
+impl Database {
+    pub(super) fn ensure_many_writers(&self) -> Result<()> {
+        self.shared().merge_state().map(drop).ok_or_else(|| not_writers().hint(UNDONE_HINT))
+    }
+
+    /// Refuses the id of an undone commit.
+    pub(super) fn ensure_merge_entry(&self, id: i64) -> Result<()> {
+        self.ensure_many_writers()?;
+        if id >= FIRST_REJECTED {
+            return Ok(());
+        }
+        let message = format!("{id} is not the id of a transaction that lost in a merge");
+        Err(Error::invalid(codes::NOT_WRITERS, message).hint(UNDONE_HINT))
+    }
+
+    pub(super) fn ensure_may_decide(&self) -> Result<()> {
+        if self.role() == Role::Writer {
+            return Ok(());
+        }
+        let leader = self.writer_url().map(|url| format!(", which serves clients at {url}"));
+        Err(Error::retry(
+            codes::NOT_WRITER,
+            "a follower can show held transactions, but not decide them",
+        )
+        .hint(format!("use the admin address of its leader{}", leader.unwrap_or_default())))
+    }
+
+    /// Runs a decision about `id`. The decision must wait for its confirmation, and fail with `HELD_UNKNOWN` unless the
+    /// entry is open.
+    pub(super) async fn decide_entry<T>(
+        &self,
+        id: i64,
+        decision: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
+        self.ensure_merge_entry(id)?;
+        self.ensure_may_decide()?;
+        self.ensure_verdicts_are_shared().await?;
+        let error = match decision.await {
+            Err(error) if matches!(error.code(), codes::HELD_UNKNOWN | codes::WRITE_HELD) => error,
+            decided => return decided,
+        };
+        let has_lost = error.code() == codes::WRITE_HELD;
+        let is_held = || self.blocking(move |it| it.is_rejected(id));
+        if !has_lost && is_held().await? {
+            // An earlier decision of this writer is under way, and a repeated command must report its outcome.
+            ignore_loss(self.confirm_unchanged(self.position()).await)?;
+        }
+        if is_held().await? {
+            return Err(lost_to_write(id));
+        }
+        let discarded = self.blocking(move |it| it.merge_rows::<bool>(DISCARDED, Some(id))).await?;
+        Err(if has_lost || !discarded.is_empty() { already_decided(id) } else { error })
+    }
+
+    pub(in crate::engine) async fn discard_rejected(&self, id: i64) -> Result<()> {
+        self.discard_together(id, Vec::new()).await
+    }
+
+    /// Discards an entry and all that builds on it, in one transaction. Returns those other entries.
+    pub(crate) async fn discard_with_dependents(&self, id: i64) -> Result<Vec<i64>> {
+        let dependents =
+            self.blocking(move |it| Ok(backlog::dependents(&it.backlog()?, id))).await?;
+        self.discard_together(id, dependents.clone()).await.map(|()| dependents)
+    }
+
+    async fn discard_together(&self, id: i64, mut entries: Vec<i64>) -> Result<()> {
+        entries.insert(0, id);
+        let discard = self.decide(move |store| {
+            let planner = Planner::load(store)?;
+            for entry in &entries {
+                if !planner.is_open(store, *entry)? {
+                    return Err(unknown(*entry));
+                }
+            }
+            Ok((WriterBatch::default(), entries.into_iter().map(Operation::Discard).collect()))
+        });
+        self.decide_entry(id, discard).await.map(drop)
+    }
+}
+
+/// For a wait that only needs the stream to have judged a position, whatever the verdict on its last transaction.
+pub(super) fn ignore_loss(waited: Result<()>) -> Result<()> {
+    waited.or_else(|error| if error.code() == codes::WRITE_HELD { Ok(()) } else { Err(error) })
+}
+
+pub(super) fn lost_to_write(id: i64) -> Error {
+    let message = format!("the decision lost a conflict with another write, so {id} is still held");
+    Error::diverged(codes::WRITE_HELD, message).hint(
+        "nothing was changed; check the current rows with `syncline held show`, and decide again",
+    )
+}
+
+fn already_decided(id: i64) -> Error {
+    Error::invalid(
+        codes::HELD_UNKNOWN,
+        format!("{id} was already replayed or discarded, or was resolved"),
+    )
+    .hint("check the rows before you write them again; `syncline held list` shows what is left")
+}

@@ -1,0 +1,219 @@
+//! Commits an application's own statements in the place of a held transaction.
+//!
+//! The statements run as a client's do. Their rows are then undone, and submitted together with the operation that closes
+//! the entry, so every writer applies both or neither. Foreign keys are checked at the end, as in any merge.
+
+use crate::change::Position;
+use crate::change::capability::Capability;
+use crate::codes;
+use crate::engine::coordination::system_write::SystemCall;
+use crate::engine::database::Database;
+use crate::engine::database::held::unknown;
+use crate::engine::database::session::{RequestOptions, Session};
+use crate::engine::state::Shared;
+use crate::engine::state::commit_kind::CommitKind;
+use crate::engine::write::commit::ensure_space;
+use crate::engine::write::job::Schedule;
+use crate::engine::write::run::Runner;
+use crate::engine::writers::merging::collect::{Submitter, read_body, rules, stamp_unit};
+use crate::error::{Error, Result};
+use crate::protocol::merge::message::{Operation, WriterBatch};
+use crate::protocol::merge::progress::Progress;
+use crate::protocol::merge::replay::Planner;
+use crate::protocol::merge::state::{self, REJECTED, Rejected};
+use crate::store::sqlite::text::{Begin, Control, StatementKind};
+use crate::store::sqlite::{SqliteStore, Statement};
+
+/// Set to OFF before the first statement, it keeps triggers and foreign key actions from running.
+pub(super) const TRIGGERS_PRAGMA: &str = "syncline_triggers";
+
+/// Marks a script that must not run as it was printed. The operator deletes that line.
+pub(super) const UNREVIEWED_PRAGMA: &str = "syncline_unreviewed";
+
+struct ResolutionScript {
+    /// Each with its number in the request, from 1.
+    statements: Vec<(usize, Statement)>,
+    fires_triggers: bool,
+}
+
+impl Database {
+    /// Returns once the stream has confirmed the resolution.
+    pub(crate) async fn held_resolve(
+        &self,
+        id: i64,
+        statements: Vec<Statement>,
+        session: Session,
+        options: RequestOptions,
+    ) -> Result<Position> {
+        let script = ResolutionScript::of(statements)?;
+        let within = options.timeout.unwrap_or(self.options().limits.busy_timeout);
+        let call = SystemCall {
+            kind: CommitKind::MergeDecision,
+            session,
+            schedule: Schedule::Alone,
+            // An entry is decided once, so a repeat needs no idempotency key.
+            options: RequestOptions { request: None, ..options },
+            description: format!("resolve {id}"),
+        };
+        let resolution = async {
+            let (_, receipt) =
+                self.system_write(call, move |runner| script.replace(runner, id)).await?;
+            self.wait_until_confirmed(receipt, within).await.map(|()| receipt)
+        };
+        self.decide_entry(id, resolution).await
+    }
+}
+
+impl ResolutionScript {
+    fn of(statements: Vec<Statement>) -> Result<ResolutionScript> {
+        let mut script = ResolutionScript { statements: Vec::new(), fires_triggers: true };
+        let mut has_begun = false;
+        let mut has_ended = false;
+        for (number, statement) in (1..).zip(statements) {
+            let is_at_start = script.statements.is_empty();
+            match StatementKind::of(&statement.sql) {
+                StatementKind::Empty => {}
+                StatementKind::Pragma { name, .. } if name == UNREVIEWED_PRAGMA => {
+                    return Err(unreviewed());
+                }
+                _ if has_ended => {
+                    return Err(invalid(format!("statement {number} follows COMMIT")));
+                }
+                StatementKind::Query | StatementKind::Other => {
+                    script.statements.push((number, Statement { want_rows: false, ..statement }));
+                }
+                StatementKind::Control(Control::Begin(how))
+                    if is_at_start && how != Begin::ReadOnly =>
+                {
+                    has_begun = true
+                }
+                StatementKind::Control(Control::Commit) => has_ended = true,
+                StatementKind::Pragma { name, value: Some(value) }
+                    if is_at_start
+                        && name == TRIGGERS_PRAGMA
+                        && matches!(value.as_str(), "on" | "off") =>
+                {
+                    script.fires_triggers = value == "on";
+                }
+                _ => {
+                    return Err(invalid(format!("statement {number} does not read or write rows")));
+                }
+            }
+        }
+        if has_begun && !has_ended {
+            return Err(invalid("BEGIN has no COMMIT, so the statements may be incomplete".into()));
+        }
+        Ok(script)
+    }
+
+    fn replace(&self, runner: &mut Runner<'_>, id: i64) -> Result<()> {
+        let replica = runner.leader.replica();
+        ensure_space(replica)?;
+        let store = &mut replica.store;
+        ensure_open(store, id)?;
+        if let Some(Rejected { batch, .. }) = state::load(store, REJECTED, id as u64)? {
+            ensure_only_rows(id, &batch)?;
+        }
+        if self.statements.is_empty() {
+            return Err(no_statements());
+        }
+        // The unit is still empty, and needs a savepoint.
+        store.rollback_unit()?;
+        store.begin_unit(true)?;
+        replica.deferred_keys = true;
+        store.db().execute_batch("PRAGMA defer_foreign_keys = ON")?;
+
+        if self.fires_triggers {
+            self.run(runner)?;
+        } else {
+            store.suspend_side_effects()?;
+            let ran = self.run(runner);
+            runner.leader.store().resume_side_effects().and(ran)?;
+        }
+        let replica = runner.leader.replica();
+        submit_unit(&replica.shared, &mut replica.store, id).map_err(with_foreign_key_hint)
+    }
+
+    fn run(&self, runner: &mut Runner<'_>) -> Result<()> {
+        for (number, statement) in &self.statements {
+            if let Err(error) = runner.statement(statement).and_then(|ran| ran) {
+                let hint = format!(
+                    "statement {number} failed, so nothing was changed and the entry is still held"
+                );
+                return Err(if error.hint_text().is_empty() { error.hint(hint) } else { error });
+            }
+        }
+        Ok(())
+    }
+}
+
+fn ensure_open(store: &mut SqliteStore, id: i64) -> Result<()> {
+    if !Planner::load(store)?.is_open(store, id)? {
+        return Err(unknown(id));
+    }
+    if Progress::load(store)?.all_support(Capability::ExclusiveDecisions) {
+        return Ok(());
+    }
+    Err(Error::unavailable(
+        codes::CLUSTER_NOT_UPGRADED,
+        "not all writers have announced that they can merge a resolution",
+    )
+    .hint("upgrade every writer; until then, replay or discard the entry"))
+}
+
+/// Turns the rows of the open unit into a transaction that closes the entry.
+fn submit_unit(shared: &Shared, store: &mut SqliteStore, id: i64) -> Result<()> {
+    // These are the checks of a client's commit.
+    store.ensure_unit_is_replicable()?;
+    stamp_unit(shared, store)?;
+    let body = store.unit_body()?;
+    store.rollback_unit()?;
+    store.begin_unit(true)?;
+
+    let mut batch = WriterBatch::default();
+    let (mut operations, evidence) = read_body(store, rules(shared), &mut batch, &body)?;
+    operations.push(Operation::Discard(id));
+    let at = shared.write_rules.stamp_unit(CommitKind::MergeDecision, shared, store)?;
+    Submitter { rules: rules(shared), at }.submit(store, batch, operations, evidence)
+}
+
+/// A resolution cannot repeat schema steps, so they would vanish with the entry.
+pub(super) fn ensure_only_rows(id: i64, batch: &WriterBatch) -> Result<()> {
+    if !batch.operations().any(|it| matches!(it, Operation::Schema(_) | Operation::Setting { .. }))
+    {
+        return Ok(());
+    }
+    let message = format!("{id} is a migration, and a resolution can only write rows");
+    Err(Error::invalid(codes::REQUEST_INVALID, message).hint(
+        "`syncline held show` lists its steps; run the migration again, and discard this entry",
+    ))
+}
+
+fn with_foreign_key_hint(error: Error) -> Error {
+    if !error.message().contains("FOREIGN KEY") {
+        return error;
+    }
+    error.hint(format!(
+        "nothing was changed; insert the missing parent, or also delete or update the rows that refer to a \
+         removed one. Cascades do not run under PRAGMA {TRIGGERS_PRAGMA} = OFF"
+    ))
+}
+
+/// A failed command before a pipe, or a resolver without a matching rule, must not delete the entry.
+fn no_statements() -> Error {
+    let message = "the resolution has no statement to commit, so the entry stays held";
+    Error::invalid(codes::SCRIPT_INVALID, message)
+        .hint("to close the entry without a change, use `syncline held discard`")
+}
+
+fn unreviewed() -> Error {
+    let message = "the script may write to the wrong row or to none, so the entry stays held";
+    Error::invalid(codes::SCRIPT_INVALID, message).hint(format!(
+        "read the script's comments, correct its statements, and delete the line PRAGMA {UNREVIEWED_PRAGMA}"
+    ))
+}
+
+fn invalid(message: String) -> Error {
+    Error::invalid(codes::REQUEST_INVALID, message)
+        .hint("nothing was changed; a resolution is one transaction of INSERT, UPDATE, DELETE and SELECT statements")
+}
