@@ -154,6 +154,10 @@ def test_watch_withholds_dependents_and_offers_a_skipped_entry_again(sites):
     assert [next(watch).id, next(watch).id] == [sign_up, sign_up]
     sites.held.resolve(sign_up, sites.held.sql(sign_up).replace("'sam'", "'sam2'"))
     assert next(watch).id == order
+    assert "depends" in [hazard.kind for hazard in sites.held.get(order).hazards]
+    for statements in ([], sites.held.sql(order)):
+        with fails_with("SCRIPT_INVALID"):
+            sites.held.resolve(order, statements)
     with fails_with("REPLAY_CONFLICT"):
         sites.held.replay(order)
     assert sites.held.replay(order, force=True)

@@ -79,8 +79,15 @@ pub async fn remove(target: &DatabaseArgs, name: &str, accept_loss: bool) -> Out
     let listed = &replicated(&node, &database)?.1.followers;
     // A wiped node is listed twice under one name, its old directory first.
     let Some(follower) = listed.iter().find(|it| it.node == name || it.member == name) else {
-        let message = format!("no follower {name:?} is listed");
-        let hint = "`syncline cluster status` shows the list";
+        let (what, hint) = if node.database(&database).is_some_and(|it| it.writers.is_some()) {
+            (
+                "other writer or follower",
+                "`syncline status` shows the writers, and `syncline cluster status` the followers",
+            )
+        } else {
+            ("follower", "`syncline cluster status` shows the list")
+        };
+        let message = format!("no {what} {name:?} is listed");
         return Err(Failure::new(Exit::Usage, codes::FOLLOWER_UNKNOWN, &message, hint));
     };
     client.remove_follower(&database, &follower.member, accept_loss).await?;

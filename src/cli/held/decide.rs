@@ -1,18 +1,14 @@
 //! The decisions about one entry: `held replay`, `held resolve` and `held discard`.
 
-use std::path::Path;
-
 use serde_json::json;
 
 use super::arguments::{HeldDiscardArgs, HeldOne, HeldReplayArgs, HeldResolveArgs};
 use super::json::json_line;
 use crate::cli::admin::connect;
-use crate::cli::exit::{Exit, Failure, Outcome};
+use crate::cli::exit::{Exit, Outcome};
 use crate::cli::output::{note, print, print_line, printable};
 use crate::cli::sql_file;
 use crate::client::held::Replayed;
-use crate::codes;
-use crate::store::sqlite::text::{self, StatementKind};
 
 pub async fn replay(arguments: &HeldReplayArgs, id: i64) -> Outcome {
     let options = arguments.options()?;
@@ -32,7 +28,7 @@ pub async fn replay(arguments: &HeldReplayArgs, id: i64) -> Outcome {
 
 pub async fn resolve(arguments: &HeldResolveArgs) -> Outcome {
     let HeldOne { target, id, json } = &arguments.entry;
-    let sql = read_resolution(&arguments.sql)?;
+    let sql = sql_file::read(&arguments.sql)?;
     let (client, database, _) = connect(target).await?;
     let position = client.held_resolve(&database, *id, &sql).await?;
     if *json {
@@ -41,20 +37,6 @@ pub async fn resolve(arguments: &HeldResolveArgs) -> Outcome {
         print_line(format_args!("{id} was resolved, at {position}"))?;
     }
     Ok(Exit::Yes)
-}
-
-/// An empty resolution would delete the entry. A failed command before a pipe, or an unsaved file, must not do that.
-fn read_resolution(file: &Path) -> Result<String, Failure> {
-    let sql = sql_file::read(file)?;
-    for statement in text::split(&sql) {
-        let kind = StatementKind::of(statement);
-        if !matches!(kind, StatementKind::Control(_) | StatementKind::Pragma { .. }) {
-            return Ok(sql);
-        }
-    }
-    let message = "the script has no statement to commit, so the entry stays held";
-    let hint = "to close the entry without a change, use `syncline held discard`";
-    Err(Failure::new(Exit::Usage, codes::SCRIPT_INVALID, message, hint))
 }
 
 pub async fn discard(arguments: &HeldDiscardArgs) -> Outcome {

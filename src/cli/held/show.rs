@@ -31,6 +31,13 @@ struct ShownEntry {
     writer: Option<String>,
     #[serde(default)]
     rows: Vec<ShownChange>,
+    #[serde(default)]
+    hazards: Vec<HazardReason>,
+}
+
+#[derive(Deserialize)]
+struct HazardReason {
+    reason: String,
 }
 
 #[derive(Deserialize)]
@@ -81,6 +88,10 @@ fn text(entry: &ShownEntry) -> String {
     }
     if !differences.is_empty() {
         out += &format!("current rows:\n{}", indented(&differences));
+    }
+    let hazards: Vec<_> = entry.hazards.iter().map(|it| it.reason.clone()).collect();
+    if !hazards.is_empty() {
+        out += &format!("in a replay:\n{}", indented(&hazards));
     }
     out
 }

@@ -136,7 +136,7 @@ impl Verdict {
                 format!(
                     "acknowledged writes have lost conflicts with other writers, and are held: {count}"
                 ),
-                "`syncline held list` shows them; replay or discard each",
+                "`syncline held list` shows them; `syncline held replay URL --all` replays those that are safe",
             );
         }
     }

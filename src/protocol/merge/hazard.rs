@@ -30,6 +30,12 @@ pub(crate) struct Consent {
 }
 
 impl HazardKind {
+    /// Whether a replay of one entry goes ahead only if it is forced.
+    pub fn needs_force(self) -> bool {
+        let is_accepted = |is_forced| self.is_accepted(Consent { is_single: true, is_forced });
+        is_accepted(true) && !is_accepted(false)
+    }
+
     pub(super) fn is_accepted(self, consent: Consent) -> bool {
         #[cfg(feature = "planted")]
         if crate::planted("replay-by-key") && self <= Self::OtherRow

@@ -6,6 +6,8 @@
 //! Whether an entry fits depends on all replays before it. A dry run therefore applies them all, to a temporary copy of
 //! the database: in the database itself, it would block clients until its rollback.
 
+use std::time::Duration;
+
 use serde::Serialize;
 use tokio::sync::watch;
 
@@ -18,6 +20,7 @@ use crate::engine::state::task::closing;
 use crate::engine::write::commit::ensure_space;
 use crate::engine::writers::merging::collect::{Submitter, rules};
 use crate::error::{Error, Result};
+use crate::net::timer;
 use crate::protocol::merge::backlog::Listed;
 use crate::protocol::merge::hazard::Consent;
 use crate::protocol::merge::replay::Planner;
@@ -26,6 +29,8 @@ use crate::store::sqlite::SqliteStore;
 
 /// The entries that share one sync and one round trip through the stream, at most.
 const STEP_ENTRIES: usize = 256;
+/// The time within which the next step of another run is expected to arrive.
+const RIVAL_STEP: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(crate) struct BulkReport {
@@ -61,6 +66,20 @@ impl SkippedEntry {
 }
 
 impl BulkReport {
+    /// A run that loses to another one skips entries which the other is about to replay. So this waits for as long as
+    /// somebody else keeps deciding the remaining entries.
+    async fn after_rivals(mut self, database: &Database) -> Result<BulkReport> {
+        let mut known = 0;
+        loop {
+            self = database.blocking(move |it| self.rechecked(it)).await?;
+            if self.remaining.is_empty() || self.decided_elsewhere.len() == known {
+                return Ok(self);
+            }
+            known = self.decided_elsewhere.len();
+            timer(RIVAL_STEP).await;
+        }
+    }
+
     /// Somebody else may have decided an entry since the run skipped it. Blocks on storage.
     fn rechecked(mut self, database: &Database) -> Result<BulkReport> {
         for entry in std::mem::take(&mut self.remaining) {
@@ -146,7 +165,7 @@ impl BulkReplay {
             }
             progress.send_replace(done);
         }
-        database.blocking(move |it| self.report.rechecked(it)).await
+        self.report.after_rivals(database).await
     }
 
     /// Predicts [`run`](Self::run). It stops once nobody watches `progress`. Blocks on storage.

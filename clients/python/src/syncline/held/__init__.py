@@ -9,6 +9,6 @@
 """
 
 from .blocking import HeldTransactions
-from .entries import Change, Clash, Entry, ListedEntry, RemainingEntry, ReplayReport
+from .entries import Change, Clash, Entry, Hazard, ListedEntry, RemainingEntry, ReplayReport
 
-__all__ = ["Change", "Clash", "Entry", "HeldTransactions", "ListedEntry", "RemainingEntry", "ReplayReport"]
+__all__ = ["Change", "Clash", "Entry", "Hazard", "HeldTransactions", "ListedEntry", "RemainingEntry", "ReplayReport"]

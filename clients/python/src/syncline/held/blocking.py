@@ -41,7 +41,7 @@ class HeldTransactions:
             yield entry
 
     def sql(self, id: int) -> str:
-        """Returns the entry as a script that `resolve` accepts."""
+        """Returns the entry as a script that you can edit and pass to `resolve`."""
         return run_blocking(self._routes.sql(id))
 
     def resolve(self, id: int, statements: Statements) -> None:

@@ -33,12 +33,21 @@ class Change:
 
 
 @dataclass(frozen=True)
+class Hazard:
+    """What a replay would do that the transaction's writer did not intend."""
+
+    kind: str
+    reason: str
+
+
+@dataclass(frozen=True)
 class Entry:
     id: int
     reason: str
     writer: str | None
     """None for a commit that a failover or restore has undone. Such an entry has no `changes`."""
     changes: list[Change]
+    hazards: list[Hazard]
 
 
 @dataclass(frozen=True)
@@ -72,7 +81,9 @@ class ReplayReport:
 
 
 def parse_entry(item: Any) -> Entry:
-    return Entry(item["id"], item["reason"], item["writer"], [_change(row) for row in item.get("rows", ())])
+    changes = [_change(row) for row in item.get("rows", ())]
+    hazards = [Hazard(hazard["kind"], hazard["reason"]) for hazard in item.get("hazards", ())]
+    return Entry(item["id"], item["reason"], item["writer"], changes, hazards)
 
 
 def parse_list(document: Any) -> tuple[list[ListedEntry], str]:
