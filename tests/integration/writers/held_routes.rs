@@ -112,7 +112,7 @@ fn a_script_for_another_row_or_a_missing_one_runs_only_after_an_edit() {
     let writers = Writers::start();
     let same_key = "INSERT INTO customers (id, name) VALUES (3, 'second')";
     let own_row =
-        format!("BEGIN; {SECOND}; UPDATE customers SET name = 'own' WHERE id = 4; COMMIT");
+        format!("BEGIN; {SECOND}; UPDATE customers SET note = 'own' WHERE id = 4; COMMIT");
     writers.race(
         B,
         &[
@@ -136,6 +136,7 @@ fn a_script_for_another_row_or_a_missing_one_runs_only_after_an_edit() {
         assert_eq!(code(&resolve(id, &script(id))), "SCRIPT_INVALID");
     }
     let sql = script(own_row);
+    assert!(sql.contains("-- this overwrites note"), "{sql}");
     assert!(!sql.contains(UNREVIEWED) && !sql.contains("no row has"), "{sql}");
 
     let reviewed = script(order).replace(UNREVIEWED, "");
@@ -150,7 +151,7 @@ fn a_resolution_needs_statements_and_cannot_replace_a_migration() {
     let writers = Writers::start();
     let index = "CREATE UNIQUE INDEX by_name ON customers (name)";
     writers
-        .race(A, &[(B, FIRST), (B, "UPDATE customers SET name = 'same'"), (A, SECOND), (A, index)]);
+        .race(B, &[(A, FIRST), (A, "UPDATE customers SET name = 'same'"), (B, SECOND), (B, index)]);
     let [rows, migration] = ids(&writers[A]).try_into().unwrap();
     for (id, body, expected) in [
         (rows, json!({"statements": []}), "SCRIPT_INVALID"),
