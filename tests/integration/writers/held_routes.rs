@@ -151,7 +151,7 @@ fn a_resolution_needs_statements_and_cannot_replace_a_migration() {
     let writers = Writers::start();
     let index = "CREATE UNIQUE INDEX by_name ON customers (name)";
     writers
-        .race(B, &[(A, FIRST), (A, "UPDATE customers SET name = 'same'"), (B, SECOND), (B, index)]);
+        .race(A, &[(B, FIRST), (B, "UPDATE customers SET name = 'same'"), (A, SECOND), (A, index)]);
     let [rows, migration] = ids(&writers[A]).try_into().unwrap();
     for (id, body, expected) in [
         (rows, json!({"statements": []}), "SCRIPT_INVALID"),
