@@ -307,6 +307,9 @@ _syncline() {
             syncline__subcmd__held,replay)
                 cmd="syncline__subcmd__held__subcmd__replay"
                 ;;
+            syncline__subcmd__held,resolve)
+                cmd="syncline__subcmd__held__subcmd__resolve"
+                ;;
             syncline__subcmd__held,show)
                 cmd="syncline__subcmd__held__subcmd__show"
                 ;;
@@ -321,6 +324,9 @@ _syncline() {
                 ;;
             syncline__subcmd__held__subcmd__help,replay)
                 cmd="syncline__subcmd__held__subcmd__help__subcmd__replay"
+                ;;
+            syncline__subcmd__held__subcmd__help,resolve)
+                cmd="syncline__subcmd__held__subcmd__help__subcmd__resolve"
                 ;;
             syncline__subcmd__held__subcmd__help,show)
                 cmd="syncline__subcmd__held__subcmd__help__subcmd__show"
@@ -501,6 +507,9 @@ _syncline() {
                 ;;
             syncline__subcmd__help__subcmd__held,replay)
                 cmd="syncline__subcmd__help__subcmd__held__subcmd__replay"
+                ;;
+            syncline__subcmd__help__subcmd__held,resolve)
+                cmd="syncline__subcmd__help__subcmd__held__subcmd__resolve"
                 ;;
             syncline__subcmd__help__subcmd__held,show)
                 cmd="syncline__subcmd__help__subcmd__held__subcmd__show"
@@ -1967,7 +1976,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__held)
-            opts="-h --help list show replay discard help"
+            opts="-h --help list show replay resolve discard help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1981,7 +1990,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__held__subcmd__discard)
-            opts="-h --database --help"
+            opts="-h --database --json --dependents --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1999,7 +2008,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__held__subcmd__help)
-            opts="list show replay discard help"
+            opts="list show replay resolve discard help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2068,6 +2077,20 @@ _syncline() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        syncline__subcmd__held__subcmd__help__subcmd__resolve)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         syncline__subcmd__held__subcmd__help__subcmd__show)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
@@ -2083,7 +2106,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__held__subcmd__list)
-            opts="-h --database --json --help"
+            opts="-h --database --all --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2101,13 +2124,39 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__held__subcmd__replay)
-            opts="-h --database --help"
+            opts="-h --database --all --dry-run --set --force --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
                 --database)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --set)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__held__subcmd__resolve)
+            opts="-h --database --json --sql --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --database)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --sql)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
@@ -2119,7 +2168,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__held__subcmd__show)
-            opts="-h --database --help"
+            opts="-h --database --json --sql --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2697,7 +2746,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__help__subcmd__held)
-            opts="list show replay discard"
+            opts="list show replay resolve discard"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2739,6 +2788,20 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__help__subcmd__held__subcmd__replay)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__help__subcmd__held__subcmd__resolve)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
