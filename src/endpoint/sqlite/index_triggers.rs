@@ -162,7 +162,7 @@ fn are_self_contained(triggers: &[Trigger], index: &str) -> bool {
 }
 
 fn reads_beyond_row(sql: &str) -> bool {
-    const STATE_FUNCTIONS: [&str; 3] = ["LAST_INSERT_ROWID", "CHANGES", "TOTAL_CHANGES"];
+    const STATE_FUNCTIONS: [&str; 3] = ["last_insert_rowid", "changes", "total_changes"];
     tokens(sql).zip(tokens(sql).skip(1)).any(|(word, next)| {
         if next.text == "(" {
             return STATE_FUNCTIONS.iter().any(|name| word.is(name));
