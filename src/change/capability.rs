@@ -49,7 +49,8 @@ capabilities! {
     /// A mirror's copies hold STORED columns as plain ones, and may have triggers on shadow tables.
     MirrorOriginals = 4,
     /// Of the decisions about one held transaction only the first applies, and a decision that loses is not held itself.
-    ExclusiveDecisions = 5,
+    /// A row keeps its stamps when its key changes.
+    RevisedMergeRules = 5,
 }
 
 /// A set of capabilities. It keeps those of later releases, which this program does not know.

@@ -7,7 +7,13 @@ use crate::world::{FIRST_TIME, GUEST};
 
 pub struct Acknowledged {
     pub id: TransactionId,
+    pub writer: usize,
     pub at: u64,
+    /// How many transactions its writer had merged.
+    pub seen: u64,
+    /// It has an insert with OR IGNORE.
+    pub ignores: bool,
+    pub has_revised_rules: bool,
     /// Its time may count as an earlier one.
     pub is_ahead: bool,
     /// A write to a note also writes the name.
@@ -17,6 +23,8 @@ pub struct Acknowledged {
     pub rows: Rows,
     /// The held transactions that it decides.
     pub closes: Vec<i64>,
+    /// Its writer's earlier transactions that were neither merged nor undone yet.
+    pub on_top_of: Vec<TransactionId>,
 }
 
 /// A write to a customer's row, in a transaction that the stream has.
@@ -35,6 +43,15 @@ impl Write<'_> {
 
     fn changes(&self, column: usize) -> bool {
         self.old.map(|row| row[column]) != self.new.map(|row| row[column])
+    }
+
+    /// Before the revised rules, a key change gives its own time to all values of the row. Its writer's following
+    /// updates then win over them.
+    fn resets_stamps_for(&self, following: &Write) -> bool {
+        !self.transaction.has_revised_rules
+            && self.old.zip(self.new).is_some_and(|(old, new)| old[0] != new[0])
+            && self.origin() == following.origin()
+            && self.transaction.writer == following.transaction.writer
     }
 
     fn writes_name(&self) -> bool {
@@ -115,7 +132,9 @@ impl<'a> Account<'a> {
                 let saw_it = other.old.is_some_and(|row| row[NAME] == value);
                 let is_later = other.transaction.at >= write.transaction.at
                     || write.transaction.is_ahead
-                    || other.transaction.is_ahead;
+                    || other.transaction.is_ahead
+                    || (other.transaction.writer != write.transaction.writer
+                        && confirmed[..j].iter().any(|it| it.resets_stamps_for(other)));
                 let overwrites = other.old.is_some() && other.new.is_some() && is_later;
                 j != i
                     && other.origin() == write.origin()

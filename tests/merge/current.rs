@@ -150,7 +150,9 @@ impl<'a> Trial<'a> {
             require(twin.unseen_versions(key, self.batch).is_empty())?;
         }
         if let Some(merged) = merged.as_ref().filter(|merged| merged[0] != key.1) {
-            twin.stamps.insert((*table, merged[0]), [self.stamp; 6]);
+            let kept = twin.stamps.get(&key).filter(|_| self.batch.has_revised_rules);
+            let stamps = kept.copied().unwrap_or_default().map(|it| it.max(self.stamp));
+            twin.stamps.insert((*table, merged[0]), stamps);
         }
         require(twin.put(&(*table, Some(row), merged)))
     }

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use crate::memory::{COUNTER, CUSTOMER, Memory, NAME, ORIGIN, Rows, VISIT, values};
+use crate::account::Acknowledged;
+use crate::memory::{COUNTER, CUSTOMER, Memory, NAME, NOTE, ORIGIN, Rows, VISIT, values};
 use crate::merge::backlog::{self, Listed};
 use crate::merge::hazard::{Consent, Hazard, HazardKind};
 use crate::merge::message::{Evidence, Operation, WriterBatch};
+use crate::merge::progress::Progress;
 use crate::merge::replay::Planner;
-use crate::merge::state::{REJECTED, rejected_id};
+use crate::merge::state::{DISCARDED, REJECTED, rejected_id};
 use crate::merge::tables::Tables;
 use crate::support::random::Random;
 use crate::twin::Edit;
@@ -114,10 +116,53 @@ fn replay_one(
     world.has_revived |= plan.hazards.iter().any(|it| it.kind == HazardKind::Revives);
 
     let after = world.tables(w).rows();
+    let tables = world.tables(w);
+    let progress = Progress::load(tables).unwrap();
+    let lost: BTreeSet<i64> = [REJECTED, DISCARDED]
+        .iter()
+        .flat_map(|it| tables.table(it).keys().map(|key| key.0))
+        .collect();
+    let is_confirmed =
+        |it: &Acknowledged| progress.knows(it.id) && !lost.contains(&rejected_id(it.id));
     let original = world.acknowledged.iter().find(|it| rejected_id(it.id) == id).unwrap();
-    check_rows_met(&original.edits, &before, consent);
+    let mut edits = original.edits.clone();
+    for kept in plan.superseded.iter().filter(|it| it.column == "name") {
+        let (_, Some(old), Some(new)) = &mut edits[kept.operation] else { panic!("not an update") };
+        let row = &before[&(CUSTOMER, old[0])];
+        check_superseded(world, original, row, is_confirmed);
+        assert_eq!(kept.current, values(CUSTOMER, row)[NAME]);
+        let now = after.get(&(CUSTOMER, new[0])).filter(|it| it[ORIGIN] == row[ORIGIN]);
+        assert!(now.is_none_or(|it| it[NAME] == row[NAME]), "{row:?} was taken back");
+        new[NAME] = old[NAME];
+    }
+    check_rows_met(&edits, &before, consent);
     check_parents(&original.rows, &before, &after, &original.edits);
     Outcome::Replayed
+}
+
+/// A replay may leave a name alone only if the same writer wrote that name on top of the held transaction, and no other
+/// writer has written one since the held transaction.
+fn check_superseded(
+    world: &World,
+    held: &Acknowledged,
+    row: &[i64],
+    is_confirmed: impl Fn(&Acknowledged) -> bool,
+) {
+    let mut is_own = false;
+    for other in &world.acknowledged {
+        for edit in &other.edits {
+            let (CUSTOMER, Some(old), Some(new)) = edit else { continue };
+            let writes_name =
+                old[NAME] != new[NAME] || (other.is_grouped && old[NOTE] != new[NOTE]);
+            if !writes_name || (old[0], old[ORIGIN]) != (row[0], row[ORIGIN]) {
+                continue;
+            }
+            is_own |= new[NAME] == row[NAME] && other.on_top_of.contains(&held.id);
+            let is_rival = other.writer != held.writer && other.at > held.at && !other.is_ahead;
+            assert!(!(is_rival && is_confirmed(other)), "another writer has written {row:?}");
+        }
+    }
+    assert!(is_own, "{row:?} was not written on top of the held transaction");
 }
 
 fn fresh_hazards(tables: &mut Memory, id: i64) -> Vec<Hazard> {

@@ -2,14 +2,14 @@
 
 use crate::decisions::Outcome::{Refused, Replayed, Stopped};
 use crate::decisions::{BULK, SINGLE, discard, list, replay, replay_all, resolve};
-use crate::memory::{COUNTER, CUSTOMER, NAME, STOCK, TAGS, VISIT};
+use crate::memory::{COUNTER, CUSTOMER, NAME, NOTE, STOCK, TAGS, VISIT};
 use crate::merge::hazard::Consent;
 use crate::merge::hazard::HazardKind::*;
 use crate::merge::message::Evidence;
 use crate::world::Sql::{self, Add, Delete, Insert, InsertGuest, Set};
 use crate::world::World;
 
-pub const ALL: [fn() -> World; 12] = [
+pub const ALL: [fn() -> World; 18] = [
     || chain_follows_its_cause(false),
     || chain_follows_its_cause(true),
     || equal_row_is_another_row(false),
@@ -17,6 +17,12 @@ pub const ALL: [fn() -> World; 12] = [
     row_is_replaced_after_the_hold,
     dependent_arrives_after_the_replay,
     value_was_put_back_later,
+    || own_later_write_stays(None),
+    || own_later_write_stays(Some("customer(name, note)")),
+    || own_write_follows_the_undo(false),
+    || own_write_follows_the_undo(true),
+    || another_writer_wrote_too([0, 1]),
+    || another_writer_wrote_too([1, 0]),
     chain_follows_a_revived_row,
     column_rules_merge,
     cancellation_counts_once,
@@ -117,11 +123,58 @@ fn dependent_arrives_after_the_replay() -> World {
 }
 
 fn value_was_put_back_later() -> World {
-    let mut world = conflict(&[WINS], &[&[LOSES, RENAMES], &[Set(CUSTOMER, 2, NAME, 2)]]);
+    let mut world = conflict(&[WINS], &[&[LOSES, RENAMES]]);
+    write(&mut world, 2, &[RENAMES]);
+    write(&mut world, 2, &[Set(CUSTOMER, 2, NAME, 2)]);
+    expect_overwrite(world)
+}
+
+fn expect_overwrite(mut world: World) -> World {
     write(&mut world, 2, &[MAKES_ROOM]);
     assert_eq!(replay_all(&mut world, 2, BULK), [Stopped(Overwrites)]);
     assert_eq!(replay_all(&mut world, 2, SINGLE), [Replayed]);
     world
+}
+
+/// The later write even puts back the name that the held one saw. In a group, it takes the held note along.
+fn own_later_write_stays(together: Option<&str>) -> World {
+    let mut world = World::new(false, together);
+    write(&mut world, 0, &[WINS]);
+    write(&mut world, 1, &[LOSES, RENAMES, Set(CUSTOMER, 2, NOTE, -1), Add(CUSTOMER, 2, -3)]);
+    world.restart(1);
+    write(&mut world, 1, &[Set(CUSTOMER, 2, NAME, 2), Add(CUSTOMER, 2, -1)]);
+    let in_own_order = world.tables(1).rows();
+    settle(&mut world);
+    write(&mut world, 2, &[MAKES_ROOM]);
+    assert_eq!(replay_all(&mut world, 2, BULK), [Replayed]);
+    assert_eq!(world.tables(2).rows(), in_own_order);
+    world
+}
+
+/// A writer undoes its transaction as soon as it reads the winner, even before the stream has held it.
+fn own_write_follows_the_undo(is_held: bool) -> World {
+    let mut world = World::new(false, None);
+    write(&mut world, 0, &[WINS]);
+    write(&mut world, 1, &[LOSES, RENAMES]);
+    world.publish(0, true);
+    if is_held {
+        world.publish(1, true);
+    }
+    world.read(1, usize::MAX);
+    write(&mut world, 1, &[RENAMES]);
+    settle(&mut world);
+    expect_overwrite(world)
+}
+
+fn another_writer_wrote_too(order: [usize; 2]) -> World {
+    let mut world = World::new(false, None);
+    write(&mut world, 0, &[WINS]);
+    write(&mut world, 1, &[LOSES, RENAMES]);
+    for w in order {
+        write(&mut world, w, &[RENAMES]);
+    }
+    settle(&mut world);
+    expect_overwrite(world)
 }
 
 fn chain_follows_a_revived_row() -> World {

@@ -1,11 +1,19 @@
 //! Histories under the current rules that are too rare for random ones. The twin gives the verdicts.
 
-use crate::memory::{CUSTOMER, VISIT};
-use crate::merge::message::Evidence;
-use crate::world::Sql::{self, Delete, Insert, Set};
-use crate::world::World;
+use crate::memory::{COUNTER, CUSTOMER, NAME, VISIT};
+use crate::merge::message::{Evidence, StreamMessage, WriterBeat};
+use crate::merge::progress::Progress;
+use crate::world::Sql::{self, Add, Delete, Insert, Set};
+use crate::world::{FIRST_TIME, World};
 
-pub const ALL: [fn() -> World; 2] = [hidden_child_applies_after_all, shown_unlink_is_held];
+pub const ALL: [fn() -> World; 6] = [
+    hidden_child_applies_after_all,
+    shown_unlink_is_held,
+    || newer_value_meets_a_key_change(None),
+    || newer_value_meets_a_key_change(Some(2)),
+    late_insert_joins_an_equal_counter,
+    silence_begins_when_the_first_beat_arrives,
+];
 
 fn write(world: &mut World, w: usize, statements: &[Sql]) {
     world.write(w, statements, Evidence::default());
@@ -37,5 +45,48 @@ fn shown_unlink_is_held() -> World {
     write(&mut world, 0, &[Delete(CUSTOMER, 1), Insert(CUSTOMER, 1, 1)]);
     write(&mut world, 1, &[Insert(CUSTOMER, 3, 0)]);
     world.publish(1, true);
+    world
+}
+
+/// Writer 1 changes a key and then the name. The newer name from writer 0 stays, once all writers know that rule.
+fn newer_value_meets_a_key_change(older: Option<usize>) -> World {
+    let mut world = World::new(false, None);
+    world.older = older;
+    world.exchange();
+    write(&mut world, 1, &[Set(CUSTOMER, 2, 0, 3), Set(CUSTOMER, 3, NAME, 10)]);
+    write(&mut world, 1, &[Set(CUSTOMER, 3, 0, 4)]);
+    write(&mut world, 1, &[Set(CUSTOMER, 4, NAME, 11)]);
+    write(&mut world, 0, &[Set(CUSTOMER, 2, NAME, 12)]);
+    assert_eq!(world.finish(), 0);
+    let name = world.tables(2).rows()[&(CUSTOMER, 4)][NAME];
+    assert_eq!(name, if older.is_some() { 11 } else { 12 });
+    world
+}
+
+/// A restored writer inserts three counters that exist. None adds up, and only the equal one with OR IGNORE applies.
+fn late_insert_joins_an_equal_counter() -> World {
+    let mut world = World::new(false, None);
+    write(&mut world, 0, &[7, 8, 9].map(|id| Add(COUNTER, id, 2)));
+    (0..2).for_each(|_| world.exchange());
+    world.restore(1);
+    let or_ignore = Evidence { ignoring: [0].into(), ..Evidence::default() };
+    write(&mut world, 1, &[Add(COUNTER, 7, 2)]);
+    world.write(1, &[Add(COUNTER, 8, 3)], or_ignore.clone());
+    world.write(1, &[Add(COUNTER, 9, 2)], or_ignore);
+    world.read(1, usize::MAX);
+    assert_eq!(world.finish(), 2);
+    assert_eq!([7, 8, 9].map(|id| world.tables(2).rows()[&(COUNTER, id)][1]), [2; 3]);
+    world
+}
+
+/// A new writer is cut off before its beats use its clock. The stored progress still tells when it was last heard.
+fn silence_begins_when_the_first_beat_arrives() -> World {
+    let mut world = World::new(false, None);
+    let first = WriterBeat { writer: "3".into(), at: 1, ..WriterBeat::default() };
+    world.append(StreamMessage::Beat(first));
+    world.exchange();
+    let joined = &Progress::load(world.tables(0)).unwrap().writers["3"];
+    assert_eq!(joined.heard, 1);
+    assert!(joined.silent_since() > FIRST_TIME);
     world
 }

@@ -157,12 +157,13 @@ impl Twin {
             is_first_decision &= self.held.remove(&closed);
         }
         // Version 0.3.0 lets a second decision pass if that changes no row.
-        let is_harmless = !batch.is_exclusive && self.changes == before.changes;
+        let is_harmless = !batch.has_revised_rules && self.changes == before.changes;
         if applies && (is_first_decision || is_harmless) {
             return;
         }
         *self = before;
-        if !batch.is_exclusive {
+        let decides = transaction.operations.iter().any(|it| it.closed_entry().is_some());
+        if !(decides && batch.has_revised_rules) {
             self.held.insert(id);
         }
         for (table, old, new) in edits(batch, transaction) {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::account::{Account, Acknowledged};
 use crate::change::Value;
+use crate::change::capability::Capability;
 use crate::memory::{COUNTER, CUSTOMER, Memory, NAMES, Rows, VISIT, number, values};
 use crate::merge::merger::Merger;
 use crate::merge::message::{
@@ -323,12 +324,29 @@ impl World {
         let WriterTransaction { id, at, .. } = *transaction;
         let closes = transaction.operations.iter().filter_map(Operation::closed_entry).collect();
         let rows = self.tables(w).rows();
-        let is_current = self.writers[w].merger.progress.has_current_rules();
+        let progress = &self.writers[w].merger.progress;
+        let is_current = progress.has_current_rules();
         self.had_current |= is_current;
         let is_grouped =
             is_current && self.rules.together.iter().any(|it| it.starts_with("customer"));
         let is_ahead = at > MOST_AHEAD;
-        self.acknowledged.push(Acknowledged { id, at, is_ahead, is_grouped, edits, rows, closes });
+        let hidden = &self.writers[w].merger.cursor.pending.hidden;
+        let own = self.acknowledged.iter().filter(|it| it.writer == w).map(|it| it.id);
+        let on_top_of = own.filter(|id| !progress.knows(*id) && !hidden.contains(id)).collect();
+        self.acknowledged.push(Acknowledged {
+            id,
+            writer: w,
+            at,
+            seen: progress.summary.count,
+            ignores: !transaction.evidence.ignoring.is_empty(),
+            has_revised_rules: progress.all_support(Capability::RevisedMergeRules),
+            is_ahead,
+            is_grouped,
+            edits,
+            rows,
+            closes,
+            on_top_of,
+        });
     }
 
     /// One commit of the writer's thread.
@@ -439,8 +457,14 @@ impl World {
                 && own.at > merger.progress.horizon
                 && !(self.had_current && merger.cursor.pending.hidden.contains(&own.id))
         };
-        let mut own = self.acknowledged.iter().filter(must_show);
-        if own.any(|own| matches!(&own.edits[..], [(COUNTER, None, Some(row))] if row[0] == 9)) {
+        let adds = |own: &Acknowledged| {
+            let [(COUNTER, None, Some(row))] = &own.edits[..] else { return false };
+            // A late insert cannot add, so OR IGNORE joins an equal counter as it joins any equal row.
+            let is_late = own.seen < twin.place_horizon;
+            let joins = is_late && own.ignores && twin.rows.get(&(COUNTER, 9)) == Some(row);
+            row[0] == 9 && !joins
+        };
+        if self.acknowledged.iter().filter(must_show).any(adds) {
             assert!(
                 shown.get(&(COUNTER, 9)) > twin.rows.get(&(COUNTER, 9)),
                 "an unconfirmed write does not show"

@@ -128,7 +128,7 @@ fn next_beat(shared: &Shared, merger: &mut Merger, id: u64, rows: u128) -> Write
         }
         let is_silent = returned >= BEATS_BEFORE_REMOVING
             && merger.agreement.others.get(name).is_none_or(|it| it.is_silent());
-        if is_silent && at.since(Timestamp(writer.heard)) > shared.options.reader_expiry {
+        if is_silent && at.since(Timestamp(writer.silent_since())) > shared.options.reader_expiry {
             tracing::warn!(database = %shared.options.name, writer = name, "a writer has expired: it was silent for log.reader_expiry");
             removes.push(name.clone());
             expires.push(name.clone());

@@ -66,7 +66,7 @@ fn rules_name(is_legacy: bool) -> String {
     if is_legacy { "0.2.0" } else { "current" }.into()
 }
 
-/// A writer's first beats count from zero, because it has not yet checked its clock against the queue's.
+/// A writer's first beats count from zero, and not every broker tells when they arrived.
 fn when_heard(heard: &str) -> String {
     if heard.starts_with("1970-") { "when it joined".into() } else { format!("at {heard}") }
 }
@@ -107,7 +107,7 @@ impl Database {
                 merged: other.as_ref().map(|other| other.beat.summary.count),
                 unconfirmed: other.as_ref().map(|other| other.beat.unconfirmed),
                 heard: Timestamp(
-                    other.as_ref().map_or(0, |other| other.beat.at).max(progress.heard),
+                    other.as_ref().map_or(0, |other| other.beat.at).max(progress.silent_since()),
                 )
                 .to_string(),
                 rules: rules_name(

@@ -139,7 +139,7 @@ fn discard(open: &mut OpenTransaction<'_>, id: i64) -> Result<()> {
     if rejected.is_none() && crate::planted("decided-twice") {
         return Ok(());
     }
-    if rejected.is_none() && (is_replay || open.batch.is_exclusive) {
+    if rejected.is_none() && (is_replay || open.batch.has_revised_rules) {
         return Err(refusal(DECIDED_MEANWHILE));
     }
     if rejected.is_some_and(|it| it.has_lost()) {
@@ -151,7 +151,7 @@ fn discard(open: &mut OpenTransaction<'_>, id: i64) -> Result<()> {
 
 fn hold(open: &mut OpenTransaction<'_>, reason: &str, operations: Vec<Operation>, is_whole: bool) {
     let WriterTransaction { id, at, .. } = *open.transaction;
-    if open.batch.is_exclusive {
+    if open.batch.has_revised_rules && operations.iter().any(|it| it.closed_entry().is_some()) {
         // Its entry is still held, or another decision has closed it. Either way, there is nothing new to decide.
         return open.overlay.set(StateKey::Discarded(rejected_id(id)), &true);
     }

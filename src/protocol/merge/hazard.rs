@@ -8,9 +8,11 @@ pub(crate) enum HazardKind {
     BuildsOnDecided,
     /// A key names another row or parent than the writer saw.
     OtherRow,
+    /// A table or column that it writes has lost its values since, and may mean something else now.
+    Rewritten,
     /// A NOT NULL column would get no value.
     LacksValue,
-    /// Nothing tells whether a key or a name still means what the writer saw.
+    /// Nothing tells whether a key still means what the writer saw.
     Unverified,
     Overwrites,
     DeletesChanged,
@@ -45,7 +47,7 @@ impl HazardKind {
         }
         match self {
             Self::LacksValue => false,
-            Self::BuildsOnHeld | Self::BuildsOnDecided | Self::OtherRow => {
+            Self::BuildsOnHeld | Self::BuildsOnDecided | Self::OtherRow | Self::Rewritten => {
                 consent.is_single && consent.is_forced
             }
             Self::Unverified => consent.is_forced,

@@ -61,7 +61,7 @@ pub(super) struct KeyUse<'a> {
     pub needs: BTreeSet<RowKey>,
     /// The parents that its updates leave alone. They matter when a replay revives a row.
     pub keeps_parents: BTreeSet<RowKey>,
-    /// The columns that it updates, by the hashes of their names.
+    /// The columns that it updates and the others of their groups, by the hashes of their names.
     pub updates: BTreeMap<RowKey, BTreeSet<u32>>,
     /// The keys, UNIQUE values and references that it gives up, and those that must have been given up before it.
     pub frees: BTreeSet<KeyHash>,
@@ -110,7 +110,10 @@ impl<'a> KeyUse<'a> {
         if let Some(key) = before.and_then(|row| identity_key(&layout.identities[0], row)) {
             if let (Some(before), Some(after)) = (before, after) {
                 let changed = (0..before.len()).filter(|column| before[*column] != after[*column]);
-                let names = changed.map(|column| name_hash(&layout.columns[column]));
+                let names = changed.map(|column| &layout.columns[column]).flat_map(|name| {
+                    let group = header.together.iter().find(|group| group.contains(name));
+                    group.into_iter().flatten().chain([name]).map(|it| name_hash(it))
+                });
                 self.updates.entry(key.clone()).or_default().extend(names);
             }
             self.need(key);

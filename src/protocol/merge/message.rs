@@ -225,9 +225,9 @@ pub(crate) struct WriterBatch {
     /// None if the rules of 0.2.0 apply to it.
     #[serde(skip)]
     pub sight: Option<Sight>,
-    /// It decides a held transaction, and its writer had read that all writers support `ExclusiveDecisions`.
+    /// Its writer had read that all writers support `RevisedMergeRules`.
     #[serde(skip)]
-    pub is_exclusive: bool,
+    pub has_revised_rules: bool,
     /// When the queue got it, by the queue's clock. The reader sets it.
     #[serde(skip)]
     pub arrived: Option<u64>,

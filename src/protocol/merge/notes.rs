@@ -5,12 +5,13 @@
 //! [`WRITERS`] with negative keys, which older releases neither read nor copy.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Range;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::message::Sight;
+use super::message::{Sight, TransactionId, WriterBatch, name_hash};
 use super::state::{self, WRITERS};
 use super::tables::{Tables, Values};
 use crate::change::Value;
@@ -66,10 +67,75 @@ pub(super) struct EntryNote {
 pub(super) struct KeyNote {
     /// The row that has the key, or had it last.
     pub row: RowOrigin,
-    /// When each column of that row was last written, by the hash of its name.
-    pub written: BTreeMap<u32, u64>,
+    /// The columns of that row, by the hashes of their names.
+    pub written: BTreeMap<u32, ColumnNote>,
     /// For each epoch, the place where it last gave the key to a row. Marks keep only the last of all.
     pub births: BTreeMap<u64, u64>,
+}
+
+/// About the writes to one column of a watched row.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct ColumnNote {
+    /// When it was last written. A replayed value has the time of its held transaction.
+    pub at: u64,
+    /// Of the last write, unless that was a decision or nothing tells.
+    author: Option<Author>,
+    /// After this time, only that author's writer has written the column.
+    alone_since: u64,
+}
+
+impl ColumnNote {
+    pub fn written_at(at: u64) -> ColumnNote {
+        ColumnNote { at, author: None, alone_since: at }
+    }
+
+    pub fn add_write(&mut self, at: u64, author: Option<&Author>) {
+        let is_same_writer =
+            self.author.as_ref().zip(author).is_some_and(|(old, new)| old.writer == new.writer);
+        if !is_same_writer || at < self.at {
+            self.alone_since = self.alone_since.max(self.at);
+        }
+        self.at = self.at.max(at);
+        self.author = author.cloned();
+    }
+
+    pub fn add_decision(&mut self, held_at: u64, decided_at: u64) {
+        self.add_write(held_at, None);
+        self.alone_since = self.alone_since.max(decided_at);
+    }
+
+    /// Whether the writer of a held transaction wrote the current value on top of it, and nobody else wrote in between.
+    pub fn supersedes(&self, id: TransactionId, entry: &EntryNote) -> bool {
+        let saw_it = |author: &Author| {
+            author.seen < entry.place
+                && author.shown.get(&id.tag).is_some_and(|it| it.contains(&id.version))
+        };
+        self.alone_since < entry.at && self.author.as_ref().is_some_and(saw_it)
+    }
+}
+
+/// The writer of a transaction, and the earlier own transactions that it had not undone.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Author {
+    writer: u32,
+    /// It had undone all that was held up to this place.
+    seen: u64,
+    /// Versions by epoch. To stay small, each range begins after the last hidden transaction.
+    shown: BTreeMap<u64, Range<u64>>,
+}
+
+impl Author {
+    /// None under the rules of 0.2.0.
+    pub fn of(batch: &WriterBatch, id: TransactionId) -> Option<Author> {
+        let pending = &batch.sight.as_ref()?.pending;
+        let shown = pending.epochs.iter().map(|(&tag, epoch)| {
+            let end = if tag == id.tag { id.version } else { epoch.last_version.saturating_add(1) };
+            let earlier = TransactionId { tag, version: 0 }..TransactionId { tag, version: end };
+            let start = pending.hidden.range(earlier).next_back().map_or(0, |it| it.version + 1);
+            (tag, start..end)
+        });
+        Some(Author { writer: name_hash(&batch.writer), seen: batch.seen, shown: shown.collect() })
+    }
 }
 
 #[derive(Clone, Copy, Serialize)]

@@ -70,8 +70,7 @@ impl OwnCursor {
             let digest = progress.summary.digest as u64;
             let wrote = progress.writers.get(&self.name).map_or(0, |me| me.wrote);
             batch.sight = Some(Sight { digest, wrote, pending: self.pending.clone() });
-            let decides = batch.operations().any(|it| it.closed_entry().is_some());
-            batch.is_exclusive = decides && progress.all_support(Capability::ExclusiveDecisions);
+            batch.has_revised_rules = progress.all_support(Capability::RevisedMergeRules);
         } else {
             for table in &mut batch.tables {
                 table.together.clear();

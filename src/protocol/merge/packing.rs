@@ -31,16 +31,16 @@ fn encode_batch(batch: &WriterBatch) -> Vec<u8> {
     let all = batch.transactions.iter().map(|it| it.evidence.clone()).enumerate();
     let evidence = all.filter(|(_, it)| *it != Evidence::default()).collect();
     let mut plain = encode(&(batch, Some(Annex { sight, together, evidence })));
-    if batch.is_exclusive {
+    if batch.has_revised_rules {
         plain.extend(encode(&true));
     }
     plain
 }
 
 fn decode_batch(plain: &[u8]) -> Result<WriterBatch> {
-    let (mut batch, annex, is_exclusive): (WriterBatch, Option<Annex>, bool) =
+    let (mut batch, annex, has_revised_rules): (WriterBatch, Option<Annex>, bool) =
         decode_with_annexes(plain)?;
-    batch.is_exclusive = is_exclusive;
+    batch.has_revised_rules = has_revised_rules;
     let Some(annex) = annex else { return Ok(batch) };
     batch.sight = Some(annex.sight);
     for (table, together) in batch.tables.iter_mut().zip(annex.together) {

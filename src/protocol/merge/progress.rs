@@ -44,6 +44,9 @@ pub(crate) struct WriterProgress {
     /// What its last beat announced.
     #[serde(skip)]
     pub capabilities: Capabilities,
+    /// When its last beat reached the queue, by the queue's clock. No verdict depends on this.
+    #[serde(skip)]
+    arrived: u64,
 }
 
 /// What version 0.2.0 does not keep of a [`Progress`].
@@ -60,6 +63,9 @@ struct Annex {
     /// The same for `is_expired`.
     #[serde(deserialize_with = "if_stored")]
     expired: Vec<bool>,
+    /// The same for `arrived`.
+    #[serde(deserialize_with = "if_stored")]
+    arrivals: Vec<u64>,
 }
 
 fn if_stored<'de, T: Deserialize<'de>, D: Deserializer<'de>>(rest: D) -> Result<Vec<T>, D::Error> {
@@ -67,6 +73,11 @@ fn if_stored<'de, T: Deserialize<'de>, D: Deserializer<'de>>(rest: D) -> Result<
 }
 
 impl WriterProgress {
+    /// `heard` alone can be far too early: a writer's beats ignore its wall clock until one of them has come back.
+    pub fn silent_since(&self) -> u64 {
+        self.heard.max(self.arrived)
+    }
+
     pub fn knows_rules(&self) -> bool {
         self.capabilities.has(Capability::TransactionRules)
     }
@@ -116,6 +127,9 @@ impl Progress {
         for (writer, is_expired) in progress.writers.values_mut().zip(annex.expired) {
             writer.is_expired = is_expired;
         }
+        for (writer, arrived) in progress.writers.values_mut().zip(annex.arrivals) {
+            writer.arrived = arrived;
+        }
         for row in tables.scan(ORIGINS, None, usize::MAX)? {
             if let [Value::Integer(tag), Value::Blob(version)] = &row[..] {
                 progress.origins.insert(*tag as u64, state::decode(version)?);
@@ -136,6 +150,7 @@ impl Progress {
             writers: self.writers.values().map(|it| (it.seen, it.knows_rules())).collect(),
             capabilities: self.writers.values().map(|it| it.capabilities).collect(),
             expired: self.writers.values().map(|it| it.is_expired).collect(),
+            arrivals: self.writers.values().map(|it| it.arrived).collect(),
         };
         state::write(tables, WRITERS, PROGRESS_KEY, Some(state::encode(&(&*self, annex))))
     }
@@ -221,7 +236,9 @@ impl Progress {
             return;
         }
         let supported_before = Capability::ALL.map(|it| self.all_support(it));
-        self.hear(&beat.writer, at, beat.summary.count).capabilities =
+        let sender = self.hear(&beat.writer, at, beat.summary.count);
+        sender.arrived = beat.arrived.unwrap_or(0);
+        sender.capabilities =
             Capabilities::of_sender(beat.support != RuleSupport::Legacy, beat.capabilities);
         for name in &beat.removes {
             let Some(writer) = self.writers.get_mut(name) else { continue };

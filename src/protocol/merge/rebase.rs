@@ -2,6 +2,9 @@
 //!
 //! An update keeps the values that its writer saw, so that column rules merge it. If its row is gone, it inserts the row
 //! as its writer had it. A delete removes the row as it is, or nothing.
+//!
+//! A value is *superseded* if its own writer went on to replace it, and that later write was merged. The replay leaves
+//! such a column alone, which gives the result of the writer's own order.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -10,6 +13,7 @@ use super::hazard::{Hazard, HazardKind};
 use super::judge::{PASSES_KEY, changes_a_sum};
 use super::key_use::gained_key;
 use super::message::{Evidence, Operation, TableHeader, WriterBatch, name_hash};
+use super::notes::ColumnNote;
 use super::recognition::{Access, Recognition};
 use super::rules::Rule;
 use super::stamps::{RowKey, identity_key};
@@ -29,18 +33,28 @@ pub(crate) struct Supplied {
     pub value: Value,
 }
 
+/// A column that an update leaves at its current value.
+pub(crate) struct Superseded {
+    /// The update's place among the held operations.
+    pub operation: usize,
+    pub column: String,
+    pub current: Value,
+}
+
 #[derive(Default)]
 pub(super) struct Rebased {
     pub batch: WriterBatch,
     pub operations: Vec<Operation>,
     pub evidence: Evidence,
     pub hazards: BTreeSet<Hazard>,
+    pub superseded: Vec<Superseded>,
     /// The keys that it gives to rows.
     pub born: BTreeSet<RowKey>,
 }
 
 /// A row before and after an operation.
 type Images = [Option<Values>; 2];
+type ColumnNotes = BTreeMap<u32, ColumnNote>;
 
 pub(super) struct Rebase<'a> {
     tables: &'a mut dyn Tables,
@@ -272,9 +286,53 @@ impl<'a> Rebase<'a> {
             self.put(row, Some(&current), None);
             return Ok([Some(current), None]);
         };
-        let merged = self.merge(row, [&old, &new], &current)?;
-        self.put(row, Some(&current), Some(&merged));
+        self.update(index, row, [old, new], &current)
+    }
+
+    fn update(
+        &mut self,
+        operation: usize,
+        row: &RowAddress<'_>,
+        [mut old, mut new]: [Values; 2],
+        current: &[Value],
+    ) -> Result<Images> {
+        let mut notes = self.recognition.key_note(self.tables, &row.stamps_key)?.written;
+        if self.result.born.contains(&row.stamps_key) {
+            notes.clear();
+        }
+        for i in self.superseded_columns(row, [&old, &new], &notes) {
+            old[i] = current[i].clone();
+            new[i] = current[i].clone();
+            let column = row.layout.columns[i].clone();
+            self.result.superseded.push(Superseded { operation, column, current: new[i].clone() });
+        }
+        let merged = self.merge(row, [&old, &new], current, &notes)?;
+        self.put(row, Some(current), Some(&merged));
         Ok([Some(old), Some(new)])
+    }
+
+    /// A group is superseded as a whole or not at all. Sums and expressions combine values, so they always apply.
+    fn superseded_columns(
+        &self,
+        row: &RowAddress<'_>,
+        [old, new]: [&[Value]; 2],
+        notes: &ColumnNotes,
+    ) -> Vec<usize> {
+        if self.altered.contains(row.header.name.as_str()) {
+            return Vec::new();
+        }
+        let (id, entry) = (self.rejected.batch.transactions[0].id, self.recognition.entry);
+        let names = &row.layout.columns;
+        let was_replaced =
+            |i: usize| notes.get(&name_hash(&names[i])).is_some_and(|it| it.supersedes(id, entry));
+        let replaces =
+            |i: usize| matches!(row.header.rule(&names[i]), Rule::LastWriter | Rule::Versions);
+        let is_superseded = |i: usize| {
+            let group = row.group_of(&names[i]);
+            let members = || group.iter().copied().chain([i]);
+            members().any(|it| old[it] != new[it]) && members().all(was_replaced)
+        };
+        row.columns().map(|(i, ..)| i).filter(|i| replaces(*i) && is_superseded(*i)).collect()
     }
 
     /// An insert meets a row. The judge will refuse it unless it adds to a counter, or repeats that row.
@@ -297,11 +355,8 @@ impl<'a> Rebase<'a> {
         row: &RowAddress<'_>,
         [old, new]: [&[Value]; 2],
         current: &[Value],
+        notes: &ColumnNotes,
     ) -> Result<Values> {
-        let mut times = self.recognition.key_note(self.tables, &row.stamps_key)?.written;
-        if self.result.born.contains(&row.stamps_key) {
-            times.clear();
-        }
         let mut merged = current.to_vec();
         for i in (0..new.len()).filter(|i| !row.layout.is_plain(*i) && old[*i] != new[*i]) {
             merged[i] = new[i].clone();
@@ -317,7 +372,8 @@ impl<'a> Rebase<'a> {
             merged[i] = write.outcome(rule, self.tables)?;
 
             // A later write may have put back the value that the writer saw.
-            let is_newer = times.get(&name_hash(column)) > Some(&self.recognition.entry.at);
+            let is_newer =
+                notes.get(&name_hash(column)).is_some_and(|it| it.at > self.recognition.entry.at);
             let is_unseen = !is_same_value(&old[i], &current[i]);
             let changes = !is_same_value(&merged[i], &current[i]);
             let loses_a_value = match rule {

@@ -54,7 +54,7 @@ impl Recognition<'_> {
         } else {
             return None;
         };
-        Some(Hazard::new(HazardKind::Unverified, message))
+        Some(Hazard::new(HazardKind::Rewritten, message))
     }
 
     pub fn check_row(

@@ -10,12 +10,12 @@ use super::journal::Undo;
 use super::key_use::{KeyUse, gained_key};
 use super::marks::SchemaMarks;
 use super::message::{Evidence, Operation, TransactionId, WriterBatch};
-use super::notes::{EntryNote, Notes, RowOrigin, Subject};
+use super::notes::{Author, EntryNote, Notes, RowOrigin, Subject};
 use super::outbox::OwnCursor;
 use super::packing::unpack;
 use super::progress::Progress;
-pub(crate) use super::rebase::Supplied;
 use super::rebase::{Rebase, Rebased};
+pub(crate) use super::rebase::{Superseded, Supplied};
 use super::recognition::Recognition;
 use super::stamps::{RowKey, SCHEMA_MARKS_KEY};
 use super::state::{self, OUTBOX, REJECTED, Rejected, UNDO, WRITERS, broken};
@@ -33,6 +33,7 @@ pub(crate) struct Plan {
     pub operations: Vec<Operation>,
     pub evidence: Evidence,
     pub hazards: Vec<Hazard>,
+    pub superseded: Vec<Superseded>,
     original: TransactionId,
     born: BTreeSet<RowKey>,
 }
@@ -93,6 +94,7 @@ impl Planner {
             born.retain(|key| given.as_ref().is_none_or(|given| given.contains(key)));
             let applied = Applied {
                 id: transaction.id,
+                author: Author::of(batch, transaction.id),
                 headers: &batch.tables,
                 operations,
                 place: StreamPlace { at: transaction.at, ..StreamPlace::default() },
@@ -151,13 +153,13 @@ impl Planner {
             schema: &self.schema,
             vacated_tables: &self.vacated_tables,
         };
-        let Rebased { batch, mut operations, evidence, mut hazards, born } =
+        let Rebased { batch, mut operations, evidence, mut hazards, superseded, born } =
             Rebase::run(tables, &rejected, recognition, supplied)?;
         hazards.extend(self.missing_causes(tables, &entry)?);
         operations.push(Operation::Discard(id));
         let hazards = hazards.into_iter().collect();
         let original = rejected.batch.transactions[0].id;
-        Ok(Some(Plan { batch, operations, evidence, hazards, original, born }))
+        Ok(Some(Plan { batch, operations, evidence, hazards, superseded, original, born }))
     }
 
     /// Rule 3.
@@ -185,6 +187,7 @@ impl Planner {
     pub fn record(&mut self, tables: &mut dyn Tables, plan: &Plan) -> Result<()> {
         let applied = Applied {
             id: plan.original,
+            author: None,
             headers: &plan.batch.tables,
             operations: &plan.operations,
             place: StreamPlace::default(),

@@ -335,9 +335,27 @@ impl OpenTransaction<'_> {
         }
         if row.layout.key.iter().any(|column| new[*column] != current[*column]) {
             self.forget(row)?;
-            return self.insert(row.layout, Some(current), &merged);
+            return self.change_key(row, current, &merged);
         }
         self.put(row.layout, Some(current), Some(&merged))
+    }
+
+    /// The row may have values that are newer than this transaction. Their stamps move with the row, or else this
+    /// writer's next update would overwrite those values.
+    fn change_key(&mut self, row: &RowAddress<'_>, current: &[Value], new: &[Value]) -> Result<()> {
+        let mut stamps = self.stamps.get(self.tables, &row.stamps_key)?;
+        self.insert(row.layout, Some(current), new)?;
+        if self.batch.has_revised_rules
+            && let Some(key) = identity_key(&row.layout.identities[0], new)
+            && key != row.stamps_key
+        {
+            for stamp in stamps.columns.values_mut().chain([&mut stamps.inserted]) {
+                *stamp = self.stamp.max(*stamp);
+            }
+            stamps.marks = self.stamps.get(self.tables, &key)?.marks;
+            self.stamps.set(key, stamps);
+        }
+        Ok(())
     }
 
     /// Returns the current row with the outcome for each written column, and raises their stamps.

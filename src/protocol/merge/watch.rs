@@ -17,7 +17,9 @@ use super::marks::{Mark, MarkKind, Viewpoint};
 use super::message::{
     Operation, Sight, TableHeader, TransactionId, WriterBatch, WriterTransaction, name_hash,
 };
-use super::notes::{self, EntryNote, KeyHash, KeyNote, Notes, RowOrigin, SeenRow, Subject};
+use super::notes::{
+    self, Author, ColumnNote, EntryNote, KeyHash, KeyNote, Notes, RowOrigin, SeenRow, Subject,
+};
 use super::progress::Progress;
 use super::stamps::{RowKey, Stamps};
 use super::state::{self, REJECTED, Rejected, StateKey, WRITERS, rejected_id};
@@ -54,7 +56,8 @@ impl Watch {
         let refused = applier.apply(tables, batch, transaction, view, place)?;
         if let Some(savepoint) = savepoint.filter(|_| refused.is_none()) {
             let born = &applier.stamps.born_since(&savepoint, place.count + 1);
-            Applied { id, headers: &batch.tables, operations, place, born }.save(tables)?;
+            let author = Author::of(batch, id);
+            Applied { id, author, headers: &batch.tables, operations, place, born }.save(tables)?;
         }
         // The rules of 0.2.0 can hold a part of a transaction that applies.
         if (refused.is_some() || view.is_none())
@@ -174,7 +177,9 @@ fn save_entry(
         let hash = key_hash(key);
         let row = stamps.get(tables, key)?;
         let note = notes.get(tables, Subject::Key(hash))?.unwrap_or_else(|| {
-            let written = row.columns.iter().map(|(column, stamp)| (*column, stamp.at)).collect();
+            let columns = row.columns.iter();
+            let written =
+                columns.map(|(name, it)| (*name, ColumnNote::written_at(it.at))).collect();
             let note = KeyNote { written, ..KeyNote::default() };
             notes.set(Subject::Key(hash), &note);
             note
@@ -197,6 +202,7 @@ fn save_entry(
 /// A transaction whose rows are in the tables.
 pub(super) struct Applied<'a> {
     pub id: TransactionId,
+    pub author: Option<Author>,
     pub headers: &'a [TableHeader],
     pub operations: &'a [Operation],
     pub place: StreamPlace,
@@ -230,13 +236,13 @@ impl Applied<'_> {
         }
 
         let keys = KeyUse::of(tables, self.headers, self.operations)?;
-        let mut at = self.place.at;
+        let mut held_at = None;
         for id in self.operations.iter().filter_map(Operation::closed_entry) {
             if let Some(entry) = notes.get::<EntryNote>(tables, Subject::Entry(id))?
                 && let Some(rejected) = state::load(tables, REJECTED, id as u64)?
             {
                 // A replayed value is not newer than the held transactions that followed it.
-                at = entry.at;
+                held_at = Some(entry.at);
                 self.note_arrivals(tables, notes, &keys, &rejected, &entry)?;
             }
         }
@@ -244,7 +250,10 @@ impl Applied<'_> {
             change_key(tables, notes, key, |note| {
                 for column in columns {
                     let written = note.written.entry(*column).or_default();
-                    *written = at.max(*written);
+                    match held_at {
+                        Some(at) => written.add_decision(at, self.place.at),
+                        None => written.add_write(self.place.at, self.author.as_ref()),
+                    }
                 }
             })?;
         }

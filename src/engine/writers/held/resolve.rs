@@ -151,7 +151,7 @@ fn ensure_open(store: &mut SqliteStore, id: i64) -> Result<()> {
     if !Planner::load(store)?.is_open(store, id)? {
         return Err(unknown(id));
     }
-    if Progress::load(store)?.all_support(Capability::ExclusiveDecisions) {
+    if Progress::load(store)?.all_support(Capability::RevisedMergeRules) {
         return Ok(());
     }
     Err(Error::unavailable(
