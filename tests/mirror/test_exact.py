@@ -149,10 +149,12 @@ def test_a_copy_in_the_older_form_says_so_and_converts(scene):
     mirror = scene.mirror({"format_upgrade": "never"})
     follower = scene.follower(mirror)
     export(scene, follower, exits=4)
+    assert "until you remove format_upgrade" in scene.command("verify", mirror.admin_url, exits=1)
     mirror.stop()
     del mirror.databases["main"]["format_upgrade"]
     scene.start_mirror(mirror)
     scene.wait_until("the copies are converted", lambda: form(follower) == "originals")
+    scene.command("verify", mirror.admin_url)
     assert_same_file(scene, export(scene, follower))
 
 

@@ -270,6 +270,28 @@ def test_an_inexact_restore_is_announced_and_must_be_allowed(scene):
     machine.assert_rows(1, "--allow-inexact")
 
 
+def test_an_older_backup_names_its_unchecked_indexes(scene):
+    """The backup has a table `t` with one row, and the three indexes below."""
+    machine = Machine(scene)
+    shutil.copytree(Path(__file__).parents[1] / "fixtures/v0.3.0/mirror-backup", machine.backup)
+    assert 'REINDEX main."t"' in scene.command("restore", machine.backup, "--to", scene.folder / "out.db", exits=4)
+    machine.assert_refused("RESTORE_INEXACT")
+    assert "by_expression" in machine.log and "by_virtual" in machine.log and "by_column" not in machine.log, machine.log
+    machine.assert_rows(1, "--allow-inexact")
+    assert "an older release" in machine.log and "plain table" not in machine.log, machine.log
+
+
+def test_an_older_form_is_announced_unless_it_is_converted_at_once(scene):
+    machine = Machine(scene)
+    never = ["env", "SYNCLINE__DATABASES__MAIN__FORMAT_UPGRADE=never"]
+    machine.end(machine.start(launcher=never), "CREATE TABLE sums (n, s AS (n + 1) STORED)")
+    assert "will need --allow-inexact" in machine.log, machine.log
+    machine.run()
+    machine.assert_no_warning()
+    machine.wipe()
+    machine.assert_rows(0)
+
+
 def test_an_idle_run_yields_to_its_successor(scene):
     old = Machine(scene)
     old.run(INSERT)

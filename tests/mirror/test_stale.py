@@ -148,7 +148,7 @@ def test_after_a_recovery_only_the_current_file_is_accepted(scene):
     scene.start_mirror(mirror).stop()
     shutil.rmtree(mirror.folder / "data")
     copy_over(scene, older)
-    assert_refused(scene, mirror.start(), "another file")
+    assert_refused(scene, mirror.start(), "not on record")
     mirror.process.terminate()
     assert mirror.process.wait() != 0
 

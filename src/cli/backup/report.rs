@@ -25,8 +25,6 @@ const MOST_CHANGES: usize = 4;
 const REPAIR_HINT: &str = "  hint: run the printed SQL on the file, with the application's SQLite, functions and collations";
 const CHECK_HINT: &str =
     "  hint: the file is complete otherwise; check these tables before you start the application";
-const UNRECORDED: &str = "an older release mirrored this version, so these may differ from the application's file: \
-    text that is not UTF-8, indexes on expressions, the order of triggers, statistics, page size and auto-vacuum";
 
 static STOP: LazyLock<Option<Arc<AtomicBool>>> = LazyLock::new(|| stop_on_signals().ok());
 
@@ -128,7 +126,7 @@ pub(super) fn publish_file(mut store: SqliteStore, target: &Path, json: bool) ->
 
 fn print_summary(summary: &str, inexact: &Inexact) -> Result<()> {
     if inexact.is_unrecorded {
-        note(UNRECORDED);
+        note(Inexact::UNRECORDED);
     }
     if inexact.objects.is_empty() {
         return print_line(summary);

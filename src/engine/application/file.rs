@@ -9,13 +9,14 @@ use rustix::fs::Mode;
 use super::own_copy::ChosenCopy;
 use crate::backup::restore::{folder_of, publish_plain};
 use crate::backup::scratch_failed;
+use crate::change::Version;
 use crate::codes;
 use crate::engine::mirror::forget_source;
 use crate::engine::options::DatabaseOptions;
 use crate::error::{Error, Result};
 use crate::store::disk::beside;
-use crate::store::sqlite::SqliteStore;
 use crate::store::sqlite::watch::journal::{rollback_counter, turn_wal_on};
+use crate::store::sqlite::{Inexact, SqliteStore};
 
 const MAX_LINKS: usize = 40;
 
@@ -100,27 +101,48 @@ fn create(built: &Path, source: &Path, launch: Launch) -> Result<()> {
 fn restore(store: SqliteStore, source: &Path, launch: Launch) -> Result<()> {
     let version = store.position().version;
     let plain = store.into_plain_file()?;
-    let objects = plain.inexact.objects.iter().map(|(name, reason)| format!("{name}: {reason}"));
-    let differences = objects.collect::<Vec<_>>().join("; ");
-    if !differences.is_empty() {
-        let message =
-            format!("a restore of {} differs from the original: {differences}", source.display());
-        if !launch.allows_inexact {
-            return Err(Error::diverged(codes::RESTORE_INEXACT, message).hint(
-                "add --allow-inexact to start anyway; or write the file with `syncline restore LOCATION \
-                 --to FILE`, and run the SQL that it prints",
-            ));
-        }
-        tracing::warn!(
-            repair_sql = plain.inexact.repair_sql,
-            "{message}. A plain table lacks its other constraints, collations and generated definitions. Later \
-             backups take this file for the original, so keep this warning: `syncline restore LOCATION \
-             --position {version} --to FILE` repeats it only until that version expires"
-        );
-    }
+    admit_differences(&plain.inexact, source, version, launch)?;
     set_journals_aside(source)?;
     publish_plain(&plain, source)?;
     tracing::info!("restored {} at version {version}", source.display());
+    Ok(())
+}
+
+fn admit_differences(
+    inexact: &Inexact,
+    source: &Path,
+    version: Version,
+    launch: Launch,
+) -> Result<()> {
+    if inexact.is_unrecorded {
+        tracing::warn!("restoring {}: {}", source.display(), Inexact::UNRECORDED);
+    }
+    if inexact.objects.is_empty() {
+        return Ok(());
+    }
+    let objects = inexact.objects.iter().map(|(name, reason)| format!("{name}: {reason}"));
+    let differences = objects.collect::<Vec<_>>().join("; ");
+    let mut message =
+        format!("a restore of {} differs from the original: {differences}", source.display());
+    if !launch.allows_inexact {
+        let repair = match inexact.repair_sql {
+            Some(_) => "run the SQL that it prints",
+            None => "check these tables",
+        };
+        return Err(Error::diverged(codes::RESTORE_INEXACT, message).hint(format!(
+            "add --allow-inexact to start anyway; or write the file with `syncline restore LOCATION \
+             --to FILE`, and {repair}"
+        )));
+    }
+    if inexact.has_plain_table() {
+        message +=
+            ". A plain table lacks its other constraints, collations and generated definitions";
+    }
+    tracing::warn!(
+        repair_sql = inexact.repair_sql,
+        "{message}. Later backups take this file for the original, so keep this warning: `syncline restore \
+         LOCATION --position {version} --to FILE` repeats it only until that version expires"
+    );
     Ok(())
 }
 

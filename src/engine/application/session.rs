@@ -103,7 +103,8 @@ impl Database {
         }
         Err(error.hint(format!(
             "the command was not started. If the backup is right, move {} and its -wal and -shm away, and \
-             run again. If the file is right, add --keep-source once",
+             run again. If the file is right, add --keep-source once. If `syncline serve` has mirrored the \
+             file so far, pass that node's directory as --data-dir instead",
             source.display()
         )))
     }

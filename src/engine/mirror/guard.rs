@@ -100,6 +100,9 @@ impl Guard {
         let export = FileOrigin::of_export(&round.options.source);
         let Some(origin) = mirrored.or(export.as_ref()) else {
             return Ok(match record {
+                Some(Provenance { file: None, .. }) => {
+                    Some("is not on record in this data directory, and was not exported from the copy to this path".into())
+                }
                 Some(_) => Some(
                     "is another file, which was not exported from the copy to this path".into(),
                 ),

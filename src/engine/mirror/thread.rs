@@ -261,6 +261,8 @@ impl<'a> Mirror<'a> {
         }
 
         let watch = lock(&self.watch);
+        let mut inexact = watch.inexact_objects();
+        inexact.extend(form::unconverted_tables(self.shared, &watch));
         let mut view = lock(&self.state.view);
         view.rounds += 1;
         view.fills += u64::from(round.was_fill);
@@ -268,7 +270,6 @@ impl<'a> Mirror<'a> {
         if let Some(cause) = round.scan {
             *view.scans.entry(cause.as_str()).or_default() += 1;
         }
-        let inexact = watch.inexact_objects();
         for (object, reason) in &inexact {
             if view.inexact.iter().all(|(known, _)| known != object) {
                 tracing::warn!(%database, object, reason, "not mirrored exactly");

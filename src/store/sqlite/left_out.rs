@@ -21,8 +21,10 @@ use crate::sqlite_format::sql::{stored_columns, terminated};
 const GENERATED: &str = "hidden > 0";
 const NOT_GENERATED: &str = "hidden = 0";
 
-const RECOMPUTED: &str =
+pub(super) const RECOMPUTED: &str =
     "its STORED columns were computed by Syncline, and may differ from the application's values";
+const UNCHECKED_INDEX: &str =
+    "its entries were computed by Syncline, and never compared with the application's";
 const NOT_CREATED: &str = "excluded, and only the application's SQLite can create it";
 
 /// How a plain file differs from the application's.
@@ -55,14 +57,45 @@ struct Script {
 }
 
 impl Inexact {
+    /// The warning for `is_unrecorded`.
+    pub const UNRECORDED: &str = "an older release mirrored this version, so these may differ from the application's \
+        file: text that is not UTF-8, indexes on expressions, the order of triggers, statistics, page size and auto-vacuum";
+
+    pub fn has_plain_table(&self) -> bool {
+        self.objects.iter().any(|(_, reason)| reason.starts_with(PLAIN_TABLE))
+    }
+
     /// Call it after [`create_excluded`].
     pub(super) fn of_file(db: Db) -> Result<Inexact> {
         let mut objects = inexact_objects(db)?;
         let excluded = missing(db)?.into_iter().filter(|it| it.reason == EXCLUDED);
         objects.extend(excluded.map(|it| (it.name, NOT_CREATED.to_owned())));
         let is_unrecorded = MirrorForm::recorded_in(db)?.is_none();
-        Ok(Inexact { objects, repair_sql: repair_sql(db)?, is_unrecorded })
+        let mut to_reindex: BTreeSet<_> =
+            NoteKind::Reindex.read(db)?.into_iter().map(|it| it.table).collect();
+        if is_unrecorded {
+            for (index, table) in computed_indexes(db)? {
+                objects.push((index, UNCHECKED_INDEX.to_owned()));
+                to_reindex.insert(table);
+            }
+        }
+        Ok(Inexact { objects, repair_sql: repair_sql(db, &to_reindex)?, is_unrecorded })
     }
+}
+
+/// Each index on an expression (`cid = -2`) or a VIRTUAL column (`hidden = 2`), with its mirrored table.
+fn computed_indexes(db: Db) -> Result<Vec<(String, String)>> {
+    let tables = format!(
+        "SELECT name FROM main.sqlite_schema WHERE type = 'table' AND rootpage > 0 \
+         AND name NOT IN (SELECT name FROM main.{MIRROR_SCHEMA_TABLE} WHERE type = 'table' AND reason = ?1)"
+    );
+    let indexes = "SELECT DISTINCT l.name FROM pragma_index_list(?1, 'main') l, pragma_index_xinfo(l.name, 'main') c \
+                   WHERE c.cid = -2 OR c.cid IN (SELECT cid FROM pragma_table_xinfo(?1, 'main') WHERE hidden = 2)";
+    let mut found = Vec::new();
+    for table in texts(db, &tables, EXCLUDED)? {
+        found.extend(texts(db, indexes, &table)?.into_iter().map(|index| (index, table.clone())));
+    }
+    Ok(found)
 }
 
 /// The name of each object that this copy does not have as a mirror's source has it, with the reason.
@@ -106,7 +139,7 @@ pub(super) fn create_excluded(db: Db) -> Result<()> {
     Ok(())
 }
 
-fn repair_sql(db: Db) -> Result<Option<String>> {
+fn repair_sql(db: Db, to_reindex: &BTreeSet<String>) -> Result<Option<String>> {
     let mut script = Script::default();
     for original in missing(db)? {
         if !is_internal(&original.name) && has_object(db, &original.kind, &original.name)? {
@@ -120,8 +153,7 @@ fn repair_sql(db: Db) -> Result<Option<String>> {
         let name = literal(&original.name);
         script.checks.push(format!("{name} IN (SELECT name FROM sqlite_master)"));
     }
-    let tables: BTreeSet<_> = NoteKind::Reindex.read(db)?.into_iter().map(|it| it.table).collect();
-    script.steps.extend(tables.iter().map(|table| format!("REINDEX main.{}", quoted(table))));
+    script.steps.extend(to_reindex.iter().map(|table| format!("REINDEX main.{}", quoted(table))));
     Ok((!script.steps.is_empty()).then(|| script.into_text()))
 }
 
@@ -265,8 +297,8 @@ fn has_object(db: Db, kind: &str, name: &str) -> Result<bool> {
     Ok(db.query_i64(sql, &[ValueRef::Text(kind), ValueRef::Text(name)])?.is_some())
 }
 
-fn texts(db: Db, sql: &str, table: &str) -> Result<Vec<String>> {
-    db.query_all(sql, &[ValueRef::Text(table)], |row| Ok(row.text(0)?.to_owned()))
+fn texts(db: Db, sql: &str, parameter: &str) -> Result<Vec<String>> {
+    db.query_all(sql, &[ValueRef::Text(parameter)], |row| Ok(row.text(0)?.to_owned()))
 }
 
 fn literal(text: &str) -> String {

@@ -26,7 +26,9 @@ use super::wal::WalTail;
 use crate::change::{DatabaseDigest, ObjectKind};
 use crate::codes;
 use crate::error::{Error, Result};
+use crate::sqlite_format::sql::stored_columns;
 use crate::sqlite_format::{FileCounters, FileHeader};
+use crate::store::sqlite::left_out::RECOMPUTED;
 use crate::store::sqlite::mirror::notes::MirrorForm;
 use crate::store::sqlite::mirror::plan::{Plan, Unfit};
 use crate::store::sqlite::{Db, SqliteStore};
@@ -443,6 +445,20 @@ impl SourceWatch {
         inexact.extend(baseline.recorder.inexact_tables());
         inexact.extend_from_slice(self.indexes.stored_findings());
         inexact
+    }
+
+    /// Each table whose STORED columns the copies compute, with the reason. `until` says what would end that.
+    pub fn recomputed_tables(&self, until: &str) -> Vec<(String, String)> {
+        let plan = self.baseline.as_ref().map(|it| &it.plan);
+        let Some(plan) = plan.filter(|it| it.form == MirrorForm::Computed) else {
+            return Vec::new();
+        };
+        let tables = plan.tables.iter().map(|(entry, _)| &entry.object);
+        tables
+            .filter(|table| !stored_columns(&table.sql).is_empty())
+            .filter(|table| plan.omissions.iter().all(|it| it.object != **table))
+            .map(|table| (table.name.clone(), format!("{RECOMPUTED} until {until}")))
+            .collect()
     }
 
     /// The tables whose large rows are stored again and again.
