@@ -7,6 +7,8 @@ import json
 import re
 import subprocess
 import sys
+import threading
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import pytest
@@ -224,3 +226,31 @@ def test_both_clients_take_the_same_calls():
         return {name: inspect.signature(function).parameters for name, function in functions}
 
     assert methods(syncline.aio.HeldTransactions) == methods(syncline.HeldTransactions)
+
+
+def test_an_older_node_is_refused_without_a_retry_or_a_decision():
+    entry = {"id": 7, "reason": "a conflict", "changes": 1}
+    answers = {"": {"held": [entry]}, "/7": entry}
+    asked = []
+
+    class OlderNode(BaseHTTPRequestHandler):
+        protocol_version = "HTTP/1.1"
+
+        def do_GET(self):
+            route = self.path.partition("/held")[2]
+            asked.append(route)
+            body = json.dumps(answers.get(route, {"error": {"code": "NOT_FOUND", "message": "no route"}})).encode()
+            self.send_response(200 if route in answers else 404)
+            self.send_header("Content-Length", str(len(body)))
+            self.end_headers()
+            self.wfile.write(body)
+
+    with HTTPServer(("127.0.0.1", 0), OlderNode) as server, contextlib.ExitStack() as cleanup:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        cleanup.callback(server.shutdown)
+        held = syncline.HeldTransactions(f"http://127.0.0.1:{server.server_port}/main")
+        calls = held.entries, lambda: held.sql(7), lambda: held.replay(7), lambda: held.discard(7, dependents=True)
+        for call in calls:
+            with pytest.raises(syncline.OperationalError, match="upgrade the node"):
+                call()
+    assert asked == ["", "/7/sql", "/7", "/7"]

@@ -97,7 +97,7 @@ fn put_fields(json: &mut JsonWriter, ListedEntry { held, writer, tables, .. }: &
 
 pub(in crate::api) async fn show(node: &Node, database: &Database, item: &str) -> ApiResult {
     let id = id(item)?;
-    let hazards = database.held_hazards(id).await;
+    let hazards = database.preview_replay(id).await.hazards;
     let mut json = JsonWriter::counted(&node.limits.buffers);
     on_database(database, move |database| {
         put_fields(json.raw("{"), &database.held_entry(id)?);
@@ -153,8 +153,8 @@ fn put_row(json: &mut JsonWriter, key: &[&str], columns: &[String], row: Option<
 
 pub(in crate::api) async fn sql(database: &Database, item: &str) -> ApiResult {
     let id = id(item)?;
-    let hazards = database.held_hazards(id).await;
-    let sql = on_database(database, move |database| database.held_sql(id, &hazards)).await?;
+    let preview = database.preview_replay(id).await;
+    let sql = on_database(database, move |database| database.held_sql(id, &preview)).await?;
     Ok(reply::json(StatusCode::OK, &json!({"sql": sql})))
 }
 

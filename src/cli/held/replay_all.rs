@@ -14,10 +14,11 @@ use crate::client::held::{RemainingEntry, ReplayReport};
 const SHOWN_PER_HEADING: usize = 10;
 
 /// The heading for each kind of remaining entry. Dependents come last, because they wait for the others.
-const HEADINGS: [(&str, &str); 9] = [
+const HEADINGS: [(&str, &str); 10] = [
     ("refused", "cannot be applied"),
     ("lacks_value", "without a value for a new column"),
     ("other_row", "may reach another row"),
+    ("rewritten", "written for a column or table that was replaced"),
     ("unverified", "too old to identify their rows"),
     ("overwrites", "would overwrite newer values"),
     ("deletes", "would delete changed rows"),

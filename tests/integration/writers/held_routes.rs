@@ -147,6 +147,37 @@ fn a_script_for_another_row_or_a_missing_one_runs_only_after_an_edit() {
 }
 
 #[test]
+fn a_script_leaves_out_a_value_that_its_own_writer_has_replaced() {
+    let writers = Writers::start();
+    let held = format!(
+        "BEGIN; {SECOND}; UPDATE customers SET name = 'early', stock = stock - 3 WHERE id = 1; COMMIT"
+    );
+    let later = "UPDATE customers SET name = 'later', stock = stock - 1 WHERE id = 1";
+    writers.race(B, &[(A, FIRST), (B, &held), (B, later)]);
+    let id = ids(&writers[A])[0];
+    let sql =
+        get(&writers[A], &format!("/{id}/sql"))["sql"].as_str().unwrap().replace("'Z'", "'w'");
+    assert!(sql.contains("-- customers.name stays"), "{sql}");
+    assert_eq!(code(&post(&writers[A], &format!("/{id}/resolve"), json!({"sql": sql}))), "ok");
+    assert_eq!(writers.text(A, "SELECT stock FROM customers WHERE name = 'later'"), "6");
+}
+
+#[test]
+fn a_value_for_a_replaced_column_is_forced_only_by_its_id() {
+    let writers = Writers::start();
+    let node = &writers[A];
+    node.sql("CREATE TABLE t (id INTEGER PRIMARY KEY, price)");
+    writers.wait_merged();
+    let migration = "ALTER TABLE t DROP COLUMN price; ALTER TABLE t ADD COLUMN price";
+    writers.race(B, &[(A, migration), (B, "INSERT INTO t VALUES (1, 7)")]);
+    let report = post(node, "/replay", json!({"force": true}));
+    assert_eq!(report["remaining"][0]["kind"], "rewritten", "{report}");
+    let path = format!("/{}/replay", ids(node)[0]);
+    assert_eq!(code(&post(node, &path, json!({}))), "REPLAY_CONFLICT");
+    assert_eq!(code(&post(node, &path, json!({"force": true}))), "ok");
+}
+
+#[test]
 fn a_resolution_needs_statements_and_cannot_replace_a_migration() {
     let writers = Writers::start();
     let index = "CREATE UNIQUE INDEX by_name ON customers (name)";
@@ -294,6 +325,8 @@ fn a_supplied_value_takes_the_type_of_its_column() {
     );
     let lacking = post(&writers[B], "/replay", json!({})).to_string();
     assert!(lacking.contains("--set t.fee=VALUE --set t.tag=VALUE --set t.zip=VALUE"), "{lacking}");
+    let alone = post(&writers[B], &format!("/{}/replay", ids(&writers[B])[0]), json!({}));
+    assert!(alone.to_string().contains("replay URL ID --set t.fee=VALUE"), "{alone}");
     for (value, expected) in [
         ("CURRENT_TIMESTAMP", "REQUEST_INVALID"),
         ("(datetime('now'))", "REQUEST_INVALID"),

@@ -7,7 +7,7 @@ use crate::engine::database::Database;
 use crate::error::Result;
 use crate::net::timer;
 use crate::protocol::merge::hazard::Hazard;
-use crate::protocol::merge::replay::Planner;
+use crate::protocol::merge::replay::{Planner, Superseded};
 use crate::store::sqlite::SqliteStore;
 
 #[derive(Serialize)]
@@ -27,42 +27,56 @@ impl ShownHazard {
             needs_review: kind.needs_force(),
         }
     }
+}
 
-    fn unchecked(why: &str) -> ShownHazard {
+/// What a replay would do if it ran now.
+pub(crate) struct ReplayPreview {
+    pub hazards: Vec<ShownHazard>,
+    pub(super) superseded: Vec<Superseded>,
+}
+
+impl ReplayPreview {
+    fn without_plan(kind: &'static str, reason: String) -> ReplayPreview {
+        let hazards = vec![ShownHazard { kind, reason, needs_review: true }];
+        ReplayPreview { hazards, superseded: Vec::new() }
+    }
+
+    fn unchecked(why: &str) -> ReplayPreview {
         let reason = format!("its keys may belong to other rows now, which was not checked: {why}");
-        ShownHazard { kind: "unchecked", reason, needs_review: true }
+        ReplayPreview::without_plan("unchecked", reason)
     }
 }
 
 impl Database {
     /// Only a working writer can plan a replay. Any other node still shows the entry, and says that it is unchecked.
-    pub(crate) async fn held_hazards(&self, id: i64) -> Vec<ShownHazard> {
+    pub(crate) async fn preview_replay(&self, id: i64) -> ReplayPreview {
         let planned = async {
             self.ensure_merge_entry(id)?;
             let task = self.write_queue()?.deferred_task(move |leader| {
                 // The planner must find the clients' latest commits in the outbox.
                 leader.merging(|_, _| Ok(()))?;
-                leader.merging(|_, store| Ok(plan_hazards(store, id)))?
+                leader.merging(|_, store| Ok(preview(store, id)))?
             });
             task.get().await
         };
         tokio::select! {
-            planned = planned => planned.unwrap_or_else(|it| vec![ShownHazard::unchecked(it.message())]),
-            _ = timer(self.options().limits.busy_timeout) => vec![ShownHazard::unchecked("the writer is busy")],
+            planned = planned => planned.unwrap_or_else(|it| ReplayPreview::unchecked(it.message())),
+            _ = timer(self.options().limits.busy_timeout) => ReplayPreview::unchecked("the writer is busy"),
         }
     }
 }
 
-fn plan_hazards(store: &mut SqliteStore, id: i64) -> Result<Vec<ShownHazard>> {
+fn preview(store: &mut SqliteStore, id: i64) -> Result<ReplayPreview> {
     let planner = Planner::load(store)?;
     match ensure_no_migration(store, id).and_then(|()| planner.plan(store, id, &[])) {
-        Ok(Some(plan)) => Ok(plan.hazards.into_iter().map(ShownHazard::of).collect()),
-        Ok(None) => Ok(vec![ShownHazard::unchecked("a decision about it is under way")]),
-        Err(error) if is_about_entry(&error) => Ok(vec![ShownHazard {
-            kind: "refused",
-            reason: error.message().into(),
-            needs_review: true,
-        }]),
+        Ok(Some(plan)) => Ok(ReplayPreview {
+            hazards: plan.hazards.into_iter().map(ShownHazard::of).collect(),
+            superseded: plan.superseded,
+        }),
+        Ok(None) => Ok(ReplayPreview::unchecked("a decision about it is under way")),
+        Err(error) if is_about_entry(&error) => {
+            Ok(ReplayPreview::without_plan("refused", error.message().into()))
+        }
         Err(error) => Err(error),
     }
 }

@@ -90,7 +90,7 @@ impl ReplayTerms {
             return Ok(Attempt::Closed);
         };
         if let Some(hazard) = plan.obstacle(self.consent) {
-            return Ok(refusal_for(hazard, &plan));
+            return Ok(refusal_for(hazard, &plan, self.consent));
         }
         submitter.submit(
             store,
@@ -228,13 +228,17 @@ fn not_replayed(id: i64, error: Error) -> Error {
     Error::new(Kind::Conflict, codes::REPLAY_CONFLICT, message).hint(next_step(&error))
 }
 
-fn refusal_for<T>(hazard: &Hazard, plan: &Plan) -> Attempt<T> {
+fn refusal_for<T>(hazard: &Hazard, plan: &Plan, consent: Consent) -> Attempt<T> {
     let (kind, hint) = kind_and_hint(hazard.kind);
     let mut hint = hint.to_owned();
     if hazard.kind == HazardKind::LacksValue {
         let columns = plan.hazards.iter().filter_map(|it| it.column.as_ref());
         let options: Vec<_> = columns.map(|column| format!("--set {column}=VALUE")).collect();
-        hint += &format!(": `syncline held replay URL --all {}`", options.join(" "));
+        let command = |which| format!("`syncline held replay URL {which} {}`", options.join(" "));
+        if consent.is_single {
+            hint += &format!(": {}, or for all entries", command("ID"));
+        }
+        hint += &format!(": {}", command("--all"));
     }
     let error =
         Error::new(Kind::Conflict, codes::REPLAY_CONFLICT, hazard.message.as_str()).hint(hint);
@@ -253,6 +257,10 @@ pub(super) fn kind_and_hint(kind: HazardKind) -> (&'static str, &'static str) {
         ),
         HazardKind::BuildsOnDecided => ("depends", OTHER_ROW),
         HazardKind::OtherRow => ("other_row", OTHER_ROW),
+        HazardKind::Rewritten => (
+            "rewritten",
+            "convert the values in `syncline held show URL ID --sql` as the migration did, and pass the result to `syncline held resolve`; if they need no change, replay the entry alone with --force",
+        ),
         HazardKind::Unverified => {
             ("unverified", "if your application never reuses a key for another row, add --force")
         }

@@ -3,9 +3,9 @@
 //! An entry stores rows, not the client's SQL, and does not say which rows a trigger or a cascade wrote. So there is one
 //! statement for each row, and the script turns triggers and cascades off wherever they could write a row twice.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
-use super::hazards::ShownHazard;
+use super::hazards::ReplayPreview;
 use super::resolve::{TRIGGERS_PRAGMA, UNREVIEWED_PRAGMA, ensure_only_rows};
 use super::rows::HeldRow;
 use crate::change::layout::{Layout, ROWID};
@@ -16,11 +16,14 @@ use crate::engine::database::held::value_in_words;
 use crate::engine::writers::merging::collect::rules;
 use crate::error::Result;
 use crate::protocol::merge::Rule;
+use crate::protocol::merge::message::{Operation, WriterBatch};
+use crate::protocol::merge::replay::Superseded;
 use crate::protocol::merge::state::Rejected;
 
 impl Database {
     /// Blocks on storage.
-    pub(crate) fn held_sql(&self, id: i64, hazards: &[ShownHazard]) -> Result<String> {
+    pub(crate) fn held_sql(&self, id: i64, preview: &ReplayPreview) -> Result<String> {
+        let ReplayPreview { hazards, superseded } = preview;
         self.ensure_merge_entry(id)?;
         let Rejected { reason, mut batch, .. } = self.find_rejected(id)?;
         ensure_only_rows(id, &batch)?;
@@ -28,6 +31,8 @@ impl Database {
         for table in &mut batch.tables {
             table.together = rules(self.shared()).groups(&table.name, &table.columns);
         }
+        let kept: BTreeSet<_> =
+            superseded.iter().filter_map(|it| keep_current(&mut batch, it)).collect();
         let mut statements = String::new();
         let mut has_side_effects = false;
         let mut remarks = Remarks::default();
@@ -40,6 +45,9 @@ impl Database {
 
         let mut script = comment(&format!("{id}, written at {}: {reason}", batch.writer));
         script.extend(hazards.iter().map(|it| comment(&format!("in a replay: {}", it.reason))));
+        for column in kept {
+            script += &comment(&format!("{column} stays where the same writer changed it later"));
+        }
         if remarks.misses_a_row || hazards.iter().any(|it| it.needs_review) {
             script += "-- The statements may write to the wrong row or to none. Correct them, then delete the next line.\n";
             script += &format!("PRAGMA {UNREVIEWED_PRAGMA};\n");
@@ -51,6 +59,18 @@ impl Database {
         }
         Ok(script + &statements)
     }
+}
+
+/// Takes a superseded value out of its update, as a replay does. Returns its `TABLE.COLUMN`.
+fn keep_current(batch: &mut WriterBatch, superseded: &Superseded) -> Option<String> {
+    let operation = batch.transactions[0].operations.get_mut(superseded.operation)?;
+    let Operation::Row { table, before, after } = operation else { return None };
+    let header = &batch.tables[*table];
+    let place = header.place_of(&superseded.column)?;
+    for image in before.iter_mut().chain(after) {
+        image[place] = superseded.current.clone();
+    }
+    Some(format!("{}.{}", header.name, superseded.column))
 }
 
 /// A line break in a name or a value must not end the comment.

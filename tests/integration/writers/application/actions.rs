@@ -43,6 +43,8 @@ pub enum Action {
     SignUp(Name),
     Edit(Name, usize),
     EditByReplace(Name, usize),
+    /// A user changes the password, and signs another user up.
+    Invite(Name, Name),
     Leave(Name),
     /// A user leaves, and another person takes the name.
     HandOver(Name),
@@ -145,6 +147,10 @@ impl Action {
                     "REPLACE INTO users (name, born, {other}, {column})
                      SELECT name, born, {other}, '{value}' FROM users WHERE name = '{name}'"
                 )]
+            }
+            Action::Invite(host, guest) => {
+                let edit = Action::Edit(host, 0).statements(seen, at)?;
+                [edit, Action::SignUp(guest).statements(seen, at)?].concat()
             }
             Action::Leave(name) => vec![script.delete("users", name)?],
             Action::HandOver(name) => vec![script.delete("users", name)?, script.sign_up(name)],

@@ -104,6 +104,21 @@ impl Application {
         (statements.join(";\n"), effect)
     }
 
+    fn expected_replay(&self, decision: &Decision, id: i64) -> Effect {
+        let place = decision.place_of(id);
+        let held = &self.acknowledged[place];
+        let (mut own, mut confirmed) = (Vec::new(), Vec::new());
+        for (later, it) in self.acknowledged.iter().enumerate().skip(place + 1) {
+            if it.writer == held.writer {
+                own.push(&it.effect);
+            }
+            if !it.is_decided && decision.entries.iter().all(|entry| entry.1 != later) {
+                confirmed.push(&it.effect);
+            }
+        }
+        held.effect.without_superseded(&own, &confirmed)
+    }
+
     /// Compares what a decision did with its report. `rival` is what another writer did at the same time.
     fn account(&mut self, decision: &Decision, report: &Report, observed: Effect, rival: &Effect) {
         for id in report.decided() {
@@ -111,11 +126,11 @@ impl Application {
             assert!(!transaction.is_decided, "two commands claim to have decided {id}");
             transaction.is_decided = true;
         }
-        let replayed =
-            report.replayed.iter().map(|id| &self.acknowledged[decision.place_of(*id)].effect);
+        let replayed: Vec<_> =
+            report.replayed.iter().map(|id| self.expected_replay(decision, *id)).collect();
         let resolved = decision.resolution.iter().filter(|_| !report.resolved.is_empty());
         let faults = observed.deviations(
-            &replayed.chain(resolved).collect::<Vec<_>>(),
+            &replayed.iter().chain(resolved).collect::<Vec<_>>(),
             rival,
             report.has_warning,
         );
@@ -325,6 +340,18 @@ fn of_two_racing_decisions_only_the_first_takes_effect() {
     ] {
         assert_eq!(application.race((A, first), (B, late)), [vec![id], vec![]]);
     }
+}
+
+#[test]
+fn a_replay_leaves_out_a_value_that_its_own_writer_has_replaced() {
+    let mut application = Application::start();
+    application.prepare(&[SignUp("ann")]);
+    let late = [Invite("ann", "bob"), Invite("ann", "cyd"), Edit("ann", 0)];
+    application.collide((B, &[SignUp("bob"), SignUp("cyd")]), (C, &late));
+    let [first, second] = application.held_ids();
+    application.prepare(&[Leave("bob"), Leave("cyd")]);
+    assert_eq!(application.decide(B, Replay(first)), [first]);
+    assert_eq!(application.decide(C, ReplayAll), [second]);
 }
 
 #[test]

@@ -207,6 +207,24 @@ impl Effect {
         Effect { wrote: &new - &old, removed: &old - &new, hits: after.hits() - before.hits() }
     }
 
+    /// What a replay of this held transaction must do. It leaves out a value if confirmed transactions have written that
+    /// cell since, and all of them descend from the value. `own` are its writer's later transactions, in order.
+    pub fn without_superseded(&self, own: &[&Effect], confirmed: &[&Effect]) -> Effect {
+        let is_superseded = |text: &Text| {
+            let mut descendants = vec![text];
+            for effect in own {
+                if descendants.iter().any(|it| effect.removed.contains(*it)) {
+                    descendants.extend(effect.wrote.iter().filter(|it| it.overwrites(text)));
+                }
+            }
+            let written = confirmed.iter().flat_map(|it| &it.wrote);
+            let later: Vec<_> = written.filter(|it| it.overwrites(text)).collect();
+            !later.is_empty() && later.iter().all(|it| descendants.contains(it))
+        };
+        let wrote = self.wrote.iter().filter(|it| !is_superseded(it)).cloned().collect();
+        Effect { wrote, removed: self.removed.clone(), hits: self.hits }
+    }
+
     /// Checks the effect of a decision against the transactions that it claims to have applied. A value may lose to one
     /// that `rival` wrote at the same time. Only a decision that has warned may remove a value that no writer saw.
     pub fn deviations(&self, claimed: &[&Effect], rival: &Effect, has_warned: bool) -> Vec<String> {

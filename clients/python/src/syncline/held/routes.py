@@ -17,7 +17,7 @@ from urllib.parse import urlencode
 from .. import decode, encode, options, statement
 from ..adapters import adapt
 from ..cursor import Parameters
-from ..errors import ProgrammingError, from_json, make_error
+from ..errors import Error, ProgrammingError, from_json, make_error
 from ..nodes import Failover, NodeFailure, Nodes
 from ..waiting import Waiter
 from .entries import Entry, ListedEntry, ReplayReport, parse_entry, parse_list, parse_report
@@ -39,10 +39,10 @@ class Routes:
     async def entries(self, after: str | None = None, wait: float = 0) -> tuple[list[ListedEntry], str]:
         """Returns the list and its state, once that state differs from `after` or `wait` seconds have passed."""
         query = "?" + urlencode({"after": after, "wait": f"{math.ceil(wait * 1000)}ms"}) if after and wait > 0 else ""
-        return await self._call(query, None, _json(parse_list), wait)
+        return await self._call(query, None, _json(parse_list, needs="state"), wait)
 
     async def get(self, id: int) -> Entry:
-        return await self._call(f"/{id:d}", None, _json(parse_entry))
+        return await self._call(f"/{id:d}", None, _json(parse_entry, needs="tables"))
 
     async def sql(self, id: int) -> str:
         return await self._call(f"/{id:d}/sql", None, _json(lambda answer: str(answer["sql"])))
@@ -55,11 +55,14 @@ class Routes:
         await self._call(f"/{id:d}/resolve", body, _json(lambda answer: answer["position"]))
 
     async def discard(self, id: int, dependents: bool) -> list[int]:
+        if dependents:
+            await self._ensure_current_node(id)
         body = json.dumps({"dependents": dependents})
-        return await self._call(f"/{id:d}/discard", body, _json(lambda answer: [id, *answer["dependents"]]))
+        return await self._call(f"/{id:d}/discard", body, _json(lambda answer: [id, *answer.get("dependents", ())]))
 
     async def replay(self, id: int, force: bool, values: Mapping[str, Any] | None) -> list[str]:
         body = json.dumps({"force": force, "set": _literals(values)})
+        await self._ensure_current_node(id)
         return await self._call(f"/{id:d}/replay", body, _json(lambda answer: list(answer["warnings"])))
 
     async def replay_all(
@@ -70,6 +73,10 @@ class Routes:
             return await self._call("/replay", body, lambda: _ReplayLines(progress))
         except _CallbackFailure as failure:
             raise failure.args[0] from None
+
+    async def _ensure_current_node(self, id: int) -> None:
+        """An older node would ignore the options of a decision, and replay without any checks."""
+        await self.get(id)
 
     async def _call(self, route: str, body: str | None, parser: Callable[[], decode.Parser[T]], wait: float = 0) -> T:
         """A request with a body is a decision."""
@@ -88,6 +95,10 @@ class Routes:
                 failover = failover or Failover(nodes, self._options)
                 if not await failover.prepare_retry(failure):
                     raise failure.error from failure.__cause__
+            except Error as error:
+                if error.code in ("NOT_FOUND", "METHOD_NOT_ALLOWED"):
+                    raise _outdated() from error
+                raise
             finally:
                 nodes.disconnect()
                 # Later reads go to the node that took the decision.
@@ -140,8 +151,21 @@ def _admin_options(given: options.Options) -> options.Options:
     return dataclasses.replace(given, addresses=addresses)
 
 
-def _json(parse: Callable[[Any], T]) -> Callable[[], decode.Parser[T]]:
-    return lambda: decode.WholeBody(lambda body: parse(json.loads(body)))
+def _json(parse: Callable[[Any], T], needs: str | None = None) -> Callable[[], decode.Parser[T]]:
+    """`needs` is a field that an older node does not send."""
+
+    def read(body: bytes) -> T:
+        document = json.loads(body)
+        if needs is not None and needs not in document:
+            raise make_error("NOT_FOUND", f"the response has no field {needs!r}")
+        return parse(document)
+
+    return lambda: decode.WholeBody(read)
+
+
+def _outdated() -> Error:
+    hint = "nothing was changed; use the node's admin address, and upgrade the node if it is older than this package"
+    return make_error("NOT_FOUND", "this address does not offer that call for held transactions", hint)
 
 
 def _outcome_unknown(failure: NodeFailure) -> Exception:
