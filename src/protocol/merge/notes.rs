@@ -37,6 +37,14 @@ pub(super) enum SeenRow {
     Probably(RowOrigin),
     /// A row that had already lost the key to another row.
     Replaced,
+    /// As `FromHeld`, but the writer had read messages that the stream has lost, and may have undone that work already.
+    ProbablyFromHeld(i64),
+}
+
+impl SeenRow {
+    pub fn is_guess(&self) -> bool {
+        matches!(self, SeenRow::Probably(_) | SeenRow::ProbablyFromHeld(_))
+    }
 }
 
 /// About one held transaction.

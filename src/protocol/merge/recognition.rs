@@ -74,7 +74,7 @@ impl Recognition<'_> {
             return Ok(Some(Hazard::new(HazardKind::OtherRow, message)));
         }
 
-        let is_unsure = matches!(seen, None | Some(SeenRow::Probably(_)))
+        let is_unsure = seen.is_none_or(SeenRow::is_guess)
             || self.view().missed(self.table_marks(table), MarkKind::Rekeyed);
         // Where marks cannot tell, a merge also accepts a row that has all the values that the writer saw.
         if !is_unsure || access == (Access::Changes { has_seen_values: true }) {

@@ -131,7 +131,11 @@ impl Merged<'_> {
         }
         save_entry(tables, stamps, rejected, &keys, entry, |_, key, mut marks| {
             marks.retain(|mark| mark.by != transaction.id);
-            seen_row(view, key, &marks)
+            let read_other_stream = view.seen != batch.seen;
+            match seen_row(view, key, &marks) {
+                SeenRow::FromHeld(cause) if read_other_stream => SeenRow::ProbablyFromHeld(cause),
+                seen => seen,
+            }
         })
     }
 }
@@ -186,7 +190,7 @@ fn save_entry(
         });
         let seen = seen_under(hash, &note, row.marks);
         entry.rows.insert(hash, seen);
-        if let SeenRow::FromHeld(cause) = seen
+        if let SeenRow::FromHeld(cause) | SeenRow::ProbablyFromHeld(cause) = seen
             && keys.needs.contains(key)
         {
             entry.causes.insert((cause, hash));
@@ -283,6 +287,10 @@ impl Applied<'_> {
             }
         }
         for (key, original) in &held.keeps {
+            // A revived row must not pass for a row that its writer may never have seen.
+            if entry.rows.get(&key_hash(key)).is_some_and(SeenRow::is_guess) {
+                continue;
+            }
             let is_revived = self.born.contains(key)
                 && !held.gives.contains_key(key)
                 && keys.gives.get(key).is_some_and(|row| original.is_repeated_by(row));
@@ -303,7 +311,9 @@ pub(super) fn expected_row(
 ) -> Result<Option<RowOrigin>> {
     match entry.rows.get(&key) {
         Some(SeenRow::Known(row) | SeenRow::Probably(row)) => Ok(Some(*row)),
-        Some(SeenRow::FromHeld(cause)) => notes.get(tables, Subject::Arrival(*cause, key)),
+        Some(SeenRow::FromHeld(cause) | SeenRow::ProbablyFromHeld(cause)) => {
+            notes.get(tables, Subject::Arrival(*cause, key))
+        }
         Some(SeenRow::Replaced) | None => Ok(None),
     }
 }
