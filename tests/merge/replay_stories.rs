@@ -18,7 +18,7 @@ pub const ALL: [fn() -> World; 18] = [
     dependent_arrives_after_the_replay,
     value_was_put_back_later,
     || own_later_write_stays(None),
-    || own_later_write_stays(Some("customer(name, note)")),
+    || own_later_write_stays(Some("customer.name,note")),
     || own_write_follows_the_undo(false),
     || own_write_follows_the_undo(true),
     || another_writer_wrote_too([0, 1]),
