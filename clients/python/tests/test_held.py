@@ -237,7 +237,7 @@ def test_an_older_node_is_refused_without_a_retry_or_a_decision():
         protocol_version = "HTTP/1.1"
 
         def do_GET(self):
-            route = self.path.partition("/held")[2]
+            route = self.path.partition("/held")[2].partition("?")[0]
             asked.append(route)
             body = json.dumps(answers.get(route, {"error": {"code": "NOT_FOUND", "message": "no route"}})).encode()
             self.send_response(200 if route in answers else 404)

@@ -51,10 +51,15 @@ fn id(text: &str) -> Result<i64> {
 
 pub(in crate::api) async fn list(node: &Node, database: &Database, call: &ApiRequest) -> ApiResult {
     wait_for_change(node, database, call).await?;
-    on_database(database, |database| {
-        // The state is read first, so that a change between the two reads ends the next wait.
+    let wants_state = query(&call.head.uri, "wait").is_some();
+    on_database(database, move |database| {
         let mut json = JsonWriter::default();
-        json.raw(r#"{"state":"#).put(&database.held_state()?).raw(r#","held":["#);
+        json.raw("{");
+        if wants_state {
+            // The state is read first, so that a change between the two reads ends the next wait.
+            json.raw(r#""state":"#).put(&database.held_state()?).raw(",");
+        }
+        json.raw(r#""held":["#);
         for entry in database.held_entries()? {
             put_fields(json.comma().raw("{"), &entry);
             json.raw(r#","group":"#).put(&entry.group);

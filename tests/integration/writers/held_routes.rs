@@ -47,7 +47,7 @@ fn a_waiting_program_gets_the_entry_with_the_rows_in_its_way() {
     let writers = Writers::start();
     writers[A].sql("CREATE UNIQUE INDEX by_name ON customers (lower(name)) WHERE stock > 0");
     writers.wait_merged();
-    let state = get(&writers[C], "")["state"].as_str().unwrap().to_owned();
+    let state = get(&writers[C], "?wait=10m")["state"].as_str().unwrap().to_owned();
     assert_eq!(get(&writers[C], &format!("?after={state}&wait=10ms"))["state"], state);
     let listed = std::thread::scope(|scope| {
         let waiting = scope.spawn(|| get(&writers[C], &format!("?after={state}&wait=10m")));

@@ -38,7 +38,9 @@ class Routes:
 
     async def entries(self, after: str | None = None, wait: float = 0) -> tuple[list[ListedEntry], str]:
         """Returns the list and its state, once that state differs from `after` or `wait` seconds have passed."""
-        query = "?" + urlencode({"after": after, "wait": f"{math.ceil(wait * 1000)}ms"}) if after and wait > 0 else ""
+        query = f"?wait={max(1, math.ceil(wait * 1000))}ms"
+        if after and wait > 0:
+            query += "&" + urlencode({"after": after})
         return await self._call(query, None, _json(parse_list, needs="state"), wait)
 
     async def get(self, id: int) -> Entry:
