@@ -165,7 +165,7 @@ fn offered(words: &str) -> Option<Vec<String>> {
 fn bash_completes_commands_options_and_values() {
     for (words, expected) in [
         ("syncline se", &["serve"][..]),
-        ("syncline held re", &["replay"]),
+        ("syncline held re", &["replay", "resolve"]),
         ("syncline serve --t", &["--take-over"]),
         ("syncline serve --log-format ''", &["text", "json"]),
         // Hidden ones stay so.
