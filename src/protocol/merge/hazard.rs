@@ -14,11 +14,11 @@ pub(crate) enum HazardKind {
     LacksValue,
     /// Nothing tells whether a key still means what the writer saw.
     Unverified,
+    /// Its other writes account for a change to a row that somebody else has changed, too.
+    Miscounts,
     Overwrites,
     DeletesChanged,
     Revives,
-    /// Its other writes account for a change to a row that somebody else has changed, too.
-    Miscounts,
     /// It replaces a parent, whose present children then refer to the new row.
     PassesKey,
 }

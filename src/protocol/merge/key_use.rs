@@ -55,6 +55,8 @@ impl WrittenRow<'_> {
 pub(super) struct KeyUse<'a> {
     /// The keys that it gives to rows, each with the last such row.
     pub gives: BTreeMap<RowKey, WrittenRow<'a>>,
+    /// Those of them that belong to counters which it inserts.
+    pub counters: BTreeSet<RowKey>,
     /// The keys that its updates leave to their rows, each with the result of the first such update.
     pub keeps: BTreeMap<RowKey, WrittenRow<'a>>,
     /// The keys of earlier rows that it changes, or begins to refer to.
@@ -126,6 +128,9 @@ impl<'a> KeyUse<'a> {
             }
             if let Some(key) = gained_key(identity, before, after) {
                 self.takes.insert(key_hash(&key));
+                if before.is_none() && header.is_counter(layout) {
+                    self.counters.insert(key.clone());
+                }
                 self.gives.insert(key, written);
             } else if let Some(key) = after.and_then(|row| identity_key(identity, row)) {
                 self.keeps.entry(key).or_insert(written);

@@ -208,6 +208,13 @@ impl TableHeader {
             .collect()
     }
 
+    /// Whether every column beside the key is a `sum`, so that an insert adds to the row that it meets.
+    pub fn is_counter(&self, layout: &Layout) -> bool {
+        let plain = layout.columns.iter().enumerate().filter(|(i, _)| layout.is_plain(*i));
+        let mut written = plain.filter(|(_, name)| self.place_of(name).is_some()).peekable();
+        written.peek().is_some() && written.all(|(_, name)| *self.rule(name) == Rule::Sum)
+    }
+
     pub fn rule(&self, column: &str) -> &Rule {
         self.place_of(column).and_then(|place| self.rules.get(place)).unwrap_or(&Rule::LastWriter)
     }

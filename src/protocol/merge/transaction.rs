@@ -76,9 +76,7 @@ impl RowAddress<'_> {
     }
 
     pub fn is_counter(&self) -> bool {
-        let mut written =
-            self.columns().filter(|(_, name, _)| self.header.place_of(name).is_some()).peekable();
-        written.peek().is_some() && written.all(|(.., rule)| *rule == Rule::Sum)
+        self.header.is_counter(self.layout)
     }
 
     /// The columns that win or lose as one with `column`, itself among them; none if it stands alone.

@@ -280,7 +280,10 @@ impl Applied<'_> {
         }
         for (key, original) in &held.gives {
             let hash = key_hash(key);
-            if keys.gives.get(key).is_some_and(|row| original.is_repeated_by(row))
+            let is_repeated = keys.gives.get(key).is_some_and(|row| original.is_repeated_by(row));
+            // SQL can join a counter only by updating it.
+            let is_joined = held.counters.contains(key) && keys.updates.contains_key(key);
+            if (is_repeated || is_joined)
                 && let Some(note) = notes.get::<KeyNote>(tables, Subject::Key(hash))?
             {
                 notes.set(Subject::Arrival(rejected.id(), hash), &note.row);

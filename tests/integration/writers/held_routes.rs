@@ -344,3 +344,34 @@ fn a_supplied_value_takes_the_type_of_its_column() {
     assert_eq!(writers.text(C, "SELECT v, zip, fee, typeof(tag) FROM t"), "2 007 Real(1.5) text");
     assert_eq!(writers.reloads(), 0);
 }
+
+#[test]
+fn what_builds_on_a_counter_replays_after_a_resolution_has_added_to_it() {
+    const HIT: &str = "INSERT INTO hits VALUES ('new', 1) ON CONFLICT DO UPDATE SET n = n + 1";
+    let writers = Writers::start();
+    let loser = format!("BEGIN; {SECOND}; {HIT}; COMMIT");
+    writers.race(B, &[(A, FIRST), (A, HIT), (B, &loser), (B, HIT)]);
+    let held = ids(&writers[A]);
+    let resolved = post(&writers[A], &format!("/{}/resolve", held[0]), json!({"sql": HIT}));
+    assert_eq!(code(&resolved), "ok");
+    let report = post(&writers[A], "/replay", json!({}));
+    assert_eq!(report["replayed"], json!([held[1]]), "{report}");
+    writers.wait_equal();
+    assert_eq!(writers.text(C, "SELECT n FROM hits WHERE page = 'new'"), "3");
+}
+
+#[test]
+fn a_double_count_is_reported_before_an_overwrite() {
+    let writers = Writers::start();
+    writers[A].sql(
+        "CREATE TABLE lines (id INTEGER PRIMARY KEY, n); INSERT INTO lines VALUES (1, 5);
+        CREATE TRIGGER take AFTER UPDATE ON lines BEGIN
+            UPDATE customers SET stock = stock + old.n - new.n WHERE id = 1;
+        END",
+    );
+    writers.wait_merged();
+    writers.race(B, &[(A, "UPDATE lines SET n = 6"), (B, "UPDATE lines SET n = 7")]);
+    let report = post(&writers[A], "/replay", json!({}));
+    let hint = report["remaining"][0]["hint"].as_str().unwrap();
+    assert!(hint.contains("count a change twice"), "{report}");
+}

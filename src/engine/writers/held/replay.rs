@@ -267,7 +267,11 @@ pub(super) fn kind_and_hint(kind: HazardKind) -> (&'static str, &'static str) {
         HazardKind::Overwrites => ("overwrites", ALONE),
         HazardKind::DeletesChanged => ("deletes", ALONE),
         HazardKind::Revives => ("revives", ALONE),
-        HazardKind::Miscounts | HazardKind::PassesKey => ("refused", ALONE),
+        HazardKind::Miscounts => (
+            "refused",
+            "a replay may count a change twice; correct the statements of `syncline held show URL ID --sql` and pass them to `syncline held resolve`, or discard the entry",
+        ),
+        HazardKind::PassesKey => ("refused", ALONE),
     }
 }
 
