@@ -107,7 +107,7 @@ def test_the_hint_for_a_missing_first_snapshot_leads_out(scene):
         if file.is_file() and "snap" in str(file.relative_to(machine.backup)):
             file.unlink()
     machine.assert_refused("BACKUP_EMPTY", exits=2)
-    assert "name an empty location" in machine.log, machine.log
+    assert "start again with an empty backup location" in machine.log, machine.log
     shutil.rmtree(machine.backup)
     machine.run(INSERT)
     assert stored_rows(scene) == [0]

@@ -276,7 +276,9 @@ def test_an_older_backup_names_its_unchecked_indexes(scene):
     shutil.copytree(Path(__file__).parents[1] / "fixtures/v0.3.0/mirror-backup", machine.backup)
     assert 'REINDEX main."t"' in scene.command("restore", machine.backup, "--to", scene.folder / "out.db", exits=4)
     machine.assert_refused("RESTORE_INEXACT")
-    assert "by_expression" in machine.log and "by_virtual" in machine.log and "by_column" not in machine.log, machine.log
+    assert "by_expression" in machine.log and "by_virtual" in machine.log and "by_column" not in machine.log, (
+        machine.log
+    )
     machine.assert_rows(1, "--allow-inexact")
     assert "an older release" in machine.log and "plain table" not in machine.log, machine.log
 
@@ -403,7 +405,9 @@ def test_the_hints_for_an_unusable_location_suit_a_mirror(scene):
 def test_an_unknown_exclude_is_warned_of_once(scene):
     machine = Machine(scene)
     config = scene.folder / "exclude.toml"
-    config.write_text(f'backup.to = "{machine.backup}"\n[databases.app.mirror]\nsource = "app.db"\nexclude = ["cash"]\n')
+    config.write_text(
+        f'backup.to = "{machine.backup}"\n[databases.app.mirror]\nsource = "app.db"\nexclude = ["cash"]\n'
+    )
     machine.settings = ["-c", config]
     machine.run(INSERT)
     assert machine.log.count("mirror.exclude") == 1, machine.log
