@@ -116,6 +116,7 @@ impl ColumnNote {
     pub fn supersedes(&self, id: TransactionId, entry: &EntryNote) -> bool {
         let saw_it = |author: &Author| {
             author.seen < entry.place
+                && author.wrote < entry.at
                 && author.shown.get(&id.tag).is_some_and(|it| it.contains(&id.version))
         };
         self.alone_since < entry.at && self.author.as_ref().is_some_and(saw_it)
@@ -128,6 +129,8 @@ pub(super) struct Author {
     writer: u32,
     /// It had undone all that was held up to this place.
     seen: u64,
+    /// As in [`Sight`]. If the stream loses its tail, an undone transaction can get a later place, but keeps its time.
+    wrote: u64,
     /// Versions by epoch. To stay small, each range begins after the last hidden transaction.
     shown: BTreeMap<u64, Range<u64>>,
 }
@@ -135,14 +138,15 @@ pub(super) struct Author {
 impl Author {
     /// None under the rules of 0.2.0.
     pub fn of(batch: &WriterBatch, id: TransactionId) -> Option<Author> {
-        let pending = &batch.sight.as_ref()?.pending;
+        let Sight { wrote, ref pending, .. } = *batch.sight.as_ref()?;
         let shown = pending.epochs.iter().map(|(&tag, epoch)| {
             let end = if tag == id.tag { id.version } else { epoch.last_version.saturating_add(1) };
             let earlier = TransactionId { tag, version: 0 }..TransactionId { tag, version: end };
             let start = pending.hidden.range(earlier).next_back().map_or(0, |it| it.version + 1);
             (tag, start..end)
         });
-        Some(Author { writer: name_hash(&batch.writer), seen: batch.seen, shown: shown.collect() })
+        let writer = name_hash(&batch.writer);
+        Some(Author { writer, seen: batch.seen, wrote, shown: shown.collect() })
     }
 }
 
