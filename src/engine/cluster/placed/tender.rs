@@ -341,10 +341,11 @@ impl Placed {
         if let Some(record) = &backup {
             folder.note_backup(record);
         }
+        self.note_ended_epoch(&hosted, folder);
+        // This comes last, because a finished copy is not opened again to complete its notes.
         if is_finished {
             folder.mark_finished();
         }
-        self.note_ended_epoch(&hosted, folder);
         let last = hosted.report();
         self.with_copy(key, |copy| {
             copy.closed = CopyReport {
