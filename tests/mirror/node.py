@@ -166,7 +166,9 @@ class Node:
 
     def execute(self, sql, database="main", read="any"):
         """Returns the position at which the statement ran."""
-        _, headers = request(self.port, f"/{database}/v1/execute", {"stmt": {"sql": sql}}, {"Syncline-Read": read})
+        # On a busy machine, a round can outlast the default timeout.
+        options = {"Syncline-Read": read, "Syncline-Timeout": "30s"}
+        _, headers = request(self.port, f"/{database}/v1/execute", {"stmt": {"sql": sql}}, options)
         return headers["Syncline-Position"]
 
     def force_round(self, database="main"):

@@ -195,9 +195,14 @@ impl Answer {
 
 /// Sends `head` (its lines without the empty one) and `body` on a connection of its own.
 pub async fn send(address: &str, head: &str, body: &[u8]) -> Answer {
+    send_within(SOON, address, head, body).await
+}
+
+/// Like [`send`], for a request that may take long on a busy machine.
+pub async fn send_within(limit: Duration, address: &str, head: &str, body: &[u8]) -> Answer {
     let mut socket = TcpStream::connect(address).await.unwrap();
     write(&mut socket, head, body).await;
-    read(&mut socket).await
+    tokio::time::timeout(limit, read_answer(&mut socket)).await.expect("an answer")
 }
 
 /// Writes a request.

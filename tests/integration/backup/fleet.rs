@@ -68,6 +68,15 @@ fn wait_restorable(place: &Path, expected: &str) {
     });
 }
 
+/// Nodes store the list in the background, some time after a creation or a drop has returned.
+#[track_caller]
+fn wait_listed(place: &Path, exit: i32, part: &str) {
+    retry(part, || match run(&format!("backup list {}", place.display())) {
+        (code, said) if code == exit && said.contains(part) => Ok(()),
+        (code, said) => Err(format!("{code}: {said}")),
+    });
+}
+
 /// A running node with 100 in `main` and in the tenant `acme`, and its complete backup.
 fn node_with_tenant(dir: &Path) -> (Node, PathBuf) {
     let place = dir.join("backups");
@@ -122,6 +131,7 @@ fn a_cluster_gets_its_tenants_back_and_none_starts_empty() {
     wait_restorable(&place, "gone=7 kept=7 late=7");
     let id = voters.wait_entry(0, "kept", |_| true).id;
     voters.manage(0, "DELETE", "gone", Json::Null).unwrap();
+    wait_listed(&place, 0, "2 placed, 1 dropped");
     wait_restorable(&place, "kept=7 late=7");
     voters.group.nodes.iter_mut().for_each(lose_disk);
     let verify = format!("backup verify {}", place.display());
@@ -211,9 +221,9 @@ fn other_nodes_do_not_harm_the_list() {
     staging.wait_ready();
     assert!(staging.logged().contains("BACKUP_IN_USE"));
     create(&staging, "test").unwrap();
+    wait_listed(&place, 1, "come from several clusters");
     wait_until("it says so", || findings(&staging).contains("differ from this cluster about acme"));
     assert!(restored(&place).starts_with("acme=100 main=100"));
-    refused(&format!("backup list {}", place.display()), 1, "come from several clusters");
 }
 
 #[test]
@@ -299,7 +309,7 @@ fn missing_databases_leave_the_list_one_by_one() {
     voters.operate(1, "cluster recover URL --forget-missing --yes");
     wait_restorable(&place, "again=2");
     voters.settled(1);
-    succeed(&format!("backup list {}", place.display()));
+    wait_listed(&place, 0, "1 placed");
 }
 
 #[test]
@@ -314,7 +324,7 @@ fn a_dropped_tenant_takes_no_database_back_and_is_not_back_without_its_backup() 
     node.start();
     node.wait_ready();
     retry("it is dropped", || admin(node.admin, "DELETE", "/v1/databases/acme", &Json::Null));
-    wait_until("the drop is listed", || run(&format!("backup list {}", place.display())).0 == 0);
+    wait_listed(&place, 0, "; 0 problems");
     lose_disk(&mut node);
     fs::remove_file(&backup).unwrap();
     fs::rename(&away, &backup).unwrap();

@@ -7,7 +7,7 @@ use syncline::engine::Role;
 
 use crate::support::hosted::Hosted;
 use crate::support::writers::{A, B, C, Writers};
-use crate::support::{http, retry, wait_until};
+use crate::support::{PATIENCE, http, retry, wait_until};
 
 const FIRST: &str = "INSERT INTO customers (id, mail) VALUES (3, 'z')";
 const SECOND: &str = "INSERT INTO customers (id, mail) VALUES (4, 'Z')";
@@ -21,7 +21,7 @@ fn request(node: &Hosted, method: &str, path: &str, body: &str) -> Json {
         "{method} /v1/databases/shop/held{path} HTTP/1.1\nhost: {address}\ncontent-type: application/json"
     );
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let answer = runtime.block_on(http::send(&address, &head, body.as_bytes()));
+    let answer = runtime.block_on(http::send_within(PATIENCE, &address, &head, body.as_bytes()));
     serde_json::from_str(answer.text().lines().last().unwrap()).unwrap()
 }
 

@@ -102,8 +102,10 @@ fn an_expired_writer_is_named_until_it_returns_or_is_removed() {
     let both = ["writer b has expired", "writer c has expired", "cluster remove URL c"];
     let said = says(&first, 1, &both);
     assert!(!said.contains("are equal") && !said.contains("1970-"), "{said}");
-    let metrics = request(first.admin, "GET", "/metrics", "").unwrap().1;
-    assert!(metrics.contains("syncline_writers_expired{database=\"main\"} 2"), "{metrics}");
+    wait_until("the metric counts both", || {
+        let metrics = request(first.admin, "GET", "/metrics", "").unwrap().1;
+        metrics.contains("syncline_writers_expired{database=\"main\"} 2")
+    });
 
     first.stop();
     first.start();

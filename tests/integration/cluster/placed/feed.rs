@@ -13,9 +13,13 @@ const CHANGES: &str = "/v1/databases/shop/changes";
 
 /// The objects of a feed. There is a limit, because heartbeats would go on for ever.
 fn follow(node: SocketAddr) -> impl Iterator<Item = Json> {
-    let feed = ask(node, "GET", &format!("{CHANGES}?follow=true"), "").unwrap();
-    let mut lines = BufReader::new(feed).lines().map(Result::unwrap);
-    assert!(lines.next().unwrap().contains("200"));
+    // An election can outlast the short busy timeout.
+    let lines = retry("the feed begins", || {
+        let feed = ask(node, "GET", &format!("{CHANGES}?follow=true"), "").unwrap();
+        let mut lines = BufReader::new(feed).lines().map(Result::unwrap);
+        let status = lines.next().unwrap();
+        if status.contains("200") { Ok(lines) } else { Err(status) }
+    });
     lines
         .filter(|line| line.starts_with('{'))
         .map(|line| serde_json::from_str(&line).unwrap())
@@ -36,7 +40,10 @@ fn a_feed_ends_with_its_copy_and_resumes_while_any_member_has_the_log() {
     let [leaving, staying, new] = [0, 1, 2].map(|i| voters.group.nodes[i].listen);
     let move_to = |nodes: &[&str]| {
         retry("it moves", || voters.manage(0, "POST", "shop/move", json!({"to": nodes})));
-        voters.wait_entry(2, "shop", |it| it.state == "open" && it.nodes == nodes);
+        // If clients have used only the copy that leaves, the database closes as soon as the move ends.
+        voters.wait_entry(2, "shop", |it| {
+            matches!(it.state.as_str(), "open" | "closed") && it.nodes == nodes
+        });
     };
     let position = |object: Option<Json>| object.unwrap()["position"].as_str().unwrap().to_owned();
     voters.create(0, "shop", &[0, 1]);

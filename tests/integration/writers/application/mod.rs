@@ -13,7 +13,7 @@ use syncline::engine::{Confirmation, Program, RequestOptions, Session, Statement
 
 use crate::support::brokers::finish;
 use crate::support::writers::{A, B, C, NAMES, Writers};
-use crate::support::{Random, sized, wait_until};
+use crate::support::{Random, sized};
 use actions::Action::{self, *};
 use actions::{Migration, SCHEMA, SUMS};
 use oracle::{Effect, Tables};
@@ -48,9 +48,7 @@ impl Application {
         }
         writers[A].sql(SCHEMA);
         writers.wait_equal();
-        wait_until("all writers use the current rules", || {
-            (0..3).all(|it| serde_json::to_value(writers.status(it)).unwrap()["rules"] != "0.2.0")
-        });
+        writers.wait_current_rules();
         Application { writers, acknowledged: Vec::new(), decisions: Vec::new(), begun: 0 }
     }
 
