@@ -37,13 +37,19 @@ pub(super) fn warning(pair: &Pair) -> Option<String> {
     Some(format!("{}: A and B have no key in common, so a changed row {effect}", pair.name()))
 }
 
+/// Whether an update in A may look like a delete and an insert, which would reset unsynced columns.
+pub(super) fn may_reset_columns(pair: &Pair) -> bool {
+    let plan = pair.plan(0);
+    let has_unused_key =
+        ignores_own_key(&pair.a, plan) || plan.is_multiset() && !key_of_a(pair).is_empty();
+    has_unused_key && !unsynced_columns(pair).is_empty()
+}
+
 /// The refusal, if A still has the key of a row that the round would delete, and B's row has unsynced columns.
 pub(super) fn lossy_update(ends: &mut Ends<'_>, job: &mut TableJob<'_>) -> Result<Option<Error>> {
     let pair = job.pair;
     let plan = pair.plan(0);
-    let has_unused_key =
-        ignores_own_key(&pair.a, plan) || plan.is_multiset() && !key_of_a(pair).is_empty();
-    if !has_unused_key || unsynced_columns(pair).is_empty() {
+    if !may_reset_columns(pair) {
         return Ok(None);
     }
     let site = ends.1.site().cloned();
@@ -108,7 +114,7 @@ fn key_of_a(pair: &Pair) -> &Vec<String> {
 }
 
 /// B's stored columns that the sync does not write, separated by commas.
-fn unsynced_columns(pair: &Pair) -> String {
+pub(super) fn unsynced_columns(pair: &Pair) -> String {
     let is_synced = |name: &str| pair.plan(1).columns.iter().any(|column| column.name == name);
     let stored = pair.b.columns.iter().filter(|column| !column.generated);
     let names = stored.map(|column| column.name.as_str()).filter(|name| !is_synced(name));

@@ -9,9 +9,10 @@
 use std::collections::{HashMap, HashSet};
 
 use super::declared::{Declared, quoted};
+use super::references;
 use super::session::MysqlSession;
 use crate::endpoint::ddl::MYSQL;
-use crate::endpoint::{Column, ForeignKey, OnDelete, Skipped, SkippedKind, Table, Type};
+use crate::endpoint::{Column, ForeignKey, Skipped, SkippedKind, Table, Type};
 use crate::error::Result;
 
 pub(super) type TextRow = Vec<Option<String>>;
@@ -49,16 +50,6 @@ pub(super) const UNIQUE: &str = "SELECT table_name, index_name, column_name, sub
     WHERE table_schema = DATABASE() AND non_unique = 0 \
     ORDER BY table_name, index_name, seq_in_index";
 
-const FOREIGN: &str = "SELECT k.table_name, k.constraint_name, k.column_name, \
-    IF(k.referenced_table_schema = DATABASE(), k.referenced_table_name, \
-       concat(k.referenced_table_schema, '.', k.referenced_table_name)), \
-    k.referenced_column_name, r.delete_rule \
-    FROM information_schema.key_column_usage k JOIN information_schema.referential_constraints r \
-    ON r.constraint_schema = k.constraint_schema AND r.constraint_name = k.constraint_name \
-    AND r.table_name = k.table_name \
-    WHERE k.table_schema = DATABASE() AND k.referenced_table_name IS NOT NULL \
-    ORDER BY k.table_name, k.constraint_name, k.ordinal_position";
-
 const TRIGGERS: &str = "SELECT event_object_table, trigger_name FROM information_schema.triggers \
     WHERE event_object_schema = DATABASE() ORDER BY event_object_table, trigger_name";
 
@@ -72,7 +63,10 @@ pub(super) fn tables(session: &mut MysqlSession) -> Result<Vec<Table>> {
         false => HashSet::new(),
     };
     let mut unique = by_table(session.texts(UNIQUE, &[])?);
-    let mut foreign = by_table(session.texts(FOREIGN, &[])?);
+    let mut foreign: HashMap<String, Vec<ForeignKey>> = HashMap::new();
+    for reference in references::all(session)? {
+        foreign.entry(reference.table).or_default().push(reference.key);
+    }
     let mut triggers = by_table(session.texts(TRIGGERS, &[])?);
     let mut tables = Vec::new();
     for line in listed {
@@ -87,7 +81,7 @@ pub(super) fn tables(session: &mut MysqlSession) -> Result<Vec<Table>> {
             columns,
             key,
             unique,
-            foreign_keys: foreign_keys(foreign.remove(&name).unwrap_or_default()),
+            foreign_keys: foreign.remove(&name).unwrap_or_default(),
             triggers: triggers.iter().map(|line| field(line, 1)).collect(),
             rows: field(&line, 1).parse().ok(),
             bytes: field(&line, 2).parse().ok(),
@@ -157,16 +151,6 @@ fn chosen(columns: &[Column], keys: Vec<Unique>) -> (Vec<String>, Vec<Vec<String
     let key = chosen.map(|key| key.columns.clone()).unwrap_or_default();
     let others = keys.into_iter().map(|key| key.columns).filter(|other| *other != key).collect();
     (key, others)
-}
-
-fn foreign_keys(lines: Vec<TextRow>) -> Vec<ForeignKey> {
-    let key = |key: &[TextRow]| ForeignKey {
-        columns: fields(key, 2),
-        parent: field(&key[0], 3),
-        parent_columns: fields(key, 4),
-        on_delete: if cascades(&key[0], 5) { OnDelete::Cascade } else { OnDelete::Refuse },
-    };
-    lines.chunk_by(|a, b| a[1] == b[1]).map(key).collect()
 }
 
 /// Whether the referential action in this field changes the child rows.

@@ -63,7 +63,7 @@ fn key_columns(plan: &Plan) -> Vec<String> {
     of_key.iter().map(|column| format!("{} COLLATE BINARY", quoted(&column.name))).collect()
 }
 
-pub(super) struct SqliteRenderer<'a> {
+pub(crate) struct SqliteRenderer<'a> {
     plan: &'a Plan,
     /// For each column, whether it [`holds_texts`] among numbers.
     texts: Vec<bool>,
@@ -321,6 +321,8 @@ pub(super) fn keys(
     }
     let mut select = connection.prepare_cached(&by_key(plan)).map_err(failed)?;
     let mut missing: HashSet<&[u8]> = keys.iter().map(Vec::as_slice).collect();
+    select.reset_status(StatementStatus::FullscanStep);
+    let mut is_indexed = true;
     for wanted in keys {
         each(plan, &mut select, &canon::decode_key(wanted)?, |key, row| match key == wanted {
             true => {
@@ -329,10 +331,15 @@ pub(super) fn keys(
             }
             false => Ok(()),
         })?;
+        // A plan's key may be a foreign key without an index. One more scan then finds all other rows.
+        if keys.len() > MAX_SCANS && select.get_status(StatementStatus::FullscanStep) > 0 {
+            is_indexed = false;
+            break;
+        }
     }
     let has_other_spellings = !plan.columns[..plan.key].iter().all(is_spelled_once)
         || missing.iter().any(|key| may_be_invalid_text(plan, key));
-    if missing.is_empty() || !has_other_spellings {
+    if missing.is_empty() || is_indexed && !has_other_spellings {
         return Ok(());
     }
     // They may be there in another spelling, of which no index knows.
