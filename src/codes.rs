@@ -349,6 +349,9 @@ codes! {
     CURSOR_UNKNOWN, retry: No,
         "no cursor with this id is open",
         "open another one";
+    CUT_OVER_INCOMPLETE, retry: No,
+        "`sync --finish` cannot prove that B has all rows and counters of A",
+        "do not switch to B yet; correct what the message lists, and run the same command again";
     DATABASES_FULL, retry: No,
         "there are as many databases as `limits.databases` allows",
         "drop some, or raise the limit";
@@ -683,6 +686,9 @@ codes! {
     LOG_CORRUPT, retry: No,
         "a commit in the log is missing or incomplete",
         "readers heal by a full copy; `syncline verify` checks the rows themselves";
+    LOG_UNAVAILABLE, retry: No,
+        "`sync --log` cannot read the source's log: a setting or a right is missing, or this kind of source has no log",
+        "run the statements that the message lists, or poll with `sync --follow`";
     LOSS_POSSIBLE, retry: No,
         "the operation could lose acknowledged writes",
         "start the nodes that are down, or repeat with --accept-loss";
@@ -1034,6 +1040,9 @@ codes! {
     SITE_VALUE, retry: No,
         "the site is malformed, or B cannot store its value or tell it from another site's",
         "write COLUMN=VALUE, and spell the value as B stores it";
+    SLOT_UNKNOWN, retry: No,
+        "`release --slot` found no replication slot of this name in the database",
+        "`SELECT slot_name, database FROM pg_replication_slots` lists the slots";
     SNAPSHOTS_BUSY, retry: Yes,
         "this node is already sending its limit of snapshots to other nodes",
         "retry when one has finished";
@@ -1064,6 +1073,9 @@ codes! {
     SOURCE_REPLACED, retry: Yes,
         "a mirror's source was replaced while it was open",
         "if it is another database, stop the application and move the old -wal and -shm files away";
+    SOURCE_STILL_WRITTEN, retry: Yes,
+        "`sync --finish` found a new write or an open writing transaction in the source",
+        "do not switch to B yet; stop every client that writes to A, and run the same command again";
     SOURCE_UNLOCKED, retry: Yes,
         "the application has lost its locks on a mirror's source, so the mirror does not open the file",
         "restart the application";
@@ -1155,9 +1167,15 @@ codes! {
     STREAM_UNKNOWN, retry: No,
         "no stream with this id is open",
         "open the stream first, and check that opening it succeeded";
+    SYNC_FINISHED, retry: No,
+        "`sync --finish` has cut over from A to B, so another sync would undo the application's writes in B",
+        "remove the sync; after a rehearsal, run `syncline sync A B --undo-finish` once";
     SYNC_NOT_TRUSTED, retry: Unknown,
         "the storage failed during this write",
         "restart the node, then ask with the receipt or repeat the write";
+    SYNC_REPLACED, retry: No,
+        "another `sync --log` with the same databases and tables has taken over",
+        "run only one of them";
     TABLES_LEFT_OUT, retry: No,
         "some tables cannot be adopted, so nothing was changed",
         "leave them out with --exclude";
@@ -1174,6 +1192,9 @@ codes! {
     TABLE_UNSUPPORTED, retry: No,
         "the table has more columns than PostgreSQL is sure to hold",
         "split the table";
+    TARGET_CHANGED, retry: Yes,
+        "B was restored, replaced or written by another sync while `sync --log` was running",
+        "the sync reconnects and repairs B; if this repeats, stop the other sync";
     TERMINAL, retry: No,
         "the terminal cannot be used",
         "see the message";

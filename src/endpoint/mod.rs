@@ -28,6 +28,7 @@ pub mod canon;
 pub mod chunk;
 #[cfg(test)]
 pub(crate) mod conformance;
+mod counter;
 pub mod ddl;
 pub mod digests;
 mod early_stop;
@@ -53,11 +54,13 @@ pub(crate) mod survey;
 pub mod table;
 pub mod version;
 mod virtual_table;
+pub(crate) mod watch;
 pub mod wire;
 
 use serde::{Deserialize, Serialize};
 
 pub use chunk::{Chunk, Range};
+pub(crate) use counter::Counter;
 pub use early_stop::{reached_end, stop_reading};
 pub use engine::Engine;
 pub use plan::{Plan, PlannedColumn};
@@ -241,7 +244,8 @@ pub trait Endpoint: Send {
     /// The rows whose keys lie in the ranges, which ascend and do not overlap.
     fn read(&mut self, plan: &Plan, ranges: &[Range], sink: &mut Sink<'_>) -> Result<()>;
 
-    /// The rows with these keys, in any order; keys that are not there are passed over.
+    /// The rows with these keys, in any order; keys that are not there are passed over. The plan's key need not be
+    /// unique here: `sync --log` finds rows by their foreign keys.
     fn rows(&mut self, plan: &Plan, keys: &[Key], sink: &mut Sink<'_>) -> Result<()>;
 
     /// For each range its chunks: see [`chunk`]. `bits` 64 or more: one chunk for the range.
@@ -282,8 +286,8 @@ pub trait Endpoint: Send {
     /// Writes the rows and the state in one transaction.
     fn apply(&mut self, batch: &Batch<'_>) -> Result<Applied>;
 
-    /// Writes all batches in one transaction, and checks foreign keys before it commits. Returns `None`, with nothing
-    /// written, if the endpoint cannot. An empty slice asks only that.
+    /// Writes all batches in their order and in one transaction. Each batch must have a table. Returns `None`, with
+    /// nothing written, if the endpoint cannot. An empty slice asks only that.
     fn apply_together(&mut self, _batches: &[Batch<'_>]) -> Result<Option<Vec<Applied>>> {
         Ok(None)
     }
@@ -377,6 +381,25 @@ pub trait Endpoint: Send {
     #[doc(hidden)]
     fn is_replaced(&self) -> bool {
         false
+    }
+
+    /// All sequences and auto-increment counters; `None` if the endpoint cannot list them. Call it outside a snapshot.
+    #[doc(hidden)]
+    fn counters(&mut self) -> Result<Option<Vec<Counter>>> {
+        Ok(None)
+    }
+
+    /// Moves counters forward to these values, never back. A counter that cannot take its value may stay as it is, so
+    /// the caller reads the counters again.
+    #[doc(hidden)]
+    fn advance_counters(&mut self, _counters: &[Counter]) -> Result<()> {
+        Ok(())
+    }
+
+    /// The connection of a local SQLite database, on which a node reads its log in the endpoint's snapshot.
+    #[doc(hidden)]
+    fn sqlite_connection(&mut self) -> Option<&mut rusqlite::Connection> {
+        None
     }
 
     /// What went over the wire.

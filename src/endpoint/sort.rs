@@ -16,7 +16,7 @@ use crate::change::{Value, hex};
 use crate::codes;
 use crate::error::{Error, Result};
 
-fn failed(error: rusqlite::Error) -> Error {
+pub(crate) fn failed(error: rusqlite::Error) -> Error {
     Error::unavailable(
         codes::SORT_FAILED,
         format!("rows could not be sorted in a temporary file: {error}"),
@@ -26,7 +26,7 @@ fn failed(error: rusqlite::Error) -> Error {
 }
 
 /// A private temporary database with this table.
-fn temporary(table: &str) -> Result<Connection> {
+pub(crate) fn temporary(table: &str) -> Result<Connection> {
     // An empty name is a file of SQLite's own that goes with the connection.
     let file = Connection::open("").map_err(failed)?;
     let settings =

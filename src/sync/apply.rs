@@ -423,6 +423,7 @@ impl<'t, 'a> TableWriter<'t, 'a> {
     /// The state entries for this batch's transaction.
     fn state_with(&self, part: SubBatch<'_>) -> Result<Vec<(String, Option<String>)>> {
         let mut state = self.unsaved.clone();
+        state.extend(self.writing.keep.next_stamp());
         let no_more = part.keys().filter(|key| self.held.contains_key(*key));
         state.extend(no_more.map(|key| (self.writing.keep.held_name(self.pair, key), None)));
         if let Some(position) = self.position.as_ref().or(self.anew.as_ref()) {
@@ -433,7 +434,7 @@ impl<'t, 'a> TableWriter<'t, 'a> {
     }
 }
 
-fn too_many_held(table: &str, rows: u64, why: &str) -> Error {
+pub(super) fn too_many_held(table: &str, rows: u64, why: &str) -> Error {
     let what = format!("{rows} rows of {table} could not be written; the last one: {why}");
     Error::new(Kind::Diverged, codes::TOO_MANY_HELD, what)
         .hint("the cause probably affects the whole table: compare its definitions on both sides")

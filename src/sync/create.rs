@@ -163,7 +163,7 @@ pub(super) fn without_missing_versions(
 }
 
 /// A's detailed descriptions, adapted to B.
-fn detailed(ends: &mut Ends<'_>, tables: Vec<Table>) -> Result<Vec<Table>> {
+pub(super) fn detailed(ends: &mut Ends<'_>, tables: Vec<Table>) -> Result<Vec<Table>> {
     let mut tables = ends.0.detailed(tables)?;
     // MySQL's index names are unique only within their table.
     if ends.0.engine() == Engine::Mysql && ends.1.engine() != Engine::Mysql {

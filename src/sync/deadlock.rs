@@ -88,7 +88,7 @@ fn read_links(
     for job in jobs {
         let plan = job.pair.plan(side);
         let unique_keys = unique_keys(job.pair);
-        let keys: Vec<Key> = job.held.keys().cloned().collect();
+        let keys: Vec<Key> = job.readable_held().map(|(key, _)| key.clone()).collect();
         for keys in keys.chunks(LOOKED_UP) {
             end.rows(plan, keys, &mut |key, row| {
                 let values = plan.values(row)?;

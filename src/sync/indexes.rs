@@ -32,6 +32,13 @@ impl PendingIndex {
         indexes.into_iter().map(|index| PendingIndex { table: table.name.clone(), index }).collect()
     }
 
+    /// Identifies the index within its table, whatever the index is called.
+    pub fn columns_hash(&self) -> u32 {
+        let columns =
+            serde_json::to_vec(&self.index.columns).expect("names and flags can be serialized");
+        xxh3_128(&columns) as u32
+    }
+
     pub fn covers_any(&self, names: &[String]) -> bool {
         self.index.columns.iter().any(|column| names.contains(&column.name))
     }

@@ -1,6 +1,6 @@
 //! The state of one table during one round.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
 
 use crate::endpoint::chunk::Difference;
@@ -25,6 +25,8 @@ pub(super) struct TableJob<'p> {
     pub held: HashMap<Key, Held>,
     /// What was held when the round began.
     pub before: HashMap<Key, Held>,
+    /// Held rows that this round cannot read from A, because the snapshot of `--log` has ended.
+    pub unread: HashSet<Key>,
     pub work: Work,
     /// The rows from this version on are new, and remain to be written.
     pub since: Option<Option<Key>>,
@@ -81,6 +83,7 @@ impl<'p> TableJob<'p> {
             kept,
             before: held.clone(),
             held,
+            unread: HashSet::new(),
             work: Work::new(),
             since,
             is_trusted: false,
@@ -136,6 +139,11 @@ impl<'p> TableJob<'p> {
     /// How many rows B has by now, if its rows were counted.
     pub fn rows_in_b(&self) -> Option<u64> {
         Some((self.rows_of_b? + self.applied.inserted).saturating_sub(self.applied.deleted))
+    }
+
+    /// The held rows that this round can read from A.
+    pub fn readable_held(&self) -> impl Iterator<Item = (&Key, &Held)> {
+        self.held.iter().filter(|(key, _)| !self.unread.contains(*key))
     }
 
     /// Reports rows that are newly held, or held for a new reason.

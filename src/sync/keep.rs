@@ -3,7 +3,7 @@
 //! In B they are written in the rows' transaction. A file serves when no table may be created in B. It is written after
 //! each transaction, so a crash in between only causes some rows to be read again.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::{Path, PathBuf};
 
 use xxhash_rust::xxh3::xxh3_128;
@@ -17,14 +17,20 @@ use super::held::Held;
 use super::options::SyncOptions;
 use super::pair::Pair;
 use super::position::SyncPosition;
+use super::stamp::Stamp;
+
+/// Names with their new values. `None` removes an entry.
+pub(super) type StateEntries = Vec<(String, Option<String>)>;
 
 /// The state of one sync.
 pub struct StateStore {
     /// Tells syncs between different databases apart.
-    prefix: String,
+    pub(super) prefix: String,
     file: Option<StateFile>,
     /// This sync's entries as `preload` read them, with the round's own changes.
     loaded: Option<BTreeMap<String, String>>,
+    /// Under `--log`, every write also replaces this stamp.
+    pub(super) stamp: Option<Stamp>,
 }
 
 struct StateFile {
@@ -32,7 +38,7 @@ struct StateFile {
     entries: BTreeMap<String, String>,
 }
 
-fn io(path: &Path, error: impl std::fmt::Display) -> Error {
+pub(super) fn io(path: &Path, error: impl std::fmt::Display) -> Error {
     Error::invalid(codes::STATE_FILE, format!("the state file {}: {error}", path.display()))
         .hint("name a file of an earlier run, or one that does not exist yet, in a directory that may be written")
 }
@@ -62,7 +68,12 @@ impl StateStore {
             // Detect an unwritable file before any row is written.
             file.write()?;
         }
-        Ok(StateStore { prefix, file, loaded: None })
+        Ok(StateStore { prefix, file, loaded: None, stamp: None })
+    }
+
+    /// A store that stands in until the real one is opened, or while a writer has the real one.
+    pub(super) fn placeholder() -> StateStore {
+        StateStore { prefix: String::new(), file: None, loaded: None, stamp: None }
     }
 
     /// Reads the entries of all tables in one request.
@@ -74,6 +85,10 @@ impl StateStore {
     /// Whether it is a file.
     pub fn is_file(&self) -> bool {
         self.file.is_some()
+    }
+
+    pub(super) fn path(&self) -> Option<&Path> {
+        self.file.as_ref().map(|file| file.path.as_path())
     }
 
     /// The name of a pair's position.
@@ -91,6 +106,37 @@ impl StateStore {
     /// The prefix of the indexes that `--create` has yet to create.
     pub(super) fn index_prefix(&self) -> String {
         format!("{}/index/", self.prefix)
+    }
+
+    /// The prefix of the entries of `--log`. Each selection of tables has a folder below it.
+    pub(super) fn log_prefix(&self) -> String {
+        format!("{}/log/", self.prefix)
+    }
+
+    /// The entries of every `--log` that follows one of these tables, as removals. Such a sync cannot rely on its
+    /// position once another sync has written the table.
+    pub(super) fn log_removals(
+        &self,
+        b: &mut dyn Endpoint,
+        pairs: &[Pair],
+    ) -> Result<StateEntries> {
+        let entries = self.entries(b, &self.log_prefix())?;
+        let mut folders = HashSet::new();
+        for (name, _) in &entries {
+            if let Some((folder, table)) = name.split_once("/table/")
+                && pairs.iter().any(|pair| pair.name() == table)
+            {
+                folders.insert(folder.to_owned());
+            }
+        }
+        let names = entries.into_iter().map(|(name, _)| name);
+        let removed = names.filter(|name| folders.iter().any(|folder| name.starts_with(folder)));
+        Ok(removed.map(|name| (name, None)).collect())
+    }
+
+    /// The entries that must accompany the next write.
+    pub(super) fn next_stamp(&self) -> StateEntries {
+        self.stamp.as_ref().map(Stamp::replacement).unwrap_or_default()
     }
 
     /// The name of a held row.
@@ -124,7 +170,8 @@ impl StateStore {
         prefix: &str,
     ) -> Result<Vec<(String, String)>> {
         if let Some(loaded) = self.loaded.as_ref().filter(|_| prefix.starts_with(&self.prefix)) {
-            let entries = loaded.iter().filter(|(name, _)| name.starts_with(prefix));
+            let entries =
+                loaded.range(prefix.to_owned()..).take_while(|(name, _)| name.starts_with(prefix));
             return Ok(entries.map(|(name, text)| (name.clone(), text.clone())).collect());
         }
         let Some(file) = &self.file else { return b.state(prefix) };
@@ -139,6 +186,7 @@ impl StateStore {
         plan: &Plan,
         state: &[(String, Option<String>)],
     ) -> Result<()> {
+        let state = &[state, &self.next_stamp()].concat();
         if !self.is_file() {
             b.apply(&Batch { plan, puts: &[], deletes: &[], state })?;
         }
@@ -147,6 +195,9 @@ impl StateStore {
 
     /// Keeps entries in the file, if that is where they are kept.
     pub fn keep(&mut self, state: &[(String, Option<String>)]) -> Result<()> {
+        if let Some(stamp) = &mut self.stamp {
+            stamp.advance();
+        }
         if let Some(loaded) = &mut self.loaded {
             update(loaded, state);
         }

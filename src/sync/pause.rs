@@ -82,6 +82,11 @@ impl Pauses {
         self.causes.iter().any(|(name, _)| name == table)
     }
 
+    /// Whether a paused table refers to this table, directly or not.
+    pub fn is_parent(&self, table: &str) -> bool {
+        self.parents.iter().any(|name| name == table)
+    }
+
     /// Lists the paused tables. Those that have `vanished` from A are reported, but affect no other table.
     pub fn report(&self, vanished: Vec<Paused>) -> Vec<Paused> {
         let paused = self.causes.iter().map(|(table, cause)| Paused::new(table, cause));
@@ -228,8 +233,7 @@ impl Pauses {
         let is_guarded =
             self.causes.iter().any(|(_, cause)| cause.code() == codes::TOO_MANY_DELETES);
         for job in jobs {
-            job.may_delete =
-                !is_guarded && !self.parents.iter().any(|name| name == job.pair.name());
+            job.may_delete = !is_guarded && !self.is_parent(job.pair.name());
             if self.must_catch_up && job.may_delete && job.kept.postponed {
                 job.kept = job.kept.unknown();
                 job.position = job.kept.clone();
@@ -239,7 +243,7 @@ impl Pauses {
 }
 
 /// MySQL's endpoint has a code of its own for an unknown table or column.
-fn is_rejected_statement(error: &Error) -> bool {
+pub(super) fn is_rejected_statement(error: &Error) -> bool {
     matches!(error.code(), codes::ENDPOINT_STATEMENT | codes::STATEMENT_REFUSED)
 }
 

@@ -89,7 +89,7 @@ fn retry_while_rows_arrive(
             let plan = job.pair.plan(0);
             let is_new =
                 |key: &Key, held: &Held| job.before.get(key).is_none_or(|b| b.row != held.row);
-            let again = job.held.iter().filter(|(key, held)| held.waits || is_new(key, held));
+            let again = job.readable_held().filter(|(key, held)| held.waits || is_new(key, held));
             let keys: Vec<Key> = again.map(|(key, _)| key.clone()).collect();
             if keys.is_empty() {
                 continue;
@@ -128,7 +128,7 @@ pub(super) fn release_equal(
 ) -> Result<()> {
     for job in jobs.iter_mut().filter(|job| !job.held.is_empty()) {
         let mut agreed = Vec::new();
-        let keys: Vec<Key> = job.held.keys().cloned().collect();
+        let keys: Vec<Key> = job.readable_held().map(|(key, _)| key.clone()).collect();
         for group in keys.chunks(LOOKED_UP) {
             let (a, b) = rows_of_both(ends, job.pair, group)?;
             agreed.extend(group.iter().filter(|key| a.get(*key) == b.get(*key)));

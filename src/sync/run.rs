@@ -210,6 +210,14 @@ fn round(
     let pairs = prepare(ends, options, pauses, events)?;
     let mut keep = StateStore::for_sync(ends, options)?;
     keep.preload(ends.1)?;
+    if !options.dry_run {
+        keep.ensure_loaded_unfinished(ends.1)?;
+    }
+    let log_removals = keep.log_removals(ends.1, &pairs.pairs)?;
+    let resets_log = !log_removals.is_empty() && !options.dry_run;
+    if resets_log {
+        keep.write(ends.1, pairs.pairs[0].plan(1), &log_removals)?;
+    }
     let mut jobs = Vec::new();
     let ordered: Vec<&Pair> =
         write_order(&pairs.pairs).into_iter().map(|at| &pairs.pairs[at]).collect();
@@ -227,6 +235,10 @@ fn round(
     unreported.add(&jobs);
     done?;
     ended?;
+    if resets_log {
+        // A running `--log` has begun again meanwhile, and this round may have replaced its rows with older ones.
+        writing.keep.write(ends.1, pairs.pairs[0].plan(1), &log_removals)?;
+    }
     super::indexes::build(ends.1, &pairs.pairs, &mut writing)?;
     if options.prove && !options.dry_run {
         prove(ends.1, &mut jobs, options)?;
@@ -281,6 +293,22 @@ fn in_snapshot(
     // The first writes may remove the evidence of a restore, which an interrupted round would need again.
     let void = jobs.iter().filter(|job| job.went_back && job.must_begin_anew());
     writing.save_positions(ends.1, void.map(|job| (job.pair, job.position.unknown())))?;
+    write_differences(ends, jobs, writing)?;
+    for job in jobs.iter_mut() {
+        versions::check_counts(ends.1, job, writing.events)?;
+    }
+    let unsaved = jobs.iter().filter(|job| job.is_position_unsaved);
+    writing.save_positions(ends.1, unsaved.map(|job| (job.pair, job.position.clone())))?;
+    jobs.iter().for_each(|job| job.report_held(writing.events));
+    Ok(())
+}
+
+/// Writes each job's work in batches, and retries the held rows.
+pub(super) fn write_differences(
+    ends: &mut Ends<'_>,
+    jobs: &mut [TableJob<'_>],
+    writing: &mut WriteContext<'_>,
+) -> Result<()> {
     let mut cycles = Cycle::all(jobs, ends.1.engine());
     for at in 0..jobs.len() {
         if let Some(cycle) = cycles.iter_mut().find(|cycle| cycle.tables.start == at) {
@@ -296,12 +324,6 @@ fn in_snapshot(
     retry_held(ends, jobs, writing)?;
     release_equal(ends, jobs, writing)?;
     cycles.iter().for_each(|cycle| cycle.explain(jobs, writing.events));
-    for job in jobs.iter_mut() {
-        versions::check_counts(ends.1, job, writing.events)?;
-    }
-    let unsaved = jobs.iter().filter(|job| job.is_position_unsaved);
-    writing.save_positions(ends.1, unsaved.map(|job| (job.pair, job.position.clone())))?;
-    jobs.iter().for_each(|job| job.report_held(writing.events));
     Ok(())
 }
 

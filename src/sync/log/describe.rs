@@ -1,0 +1,229 @@
+//! Describes and pairs the tables, and loads their states. Rounds share the result until a schema changes.
+
+use std::collections::{BTreeMap, HashMap};
+
+use super::new_indexes;
+use super::related::Relations;
+use super::saved::{SavedState, needs_table};
+use super::state::{TableState, TableStates};
+use crate::codes;
+use crate::endpoint::Endpoint;
+use crate::endpoint::watch::{Cause, Followed, Watch};
+use crate::error::{Error, Result};
+use crate::sync::apply::WriteContext;
+use crate::sync::compare::Ends;
+use crate::sync::deferred::write_order;
+use crate::sync::event::Event;
+use crate::sync::job::TableJob;
+use crate::sync::options::SyncOptions;
+use crate::sync::pair::{NotCompared, Pair};
+use crate::sync::pause::{Paused, Pauses};
+use crate::sync::prepare::prepare;
+use crate::sync::unequal_keys::may_reset_columns;
+use crate::sync::{indexes, source_check};
+
+/// The tables that are followed. Paused tables have no pair.
+#[derive(Default)]
+pub(super) struct FollowedTables {
+    /// In write order. A table's index here identifies the table until the next description.
+    pub pairs: Vec<Pair>,
+    pub rules: Vec<WriteRules>,
+    pub by_name: HashMap<String, usize>,
+    pub paused: Vec<Paused>,
+    pub only_b: Vec<String>,
+    pub not_synced: Vec<NotCompared>,
+}
+
+/// What each round's [`TableJob`] needs to know about the other tables and sources.
+pub(super) struct WriteRules {
+    pub parents: Vec<usize>,
+    pub may_delete: bool,
+    pub checks_hidden_rows: bool,
+}
+
+/// The comparisons that the next round begins, by table. They are saved with that round's witness.
+#[derive(Default)]
+pub(super) struct Requests(pub BTreeMap<String, Cause>);
+
+impl Requests {
+    pub fn add(&mut self, table: &str, cause: Cause) {
+        let first = self.0.entry(table.to_owned()).or_insert(cause);
+        *first = cause.min(*first);
+    }
+}
+
+/// Whether every change compares the table in one piece, because a key does not identify a row of A.
+pub(super) fn is_read_whole(pair: &Pair) -> bool {
+    pair.plan(0).is_multiset() || may_reset_columns(pair)
+}
+
+pub(super) fn followed(pair: &Pair) -> Followed {
+    Followed { table: pair.a.clone(), plan: pair.plan(0).clone() }
+}
+
+pub(super) struct Describer<'d, 'w> {
+    pub watch: &'d mut dyn Watch,
+    pub b: &'d mut dyn Endpoint,
+    pub saved: &'d mut SavedState,
+    pub writing: &'d mut WriteContext<'w>,
+    pub requests: &'d mut Requests,
+    /// The previous description, which is empty at the start.
+    pub previous: &'d FollowedTables,
+}
+
+impl Describer<'_, '_> {
+    pub fn run(mut self, mut pauses: Pauses) -> Result<(FollowedTables, TableStates, Relations)> {
+        let options = self.writing.options;
+        if options.create {
+            self.forget_incomplete(options)?;
+        }
+        let mut ends: Ends<'_> = (self.watch.source(), &mut *self.b);
+        let found = prepare(&mut ends, options, &mut pauses, self.writing.events)?;
+        if found.pairs.is_empty() {
+            let what = format!("{} has no table to follow", ends.0.address());
+            return Err(Error::invalid(codes::NO_SUCH_TABLE, what)
+                .hint("check the address, --tables and --exclude"));
+        }
+        self.saved.reload(&mut ends, options)?;
+        let pairs: Vec<Pair> =
+            write_order(&found.pairs).into_iter().map(|at| found.pairs[at].clone()).collect();
+        if self.previous.pairs.is_empty() {
+            let overlapping = self.saved.overlapping(self.b, &pairs)?;
+            self.saved.write(self.b, &pairs, &overlapping)?;
+        }
+        let mut states = self.load_states(&pairs)?;
+        let rules = self.check_sources(&pairs, &pauses)?;
+        self.postpone_new_indexes(&pairs, &mut states)?;
+        let relations = self.follow(&pairs)?;
+        let tables = FollowedTables {
+            by_name: pairs.iter().map(|pair| pair.name().to_owned()).zip(0..).collect(),
+            pairs,
+            rules,
+            paused: pauses.report(source_check::vanished(&self.writing.sources, &found.only_b)),
+            only_b: found.only_b.into_iter().map(|table| table.name).collect(),
+            not_synced: found.not_compared,
+        };
+        Ok((tables, states, relations))
+    }
+
+    /// Voids the states of the tables that `--create` is about to create or extend. If B had such a table or column
+    /// before, the state from that time would leave it empty.
+    fn forget_incomplete(&mut self, options: &SyncOptions) -> Result<()> {
+        let states = self.saved.tables(self.b)?;
+        if states.is_empty() {
+            return Ok(());
+        }
+        let (found, _) = options.selection.pair_leniently(self.watch.source(), self.b)?;
+        let mut entries = Vec::new();
+        for table in found.only_a.iter().filter(|table| states.contains_key(&table.name)) {
+            self.requests.add(&table.name, Cause::FirstLoad);
+            entries.push(self.saved.table_entry(&table.name, None)?);
+        }
+        for pair in found.pairs.iter().filter(|pair| !pair.agreement.only_a.is_empty()) {
+            if let Some(state) = states.get(pair.name()) {
+                let void = TableState { slot: String::new(), ..state.clone() };
+                entries.push(self.saved.table_entry(pair.name(), Some(&void))?);
+            }
+        }
+        if found.pairs.is_empty() && needs_table(self.b) {
+            return Ok(());
+        }
+        self.saved.write(self.b, &found.pairs, &entries)
+    }
+
+    fn load_states(&mut self, pairs: &[Pair]) -> Result<TableStates> {
+        let mut saved = self.saved.tables(self.b)?;
+        let mut states = TableStates::default();
+        let mut removals = Vec::new();
+        for (at, pair) in pairs.iter().enumerate() {
+            let (_, held) = self.saved.store.load(self.b, pair)?;
+            let state = saved.remove(pair.name());
+            let cause = self.cause_to_compare(pair, state.as_ref());
+            let mut state = state.unwrap_or_default();
+            if let Some(cause) = cause {
+                // The cursor and the held rows may belong to other columns.
+                removals
+                    .extend(held.keys().map(|key| (self.saved.store.held_name(pair, key), None)));
+                state.slot.clone_from(&pair.slot);
+                state.comparison = None;
+                self.requests.add(pair.name(), cause);
+            } else if !held.is_empty() {
+                states.held.insert(at, held);
+            }
+            states.push(state);
+        }
+        // The floor moves on without the remaining tables, so they must be compared when they return.
+        for table in saved.keys() {
+            removals.push(self.saved.table_entry(table, None)?);
+        }
+        self.saved.write(self.b, pairs, &removals)?;
+        states.unsaved.clear();
+        Ok(states)
+    }
+
+    /// Why the saved state says nothing about this table, if that is so.
+    fn cause_to_compare(&mut self, pair: &Pair, state: Option<&TableState>) -> Option<Cause> {
+        let is_start = self.previous.pairs.is_empty();
+        match state {
+            None if self.previous.paused.iter().any(|it| it.table == pair.name()) => {
+                Some(Cause::Resumed)
+            }
+            None if is_start && self.saved.was_void => Some(Cause::TargetChanged),
+            None => Some(Cause::FirstLoad),
+            Some(state) if state.slot != pair.slot => Some(Cause::Altered),
+            Some(_) if is_start && self.saved.store.is_file() => {
+                self.is_empty_in_b(pair).then_some(Cause::TargetChanged)
+            }
+            Some(_) => None,
+        }
+    }
+
+    /// A state file has no stamps, but a new B at least shows by its empty tables. An error counts as a doubt.
+    fn is_empty_in_b(&mut self, pair: &Pair) -> bool {
+        !matches!(self.b.nth_key(pair.plan(1), None, 1), Ok(Some(_)))
+            && !matches!(self.watch.source().nth_key(pair.plan(0), None, 1), Ok(None))
+    }
+
+    /// Records this source in B, and warns of other sources.
+    fn check_sources(&mut self, pairs: &[Pair], pauses: &Pauses) -> Result<Vec<WriteRules>> {
+        let all: Vec<&Pair> = pairs.iter().collect();
+        let job = |at| TableJob::new(&all, at, Default::default(), self.b.engine());
+        let mut jobs: Vec<_> = (0..all.len()).map(job).collect();
+        let mut ends: Ends<'_> = (self.watch.source(), &mut *self.b);
+        self.saved.lend(self.writing, |writing| {
+            writing.sources = source_check::load(&mut ends, &mut jobs, writing)?;
+            source_check::record(ends.1, &jobs, writing)
+        })?;
+        let rules = |job: &TableJob<'_>| WriteRules {
+            parents: job.parents.iter().map(|parent| parent.at).collect(),
+            may_delete: !pauses.is_parent(job.pair.name()),
+            // Another source may start at any time before the next description.
+            checks_hidden_rows: job.pair.plan(1).filter.is_some() && self.b.site().is_none(),
+        };
+        Ok(jobs.iter().map(rules).collect())
+    }
+
+    fn postpone_new_indexes(&mut self, pairs: &[Pair], states: &mut TableStates) -> Result<()> {
+        let options = self.writing.options;
+        if !options.create || self.b.site().is_some() {
+            return Ok(());
+        }
+        let mut ends: Ends<'_> = (self.watch.source(), &mut *self.b);
+        let new = new_indexes::find(&mut ends, pairs, states)?;
+        for note in indexes::postpone(&mut ends, &new, options)? {
+            (self.writing.events)(Event::Note(&note));
+        }
+        if new.is_empty() { Ok(()) } else { self.saved.reload(&mut ends, options) }
+    }
+
+    fn follow(&mut self, pairs: &[Pair]) -> Result<Relations> {
+        let cascades = self.watch.unlogged_cascades()?;
+        let relations = Relations::new(pairs, &mut (self.watch.source(), &mut *self.b), cascades)?;
+        let mut tables: Vec<Followed> = pairs.iter().map(followed).collect();
+        tables.extend_from_slice(relations.watched());
+        for warning in self.watch.follow(&tables)?.iter().chain(relations.warnings()) {
+            (self.writing.events)(Event::Note(warning));
+        }
+        Ok(relations)
+    }
+}

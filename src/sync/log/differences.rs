@@ -1,0 +1,141 @@
+//! Turns the rows that were read into work for B: compares the slices, checks their deletes, and adds the log's keys.
+
+use std::time::Instant;
+
+use super::fetched::Fetched;
+use super::read_only::ReadOnly;
+use super::state::TableState;
+use crate::codes;
+use crate::endpoint::chunk::Difference;
+use crate::endpoint::survey::Measure;
+use crate::endpoint::{Endpoint, Range};
+use crate::error::{Error, Result};
+use crate::sync::compare::{Ends, Found, LOOKED_UP, compare};
+use crate::sync::hidden::hidden_keys;
+use crate::sync::job::TableJob;
+use crate::sync::key_collisions::refuse_collisions;
+use crate::sync::options::SyncOptions;
+use crate::sync::outgrown_key::displaced_rows;
+use crate::sync::questions::ask;
+use crate::sync::unequal_keys::lossy_update;
+
+/// Adds the differences of a slice to the job, apart from the keys that the round writes anyway.
+pub(super) fn compare_slice(
+    b: &mut dyn Endpoint,
+    fetched: &mut Fetched<'_>,
+    at: usize,
+    slice: &Range,
+    job: &mut TableJob<'_>,
+) -> Result<()> {
+    // The comparison borrows `fetched` for its rows, so the keys are taken out meanwhile.
+    let mut table = fetched.tables.insert(at, Default::default()).expect("the slice was read");
+    let mut overlapping = Vec::new();
+    compare(&mut (&mut ReadOnly(fetched), &mut *b), job.pair, slice, &mut |mut found| {
+        match &mut found {
+            Found::Rows(rows) => rows.retain(|(key, _)| !table.has_key(key)),
+            Found::OnlyInA(range, _) if table.has_key_in(range) => {
+                overlapping.push(range.clone());
+                return Ok(());
+            }
+            Found::OnlyInA(..) => {}
+        }
+        job.work.add(found)
+    })?;
+    for range in &overlapping {
+        fetched.rows.each(at, range, &mut |key, _| {
+            if table.has_key(key) { Ok(()) } else { job.work.add_row(key, Difference::OnlyInA) }
+        })?;
+    }
+    if slice.upto.is_some() {
+        let started = Instant::now();
+        ask(b, 1, &[(job.pair, Measure::NthKey(slice.after.clone(), 1))])?;
+        table.cost.fixed += started.elapsed();
+    }
+    fetched.tables.insert(at, table);
+    Ok(())
+}
+
+/// Why the differences of a slice must not be written, if that is so.
+pub(super) fn refusal(
+    ends: &mut Ends<'_>,
+    job: &mut TableJob<'_>,
+    state: &mut TableState,
+    options: &SyncOptions,
+) -> Result<Option<Error>> {
+    if job.work.counts.only_in_a > 0 {
+        // This sees only the rows of this round. B itself refuses a key that collides with one of another slice.
+        match refuse_collisions(ends.0, job.pair) {
+            Err(error) if error.code() == codes::KEYS_COLLIDE => return Ok(Some(error)),
+            checked => checked?,
+        }
+    }
+    if job.work.counts.only_in_b == 0 {
+        return Ok(None);
+    }
+    if let Some(cause) = displaced_rows(ends, job)? {
+        return Ok(Some(cause));
+    }
+    match too_many_deletes(ends.1, job, 0, state, options)? {
+        None => lossy_update(ends, job),
+        cause => Ok(cause),
+    }
+}
+
+/// The deletes of a pass add up, or a mass delete would pass the guard slice by slice.
+pub(super) fn too_many_deletes(
+    b: &mut dyn Endpoint,
+    job: &TableJob<'_>,
+    stale_deletes: u64,
+    state: &mut TableState,
+    options: &SyncOptions,
+) -> Result<Option<Error>> {
+    if options.yes || !state.counts_deletes() {
+        return Ok(None);
+    }
+    let rows = match state.pass.rows_of_b {
+        Some(rows) => rows,
+        None => ask(b, 1, &[(job.pair, Measure::Count)])?.take().rows,
+    };
+    state.pass.rows_of_b = Some(rows);
+    let deletes = state.pass.deletes + stale_deletes + job.work.counts.only_in_b;
+    if !options.max_delete.exceeded_by(deletes, rows) {
+        return Ok(None);
+    }
+    let what = format!(
+        "a comparison would delete at least {deletes} of {rows} rows of {}, more than --max-delete {}; \
+         no comparison deletes rows until this is resolved",
+        job.pair.name(),
+        options.max_delete
+    );
+    let hint = "check with `syncline diff`; if the deletions are intended, restart the sync with --yes or a larger --max-delete";
+    Ok(Some(Error::diverged(codes::TOO_MANY_DELETES, what).hint(hint)))
+}
+
+/// Adds the keys that need no comparison to the job. No row in `protected` is deleted.
+pub(super) fn add_keys(
+    b: &mut dyn Endpoint,
+    fetched: &Fetched<'_>,
+    at: usize,
+    protected: Option<&Range>,
+    job: &mut TableJob<'_>,
+) -> Result<()> {
+    let Some(table) = fetched.tables.get(&at) else { return Ok(()) };
+    for keys in table.keys.chunks(LOOKED_UP) {
+        let mut gone = Vec::new();
+        for key in keys {
+            if fetched.rows.get(at, key)?.is_some() {
+                job.work.add_row(key, Difference::Changed)?;
+            } else if !job.may_delete {
+                job.postponed_deletes += 1;
+            } else if !protected.is_some_and(|range| range.contains(key)) {
+                gone.push(key.clone());
+            }
+        }
+        // B deletes by key alone, but its row with that key may be outside the condition.
+        let hidden = hidden_keys(b, job.pair.plan(1), &gone)?;
+        for key in gone.iter().filter(|key| !hidden.contains(*key)) {
+            job.work.add_row(key, Difference::OnlyInB)?;
+        }
+    }
+    Ok(())
+}

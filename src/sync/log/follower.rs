@@ -1,0 +1,453 @@
+//! Runs the rounds, and keeps what they share.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::{Duration, Instant};
+
+use super::describe::{Describer, FollowedTables, Requests};
+use super::failures::TableFailures;
+use super::reading::{RoundInput, RoundReader};
+use super::related::Relations;
+use super::saved::SavedState;
+use super::schedule::RoundSchedule;
+use super::slices::Slicer;
+use super::stall::StallLimit;
+use super::state::{TableState, TableStates};
+use super::writing::{RoundOutput, RoundWriter};
+use crate::codes;
+use crate::endpoint::watch::{Begun, Cause, CheckpointUpdate, Watch};
+use crate::endpoint::{Applied, Endpoint};
+use crate::error::{Error, Result};
+use crate::sync::apply::WriteContext;
+use crate::sync::compare::Ends;
+use crate::sync::event::Events;
+use crate::sync::give_way::is_contention;
+use crate::sync::indexes;
+use crate::sync::keep::StateStore;
+use crate::sync::options::SyncOptions;
+use crate::sync::pause::{Pauses, is_rejected_statement};
+use crate::sync::rate::Rate;
+use crate::sync::sources::Sources;
+
+/// The result of [`Follower::round`].
+#[derive(Debug, Default)]
+pub(crate) struct RoundSummary {
+    /// False if the round gave way to a lock or to DDL. The next round then repeats its work.
+    pub is_written: bool,
+    /// The error to which the round gave way, if there was one.
+    pub obstacle: Option<Error>,
+    pub written: Vec<(String, Applied)>,
+    /// The comparisons that began with this round.
+    pub begun: Vec<(String, Cause)>,
+    /// The rows that the walk found to differ, by table.
+    pub repaired: Vec<(String, u64)>,
+}
+
+/// Follows one connection to a source.
+pub(crate) struct Follower {
+    watch: Box<dyn Watch>,
+    pub(super) b: Box<dyn Endpoint>,
+    options: Arc<SyncOptions>,
+    /// `None` until the watch has started.
+    saved: Option<SavedState>,
+    pub(super) tables: Arc<FollowedTables>,
+    pub(super) states: TableStates,
+    /// `None` if the tables must be described, and their states loaded, before the next round.
+    relations: Option<Relations>,
+    requests: Requests,
+    /// Why the next round must compare every table.
+    request_for_all: Option<Cause>,
+    pub(super) failures: TableFailures,
+    /// Once no comparison is pending, one more round retries the held rows, checks B's stamps and builds the indexes.
+    needs_closing_round: bool,
+    /// Whether the last round was not written.
+    is_behind: bool,
+    /// Whether only B is in use, so that an error leaves the watch intact.
+    is_in_target: bool,
+    schedule: RoundSchedule,
+    slicer: Slicer,
+    stall_limit: StallLimit,
+    batch_sizes: HashMap<String, usize>,
+    sources: Sources,
+    rate: Rate,
+    /// What all rounds have written, by table.
+    pub(super) applied: HashMap<String, Applied>,
+}
+
+impl Follower {
+    /// The first round starts the watch.
+    pub fn new(
+        mut watch: Box<dyn Watch>,
+        mut b: Box<dyn Endpoint>,
+        options: &SyncOptions,
+    ) -> Follower {
+        assert!(!options.dry_run, "a log is not followed in a dry run");
+        let mut options = SyncOptions { pause_tables: true, ..options.clone() };
+        options.selection.versions.clear();
+        Follower {
+            rate: Rate::apply_to(&mut (watch.source(), &mut *b), options.limit_rate),
+            request_for_all: options.compare_all.then_some(Cause::TargetChanged),
+            watch,
+            b,
+            options: Arc::new(options),
+            saved: None,
+            tables: Arc::default(),
+            states: TableStates::default(),
+            relations: None,
+            requests: Requests::default(),
+            failures: TableFailures::default(),
+            needs_closing_round: true,
+            is_behind: true,
+            is_in_target: false,
+            schedule: RoundSchedule::new(),
+            slicer: Slicer::default(),
+            stall_limit: StallLimit::default(),
+            batch_sizes: HashMap::new(),
+            sources: Sources::default(),
+            applied: HashMap::new(),
+        }
+    }
+
+    pub fn watch(&mut self) -> &mut dyn Watch {
+        &mut *self.watch
+    }
+
+    pub fn target(&mut self) -> &mut dyn Endpoint {
+        &mut *self.b
+    }
+
+    pub fn ends(&mut self) -> Ends<'_> {
+        (self.watch.source(), &mut *self.b)
+    }
+
+    /// Whether the last error came from B, so that the rounds can go on after [`Self::replace_target`]. That keeps a
+    /// temporary slot, and saves a comparison of everything.
+    pub fn can_continue(&self) -> bool {
+        self.is_in_target
+    }
+
+    pub fn replace_target(&mut self, b: Box<dyn Endpoint>) {
+        self.b = b;
+        self.b.limit_rate(self.options.limit_rate);
+        self.relations = None;
+    }
+
+    /// Makes the next round begin a comparison of every table.
+    pub fn compare_all(&mut self, cause: Cause) {
+        self.request_for_all = Some(self.request_for_all.map_or(cause, |other| other.min(cause)));
+    }
+
+    /// The same for some tables.
+    pub(super) fn compare_tables(&mut self, tables: &[String], cause: Cause) {
+        for table in tables {
+            self.requests.add(table, cause);
+        }
+    }
+
+    /// Records the cut-over, after which no sync from this A writes to B.
+    pub(super) fn record_finished(&mut self) -> Result<()> {
+        let tables = self.tables.clone();
+        self.in_target(|saved, b| saved.store.record_finished(b, tables.pairs[0].plan(1)))
+    }
+
+    /// Whether B equals the last snapshot, apart from held rows and paused tables.
+    pub fn is_settled(&self) -> bool {
+        !self.is_behind
+            && !self.needs_closing_round
+            && self.request_for_all.is_none()
+            && self.requests.0.is_empty()
+    }
+
+    /// Waits at most `limit`, and returns whether a round has something to do.
+    pub fn wait(&mut self, limit: Duration) -> Result<bool> {
+        #[cfg(feature = "planted")]
+        if crate::planted::is_stepped() {
+            return Ok(true);
+        }
+        self.is_in_target = false;
+        self.schedule_walk();
+        let until_round = self.schedule.until_round(!self.states.held.is_empty());
+        if !self.is_settled() || !self.slicer.due.is_empty() || until_round.is_zero() {
+            return Ok(true);
+        }
+        self.watch.wait(limit.min(until_round))
+    }
+
+    fn schedule_walk(&mut self) {
+        if self.schedule.take_walk() {
+            self.slicer.schedule_walk(&self.tables.pairs, &self.states, self.options.walk_within);
+        }
+    }
+
+    pub fn round(&mut self, stop: &AtomicBool, events: &mut Events<'_>) -> Result<RoundSummary> {
+        let options = self.options.clone();
+        let mut writing = WriteContext::new(&options, stop, events, StateStore::placeholder());
+        self.swap_shared(&mut writing);
+        self.is_behind = true;
+        self.is_in_target = false;
+        let result = self.attempt(&mut writing);
+        self.swap_shared(&mut writing);
+        result.or_else(|error| self.give_way(error))
+    }
+
+    /// Exchanges the parts of a write context that outlive the round.
+    fn swap_shared(&mut self, writing: &mut WriteContext<'_>) {
+        std::mem::swap(&mut self.rate, &mut writing.rate);
+        std::mem::swap(&mut self.sources, &mut writing.sources);
+    }
+
+    /// Abandons the round. Returns the error if the next round would not fare better.
+    fn give_way(&mut self, error: Error) -> Result<RoundSummary> {
+        if self.saved.is_none() {
+            return Err(error);
+        }
+        if self.watch.abandon().is_err()
+            || matches!(error.code(), codes::TARGET_CHANGED | codes::SYNC_REPLACED)
+        {
+            self.is_in_target = false;
+            return Err(error);
+        }
+        if error.code() == codes::KEYS_OUT_OF_ORDER {
+            // The endpoint sorts the table from now on. The earlier slices relied on the engine's order.
+            if let Some(table) = error.table() {
+                self.requests.add(table, Cause::Unexplained);
+            }
+        } else if self.failures.record(&error) {
+            self.relations = None;
+        } else if !is_contention(&error) {
+            return Err(error);
+        }
+        Ok(RoundSummary { obstacle: Some(error), ..RoundSummary::default() })
+    }
+
+    fn attempt(&mut self, writing: &mut WriteContext<'_>) -> Result<RoundSummary> {
+        writing.check_stop()?;
+        self.prepare(writing)?;
+        let tables = self.tables.clone();
+        let is_closing = self.needs_closing_round && !self.states.is_comparing();
+        let retries_held = is_closing || self.schedule.is_retry_due();
+        #[cfg(feature = "planted")]
+        crate::planted::pause("idle");
+        let started = Instant::now();
+        let Some((mut input, update)) = self.read(&tables, retries_held)? else {
+            return Ok(RoundSummary::default());
+        };
+        self.stall_limit.succeeded(started.elapsed());
+        // A table without a key is compared at each change, which needs no closing round.
+        let is_routine =
+            |state: &TableState| state.comparison.is_some_and(|it| it.cause == Cause::NoKey);
+        let was_comparing = self
+            .states
+            .unfinished()
+            .any(|(_, state)| state.refusal.is_none() && !is_routine(state));
+        // A slice would undo what the application has written in B since a cut-over, however recent.
+        if input.fetched.tables.values().any(|table| table.slice.is_some()) {
+            self.in_target(|saved, b| saved.store.ensure_unfinished(b))?;
+        }
+        let output = self.write(&tables, &mut input, update, writing)?;
+        self.watch.confirm()?;
+
+        self.slicer.succeeded(&tables.pairs, &self.states, &input.fetched, started.elapsed());
+        self.schedule.round_written(started.elapsed(), retries_held);
+        self.record(&input, &output);
+        if is_closing {
+            self.close(writing)?;
+        }
+        self.needs_closing_round =
+            was_comparing || self.states.is_comparing() || self.needs_closing_round && !is_closing;
+        self.is_behind = false;
+        #[cfg(feature = "planted")]
+        self.audit(&input);
+        let RoundOutput { written, repaired, .. } = output;
+        Ok(RoundSummary { is_written: true, obstacle: None, written, begun: input.begun, repaired })
+    }
+
+    /// Does what is due before the snapshot.
+    fn prepare(&mut self, writing: &mut WriteContext<'_>) -> Result<()> {
+        if self.saved.is_none() {
+            let saved = SavedState::open(&mut self.ends(), writing.options)?;
+            let cause = self.watch.start(&saved.checkpoint(&mut *self.b)?)?;
+            if let Some(cause) = cause.filter(|_| !saved.was_void) {
+                self.compare_all(cause);
+            }
+            self.saved = Some(saved);
+        }
+        let is_review = self.schedule.take_review();
+        if is_review {
+            self.relations = None;
+        }
+        if self.schedule.take_verification() || self.relations.is_none() {
+            self.in_target(|saved, b| saved.verify(b))?;
+        }
+        if self.relations.is_none() {
+            self.describe(is_review, writing)?;
+        }
+        if let Some(cause) = self.request_for_all.take() {
+            for pair in &self.tables.pairs {
+                self.requests.add(pair.name(), cause);
+            }
+            self.retry_refused();
+        }
+        self.schedule_walk();
+        Ok(())
+    }
+
+    fn in_target(
+        &mut self,
+        work: impl FnOnce(&mut SavedState, &mut dyn Endpoint) -> Result<()>,
+    ) -> Result<()> {
+        self.is_in_target = true;
+        work(self.saved.as_mut().expect("the watch has started"), &mut *self.b)?;
+        self.is_in_target = false;
+        Ok(())
+    }
+
+    /// A review also tries the tables that were paused because they kept failing.
+    fn describe(&mut self, is_review: bool, writing: &mut WriteContext<'_>) -> Result<()> {
+        let mut pauses = Pauses::new(writing.options);
+        if !is_review {
+            self.failures.pause(&mut pauses)?;
+        }
+        let describer = Describer {
+            watch: &mut *self.watch,
+            b: &mut *self.b,
+            saved: self.saved.as_mut().expect("the watch has started"),
+            writing,
+            requests: &mut self.requests,
+            previous: &self.tables,
+        };
+        let (tables, states, relations) = describer.run(pauses)?;
+        self.failures.retain(|table| !is_review || tables.by_name.contains_key(table));
+        self.requests.0.retain(|table, _| tables.by_name.contains_key(table));
+        self.tables = Arc::new(tables);
+        self.states = states;
+        self.relations = Some(relations);
+        self.needs_closing_round = true;
+        self.slicer.due.clear();
+        self.retry_refused();
+        // An excluded table may be dropped while the sync runs.
+        Arc::make_mut(&mut self.options).allow_unknown_excludes = true;
+        Ok(())
+    }
+
+    fn retry_refused(&mut self) {
+        let refused = self.states.unfinished().filter(|(_, state)| state.refusal.is_some());
+        self.slicer.due.extend(refused.map(|(at, _)| at));
+    }
+
+    /// Returns `None` if the round must be repeated because of DDL.
+    fn read<'t>(
+        &mut self,
+        tables: &'t FollowedTables,
+        retries_held: bool,
+    ) -> Result<Option<(RoundInput<'t>, CheckpointUpdate)>> {
+        let Begun::Changes(changes) = self.watch.begin()? else {
+            self.relations = None;
+            return Ok(None);
+        };
+        #[cfg(feature = "planted")]
+        crate::planted::pause("begun");
+        let reader = RoundReader {
+            watch: &mut *self.watch,
+            b: &mut *self.b,
+            tables,
+            states: &mut self.states,
+            relations: self.relations.as_mut().expect("the tables are described"),
+            slicer: &self.slicer,
+            stall_limit: &mut self.stall_limit,
+            retries_held,
+        };
+        let input = reader.read(changes, &self.requests);
+        #[cfg(feature = "planted")]
+        let input = input.and_then(|input| self.audit_snapshot().map(|()| input));
+        match input {
+            Ok(input) => Ok(self.watch.end()?.map(|update| (input, update))),
+            // The watch knows whether DDL was the cause.
+            Err(error) if is_rejected_statement(&error) && matches!(self.watch.end(), Ok(None)) => {
+                Ok(None)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    fn write<'t>(
+        &mut self,
+        tables: &'t FollowedTables,
+        input: &mut RoundInput<'t>,
+        update: CheckpointUpdate,
+        writing: &mut WriteContext<'_>,
+    ) -> Result<RoundOutput> {
+        let writer = RoundWriter {
+            relations: self.relations.as_mut().expect("the tables are described"),
+            b: &mut *self.b,
+            tables,
+            states: &mut self.states,
+            saved: self.saved.as_mut().expect("the watch has started"),
+            fetched: &mut input.fetched,
+            writing,
+            batch_sizes: &mut self.batch_sizes,
+        };
+        writer.write(update, &input.fragile).inspect_err(|_| {
+            self.is_in_target = true;
+            self.relations = None;
+        })
+    }
+
+    /// Records a round that was written.
+    fn record(&mut self, input: &RoundInput<'_>, output: &RoundOutput) {
+        let tables = &self.tables;
+        let fetched = &input.fetched.tables;
+        self.requests.0.clear();
+        self.failures
+            .retain(|table| !tables.by_name.get(table).is_some_and(|at| fetched.contains_key(at)));
+        for (table, applied) in &output.written {
+            *self.applied.entry(table.clone()).or_default() += *applied;
+        }
+        let is_refused = self.states.unfinished().any(|(_, state)| state.refusal.is_some());
+        if is_refused || output.has_refusals || !tables.paused.is_empty() {
+            self.schedule.review_soon();
+        }
+        if self.options.force_retry && !self.states.is_comparing() {
+            Arc::make_mut(&mut self.options).force_retry = false;
+        }
+    }
+
+    /// Completes the comparisons that have ended.
+    fn close(&mut self, writing: &mut WriteContext<'_>) -> Result<()> {
+        let tables = self.tables.clone();
+        for (at, state) in self.states.all().iter().enumerate() {
+            let is_due = state.postponed_deletes > 0
+                && state.comparison.is_none()
+                && state.refusal.is_none();
+            if is_due && tables.rules[at].may_delete && !self.states.is_guarded() {
+                self.requests.add(tables.pairs[at].name(), Cause::Resumed);
+            }
+        }
+        if self.states.is_comparing() {
+            return Ok(());
+        }
+        self.in_target(|saved, b| {
+            saved.lend(writing, |writing| indexes::build(b, &tables.pairs, writing))?;
+            saved.verify(b)
+        })
+    }
+
+    #[cfg(feature = "planted")]
+    fn audit_snapshot(&mut self) -> Result<()> {
+        let pairs = if crate::planted::is_stepped() { &self.tables.pairs[..] } else { &[] };
+        let followed: Vec<_> = pairs.iter().map(super::describe::followed).collect();
+        super::audit::snapshot(self.watch.source(), followed.iter())
+    }
+
+    #[cfg(feature = "planted")]
+    fn audit(&self, input: &RoundInput<'_>) {
+        let name = |at: usize| self.tables.pairs[at].name().to_owned();
+        let cursors = self
+            .states
+            .unfinished()
+            .filter_map(|(at, state)| Some((name(at), state.waiting()?.after)));
+        let compared = input.fetched.tables.iter().filter(|(_, table)| table.slice.is_some());
+        super::audit::confirmed(cursors.collect(), compared.map(|(at, _)| name(*at)).collect());
+    }
+}

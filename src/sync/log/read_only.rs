@@ -1,0 +1,88 @@
+//! Presents a source of rows as an endpoint, so that the code for comparing and writing can use it as A.
+
+use crate::codes;
+use crate::endpoint::chunk::Chunker;
+use crate::endpoint::{
+    Applied, Batch, Chunk, Column, Endpoint, Engine, Horizon, Key, Plan, Range, Sink, Table,
+};
+use crate::error::{Error, Result};
+
+/// The rows of one snapshot. The methods are those of [`Endpoint`].
+pub(super) trait RowSource: Send {
+    fn engine(&self) -> Engine;
+    fn read(&mut self, plan: &Plan, ranges: &[Range], sink: &mut Sink<'_>) -> Result<()>;
+    fn rows(&mut self, plan: &Plan, keys: &[Key], sink: &mut Sink<'_>) -> Result<()>;
+}
+
+pub(super) struct ReadOnly<'s>(pub &'s mut dyn RowSource);
+
+fn unsupported<T>() -> Result<T> {
+    Err(Error::invalid(codes::NOT_HERE, "a round's snapshot is read only by keys and ranges"))
+}
+
+impl Endpoint for ReadOnly<'_> {
+    fn address(&self) -> &str {
+        "A"
+    }
+
+    fn engine(&self) -> Engine {
+        self.0.engine()
+    }
+
+    fn read(&mut self, plan: &Plan, ranges: &[Range], sink: &mut Sink<'_>) -> Result<()> {
+        self.0.read(plan, ranges, sink)
+    }
+
+    fn rows(&mut self, plan: &Plan, keys: &[Key], sink: &mut Sink<'_>) -> Result<()> {
+        self.0.rows(plan, keys, sink)
+    }
+
+    fn digest(&mut self, plan: &Plan, ranges: &[Range], bits: u32) -> Result<Vec<Vec<Chunk>>> {
+        let mut chunker = Chunker::new(ranges, bits);
+        self.read(plan, ranges, &mut |key, row| {
+            chunker.push(key, 1, plan.hash(row));
+            Ok(())
+        })?;
+        Ok(chunker.finish())
+    }
+
+    fn tables(&mut self) -> Result<Vec<Table>> {
+        unsupported()
+    }
+
+    fn begin(&mut self) -> Result<Horizon> {
+        unsupported()
+    }
+
+    fn end(&mut self) -> Result<()> {
+        unsupported()
+    }
+
+    fn since(&mut self, _: &Plan, _: Option<&[u8]>, _: bool, _: &mut Sink<'_>) -> Result<()> {
+        unsupported()
+    }
+
+    fn newest(&mut self, _: &Plan) -> Result<Option<Key>> {
+        unsupported()
+    }
+
+    fn apply(&mut self, _: &Batch<'_>) -> Result<Applied> {
+        unsupported()
+    }
+
+    fn state(&mut self, _: &str) -> Result<Vec<(String, String)>> {
+        unsupported()
+    }
+
+    fn create_statements(&self, _: &[Table]) -> Result<Vec<String>> {
+        unsupported()
+    }
+
+    fn add_column_statement(&self, _: &str, _: &Column) -> Result<String> {
+        unsupported()
+    }
+
+    fn create(&mut self, _: &[String]) -> Result<()> {
+        unsupported()
+    }
+}

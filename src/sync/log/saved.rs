@@ -1,0 +1,157 @@
+//! The entries that `--log` keeps in B, or in the state file.
+//!
+//! ```text
+//!   SYNC/log/SELECTION/source/NAME    the watch's checkpoint
+//!   SYNC/log/SELECTION/table/TABLE    a TableState, as JSON
+//!   SYNC/log/SELECTION/stamp/…        the owner and the stamp; not in a file
+//! ```
+//!
+//! A table without an entry is compared. Held rows have the same entries as without `--log`.
+
+use std::collections::HashMap;
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::state::TableState;
+use crate::endpoint::watch::Checkpoint;
+use crate::endpoint::{Endpoint, Plan};
+use crate::error::Result;
+use crate::sync::apply::{WriteContext, as_text};
+use crate::sync::compare::Ends;
+use crate::sync::keep::{StateEntries, StateStore, parse};
+use crate::sync::options::SyncOptions;
+use crate::sync::pair::{Pair, Selection};
+use crate::sync::stamp::{Stamp, target_changed};
+
+pub(super) struct SavedState {
+    pub store: StateStore,
+    folder: String,
+    /// The entries for this run's first write, by which it takes over.
+    takeover: StateEntries,
+    /// Whether the stamps showed at the start that B's rows may not match the entries.
+    pub was_void: bool,
+}
+
+impl SavedState {
+    pub fn open(ends: &mut Ends<'_>, options: &SyncOptions) -> Result<SavedState> {
+        let mut store = StateStore::for_sync(ends, options)?;
+        store.preload(ends.1)?;
+        store.ensure_loaded_unfinished(ends.1)?;
+        let Selection { tables, exclude, filters, columns, .. } = &options.selection;
+        let selection = xxh3_64(as_text(&(tables, exclude, filters, columns))?.as_bytes());
+        let folder = format!("{}{:08x}/", store.log_prefix(), selection as u32);
+        let mut saved = SavedState { store, folder, takeover: Vec::new(), was_void: false };
+        if saved.store.is_file() {
+            return Ok(saved);
+        }
+        let prefix = format!("{}stamp/", saved.folder);
+        let stamps = saved.store.entries(ends.1, &prefix)?;
+        let stamp = Stamp::after(prefix, &stamps);
+        if !stamp.is_continued() {
+            let void = saved.store.entries(ends.1, &saved.folder)?;
+            saved.was_void = !void.is_empty();
+            saved.takeover.extend(void.into_iter().map(|(name, _)| (name, None)));
+        }
+        saved.takeover.push(stamp.claim());
+        saved.store.stamp = Some(stamp);
+        Ok(saved)
+    }
+
+    /// Reads the entries again. `--create` adds some through a store of its own.
+    pub fn reload(&mut self, ends: &mut Ends<'_>, options: &SyncOptions) -> Result<()> {
+        let mut store = StateStore::for_sync(ends, options)?;
+        store.preload(ends.1)?;
+        store.stamp = self.store.stamp.take();
+        self.store = store;
+        Ok(())
+    }
+
+    /// Lends the store to the writers, which own their store.
+    pub fn lend<'w, T>(
+        &mut self,
+        writing: &mut WriteContext<'w>,
+        write: impl FnOnce(&mut WriteContext<'w>) -> T,
+    ) -> T {
+        std::mem::swap(&mut self.store, &mut writing.keep);
+        let result = write(writing);
+        std::mem::swap(&mut self.store, &mut writing.keep);
+        result
+    }
+
+    /// Fails if B may have lost a write of this run, or has another writer.
+    pub fn verify(&self, b: &mut dyn Endpoint) -> Result<()> {
+        self.store.ensure_unfinished(b)?;
+        #[cfg(feature = "planted")]
+        if crate::planted("log-stamp") {
+            return Ok(());
+        }
+        match &self.store.stamp {
+            _ if b.is_replaced() => Err(target_changed()),
+            Some(stamp) if self.takeover.is_empty() => stamp.check(&b.state(stamp.prefix())?),
+            _ => Ok(()),
+        }
+    }
+
+    fn entries(&self, b: &mut dyn Endpoint, kind: &str) -> Result<Checkpoint> {
+        let prefix = format!("{}{kind}/", self.folder);
+        let entries = self.store.entries(b, &prefix)?.into_iter();
+        Ok(entries.map(|(name, text)| (name[prefix.len()..].to_owned(), text)).collect())
+    }
+
+    pub fn checkpoint(&self, b: &mut dyn Endpoint) -> Result<Checkpoint> {
+        if self.was_void { Ok(Checkpoint::new()) } else { self.entries(b, "source") }
+    }
+
+    pub fn checkpoint_entries(&self, update: StateEntries) -> StateEntries {
+        update
+            .into_iter()
+            .map(|(name, text)| (format!("{}source/{name}", self.folder), text))
+            .collect()
+    }
+
+    pub fn tables(&self, b: &mut dyn Endpoint) -> Result<HashMap<String, TableState>> {
+        self.entries(b, "table")?
+            .into_iter()
+            .map(|(name, text)| Ok((name, parse(&text)?)))
+            .collect()
+    }
+
+    pub fn table_entry(
+        &self,
+        table: &str,
+        state: Option<&TableState>,
+    ) -> Result<(String, Option<String>)> {
+        Ok((format!("{}table/{table}", self.folder), state.map(as_text).transpose()?))
+    }
+
+    /// Removals of the entries that other selections have saved for these tables.
+    pub fn overlapping(&self, b: &mut dyn Endpoint, pairs: &[Pair]) -> Result<StateEntries> {
+        let mut removals = self.store.log_removals(b, pairs)?;
+        removals.retain(|(name, _)| !name.starts_with(&self.folder));
+        Ok(removals)
+    }
+
+    /// Saves entries in a transaction of their own.
+    pub fn write(
+        &mut self,
+        b: &mut dyn Endpoint,
+        pairs: &[Pair],
+        entries: &[(String, Option<String>)],
+    ) -> Result<()> {
+        let entries = [&self.takeover[..], entries].concat();
+        if entries.is_empty() {
+            return Ok(());
+        }
+        match pairs.first().filter(|_| needs_table(b)) {
+            Some(pair) => self.store.write(b, pair.plan(1), &entries)?,
+            None => self.store.write(b, &Plan::without_table(), &entries)?,
+        }
+        self.takeover.clear();
+        Ok(())
+    }
+}
+
+/// Whether B may refuse a batch without a table, as a site's endpoint and an older gateway do.
+pub(super) fn needs_table(b: &dyn Endpoint) -> bool {
+    b.site().is_some() || !b.sends_every_row()
+}
