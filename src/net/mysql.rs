@@ -21,8 +21,12 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use mysql_async::{Conn, Opts, OptsBuilder, ServerError, SslOpts, UrlError};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use rustls::{ClientConfig, RootCertStore};
 
-use super::url;
+use super::verification::{Verification, client_config};
+use super::{run_blocking, trust, url};
 use crate::codes;
 use crate::error::{Error, Result};
 
@@ -102,6 +106,28 @@ impl MysqlPlace {
 
     pub(crate) fn limit(&self) -> Duration {
         LIMIT
+    }
+
+    pub(crate) fn options(&self) -> &Opts {
+        &self.options
+    }
+
+    /// The driver's TLS rules, for a connection that does not use the driver. `None` means no encryption.
+    pub(crate) fn tls_config(&self) -> std::io::Result<Option<ClientConfig>> {
+        let Some(tls) = self.options.ssl_opts() else { return Ok(None) };
+        if tls.accept_invalid_certs() {
+            return client_config(Verification::Nothing, None)
+                .map(Some)
+                .map_err(std::io::Error::other);
+        }
+        let mut roots = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
+        for file in tls.root_certs() {
+            let bytes = run_blocking(file.read())?;
+            // The file is either PEM or DER.
+            roots.add_parsable_certificates(CertificateDer::pem_slice_iter(&bytes).flatten());
+            roots.add_parsable_certificates([CertificateDer::from(&*bytes)]);
+        }
+        trust::trusting(roots).map(Some).map_err(std::io::Error::other)
     }
 
     /// Logs in, and retries once if the server rejects the password.

@@ -88,7 +88,7 @@ pub fn nobody() -> ClientConfig {
     trusting(RootCertStore::empty()).expect("ring speaks the default versions")
 }
 
-fn trusting(roots: RootCertStore) -> Result<ClientConfig, String> {
+pub(super) fn trusting(roots: RootCertStore) -> Result<ClientConfig, String> {
     let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions();
     let builder = builder.map_err(|e| e.to_string())?;

@@ -18,7 +18,9 @@
 //! means. The bytes on the wire, which the driver does not count.
 
 mod apply;
+mod binlog;
 mod catalogue;
+mod counters;
 mod create;
 mod cycle;
 mod declared;
@@ -29,6 +31,7 @@ mod indexes;
 mod multiset;
 mod order;
 mod read;
+mod references;
 mod registry;
 mod reinsert;
 mod session;
@@ -36,6 +39,7 @@ mod site;
 mod state;
 mod swaps;
 mod value;
+pub(crate) mod watch;
 #[cfg(test)]
 mod world;
 mod write;
@@ -46,6 +50,7 @@ use self::declared::Dialect;
 use self::session::MysqlSession;
 use self::swaps::TablesAtStart;
 use super::chunk::{Chunk, Range};
+use super::counter::Counter;
 use super::digests::Leaves;
 use super::registry::{RegistryReply, RegistryRequest};
 use super::site::{Central, SchemaCache, refuse_unscoped};
@@ -64,6 +69,8 @@ pub struct MysqlEndpoint {
     /// Tables whose keys the server does not give in canonical order.
     unordered: HashSet<String>,
     at_start: TablesAtStart,
+    /// The tables that were read since a watch last cleared this set.
+    read_tables: HashSet<String>,
 }
 
 impl MysqlEndpoint {
@@ -80,10 +87,12 @@ impl MysqlEndpoint {
             schema_cache,
             unordered,
             at_start: TablesAtStart::default(),
+            read_tables: HashSet::new(),
         })
     }
 
     fn pin(&mut self, plan: &Plan) -> Result<()> {
+        self.read_tables.insert(plan.table.clone());
         self.at_start.pin(&mut self.session, &plan.table)
     }
 
@@ -188,7 +197,25 @@ impl Endpoint for MysqlEndpoint {
     fn apply_together(&mut self, batches: &[Batch<'_>]) -> Result<Option<Vec<Applied>>> {
         self.end()?;
         refuse_unscoped(self, batches)?;
-        cycle::apply(&mut self.session, batches).map(Some)
+        let write = |session: &mut MysqlSession| match apply::together(session, batches) {
+            Err(error) if error.code() == crate::codes::PARENT_MISSING => {
+                cycle::apply(session, batches)
+            }
+            applied => applied,
+        };
+        if batches.iter().any(Batch::has_site_rows) {
+            return self.session.with_short_lock_waits(write).map(Some);
+        }
+        write(&mut self.session).map(Some)
+    }
+
+    fn counters(&mut self) -> Result<Option<Vec<Counter>>> {
+        counters::list(&mut self.session).map(Some)
+    }
+
+    fn advance_counters(&mut self, counters: &[Counter]) -> Result<()> {
+        self.end()?;
+        counters.iter().try_for_each(|counter| counters::advance(&mut self.session, counter))
     }
 
     fn registry(&mut self, request: &RegistryRequest) -> Result<RegistryReply> {

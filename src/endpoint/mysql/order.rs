@@ -117,7 +117,10 @@ pub(super) fn spellings(column: &PlannedColumn, value: &Value) -> Option<Vec<Sql
         (Type::Date | Type::Timestamp { .. } | Type::Timestamptz { .. }, _)
             if by(column) != SortBy::Nothing =>
         {
-            only(bound(column, value))
+            match value {
+                Value::Text(text) if is_past_month_end(text) => None,
+                _ => only(bound(column, value)),
+            }
         }
         _ => None,
     }
@@ -179,6 +182,11 @@ fn is_moment(text: &str) -> bool {
         _ => 31,
     };
     bytes[4] == b'-' && bytes[7] == b'-' && month <= 12 && day <= last
+}
+
+/// A date such as February 31, which ALLOW_INVALID_DATES lets a session store, but which ours cannot ask for.
+fn is_past_month_end(text: &str) -> bool {
+    !is_moment(text) && text.get(..8).is_some_and(|month| is_moment(&format!("{month}01")))
 }
 
 /// One column of a key with a value: name or expression, what stands for the value, and the value.

@@ -57,6 +57,8 @@ pub(super) struct MysqlSession {
     server: ServerInfo,
     /// The driver owns the socket, so the limit applies to the statements and rows that pass through here.
     pub rate: RateLimit,
+    /// A watch forbids reconnecting, because a new connection might reach another server than its log comes from.
+    pub may_reconnect: bool,
 }
 
 impl MysqlSession {
@@ -68,6 +70,7 @@ impl MysqlSession {
             connection: None,
             snapshot: Snapshot::None,
             rate: RateLimit::default(),
+            may_reconnect: true,
             server,
         };
         session.connect()?;
@@ -78,7 +81,14 @@ impl MysqlSession {
         self.server
     }
 
+    pub fn place(&self) -> &MysqlPlace {
+        &self.place
+    }
+
     fn connect(&mut self) -> Result<()> {
+        if !self.may_reconnect {
+            return Err(unreachable_at(&self.place.to_string(), "the connection was lost"));
+        }
         let mut connection = dial(&self.place)?;
         let access = self.access;
         let set = wait(self.place.limit(), async {
@@ -176,6 +186,12 @@ impl MysqlSession {
         Ok(rows)
     }
 
+    /// Like [`Self::texts`], for a statement that cannot be prepared.
+    pub fn show(&mut self, sql: &str) -> Result<Vec<Vec<Option<String>>>> {
+        let rows: Vec<SqlRow> = self.ask(async |connection| connection.query(sql).await)?;
+        Ok(rows.into_iter().map(|row| row.unwrap().iter().map(as_text).collect()).collect())
+    }
+
     /// Gives the rows of a result one after another.
     pub fn stream(
         &mut self,
@@ -269,6 +285,27 @@ impl MysqlSession {
         self.run("START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY")?;
         self.snapshot = Snapshot::Open;
         Ok(())
+    }
+
+    /// Begins a snapshot that waits for locks as briefly as the server allows. If this process stalls, the server ends
+    /// the session, so that the snapshot's own locks cannot block DDL for long.
+    pub fn begin_yielding(&mut self) -> Result<()> {
+        self.end()?;
+        let lock_wait = if self.server.is_maria { 0 } else { 1 };
+        self.run(&format!(
+            "SET lock_wait_timeout = {lock_wait}, wait_timeout = 30, net_write_timeout = 30; \
+             START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY"
+        ))?;
+        self.snapshot = Snapshot::Open;
+        Ok(())
+    }
+
+    /// Ends the snapshot of [`Self::begin_yielding`], and restores the timeouts.
+    pub fn end_yielding(&mut self) -> Result<()> {
+        self.snapshot = Snapshot::None;
+        self.run(
+            "ROLLBACK; SET lock_wait_timeout = 10, wait_timeout = 86400, net_write_timeout = 86400",
+        )
     }
 
     /// Begins a snapshot at the moment when this SELECT reads its first row.

@@ -57,7 +57,7 @@ fn got<'a>(sql: &'a Sql, column: &SqlColumn) -> DecodedValue<'a> {
     })
 }
 
-fn clock(hours: u32, minutes: u8, seconds: u8, micros: u32) -> String {
+pub(super) fn clock(hours: u32, minutes: u8, seconds: u8, micros: u32) -> String {
     match micros {
         0 => format!("{hours:02}:{minutes:02}:{seconds:02}"),
         _ => format!("{hours:02}:{minutes:02}:{seconds:02}.{micros:06}"),
@@ -65,11 +65,11 @@ fn clock(hours: u32, minutes: u8, seconds: u8, micros: u32) -> String {
 }
 
 /// What no 64-bit integer holds is written in digits, as decimals are.
-fn unsigned(u: u64) -> Value {
+pub(super) fn unsigned(u: u64) -> Value {
     i64::try_from(u).map_or_else(|_| Value::Text(u.to_string()), Value::Integer)
 }
 
-fn bits(bytes: &[u8]) -> u64 {
+pub(super) fn bits(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0, |bits, byte| bits << 8 | u64::from(*byte))
 }
 

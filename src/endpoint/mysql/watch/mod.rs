@@ -1,0 +1,326 @@
+//! Follows MySQL or MariaDB by the binary log. Nothing is written to the server, and no history of the schema is kept.
+//!
+//! ```text
+//! floor · read to the log's end · START TRANSACTION · read to the end · the round's SELECTs · read to the end
+//!                                                     its keys                                DDL that spoiled them
+//! ```
+//!
+//! | | MySQL | MariaDB |
+//! | --- | --- | --- |
+//! | floor | `gtid_executed` | `binlog_snapshot_position`, where the log proves it |
+//! | witness | a GTID and its commit time, which survive a failover | a place and a checksum |
+//!
+//! Keys are decoded by the last description of their table. If an event had another layout, then DDL lies between the
+//! event and the description, and the table is compared.
+//!
+//! Left out: writes with `sql_log_bin = 0`, which only the walk finds.
+
+mod backlog;
+mod effects;
+mod position;
+mod reader;
+mod requirements;
+mod scope;
+mod server;
+#[cfg(test)]
+mod tests;
+
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+use self::effects::Effects;
+use self::position::ResumePoint;
+use self::reader::{LogReader, interrupted};
+use self::requirements::Variables;
+use self::scope::{Scope, ScopedTable};
+use super::binlog::charset::Charsets;
+use super::binlog::key::KeyLayout;
+use super::binlog::stream::is_unreadable;
+use super::session::MysqlSession;
+use super::{MysqlEndpoint, references};
+use crate::endpoint::Endpoint;
+use crate::endpoint::sqlite::Access;
+use crate::endpoint::watch::{
+    Begun, Cascade, Cause, Checkpoint, CheckpointUpdate, Followed, Retention, Watch,
+};
+use crate::error::{Error, Result};
+
+/// No event tells when a logged commit becomes visible, so its rows are read again after pauses that double.
+const MIN_RECHECK_PAUSE: Duration = Duration::from_millis(1);
+const MAX_RECHECK_PAUSE: Duration = Duration::from_secs(1);
+/// After this many descriptions without a round, DDL on tables that are not followed waits for the next round.
+const MAX_DESCRIPTIONS: usize = 3;
+
+/// Connects, and checks the server's settings and the user's rights.
+pub(crate) fn open(address: &str) -> Result<Box<dyn Watch>> {
+    let mut source = MysqlEndpoint::open(address, Access::Read)?;
+    let session = &mut source.session;
+    session.may_reconnect = false;
+    // Otherwise a query between rounds could begin a transaction, and keep its locks.
+    session.run("SET autocommit = 1, completion_type = 'NO_CHAIN'")?;
+    let variables = Variables::read(session)?;
+    let scope = Scope {
+        database: server::select(session, "DATABASE()")?,
+        ignores_case: variables.ignores_case(),
+        tables: HashMap::new(),
+    };
+    requirements::check_server(session, &variables, &scope)?;
+    Ok(Box::new(MysqlWatch {
+        source,
+        variables,
+        scope,
+        charsets: Charsets::default(),
+        reader: None,
+        ended: None,
+        stored: None,
+        descriptions: 0,
+        recheck_pause: MIN_RECHECK_PAUSE,
+        confirmed_at: Instant::now(),
+    }))
+}
+
+struct MysqlWatch {
+    source: MysqlEndpoint,
+    variables: Variables,
+    scope: Scope,
+    charsets: Charsets,
+    /// `None` before `start`, and after the server has failed to read its own log.
+    reader: Option<LogReader>,
+    /// The point of the round that waits for `confirm`.
+    ended: Option<ResumePoint>,
+    /// The point of the last confirmed round.
+    stored: Option<ResumePoint>,
+    /// How often `begin` has reported a changed schema since the last confirmed round.
+    descriptions: usize,
+    recheck_pause: Duration,
+    confirmed_at: Instant,
+}
+
+impl MysqlWatch {
+    /// Works with the reader. Returns `None` if the log is damaged or purged. Resuming would only reach the same damage
+    /// again, so the next round skips it, and compares everything.
+    fn read<T>(
+        &mut self,
+        work: impl FnOnce(&mut LogReader, &mut MysqlSession, &Scope) -> Result<T>,
+    ) -> Result<Option<T>> {
+        let Some(reader) = &mut self.reader else { return Ok(None) };
+        match work(reader, &mut self.source.session, &self.scope) {
+            Err(error) if is_unreadable(&error) => {
+                self.reader = None;
+                Ok(None)
+            }
+            result => result.map(Some),
+        }
+    }
+
+    fn skip_lost_log(&mut self) -> Result<()> {
+        self.source.session.end_yielding()?;
+        // A changed setting may be the reason.
+        let variables = Variables::read(&mut self.source.session)?;
+        requirements::check_server(&mut self.source.session, &variables, &self.scope)?;
+        let mut reader = LogReader::from_now(&mut self.source.session).map_err(retryable)?;
+        reader.backlog.visible.everything = Some(Cause::LogLost);
+        reader.backlog.written = self.scope.names().next().cloned();
+        self.reader = Some(reader);
+        Ok(())
+    }
+}
+
+fn retryable(error: Error) -> Error {
+    if is_unreadable(&error) { interrupted(error.message()) } else { error }
+}
+
+/// Begins the snapshot, and reads the log up to its ceiling.
+fn begin_snapshot(reader: &mut LogReader, session: &mut MysqlSession, scope: &Scope) -> Result<()> {
+    #[cfg(feature = "planted")]
+    crate::planted::pause("before_snapshot");
+    session.begin_yielding()?;
+    #[cfg(feature = "planted")]
+    {
+        crate::planted::pause("after_snapshot");
+        if crate::planted("log-floor-first") {
+            reader.catch_up(session, scope)?;
+        }
+        if crate::planted("log-ceiling") {
+            return Ok(());
+        }
+    }
+    reader.read_to(scope, server::ceiling(session)?)
+}
+
+impl Watch for MysqlWatch {
+    fn source(&mut self) -> &mut dyn Endpoint {
+        &mut self.source
+    }
+
+    fn start(&mut self, saved: &Checkpoint) -> Result<Option<Cause>> {
+        let session = &mut self.source.session;
+        let point = ResumePoint::load(saved);
+        let cause = match &point {
+            Some(point) => reader::verify(session, point)?,
+            None if saved.is_empty() => Some(Cause::FirstLoad),
+            None => Some(Cause::OtherHistory),
+        };
+        let reader = match point.filter(|_| cause.is_none()) {
+            Some(point) => LogReader::resume(session, &point),
+            None => LogReader::from_now(session),
+        };
+        self.reader = Some(reader.map_err(retryable)?);
+        #[cfg(feature = "planted")]
+        if crate::planted("log-purged") && cause == Some(Cause::LogLost) {
+            return Ok(None);
+        }
+        Ok(cause)
+    }
+
+    fn follow(&mut self, tables: &[Followed]) -> Result<Vec<String>> {
+        let session = &mut self.source.session;
+        requirements::check_tables(session, tables)?;
+        let mut warnings = Vec::new();
+        let mut scoped = HashMap::new();
+        for followed in tables {
+            let name = followed.table.name.clone();
+            let mut charset_of = |collation: &str| self.charsets.of_collation(session, collation);
+            let layout =
+                KeyLayout::new(followed, self.variables.hides_generated_keys(), &mut charset_of)?;
+            if layout.is_none() {
+                warnings.push(format!(
+                    "{name} has no key that the log shows, so each change compares the whole table"
+                ));
+            }
+            scoped.insert(self.scope.fold(&name).into_owned(), ScopedTable { name, layout });
+        }
+        if let Some(reader) = &mut self.reader {
+            // Keys that were decoded by another layout mean nothing, and may outlast the DDL in the backlog.
+            for (name, _) in
+                self.scope.tables.iter().filter(|(name, old)| scoped.get(*name) != Some(*old))
+            {
+                reader.backlog.discard_keys(name, Cause::Altered);
+            }
+        }
+        self.scope.tables = scoped;
+        Ok(warnings)
+    }
+
+    fn wait(&mut self, limit: Duration) -> Result<bool> {
+        let deadline = Instant::now() + limit;
+        let recheck_at = self.confirmed_at + self.recheck_pause;
+        let is_due = self.read(|reader, _, scope| {
+            let backlog = &reader.backlog;
+            if backlog.visible.needs_round(scope) || backlog.undescribed.is_some() {
+                return Ok(true);
+            }
+            let rechecks = recheck_at <= deadline
+                && backlog.uncertain().any(|effects| effects.needs_round(scope));
+            Ok(reader.wait_for_news(scope, if rechecks { recheck_at } else { deadline })?
+                || rechecks)
+        })?;
+        Ok(is_due.unwrap_or(true))
+    }
+
+    fn begin(&mut self) -> Result<Begun> {
+        self.ended = None;
+        self.source.read_tables.clear();
+        let may_postpone = self.descriptions >= MAX_DESCRIPTIONS;
+        let mut has_news = false;
+        let begun = self.read(|reader, session, scope| {
+            reader.catch_up(session, scope)?;
+            let undescribed = &mut reader.backlog.undescribed;
+            if undescribed
+                .take_if(|names| !may_postpone || scope.names().any(|table| names.includes(table)))
+                .is_some()
+            {
+                return Ok(Begun::SchemaChanged);
+            }
+            begin_snapshot(reader, session, scope)?;
+            has_news = std::mem::take(&mut reader.backlog.has_news);
+            let mut effects = reader.backlog.visible.clone();
+            for uncertain in reader.backlog.uncertain() {
+                effects.merge(uncertain.clone());
+            }
+            Ok(Begun::Changes(effects.into_changes(scope)))
+        })?;
+        self.recheck_pause = if has_news {
+            MIN_RECHECK_PAUSE
+        } else {
+            MAX_RECHECK_PAUSE.min(2 * self.recheck_pause)
+        };
+        match begun {
+            Some(Begun::Changes(changes)) => return Ok(Begun::Changes(changes)),
+            Some(Begun::SchemaChanged) => self.descriptions += 1,
+            None => self.skip_lost_log()?,
+        }
+        Ok(Begun::SchemaChanged)
+    }
+
+    fn end(&mut self) -> Result<Option<CheckpointUpdate>> {
+        // DDL is logged before it releases its lock, and so before the round could read its effect. DDL that waits for
+        // the round's own locks has spoiled nothing, so the ceiling is taken while they are held.
+        let ceiling = server::ceiling(&mut self.source.session)?;
+        self.abandon()?;
+        let read_tables = std::mem::take(&mut self.source.read_tables);
+        let spoils = |effects: &Effects| read_tables.iter().any(|table| effects.alters(table));
+        let point = self.read(|reader, _, scope| {
+            let point = reader.resume_point();
+            reader.read_to(scope, ceiling)?;
+            #[cfg(feature = "planted")]
+            if crate::planted("log-ddl") {
+                return Ok(Some(point));
+            }
+            Ok((!reader.backlog.uncertain().any(spoils)).then_some(point))
+        })?;
+        self.ended = point.flatten();
+        Ok(self.ended.as_ref().map(|point| point.update(self.stored.as_ref())))
+    }
+
+    fn abandon(&mut self) -> Result<()> {
+        self.source.session.end_yielding()?;
+        self.source.end()
+    }
+
+    fn confirm(&mut self) -> Result<()> {
+        self.stored = Some(self.ended.take().expect("a round has ended"));
+        if let Some(reader) = &mut self.reader {
+            reader.backlog.confirm();
+        }
+        self.descriptions = 0;
+        self.confirmed_at = Instant::now();
+        Ok(())
+    }
+
+    fn unlogged_cascades(&mut self) -> Result<Vec<Cascade>> {
+        references::cascades(&mut self.source.session)
+    }
+
+    /// The server expires its log regardless of readers.
+    fn retention(&mut self) -> Result<Retention> {
+        Ok(Retention::default())
+    }
+
+    fn open_writers(&mut self) -> Result<Vec<String>> {
+        server::open_writers(&mut self.source.session)
+    }
+
+    fn later_write(&mut self) -> Result<Option<String>> {
+        let write = self.read(|reader, session, scope| {
+            reader.read_to(scope, server::ceiling(session)?)?;
+            if let Some(table) = reader.backlog.written.take() {
+                return Ok(Some(format!("a write to {table}")));
+            }
+            let backlog = &reader.backlog;
+            if backlog.undescribed.is_some() || backlog.uncertain().any(|effects| effects.changes_schema) {
+                return Ok(Some("a change of the schema".into()));
+            }
+            // An older commit may have become visible only after the last round's snapshot.
+            let table = backlog.uncertain().find_map(|effects| effects.any_table(scope));
+            Ok(table.map(|table| {
+                format!("a write to {table} that may not be visible yet (on an idle server, run FLUSH BINARY LOGS)")
+            }))
+        })?;
+        Ok(write.unwrap_or_else(|| Some("a part of the log that cannot be read".into())))
+    }
+
+    fn release(&mut self) -> Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,37 @@
+//! Which database and tables are followed, and how the log spells their names.
+
+use std::borrow::Cow;
+use std::collections::HashMap;
+
+use super::super::binlog::key::KeyLayout;
+
+#[derive(PartialEq, Eq)]
+pub(super) struct ScopedTable {
+    /// The name in the catalog.
+    pub name: String,
+    pub layout: Option<KeyLayout>,
+}
+
+/// The default scope is empty, which suits a search for positions.
+#[derive(Default)]
+pub(super) struct Scope {
+    pub database: String,
+    /// Whether `lower_case_table_names` is set.
+    pub ignores_case: bool,
+    /// By their folded names.
+    pub tables: HashMap<String, ScopedTable>,
+}
+
+impl Scope {
+    pub fn fold<'a>(&self, name: &'a str) -> Cow<'a, str> {
+        if self.ignores_case { name.to_lowercase().into() } else { name.into() }
+    }
+
+    pub fn is_database(&self, name: &str) -> bool {
+        self.fold(name) == self.fold(&self.database)
+    }
+
+    pub fn names(&self) -> impl Iterator<Item = &String> {
+        self.tables.values().map(|table| &table.name)
+    }
+}
