@@ -106,6 +106,13 @@ impl Client {
         Ok(script.map_err(or_outdated)?.sql)
     }
 
+    /// Replays a transaction that lost in a merge, as `syncline held replay --force` does, and returns the new position.
+    /// The replay writes to whichever row has the key now, even if the writer saw another row.
+    pub async fn held_replay_forced(&self, database: &str, id: i64) -> Result<String> {
+        let options = ReplayOptions { force: true, ..ReplayOptions::default() };
+        Ok(self.held_replay_with(database, id, &options).await?.position)
+    }
+
     pub(crate) async fn held_replay_with(
         &self,
         database: &str,

@@ -84,4 +84,10 @@ impl Database {
         self.blocking(move |database| database.held_discard(id)).await?;
         Ok(position)
     }
+
+    /// Replays a transaction that lost in a merge, as `syncline held replay --force` does. The replay writes to
+    /// whichever row has the key now, even if the writer saw another row. An undone commit cannot be forced.
+    pub async fn held_replay_forced(&self, id: i64) -> Result<Position> {
+        Ok(self.replay_rejected(id, SuppliedValues::new(), true).await?.0)
+    }
 }

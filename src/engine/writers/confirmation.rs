@@ -20,7 +20,7 @@ use crate::protocol::merge::message::{Evidence, Operation, TransactionId, Writer
 use crate::protocol::merge::outbox::{CURSOR_KEY, OwnCursor};
 use crate::protocol::merge::state::{self, DISCARDED, REJECTED, Rejected, WRITERS, rejected_id};
 use crate::queue::TopicKind;
-use crate::store::sqlite::SqliteStore;
+use crate::store::sqlite::{ReadConnection, SqliteStore};
 
 /// A list has no more rows of the state, and ends after so many bytes.
 const LISTED: (usize, usize) = (10_000, 256 << 20);
@@ -50,6 +50,28 @@ pub enum Confirmation {
     Discarded,
 }
 
+/// Visits the row of a table of [`state`] with this key, or else its rows up to `limit`.
+pub(super) fn scan_state(
+    reader: &mut ReadConnection,
+    table: &str,
+    key: Option<i64>,
+    limit: Option<usize>,
+    mut visit: impl FnMut(i64, &[u8]) -> Result<()>,
+) -> Result<()> {
+    let limit = limit.map_or(i64::MAX, |rows| rows as i64);
+    let sql = format!("SELECT key, value FROM {table} WHERE key BETWEEN ?1 AND ?2 LIMIT {limit}");
+    let range = [key.unwrap_or(0), key.unwrap_or(i64::MAX)].map(Value::Integer);
+    let read = reader.query(&sql, &range, |row| match (row.get(0)?, row.get(1)?) {
+        (ValueRef::Integer(key), ValueRef::Blob(value)) => visit(key, value),
+        _ => Ok(()),
+    });
+    match read {
+        // A database that never had many writers has no such table.
+        Err(error) if error.code() == codes::SQL_PARSE_ERROR => Ok(()),
+        read => read,
+    }
+}
+
 impl Database {
     /// The row of a table of [`state`] with this key, or else its first rows. Blocks on storage.
     pub(super) fn merge_rows<T: DeserializeOwned>(
@@ -58,27 +80,16 @@ impl Database {
         key: Option<i64>,
     ) -> Result<Vec<(i64, T)>> {
         let (mut rows, mut bytes) = (Vec::new(), 0);
-        let sql = format!(
-            "SELECT key, value FROM {table} WHERE key BETWEEN ?1 AND ?2 LIMIT {}",
-            LISTED.0
-        );
-        let range = [key.unwrap_or(0), key.unwrap_or(i64::MAX)].map(Value::Integer);
-        let read = self.with_reader(|reader| {
-            reader.query(&sql, &range, |row| {
-                if let (ValueRef::Integer(key), ValueRef::Blob(value), true) =
-                    (row.get(0)?, row.get(1)?, bytes < LISTED.1)
-                {
+        self.with_reader(|reader| {
+            scan_state(reader, table, key, Some(LISTED.0), |key, value| {
+                if bytes < LISTED.1 {
                     bytes += value.len();
                     rows.push((key, state::decode(value)?));
                 }
                 Ok(())
             })
-        });
-        // A database that never had many writers has no such table.
-        read.or_else(
-            |error| if error.code() == codes::SQL_PARSE_ERROR { Ok(()) } else { Err(error) },
-        )
-        .map(|()| rows)
+        })?;
+        Ok(rows)
     }
 
     /// For a write that the stream has brought back. Blocks on storage.

@@ -8,18 +8,18 @@ pub(crate) enum HazardKind {
     BuildsOnDecided,
     /// A key names another row or parent than the writer saw.
     OtherRow,
-    /// A table or column that it writes has lost its values since, and may mean something else now.
+    /// A table or column that the transaction writes has lost its values since, and may mean something else now.
     Rewritten,
     /// A NOT NULL column would get no value.
     LacksValue,
     /// Nothing tells whether a key still means what the writer saw.
     Unverified,
-    /// Its other writes account for a change to a row that somebody else has changed, too.
+    /// The transaction's other writes account for a change to a row that somebody else has changed, too.
     Miscounts,
     Overwrites,
     DeletesChanged,
     Revives,
-    /// It replaces a parent, whose present children then refer to the new row.
+    /// The transaction replaces a parent, whose present children then refer to the new row.
     PassesKey,
 }
 
@@ -63,7 +63,7 @@ impl HazardKind {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Hazard {
     pub kind: HazardKind,
-    /// A clause about the transaction, such as "it revives a deleted row of orders".
+    /// A clause such as "the transaction revives a deleted row of orders".
     pub message: String,
     /// The `TABLE.COLUMN` that lacks a value.
     pub column: Option<String>,

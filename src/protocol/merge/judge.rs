@@ -11,7 +11,7 @@ use super::tables::{Tables, refusal};
 use super::transaction::{OpenTransaction, RowAddress, RowUpdate};
 use crate::change::Value;
 use crate::change::identity::is_same_value;
-use crate::change::layout::{Layout, ROWID};
+use crate::change::layout::Layout;
 use crate::error::Result;
 
 /// Begins a stored reason, which a replay looks for.
@@ -149,12 +149,7 @@ impl<'a> Judge<'a> {
         if marks.is_none() && header.columns == layout.columns {
             return Ok(());
         }
-        for (i, (column, value)) in header.columns.iter().zip(after.unwrap_or_default()).enumerate()
-        {
-            let former = before.and_then(|row| row.get(i)).unwrap_or(&Value::Null);
-            if value == former || column == ROWID {
-                continue;
-            }
+        for column in header.written_columns([before, after]) {
             SchemaConflicts.hold_if(
                 !layout.columns.contains(column),
                 format_args!("the column {table}.{column} is gone"),

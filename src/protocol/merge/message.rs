@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::rules::{Rule, Rules};
 use super::tables::Values;
 use crate::change::capability::Capabilities;
-use crate::change::layout::Layout;
+use crate::change::layout::{Layout, ROWID};
 use crate::change::{SchemaStep, Value};
 
 /// The commit in its writer's own log. The epoch's tag is new at each start, failover and restore.
@@ -206,6 +206,18 @@ impl TableHeader {
             .enumerate()
             .map(|column| value(column).cloned().unwrap_or(Value::Null))
             .collect()
+    }
+
+    /// The columns that an update changes, or that an insert does not leave NULL. The rowid is not among them.
+    pub fn written_columns(
+        &self,
+        [before, after]: [Option<&[Value]>; 2],
+    ) -> impl Iterator<Item = &String> {
+        let cells = self.columns.iter().zip(after.unwrap_or_default()).enumerate();
+        cells.filter_map(move |(i, (column, value))| {
+            let former = before.and_then(|row| row.get(i)).unwrap_or(&Value::Null);
+            (value != former && column != ROWID).then_some(column)
+        })
     }
 
     /// Whether every column beside the key is a `sum`, so that an insert adds to the row that it meets.

@@ -22,7 +22,7 @@ use super::tables::{Tables, Values, refusal};
 use super::transaction::{RowAddress, writable_layout};
 use crate::change::Value;
 use crate::change::identity::is_same_value;
-use crate::change::layout::{Layout, ROWID};
+use crate::change::layout::Layout;
 use crate::error::Result;
 
 /// An operator's value for a column that a held row lacks, or in which it has a NULL that is no longer allowed.
@@ -187,15 +187,10 @@ impl<'a> Rebase<'a> {
         &mut self,
         layout: &Layout,
         header: &TableHeader,
-        [before, after]: [Option<&[Value]>; 2],
+        images: [Option<&[Value]>; 2],
     ) -> Result<()> {
         let table = &header.name;
-        for (i, (column, value)) in header.columns.iter().zip(after.unwrap_or_default()).enumerate()
-        {
-            if value == before.and_then(|row| row.get(i)).unwrap_or(&Value::Null) || column == ROWID
-            {
-                continue;
-            }
+        for column in header.written_columns(images) {
             if !layout.columns.contains(column) {
                 return Err(refusal(format_args!("the column {table}.{column} is gone")));
             }
@@ -229,7 +224,7 @@ impl<'a> Rebase<'a> {
         };
         for i in layout.not_null.iter().filter(|i| is_null(after, **i) && !is_null(before, **i)) {
             let column = format!("{}.{}", layout.name, layout.columns[*i]);
-            let message = format!("it has no value for {column}, which is NOT NULL");
+            let message = format!("the transaction has no value for {column}, which is NOT NULL");
             let hazard = Hazard::new(HazardKind::LacksValue, message);
             self.result.hazards.insert(Hazard { column: Some(column), ..hazard });
         }
@@ -254,8 +249,9 @@ impl<'a> Rebase<'a> {
         if has_fired && is_as_seen {
             self.result.evidence.fired.insert(self.result.operations.len());
         } else if has_fired && (self.changes_a_sum || (old.is_none() && row.is_counter())) {
-            let message =
-                format!("its trigger has counted a row of {table} that has changed since");
+            let message = format!(
+                "the transaction's trigger has counted a row of {table} that has changed since"
+            );
             self.warn(HazardKind::Miscounts, message);
         } else if !has_fired && self.recognition.entry.ignoring.contains(&index) {
             self.result.evidence.ignoring.insert(self.result.operations.len());
@@ -264,11 +260,14 @@ impl<'a> Rebase<'a> {
         let Some(current) = current else {
             if new.is_none() && !self.only_deletes {
                 let message = format!(
-                    "a row of {table} that it deletes is gone already, but its other writes apply"
+                    "a row of {table} that the transaction deletes is gone already, but its other writes apply"
                 );
                 self.warn(HazardKind::Miscounts, message);
             } else if new.is_some() && (old.is_some() || !self.rejected.has_lost()) {
-                self.warn(HazardKind::Revives, format!("it revives a deleted row of {table}"));
+                self.warn(
+                    HazardKind::Revives,
+                    format!("the transaction revives a deleted row of {table}"),
+                );
             }
             self.put(row, None, new.as_deref());
             return Ok([None, new]);
@@ -280,7 +279,8 @@ impl<'a> Rebase<'a> {
         self.check_row(table, &row.stamps_key, Access::Changes { has_seen_values: is_as_seen })?;
         let Some(new) = new else {
             if !is_as_seen || self.has_any_conflict(row)? {
-                let message = format!("it deletes a row of {table} that has changed since");
+                let message =
+                    format!("the transaction deletes a row of {table} that has changed since");
                 self.warn(HazardKind::DeletesChanged, message);
             }
             self.put(row, Some(&current), None);
@@ -385,8 +385,10 @@ impl<'a> Rebase<'a> {
                 Rule::Sum | Rule::Expression(_) => false,
             };
             if loses_a_value {
-                let message =
-                    format!("it overwrites a newer value of {}.{column}", row.layout.name);
+                let message = format!(
+                    "the transaction overwrites a newer value of {}.{column}",
+                    row.layout.name
+                );
                 self.warn(HazardKind::Overwrites, message);
             }
         }
@@ -425,7 +427,7 @@ impl<'a> Rebase<'a> {
                 let kind =
                     if has_unseen_children { HazardKind::OtherRow } else { HazardKind::PassesKey };
                 let message = format!(
-                    "it passes a key of {} to another row, with all rows that refer to that key now",
+                    "the transaction passes a key of {} to another row, with all rows that refer to that key now",
                     layout.name
                 );
                 self.warn(kind, message);

@@ -70,7 +70,8 @@ impl Recognition<'_> {
         let expected = expected_row(tables, self.notes, self.entry, key_hash(key))?;
         let is_replaced = seen.is_some() && expected != Some(self.key_note(tables, key)?.row);
         if is_replaced || self.is_other_table(table) {
-            let message = format!("it {verb} another row of {table} than its writer saw");
+            let message =
+                format!("the transaction {verb} another row of {table} than its writer saw");
             return Ok(Some(Hazard::new(HazardKind::OtherRow, message)));
         }
 
@@ -80,7 +81,9 @@ impl Recognition<'_> {
         if !is_unsure || access == (Access::Changes { has_seen_values: true }) {
             return Ok(None);
         }
-        let message = format!("it {verb} a row of {table} that may not be the one its writer saw");
+        let message = format!(
+            "the transaction {verb} a row of {table} that may not be the one its writer saw"
+        );
         Ok(Some(Hazard::new(HazardKind::Unverified, message)))
     }
 }

@@ -177,7 +177,7 @@ impl Planner {
             } else {
                 (HazardKind::BuildsOnDecided, "was discarded or resolved")
             };
-            let message = format!("it builds on {cause}, which {fate}");
+            let message = format!("the transaction builds on {cause}, which {fate}");
             hazards.push(Hazard::new(kind, message));
         }
         Ok(hazards)

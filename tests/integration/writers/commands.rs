@@ -137,7 +137,10 @@ fn only_force_replays_onto_another_row() {
         format!("{sign_up} was discarded\n")
     );
     writers.wait_equal();
-    assert_has(&held(&writers, 0, &format!("show {rename}")), &["in a replay:\n  it builds on"]);
+    assert_has(
+        &held(&writers, 0, &format!("show {rename}")),
+        &["in a replay:\n  the transaction builds on"],
+    );
     assert_has(&held(&writers, 4, &format!("replay {rename}")), &["--force"]);
     assert_eq!(objects(&writers, 0, &format!("replay {rename} --force"))[0]["type"], "replayed");
     assert_eq!(writers.text(A, "SELECT name FROM customers WHERE id = 3"), "renamed");

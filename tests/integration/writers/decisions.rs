@@ -2,10 +2,39 @@
 
 use std::time::Duration;
 
+use syncline::client::{Client, Endpoint};
+
 use crate::support::brokers::finish;
 use crate::support::program::exit_and_text;
 use crate::support::writers::{A, B, C, NAMES, Writers};
-use crate::support::{retry, wait_until};
+use crate::support::{PATIENCE, retry, wait_until};
+
+#[test]
+fn the_library_and_its_client_can_force_a_replay() {
+    let writers = Writers::start();
+    writers[A].sql("CREATE TABLE t (id INTEGER PRIMARY KEY, price)");
+    writers.wait_merged();
+    let migration = "ALTER TABLE t DROP COLUMN price; ALTER TABLE t ADD COLUMN price";
+    let inserts = ["INSERT INTO t VALUES (1, 7)", "INSERT INTO t VALUES (2, 8)"];
+    writers.race(B, &[(A, migration), (B, inserts[0]), (B, inserts[1])]);
+    writers.wait_equal();
+    let held = writers[A].held_list().unwrap();
+
+    let refused = finish(writers[A].held_replay(held[0].id)).unwrap_err();
+    assert!(refused.contains("REPLAY_CONFLICT"), "{refused}");
+    finish(writers[A].held_replay_forced(held[0].id)).unwrap();
+    writers.wait_equal();
+
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    runtime.block_on(async {
+        let endpoint = Endpoint::parse(&writers[A].admin_url()).unwrap();
+        let client = Client::new(endpoint, PATIENCE).unwrap();
+        let refused = client.held_replay("shop", held[1].id).await.unwrap_err();
+        assert_eq!(refused.code(), "REPLAY_CONFLICT");
+        client.held_replay_forced("shop", held[1].id).await.unwrap();
+    });
+    assert_eq!(writers.text(A, "SELECT id, price FROM t ORDER BY id"), "1 7, 2 8");
+}
 
 #[test]
 fn nothing_is_decided_while_another_writer_may_have_applied_it() {

@@ -42,7 +42,9 @@ impl ReplayPreview {
     }
 
     fn unchecked(why: &str) -> ReplayPreview {
-        let reason = format!("its keys may belong to other rows now, which was not checked: {why}");
+        let reason = format!(
+            "the transaction's keys may belong to other rows now, which was not checked: {why}"
+        );
         ReplayPreview::without_plan("unchecked", reason)
     }
 }
@@ -73,7 +75,7 @@ fn preview(store: &mut SqliteStore, id: i64) -> Result<ReplayPreview> {
             hazards: plan.hazards.into_iter().map(ShownHazard::of).collect(),
             superseded: plan.superseded,
         }),
-        Ok(None) => Ok(ReplayPreview::unchecked("a decision about it is under way")),
+        Ok(None) => Ok(ReplayPreview::unchecked("a decision about the entry is under way")),
         Err(error) if is_about_entry(&error) => {
             Ok(ReplayPreview::without_plan("refused", error.message().into()))
         }

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::change::layout::ROWID;
-use crate::change::{Position, Timestamp, Value, ValueRef, Version};
-use crate::codes;
+use crate::change::{Position, Timestamp, Value, Version};
 use crate::engine::database::Database;
 use crate::engine::database::held::{DETAIL, Held, step_in_words, unknown, value_in_words};
+use crate::engine::writers::confirmation::scan_state;
 use crate::error::Result;
 use crate::protocol::merge::backlog::{self, Listed};
 use crate::protocol::merge::message::{Operation, TableHeader, WriterBatch};
@@ -36,17 +36,10 @@ impl Database {
     pub(in crate::engine) fn list_rejected(&self) -> Result<Vec<ListedEntry>> {
         let mut snapshot = self.shared().serving.snapshot()?;
         let mut entries = BTreeMap::new();
-        let read = snapshot.query(&format!("SELECT key, value FROM {REJECTED}"), &[], |row| {
-            if let (ValueRef::Integer(id), ValueRef::Blob(value)) = (row.get(0)?, row.get(1)?) {
-                entries.insert(id, describe(id, state::decode(value)?, 0));
-            }
+        scan_state(&mut snapshot, REJECTED, None, None, |id, value| {
+            entries.insert(id, describe(id, state::decode(value)?, 0));
             Ok(())
-        });
-        match read {
-            // A database that never had many writers has no such table.
-            Err(error) if error.code() == codes::SQL_PARSE_ERROR => return Ok(Vec::new()),
-            read => read?,
-        }
+        })?;
         let order = backlog::arrange(entries.keys().copied(), |key| read_note(&mut snapshot, key))?;
         let place = |Listed { id, group, builds_on }| ListedEntry {
             group,
@@ -58,9 +51,13 @@ impl Database {
 
     /// The order of [`list_rejected`](Self::list_rejected). Blocks on storage.
     pub(super) fn backlog(&self) -> Result<Vec<Listed>> {
-        let place =
-            |it: ListedEntry| Listed { id: it.held.id, group: it.group, builds_on: it.builds_on };
-        Ok(self.list_rejected()?.into_iter().map(place).collect())
+        let mut snapshot = self.shared().serving.snapshot()?;
+        let mut ids = BTreeSet::new();
+        scan_state(&mut snapshot, REJECTED, None, None, |id, _| {
+            ids.insert(id);
+            Ok(())
+        })?;
+        backlog::arrange(ids, |key| read_note(&mut snapshot, key))
     }
 
     /// With its changes in words. Blocks on storage.
@@ -82,11 +79,8 @@ impl Database {
 
 fn read_note(snapshot: &mut ReadConnection, key: i64) -> Result<Option<Vec<u8>>> {
     let mut note = None;
-    let sql = format!("SELECT value FROM {WRITERS} WHERE key = ?1");
-    snapshot.query(&sql, &[Value::Integer(key)], |row| {
-        if let ValueRef::Blob(value) = row.get(0)? {
-            note = Some(value.to_vec());
-        }
+    scan_state(snapshot, WRITERS, Some(key), None, |_, value| {
+        note = Some(value.to_vec());
         Ok(())
     })?;
     Ok(note)

@@ -248,12 +248,12 @@ fn refusal_for<T>(hazard: &Hazard, plan: &Plan, consent: Consent) -> Attempt<T> 
 /// The stable name of a hazard, and the next step.
 pub(super) fn kind_and_hint(kind: HazardKind) -> (&'static str, &'static str) {
     const ALONE: &str = "if you want that, replay the entry alone: `syncline held replay URL ID`";
-    const OTHER_ROW: &str = "check `syncline held show URL ID`, then resolve or discard the entry; if it is the right row, replay the entry alone with --force";
+    const OTHER_ROW: &str = "check `syncline held show URL ID`, then resolve or discard the entry; if the row is the right one, replay the entry alone with --force";
     match kind {
         HazardKind::LacksValue => ("lacks_value", "supply the value"),
         HazardKind::BuildsOnHeld => (
             "depends",
-            "decide the entry that it builds on first; `syncline held list` shows the group",
+            "first decide the entry that this one builds on; `syncline held list` shows the group",
         ),
         HazardKind::BuildsOnDecided => ("depends", OTHER_ROW),
         HazardKind::OtherRow => ("other_row", OTHER_ROW),
