@@ -1,5 +1,6 @@
 //! Writing: what was asked, all of it or nothing, and nothing besides.
 
+use super::super::sqlite::Access;
 use super::super::{Applied, Batch, Key, Plan, Range, Row, Type};
 use super::shapes::{self, TEXT, bag, many_things, text, thing, things};
 use super::{Twin, World, apply, canonical, contents, filled, numbered, plan, puts, read};
@@ -64,6 +65,34 @@ pub(crate) fn all_or_nothing(world: &mut dyn World) {
     let batch = Batch { puts: &bad[..2], ..batch };
     let applied = world.endpoint().apply(&batch).unwrap();
     assert_eq!(applied, Applied { inserted: 1, updated: 1, equal: 0, deleted: 1 });
+}
+
+pub(crate) fn tables_are_written_together_or_not_at_all(world: &mut dyn World) {
+    let row = |id, value| vec![Value::Integer(id), value];
+    let (first, mut first_twin) = filled(world, &things(), &many_things(3));
+    let (second, _) = filled(world, &strict_table(), &[]);
+    if world.endpoint().apply_together(&[]).unwrap().is_none() {
+        assert!(world.another(Access::Read).is_none(), "only tables in memory lack transactions");
+        return;
+    }
+    let deletes = [key(&first, -60)];
+    let rows = puts(&second, &[row(1, text("a")), row(2, Value::Null)]);
+    let states = [entry("mark", Some("1")), entry("mark", Some("2"))];
+    let mut batches = [
+        Batch { plan: &first, puts: &[], deletes: &deletes, state: &states[..1] },
+        Batch { plan: &second, puts: &rows, deletes: &[], state: &states[1..] },
+    ];
+    assert_eq!(world.endpoint().apply_together(&batches).unwrap_err().code(), "ROW_REFUSED");
+    assert_eq!(contents(world.endpoint(), &first), first_twin);
+    assert_eq!(world.endpoint().state("").unwrap(), []);
+
+    batches[1].puts = &rows[..1];
+    let applied = world.endpoint().apply_together(&batches).unwrap().unwrap();
+    assert_eq!((applied[0].deleted, applied[1].inserted), (1, 1));
+    first_twin.remove(&deletes[0]);
+    assert_eq!(contents(world.endpoint(), &first), first_twin);
+    assert_eq!(read(world.endpoint(), &second, &[Range::ALL]), rows[..1]);
+    assert_eq!(world.endpoint().state("").unwrap(), [("mark".to_owned(), "2".to_owned())]);
 }
 
 /// `u` is unique, `aside` is in no plan.

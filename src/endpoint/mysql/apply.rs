@@ -49,6 +49,27 @@ pub(super) fn apply(session: &mut MysqlSession, batch: &Batch<'_>) -> Result<App
     }
 }
 
+/// Applies the batches in their order, all in one transaction.
+pub(super) fn together(session: &mut MysqlSession, batches: &[Batch<'_>]) -> Result<Vec<Applied>> {
+    in_transaction(session, batches, |session| {
+        batches.iter().map(|batch| apply_uncommitted(session, batch)).collect()
+    })
+}
+
+/// Runs `work` in a transaction that can write these batches.
+pub(super) fn in_transaction(
+    session: &mut MysqlSession,
+    batches: &[Batch<'_>],
+    work: impl FnOnce(&mut MysqlSession) -> Result<Vec<Applied>>,
+) -> Result<Vec<Applied>> {
+    let Some(first) = batches.first() else { return Ok(Vec::new()) };
+    for batch in batches {
+        state::prepare(session, batch.state)?;
+    }
+    write::set_isolation(session, first.plan)?;
+    session.transaction(work)
+}
+
 /// Whether a row waits for another.
 fn is_waiting(error: &Error) -> bool {
     error.kind() == Kind::Behind

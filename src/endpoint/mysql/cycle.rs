@@ -6,12 +6,11 @@
 //!
 //! Left out: foreign keys of rows that an INSERT trigger writes. The server skips those checks too.
 
-use super::apply::{apply_uncommitted, insert_missing};
+use super::apply::{apply_uncommitted, in_transaction, insert_missing};
 use super::declared::quoted;
 use super::read::{KEYS, found};
 use super::session::MysqlSession;
 use super::write::any_raw;
-use super::{state, write};
 use crate::codes;
 use crate::endpoint::{Applied, Batch, Key, Plan};
 use crate::error::{Error, Kind, Result};
@@ -22,15 +21,10 @@ const FOREIGN_KEYS: &str = "SELECT constraint_name, referenced_table_schema, ref
     ORDER BY constraint_name, ordinal_position";
 
 pub(super) fn apply(session: &mut MysqlSession, batches: &[Batch<'_>]) -> Result<Vec<Applied>> {
-    let Some(first) = batches.first() else { return Ok(Vec::new()) };
-    for batch in batches {
-        state::prepare(session, batch.state)?;
-    }
-    write::set_isolation(session, first.plan)?;
     // Rows that the filter hides can still conflict.
     let plans: Vec<Plan> =
         batches.iter().map(|batch| Plan { filter: None, ..batch.plan.clone() }).collect();
-    session.transaction(|session| {
+    in_transaction(session, batches, |session| {
         let mut inserted = Vec::new();
         for (plan, batch) in plans.iter().zip(batches) {
             inserted.push(session.unchecked(|session| insert_missing(session, plan, batch.puts))?);

@@ -84,7 +84,12 @@ pub(super) fn together(
     let applied = parts
         .map(|(relation, batch)| BatchWriter { session, relation, batch }.run_uncommitted())
         .collect::<Result<Vec<_>>>()
-        .and_then(|applied| session.commit("").map(|()| applied));
+        .and_then(|applied| {
+            let entries: Vec<_> = batches.iter().flat_map(|batch| batch.state).cloned().collect();
+            let state = state_sql(session, &entries)?;
+            session.commit(&state)?;
+            Ok(applied)
+        });
     applied.inspect_err(|_| {
         // The first error counts, whatever becomes of the session.
         let _ = session.rollback();
@@ -113,21 +118,16 @@ impl BatchWriter<'_> {
         applied.map_err(|error| self.explained(error))
     }
 
-    /// Applies the batch in the caller's transaction.
+    /// Writes the batch's rows in the caller's transaction.
     fn run_uncommitted(&mut self) -> Result<Applied> {
-        let applied = self
-            .in_transaction(PostgresStrategy::InPlace)
-            .map_err(|error| self.explained(error))?;
-        let state = state_sql(self.session, self.batch)?;
-        self.session.batch(&state)?;
-        Ok(applied)
+        self.in_transaction(PostgresStrategy::InPlace).map_err(|error| self.explained(error))
     }
 
     fn try_to(&mut self, strategy: PostgresStrategy) -> Result<Applied> {
         self.session.begin_batch(&locks::for_writing(self.relation, self.batch))?;
         let applied = self.in_transaction(strategy);
         let applied = applied.and_then(|applied| {
-            let state = state_sql(self.session, self.batch)?;
+            let state = state_sql(self.session, self.batch.state)?;
             self.session.commit(&state)?;
             Ok(applied)
         });
@@ -411,13 +411,16 @@ impl BatchWriter<'_> {
     }
 }
 
-/// The statements that write a batch's state entries.
-pub(super) fn state_sql(session: &mut SyncSession, batch: &Batch<'_>) -> Result<String> {
+/// The statements that write state entries.
+pub(super) fn state_sql(
+    session: &mut SyncSession,
+    entries: &[(String, Option<String>)],
+) -> Result<String> {
     let mut statements = Vec::new();
-    if !batch.state.is_empty() && !has_state(session)? {
+    if !entries.is_empty() && !has_state(session)? {
         statements.push(STATE.to_owned());
     }
-    for (name, value) in batch.state {
+    for (name, value) in entries {
         let name = quote(name);
         statements.push(match value {
             Some(value) => format!(

@@ -25,11 +25,12 @@ use crate::error::{Error, Result};
 pub(super) const STATE: &str =
     "CREATE TABLE IF NOT EXISTS _syncline_sync (name TEXT PRIMARY KEY, value TEXT NOT NULL)";
 
-/// Applies a batch, and reinserts its rows after a unique conflict.
-pub(super) fn apply(connection: &mut Connection, batch: &Batch<'_>) -> Result<Applied> {
-    let applied = match apply_in(connection, batch, SqliteStrategy::InPlace) {
-        Err(WriteError::Sqlite(error)) if is_taken(&error) && batch.puts.len() > 1 => {
-            apply_in(connection, batch, SqliteStrategy::Reinsert)
+/// Applies batches in one transaction, and reinserts their rows after a unique conflict.
+pub(super) fn apply(connection: &mut Connection, batches: &[Batch<'_>]) -> Result<Vec<Applied>> {
+    let may_swap_values = batches.iter().any(|batch| batch.puts.len() > 1);
+    let applied = match apply_in(connection, batches, SqliteStrategy::InPlace) {
+        Err(WriteError::Sqlite(error)) if is_taken(&error) && may_swap_values => {
+            apply_in(connection, batches, SqliteStrategy::Reinsert)
         }
         applied => applied,
     };
@@ -65,21 +66,31 @@ impl From<Error> for WriteError {
 
 fn apply_in(
     connection: &mut Connection,
+    batches: &[Batch<'_>],
+    strategy: SqliteStrategy,
+) -> Result<Vec<Applied>, WriteError> {
+    let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+    let applied = batches.iter().map(|batch| write_batch(&transaction, batch, strategy));
+    let applied = applied.collect::<Result<_, _>>()?;
+    transaction.commit()?;
+    Ok(applied)
+}
+
+fn write_batch(
+    transaction: &Transaction<'_>,
     batch: &Batch<'_>,
     strategy: SqliteStrategy,
 ) -> Result<Applied, WriteError> {
-    let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
     let mut applied = Applied::default();
     if batch.plan.has_table() {
-        let triggers = IndexTriggers::install(&transaction, &batch.plan.table)?;
-        let conflict = conflict_clause(&transaction, batch.plan, &triggers)?;
+        let triggers = IndexTriggers::install(transaction, &batch.plan.table)?;
+        let conflict = conflict_clause(transaction, batch.plan, &triggers)?;
         // Deletes come first: a row that is put may need a unique value of one that goes.
-        delete(&transaction, batch.plan, batch.deletes, &mut applied)?;
-        put(&transaction, batch.plan, batch.puts, strategy, conflict, &mut applied)?;
-        triggers.remove(&transaction)?;
+        delete(transaction, batch.plan, batch.deletes, &mut applied)?;
+        put(transaction, batch.plan, batch.puts, strategy, conflict, &mut applied)?;
+        triggers.remove(transaction)?;
     }
-    keep_state(&transaction, batch.state)?;
-    transaction.commit()?;
+    keep_state(transaction, batch.state)?;
     Ok(applied)
 }
 

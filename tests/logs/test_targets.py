@@ -1,0 +1,145 @@
+"""Every kind of B, and the options that choose what B receives."""
+
+from harness import assert_equal, each, sized, wait_equal, wait_until
+
+SHOP = (
+    "CREATE TABLE customers (id int PRIMARY KEY, name varchar(20), secret varchar(20))",
+    "CREATE TABLE orders (id int PRIMARY KEY, customer int, total int, FOREIGN KEY (customer) REFERENCES customers (id))",
+    "INSERT INTO customers VALUES (1, 'Ada', 'a'), (2, 'Bo', 'b'), (3, 'Cy', 'c')",
+    "INSERT INTO orders VALUES (1, 1, 10), (2, 2, 200), (3, 3, 300)",
+)
+CHANGES = (
+    "INSERT INTO customers VALUES (4, 'Di', 'd')",
+    "UPDATE orders SET customer = 4, total = 100 WHERE id = 1",
+    "UPDATE orders SET total = 20 WHERE id = 2",
+    "DELETE FROM orders WHERE id = 3",
+    "DELETE FROM customers WHERE id IN (1, 3)",
+)
+ALL_ROUTES = [
+    (source, target, route)
+    for source in ("postgres", "mariadb", "mysql", "node")
+    for target in ("postgres", "mariadb", "mysql", "sqlite")
+    for route in ("direct", "gateway")
+]
+SOME_ROUTES = [
+    ("postgres", "mariadb", "direct"),
+    ("postgres", "sqlite", "gateway"),
+    ("mariadb", "postgres", "gateway"),
+    ("node", "postgres", "direct"),
+]
+ROUTES = sized(SOME_ROUTES, ALL_ROUTES, ALL_ROUTES)
+
+
+def address(scene, b, route):
+    return scene.gateway(b).url if route == "gateway" else b.url
+
+
+def wait_rows(b, query, expected):
+    def has_rows():
+        found = sorted(map(tuple, b.sql(query)))
+        assert found == expected, f"{query} differs: {found}"
+        return True
+
+    wait_until("B has the rows", has_rows)
+
+
+@each(*ROUTES)
+def test_later_rows_tables_and_columns_arrive(scene, source, target, route):
+    a = scene.database(source, *SHOP)
+    b = scene.database(target)
+    scene.follow(a, address(scene, b, route), "--create")
+    wait_equal(a, b)
+    a.sql(*CHANGES)
+    wait_equal(a, b)
+    a.sql(
+        "ALTER TABLE orders ADD COLUMN tax int DEFAULT 7",
+        "CREATE TABLE notes (id int PRIMARY KEY, note varchar(20))",
+        "INSERT INTO notes VALUES (1, 'later')",
+    )
+    wait_equal(a, b)
+
+
+@each(*ROUTES)
+def test_a_small_round_is_one_transaction(scene, source, target, route):
+    """A reader of B sees each transfer between two tables whole."""
+    a = scene.database(source)
+    for table in ("checking", "savings"):
+        a.sql(
+            f"CREATE TABLE {table} (id int PRIMARY KEY, n int)",
+            f"INSERT INTO {table} VALUES (1, 100)",
+        )
+    b = scene.database(target)
+    scene.follow(a, address(scene, b, route), "--create")
+    wait_equal(a, b)
+    reader = scene.own(b.connect())
+
+    def shows(saved):
+        for _ in range(200):
+            balances.add(
+                tuple(reader.sql("SELECT c.n, s.n FROM checking c, savings s")[0])
+            )
+        return (200 - saved, saved) in balances
+
+    balances = set()
+    for saved in range(101, 106):
+        a.sql(
+            "BEGIN; UPDATE checking SET n = n - 1; UPDATE savings SET n = n + 1; COMMIT"
+        )
+        wait_until("the transfer arrives", lambda saved=saved: shows(saved))
+    assert {sum(pair) for pair in balances} == {200}
+
+
+@each(*ROUTES)
+def test_rows_enter_and_leave_a_filter_and_other_columns_stay_behind(
+    scene, source, target, route
+):
+    a = scene.database(source, *SHOP)
+    b = scene.database(target, *SHOP[:2])
+    scene.follow(
+        a,
+        address(scene, b, route),
+        "--where",
+        "orders:total >= 100",
+        "--columns",
+        "customers.name",
+    )
+    wait_rows(b, "SELECT id FROM orders", [(2,), (3,)])
+    a.sql(*CHANGES)
+    wait_rows(b, "SELECT * FROM orders", [(1, 4, 100)])
+    wait_rows(b, "SELECT * FROM customers", [(2, "Bo", None), (4, "Di", None)])
+
+
+@each(*ROUTES)
+def test_sites_with_the_same_keys_stay_apart(scene, source, target, route):
+    b = scene.database(target)
+    url = address(scene, b, route)
+    sites = {name: scene.database(source, *SHOP) for name in ("north", "south")}
+    for name, a in sites.items():
+        scene.follow(a, url, "--create", "--site", f"site={name}").wait_for(
+            '"following"'
+        )
+    sites["north"].sql(*CHANGES)
+    for name, a in sites.items():
+        for query in (
+            "SELECT id, name FROM customers",
+            "SELECT id, customer, total FROM orders",
+        ):
+            wait_rows(
+                b, f"{query} WHERE site = '{name}'", sorted(map(tuple, a.sql(query)))
+            )
+    wait_until("both sites are reported as healthy", lambda: scene.run("sites", url))
+
+
+def test_a_state_file_leaves_no_table_in_b(scene):
+    a = scene.database("mariadb", *SHOP)
+    b = scene.database("sqlite")
+    sync = scene.step(a, b, "--create", "--state", scene.folder / "state.json")
+    sync.settle()
+    sync.kill()
+    a.sql(*CHANGES)
+    sync.restart()
+    sync.compared.clear()
+    sync.settle()
+    assert_equal(a, b)
+    assert not sync.compared
+    assert not b.sql("SELECT name FROM sqlite_schema WHERE name = '_syncline_sync'")
