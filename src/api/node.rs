@@ -166,7 +166,12 @@ impl Node {
             return Ok(endpoint.clone());
         }
         let mut placed = self.placed_endpoints();
-        Ok(placed.entry(key).or_insert_with(|| Arc::new(Gateway::of(database))).clone())
+        let gateway = placed.entry(key).or_insert_with(|| Arc::new(Gateway::of(database)));
+        // The database may have moved away and back. A session on the old copy would never see another commit.
+        if !gateway.serves(database) {
+            std::mem::replace(gateway, Arc::new(Gateway::of(database))).clear();
+        }
+        Ok(gateway.clone())
     }
 
     fn placed_endpoints(&self) -> MutexGuard<'_, HashMap<String, Arc<Gateway>>> {

@@ -5,9 +5,11 @@ use std::path::Path;
 use rusqlite::Connection;
 
 use super::Endpoint;
+use super::http::watch::NodeWatch;
 use super::http::{Credentials, HttpEndpoint};
 use super::site::{Site, SiteView};
 use super::sqlite::{Access, SqliteEndpoint};
+use super::watch::{Watch, WatchOptions};
 use crate::codes;
 use crate::error::{Error, Result};
 
@@ -27,7 +29,7 @@ pub fn open(address: &str, access: Access) -> Result<Box<dyn Endpoint>> {
         #[cfg(not(feature = "mysql"))]
         "mysql" | "mariadb" => Err(left_out("mysql")),
         // The token comes from the environment, never from an argument.
-        "http" | "https" => remote(address, access, None),
+        "http" | "https" => Ok(Box::new(remote(address, access, None)?)),
         other if address.contains("://") => Err(unknown(other)),
         _ => file(address, access),
     }
@@ -36,7 +38,7 @@ pub fn open(address: &str, access: Access) -> Result<Box<dyn Endpoint>> {
 /// Opens one site's rows of a central database, directly or through its gateway.
 pub fn open_site(address: &str, access: Access, site: &Site) -> Result<Box<dyn Endpoint>> {
     match address.split_once(':') {
-        Some(("http" | "https", _)) => remote(address, access, Some(site)),
+        Some(("http" | "https", _)) => Ok(Box::new(remote(address, access, Some(site))?)),
         _ => Ok(Box::new(SiteView::owning(open(address, access)?, site))),
     }
 }
@@ -53,13 +55,49 @@ pub(crate) fn open_target(
     }
 }
 
-fn remote(address: &str, access: Access, site: Option<&Site>) -> Result<Box<dyn Endpoint>> {
+/// Opens A together with its log: PostgreSQL, MySQL, MariaDB or a node.
+pub(crate) fn open_watch(address: &str, options: &WatchOptions) -> Result<Box<dyn Watch>> {
+    let unavailable = |message| Error::invalid(codes::LOG_UNAVAILABLE, message);
+    match address.split_once(':').map_or("", |(scheme, _)| scheme) {
+        #[cfg(feature = "postgres")]
+        "postgres" | "postgresql" => super::postgres::watch::open(address, options),
+        #[cfg(not(feature = "postgres"))]
+        "postgres" | "postgresql" => Err(left_out("postgres")),
+        _ if options.slot.is_some() || options.publication.is_some() => {
+            Err(unavailable("only PostgreSQL has slots and publications")
+                .hint("leave out --slot and --publication"))
+        }
+        #[cfg(feature = "mysql")]
+        "mysql" | "mariadb" => super::mysql::watch::open(address),
+        #[cfg(not(feature = "mysql"))]
+        "mysql" | "mariadb" => Err(left_out("mysql")),
+        "http" | "https" => Ok(Box::new(NodeWatch::open(remote(address, Access::Read, None)?)?)),
+        other if other != "sqlite" && address.contains("://") => Err(unknown(other)),
+        _ => Err(unavailable("A is a SQLite file, which has no log to follow").hint(
+            "poll the file with --follow instead of --log, or mirror it with a node and use that node as A",
+        )),
+    }
+}
+
+/// Drops a replication slot of PostgreSQL. Returns false if there is no such slot.
+pub(crate) fn drop_slot(address: &str, slot: &str) -> Result<bool> {
+    match address.split_once(':') {
+        #[cfg(feature = "postgres")]
+        Some(("postgres" | "postgresql", _)) => super::postgres::watch::drop_slot(address, slot),
+        #[cfg(not(feature = "postgres"))]
+        Some(("postgres" | "postgresql", _)) => Err(left_out("postgres")),
+        _ => Err(Error::invalid(codes::ARGUMENT_INVALID, "only PostgreSQL has replication slots")
+            .hint(format!("give the postgres:// URL of the database that has the slot {slot}"))),
+    }
+}
+
+fn remote(address: &str, access: Access, site: Option<&Site>) -> Result<HttpEndpoint> {
     let credentials = Credentials::for_urls(&[address])?;
     let url = match credentials.ca() {
         Some(ca) => format!("{address}?ca={}", ca.display()),
         None => address.to_owned(),
     };
-    Ok(Box::new(HttpEndpoint::open_site(&url, access, &credentials.login, site)?))
+    HttpEndpoint::open_site(&url, access, &credentials.login, site)
 }
 
 fn file(path: &str, access: Access) -> Result<Box<dyn Endpoint>> {

@@ -86,6 +86,10 @@ pub(super) fn authorize_call(context: &SessionContext, call: &Call) -> Result<()
         Call::AddIndex { table: _, index: _ } => {
             Err(who.denied_to_site("add an index to a table", "create the index in B yourself"))
         }
+        Call::Log { request: _ } | Call::Counters | Call::AdvanceCounters { counters: _ } => {
+            let what = "reach the log or the counters, which all sites share";
+            Err(who.denied_to_site(what, "use a token without --site"))
+        }
         Call::Registry { request } => match request.0 {
             Operation::List(_)
             | Operation::Claim(..)

@@ -1,10 +1,12 @@
 //! What the calls of one session share.
 
+use super::log::LogSession;
 use crate::api::auth::audit::Audit;
 use crate::api::auth::principal::Principal;
 use crate::endpoint::site::Site;
 use crate::endpoint::sqlite::Access;
 use crate::endpoint::wire::Call;
+use crate::endpoint::wire::log::{LogCall, LogRequest};
 
 /// The state of a session between its requests. A gateway keeps thousands of these, so keep it small.
 pub(super) struct SessionContext {
@@ -19,6 +21,8 @@ pub(super) struct SessionContext {
     pub has_snapshot: bool,
     /// Set once the session is accepted as its site's writer. The site's older writing sessions then run no more requests.
     pub is_site_writer: bool,
+    /// Only a node's sessions have a log.
+    pub log: Option<Box<LogSession>>,
 }
 
 impl SessionContext {
@@ -37,6 +41,7 @@ impl SessionContext {
             audit,
             has_snapshot: false,
             is_site_writer: false,
+            log: None,
         }
     }
 
@@ -44,6 +49,7 @@ impl SessionContext {
     pub fn record(&mut self, call: &Call) {
         match call {
             Call::Begin | Call::BeginApart => self.has_snapshot = true,
+            Call::Log { request: LogRequest(LogCall::Begin { .. }) } => self.has_snapshot = true,
             Call::End | Call::Registry { .. } => self.has_snapshot = false,
             Call::Apply { .. } | Call::ApplyTogether { .. } | Call::Make { .. }
                 if self.access == Access::Write =>

@@ -98,32 +98,25 @@ fn run(
             }
             reply.json(&answer?)
         }
+        Call::Log { request } => {
+            context.log.as_mut().ok_or_else(has_no_log)?.answer(endpoint, request.0, reply)
+        }
+        Call::Counters => reply.json(&endpoint.counters()?),
+        Call::AdvanceCounters { counters } => {
+            change_schema(context, reply, || endpoint.advance_counters(&counters))
+        }
         Call::State { prefix } => reply.json(&endpoint.state(&prefix)?),
         Call::Detailed { tables } => reply.json(&endpoint.detailed(tables)?),
         Call::CreateStatements { tables } => reply.json(&endpoint.create_statements(&tables)?),
         Call::AddColumnStatement { table, column } => {
             reply.json(&endpoint.add_column_statement(&table, &column)?)
         }
-        Call::Make { tables } => {
-            may_write(access)?;
-            let made = endpoint.make(&tables);
-            let outcome = made.as_ref().map_or_else(Error::code, |()| "ok");
-            context.audit.record_by(&context.principal, "schema", None, outcome);
-            reply.json(&made?)
-        }
+        Call::Make { tables } => change_schema(context, reply, || endpoint.make(&tables)),
         Call::AddColumns { additions } => {
-            may_write(access)?;
-            let added = endpoint.add_columns(&additions);
-            let outcome = added.as_ref().map_or_else(Error::code, |()| "ok");
-            context.audit.record_by(&context.principal, "schema", None, outcome);
-            reply.json(&added?)
+            change_schema(context, reply, || endpoint.add_columns(&additions))
         }
         Call::AddIndex { table, index } => {
-            may_write(access)?;
-            let added = endpoint.add_index(&table, &index);
-            let outcome = added.as_ref().map_or_else(Error::code, |()| "ok");
-            context.audit.record_by(&context.principal, "schema", None, outcome);
-            reply.json(&added?)
+            change_schema(context, reply, || endpoint.add_index(&table, &index))
         }
         Call::Warnings { tables } => {
             // A client of protocol 3 knows nothing of sites, and asks for warnings before every sync and dry run.
@@ -131,6 +124,23 @@ fn run(
             reply.json(&endpoint.warnings(&tables)?)
         }
     }
+}
+
+fn change_schema(
+    context: &SessionContext,
+    reply: &mut Reply,
+    change: impl FnOnce() -> Result<()>,
+) -> Result<()> {
+    may_write(context.access)?;
+    let changed = change();
+    let outcome = changed.as_ref().map_or_else(Error::code, |()| "ok");
+    context.audit.record_by(&context.principal, "schema", None, outcome);
+    reply.json(&changed?)
+}
+
+fn has_no_log() -> Error {
+    Error::invalid(codes::LOG_UNAVAILABLE, "A is a gateway, which does not serve its database's log")
+        .hint("name the database directly as A, or poll with --follow instead of --log; B may be a gateway")
 }
 
 fn may_write(access: Access) -> Result<()> {

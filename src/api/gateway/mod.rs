@@ -30,6 +30,7 @@ mod context;
 mod decode;
 mod exchange;
 mod execute;
+mod log;
 mod pool;
 mod reply;
 mod session;
@@ -62,6 +63,7 @@ use crate::engine::Database;
 use crate::error::{Error, Kind, Result};
 use context::SessionContext;
 use decode::{frames, malformed, parsed};
+use log::LogSession;
 use pool::Lease;
 use session::Owner;
 use worker::{Job, Workers};
@@ -73,34 +75,40 @@ const BYTES: &str = "application/octet-stream";
 /// An endpoint and its sessions.
 pub struct Gateway {
     read_only: bool,
-    /// False for a node.
-    serves_sites: bool,
-    /// Which copy is opened now.
-    generation: Box<dyn Fn() -> u64 + Send + Sync>,
+    /// The database, if a node serves its own.
+    database: Option<Database>,
     workers: Arc<Workers>,
 }
 
 impl Gateway {
     /// Serves the endpoint that `open` opens; `read_only` refuses sessions that write.
     pub fn new(open: Arc<Opener>, read_only: bool) -> Gateway {
-        let generation = Box::new(|| 0);
-        Gateway { read_only, serves_sites: true, generation, workers: Arc::new(Workers::new(open)) }
+        Gateway { read_only, database: None, workers: Arc::new(Workers::new(open)) }
     }
 
     /// Serves this node's copy of a database, read-only.
     pub(super) fn of(database: &Database) -> Gateway {
-        let (opened, asked) = (database.clone(), database.clone());
+        let opened = database.clone();
         let open = move |access| match access {
             Access::Read => Ok(Box::new(opened.endpoint()?) as Box<dyn Endpoint>),
             Access::Write => Err(written_by_clients(&opened.options().name)),
         };
-        let generation = Box::new(move || asked.generation());
-        Gateway { generation, serves_sites: false, ..Gateway::new(Arc::new(open), false) }
+        Gateway { database: Some(database.clone()), ..Gateway::new(Arc::new(open), false) }
+    }
+
+    /// False if the database was closed and opened again after this gateway was made.
+    pub(super) fn serves(&self, database: &Database) -> bool {
+        self.database.as_ref().is_some_and(|own| Arc::ptr_eq(own.shared(), database.shared()))
+    }
+
+    /// Which copy is opened now.
+    fn generation(&self) -> u64 {
+        self.database.as_ref().map_or(0, Database::generation)
     }
 
     /// Ends the sessions that idled for too long.
     pub(super) fn expire(&self, now: Instant) {
-        self.workers.sessions.expire(now, (self.generation)());
+        self.workers.sessions.expire(now, self.generation());
         self.workers.pool.expire(now);
     }
 
@@ -121,7 +129,7 @@ impl Gateway {
     }
 
     fn owner(&self, request: &ApiRequest) -> Owner {
-        Owner { principal: request.principal.clone(), generation: (self.generation)() }
+        Owner { principal: request.principal.clone(), generation: self.generation() }
     }
 
     pub(super) fn end(&self, session: &str, request: &ApiRequest) -> ApiResult {
@@ -144,8 +152,9 @@ impl Gateway {
         access::authorize(&request.principal, access, hello.site.as_ref())?;
         let begun = self.connect(&hello, access).await.and_then(|(engine, lease)| {
             let principal = request.principal.clone();
-            let context =
+            let mut context =
                 SessionContext::new(hello.protocol, access, hello.site, principal, audit.clone());
+            context.log = self.database.clone().map(|it| Box::new(LogSession::new(it)));
             let (name, session) = self.workers.sessions.begin(owner, context)?;
             if let Some(lease) = lease {
                 session.state().keep(lease, false);
@@ -176,7 +185,7 @@ impl Gateway {
                 forbidden("this gateway is read-only").hint("it was started with --read-only")
             );
         }
-        if hello.site.is_some() && !self.serves_sites {
+        if hello.site.is_some() && self.database.is_some() {
             return Err(forbidden("a node cannot be the central database of sites")
                 .hint("with --site, B must be a database or a `syncline gateway`"));
         }

@@ -22,12 +22,14 @@ mod known;
 mod retry;
 mod session;
 mod transport;
+pub(super) mod watch;
 
 use std::cell::RefCell;
 use std::fmt;
 
 use serde::de::DeserializeOwned;
 
+use super::counter::Counter;
 use super::registry::{RegistryReply, RegistryRequest};
 use super::site::Site;
 use super::sqlite::Access;
@@ -298,10 +300,22 @@ impl Endpoint for HttpEndpoint {
             return Ok(None);
         }
         session.has_snapshot = false;
+        for batch in batches {
+            self.known.write_state(batch.state);
+        }
         let plans = batches.iter().map(|batch| batch.plan.clone()).collect();
         let states = batches.iter().map(|batch| batch.state.to_vec()).collect();
         let parts: Vec<_> = batches.iter().flat_map(|batch| batch_frames(batch, true)).collect();
         session.value(&Call::ApplyTogether { plans, states }, &parts)
+    }
+
+    fn counters(&mut self) -> Result<Option<Vec<Counter>>> {
+        Ok(self.ask_if_known(&Call::Counters)?.flatten())
+    }
+
+    fn advance_counters(&mut self, counters: &[Counter]) -> Result<()> {
+        self.end()?;
+        self.ask(&Call::AdvanceCounters { counters: counters.to_vec() })
     }
 
     fn registry(&mut self, request: &RegistryRequest) -> Result<RegistryReply> {

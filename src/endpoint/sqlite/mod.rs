@@ -10,6 +10,7 @@
 mod affinity;
 mod apply;
 mod collations;
+mod counters;
 mod create;
 mod describe;
 mod failure;
@@ -39,10 +40,12 @@ use rusqlite::{Connection, InterruptHandle, MAIN_DB, OpenFlags};
 
 pub(crate) use create::makes_the_table;
 pub(crate) use describe::mirrored_original;
+pub(crate) use read::SqliteRenderer;
 pub use read_only::open_to_read;
 pub(crate) use schema_text::LossySql;
 
 use super::chunk::{Chunk, Range};
+use super::counter::Counter;
 use super::digests::Leaves;
 use super::registry::{RegistryReply, RegistryRequest};
 use super::site::{Central, SchemaCache, refuse_unscoped};
@@ -293,10 +296,34 @@ impl Endpoint for SqliteEndpoint {
     }
 
     fn apply(&mut self, batch: &Batch<'_>) -> Result<Applied> {
+        let applied = self.apply_together(&[*batch])?.expect("SQLite writes batches together");
+        Ok(applied[0])
+    }
+
+    fn apply_together(&mut self, batches: &[Batch<'_>]) -> Result<Option<Vec<Applied>>> {
         self.end()?;
-        filter::check(&self.connection, batch.plan)?;
-        refuse_unscoped(self, &[*batch])?;
-        apply::apply(&mut self.connection, batch)
+        if batches.is_empty() {
+            return Ok(Some(Vec::new()));
+        }
+        for batch in batches {
+            filter::check(&self.connection, batch.plan)?;
+        }
+        refuse_unscoped(self, batches)?;
+        apply::apply(&mut self.connection, batches).map(Some)
+    }
+
+    fn counters(&mut self) -> Result<Option<Vec<Counter>>> {
+        counters::list(&self.connection).map(Some)
+    }
+
+    fn advance_counters(&mut self, counters: &[Counter]) -> Result<()> {
+        self.end()?;
+        let advance = |counter| counters::advance(&mut self.connection, counter);
+        counters.iter().try_for_each(advance).map_err(failed)
+    }
+
+    fn sqlite_connection(&mut self) -> Option<&mut Connection> {
+        Some(&mut self.connection)
     }
 
     fn registry(&mut self, request: &RegistryRequest) -> Result<RegistryReply> {

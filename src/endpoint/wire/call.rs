@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::super::table::Index;
-use super::super::{Column, Engine, Plan, Table};
+use super::super::{Column, Counter, Engine, Plan, Table};
 
 /// Begins a session.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -61,6 +61,9 @@ pub enum Call {
     Registry { request: crate::endpoint::RegistryRequest },
     ApplyTogether { plans: Vec<Plan>, states: Vec<Vec<(String, Option<String>)>> },
     VirtualTables,
+    Log { request: super::log::LogRequest },
+    Counters,
+    AdvanceCounters { counters: Vec<Counter> },
 }
 
 impl Call {

@@ -23,6 +23,7 @@
 
 mod call;
 mod columns;
+pub(crate) mod log;
 mod parts;
 pub(crate) mod resume;
 pub(crate) mod unchanged;
