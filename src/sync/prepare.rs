@@ -8,6 +8,7 @@ use super::compare::Ends;
 use super::create;
 use super::diff::estimate;
 use super::event::{Event, Events};
+use super::keep::StateStore;
 use super::options::SyncOptions;
 use super::pair::Pairs;
 use super::pause::Pauses;
@@ -24,6 +25,10 @@ pub(super) fn prepare(
     let (mut pairs, mut mismatched) = pair_tables(ends, options, pauses)?;
     let warnings = site::check(ends.1, &pairs, &mut |table, error| pauses.refuse(table, error))?;
     let is_writing = options.create && !options.dry_run;
+    let lacks_columns = pairs.pairs.iter().any(|pair| !pair.agreement.only_a.is_empty());
+    if is_writing && (lacks_columns || !pairs.only_a.is_empty()) {
+        StateStore::for_sync(ends, options)?.ensure_unfinished(ends.1)?;
+    }
     if create_tables(ends, &mut pairs, options, pauses, events)? && is_writing {
         (pairs, mismatched) = pair_tables(ends, options, pauses)?;
     }

@@ -1,0 +1,201 @@
+//! `sync --finish`: proves that B can replace A.
+//!
+//! ```text
+//!   mark A's log ─▶ no open writer ─▶ compare everything ─▶ move the counters ─▶ no open writer ─▶ no write since the mark
+//! ```
+//!
+//! A commit can be in the log before the mark, and still be invisible. The first check finds it as an open writer. At the
+//! end, the log is read last, so that a writer who commits between the two checks is in the log.
+//!
+//! A table counts as proved only after a comparison that wrote nothing, because a trigger in B can change a row as it is
+//! written.
+//!
+//! Left out: keeping clients away from A. A write after the last check is in A only.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+use super::counters::{CounterMoves, MovedCounter};
+use super::follower::Follower;
+use crate::codes;
+use crate::endpoint::Counter;
+use crate::endpoint::watch::{Cause, Watch};
+use crate::error::{Error, Result};
+use crate::sync::run::SyncReport;
+
+/// How often the tables that differed are compared again.
+const MAX_REPEATS: u32 = 2;
+const MAX_LISTED: usize = 20;
+
+/// A cut-over that has succeeded.
+#[derive(Debug, Serialize)]
+pub(crate) struct Finished {
+    pub tables: usize,
+    pub counters: Vec<MovedCounter>,
+    pub warnings: Vec<String>,
+}
+
+/// The progress of a cut-over. It is valid only for one [`Follower`], whose watch holds the mark.
+#[derive(Default)]
+pub(crate) struct CutOver {
+    /// A's counters at the mark; `None` before the mark is set.
+    counters: Option<Vec<Counter>>,
+    /// The rows written to each table before its current comparison.
+    written: BTreeMap<String, u64>,
+    repeats: u32,
+}
+
+impl CutOver {
+    /// Takes the next step after a round that was written. `None` asks for another round.
+    pub fn advance(&mut self, follower: &mut Follower) -> Result<Option<Finished>> {
+        if self.counters.is_none() {
+            return self.begin(follower).map(|()| None);
+        }
+        if !follower.is_settled() {
+            return Ok(None);
+        }
+        let report = follower.report();
+        let differed = self.differed(&report);
+        let mut gaps = gaps(&report);
+        if gaps.is_empty() && differed.is_empty() {
+            assert!(report.done(), "every reason for an incomplete copy is a gap");
+            return self.complete(follower).map(Some);
+        }
+        ensure_unwritten(follower.watch())?;
+        if gaps.is_empty() && self.repeats == MAX_REPEATS {
+            let tables = differed.join(", ");
+            gaps.push(format!(
+                "{tables}: rows differ again after each write; look for a trigger or another writer in B"
+            ));
+        }
+        ensure_complete(&gaps)?;
+        self.repeats += 1;
+        self.written = rows_written(&report);
+        follower.compare_tables(&differed, Cause::Finish);
+        Ok(None)
+    }
+
+    fn begin(&mut self, follower: &mut Follower) -> Result<()> {
+        follower.watch().later_write()?;
+        ensure_no_open_writer(follower.watch())?;
+        let counters = source_counters(follower)?;
+        // A missing right should not show only after a long comparison.
+        ensure_complete(&plan_moves(follower, &counters)?.problems)?;
+        self.counters = Some(counters);
+        self.written = rows_written(&follower.report());
+        follower.compare_all(Cause::Finish);
+        Ok(())
+    }
+
+    /// The tables that were written during their current comparison.
+    fn differed(&self, report: &SyncReport) -> Vec<String> {
+        let is_new = |(table, rows): &(String, u64)| self.written.get(table) != Some(rows);
+        rows_written(report).into_iter().filter(is_new).map(|(table, _)| table).collect()
+    }
+
+    fn complete(&self, follower: &mut Follower) -> Result<Finished> {
+        let at_mark = self.counters.as_deref().expect("the mark is set");
+        let mut moves = plan_moves(follower, at_mark)?;
+        let counters = moves.apply(follower.target())?;
+        let now = source_counters(follower)?;
+        ensure_unwritten(follower.watch())?;
+        if let Some(name) = moves.used_since(&now) {
+            return Err(still_written(&format!("the counter {name} has handed out a number")));
+        }
+        ensure_complete(&moves.problems)?;
+        follower.watch().release()?;
+        // This comes last, because a cut-over that fails must be repeatable.
+        follower.record_finished()?;
+        Ok(Finished { tables: follower.pairs().len(), counters, warnings: moves.warnings })
+    }
+}
+
+fn rows_written(report: &SyncReport) -> BTreeMap<String, u64> {
+    report.tables.iter().map(|table| (table.table.clone(), table.applied.written())).collect()
+}
+
+fn source_counters(follower: &mut Follower) -> Result<Vec<Counter>> {
+    follower.watch().source().counters()?.ok_or_else(|| incomplete("A does not list its counters"))
+}
+
+fn plan_moves(follower: &mut Follower, in_a: &[Counter]) -> Result<CounterMoves> {
+    if follower.target().site().is_some() {
+        return Ok(CounterMoves::for_site(in_a, follower.pairs()));
+    }
+    let in_b = follower.target().counters()?;
+    let in_b =
+        in_b.ok_or_else(|| incomplete("B's gateway is too old to move counters; upgrade it"))?;
+    Ok(CounterMoves::new(in_a, &in_b, follower.pairs()))
+}
+
+/// Everything that was asked for and is not in B.
+fn gaps(report: &SyncReport) -> Vec<String> {
+    let mut gaps = Vec::new();
+    for paused in &report.paused {
+        gaps.push(format!("{} is paused: {}; {}", paused.table, paused.reason, paused.hint));
+    }
+    for object in report.left_out() {
+        gaps.push(format!("{} cannot be synced; copy it yourself, and --exclude it", object.name));
+    }
+    for table in &report.tables {
+        let name = &table.table;
+        let refused = table.held.len() as u64 + table.put_aside;
+        if refused > 0 {
+            let why = table.held.first().map_or(&table.why_put_aside, |held| &held.reason);
+            gaps.push(format!("{name}: B refuses {refused} of its rows: {why}"));
+        } else if table.postponed_deletes > 0 || table.totals.is_some_and(|it| !it.equal()) {
+            gaps.push(format!("{name} differs"));
+        }
+    }
+    if report.tables.is_empty() && gaps.is_empty() {
+        gaps.push("no table was compared".to_owned());
+    }
+    gaps
+}
+
+pub(crate) fn ensure_no_open_writer(watch: &mut dyn Watch) -> Result<()> {
+    #[cfg(feature = "planted")]
+    if crate::planted("log-finish-writers") {
+        return Ok(());
+    }
+    let writers = watch.open_writers()?;
+    if writers.is_empty() { Ok(()) } else { Err(still_written(&listed(&writers))) }
+}
+
+fn ensure_unwritten(watch: &mut dyn Watch) -> Result<()> {
+    #[cfg(feature = "planted")]
+    crate::planted::pause("compared");
+    ensure_no_open_writer(watch)?;
+    #[cfg(feature = "planted")]
+    if crate::planted("log-finish-late") {
+        return Ok(());
+    }
+    match watch.later_write()? {
+        Some(write) => Err(still_written(&write)),
+        None => Ok(()),
+    }
+}
+
+fn ensure_complete(gaps: &[String]) -> Result<()> {
+    if gaps.is_empty() { Ok(()) } else { Err(incomplete(&listed(gaps))) }
+}
+
+fn listed(items: &[String]) -> String {
+    match items.split_at_checked(MAX_LISTED) {
+        Some((first, rest @ [_, ..])) => {
+            format!("{}\n  and {} more", first.join("\n  "), rest.len())
+        }
+        _ => items.join("\n  "),
+    }
+}
+
+fn still_written(evidence: &str) -> Error {
+    Error::invalid(codes::SOURCE_STILL_WRITTEN, format!("A is still being written:\n  {evidence}"))
+        .hint("do not switch to B yet; stop every client that writes to A, and run the same command again")
+}
+
+fn incomplete(gaps: &str) -> Error {
+    Error::invalid(codes::CUT_OVER_INCOMPLETE, format!("B cannot replace A yet:\n  {gaps}"))
+        .hint("correct what is listed, and run the same command again")
+}
