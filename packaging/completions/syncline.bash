@@ -3252,12 +3252,16 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__release)
-            opts="-h --yes --json --help"
+            opts="-h --slot --yes --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
+                --slot)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
                 *)
                     COMPREPLY=()
                     ;;
@@ -3508,7 +3512,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__sync)
-            opts="-c -h --database --config --tables --exclude --where --columns --site --follow --every --dry-run --create --version-column --overlap --walk --state --max-delete --yes --limit-rate --force-retry --json --help"
+            opts="-c -h --database --config --tables --exclude --where --columns --site --follow --log --slot --publication --finish --undo-finish --metrics-listen --every --dry-run --create --version-column --overlap --walk --state --max-delete --yes --limit-rate --force-retry --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -3543,6 +3547,18 @@ _syncline() {
                     return 0
                     ;;
                 --site)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --slot)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --publication)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --metrics-listen)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;

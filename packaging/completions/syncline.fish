@@ -41,7 +41,7 @@ complete -c syncline -n "__fish_syncline_needs_command" -f -a "cluster" -d 'Show
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "database" -d 'Creates, lists, moves and drops databases, and runs a script on many'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "resolve" -d 'Resolves a restore or conflicting histories by choosing which side to keep'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "adopt" -d 'Turns an existing PostgreSQL database into a backing database'
-complete -c syncline -n "__fish_syncline_needs_command" -f -a "release" -d 'Removes every trace of Syncline from a PostgreSQL database. The rows stay'
+complete -c syncline -n "__fish_syncline_needs_command" -f -a "release" -d 'Removes Syncline\'s objects, or one slot, from PostgreSQL. The rows stay'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "diff" -d 'Compares two databases and lists the rows that differ'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "sync" -d 'Makes one database equal to another'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "token" -d 'Creates, lists or revokes the tokens of a node or gateway'
@@ -285,6 +285,7 @@ complete -c syncline -n "__fish_syncline_using_subcommand adopt" -l exclude -d '
 complete -c syncline -n "__fish_syncline_using_subcommand adopt" -l yes -d 'Carries out the plan. Without it, the plan is only printed'
 complete -c syncline -n "__fish_syncline_using_subcommand adopt" -l json -d 'Prints one JSON object per line'
 complete -c syncline -n "__fish_syncline_using_subcommand adopt" -s h -l help -d 'Print help'
+complete -c syncline -n "__fish_syncline_using_subcommand release" -l slot -d 'Drops only this replication slot of `sync --log`, so that the server can remove the log that the slot retains' -r
 complete -c syncline -n "__fish_syncline_using_subcommand release" -l yes -d 'Carries out the plan. Without it, the plan is only printed'
 complete -c syncline -n "__fish_syncline_using_subcommand release" -l json -d 'Prints one JSON object per line'
 complete -c syncline -n "__fish_syncline_using_subcommand release" -s h -l help -d 'Print help'
@@ -306,14 +307,20 @@ complete -c syncline -n "__fish_syncline_using_subcommand sync" -l exclude -d 'N
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l where -d 'Only rows of a table for which an SQL condition holds, on both sides: --where \'orders:year >= 2024\'. If you give several for one table, all of them must hold' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l columns -d 'Only these columns of a table (and its key), separated by commas: --columns orders.state,orders.total' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l site -d 'Treats A as one of many sites: only the rows of B with this value are read and written. The column exists only in B, where it is part of every key' -r
-complete -c syncline -n "__fish_syncline_using_subcommand sync" -l every -d 'The pause between two rounds' -r
+complete -c syncline -n "__fish_syncline_using_subcommand sync" -l slot -d 'With --log: creates or uses this permanent replication slot of PostgreSQL, so that a restart needs no comparison' -r
+complete -c syncline -n "__fish_syncline_using_subcommand sync" -l publication -d 'With --log: reads this publication of PostgreSQL with pgoutput, instead of using test_decoding' -r
+complete -c syncline -n "__fish_syncline_using_subcommand sync" -l metrics-listen -d 'With --log: serves Prometheus metrics at http://ADDR/metrics, without authentication' -r
+complete -c syncline -n "__fish_syncline_using_subcommand sync" -l every -d 'The pause between two rounds. With --log, the default is 10ms' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l version-column -d 'A column that grows with every insert and update across the whole table: a number from one sequence, or the time of the change. A per-row counter (an optimistic lock) does not qualify. May be given several times' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l overlap -d 'How long a transaction may stay open after taking a version (detected automatically on PostgreSQL)' -r
-complete -c syncline -n "__fish_syncline_using_subcommand sync" -l walk -d 'The period over which a table with a version column is fully compared, a part in each round' -r
+complete -c syncline -n "__fish_syncline_using_subcommand sync" -l walk -d 'The period over which a table is fully compared, a part in each round, with --log or a version column' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l state -d 'Keeps the position in this file, and makes no table in B for it' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l max-delete -d 'Stops before more of a table than this is deleted: a number of rows, or a share. The default is 20%' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l limit-rate -d 'The maximum traffic of each connection, both directions together, such as 1MiB/s. Between two files, the rate at which rows are written' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l follow -d 'Repeats until it is stopped. A table that cannot be synced is paused while the others continue'
+complete -c syncline -n "__fish_syncline_using_subcommand sync" -l log -d 'Follows the log of PostgreSQL, MySQL, MariaDB or a node until it is stopped, and reads only the rows that changed'
+complete -c syncline -n "__fish_syncline_using_subcommand sync" -l finish -d 'Cuts over after you have stopped the application: catches up, compares all rows, moves the sequences, and checks that nobody wrote to A meanwhile. Implies --log, and drops the slot on success'
+complete -c syncline -n "__fish_syncline_using_subcommand sync" -l undo-finish -d 'Only removes the record of --finish, for example after a rehearsal, and exits. The next sync undoes B\'s own writes'
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l dry-run -d 'Writes nothing; says what would change'
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l create -d 'Adds the tables and columns that B lacks. Never drops anything'
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l yes -d 'Deletes rows without the limit of --max-delete'
@@ -495,7 +502,7 @@ complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_s
 complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init sites run help" -f -a "database" -d 'Creates, lists, moves and drops databases, and runs a script on many'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init sites run help" -f -a "resolve" -d 'Resolves a restore or conflicting histories by choosing which side to keep'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init sites run help" -f -a "adopt" -d 'Turns an existing PostgreSQL database into a backing database'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init sites run help" -f -a "release" -d 'Removes every trace of Syncline from a PostgreSQL database. The rows stay'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init sites run help" -f -a "release" -d 'Removes Syncline\'s objects, or one slot, from PostgreSQL. The rows stay'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init sites run help" -f -a "diff" -d 'Compares two databases and lists the rows that differ'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init sites run help" -f -a "sync" -d 'Makes one database equal to another'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init sites run help" -f -a "token" -d 'Creates, lists or revokes the tokens of a node or gateway'

@@ -322,6 +322,46 @@ groups:
           summary: "The gateway {{ $labels.instance }} does not know the state of its sites"
           description: "The gateway cannot read its database, or the records of all sites have disappeared."
           runbook: docs/runbook.md#a-site-needs-attention
+      - alert: SynclineSyncStalled
+        expr: increase(syncline_sync_rounds_total[5m]) == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Sync {{ $labels.sync }} of {{ $labels.instance }} makes no progress"
+          description: "The copy is falling behind, and the source may be retaining its log. The sync's output shows the cause."
+          runbook: docs/runbook.md#a-sync-is-behind
+      - alert: SynclineSyncBehind
+        expr: syncline_sync_lag_seconds > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Sync {{ $labels.sync }} of {{ $labels.instance }} is more than five minutes behind"
+          description: "This is expected during a long first load or comparison. Otherwise, check the destination and the network."
+          runbook: docs/runbook.md#a-sync-is-behind
+      - alert: SynclineSyncRetainsLog
+        expr: syncline_sync_retained_log_bytes / (syncline_sync_retained_log_limit_bytes > 0) > 0.5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Sync {{ $labels.sync }} of {{ $labels.instance }} retains more than half of the log that it may"
+          description: "Check the source's free disk space. At the limit, the log is given up and all rows are compared."
+          runbook: docs/runbook.md#a-sync-is-behind
+      - alert: SynclineSyncIncomplete
+        expr: syncline_sync_held_rows + syncline_sync_paused_tables > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Sync {{ $labels.sync }} of {{ $labels.instance }} has held rows or paused tables"
+          description: "The copy lacks changes of the source. The sync's output names the rows and tables."
+          runbook: docs/runbook.md#a-sync-is-behind
+      - alert: SynclineSyncRepairedRows
+        expr: increase(syncline_sync_repaired_rows_total[1h]) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Sync {{ $labels.sync }} of {{ $labels.instance }} has repaired rows that the log did not name"
+          description: "Another program writes to the copy, or a session of the source bypasses the log."
+          runbook: docs/runbook.md#a-sync-is-behind
       - alert: SynclineCertificateExpiresSoon
         expr: syncline_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 1h

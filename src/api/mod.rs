@@ -77,6 +77,7 @@ pub(crate) use http::open_files::{copies_that_fit, raised_limit};
 pub(crate) use http::routes::is_admin_only;
 pub use http::routes::routes;
 pub use http::tls::Tls;
+pub(crate) use metrics::serve_sync_metrics;
 pub use metrics::{metrics_reference, record_metrics};
 pub use names::{RESERVED, check_name};
 pub use server::Server;

@@ -11,6 +11,7 @@ use super::shell::table;
 use crate::change::{Clock, SystemClock};
 use crate::codes;
 use crate::config::server_place;
+use crate::endpoint::open::drop_slot;
 use crate::error::Error;
 use crate::store::adoption::{Adoptable, Adoption, LeftOut, Traces};
 
@@ -32,6 +33,9 @@ pub fn adopt(arguments: &AdoptArgs) -> Outcome {
 }
 
 pub fn release(arguments: &ReleaseArgs) -> Outcome {
+    if let Some(slot) = &arguments.slot {
+        return release_slot(arguments, slot);
+    }
     let place = server_place(&arguments.url)?;
     let traces = place.traces().map_err(no)?;
     print(&if arguments.json { traces_line(&traces) } else { traces_text(&traces) })?;
@@ -42,6 +46,20 @@ pub fn release(arguments: &ReleaseArgs) -> Outcome {
         false => print_line(format_args!(
             "released: {place} keeps its rows, and Syncline's objects are removed"
         ))?,
+    }
+    Ok(Exit::Yes)
+}
+
+fn release_slot(arguments: &ReleaseArgs, slot: &str) -> Outcome {
+    confirm(arguments.yes, &format!("drop the slot {slot}; its sync must then compare all rows"))?;
+    if !drop_slot(&arguments.url, slot)? {
+        let message = format!("this database has no replication slot {slot}");
+        let hint = "`SELECT slot_name, database FROM pg_replication_slots` lists the slots";
+        return Err(Failure::new(Exit::No, codes::SLOT_UNKNOWN, &message, hint));
+    }
+    match arguments.json {
+        true => print_line(json!({"type": "released", "slot": slot}))?,
+        false => print_line(format_args!("released: the slot {slot} is dropped"))?,
     }
     Ok(Exit::Yes)
 }

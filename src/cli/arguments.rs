@@ -303,6 +303,9 @@ pub struct AdoptArgs {
 
 #[derive(Debug, Args)]
 pub struct ReleaseArgs {
+    /// Drops only this replication slot of `sync --log`, so that the server can remove the log that the slot retains.
+    #[arg(long, value_name = "NAME")]
+    pub slot: Option<String>,
     /// The database: postgres://USER@HOST/DATABASE. If the URL has a password, set SYNCLINE_BACKING instead.
     #[arg(value_name = "POSTGRES", env = "SYNCLINE_BACKING", hide_env_values = true)]
     pub url: String,

@@ -58,7 +58,7 @@ pub enum Command {
     Resolve(arguments::ResolveArgs),
     /// Turns an existing PostgreSQL database into a backing database.
     Adopt(arguments::AdoptArgs),
-    /// Removes every trace of Syncline from a PostgreSQL database. The rows stay.
+    /// Removes Syncline's objects, or one slot, from PostgreSQL. The rows stay.
     Release(arguments::ReleaseArgs),
     /// Compares two databases and lists the rows that differ.
     Diff(diff::DiffArgs),

@@ -157,11 +157,10 @@ pub fn open_missing(
     b_access: Access,
     is_new: bool,
 ) -> Result<EndpointPair> {
-    let of = |side: &str, error: Error| {
-        Error::new(error.kind(), error.code(), format!("{side}: {}", error.message()))
-            .hint(error.hint_text().to_owned())
-    };
-    let a = kept.a.map_or_else(|| open(a, Access::Read), Ok).map_err(|error| of("A", error))?;
+    let a = kept
+        .a
+        .map_or_else(|| open(a, Access::Read), Ok)
+        .map_err(|error| error_of_side("A", &error))?;
     let b = match kept.b.map_or_else(|| open_target(b, b_access, site), Ok) {
         Err(error) if is_new && error.code() == codes::ENDPOINT_NOT_FOUND => {
             none_yet(b).ok_or(error).map(|empty| match site {
@@ -171,14 +170,23 @@ pub fn open_missing(
         }
         opened => opened,
     };
-    let b = b.map_err(|error| of("B", error))?;
-    match a.address() == b.address() {
-        true => {
-            Err(Error::invalid(codes::SAME_ENDPOINT, format!("A and B are both {}", a.address()))
-                .hint("name two different databases"))
-        }
-        false => Ok((a, b)),
+    let b = b.map_err(|error| error_of_side("B", &error))?;
+    refuse_same(&*a, &*b)?;
+    Ok((a, b))
+}
+
+pub fn refuse_same(a: &dyn Endpoint, b: &dyn Endpoint) -> Result<()> {
+    if a.address() != b.address() {
+        return Ok(());
     }
+    Err(Error::invalid(codes::SAME_ENDPOINT, format!("A and B are both {}", a.address()))
+        .hint("name two different databases"))
+}
+
+/// Says which side could not be opened.
+pub fn error_of_side(side: &str, error: &Error) -> Error {
+    Error::new(error.kind(), error.code(), format!("{side}: {}", error.message()))
+        .hint(error.hint_text().to_owned())
 }
 
 /// Whether [`open_both`] failed to open A.

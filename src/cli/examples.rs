@@ -227,6 +227,10 @@ const ROWS: &[Row] = &[
         examples: &[
             ("Print the plan", "postgres://app@db1/shop"),
             ("Carry it out", "postgres://app@db1/shop --yes"),
+            (
+                "Drop only the slot of a retired sync",
+                "postgres://app@db1/shop --slot replica --yes",
+            ),
         ],
     },
     Row {
@@ -523,6 +527,10 @@ const ROWS: &[Row] = &[
             (
                 "Keep a SQLite copy of a PostgreSQL database up to date",
                 "postgres://app@db1/shop shop.db --create --follow",
+            ),
+            (
+                "Follow MySQL by its log; add --finish to cut over",
+                "mysql://app@db1/shop postgres://app@db2/shop --create --log",
             ),
         ],
     },

@@ -1,5 +1,6 @@
 //! `sync -c FILE`: several syncs in one process, each at its own pace.
 
+use std::collections::HashSet;
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -8,12 +9,16 @@ use serde::Deserialize;
 
 use super::comparison::SelectionArgs;
 use super::exit::{Exit, Failure, Outcome};
-use super::sync::{SyncCommand, delete_limit, without_secrets};
+use super::sync::{
+    DEFAULT_EVERY, LogCommand, SyncCommand, delete_limit, serve_metrics, without_secrets,
+};
 use crate::codes;
-use crate::config::units;
+use crate::config::{Address, units};
 use crate::endpoint::site::Site;
+use crate::endpoint::watch::WatchOptions;
 use crate::error::{Error, Result};
 use crate::reloading::{self, Reloading, SecretFile};
+use crate::sync::log::monitor::Monitor;
 use crate::sync::{MaxDelete, SyncOptions};
 
 #[derive(Debug, Deserialize)]
@@ -36,6 +41,9 @@ struct RawSync {
     columns: Vec<String>,
     site: Option<Site>,
     version_column: Vec<String>,
+    log: bool,
+    slot: Option<String>,
+    publication: Option<String>,
     every: Option<String>,
     overlap: Option<String>,
     walk: Option<String>,
@@ -54,6 +62,20 @@ struct ResolvedSync {
     site: Option<Site>,
     every: Duration,
     options: SyncOptions,
+    /// Set if the sync follows A's log.
+    watch: Option<WatchOptions>,
+}
+
+impl ResolvedSync {
+    /// Retries after errors, because other syncs share the process.
+    fn serve(self, monitor: Monitor, json: bool, stop: &AtomicBool) -> Outcome {
+        let ResolvedSync { a, b, site, every, options, watch } = self;
+        let sync = SyncCommand { a, b, site, options, json };
+        let Some(watch) = watch else { return sync.serve(every, stop) };
+        let command = LogCommand { sync, watch, every, finish: false, monitor };
+        // The other syncs continue, so the message cannot wait for the end of the process.
+        Ok(command.run(stop, |_| true).unwrap_or_else(Failure::report))
+    }
 }
 
 fn invalid(file: &Path, what: impl std::fmt::Display) -> Error {
@@ -67,7 +89,31 @@ fn read(file: &Path) -> Result<Vec<ResolvedSync>> {
     if raw.sync.is_empty() {
         return Err(invalid(file, "there is no [[sync]] in it"));
     }
-    raw.sync.into_iter().map(|sync| resolve(file, sync)).collect()
+    let syncs: Vec<_> =
+        raw.sync.into_iter().map(|sync| resolve(file, sync)).collect::<Result<_>>()?;
+    let mut slots = HashSet::new();
+    for sync in &syncs {
+        if let Some(WatchOptions { slot: Some(slot), .. }) = &sync.watch
+            && !slots.insert((without_secrets(&sync.a.get()), slot))
+        {
+            return Err(invalid(
+                file,
+                format!("two syncs have slot = {slot:?}; give each its own"),
+            ));
+        }
+    }
+    Ok(syncs)
+}
+
+fn watch_options(file: &Path, raw: &RawSync) -> Result<Option<WatchOptions>> {
+    let options = WatchOptions { slot: raw.slot.clone(), publication: raw.publication.clone() };
+    if !raw.log && options != WatchOptions::default() {
+        return Err(invalid(file, "slot and publication need log = true"));
+    }
+    if raw.log && (!raw.version_column.is_empty() || raw.overlap.is_some()) {
+        return Err(invalid(file, "version_column and overlap have no effect with log = true"));
+    }
+    Ok(raw.log.then_some(options))
 }
 
 fn resolve(file: &Path, raw: RawSync) -> Result<ResolvedSync> {
@@ -77,6 +123,8 @@ fn resolve(file: &Path, raw: RawSync) -> Result<ResolvedSync> {
             invalid(file, format!("{name} = {text:?}: write a number and a unit, such as 30s"))
         }),
     };
+    let watch = watch_options(file, &raw)?;
+    let every = raw.every.or_else(|| raw.log.then(|| DEFAULT_EVERY.to_owned()));
     let defaults = SyncOptions::default();
     let address = |name: &str, text: String, from: Option<String>| match from {
         Some(_) if !text.is_empty() => {
@@ -106,7 +154,8 @@ fn resolve(file: &Path, raw: RawSync) -> Result<ResolvedSync> {
         a: address("a", raw.a, raw.a_file)?,
         b: address("b", raw.b, raw.b_file)?,
         site: selected.site.clone(),
-        every: time("every", raw.every.as_ref(), Duration::from_secs(30))?,
+        watch,
+        every: time("every", every.as_ref(), Duration::from_secs(30))?,
         options: SyncOptions {
             selection: selected.selection(&raw.version_column)?,
             create: raw.create,
@@ -145,30 +194,32 @@ pub fn count(file: &Path) -> Result<usize> {
 }
 
 /// Runs all syncs of the file until `stop` is set.
-pub fn run(file: &Path, json: bool, stop: &AtomicBool) -> Outcome {
-    let syncs = read(file)?;
+pub fn run(file: &Path, metrics: Option<&Address>, json: bool, stop: &AtomicBool) -> Outcome {
+    let syncs: Vec<_> = read(file)?.into_iter().map(|sync| (sync, Monitor::default())).collect();
+    if let Some(address) = metrics {
+        let with_log = (1..).zip(&syncs).filter(|(_, (sync, _))| sync.watch.is_some());
+        let monitors: Vec<_> =
+            with_log.map(|(number, (_, monitor))| (number, monitor.clone())).collect();
+        if monitors.is_empty() {
+            return Err(invalid(file, "--metrics-listen needs a [[sync]] with log = true").into());
+        }
+        serve_metrics(address, monitors)?;
+    }
     std::thread::scope(|scope| {
         let running: Vec<_> = syncs
             .into_iter()
-            .map(|sync| {
-                scope.spawn(move || {
-                    let job = SyncCommand {
-                        a: sync.a,
-                        b: sync.b,
-                        site: sync.site,
-                        options: sync.options,
-                        json,
-                    };
-                    job.serve(sync.every, stop)
-                })
-            })
+            .map(|(sync, monitor)| scope.spawn(move || sync.serve(monitor, json, stop)))
             .collect();
+        let mut first_failure = Exit::Yes;
         for thread in running {
-            thread
+            let exit = thread
                 .join()
                 .map_err(|_| Failure::new(Exit::No, codes::INTERNAL, "a sync panicked", ""))??;
+            if first_failure == Exit::Yes {
+                first_failure = exit;
+            }
         }
-        Ok(Exit::Yes)
+        Ok(first_failure)
     })
 }
 

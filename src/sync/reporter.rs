@@ -68,25 +68,8 @@ impl SiteReporter {
         stop: &AtomicBool,
         events: &mut Events<'_>,
     ) -> Result<SyncReport> {
-        let source =
-            source_identity(ends.0).inspect_err(|error| self.report_error(ends.1, error))?;
-        let process = self.process.clone();
-        let claim = Claim {
-            source,
-            process,
-            selection_hash: text_hash(&self.selection),
-            lease_seconds: LEASE.as_secs(),
-            exited: Vec::new(),
-        };
-        let reply = self.claim(ends.1, &claim)?;
-        let compare_all = match reply.verdict {
-            Verdict::Granted { compare_all } => compare_all || options.compare_all,
-            Verdict::Wait { .. } => return Err(busy(&self.site)),
-            Verdict::Refused { owner } => {
-                return Err(taken(&self.site, &owner, &claim.source.name));
-            }
-        };
-        self.has_lease = true;
+        let claim = self.new_claim(ends.0).inspect_err(|error| self.report_error(ends.1, error))?;
+        let compare_all = self.acquire(ends.1, &claim)? || options.compare_all;
 
         #[cfg(feature = "planted")]
         let compare_all = compare_all && !crate::planted("clone-not-repaired");
@@ -97,10 +80,50 @@ impl SiteReporter {
         drop(renewal);
 
         let report = result.inspect_err(|error| self.report_error(ends.1, error))?;
-        if let Err(error) = self.report(ends.1, outcome(&report, &options)) {
+        if let Err(error) = self.report_round(ends.1, &report, &options) {
             events(Event::Note(&format!("`syncline sites` may not show this round: {error}")));
         }
         Ok(report)
+    }
+
+    pub(super) fn new_claim(&self, a: &mut dyn Endpoint) -> Result<Claim> {
+        Ok(Claim {
+            source: source_identity(a)?,
+            process: self.process.clone(),
+            selection_hash: text_hash(&self.selection),
+            lease_seconds: LEASE.as_secs(),
+            exited: Vec::new(),
+        })
+    }
+
+    /// Takes the site's lease, and returns whether B demands that all rows are compared.
+    pub(super) fn acquire(&mut self, b: &mut dyn Endpoint, claim: &Claim) -> Result<bool> {
+        match self.claim(b, claim)?.verdict {
+            Verdict::Granted { compare_all } => {
+                self.has_lease = true;
+                Ok(compare_all)
+            }
+            Verdict::Wait { .. } => Err(busy(&self.site)),
+            Verdict::Refused { owner } => Err(taken(&self.site, &owner, &claim.source.name)),
+        }
+    }
+
+    pub(super) fn report_round(
+        &mut self,
+        b: &mut dyn Endpoint,
+        report: &SyncReport,
+        options: &SyncOptions,
+    ) -> Result<()> {
+        self.report(b, outcome(report, options))
+    }
+
+    /// Reports that rounds were written, although the site may already have had another owner.
+    pub(super) fn report_lost_site(&mut self, b: &mut dyn Endpoint) -> Result<()> {
+        self.report(b, RoundOutcome::Finished(FinishedRound::default()))
+    }
+
+    pub(super) fn is_reported(error: &Error) -> bool {
+        !NOT_REPORTED.contains(&error.code())
     }
 
     /// Does not wait for the lease of a sync that was killed on this machine.
@@ -116,7 +139,7 @@ impl SiteReporter {
     }
 
     /// The round occupies its own connection, so each renewal opens another. A failed renewal does not stop the round.
-    fn keep_renewing(&self, claim: Claim) -> Option<StopGuard> {
+    pub(super) fn keep_renewing(&self, claim: Claim) -> Option<StopGuard> {
         let site = self.site.clone();
         let address = self.b.clone();
         let thread = Background::spawn("site-lease", move |stop| {
@@ -156,13 +179,13 @@ impl SiteReporter {
 
     /// The caller prints the error. If B does not get it, the site becomes overdue instead.
     fn report_error(&mut self, b: &mut dyn Endpoint, error: &Error) {
-        if !NOT_REPORTED.contains(&error.code()) {
+        if Self::is_reported(error) {
             let _ = self.report(b, failed(error.code(), error.message()));
         }
     }
 
-    /// Reports that A cannot be opened. A SQLite file is not created only for that.
-    pub fn report_unopened_source(&mut self, error: &Error) {
+    /// Reports an error while B is not open. A SQLite file is not created only for that.
+    pub fn report_on_new_connection(&mut self, error: &Error) {
         let address = self.b.get();
         if none_yet(&address).is_none()
             && let Ok(mut b) = open_site(&address, Access::Write, &self.site)

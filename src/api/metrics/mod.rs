@@ -24,9 +24,11 @@ mod http;
 mod mirrors;
 mod queues;
 mod sites;
+mod syncs;
 mod table;
 
 pub(super) use http::{answered, forwarded, refused, route_label};
+pub(crate) use syncs::serve_sync_metrics;
 pub use table::metrics_reference;
 
 use std::cmp::Reverse;
@@ -153,8 +155,7 @@ pub(super) async fn render(node: &Node) -> ApiResult {
         blocking(move || Ok(trust.ca_validity().and_then(|ca| ca.first_expiry()))).await?;
     let cert_expires = node.tls.as_ref().and_then(|tls| tls.validity().first_expiry());
     certificates::render(&mut text, cert_expires, ca_expires);
-    let kind = "text/plain; version=0.0.4; charset=utf-8";
-    Ok(reply::full(StatusCode::OK, kind, text))
+    Ok(reply::full(StatusCode::OK, table::CONTENT_TYPE, text))
 }
 
 fn observe_node(node: &Node, recorder: &Recorder) {

@@ -28,6 +28,9 @@ const fn metric(
     Metric { name, kind, labels, help }
 }
 
+pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+
+const SYNC: &[&str] = &["sync"];
 const DB: &[&str] = &["database"];
 const FOLLOWER: &[&str] = &["database", "follower", "member"];
 
@@ -92,6 +95,17 @@ pub(super) const METRICS: &[Metric] = &[
     metric("syncline_site_comparison_age_seconds", Gauge, &["site"], "At a gateway: time since the site's last complete comparison; absent before the first"),
     metric("syncline_site_held_rows", Gauge, &["site"], "At a gateway: rows of the site that the central database has refused"),
     metric("syncline_site_paused_tables", Gauge, &["site"], "At a gateway: tables that the site's sync has paused"),
+    metric("syncline_sync_lag_seconds", Gauge, SYNC, "At `sync --log`: time since all running tables of B were last known to be current, or since the start; grows during a comparison"),
+    metric("syncline_sync_rounds_total", Counter, SYNC, "At `sync --log`: rounds that were written to B"),
+    metric("syncline_sync_written_rows_total", Counter, SYNC, "At `sync --log`: rows inserted, updated or deleted in B"),
+    metric("syncline_sync_repaired_rows_total", Counter, SYNC, "At `sync --log`: rows that the walk found different without a change in the log"),
+    metric("syncline_sync_held_rows", Gauge, SYNC, "At `sync --log`: rows that B has refused"),
+    metric("syncline_sync_paused_tables", Gauge, SYNC, "At `sync --log`: tables that are paused"),
+    metric("syncline_sync_comparing_tables", Gauge, SYNC, "At `sync --log`: tables whose first load or comparison has not ended"),
+    metric("syncline_sync_comparisons_total", Counter, &["sync", "cause"], "At `sync --log`: comparisons of a table that have begun"),
+    metric("syncline_sync_compared_timestamp_seconds", Gauge, SYNC, "At `sync --log`: the oldest of the tables' last complete comparisons, in seconds since 1970; 0 before the first"),
+    metric("syncline_sync_retained_log_bytes", Gauge, SYNC, "At `sync --log`: log that A kept for this sync when A was last asked; 0 if unknown"),
+    metric("syncline_sync_retained_log_limit_bytes", Gauge, SYNC, "At `sync --log`: size at which that log is given up; 0 if unknown"),
     metric("syncline_cluster_manager_up", Gauge, &[], "In a cluster: 1 while this node reaches the manager's leader and a majority of the voters, else 0"),
     metric("syncline_cluster_voter_up", Gauge, &["voter"], "In a cluster: 1 if the voter has answered this node within the last lease, else 0"),
     metric("syncline_cluster_leader_up", Gauge, DB, "In a cluster: 1 while enough members confirm the database's leader, else 0"),
@@ -162,7 +176,11 @@ const LABELS: &[(&str, &str)] = &[
         "`ok`, `loading`, `healing`, `stale`, `restored`, `fenced`, `disk-full`, `source-damaged`, `failed`",
     ),
     ("rung", "`incremental`, `rewind`, `diff`, `full`"),
-    ("cause", "`start`, `reopen`, `wal-lost`, `recount`, `retry`"),
+    (
+        "cause",
+        "at a mirror `start`, `reopen`, `wal-lost`, `recount`, `retry`; a sync has [its own](follow.md#comparisons)",
+    ),
+    ("sync", "the number of the `[[sync]]` section, counted from 1; `1` without a file"),
     ("file", "`cert` for `tls.cert`, and `ca` for `tls.ca`, where they are set"),
     ("kind", "`write`, `read`"),
     ("place", "`data_dir`, and `backing` if that is a file"),

@@ -21,6 +21,7 @@ use crate::error::{Error, Kind};
 use crate::net::discreet;
 use crate::reloading::Reloading;
 use crate::sync::compare::Ends;
+use crate::sync::finished::undo_finish;
 use crate::sync::reporter::SiteReporter;
 use crate::sync::{Event, SyncOptions, SyncReport, sync_once};
 
@@ -39,7 +40,7 @@ pub struct SyncCommand {
 
 impl SyncCommand {
     /// Only a site reports its rounds, and a dry run writes nothing.
-    fn reporter(&self, every: Option<Duration>) -> Option<SiteReporter> {
+    pub(super) fn reporter(&self, every: Option<Duration>) -> Option<SiteReporter> {
         let site = self.site.clone().filter(|_| !self.options.dry_run)?;
         Some(SiteReporter::new(site, self.b.clone(), every, &self.options.selection))
     }
@@ -61,7 +62,7 @@ impl SyncCommand {
         if let (Err(error), Some(reporter)) = (&opened, reporter)
             && is_error_of_a(error)
         {
-            reporter.report_unopened_source(error);
+            reporter.report_on_new_connection(error);
         }
         opened
     }
@@ -136,6 +137,19 @@ impl SyncCommand {
         Ok(if self.options.dry_run || report.done() { Exit::Yes } else { Exit::No })
     }
 
+    pub(super) fn undo_finish(&self) -> crate::error::Result<Exit> {
+        let mut opened = self.open(KeptEndpoints::default(), &mut None)?;
+        let was_finished = undo_finish(&mut (opened.0.as_mut(), opened.1.as_mut()), &self.options)?;
+        match (self.json, was_finished) {
+            (true, _) => print_line(json!({"type": "undo_finish", "was_finished": was_finished}))?,
+            (false, true) => {
+                print_line("the cut-over is forgotten; the next sync makes B equal to A again")?
+            }
+            (false, false) => print_line("no cut-over from this A to this B is recorded")?,
+        }
+        Ok(Exit::Yes)
+    }
+
     /// Runs rounds and retries after any error, because other syncs share the process.
     pub fn serve(self, every: Duration, stop: &AtomicBool) -> Outcome {
         self.follow(every, stop, |_| true)
@@ -204,7 +218,7 @@ impl SyncCommand {
     ///
     /// A database that has disappeared is probably being restored. A site also waits while it is refused, because one
     /// mistake at the centre would otherwise stop all sites.
-    fn awaits_repair(&self, error: &Error) -> bool {
+    pub(super) fn awaits_repair(&self, error: &Error) -> bool {
         let is_refused = error.kind() == Kind::Forbidden
             || matches!(
                 error.code(),

@@ -8,7 +8,7 @@ use super::report::{sentence, table_line, uncompared_columns};
 use crate::cli::comparison::not_compared;
 use crate::cli::output::{note, print_line, printable};
 use crate::error::Result;
-use crate::sync::{Paused, SyncReport};
+use crate::sync::{Paused, SyncReport, TableReport};
 
 /// The notes of this round and the previous one, so that a lasting warning is printed once.
 #[derive(Default)]
@@ -54,18 +54,20 @@ impl FollowLog {
         if self.paused.is_empty() {
             self.postponing.clear();
         }
-        for table in &report.tables {
-            let began_postponing =
-                table.postponed_deletes > 0 && self.postponing.insert(table.table.clone());
-            if table.applied.written() == 0 && !began_postponing {
-                continue;
-            }
-            match self.json {
-                true => self.print_json(table_line(table))?,
-                false => print_line(format_args!("{} → {}: {}", self.a, self.b, sentence(table)))?,
-            }
+        report.tables.iter().try_for_each(|table| self.print_table(table))
+    }
+
+    /// Prints nothing if the table has not changed.
+    pub fn print_table(&mut self, table: &TableReport) -> Result<()> {
+        let began_postponing =
+            table.postponed_deletes > 0 && self.postponing.insert(table.table.clone());
+        if table.applied.written() == 0 && !began_postponing {
+            return Ok(());
         }
-        Ok(())
+        match self.json {
+            true => self.print_json(table_line(table)),
+            false => print_line(format_args!("{} → {}: {}", self.a, self.b, sentence(table))),
+        }
     }
 
     fn print_pauses(&self, paused: &[Paused]) -> Result<()> {

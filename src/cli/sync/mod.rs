@@ -2,27 +2,31 @@
 
 mod command;
 mod follow_log;
+mod log;
 mod report;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 
 use super::comparison::{SelectionArgs, duration, refused};
 use super::exit::Outcome;
 use super::output::note;
 use super::runtime::stop_on_signals;
 use super::{sync_file, target};
-use crate::config::units;
+use crate::config::{Address, units};
+use crate::endpoint::watch::WatchOptions;
 use crate::error::Error;
 use crate::reloading::Reloading;
+use crate::sync::log::monitor::Monitor;
 use crate::sync::{MaxDelete, SyncOptions};
 use command::is_transient;
 pub(super) use command::{SyncCommand, without_secrets};
+pub(super) use log::{DEFAULT_EVERY, LogCommand, serve_metrics};
 
 /// Arguments that would have no effect with `--config`.
-const CONFLICTS_WITH_CONFIG: [&str; 20] = [
+const CONFLICTS_WITH_CONFIG: [&str; 25] = [
     "a",
     "b",
     "database",
@@ -32,6 +36,11 @@ const CONFLICTS_WITH_CONFIG: [&str; 20] = [
     "columns",
     "site",
     "follow",
+    "log",
+    "slot",
+    "publication",
+    "finish",
+    "undo_finish",
     "every",
     "dry_run",
     "create",
@@ -45,7 +54,12 @@ const CONFLICTS_WITH_CONFIG: [&str; 20] = [
     "force_retry",
 ];
 
+/// Arguments that would have no effect with `--log`.
+const CONFLICTS_WITH_LOG: [&str; 3] = ["dry_run", "versions", "overlap"];
+
 #[derive(Debug, Args)]
+#[command(group(ArgGroup::new("reads_log").args(["log", "finish"]).multiple(true)))]
+#[command(group(ArgGroup::new("has_metrics").args(["log", "finish", "config"]).multiple(true)))]
 pub struct SyncArgs {
     /// The source, which is only read: sqlite:PATH, a path, postgres://…, mysql://…, http(s)://….
     #[arg(
@@ -74,8 +88,28 @@ pub struct SyncArgs {
     /// Repeats until it is stopped. A table that cannot be synced is paused while the others continue.
     #[arg(long)]
     pub follow: bool,
-    /// The pause between two rounds.
+    /// Follows the log of PostgreSQL, MySQL, MariaDB or a node until it is stopped, and reads only the rows that changed.
+    #[arg(long, conflicts_with_all = CONFLICTS_WITH_LOG)]
+    log: bool,
+    /// With --log: creates or uses this permanent replication slot of PostgreSQL, so that a restart needs no comparison.
+    #[arg(long, value_name = "NAME", requires = "reads_log")]
+    slot: Option<String>,
+    /// With --log: reads this publication of PostgreSQL with pgoutput, instead of using test_decoding.
+    #[arg(long, value_name = "NAME", requires = "reads_log")]
+    publication: Option<String>,
+    /// Cuts over after you have stopped the application: catches up, compares all rows, moves the sequences, and checks
+    /// that nobody wrote to A meanwhile. Implies --log, and drops the slot on success.
+    #[arg(long, conflicts_with_all = CONFLICTS_WITH_LOG)]
+    finish: bool,
+    /// Only removes the record of --finish, for example after a rehearsal, and exits. The next sync undoes B's own writes.
+    #[arg(long, conflicts_with_all = ["dry_run", "finish"])]
+    undo_finish: bool,
+    /// With --log: serves Prometheus metrics at http://ADDR/metrics, without authentication.
+    #[arg(long, value_name = "ADDR", value_parser = listen_address, requires = "has_metrics")]
+    metrics_listen: Option<Address>,
+    /// The pause between two rounds. With --log, the default is 10ms.
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "30s")]
+    #[arg(default_value_ifs = [("log", "true", DEFAULT_EVERY), ("finish", "true", DEFAULT_EVERY)])]
     pub every: Duration,
     /// Writes nothing; says what would change.
     #[arg(long)]
@@ -90,7 +124,7 @@ pub struct SyncArgs {
     /// How long a transaction may stay open after taking a version (detected automatically on PostgreSQL).
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "10m")]
     pub overlap: Duration,
-    /// The period over which a table with a version column is fully compared, a part in each round.
+    /// The period over which a table is fully compared, a part in each round, with --log or a version column.
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "24h")]
     pub walk: Duration,
     /// Keeps the position in this file, and makes no table in B for it.
@@ -112,6 +146,10 @@ pub struct SyncArgs {
     /// Prints one JSON object per line.
     #[arg(long)]
     pub json: bool,
+}
+
+fn listen_address(text: &str) -> Result<Address, String> {
+    Address::parse(text).ok_or_else(|| "write HOST:PORT, such as 127.0.0.1:9100".into())
 }
 
 fn rate(text: &str) -> Result<u64, String> {
@@ -153,7 +191,7 @@ pub fn run(arguments: &SyncArgs) -> Outcome {
     let stop = stop_on_signals()?;
     let refuse = |error: Error| refused(error, arguments.json);
     if let Some(file) = &arguments.config {
-        return sync_file::run(file, arguments.json, &stop);
+        return sync_file::run(file, arguments.metrics_listen.as_ref(), arguments.json, &stop);
     }
     let a = arguments.a.as_deref().unwrap_or_default();
     let b = arguments.b.as_deref().unwrap_or_default();
@@ -166,6 +204,19 @@ pub fn run(arguments: &SyncArgs) -> Outcome {
         options,
         json: arguments.json,
     };
+    if arguments.undo_finish {
+        return job.undo_finish().map_err(refuse);
+    }
+    if arguments.log || arguments.finish {
+        let monitor = Monitor::default();
+        if let Some(address) = &arguments.metrics_listen {
+            serve_metrics(address, vec![(1, monitor.clone())])?;
+        }
+        let SyncArgs { slot, publication, every, finish, .. } = arguments;
+        let watch = WatchOptions { slot: slot.clone(), publication: publication.clone() };
+        let command = LogCommand { sync: job, watch, every: *every, finish: *finish, monitor };
+        return command.run(&stop, is_transient);
+    }
     match arguments.follow {
         false => job.once(&stop).map_err(refuse),
         true => job.follow(arguments.every, &stop, is_transient),

@@ -197,7 +197,7 @@ fn proof(report: &SyncReport, options: &SyncOptions) -> String {
 }
 
 /// Lists what only B has, and what was neither compared nor written.
-fn leftovers(report: &SyncReport) -> String {
+pub(super) fn leftovers(report: &SyncReport) -> String {
     let mut out = String::new();
     if !report.only_b.is_empty() {
         let names = printable(&report.only_b.join(", "));

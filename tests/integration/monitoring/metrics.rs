@@ -12,8 +12,11 @@ use promql_parser::util::{ExprVisitor, walk_expr};
 use saphyr::{LoadableYamlNode, Yaml};
 use serde_json::Value as Json;
 
+use crate::support::files::Running;
 use crate::support::markdown::anchors;
+use crate::support::ports::Ports;
 use crate::support::process::{Node, execute, request};
+use crate::support::program::command;
 use crate::support::tls::Authority;
 use crate::support::{repository, wait_until};
 
@@ -176,8 +179,20 @@ fn what_nodes_answer_is_what_the_reference_lists() {
     );
     met.extend(described(&of_mirror(dir.path()), &table));
     met.extend(described(&Scrape::parse(crate::sync::registry::gateway_metrics()), &table));
+    met.extend(described(&of_sync(dir.path(), &writer), &table));
     let listed: BTreeSet<_> = table.keys().cloned().collect();
     assert_eq!(met, listed, "what is met, and what is listed");
+}
+
+fn of_sync(dir: &Path, source: &Node) -> Scrape {
+    let ports = Ports::reserve(1);
+    let address = ports.address(0);
+    let mut sync = command(&["sync", &format!("http://{}", source.listen), "synced.db"]);
+    sync.args(["--create", "--log", "--metrics-listen", &address.to_string()]);
+    let _running = Running(sync.current_dir(dir).spawn().unwrap());
+    let scrape = || request(address, "GET", "/metrics", "").unwrap_or_default().1;
+    wait_until("the first load has begun", || scrape().contains("cause=\"first_load\""));
+    Scrape::parse(scrape())
 }
 
 fn of_mirror(dir: &Path) -> Scrape {

@@ -79,9 +79,13 @@ fn manual() -> BTreeMap<String, String> {
 /// A command without what its help does not show: the scripts would offer that, too.
 fn shown(command: &'static clap::Command) -> clap::Command {
     let arguments = command.get_arguments().filter(|argument| !argument.is_hide_set());
+    let arguments: Vec<_> = arguments.cloned().collect();
+    let is_shown = |id: &clap::Id| arguments.iter().any(|argument| argument.get_id() == id);
+    let groups = command.get_groups().filter(|group| group.get_args().all(is_shown));
     let shown = clap::Command::new(command.get_name())
         .about(command.get_about().cloned().unwrap_or_default())
-        .args(arguments.cloned())
+        .groups(groups)
+        .args(&arguments)
         .subcommands(command.get_subcommands().map(shown));
     match command.get_version() {
         Some(version) => shown.version(version),
