@@ -9,7 +9,7 @@ PARTS = re.compile(
     r"^ *<!-- test: (?P<directive>.*?)\s*-->|^ *```(?P<language>\w*)\n(?P<block>.*?)^ *```$", re.MULTILINE | re.DOTALL
 )
 FILE_NAME = re.compile(r"(?:#|--|//) (\w[\w/-]*(?:\.\w+)+)\n")
-ACTIONS = {"run", "until", "let", "needs", "postgres"}
+ACTIONS = {"run", "until", "let", "needs", "postgres", "mariadb"}
 OPTIONS = {"exit", "retry", "once", "unordered", "varies"}
 
 # A command may be repeated if each part of it matches READS, and nothing in it matches WRITES.

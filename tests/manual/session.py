@@ -59,6 +59,10 @@ class Session:
             case Directive(name="postgres"):
                 self.require(["initdb", "pg_ctl", "createdb", "psql"])
                 self.run_hidden(f"start_postgres {shlex.quote(str(self.shell.scratch))}/postgres {step.argument}")
+            case Directive(name="mariadb"):
+                self.require(["mariadb-install-db", "mariadbd", "mariadb"])
+                self.run_hidden(f"start_mariadb {shlex.quote(str(self.shell.scratch))}/mariadb")
+                self.run_hidden("mariadb -e 'SELECT 1'", COMMAND_SECONDS)
 
     def type(self, text: str) -> str:
         """Records input from the page, and returns it with the values of this run."""

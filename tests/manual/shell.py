@@ -64,7 +64,7 @@ class Shell:
         (scratch / "bin/syncline").symlink_to(program)
         postgres = sorted(Path("/usr/lib/postgresql").glob("*/bin"), reverse=True)
         environment = {
-            "PATH": os.pathsep.join(map(str, [scratch / "bin", os.environ["PATH"], *postgres])),
+            "PATH": os.pathsep.join(map(str, [scratch / "bin", os.environ["PATH"], *postgres, "/usr/sbin"])),
             "HOME": str(self.home),
             "TMPDIR": str(scratch / "tmp"),
             "REPOSITORY": str(REPOSITORY),
