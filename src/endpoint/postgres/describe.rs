@@ -146,7 +146,7 @@ fn relation(row: &Row) -> Result<Relation> {
 }
 
 /// Domains with what lies under them, whatever lies between.
-const DOMAINS: &str = "WITH RECURSIVE d(oid, base, typmod, not_null) AS ( \
+pub(super) const DOMAINS: &str = "WITH RECURSIVE d(oid, base, typmod, not_null) AS ( \
         SELECT oid, typbasetype, typtypmod, typnotnull FROM pg_type WHERE typtype = 'd' \
         UNION ALL SELECT d.oid, t.typbasetype, CASE WHEN d.typmod >= 0 THEN d.typmod ELSE t.typtypmod END, \
             d.not_null OR t.typnotnull FROM d JOIN pg_type t ON t.oid = d.base AND t.typtype = 'd')";

@@ -24,6 +24,7 @@
 mod apply;
 mod base;
 mod canonical;
+mod counters;
 mod create;
 mod cursor;
 mod definition;
@@ -47,11 +48,14 @@ mod survey;
 #[cfg(test)]
 mod tests;
 mod tuples;
+pub(crate) mod watch;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use super::chunk::{Chunk, Range};
+use super::counter::Counter;
 use super::digests::Leaves;
 use super::registry::{RegistryReply, RegistryRequest};
 use super::site::{Central, SchemaCache, refuse_unscoped};
@@ -69,7 +73,7 @@ use locks::{WRITE_RETRY_LIMIT, retry_while_locked};
 use read::TableReader;
 use relation::Relation;
 use session::SyncSession;
-use snapshot::PinnedTables;
+use snapshot::{PIN_RETRY_LIMIT, PinnedTables};
 
 /// A database on a PostgreSQL server.
 pub struct PostgresEndpoint {
@@ -80,11 +84,15 @@ pub struct PostgresEndpoint {
     /// What was sent over sessions that are gone.
     before: Traffic,
     relations: HashMap<String, Arc<Relation>>,
+    /// No entry of `relations` is older than this.
+    described_since: Instant,
     leaves: Leaves,
     schema_cache: SchemaCache,
     /// Tables whose keys PostgreSQL does not give in canonical order.
     unordered: HashSet<String>,
     pinned: PinnedTables,
+    /// A watch's source never reconnects, because it could reach another server than the log comes from.
+    is_watched: bool,
 }
 
 impl PostgresEndpoint {
@@ -101,10 +109,12 @@ impl PostgresEndpoint {
             session,
             before,
             relations,
+            described_since: Instant::now(),
             leaves,
             schema_cache: SchemaCache::default(),
             unordered,
             pinned: PinnedTables::default(),
+            is_watched: false,
         })
     }
 
@@ -113,6 +123,9 @@ impl PostgresEndpoint {
         if self.session.is_lost() {
             if self.session.is_in_transaction() {
                 return Err(failure::lost("its snapshot is gone"));
+            }
+            if self.is_watched {
+                return Err(failure::lost("it was closed"));
             }
             let gone = self.traffic();
             let rate = self.session.rate.get();
@@ -168,7 +181,12 @@ impl PostgresEndpoint {
         if !self.session()?.is_in_transaction() {
             return Ok(());
         }
-        self.pinned.pin(&mut self.session, relations).inspect_err(|_| self.relations.clear())
+        if self.is_watched {
+            // A round is cheap to repeat, and its watch notices when the descriptions are out of date.
+            return self.pinned.pin(&mut self.session, relations, Duration::ZERO);
+        }
+        let pinned = self.pinned.pin(&mut self.session, relations, PIN_RETRY_LIMIT);
+        pinned.inspect_err(|_| self.relations.clear())
     }
 
     fn may_write(&self) -> Result<()> {
@@ -178,6 +196,16 @@ impl PostgresEndpoint {
                 format!("{} was opened to be read", self.address),
                 "only B, the second database of `sync`, is written",
             )),
+        }
+    }
+
+    /// Ends the snapshot, and keeps the descriptions of the tables.
+    fn prepare_write(&mut self) -> Result<()> {
+        self.may_write()?;
+        self.leaves.forget();
+        match self.session.rollback() {
+            Err(_) if self.session.is_lost() => Ok(()),
+            ended => ended,
         }
     }
 
@@ -294,15 +322,10 @@ impl Endpoint for PostgresEndpoint {
     }
 
     fn apply(&mut self, batch: &Batch<'_>) -> Result<Applied> {
-        self.may_write()?;
-        self.leaves.forget();
-        self.session.rollback().or_else(|error| match self.session.is_lost() {
-            true => Ok(()),
-            false => Err(error),
-        })?;
+        self.prepare_write()?;
         if !batch.plan.has_table() {
             let session = self.session()?;
-            let sql = apply::state_sql(session, batch)?;
+            let sql = apply::state_sql(session, batch.state)?;
             retry_while_locked(WRITE_RETRY_LIMIT, || session.batch(&sql))?;
             return Ok(Applied::default());
         }
@@ -321,18 +344,34 @@ impl Endpoint for PostgresEndpoint {
     }
 
     fn apply_together(&mut self, batches: &[Batch<'_>]) -> Result<Option<Vec<Applied>>> {
-        self.may_write()?;
-        self.end()?;
+        const MAX_DESCRIPTION_AGE: Duration = Duration::from_secs(1);
+        self.prepare_write()?;
+        // A follower of a log may make no other call for hours, and must still notice a new foreign key.
+        if self.described_since.elapsed() > MAX_DESCRIPTION_AGE {
+            self.relations.clear();
+            self.described_since = Instant::now();
+        }
         refuse_unscoped(self, batches)?;
         let relations = batches.iter().map(|batch| self.readable(batch.plan));
         let relations = relations.collect::<Result<Vec<_>>>()?;
         let session = self.session()?;
         let attempt = || apply::together(session, &relations, batches);
-        let applied = retry_while_locked(WRITE_RETRY_LIMIT, attempt).map(Some);
+        let is_for_site = batches.iter().any(Batch::has_site_rows);
+        let limit = if is_for_site { Duration::ZERO } else { WRITE_RETRY_LIMIT };
+        let applied = retry_while_locked(limit, attempt).map(Some);
         if applied.is_err() {
             self.forget();
         }
         applied
+    }
+
+    fn counters(&mut self) -> Result<Option<Vec<Counter>>> {
+        counters::list(self.session()?).map(Some)
+    }
+
+    fn advance_counters(&mut self, counters: &[Counter]) -> Result<()> {
+        self.prepare_write()?;
+        counters.iter().try_for_each(|counter| counters::advance(self.session()?, counter))
     }
 
     fn registry(&mut self, request: &RegistryRequest) -> Result<RegistryReply> {

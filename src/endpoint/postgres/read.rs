@@ -76,6 +76,11 @@ impl<'a> TableReader<'a> {
         })
     }
 
+    /// All rows, in any order.
+    pub fn unordered(&self, session: &mut SyncSession, sink: &mut Sink<'_>) -> Result<()> {
+        self.each(session, &self.select("", &[])?, sink)
+    }
+
     /// The expressions to order by; none if PostgreSQL cannot order these keys.
     fn order(&self) -> Result<Option<Vec<String>>> {
         let columns = self.columns()?;

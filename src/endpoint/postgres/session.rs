@@ -19,7 +19,7 @@ use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{CopyOutStream, Row, SimpleQueryMessage};
 
 use super::cursor;
-use super::failure::ERRORS;
+use super::failure::{ERRORS, lost};
 use super::locks::LOCK_TIMEOUT;
 use super::tuples::{TupleFields, Tuples};
 use crate::endpoint::Traffic;
@@ -183,6 +183,11 @@ impl SyncSession {
 
     pub fn rows(&mut self, sql: &str) -> Result<Vec<Row>> {
         self.rows_over(sql, &[])
+    }
+
+    /// Runs a query that always returns one row.
+    pub fn row(&mut self, sql: &str) -> Result<Row> {
+        self.rows(sql)?.pop().ok_or_else(|| lost("it gave no answer"))
     }
 
     /// Runs one statement over columns of texts and gives how many rows it changed.

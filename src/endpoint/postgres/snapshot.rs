@@ -22,7 +22,7 @@ use crate::error::{Error, Result};
 use crate::net::postgres::state;
 
 /// How long a snapshot retries a lock. It keeps its other locks meanwhile, which a migration may be waiting for.
-const PIN_RETRY_LIMIT: Duration = Duration::from_secs(1);
+pub(super) const PIN_RETRY_LIMIT: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(super) struct PinnedTables {
@@ -61,14 +61,24 @@ impl PinnedTables {
         self.pinned.get(&oid).cloned()
     }
 
+    /// Whether the last snapshot could not pin a table.
+    pub fn has_failed(&self) -> bool {
+        self.has_failed
+    }
+
     /// Pins tables in one round trip. Fails if the snapshot cannot see all of their rows.
-    pub fn pin(&mut self, session: &mut SyncSession, relations: &[Arc<Relation>]) -> Result<()> {
+    pub fn pin(
+        &mut self,
+        session: &mut SyncSession,
+        relations: &[Arc<Relation>],
+        retry_limit: Duration,
+    ) -> Result<()> {
         let is_new = |relation: &&Relation| !self.pinned.contains_key(&relation.oid);
         let new: Vec<&Relation> = relations.iter().map(Arc::as_ref).filter(is_new).collect();
         if new.is_empty() {
             return Ok(());
         }
-        let checked = retry_while_locked(PIN_RETRY_LIMIT, || lock_and_check(session, &new));
+        let checked = retry_while_locked(retry_limit, || lock_and_check(session, &new));
         let pinned = checked.inspect_err(|_| {
             self.has_failed = true;
             let lockable = new.iter().filter(|relation| relation.may_lock);

@@ -25,11 +25,11 @@ use tokio_postgres::{Client, Config, Socket};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::reason::DriverResult;
-use super::tls::connector;
+use super::tls::{connector, untrusted};
 use crate::codes;
 use crate::error::{Error, Result};
 use crate::net::url;
-use crate::net::verification::Verification;
+use crate::net::verification::{Verification, client_config};
 use crate::reloading::{self, Reloading, SecretFile};
 
 /// The default timeout.
@@ -159,6 +159,16 @@ impl PostgresPlace {
 
     pub(crate) fn limit(&self) -> Duration {
         self.limit
+    }
+
+    /// The URL's parameters, for a connection that the driver does not make.
+    pub(crate) fn config(&self) -> &Config {
+        &self.config
+    }
+
+    /// The TLS settings for such a connection.
+    pub(crate) fn tls_config(&self) -> Result<rustls::ClientConfig> {
+        client_config(self.check, self.roots.as_deref()).map_err(untrusted)
     }
 
     /// Connects to the first host that accepts. Fails early if the root certificates cannot be loaded.

@@ -24,6 +24,8 @@ const OTHER_WORDS: &[&str] = &[
     "XDG_",
     "AUTO_INCREMENT",
     "CURRENT_",
+    "NOEXPORT_SNAPSHOT",
+    "SQL_ASCII",
     "AND_MORE",
 ];
 

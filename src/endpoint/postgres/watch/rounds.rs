@@ -1,0 +1,363 @@
+//! PostgreSQL's side of a round.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::backlog::{Lsn, add_comparison, add_keys};
+use super::catalog::{self, Catalog, TablePart};
+use super::log::{FLOOR_ENTRY, SlotLog, WITNESS_ENTRY, still_decoding};
+use super::server::{INSTANCE, Server, other_server, publication_problems, unavailable};
+use super::slot::ReplicationSlot;
+use super::tables::{Coverage, FollowedTables, partition_keys};
+use super::versions::{Alteration, Alterations, CopiedVersions};
+use super::visibility::Visibility;
+use super::writers;
+use crate::codes;
+use crate::endpoint::Endpoint;
+use crate::endpoint::postgres::session::SyncSession;
+use crate::endpoint::postgres::{PostgresEndpoint, describe};
+use crate::endpoint::sqlite::Access;
+use crate::endpoint::watch::{
+    Begun, Cascade, Cause, Changes, Checkpoint, CheckpointUpdate, Followed, MAX_KEY_BYTES,
+    Retention, Watch, WatchOptions,
+};
+use crate::error::{Error, Result};
+
+/// How long a snapshot waits for its marker at first. It doubles while the server's decoding stays further behind.
+const MARKER_WAIT: Duration = Duration::from_secs(1);
+/// How often an idle watch looks for DDL.
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+/// The pause between rounds while a logged commit stays invisible, for example because it waits for a standby.
+const UNSEEN_PAUSE: Duration = Duration::from_millis(50);
+
+pub(super) struct PostgresWatch {
+    source: PostgresEndpoint,
+    log: SlotLog,
+    server: Server,
+    options: WatchOptions,
+    /// The catalog and its probe, from before the caller described the tables.
+    catalog: Catalog,
+    probe: String,
+    probed_at: Instant,
+    /// Whether no round has been confirmed since the catalog was read.
+    is_newly_described: bool,
+    followed: FollowedTables,
+    /// Why the log does not cover the followed tables any more. Rounds wait until DDL fixes that.
+    problems: Vec<String>,
+    copied: CopiedVersions,
+    /// From `begin` until `confirm`.
+    round: Option<OpenRound>,
+    marker_wait: Duration,
+    /// Whether the last round left the floor where it was.
+    is_floor_stuck: bool,
+    /// The probe at the last call of `later_write`.
+    final_probe: Option<String>,
+}
+
+struct OpenRound {
+    snapshot: Visibility,
+    marker: String,
+    floor: Lsn,
+    alterations: Alterations,
+}
+
+impl PostgresWatch {
+    pub fn open(address: &str, options: &WatchOptions) -> Result<PostgresWatch> {
+        let slot = ReplicationSlot::new(options)?;
+        let mut source = PostgresEndpoint::open(address, Access::Read)?;
+        source.is_watched = true;
+        let server = Server::check(&mut source.session, options)?;
+        let mut side = SyncSession::open(&source.place, Access::Read)?;
+        if side.row(&format!("SELECT {INSTANCE}"))?.get::<_, &str>(0) != server.instance {
+            return Err(other_server());
+        }
+        let millis = server.stall_timeout.as_millis();
+        for session in [&mut source.session, &mut side] {
+            session.batch(&format!(
+                "SET idle_in_transaction_session_timeout = {millis}; SET tcp_user_timeout = {millis}; \
+                 SET idle_session_timeout = 0"
+            ))?;
+            catalog::prepare(session, server.version, options.publication.as_deref())?;
+        }
+        Ok(PostgresWatch {
+            log: SlotLog::open(side, slot, &source.place, &server)?,
+            source,
+            server,
+            options: options.clone(),
+            catalog: Catalog::new(),
+            probe: String::new(),
+            probed_at: Instant::now(),
+            is_newly_described: true,
+            followed: FollowedTables::new(),
+            problems: Vec::new(),
+            copied: CopiedVersions::default(),
+            round: None,
+            marker_wait: MARKER_WAIT,
+            is_floor_stuck: false,
+            final_probe: None,
+        })
+    }
+
+    fn read_catalog(&mut self) -> Result<()> {
+        let session = &mut self.source.session;
+        session.begin_snapshot()?;
+        let (_, probe) = catalog::probe(session)?;
+        self.catalog = catalog::read(session)?;
+        self.probe = probe;
+        self.is_newly_described = true;
+        self.source.end()
+    }
+
+    /// Describes all tables at once, so that no round has to. After a conflict with DDL, none is described.
+    fn describe(&mut self) -> Result<()> {
+        let relations = match describe::relations(&mut self.source.session, None) {
+            Err(error) if error.code() == codes::ENDPOINT_CONFLICT => Vec::new(),
+            described => described?,
+        };
+        let named = relations.into_iter().map(|it| (it.table.name.clone(), Arc::new(it)));
+        self.source.relations = named.collect();
+        Ok(())
+    }
+
+    /// Whether the descriptions are good for the open snapshot, which has this probe.
+    fn is_described(&mut self, probe: &str) -> Result<bool> {
+        if self.followed.values().any(|table| table.parts.is_empty()) {
+            return Ok(false);
+        }
+        if probe == self.probe {
+            return Ok(true);
+        }
+        // Other tables can wait for one round. Otherwise constant DDL on them would prevent all rounds.
+        let may_wait = self.is_newly_described && self.problems.is_empty();
+        Ok(may_wait && catalog::is_current(&mut self.source.session, all_parts(&self.followed))?)
+    }
+
+    /// Returns `None` if the log is too far behind to keep the snapshot waiting.
+    fn try_begin(&mut self) -> Result<Option<Begun>> {
+        self.abandon()?;
+        self.log.catch_up(&mut self.copied)?;
+        #[cfg(feature = "planted")]
+        let early = self.changes_before_snapshot()?;
+        #[cfg(feature = "planted")]
+        crate::planted::pause("before_snapshot");
+        self.source.pinned.begin(&mut self.source.session)?;
+        let (snapshot, probe) = catalog::probe(&mut self.source.session)?;
+        if !self.is_described(&probe)? {
+            self.read_catalog()?;
+            return Ok(Some(Begun::SchemaChanged));
+        }
+        if !self.problems.is_empty() {
+            return Err(Error::retry(codes::ENDPOINT_BUSY, unavailable(&self.problems).message())
+                .hint("sync continues when you have made these changes"));
+        }
+        self.log.stream.state().backlog.observe(&snapshot);
+        let marker = self.log.mark()?;
+        if !self.log.reaches_marker(self.marker_wait)? {
+            self.marker_wait = (self.marker_wait * 2).min(self.server.stall_timeout / 2);
+            return Ok(None);
+        }
+        self.marker_wait = MARKER_WAIT;
+        let alterations = self.copied.alterations(&self.followed, &snapshot);
+        let changes = match self.changes(&alterations) {
+            Err(error) if error.code() != codes::ENDPOINT_BUSY && self.was_altered()? => {
+                self.read_catalog()?;
+                return Ok(Some(Begun::SchemaChanged));
+            }
+            changes => changes?,
+        };
+        #[cfg(feature = "planted")]
+        let changes = early.filter(|_| alterations.is_empty()).unwrap_or(changes);
+        let floor = self.ceiling().min(self.log.stream.state().backlog.floor());
+        self.round = Some(OpenRound { snapshot, marker, floor, alterations });
+        Ok(Some(Begun::Changes(changes)))
+    }
+
+    #[cfg(feature = "planted")]
+    fn changes_before_snapshot(&mut self) -> Result<Option<Changes>> {
+        crate::planted("log-ceiling").then(|| self.changes(&Alterations::new())).transpose()
+    }
+
+    fn ceiling(&self) -> Lsn {
+        self.log.stream.state().ceiling.position.expect("the round's marker has been read")
+    }
+
+    fn changes(&mut self, alterations: &Alterations) -> Result<Changes> {
+        let mut changes = Changes::new();
+        let mut read_whole = Vec::new();
+        let mut free_bytes = MAX_KEY_BYTES / 2;
+        for (name, alteration) in alterations {
+            match alteration {
+                Alteration::Compare(cause) => add_comparison(&mut changes, name, *cause),
+                Alteration::Added(partitions) => {
+                    let plan = &self.followed[name].plan;
+                    for part in partitions {
+                        match partition_keys(&mut self.source, plan, part, &mut free_bytes)? {
+                            Some(keys) => add_keys(&mut changes, name, keys),
+                            None => add_comparison(&mut changes, name, Cause::Altered),
+                        }
+                        read_whole.push(&part.name);
+                    }
+                }
+                Alteration::Unfollowed => {}
+            }
+        }
+        self.log.stream.state().backlog.collect(&mut changes, &read_whole);
+        Ok(changes)
+    }
+
+    /// Whether DDL has changed a table that the snapshot has read, or has failed to pin.
+    fn was_altered(&mut self) -> Result<bool> {
+        #[cfg(feature = "planted")]
+        if crate::planted("log-ddl") {
+            return Ok(false);
+        }
+        let pinned = &self.source.pinned;
+        let tables = self.followed.values().map(|table| &table.parts);
+        let read = tables.filter(|parts| pinned.has_failed() || pinned.get(parts[0].oid).is_some());
+        Ok(!catalog::is_current(&mut self.log.session, read.flatten())?)
+    }
+
+    /// The position to store and to confirm. The first transaction's position is 0, which stands for the slot's own.
+    fn resume_position(&self, floor: Lsn) -> Lsn {
+        #[cfg(feature = "planted")]
+        let floor = if crate::planted("log-confirm") { self.ceiling() } else { floor };
+        floor.max(self.log.stream.state().confirmed)
+    }
+}
+
+impl Watch for PostgresWatch {
+    fn source(&mut self) -> &mut dyn Endpoint {
+        &mut self.source
+    }
+
+    fn start(&mut self, saved: &Checkpoint) -> Result<Option<Cause>> {
+        let cause = self.log.resume(saved)?;
+        self.copied = CopiedVersions::restore(saved);
+        self.read_catalog()?;
+        Ok(cause)
+    }
+
+    fn follow(&mut self, tables: &[Followed]) -> Result<Vec<String>> {
+        self.abandon()?;
+        self.describe()?;
+        let publication = self.options.publication.as_deref();
+        let coverage =
+            Coverage::of(&mut self.source, tables, &self.catalog, &self.server, publication)?;
+        self.problems = publication_problems(&mut self.log.session, &self.options)?;
+        self.problems.extend(coverage.problems);
+        if !self.problems.is_empty() && !self.log.has_started() {
+            return Err(unavailable(&self.problems));
+        }
+        self.followed = coverage.tables;
+        self.log.set_layouts(coverage.layouts, &self.server)?;
+        self.copied.note_writers(&self.followed, &writers::ids_by_table(&mut self.log.session)?);
+        Ok(coverage.warnings)
+    }
+
+    fn wait(&mut self, limit: Duration) -> Result<bool> {
+        let started = Instant::now();
+        if self.is_floor_stuck {
+            std::thread::sleep(limit.min(UNSEEN_PAUSE));
+        }
+        while !self.is_newly_described {
+            let step = limit.saturating_sub(started.elapsed()).min(PROBE_INTERVAL);
+            if self.log.stream.wait(step, |state| state.backlog.changed_table().is_some())? {
+                break;
+            }
+            if self.probed_at.elapsed() >= PROBE_INTERVAL {
+                let (snapshot, probe) = catalog::probe(&mut self.log.session)?;
+                self.probed_at = Instant::now();
+                if probe != self.probe
+                    || !self.copied.alterations(&self.followed, &snapshot).is_empty()
+                {
+                    break;
+                }
+            }
+            if started.elapsed() >= limit {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    fn begin(&mut self) -> Result<Begun> {
+        let begun = match self.try_begin() {
+            Ok(None) => self.try_begin(),
+            begun => begun,
+        };
+        begun
+            .and_then(|begun| begun.ok_or_else(still_decoding))
+            .inspect_err(|_| drop(self.abandon()))
+    }
+
+    fn end(&mut self) -> Result<Option<CheckpointUpdate>> {
+        let Some(round) = self.round.take() else { return Ok(None) };
+        assert!(self.source.session.is_in_transaction(), "only the watch ends a round's snapshot");
+        self.abandon()?;
+        if self.was_altered()? {
+            return Ok(None);
+        }
+        let mut update =
+            self.copied.before_writing(&round.alterations, &self.followed, &round.snapshot);
+        update.witness.push((WITNESS_ENTRY.to_owned(), Some(round.marker.clone())));
+        update
+            .floor
+            .push((FLOOR_ENTRY.to_owned(), Some(self.resume_position(round.floor).to_string())));
+        self.round = Some(round);
+        Ok(Some(update))
+    }
+
+    fn abandon(&mut self) -> Result<()> {
+        self.round = None;
+        self.source.leaves.forget();
+        self.source.session.rollback()
+    }
+
+    fn confirm(&mut self) -> Result<()> {
+        let round = self.round.take().expect("a round has ended");
+        let position = self.resume_position(round.floor);
+        self.copied.confirm(round.alterations, &self.followed, &round.snapshot);
+        self.is_newly_described = false;
+        let mut state = self.log.stream.state();
+        state.backlog.forget_below(round.floor);
+        self.is_floor_stuck = position == state.confirmed;
+        state.has_progressed |= !self.is_floor_stuck;
+        state.confirmed = position;
+        Ok(())
+    }
+
+    fn unlogged_cascades(&mut self) -> Result<Vec<Cascade>> {
+        Ok(Vec::new())
+    }
+
+    fn retention(&mut self) -> Result<Retention> {
+        self.log.slot.retention(&mut self.log.session)
+    }
+
+    fn open_writers(&mut self) -> Result<Vec<String>> {
+        writers::of_tables(&mut self.log.session, all_parts(&self.followed))
+    }
+
+    fn later_write(&mut self) -> Result<Option<String>> {
+        self.log.catch_up(&mut self.copied)?;
+        self.log.mark()?;
+        self.log.await_marker()?;
+        let (_, probe) = catalog::probe(&mut self.log.session)?;
+        let before = self.final_probe.replace(probe.clone());
+        let has_ddl = probe != self.probe || before.is_some_and(|before| before != probe);
+        let backlog = &mut self.log.stream.state().backlog;
+        // A commit from before the previous call counts too, if no round has seen it yet.
+        let table = backlog.written.take().or_else(|| backlog.changed_table().map(str::to_owned));
+        let write = table.map(|table| format!("a write to {table}"));
+        Ok(write.or_else(|| has_ddl.then(|| "a change of the schema".to_owned())))
+    }
+
+    fn release(&mut self) -> Result<()> {
+        self.log.stream.stop();
+        self.log.slot.remove(&mut self.log.session).map(drop)
+    }
+}
+
+fn all_parts(tables: &FollowedTables) -> impl Iterator<Item = &TablePart> + Clone {
+    tables.values().flat_map(|table| &table.parts)
+}
