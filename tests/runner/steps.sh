@@ -164,6 +164,17 @@ step_mirror() {
     TMPDIR=$disk run_lines mirror tests/mirror/run target/debug/syncline "$@"
 }
 
+# Only the program of the test build can be stepped through its rounds.
+step_logs() {
+    if [ "$(uname)" != Linux ] || ! python3 -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then
+        skip "sync --log: its tests need Linux and Python 3.11"
+        return
+    fi
+    [ -e "$results/faults" ] || build_tests "${OPTIMIZED[@]}" --test=faults || return
+    run_lines logs tests/logs/run target/debug/syncline "$@"
+    [ $tier != long ] || SYNCLINE_NEWEST=1 run_lines "logs on the newest servers" tests/logs/run target/debug/syncline "$@"
+}
+
 # Arguments go to tests/storm/run, and replace the setups of the tier.
 step_storm() {
     local previous

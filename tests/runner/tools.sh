@@ -56,6 +56,7 @@ step_install() {
     if has python3; then
         tests/clients/install python hash driver
         clients/python/tests/django/install 5.2 6.1 ${SYNCLINE_LONG:+wagtail}
+        tests/logs/install
         ! will_run applications || tests/applications/install
     fi
     tests/clients/install rust
@@ -63,6 +64,7 @@ step_install() {
     tests/brokers/install
     if [ $tier = long ]; then
         if has micromamba; then tests/brokers/install minio; fi
+        if has micromamba; then tests/logs/install newest; fi
         if has npm; then tests/brokers/install azurite; fi
     fi
     if will_run interface && ! has cargo-semver-checks; then

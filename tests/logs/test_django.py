@@ -1,0 +1,86 @@
+"""An unmodified Django application moves to PostgreSQL under load, and keeps every acknowledged write."""
+
+import json
+import sys
+import time
+from pathlib import Path
+
+from harness import MYSQLS, each, sized, wait_until
+
+MANAGE = Path(__file__).parent / "django_site/manage.py"
+CHANGES_PER_PHASE = sized(15, 200, 2000)
+
+
+class Site:
+    def __init__(self, scene, database):
+        self.scene = scene
+        self.database = database
+        self.workers = []
+
+    def launch(self, *arguments):
+        return self.scene.launch([sys.executable, MANAGE, *arguments], {"DATABASE_URL": self.database.url})
+
+    def manage(self, *arguments):
+        process = self.launch(*arguments)
+        assert process.wait() == 0, f"{arguments[0]} failed"
+        return process.read("stdout")
+
+    def start(self):
+        self.workers = [self.launch("work", name) for name in ("east", "west")]
+
+    def serve_a_while(self):
+        goal = len(self.changes()) + CHANGES_PER_PHASE
+        wait_until("the workers make progress", lambda: len(self.changes()) >= goal)
+        wait_until("each worker has written", lambda: all(worker.lines() for worker in self.workers))
+
+    def stop(self):
+        for worker in self.workers:
+            assert worker.stop() == 0, "a statement of the application failed"
+
+    def changes(self):
+        return [(line["order"], line["state"]) for worker in self.workers for line in worker.lines()]
+
+    def objects(self):
+        """Every object as Django reads it. The engines order text differently."""
+        objects = {(it["model"], it["pk"]): it["fields"] for it in json.loads(self.manage("dumpdata"))}
+        for fields in objects.values():
+            fields.get("user_permissions", []).sort()
+        return objects
+
+
+@each(*MYSQLS)
+def test_a_shop_moves_to_postgres_under_load(scene, engine):
+    a = scene.database(engine)
+    b = scene.database("postgres")
+    old = Site(scene, a)
+    new = Site(scene, b)
+    for site in (old, new):
+        site.manage("migrate", "--run-syncdb")
+    old.start()
+    old.serve_a_while()
+
+    sync = scene.follow(a.follower_url, b)
+    sync.wait_for('"following"')
+    old.serve_a_while()
+    sync.kill()
+    old.serve_a_while()
+    sync.start()
+    newest = a.value("SELECT max(id) FROM shop_order")
+    wait_until("B has later orders", lambda: b.sql(f"SELECT 1 FROM shop_order WHERE id > {newest}"))
+
+    old.stop()
+    stopped = time.monotonic()
+    assert sync.stop() == 0
+    scene.run("sync", a, b, "--finish")
+    downtime = time.monotonic() - stopped
+    assert new.objects() == old.objects(), "Django reads other objects from PostgreSQL"
+
+    new.start()
+    new.serve_a_while()
+    new.stop()
+    changes = old.changes() + new.changes()
+    placed = [order for order, state in changes if state == "placed"]
+    assert len(placed) == len(set(placed)), "an order's id was used twice"
+    wanted = {order: state == "paid" for order, state in dict(changes).items() if state != "cancelled"}
+    assert dict(b.sql("SELECT id, is_paid FROM shop_order")) == wanted
+    return f"{len(changes)} acknowledged writes; the cut-over took {downtime:.1f} s"
