@@ -179,6 +179,13 @@ const SECTIONS: &[Section] = &[
         prefixes: &["diff", "sync"],
     },
     Section {
+        title: "Following a log",
+        introduction: "`bench/logs/run` measures `sync --log --every 0s` and the server's own replication, in turns. The source and\n\
+            each copy have a server of their own, with durable commits. Catching up includes the follower's start. A replica's first\n\
+            load replays the inserts. Lag runs from the answer to a commit until a client that polls the copy has read the change.",
+        prefixes: &["logs"],
+    },
+    Section {
         title: "Many sites",
         introduction: "SQLite files sync into PostgreSQL through a gateway, each with its own token. A proxy counts bytes and round trips.",
         prefixes: &["sites"],

@@ -1,0 +1,155 @@
+"""The first load, catching up and lag of `sync --log`, taking turns with the server's own replication."""
+
+import argparse
+import os
+import signal
+import time
+from collections import namedtuple
+from contextlib import closing, suppress
+from pathlib import Path
+from statistics import median, quantiles
+
+from followers import SCHEMA, Replica, Subscription, Syncline, durable_database
+from scene import Scene
+
+Cost = namedtuple("Cost", "seconds source_cpu")
+
+NAMES = {"postgres": "PostgreSQL", "mariadb": "MariaDB", "mysql": "MySQL"}
+CHECKSUM = "SELECT count(*), sum(n), sum(id % 997 * n) FROM t"
+PATIENCE = 900
+
+
+def cpu_seconds(pid):
+    """The processor time of a process and its children, running or ended."""
+    ticks = 0
+    for stat in Path("/proc").glob("[0-9]*/stat"):
+        with suppress(OSError):
+            fields = stat.read_text().rpartition(")")[2].split()
+            if str(pid) in (stat.parent.name, fields[1]):
+                ticks += sum(map(int, fields[11:15]))
+    return ticks / os.sysconf("SC_CLK_TCK")
+
+
+def poll(session, query, wanted, pause):
+    """Returns the time at which the first query with the wanted result began."""
+    deadline = time.monotonic() + PATIENCE
+    while (asked := time.monotonic()) < deadline:
+        if session.sql(query) == wanted:
+            return asked
+        time.sleep(pause)
+    raise TimeoutError(f"the copy does not give {wanted} for {query}")
+
+
+class Comparison:
+    def __init__(self, scene, engine, settings):
+        self.settings = settings
+        self.source = durable_database(scene, engine)
+        self.is_postgres = engine == "postgres"
+        self.native = (Subscription if self.is_postgres else Replica)(scene, self.source)
+        self.ours = Syncline(scene, self.source)
+        self.last_row = f"SELECT n FROM t WHERE id = {settings.rows - 1}"
+        self.change_last_row = f"UPDATE t SET n = n + 1 WHERE id = {settings.rows - 1}"
+
+    def publish(self, what, ours, baseline="", ratio=None, notes=""):
+        """A ratio above 1 means that Syncline is better."""
+        baseline = baseline and f"{baseline} {self.native.name}"
+        ratio = "" if ratio is None else f"{ratio:.2f}"
+        print(f"| logs: {NAMES[self.source.engine]}, {what} | {ours} | {baseline} | {ratio} | {notes} |", flush=True)
+
+    def catch_up(self, follower):
+        last_row = self.source.sql(self.last_row)
+        checksum = self.source.sql(CHECKSUM)
+        server = self.source.server.process.pid
+        with closing(follower.copy.connect()) as copy:
+            cpu_before = cpu_seconds(server)
+            began = time.monotonic()
+            follower.start()
+            poll(copy, self.last_row, last_row, 0.005)
+            seconds = poll(copy, CHECKSUM, checksum, 0.2) - began
+            cost = Cost(seconds, cpu_seconds(server) - cpu_before)
+        follower.stop()
+        return cost
+
+    def publish_backlog(self, what, count, statements, runs):
+        costs = {self.ours: [], self.native: []}
+        for run in range(runs):
+            self.source.sql(*statements, self.change_last_row)
+            for follower in reversed(costs) if run % 2 else costs:
+                costs[follower].append(self.catch_up(follower))
+        ours, native = (Cost(*map(median, zip(*samples, strict=True))) for samples in costs.values())
+        notes = f"processor time at A: {ours.source_cpu:.2f} s against {native.source_cpu:.2f} s"
+        rates = (f"{count / cost.seconds:,.0f}/s" for cost in (ours, native))
+        self.publish(what, *rates, native.seconds / ours.seconds, "one run; " * (runs == 1) + notes)
+
+    def publish_first_load(self):
+        rows = self.settings.rows
+        statements = ["INSERT INTO t VALUES (0, 0, repeat('x', 96))"]
+        for size in (1 << power for power in range(rows.bit_length())):
+            statements.append(f"INSERT INTO t SELECT id + {size}, n, note FROM t WHERE id + {size} < {rows}")
+        statements.append("VACUUM ANALYZE t" if self.is_postgres else "ANALYZE TABLE t")
+        self.publish_backlog(f"first load of {rows:,} rows", rows, statements, runs=1)
+
+    def publish_catch_up(self):
+        rows = self.settings.rows
+        count = self.settings.transactions
+        for what, spread in (("scattered rows", rows), ("100 hot rows", 100)):
+            updates = [f"UPDATE t SET n = n + 1 WHERE id = {step * 7919 % spread}" for step in range(count)]
+            self.publish_backlog(f"catching up with {count:,} updates of {what}", count, updates, self.settings.runs)
+        self.publish_backlog("one transaction on every row", rows, ["UPDATE t SET n = n + 1"], self.settings.runs)
+
+    def lag(self, follower):
+        """Returns the median and the 99th percentile, in milliseconds from the commit's answer to the copy's."""
+        lags = []
+        follower.start()
+        follower.wait_until_ready()
+        with closing(self.source.connect()) as source, closing(follower.copy.connect()) as copy:
+            first = source.value(self.last_row)
+            poll(copy, self.last_row, [(first,)], 0.005)
+            for value in range(first + 1, first + 1 + self.settings.samples):
+                source.sql(self.change_last_row)
+                committed = time.monotonic()
+                poll(copy, self.last_row, [(value,)], 0.0002)
+                lags.append(1000 * (time.monotonic() - committed))
+                time.sleep(0.01)
+        follower.stop()
+        return median(lags), quantiles(lags, n=100, method="inclusive")[98]
+
+    def publish_lag(self, what="lag"):
+        ours, our_p99 = self.lag(self.ours)
+        native, native_p99 = self.lag(self.native)
+        notes = f"p99 {our_p99:.1f} ms against {native_p99:.1f} ms"
+        self.publish(what, f"p50 {ours:.1f} ms", f"p50 {native:.1f} ms", native / ours, notes)
+
+    def publish_idle(self):
+        count = self.settings.idle_tables
+        for database in (self.source, self.ours.copy):
+            database.sql(*(SCHEMA.replace(" t ", f" idle{number} ") for number in range(count)))
+        self.publish_lag(f"lag with {count:,} idle tables")
+
+    def publish_all(self):
+        parts = {"catch-up": self.publish_catch_up, "lag": self.publish_lag, "idle": self.publish_idle}
+        self.publish_first_load()
+        for part in self.settings.only.split(","):
+            parts[part]()
+        self.publish("peak memory", f"{self.ours.peak_memory >> 20} MiB")
+
+
+def main():
+    parser = argparse.ArgumentParser(prog="bench/logs/run")
+    parser.add_argument("program", type=os.path.abspath)
+    parser.add_argument("--engines", default="postgres,mariadb")
+    parser.add_argument("--only", default="catch-up,lag,idle")
+    parser.add_argument("--runs", type=int, default=3)
+    parser.add_argument("--rows", type=int, default=500_000)
+    parser.add_argument("--transactions", type=int, default=40_000)
+    parser.add_argument("--samples", type=int, default=500)
+    parser.add_argument("--idle-tables", type=int, default=1000)
+    settings = parser.parse_args()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    for engine in settings.engines.split(","):
+        with Scene(settings.program, shared=None) as scene:
+            Comparison(scene, engine, settings).publish_all()
+
+
+if __name__ == "__main__":
+    main()
