@@ -30,6 +30,8 @@ pub type Ends<'a> = (&'a mut dyn Endpoint, &'a mut dyn Endpoint);
 const FEW_ROWS: u64 = 256;
 /// Parts narrowed at a time.
 const GROUP: usize = 2_048;
+/// About the most digests that one side is asked for at a time.
+const MAX_CHUNKS: u64 = 1 << 16;
 /// Rows per callback.
 const ROWS: usize = 10_000;
 
@@ -179,15 +181,20 @@ fn narrow(
     bits: u32,
     found: &mut dyn FnMut(Found) -> Result<()>,
 ) -> Result<()> {
-    let (one_sided, mut parts): (Vec<Part>, Vec<Part>) =
-        parts.into_iter().partition(|part| part.rows.contains(&0));
-    for part in one_sided {
-        hand_over(ends, pair, part, found)?;
+    let two_sided = hand_over_one_sided(ends, pair, parts, found)?;
+    let bits = next_bits(&two_sided, bits);
+    let mut parts = Vec::new();
+    for part in two_sided {
+        if expected_chunks(&part, bits) > MAX_CHUNKS {
+            let pieces = cut(ends, pair, part, bits)?;
+            parts.extend(hand_over_one_sided(ends, pair, pieces, found)?);
+        } else {
+            parts.push(part);
+        }
     }
-    let bits = next_bits(&parts, bits);
     while !parts.is_empty() {
         let group: Vec<Range> =
-            parts.drain(..parts.len().min(GROUP)).map(|part| part.range).collect();
+            parts.drain(..group_size(&parts, bits)).map(|part| part.range).collect();
         let (a, b) = both(ends, |end, side| {
             digest(end, pair.plan(side), &group, bits).map_err(|error| on_side(error, side))
         })?;
@@ -202,6 +209,66 @@ fn narrow(
         narrow(ends, pair, narrower, bits, found)?;
     }
     Ok(())
+}
+
+fn expected_chunks(part: &Part, bits: u32) -> u64 {
+    part.rows[0].max(part.rows[1]) >> bits
+}
+
+/// How many of the first parts are narrowed together.
+fn group_size(parts: &[Part], bits: u32) -> usize {
+    let mut chunks = 0;
+    let fitting = parts.iter().take(GROUP).take_while(|part| {
+        chunks += expected_chunks(part, bits);
+        chunks <= MAX_CHUNKS
+    });
+    fitting.count().max(1)
+}
+
+/// Cuts a part at the boundaries of its larger side. Sides with few keys in common share no boundary, so narrowing
+/// alone would leave the part whole until all of its keys are in memory.
+fn cut(ends: &mut Ends<'_>, pair: &Pair, part: Part, bits: u32) -> Result<Vec<Part>> {
+    let mut chunks_of = |side: usize, ranges: &[Range], bits: u32| {
+        let end: &mut dyn Endpoint = if side == 0 { ends.0 } else { ends.1 };
+        digest(end, pair.plan(side), ranges, bits).map_err(|error| on_side(error, side))
+    };
+    let larger = usize::from(part.rows[1] > part.rows[0]);
+    let mut after = part.range.after.clone();
+    let mut pieces = Vec::new();
+    for chunk in chunks_of(larger, &[part.range], bits + (MAX_CHUNKS / 4).ilog2())?.concat() {
+        let range = Range { after, upto: chunk.end.clone() };
+        pieces.push(Part { range, rows: [chunk.rows; 2] });
+        after = chunk.end;
+    }
+    let ranges: Vec<Range> = pieces.iter().map(|piece| piece.range.clone()).collect();
+    for (piece, chunks) in pieces.iter_mut().zip(chunks_of(1 - larger, &ranges, 64)?) {
+        piece.rows[1 - larger] = chunks.iter().map(|chunk| chunk.rows).sum();
+    }
+    // Each one-sided piece costs a read, which can be a scan of the table, so neighbours are joined.
+    pieces.dedup_by(|next, piece| {
+        let joins = piece.rows[1 - larger] + next.rows[1 - larger] == 0;
+        if joins {
+            piece.range.upto = next.range.upto.take();
+            piece.rows[larger] += next.rows[larger];
+        }
+        joins
+    });
+    Ok(pieces)
+}
+
+/// Hands over the parts that need no narrowing, and returns the others.
+fn hand_over_one_sided(
+    ends: &mut Ends<'_>,
+    pair: &Pair,
+    parts: Vec<Part>,
+    found: &mut dyn FnMut(Found) -> Result<()>,
+) -> Result<Vec<Part>> {
+    let (one_sided, two_sided): (Vec<Part>, Vec<Part>) =
+        parts.into_iter().partition(|part| part.rows.contains(&0));
+    for part in one_sided {
+        hand_over(ends, pair, part, found)?;
+    }
+    Ok(two_sided)
 }
 
 /// A part that only one side has rows in. What A has is read when it is written; of what B has, the keys are

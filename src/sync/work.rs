@@ -115,7 +115,8 @@ impl Work {
         match found {
             Found::OnlyInA(range, rows) => {
                 self.counts.only_in_a += rows;
-                self.ranges.push(range);
+                let place = self.ranges.partition_point(|other| other.after < range.after);
+                self.ranges.insert(place, range);
             }
             Found::Rows(rows) => {
                 rows.into_iter().try_for_each(|(key, how)| self.add_row(&key, how))?
@@ -143,7 +144,7 @@ impl Work {
         std::mem::take(&mut self.counts.only_in_b)
     }
 
-    /// The ranges of which B has no row.
+    /// The ranges of which B has no row, in ascending order.
     pub fn ranges(&self) -> &[Range] {
         &self.ranges
     }

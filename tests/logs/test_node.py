@@ -49,7 +49,8 @@ def test_replaced_rows_and_cascades_arrive_by_their_keys(scene):
     a = scene.database(
         "node",
         """CREATE TABLE parents (id INTEGER PRIMARY KEY, n INT UNIQUE);
-        CREATE TABLE children (id INTEGER PRIMARY KEY, parent INT REFERENCES parents ON DELETE CASCADE ON UPDATE CASCADE);
+        CREATE TABLE children (id INTEGER PRIMARY KEY,
+            parent INT REFERENCES parents ON DELETE CASCADE ON UPDATE CASCADE);
         INSERT INTO parents VALUES (1, 1), (2, 2), (3, 3); INSERT INTO children VALUES (1, 1), (2, 2), (3, 3)""",
     )
     sync = loaded(scene, a)

@@ -4,7 +4,8 @@ from harness import assert_equal, each, sized, wait_equal, wait_until
 
 SHOP = (
     "CREATE TABLE customers (id int PRIMARY KEY, name varchar(20), secret varchar(20))",
-    "CREATE TABLE orders (id int PRIMARY KEY, customer int, total int, FOREIGN KEY (customer) REFERENCES customers (id))",
+    "CREATE TABLE orders (id int PRIMARY KEY, customer int, total int,"
+    " FOREIGN KEY (customer) REFERENCES customers (id))",
     "INSERT INTO customers VALUES (1, 'Ada', 'a'), (2, 'Bo', 'b'), (3, 'Cy', 'c')",
     "INSERT INTO orders VALUES (1, 1, 10), (2, 2, 200), (3, 3, 300)",
 )

@@ -22,6 +22,27 @@ fn the_note_on_a_table_without_a_key_ends_its_line() {
     assert!(out.contains("rows are compared as a whole\n"), "{out}");
 }
 
+/// Sides with few keys in common share no chunk boundary, so the comparison cuts their range by other means.
+#[test]
+fn a_few_rows_are_compared_with_very_many() {
+    let place = Place::with("CREATE TABLE t (id INTEGER PRIMARY KEY, v)");
+    for (few, many) in [("a.db", "b.db"), ("b.db", "a.db")] {
+        place.sql(
+            few,
+            "DELETE FROM t; INSERT INTO t VALUES (-1, 0), (7, 0), (70000, 1), (200000, 0)",
+        );
+        place.sql(
+            many,
+            "DELETE FROM t; WITH n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 150000) \
+             INSERT INTO t SELECT i, 0 FROM n",
+        );
+        let lines = place.sync(&["--yes", "--json"]).exits(0).lines();
+        let table = lines.iter().find(|line| line["type"] == "table").unwrap();
+        let expected = if few == "a.db" { [2, 1, 149_998] } else { [149_998, 1, 2] };
+        assert_eq!(["inserted", "updated", "deleted"].map(|count| table[count].clone()), expected);
+    }
+}
+
 /// A full-text table may hold the only copy of its text. It was passed over: files that differ there were "equal", and a
 /// copy without it was complete.
 #[test]
