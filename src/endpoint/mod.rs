@@ -35,6 +35,7 @@ mod early_stop;
 mod engine;
 pub(crate) mod hex_key;
 pub mod http;
+pub(crate) mod identity;
 pub mod memory;
 #[cfg(feature = "mysql")]
 pub mod mysql;
@@ -63,6 +64,7 @@ pub use chunk::{Chunk, Range};
 pub(crate) use counter::Counter;
 pub use early_stop::{reached_end, stop_reading};
 pub use engine::Engine;
+use identity::DatabaseIdentity;
 pub use plan::{Plan, PlannedColumn};
 pub use registry::request::{RegistryReply, RegistryRequest};
 #[cfg(any(feature = "mysql", feature = "postgres"))]
@@ -348,6 +350,16 @@ pub trait Endpoint: Send {
     /// Text that tells this database on its running server from any copy of it. It may change when the server restarts.
     fn server_instance(&mut self) -> Result<Option<String>> {
         Ok(None)
+    }
+
+    /// Identifies this database, and for a mirror also the application's file. Empty if the endpoint cannot tell.
+    #[doc(hidden)]
+    fn identities(&mut self) -> Result<Vec<DatabaseIdentity>> {
+        let identity = match self.sqlite_connection() {
+            Some(connection) => connection.path().and_then(DatabaseIdentity::of_file),
+            None => self.server_instance()?.map(|instance| DatabaseIdentity::new(&instance, "")),
+        };
+        Ok(Vec::from_iter(identity))
     }
 
     /// A warning if the snapshot blocks other programs.

@@ -11,9 +11,9 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::sources::Source;
 use crate::endpoint::Endpoint;
+use crate::endpoint::identity::boot_id;
 use crate::endpoint::registry::ownership::SourceIdentity;
 use crate::error::Result;
-use crate::net::host_name;
 
 pub(super) fn source_identity(a: &mut dyn Endpoint) -> Result<SourceIdentity> {
     let source = Source::of(a.address());
@@ -28,11 +28,6 @@ fn file_identity(address: &str) -> Option<String> {
     let file = std::fs::metadata(address.strip_prefix("sqlite:")?).ok()?;
     let created = file.created().ok()?.duration_since(std::time::UNIX_EPOCH).ok()?;
     Some(format!("{} {} {}", file.dev(), file.ino(), created.as_nanos()))
-}
-
-/// Only Linux has one. Elsewhere, machines are told apart by their names.
-fn boot_id() -> String {
-    std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_else(|_| host_name())
 }
 
 /// Identifies the machine or container in which this process's ID is valid.

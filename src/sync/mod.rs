@@ -53,6 +53,7 @@ pub mod key_collisions;
 pub(crate) mod log;
 mod long_reads;
 mod look;
+pub(crate) mod loops;
 pub mod options;
 mod outgrown_key;
 pub mod pair;

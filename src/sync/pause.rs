@@ -55,6 +55,8 @@ pub(super) struct Pauses {
     parents: Vec<String>,
     /// The next round must look for the deletes that were postponed.
     pub must_catch_up: bool,
+    /// Whether [`Self::leave_out`] has failed because all tables are paused.
+    pub is_total: bool,
 }
 
 impl Pauses {
@@ -64,6 +66,7 @@ impl Pauses {
             causes: Vec::new(),
             parents: Vec::new(),
             must_catch_up: !options.pause_tables,
+            is_total: false,
         }
     }
 
@@ -212,6 +215,7 @@ impl Pauses {
         let paused = pairs.pairs.extract_if(.., |pair| self.contains(pair.name()));
         unpaired.extend(paused.map(|pair| pair.b));
         if pairs.pairs.is_empty() && !self.causes.is_empty() {
+            self.is_total = true;
             return Err(self.causes.remove(0).1);
         }
         self.parents = ancestors(unpaired.iter().collect(), &pairs.pairs);

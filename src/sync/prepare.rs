@@ -1,5 +1,7 @@
 //! The start of a round: pairs the tables, and checks that B can store A's rows.
 
+use std::collections::BTreeSet;
+
 use crate::codes;
 use crate::endpoint::Table;
 use crate::error::{Error, Kind, Result};
@@ -15,6 +17,9 @@ use super::pause::Pauses;
 use super::site;
 use super::unequal_keys;
 
+/// How often B's schema is extended in a row while a migration keeps extending A's.
+const MAX_EXTENSIONS: usize = 50;
+
 /// Pairs the tables, creates those that are missing, and refuses or pauses those that could not end equal.
 pub(super) fn prepare(
     ends: &mut Ends<'_>,
@@ -29,12 +34,20 @@ pub(super) fn prepare(
     if is_writing && (lacks_columns || !pairs.only_a.is_empty()) {
         StateStore::for_sync(ends, options)?.ensure_unfinished(ends.1)?;
     }
-    if create_tables(ends, &mut pairs, options, pauses, events)? && is_writing {
-        (pairs, mismatched) = pair_tables(ends, options, pauses)?;
-    }
-    // Columns come second, because an older site may have created the table at the same time.
-    if add_columns(ends, &pairs, options, pauses, events)? && is_writing {
-        (pairs, mismatched) = pair_tables(ends, options, pauses)?;
+    for _ in 0..MAX_EXTENSIONS {
+        let wanted = missing_in_b(&pairs, pauses);
+        if create_tables(ends, &mut pairs, options, pauses, events)? && is_writing {
+            (pairs, mismatched) = pair_tables(ends, options, pauses)?;
+        }
+        // Columns come second, because an older site may have created the table at the same time.
+        if add_columns(ends, &pairs, options, pauses, events)? && is_writing {
+            (pairs, mismatched) = pair_tables(ends, options, pauses)?;
+        }
+        let missing = missing_in_b(&pairs, pauses);
+        let has_grown = !missing.is_empty() && missing.is_disjoint(&wanted);
+        if !(is_writing && options.pause_tables && has_grown) {
+            break;
+        }
     }
     if is_writing {
         refuse_still_missing(&pairs, pauses)?;
@@ -44,6 +57,15 @@ pub(super) fn prepare(
     warn(warnings, &pairs, options, events);
     estimate(ends, &pairs, events);
     Ok(pairs)
+}
+
+/// The tables, and the columns of tables, that B lacks. Paused tables do not count.
+fn missing_in_b(pairs: &Pairs, pauses: &Pauses) -> BTreeSet<(String, Option<String>)> {
+    let tables = pairs.only_a.iter().map(|table| (table.name.clone(), None));
+    let columns = pairs.pairs.iter().flat_map(|pair| {
+        pair.agreement.only_a.iter().map(|column| (pair.a.name.clone(), Some(column.clone())))
+    });
+    tables.chain(columns).filter(|(table, _)| !pauses.contains(table)).collect()
 }
 
 /// Pairs the tables, and checks the names in the options. Also returns B's tables whose columns do not match A's.

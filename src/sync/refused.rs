@@ -183,9 +183,26 @@ impl TableWriter<'_, '_> {
         self.remove(&gone)
     }
 
+    /// The NOT NULL column that only B has, if the error is about its missing value.
+    fn unfilled_column(&self, error: &Error) -> Option<&String> {
+        let message = error.message();
+        let is_named = |name: &str| {
+            message.contains(&format!("null value in column \"{name}\""))
+                || message.contains(&format!("'{name}' doesn't have a default value"))
+                || message
+                    .ends_with(&format!("NOT NULL constraint failed: {}.{name}", self.pair.b.name))
+        };
+        self.pair.agreement.only_b.iter().find(|name| is_named(name))
+    }
+
     /// Holds a row. The record is saved with the next batch.
     pub(super) fn hold(&mut self, key: Key, row: Option<&[u8]>, error: &Error) -> Result<()> {
-        let held = Held::new(self.pair.name(), &key, row, error, now());
+        let mut held = Held::new(self.pair.name(), &key, row, error, now());
+        if let Some(column) = self.unfilled_column(error) {
+            held.reason += &format!(
+                "; A has no column {column}: drop it in B or give it a default, and sync with --force-retry"
+            );
+        }
         let is_same = |old: &Held| old.row == held.row && old.reason == held.reason;
         if self.held.get(&key).is_some_and(is_same) {
             return Ok(());

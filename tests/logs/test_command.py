@@ -84,7 +84,8 @@ def test_the_lag_grows_while_a_round_is_stuck(scene):
     with closing(b.connect()) as blocker, socket.create_connection(("127.0.0.1", port)):
         blocker.sql("BEGIN IMMEDIATE")
         a.sql("UPDATE t SET n = 9")
-        status = wait_status(sync, lambda status: status["lag_seconds"] > 1.5)
+        status = wait_status(sync, lambda status: status["lag_seconds"] > 1.5 and status["state"] != "following")
+        wait_until("sync says so", lambda: "waiting: B" in sync.output() or "trying again" in sync.output())
         wait_until("the metric grows too", lambda: scrape(port)[LAG] > status["lag_seconds"])
     wait_equal(a, b)
     wait_until("the lag falls", lambda: scrape(port)[LAG] < 1)
@@ -105,6 +106,7 @@ def test_an_outage_of_b_shows_the_retained_log_and_needs_no_comparison(scene):
     b.server.sql(f"ALTER DATABASE {b.name} ALLOW_CONNECTIONS true")
     wait_status(sync, state="following", error=None, comparisons={"first_load": 1})
     assert_equal(a, b)
+    assert "same command again" not in sync.output()
 
 
 def test_a_load_does_not_wait_for_every_and_neither_does_a_stop(scene):

@@ -38,7 +38,7 @@ def test_the_listed_statements_fix_everything(scene):
 
 def test_row_filters_and_the_slots_of_others_are_refused(scene):
     a = scene.database("postgres", TABLE, "SELECT pg_create_logical_replication_slot('theirs', 'pgoutput')")
-    assert "uses pgoutput" in refusal(scene, a, "--slot", "theirs")
+    assert "no record of creating it" in refusal(scene, a, "--slot", "theirs")
     assert "another database" in refusal(scene, scene.database("postgres", TABLE), "--slot", "theirs")
     assert "slot name" in refusal(scene, a, "--slot", "It's")
     assert "CREATE PUBLICATION" in refusal(scene, a, "--publication", "p")

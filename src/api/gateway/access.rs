@@ -60,6 +60,7 @@ pub(super) fn authorize_call(context: &SessionContext, call: &Call) -> Result<()
         Call::Tables
         | Call::Catalogue
         | Call::VirtualTables
+        | Call::Identities
         | Call::Begin
         | Call::BeginApart
         | Call::SnapshotWarning

@@ -101,6 +101,10 @@ fn run(
         Call::Log { request } => {
             context.log.as_mut().ok_or_else(has_no_log)?.answer(endpoint, request.0, reply)
         }
+        Call::Identities => {
+            let mirrored = context.log.as_ref().and_then(|log| log.mirrored_file());
+            reply.json(&Vec::from_iter(endpoint.identities()?.into_iter().chain(mirrored)))
+        }
         Call::Counters => reply.json(&endpoint.counters()?),
         Call::AdvanceCounters { counters } => {
             change_schema(context, reply, || endpoint.advance_counters(&counters))

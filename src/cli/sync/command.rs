@@ -22,6 +22,7 @@ use crate::net::discreet;
 use crate::reloading::Reloading;
 use crate::sync::compare::Ends;
 use crate::sync::finished::undo_finish;
+use crate::sync::loops::refuse_alias;
 use crate::sync::reporter::SiteReporter;
 use crate::sync::{Event, SyncOptions, SyncReport, sync_once};
 
@@ -64,7 +65,13 @@ impl SyncCommand {
         {
             reporter.report_on_new_connection(error);
         }
-        opened
+        let (mut a, mut b) = opened?;
+        // Asking a server for its identity would cost each run a round trip.
+        let are_files = a.sqlite_connection().is_some() && b.sqlite_connection().is_some();
+        if are_files && !self.options.dry_run {
+            refuse_alias(&mut (&mut *a, &mut *b), &self.options.selection)?;
+        }
+        Ok((a, b))
     }
 
     /// With the `log` of `--follow`, newly held rows are printed at once, because no report will list them.

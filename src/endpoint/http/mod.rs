@@ -30,6 +30,7 @@ use std::fmt;
 use serde::de::DeserializeOwned;
 
 use super::counter::Counter;
+use super::identity::DatabaseIdentity;
 use super::registry::{RegistryReply, RegistryRequest};
 use super::site::Site;
 use super::sqlite::Access;
@@ -307,6 +308,10 @@ impl Endpoint for HttpEndpoint {
         let states = batches.iter().map(|batch| batch.state.to_vec()).collect();
         let parts: Vec<_> = batches.iter().flat_map(|batch| batch_frames(batch, true)).collect();
         session.value(&Call::ApplyTogether { plans, states }, &parts)
+    }
+
+    fn identities(&mut self) -> Result<Vec<DatabaseIdentity>> {
+        Ok(self.ask_if_known(&Call::Identities)?.unwrap_or_default())
     }
 
     fn counters(&mut self) -> Result<Option<Vec<Counter>>> {

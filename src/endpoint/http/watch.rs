@@ -16,7 +16,7 @@ use crate::codes;
 use crate::endpoint::Endpoint;
 use crate::endpoint::watch::{
     Begun, Cascade, Cause, Change, ChangedKeys, Changes, Checkpoint, CheckpointUpdate, Followed,
-    Retention, Watch,
+    NamedSlot, Retention, TableProblems, Watch,
 };
 use crate::endpoint::wire::log::{LogCall, LogRequest, LogSnapshot};
 use crate::endpoint::wire::{self, Call, Kind as FrameKind};
@@ -124,6 +124,10 @@ impl Watch for NodeWatch {
         &mut self.source
     }
 
+    fn named_slot(&mut self) -> Result<Option<NamedSlot>> {
+        Ok(None)
+    }
+
     fn start(&mut self, saved: &Checkpoint) -> Result<Option<Cause>> {
         let names = [FLOOR, WITNESS];
         #[cfg(feature = "planted")]
@@ -140,6 +144,10 @@ impl Watch for NodeWatch {
         self.floor = position;
         self.witness = position;
         Ok(cause.or(Some(if saved.is_empty() { Cause::FirstLoad } else { Cause::LogLost })))
+    }
+
+    fn table_problems(&mut self, _tables: &[Followed]) -> Result<TableProblems> {
+        Ok(TableProblems::new())
     }
 
     fn follow(&mut self, tables: &[Followed]) -> Result<Vec<String>> {

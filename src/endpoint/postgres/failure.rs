@@ -51,6 +51,10 @@ pub(super) fn failed(cause: tokio_postgres::Error) -> Error {
             .hint("check user and password in the URL, and pg_hba.conf on the server"),
         FailureCause::NoDatabase => Error::invalid(codes::ENDPOINT_NOT_FOUND, text)
             .hint("check the database's name in the URL, or create it"),
+        FailureCause::Forbidden if is_row_security(&cause) => forbidden(
+            text,
+            "let the user in the URL see all rows with ALTER ROLE … BYPASSRLS, or leave the table out with --exclude",
+        ),
         FailureCause::Forbidden => forbidden(text, "GRANT the user in the URL what it lacks"),
         FailureCause::ReadOnly => Error::unavailable(codes::ENDPOINT_READ_ONLY, text)
             .hint("the server is a standby or set to read only: name the primary in the URL"),
@@ -84,6 +88,11 @@ pub(super) fn failed(cause: tokio_postgres::Error) -> Error {
         }
     };
     error.source(cause)
+}
+
+/// The error has no SQLSTATE of its own, and its message may be translated.
+fn is_row_security(cause: &tokio_postgres::Error) -> bool {
+    cause.as_db_error().is_some_and(|db| db.routine() == Some("check_enable_rls"))
 }
 
 fn is_cancelled(cause: &tokio_postgres::Error) -> bool {

@@ -66,6 +66,7 @@ use super::{
     Table, Traffic,
 };
 use crate::codes;
+use crate::endpoint::identity::DatabaseIdentity;
 use crate::error::{Error, Result};
 use crate::net::postgres::PostgresPlace;
 use apply::BatchWriter;
@@ -376,6 +377,13 @@ impl Endpoint for PostgresEndpoint {
 
     fn registry(&mut self, request: &RegistryRequest) -> Result<RegistryReply> {
         super::registry::answer(self, request)
+    }
+
+    fn identities(&mut self) -> Result<Vec<DatabaseIdentity>> {
+        let rows = self.session()?.rows(
+            "SELECT concat(pg_postmaster_start_time(), ' ', current_database()), concat(current_schema())",
+        )?;
+        Ok(rows.iter().map(|row| DatabaseIdentity::new(row.get(0), row.get(1))).collect())
     }
 
     fn server_instance(&mut self) -> Result<Option<String>> {

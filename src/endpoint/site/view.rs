@@ -7,6 +7,7 @@ use std::ops::{Deref, DerefMut};
 
 use super::{Site, SiteScope, catalogue, create, marks, schema};
 use crate::codes;
+use crate::endpoint::identity::DatabaseIdentity;
 use crate::endpoint::registry::{self, RegistryReply, RegistryRequest};
 use crate::endpoint::table::is_meant;
 use crate::endpoint::{
@@ -244,6 +245,10 @@ impl Endpoint for SiteView<'_> {
         let parts = batches.iter().zip(&prepared);
         let scoped = parts.map(|(batch, (plan, state))| Batch { plan, state, ..*batch });
         self.inner.apply_together(&scoped.collect::<Vec<_>>())
+    }
+
+    fn identities(&mut self) -> Result<Vec<DatabaseIdentity>> {
+        self.inner.identities()
     }
 
     fn registry(&mut self, request: &RegistryRequest) -> Result<RegistryReply> {

@@ -139,6 +139,15 @@ pub(crate) struct Retention {
     pub limit_bytes: Option<u64>,
 }
 
+/// A replication slot that outlives the watch.
+pub(crate) struct NamedSlot {
+    pub name: String,
+    pub exists: bool,
+}
+
+/// The tables that a watch cannot follow, each with the reason and its fix. A table can have several entries.
+pub(crate) type TableProblems = Vec<(String, String)>;
+
 /// A source together with its log.
 ///
 /// The calls come in this order: `start`, `follow`, and then rounds of `wait`, `begin`, `end` and `confirm`. A watch
@@ -149,8 +158,14 @@ pub(crate) trait Watch: Send {
     /// The source. Between `begin` and `end` it reads the round's snapshot, and gives way to locks.
     fn source(&mut self) -> &mut dyn Endpoint;
 
+    /// Looks up the slot that `start` would take over or `follow` would create, and changes nothing.
+    fn named_slot(&mut self) -> Result<Option<NamedSlot>>;
+
     /// Starts to read the log. Returns a cause if the log does not continue `saved`, which is empty the first time.
     fn start(&mut self, saved: &Checkpoint) -> Result<Option<Cause>>;
+
+    /// Finds the tables that `follow` would refuse, so that the caller can leave them out.
+    fn table_problems(&mut self, tables: &[Followed]) -> Result<TableProblems>;
 
     /// Sets the followed tables, and returns warnings about them. The caller describes the tables after `start` or
     /// [`Begun::SchemaChanged`], so `begin` must report any DDL since then.

@@ -64,6 +64,7 @@ pub enum Call {
     Log { request: super::log::LogRequest },
     Counters,
     AdvanceCounters { counters: Vec<Counter> },
+    Identities,
 }
 
 impl Call {

@@ -5,18 +5,19 @@ use std::collections::{BTreeMap, HashMap};
 use super::new_indexes;
 use super::related::Relations;
 use super::saved::{SavedState, needs_table};
+use super::schemas;
 use super::state::{TableState, TableStates};
 use crate::codes;
 use crate::endpoint::Endpoint;
 use crate::endpoint::watch::{Cause, Followed, Watch};
-use crate::error::{Error, Result};
+use crate::error::{Error, Kind, Result};
 use crate::sync::apply::WriteContext;
 use crate::sync::compare::Ends;
 use crate::sync::deferred::write_order;
 use crate::sync::event::Event;
 use crate::sync::job::TableJob;
 use crate::sync::options::SyncOptions;
-use crate::sync::pair::{NotCompared, Pair};
+use crate::sync::pair::{NotCompared, Pair, Pairs};
 use crate::sync::pause::{Paused, Pauses};
 use crate::sync::prepare::prepare;
 use crate::sync::unequal_keys::may_reset_columns;
@@ -69,6 +70,8 @@ pub(super) struct Describer<'d, 'w> {
     pub requests: &'d mut Requests,
     /// The previous description, which is empty at the start.
     pub previous: &'d FollowedTables,
+    /// At the start, a problem ends the sync. Once a round was written, the sync waits for the fix.
+    pub has_synced: bool,
 }
 
 impl Describer<'_, '_> {
@@ -77,13 +80,11 @@ impl Describer<'_, '_> {
         if options.create {
             self.forget_incomplete(options)?;
         }
-        let mut ends: Ends<'_> = (self.watch.source(), &mut *self.b);
-        let found = prepare(&mut ends, options, &mut pauses, self.writing.events)?;
-        if found.pairs.is_empty() {
-            let what = format!("{} has no table to follow", ends.0.address());
-            return Err(Error::invalid(codes::NO_SUCH_TABLE, what)
-                .hint("check the address, --tables and --exclude"));
+        let mut found = self.pair(&mut pauses)?;
+        if self.has_synced && self.pause_unfollowable(&found.pairs, &mut pauses)? {
+            found = self.pair(&mut pauses)?;
         }
+        let mut ends: Ends<'_> = (self.watch.source(), &mut *self.b);
         self.saved.reload(&mut ends, options)?;
         let pairs: Vec<Pair> =
             write_order(&found.pairs).into_iter().map(|at| found.pairs[at].clone()).collect();
@@ -94,6 +95,7 @@ impl Describer<'_, '_> {
         let mut states = self.load_states(&pairs)?;
         let rules = self.check_sources(&pairs, &pauses)?;
         self.postpone_new_indexes(&pairs, &mut states)?;
+        schemas::warn(&mut (self.watch.source(), &mut *self.b), &pairs, self.writing.events)?;
         let relations = self.follow(&pairs)?;
         let tables = FollowedTables {
             by_name: pairs.iter().map(|pair| pair.name().to_owned()).zip(0..).collect(),
@@ -104,6 +106,33 @@ impl Describer<'_, '_> {
             not_synced: found.not_compared,
         };
         Ok((tables, states, relations))
+    }
+
+    /// Fails if no table is left. That ends the watch, which could not confirm any log without rounds.
+    fn pair(&mut self, pauses: &mut Pauses) -> Result<Pairs> {
+        let mut ends: Ends<'_> = (self.watch.source(), &mut *self.b);
+        let cause = match prepare(&mut ends, self.writing.options, pauses, self.writing.events) {
+            Ok(found) if found.pairs.is_empty() => {
+                let what = format!("{} has no table to follow", ends.0.address());
+                Error::invalid(codes::NO_SUCH_TABLE, what)
+                    .hint("check the address, --tables and --exclude")
+            }
+            Err(cause) if pauses.is_total => cause,
+            result => return result,
+        };
+        let kind = if self.has_synced { Kind::Retry } else { cause.kind() };
+        Err(Error::new(kind, cause.code(), cause.message()).hint(cause.hint_text()))
+    }
+
+    /// Pauses the tables that the watch cannot follow. Returns whether there were any.
+    fn pause_unfollowable(&mut self, pairs: &[Pair], pauses: &mut Pauses) -> Result<bool> {
+        let problems = self.watch.table_problems(&Vec::from_iter(pairs.iter().map(followed)))?;
+        for (table, problem) in &problems {
+            let cause = Error::invalid(codes::LOG_UNAVAILABLE, problem)
+                .hint("the table resumes when you have made this change in A");
+            pauses.refuse(table, cause)?;
+        }
+        Ok(!problems.is_empty())
     }
 
     /// Voids the states of the tables that `--create` is about to create or extend. If B had such a table or column

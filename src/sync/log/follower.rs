@@ -44,8 +44,26 @@ pub(crate) struct RoundSummary {
     pub repaired: Vec<(String, u64)>,
 }
 
+/// What a process remembers across its connections to the source.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct RunHistory {
+    /// Whether a round has been written.
+    pub has_synced: bool,
+    /// Set once the state records the named slot as this sync's own.
+    pub slot: Option<SlotOrigin>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SlotOrigin {
+    EarlierRun,
+    ThisRun,
+}
+
 /// Follows one connection to a source.
 pub(crate) struct Follower {
+    pub history: RunHistory,
+    /// The named slot, whose record may not be stored yet.
+    claimed_slot: Option<SlotOrigin>,
     watch: Box<dyn Watch>,
     pub(super) b: Box<dyn Endpoint>,
     options: Arc<SyncOptions>,
@@ -81,6 +99,7 @@ impl Follower {
         mut watch: Box<dyn Watch>,
         mut b: Box<dyn Endpoint>,
         options: &SyncOptions,
+        history: RunHistory,
     ) -> Follower {
         assert!(!options.dry_run, "a log is not followed in a dry run");
         let mut options = SyncOptions { pause_tables: true, ..options.clone() };
@@ -91,6 +110,8 @@ impl Follower {
             watch,
             b,
             options: Arc::new(options),
+            history,
+            claimed_slot: None,
             saved: None,
             tables: Arc::default(),
             states: TableStates::default(),
@@ -188,6 +209,9 @@ impl Follower {
         self.is_in_target = false;
         let result = self.attempt(&mut writing);
         self.swap_shared(&mut writing);
+        if self.saved.as_ref().is_some_and(SavedState::has_taken_over) {
+            self.history.slot = self.history.slot.or(self.claimed_slot);
+        }
         result.or_else(|error| self.give_way(error))
     }
 
@@ -247,6 +271,7 @@ impl Follower {
         }
         let output = self.write(&tables, &mut input, update, writing)?;
         self.watch.confirm()?;
+        self.history.has_synced = true;
 
         self.slicer.succeeded(&tables.pairs, &self.states, &input.fetched, started.elapsed());
         self.schedule.round_written(started.elapsed(), retries_held);
@@ -266,7 +291,12 @@ impl Follower {
     /// Does what is due before the snapshot.
     fn prepare(&mut self, writing: &mut WriteContext<'_>) -> Result<()> {
         if self.saved.is_none() {
-            let saved = SavedState::open(&mut self.ends(), writing.options)?;
+            let mut saved = SavedState::open(&mut self.ends(), writing.options)?;
+            if let Some(slot) = self.watch.named_slot()? {
+                saved.claim_slot(&mut *self.b, &slot, self.history.slot.is_some())?;
+                self.claimed_slot =
+                    Some(if slot.exists { SlotOrigin::EarlierRun } else { SlotOrigin::ThisRun });
+            }
             let cause = self.watch.start(&saved.checkpoint(&mut *self.b)?)?;
             if let Some(cause) = cause.filter(|_| !saved.was_void) {
                 self.compare_all(cause);
@@ -316,6 +346,7 @@ impl Follower {
             writing,
             requests: &mut self.requests,
             previous: &self.tables,
+            has_synced: self.history.has_synced,
         };
         let (tables, states, relations) = describer.run(pauses)?;
         self.failures.retain(|table| !is_review || tables.by_name.contains_key(table));

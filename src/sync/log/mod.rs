@@ -36,9 +36,11 @@ mod new_indexes;
 mod read_only;
 mod reading;
 mod related;
+mod reversed;
 mod row_store;
 mod saved;
 mod schedule;
+mod schemas;
 pub(crate) mod site;
 mod slice_size;
 mod slices;
@@ -49,5 +51,5 @@ mod together;
 mod writing;
 
 pub(crate) use finish::{CutOver, Finished, ensure_no_open_writer};
-pub(crate) use follower::{Follower, RoundSummary};
+pub(crate) use follower::{Follower, RoundSummary, RunHistory, SlotOrigin};
 pub(crate) use status::PendingComparison;

@@ -14,6 +14,9 @@ use super::status::PendingComparison;
 use crate::endpoint::watch::{Cause, Retention};
 use crate::error::Error;
 
+/// How long the next round may be overdue before the status shows it.
+const WAITING_AFTER: Duration = Duration::from_secs(5);
+
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Activity {
@@ -21,6 +24,8 @@ pub(crate) enum Activity {
     Starting,
     Comparing,
     Following,
+    /// The sync was following, and the next round is overdue.
+    Waiting,
     Retrying,
 }
 
@@ -71,6 +76,8 @@ impl Freshness {
 struct Observed {
     status: LogStatus,
     freshness: Freshness,
+    /// Since when a round or an answer of the log is outstanding.
+    busy_since: Option<Instant>,
 }
 
 #[derive(Clone)]
@@ -79,7 +86,11 @@ pub(crate) struct Monitor(Arc<Mutex<Observed>>);
 impl Default for Monitor {
     fn default() -> Monitor {
         let freshness = Freshness { followed: Instant::now(), compared: HashMap::new() };
-        Monitor(Arc::new(Mutex::new(Observed { status: LogStatus::default(), freshness })))
+        Monitor(Arc::new(Mutex::new(Observed {
+            status: LogStatus::default(),
+            freshness,
+            busy_since: None,
+        })))
     }
 }
 
@@ -91,12 +102,22 @@ impl Monitor {
     pub fn status(&self) -> LogStatus {
         let observed = self.lock();
         let lag_seconds = observed.freshness.lag(Instant::now()).as_millis() as f64 / 1000.0;
-        LogStatus { lag_seconds, ..observed.status.clone() }
+        let is_overdue = observed.busy_since.is_some_and(|since| since.elapsed() >= WAITING_AFTER);
+        let state = match observed.status.state {
+            Activity::Following if is_overdue => Activity::Waiting,
+            state => state,
+        };
+        LogStatus { state, lag_seconds, ..observed.status.clone() }
+    }
+
+    /// Records that the sync turns to A or B.
+    pub fn record_attempt(&self) {
+        self.lock().busy_since.get_or_insert_with(Instant::now);
     }
 
     /// Records a round whose snapshot was taken after `began`.
     pub fn record_round(&self, began: Instant, round: &RoundSummary, follower: &Follower) {
-        let Observed { status, freshness } = &mut *self.lock();
+        let Observed { status, freshness, busy_since } = &mut *self.lock();
         status.written += round.written.iter().map(|(_, applied)| applied.written()).sum::<u64>();
         status.repaired += round.repaired.iter().map(|(_, rows)| rows).sum::<u64>();
         for (_, cause) in &round.begun {
@@ -115,12 +136,15 @@ impl Monitor {
         status.held = follower.held_rows();
         status.last_comparison = follower.compared_at();
         status.error = None;
+        *busy_since = None;
         freshness.advance(began, status.comparing.iter().map(|progress| &progress.table));
     }
 
     /// Records that the log has shown no change since the last written round.
     pub fn record_idle(&self) {
-        self.lock().freshness.followed = Instant::now();
+        let mut observed = self.lock();
+        observed.freshness.followed = Instant::now();
+        observed.busy_since = None;
     }
 
     pub fn record_retention(&self, retention: Retention) {

@@ -4,6 +4,7 @@
 //!   SYNC/log/SELECTION/source/NAME    the watch's checkpoint
 //!   SYNC/log/SELECTION/table/TABLE    a TableState, as JSON
 //!   SYNC/log/SELECTION/stamp/…        the owner and the stamp; not in a file
+//!   SYNC/slot/NAME                    this sync has created that replication slot, or is about to
 //! ```
 //!
 //! A table without an entry is compared. Held rows have the same entries as without `--log`.
@@ -12,10 +13,12 @@ use std::collections::HashMap;
 
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::reversed;
 use super::state::TableState;
-use crate::endpoint::watch::Checkpoint;
+use crate::codes;
+use crate::endpoint::watch::{Checkpoint, NamedSlot};
 use crate::endpoint::{Endpoint, Plan};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::sync::apply::{WriteContext, as_text};
 use crate::sync::compare::Ends;
 use crate::sync::keep::{StateEntries, StateStore, parse};
@@ -37,6 +40,7 @@ impl SavedState {
         let mut store = StateStore::for_sync(ends, options)?;
         store.preload(ends.1)?;
         store.ensure_loaded_unfinished(ends.1)?;
+        reversed::refuse(ends, options)?;
         let Selection { tables, exclude, filters, columns, .. } = &options.selection;
         let selection = xxh3_64(as_text(&(tables, exclude, filters, columns))?.as_bytes());
         let folder = format!("{}{:08x}/", store.log_prefix(), selection as u32);
@@ -55,6 +59,34 @@ impl SavedState {
         saved.takeover.push(stamp.claim());
         saved.store.stamp = Some(stamp);
         Ok(saved)
+    }
+
+    /// Records the slot with the first write, which precedes the slot's creation. Fails for somebody else's slot,
+    /// because reading a slot discards its backlog. A process that already `is_owner` needs no record in a new B.
+    pub fn claim_slot(
+        &mut self,
+        b: &mut dyn Endpoint,
+        slot: &NamedSlot,
+        is_owner: bool,
+    ) -> Result<()> {
+        let name = &slot.name;
+        let entry = format!("{}/slot/{name}", self.store.prefix);
+        let is_recorded = self.store.entries(b, &entry)?.iter().any(|(it, _)| *it == entry);
+        if slot.exists && !is_recorded && !is_owner {
+            let what =
+                format!("the slot {name} exists, and this sync has no record of creating it");
+            return Err(Error::invalid(codes::LOG_UNAVAILABLE, what).hint(format!(
+                "choose another name; or, if no other program or sync needs the slot, drop it with \
+                 `syncline release URL --slot {name}`"
+            )));
+        }
+        self.takeover.push((entry, Some(String::new())));
+        Ok(())
+    }
+
+    /// Whether the entries by which this run takes over are stored.
+    pub fn has_taken_over(&self) -> bool {
+        self.takeover.is_empty()
     }
 
     /// Reads the entries again. `--create` adds some through a store of its own.

@@ -15,6 +15,7 @@ use std::time::Duration;
 use super::decode::malformed;
 use super::reply::Reply;
 use crate::change::Position;
+use crate::endpoint::identity::DatabaseIdentity;
 use crate::endpoint::watch::{Cause, Change, Changes};
 use crate::endpoint::wire::log::{LogCall, LogSnapshot};
 use crate::endpoint::wire::{self, Kind as FrameKind};
@@ -38,6 +39,10 @@ pub(super) struct LogSession {
 impl LogSession {
     pub fn new(database: Database) -> LogSession {
         LogSession { database, schema_version: None, followed: None }
+    }
+
+    pub fn mirrored_file(&self) -> Option<DatabaseIdentity> {
+        DatabaseIdentity::of_file(&self.database.options().replication.mirror.as_ref()?.source)
     }
 
     pub fn answer(

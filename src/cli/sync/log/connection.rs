@@ -9,7 +9,7 @@ use crate::cli::comparison::{error_of_side, is_error_of_a, refuse_same};
 use crate::cli::sync::command::SyncCommand;
 use crate::codes;
 use crate::endpoint::Endpoint;
-use crate::endpoint::open::{open_target, open_watch};
+use crate::endpoint::open::{drop_slot, open_target, open_watch};
 use crate::endpoint::sqlite::Access;
 use crate::endpoint::watch::WatchOptions;
 use crate::error::{Error, Result};
@@ -17,7 +17,10 @@ use crate::sync::SyncOptions;
 use crate::sync::event::Events;
 use crate::sync::log::monitor::Monitor;
 use crate::sync::log::site::FollowedSite;
-use crate::sync::log::{CutOver, Finished, Follower, RoundSummary, ensure_no_open_writer};
+use crate::sync::log::{
+    CutOver, Finished, Follower, RoundSummary, RunHistory, SlotOrigin, ensure_no_open_writer,
+};
+use crate::sync::loops::refuse_alias;
 
 const RETENTION_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -26,6 +29,7 @@ pub(super) struct Connection<'a> {
     watch: &'a WatchOptions,
     monitor: &'a Monitor,
     follower: Option<Follower>,
+    history: RunHistory,
     must_reopen_target: bool,
     site: Option<FollowedSite>,
     cut_over: CutOver,
@@ -45,6 +49,7 @@ impl<'a> Connection<'a> {
             watch,
             monitor,
             follower: None,
+            history: RunHistory::default(),
             must_reopen_target: false,
             site: sync.reporter(every).map(|reporter| FollowedSite::new(reporter, &sync.options)),
             cut_over: CutOver::default(),
@@ -53,16 +58,20 @@ impl<'a> Connection<'a> {
     }
 
     /// Opens the sides that are not open. After any error, call this before anything that uses the follower.
-    pub fn open(&mut self, has_synced: bool) -> Result<()> {
+    pub fn open(&mut self) -> Result<()> {
         if self.follower.is_none() {
-            self.follower = Some(self.new_follower(has_synced)?);
+            self.follower = Some(self.new_follower()?);
         } else {
             // This comes first, because the retained log matters most while B is unreachable.
             self.measure_retention()?;
             if !self.must_reopen_target {
                 return Ok(());
             }
-            let b = self.open_target()?;
+            let mut b = self.open_target()?;
+            // B's address may lead to A by now, as after a change in DNS.
+            let selection = &self.sync.options.selection;
+            refuse_alias(&mut (self.follower().watch().source(), &mut *b), selection)
+                .inspect_err(|_| self.follower = None)?;
             self.follower().replace_target(b);
         }
         self.must_reopen_target = false;
@@ -70,7 +79,7 @@ impl<'a> Connection<'a> {
         Ok(())
     }
 
-    fn new_follower(&mut self, has_synced: bool) -> Result<Follower> {
+    fn new_follower(&mut self) -> Result<Follower> {
         let of_a = |error| error_of_side("A", &error);
         let mut watch = open_watch(&self.sync.a.get(), self.watch).map_err(of_a)?;
         if self.watch.slot.is_some() {
@@ -79,12 +88,15 @@ impl<'a> Connection<'a> {
         if let Some(site) = &mut self.site {
             site.identify(watch.source()).map_err(of_a)?;
         }
-        let b = self.open_target()?;
+        let mut b = self.open_target()?;
         refuse_same(watch.source(), &*b)?;
+        refuse_alias(&mut (watch.source(), &mut *b), &self.sync.options.selection)?;
         // Once the names have proved to be spelled correctly, an excluded table may be dropped.
-        let options =
-            SyncOptions { allow_unknown_excludes: has_synced, ..self.sync.options.clone() };
-        Ok(Follower::new(watch, b, &options))
+        let options = SyncOptions {
+            allow_unknown_excludes: self.history.has_synced,
+            ..self.sync.options.clone()
+        };
+        Ok(Follower::new(watch, b, &options, self.history))
     }
 
     fn open_target(&self) -> Result<Box<dyn Endpoint>> {
@@ -112,7 +124,9 @@ impl<'a> Connection<'a> {
 
     pub fn round(&mut self, stop: &AtomicBool, events: &mut Events<'_>) -> Result<RoundSummary> {
         self.with_site(FollowedSite::before_round)?;
-        self.follower().round(stop, events).inspect_err(|_| {
+        let round = self.follower().round(stop, events);
+        self.history = self.follower().history;
+        round.inspect_err(|_| {
             self.must_reopen_target = true;
             self.follower.take_if(|follower| !follower.can_continue());
         })
@@ -133,6 +147,20 @@ impl<'a> Connection<'a> {
         if error.code() != codes::ENDPOINT_BUSY {
             self.follower = None;
         }
+    }
+
+    /// Drops a named slot from which no run could resume. Returns a note if the slot stays.
+    pub fn close_after_failure(&mut self) -> Option<String> {
+        self.follower = None;
+        let name = self.watch.slot.as_ref()?;
+        let is_useless = self.history.slot? == SlotOrigin::ThisRun && !self.history.has_synced;
+        if is_useless && drop_slot(&self.sync.a.get(), name).is_ok() {
+            return None;
+        }
+        Some(format!(
+            "the slot {name} keeps A's log for the next run; if there will be none, drop the slot with \
+             `syncline release URL --slot {name}`"
+        ))
     }
 
     pub fn report_round(&mut self) -> Result<()> {

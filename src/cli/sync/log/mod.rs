@@ -58,6 +58,11 @@ impl LogCommand {
             failing_since: None,
         };
         let result = runner.run(stop, is_transient);
+        if result.is_err()
+            && let Some(text) = runner.connection.close_after_failure()
+        {
+            runner.printer.note(text);
+        }
         let closed = runner.printer.close();
         result.and(closed).map(|()| Exit::Yes).map_err(|error| {
             let is_verdict = is_verdict(&error);
@@ -109,7 +114,8 @@ impl Runner<'_> {
 
     fn step(&mut self, stop: &AtomicBool) -> Result<Step> {
         let LogCommand { every, finish, monitor, .. } = self.command;
-        self.connection.open(self.has_synced)?;
+        monitor.record_attempt();
+        self.connection.open()?;
         if self.is_current() && !finish && !self.connection.wait(MAX_WAIT)? {
             monitor.record_idle();
             self.printer.print_if_due(self.connection.follower())?;

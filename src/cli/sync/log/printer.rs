@@ -98,7 +98,7 @@ impl Printer {
         })
     }
 
-    fn note(&mut self, text: impl std::fmt::Display) {
+    pub fn note(&mut self, text: impl std::fmt::Display) {
         self.progress.clear();
         self.lines.note(text);
     }
@@ -202,7 +202,7 @@ impl Printer {
 
     /// Prints an error unless it repeats the previous one. Returns whether it was printed.
     pub fn print_retry(&mut self, error: &Error) -> Result<bool> {
-        let text = error.to_string();
+        let text = error.duplicate().hint(without_rerun(error.hint_text())).to_string();
         if text == self.last_error {
             return Ok(false);
         }
@@ -227,6 +227,14 @@ impl Printer {
         for counter in &finished.counters {
             print_line(format_args!("{} continues at {}", printable(&counter.name), counter.next))?;
         }
+        if !finished.schema_differences.is_empty() {
+            print_line(
+                "B's schema differs from A's; review this before you start the application:",
+            )?;
+        }
+        for difference in &finished.schema_differences {
+            print_line(format_args!("  {}", printable(difference)))?;
+        }
         let limits = if self.is_partial { " in the named rows and columns" } else { "" };
         print_line(format_args!(
             "{leftovers}finished: {} compared and equal{limits}, and nobody wrote to A meanwhile\n{:.1} s",
@@ -246,14 +254,31 @@ impl Printer {
     }
 }
 
+/// Removes the advice to repeat the command, since the sync retries by itself.
+fn without_rerun(hint: &str) -> String {
+    let hint = hint.replace(", and run the same command again", "");
+    Vec::from_iter(hint.split("; ").filter(|part| !part.contains("run the same command again")))
+        .join("; ")
+}
+
 /// Prints the status from a thread of its own, so that a stuck round cannot silence it.
 fn tick(lines: &Lines, monitor: &Monitor, warn_after: Duration, stop: &StopSignal) {
     let mut rounds = 0;
+    let mut state = Activity::Starting;
     let mut quiet_since = Instant::now();
     while stop.sleep(INTERVAL) {
         let status = monitor.status();
         // The next summary reports a failed output.
         drop(lines.print_json("status", json!(status)));
+        match (std::mem::replace(&mut state, status.state), status.state) {
+            (Activity::Waiting, Activity::Waiting) => {}
+            (_, Activity::Waiting) => lines.note(format_args!(
+                "waiting: B is {:.0} s behind, because of a lock, a large change, or a database that does not answer",
+                status.lag_seconds
+            )),
+            (Activity::Waiting, Activity::Following) => lines.note("following again"),
+            _ => {}
+        }
         if status.rounds == rounds {
             if quiet_since.elapsed() < warn_after {
                 continue;

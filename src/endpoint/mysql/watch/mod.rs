@@ -41,7 +41,8 @@ use super::{MysqlEndpoint, references};
 use crate::endpoint::Endpoint;
 use crate::endpoint::sqlite::Access;
 use crate::endpoint::watch::{
-    Begun, Cascade, Cause, Checkpoint, CheckpointUpdate, Followed, Retention, Watch,
+    Begun, Cascade, Cause, Checkpoint, CheckpointUpdate, Followed, NamedSlot, Retention,
+    TableProblems, Watch,
 };
 use crate::error::{Error, Result};
 
@@ -153,6 +154,10 @@ impl Watch for MysqlWatch {
         &mut self.source
     }
 
+    fn named_slot(&mut self) -> Result<Option<NamedSlot>> {
+        Ok(None)
+    }
+
     fn start(&mut self, saved: &Checkpoint) -> Result<Option<Cause>> {
         let session = &mut self.source.session;
         let point = ResumePoint::load(saved);
@@ -173,11 +178,16 @@ impl Watch for MysqlWatch {
         Ok(cause)
     }
 
+    fn table_problems(&mut self, tables: &[Followed]) -> Result<TableProblems> {
+        requirements::table_problems(&mut self.source.session, tables)
+    }
+
     fn follow(&mut self, tables: &[Followed]) -> Result<Vec<String>> {
         let session = &mut self.source.session;
         requirements::check_tables(session, tables)?;
         let mut warnings = Vec::new();
         let mut scoped = HashMap::new();
+        let versioned = server::versioned_tables(session)?;
         for followed in tables {
             let name = followed.table.name.clone();
             let mut charset_of = |collation: &str| self.charsets.of_collation(session, collation);
@@ -188,7 +198,10 @@ impl Watch for MysqlWatch {
                     "{name} has no key that the log shows, so each change compares the whole table"
                 ));
             }
-            scoped.insert(self.scope.fold(&name).into_owned(), ScopedTable { name, layout });
+            scoped.insert(
+                self.scope.fold(&name).into_owned(),
+                ScopedTable { is_versioned: versioned.contains(&name), name, layout },
+            );
         }
         if let Some(reader) = &mut self.reader {
             // Keys that were decoded by another layout mean nothing, and may outlast the DDL in the backlog.

@@ -13,7 +13,7 @@ use super::super::session::{MysqlSession, ServerInfo};
 use super::scope::Scope;
 use super::server;
 use crate::codes;
-use crate::endpoint::watch::Followed;
+use crate::endpoint::watch::{Followed, TableProblems};
 use crate::error::{Error, Kind, Result};
 
 const VARIABLES: &str = "SHOW GLOBAL VARIABLES WHERE variable_name IN ('log_bin', 'binlog_format', 'gtid_mode', \
@@ -85,18 +85,27 @@ pub(super) fn check_server(
     refuse(session, &problems)
 }
 
-/// Refuses tables that have no snapshots.
 pub(super) fn check_tables(session: &mut MysqlSession, tables: &[Followed]) -> Result<()> {
+    let problems = table_problems(session, tables)?.into_iter().map(|(_, problem)| problem);
+    refuse(session, &Vec::from_iter(problems))
+}
+
+/// Finds the tables that have no snapshots.
+pub(super) fn table_problems(
+    session: &mut MysqlSession,
+    tables: &[Followed],
+) -> Result<TableProblems> {
     let mut problems = Vec::new();
     for (name, engine) in catalogue::without_transactions(session)? {
         if tables.iter().any(|followed| followed.table.name == name) {
-            problems.push(format!(
+            let problem = format!(
                 "{name} uses {engine}, which has no snapshots: exclude the table, or ALTER TABLE {} ENGINE = InnoDB;",
                 quoted(&name)
-            ));
+            );
+            problems.push((name, problem));
         }
     }
-    refuse(session, &problems)
+    Ok(problems)
 }
 
 fn refuse(session: &MysqlSession, problems: &[String]) -> Result<()> {

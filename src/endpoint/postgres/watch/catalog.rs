@@ -28,6 +28,8 @@ pub(super) struct TablePart {
     pub storage: PartStorage,
     /// The columns whose old values are logged; `None` for all columns.
     pub identity: Option<Vec<String>>,
+    /// Whether the identity is the primary key. A new partition inherits no other identity.
+    pub has_primary_identity: bool,
     /// Whether the publication includes it. True if no publication is used.
     pub is_published: bool,
     pub has_row_filter: bool,
@@ -133,6 +135,7 @@ fn parts_sql(roots: &str, publication: &str, published_schemas: &str) -> String 
             format('%I.%I', n.nspname, c.relname) AS sql, c.relkind::text, c.relpersistence::text, \
             CASE WHEN c.relreplident <> 'f' THEN ARRAY(SELECT attname::text FROM pg_attribute \
                 WHERE attrelid = c.oid AND attnum = ANY ((k.indkey::int2[])[0:k.indnkeyatts - 1])) END AS identity, \
+            k.indisprimary IS TRUE AS has_primary_identity, \
             p.puballtables IS NOT FALSE OR listed.entries <> '{{}}' AS is_published, \
             EXISTS (SELECT FROM pg_publication_rel r WHERE prrelid = c.oid AND prpubid = p.oid \
                 AND to_jsonb(r) ->> 'prqual' IS NOT NULL) AS has_row_filter, \
@@ -180,6 +183,7 @@ fn part(row: &Row) -> TablePart {
         sql: row.get("sql"),
         storage,
         identity: row.get("identity"),
+        has_primary_identity: row.get("has_primary_identity"),
         is_published: row.get("is_published"),
         has_row_filter: row.get("has_row_filter"),
         has_risky_column: row.get("has_risky_column"),

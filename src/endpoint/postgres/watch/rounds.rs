@@ -19,7 +19,7 @@ use crate::endpoint::postgres::{PostgresEndpoint, describe};
 use crate::endpoint::sqlite::Access;
 use crate::endpoint::watch::{
     Begun, Cascade, Cause, Changes, Checkpoint, CheckpointUpdate, Followed, MAX_KEY_BYTES,
-    Retention, Watch, WatchOptions,
+    NamedSlot, Retention, TableProblems, Watch, WatchOptions,
 };
 use crate::error::{Error, Result};
 
@@ -117,6 +117,13 @@ impl PostgresWatch {
         let named = relations.into_iter().map(|it| (it.table.name.clone(), Arc::new(it)));
         self.source.relations = named.collect();
         Ok(())
+    }
+
+    fn coverage(&mut self, tables: &[Followed]) -> Result<Coverage> {
+        self.abandon()?;
+        self.describe()?;
+        let publication = self.options.publication.as_deref();
+        Coverage::of(&mut self.source, tables, &self.catalog, &self.server, publication)
     }
 
     /// Whether the descriptions are good for the open snapshot, which has this probe.
@@ -230,6 +237,10 @@ impl Watch for PostgresWatch {
         &mut self.source
     }
 
+    fn named_slot(&mut self) -> Result<Option<NamedSlot>> {
+        self.log.slot.look_up(&mut self.log.session)
+    }
+
     fn start(&mut self, saved: &Checkpoint) -> Result<Option<Cause>> {
         let cause = self.log.resume(saved)?;
         self.copied = CopiedVersions::restore(saved);
@@ -237,14 +248,14 @@ impl Watch for PostgresWatch {
         Ok(cause)
     }
 
+    fn table_problems(&mut self, tables: &[Followed]) -> Result<TableProblems> {
+        Ok(self.coverage(tables)?.problems)
+    }
+
     fn follow(&mut self, tables: &[Followed]) -> Result<Vec<String>> {
-        self.abandon()?;
-        self.describe()?;
-        let publication = self.options.publication.as_deref();
-        let coverage =
-            Coverage::of(&mut self.source, tables, &self.catalog, &self.server, publication)?;
+        let coverage = self.coverage(tables)?;
         self.problems = publication_problems(&mut self.log.session, &self.options)?;
-        self.problems.extend(coverage.problems);
+        self.problems.extend(coverage.problems.into_iter().map(|(_, problem)| problem));
         if !self.problems.is_empty() && !self.log.has_started() {
             return Err(unavailable(&self.problems));
         }

@@ -9,7 +9,7 @@ use crate::codes;
 use crate::endpoint::postgres::failure::lost;
 use crate::endpoint::postgres::locks::retry_while_locked;
 use crate::endpoint::postgres::session::{SyncSession, quote};
-use crate::endpoint::watch::{Retention, WatchOptions};
+use crate::endpoint::watch::{NamedSlot, Retention, WatchOptions};
 use crate::error::{Error, Result};
 
 const PGOUTPUT: &str = "pgoutput";
@@ -61,6 +61,13 @@ impl ReplicationSlot {
 
     fn plugin(&self) -> &'static str {
         if self.uses_pgoutput() { PGOUTPUT } else { TEST_DECODING }
+    }
+
+    pub fn look_up(&self, session: &mut SyncSession) -> Result<Option<NamedSlot>> {
+        if self.is_temporary {
+            return Ok(None);
+        }
+        Ok(Some(NamedSlot { name: self.name.clone(), exists: self.status(session)?.is_some() }))
     }
 
     /// Returns whether the slot exists and still has its WAL. A slot that has lost its WAL is dropped.

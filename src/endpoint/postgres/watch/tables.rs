@@ -13,7 +13,7 @@ use crate::endpoint::postgres::read::TableReader;
 use crate::endpoint::postgres::relation::{Planned, Relation};
 use crate::endpoint::postgres::session::SyncSession;
 use crate::endpoint::postgres::{PostgresEndpoint, literal};
-use crate::endpoint::watch::Followed;
+use crate::endpoint::watch::{Followed, TableProblems};
 use crate::endpoint::{Key, Plan, reached_end, stop_reading};
 use crate::error::Result;
 
@@ -30,8 +30,7 @@ pub(super) struct Coverage {
     pub tables: FollowedTables,
     pub layouts: Layouts,
     pub warnings: Vec<String>,
-    /// Why changes would be missed, each with the statement that fixes it.
-    pub problems: Vec<String>,
+    pub problems: TableProblems,
 }
 
 impl Coverage {
@@ -49,20 +48,18 @@ impl Coverage {
             let mut parts = Vec::new();
             if let (Some(columns), Some(found)) = (columns, catalog.get(&table.name)) {
                 parts.clone_from(found);
+                let mut problems = Vec::new();
                 if !columns.iter().all(|(_, storage)| storage.readable) {
                     let grant =
                         format!("GRANT SELECT ON {} TO {}", parts[0].sql, quoted(&server.user));
-                    coverage
-                        .problems
-                        .push(format!("the user may not read {}: {grant};", table.name));
+                    problems.push(format!("the user may not read {}: {grant};", table.name));
                 }
                 let key = columns[..plan.key].iter().map(|it| key_column(*it, &casts, server));
                 let key = key.collect::<Option<Vec<_>>>().unwrap_or_default();
                 coverage.add_layouts(&table.name, &parts, &key);
-                coverage.problems.extend(parts.iter().filter_map(storage_problem));
-                coverage
-                    .problems
-                    .extend(publication.and_then(|name| publication_problem(name, &parts)));
+                problems.extend(parts.iter().filter_map(storage_problem));
+                problems.extend(publication.and_then(|name| publication_problem(name, &parts)));
+                coverage.problems.extend(problems.into_iter().map(|it| (table.name.clone(), it)));
             }
             coverage.tables.insert(table.name.clone(), FollowedTable { plan: plan.clone(), parts });
         }
@@ -165,14 +162,20 @@ fn publication_problem(publication: &str, parts: &[TablePart]) -> Option<String>
     }
     // Without a replica identity, publishing a table would make the application's UPDATE and DELETE fail.
     let mut fix = String::new();
-    for part in leaves.filter(|part| part.identity.as_ref().is_some_and(Vec::is_empty)) {
+    for part in leaves.clone().filter(|part| part.identity.as_ref().is_some_and(Vec::is_empty)) {
         fix += &format!("ALTER TABLE {} REPLICA IDENTITY FULL; ", part.sql);
     }
-    let sql = &parts[0].sql;
+    // Publishing a partitioned table also publishes its future partitions, which may lack an identity.
+    let missing: Vec<&str> = match parts[0].has_primary_identity {
+        true => vec![&parts[0].sql],
+        false => leaves.filter(|part| !part.is_published).map(|part| part.sql.as_str()).collect(),
+    };
     Some(format!(
-        "the publication lacks {sql}{}: {fix}ALTER PUBLICATION {} ADD TABLE ONLY {sql};",
+        "the publication lacks {}{}: {fix}ALTER PUBLICATION {} ADD TABLE ONLY {};",
+        missing.join(", "),
         caution(parts),
-        quoted(publication)
+        quoted(publication),
+        missing.join(", ONLY ")
     ))
 }
 

@@ -61,7 +61,13 @@ impl CopiedVersions {
             return;
         }
         for (name, table) in followed {
-            if let Some(Alteration::Compare(_)) = self.alteration(name, &table.parts) {
+            let may_straddle = match self.alteration(name, &table.parts) {
+                Some(Alteration::Compare(_)) => true,
+                // A partition that is published by itself may have been written before.
+                Some(Alteration::Added(_)) => !table.parts[0].is_published,
+                Some(Alteration::Unfollowed) | None => false,
+            };
+            if may_straddle {
                 let ids = table.parts.iter().filter_map(|part| writers.get(&part.oid)).flatten();
                 self.straddling.insert(name.clone(), ids.copied().collect());
             }
