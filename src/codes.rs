@@ -350,7 +350,7 @@ codes! {
         "no cursor with this id is open",
         "open another one";
     CUT_OVER_INCOMPLETE, retry: No,
-        "`sync --finish` cannot prove that B has all rows and counters of A",
+        "`sync --finish` cannot prove that B has all rows and counters of A, or B's schema would refuse the application's writes",
         "do not switch to B yet; correct what the message lists, and run the same command again";
     DATABASES_FULL, retry: No,
         "there are as many databases as `limits.databases` allows",
@@ -1176,6 +1176,9 @@ codes! {
     SYNC_REPLACED, retry: No,
         "another `sync --log` with the same databases and tables has taken over",
         "run only one of them";
+    SYNC_REVERSED, retry: No,
+        "A is a copy that follows B's log, so this sync would overwrite the original",
+        "name the original first; to change the direction, end the other sync with `--finish`";
     TABLES_LEFT_OUT, retry: No,
         "some tables cannot be adopted, so nothing was changed",
         "leave them out with --exclude";

@@ -38,6 +38,10 @@ impl StateStore {
         }
     }
 
+    pub(super) fn is_finished(&self, b: &mut dyn Endpoint) -> Result<bool> {
+        Ok(self.existing_finished_path()?.is_some() || self.is_finished_in(b)?)
+    }
+
     pub(super) fn record_finished(&mut self, b: &mut dyn Endpoint, plan: &Plan) -> Result<()> {
         match self.finished_path() {
             Some(path) => create_durably(&path).map_err(|error| io(&path, error)),
@@ -51,7 +55,7 @@ impl StateStore {
         if crate::planted("log-finish-record") {
             return Ok(());
         }
-        if self.existing_finished_path()?.is_none() && !self.is_finished_in(b)? {
+        if !self.is_finished(b)? {
             return Ok(());
         }
         let message = "--finish has cut over from A to B, so a sync would undo the writes that B has had since";

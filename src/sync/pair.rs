@@ -156,7 +156,7 @@ fn slot(table: &str, agreement: &Agreement) -> String {
 
 impl Selection {
     /// Whether a table is selected. `names` are all tables of its side.
-    fn takes(&self, table: &str, names: &[&str]) -> bool {
+    pub(super) fn takes(&self, table: &str, names: &[&str]) -> bool {
         let is_it = |name: &String| is_meant(name, table, names);
         (self.tables.is_empty() || self.tables.iter().any(is_it)) && !self.exclude.iter().any(is_it)
     }

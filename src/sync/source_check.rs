@@ -53,7 +53,7 @@ pub(super) fn vanished(sources: &Sources, only_b: &[Table]) -> Vec<Paused> {
     let pause = |table: &Table| {
         let what = format!("A no longer has the table {}; its rows stay in B", table.name);
         let cause = Error::invalid(codes::MISSING_TABLE, what)
-            .hint("if the table was dropped on purpose, leave it out with --exclude");
+            .hint("if the table was dropped on purpose, drop it in B too unless other sources use it, or leave it out with --exclude");
         Paused::new(&table.name, &cause)
     };
     only_b.iter().filter(was_synced).map(pause).collect()

@@ -207,3 +207,10 @@ def test_random_cascades_during_first_loads(scene, engine):
             sync.round()
             write(40)
         sync.settle().kill()
+
+
+def test_a_delete_from_a_versioned_parent_cascades_although_it_is_logged_as_an_update(scene):
+    a = source(scene, "mariadb", ROOT, "ALTER TABLE root ADD SYSTEM VERSIONING", *FAMILY[1:])
+    sync = follow(scene, a)
+    assert not compared_after(sync, a, "DELETE FROM root WHERE id = 1")
+    assert sync.copy.rows("leaf") == [(3, 2)]

@@ -71,7 +71,7 @@ def test_a_shop_moves_to_postgres_under_load(scene, engine):
     old.stop()
     stopped = time.monotonic()
     assert sync.stop() == 0
-    scene.run("sync", a, b, "--finish")
+    assert "schema differs" not in scene.run("sync", a, b, "--finish").stdout
     downtime = time.monotonic() - stopped
     assert new.objects() == old.objects(), "Django reads other objects from PostgreSQL"
 

@@ -262,7 +262,7 @@ def test_a_trigger_that_changes_other_rows_in_b_fails_the_cut_over(scene):
     a = shop(scene, "node", "INSERT INTO orders VALUES (2, 2)")
     b = scene.database(
         "postgres",
-        """CREATE TABLE orders (id int PRIMARY KEY, n int); INSERT INTO orders VALUES (1, 1), (2, 0);
+        """CREATE TABLE orders (id serial PRIMARY KEY, n int); INSERT INTO orders VALUES (1, 1), (2, 0);
         CREATE FUNCTION spoil() RETURNS trigger LANGUAGE plpgsql
             AS 'BEGIN UPDATE orders SET n = 0 WHERE id <> NEW.id; RETURN NULL; END';
         CREATE TRIGGER spoil AFTER UPDATE ON orders FOR EACH ROW WHEN (NEW.n > 0) EXECUTE FUNCTION spoil()""",

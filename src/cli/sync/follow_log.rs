@@ -75,7 +75,8 @@ impl FollowLog {
         for new in paused.iter().filter(|new| !self.paused.contains(new)) {
             let Paused { table, code, reason, hint } = new;
             let line = printable(&format!("{table} is paused: {reason} ({code})"));
-            note(format_args!("{a} → {b}: {line}\n  hint: {}", printable(hint)));
+            let hint_lines: Vec<_> = hint.lines().map(printable).collect();
+            note(format_args!("{a} → {b}: {line}\n  hint: {}", hint_lines.join("\n    ")));
             self.print_json(
                 json!({"type": "paused", "table": table, "code": code, "reason": reason, "hint": hint}),
             )?;

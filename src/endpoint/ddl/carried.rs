@@ -141,8 +141,12 @@ impl<'t> Carried<'t> {
         let default = own.default.as_deref().unwrap_or_default();
         if own.is_numbered || is_next_number(default) {
             let is_key = self.table.key == [column.name.clone()];
-            carried.is_numbered =
-                column.kind == Type::Integer && (is_key || self.to == Engine::Postgres);
+            // MySQL's `bigint unsigned` is described as a decimal, which SQLite cannot number.
+            let is_integer = column.kind == Type::Integer
+                || definition.engine == Engine::Mysql
+                    && column.declared.starts_with("bigint")
+                    && self.to != Engine::Sqlite;
+            carried.is_numbered = is_integer && (is_key || self.to == Engine::Postgres);
             if !carried.is_numbered {
                 self.lost.push(format!(
                     "{}: not carried over: the automatic numbering of {}",
@@ -230,8 +234,7 @@ impl<'t> Carried<'t> {
                     .filter_map(DdlToken::name)
                     .any(|other| other.eq_ignore_ascii_case(name))
             };
-            // The type JSON brings this one along.
-            if check.first().is_some_and(|word| word.is("json_valid")) && check.len() == 4 {
+            if is_json_check(check) {
                 continue;
             }
             let is_gone = |(column, carried): (&Column, &CarriedColumn)| {
@@ -283,8 +286,13 @@ impl<'t> Carried<'t> {
     }
 }
 
+/// Whether this is the condition that comes with the type JSON.
+pub(super) fn is_json_check(check: &[DdlToken]) -> bool {
+    matches!(check, [word, _, _, _] if word.is("json_valid"))
+}
+
 /// Whether a sequence of PostgreSQL's gives the value, as in a `serial` column.
-fn is_next_number(default: &[DdlToken]) -> bool {
+pub(super) fn is_next_number(default: &[DdlToken]) -> bool {
     matches!(default, [word, ..] | [DdlToken::Sign("("), word, ..] if word.is("nextval"))
 }
 

@@ -52,6 +52,12 @@ pub fn constant(default: &[DdlToken], column: &Column, to: Engine) -> Option<Def
     }
 }
 
+/// Whether the default is NULL, with or without brackets and a type.
+pub fn is_null(default: &[DdlToken], column: &Column) -> bool {
+    default.len() <= LONGEST
+        && matches!(value(default, column, Engine::Sqlite), DefaultOutcome::Nothing)
+}
+
 /// A default between two databases of one engine.
 fn as_it_is(default: &[DdlToken], to: Engine) -> DefaultValue {
     let sql = written(default, to);

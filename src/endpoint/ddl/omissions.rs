@@ -212,6 +212,6 @@ fn unique(key: &[String]) -> String {
     format!("UNIQUE ({})", key.join(", "))
 }
 
-fn foreign_key(key: &ForeignKey) -> String {
+pub(super) fn foreign_key(key: &ForeignKey) -> String {
     format!("FOREIGN KEY ({}) REFERENCES {}", key.columns.join(", "), key.parent)
 }

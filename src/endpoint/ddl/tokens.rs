@@ -96,6 +96,17 @@ fn token(text: &str, first: char, engine: Engine) -> Option<(DdlToken, usize)> {
             let (inside, end) = quoted_by(&text[1..], '\'', true)?;
             (DdlToken::Text(inside), end + 1)
         }
+        // MySQL's literals of bits and bytes.
+        'b' | 'x' if engine == Engine::Mysql && text[1..].starts_with('\'') => {
+            let (digits, end) = quoted_by(&text[1..], '\'', false)?;
+            let token = match first {
+                _ if digits.is_empty() => DdlToken::Text(digits),
+                _ if !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) => return None,
+                'b' => DdlToken::Number(u64::from_str_radix(&digits, 2).ok()?.to_string()),
+                _ => DdlToken::Number(format!("0x{digits}")),
+            };
+            (token, end + 1)
+        }
         '"' | '`' => {
             let (inside, end) = quoted_by(text, first, false)?;
             (DdlToken::Name(inside), end)

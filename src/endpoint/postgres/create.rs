@@ -66,7 +66,15 @@ struct ColumnOptions<'c> {
     carried: &'c CarriedColumn,
 }
 
+/// A `numeric` cannot be an identity column. It begins as `bigserial`, which gives it a sequence with an unused name.
+fn begins_as_serial(column: &Column, carried: &CarriedColumn) -> bool {
+    carried.is_numbered && column.kind != Type::Integer
+}
+
 fn definition(column: &Column, options: ColumnOptions<'_>) -> String {
+    if begins_as_serial(column, options.carried) {
+        return format!("{} bigserial", quoted(&column.name));
+    }
     let is_text = match &options.own {
         Some(own) => {
             ["text", "character"].iter().any(|word| own.starts_with(word)) && !own.ends_with(']')
@@ -130,7 +138,7 @@ pub(super) fn create_statements(tables: &[Table]) -> Result<Vec<String>> {
     let schemas: BTreeSet<&str> = schemas.collect();
     let making = making(tables);
     let mut statements: Vec<String> = schemas.into_iter().map(schema_statement).collect();
-    statements.extend(making.tables.iter().map(create_statement));
+    statements.extend(making.tables.iter().flat_map(table_statements));
     for (name, key) in &making.later {
         let table = tables.iter().find(|table| table.name == *name);
         let reference = table.map(|table| reference(key, &Carried::of(table, Engine::Postgres)));
@@ -172,7 +180,7 @@ fn explained(error: Error) -> Error {
     }
 }
 
-fn create_statement(table: &Table) -> String {
+fn table_statements(table: &Table) -> Vec<String> {
     let carried = Carried::of(table, Engine::Postgres);
     let (key, unique) = carried.keys();
     let definition = |(column, of_it): (&Column, _)| {
@@ -194,8 +202,22 @@ fn create_statement(table: &Table) -> String {
     parts.extend(unique.iter().map(|key| format!("UNIQUE ({})", list(key))));
     parts.extend(carried.checks.iter().map(|check| format!("CHECK ({check})")));
     let foreign = table.foreign_keys.iter().filter(|key| carried.has_all(&key.columns));
-    parts.extend(foreign.map(|key| reference(key, &carried)));
-    format!("CREATE TABLE {} (\n  {}\n)", table_name(&table.name), parts.join(",\n  "))
+    let references = foreign.map(|key| reference(key, &carried));
+    let serials = carried.columns().filter(|(column, of_it)| begins_as_serial(column, of_it));
+    let mut changes: Vec<String> = serials
+        .map(|(column, _)| {
+            format!("ALTER COLUMN {} TYPE {}", quoted(&column.name), declared(column))
+        })
+        .collect();
+    // A reference to the table itself needs the final type.
+    match changes.is_empty() {
+        true => parts.extend(references),
+        false => changes.extend(references.map(|reference| format!("ADD {reference}"))),
+    }
+    let name = table_name(&table.name);
+    let mut statements = vec![format!("CREATE TABLE {name} (\n  {}\n)", parts.join(",\n  "))];
+    statements.extend(changes.iter().map(|change| format!("ALTER TABLE {name} {change}")));
+    statements
 }
 
 pub(super) fn add_column_statement(table: &str, column: &Column) -> String {

@@ -1,4 +1,4 @@
-//! `sync --finish`: proves that B can replace A.
+//! `sync --finish`: proves that B has A's rows and counters, and lists where the schemas differ.
 //!
 //! ```text
 //!   mark A's log ─▶ no open writer ─▶ compare everything ─▶ move the counters ─▶ no open writer ─▶ no write since the mark
@@ -18,6 +18,7 @@ use serde::Serialize;
 
 use super::counters::{CounterMoves, MovedCounter};
 use super::follower::Follower;
+use super::schemas;
 use crate::codes;
 use crate::endpoint::Counter;
 use crate::endpoint::watch::{Cause, Watch};
@@ -34,6 +35,7 @@ pub(crate) struct Finished {
     pub tables: usize,
     pub counters: Vec<MovedCounter>,
     pub warnings: Vec<String>,
+    pub schema_differences: Vec<String>,
 }
 
 /// The progress of a cut-over. It is valid only for one [`Follower`], whose watch holds the mark.
@@ -44,6 +46,8 @@ pub(crate) struct CutOver {
     /// The rows written to each table before its current comparison.
     written: BTreeMap<String, u64>,
     repeats: u32,
+    /// Those that do not prevent the cut-over.
+    schema_differences: Vec<String>,
 }
 
 impl CutOver {
@@ -80,8 +84,16 @@ impl CutOver {
         follower.watch().later_write()?;
         ensure_no_open_writer(follower.watch())?;
         let counters = source_counters(follower)?;
-        // A missing right should not show only after a long comparison.
-        ensure_complete(&plan_moves(follower, &counters)?.problems)?;
+        // These problems should not show only after a long comparison.
+        let mut problems = plan_moves(follower, &counters)?.problems;
+        let tables = follower.tables.clone();
+        for difference in schemas::compare(&mut follower.ends(), &tables.pairs)? {
+            match difference.breaks_writes {
+                true => problems.push(difference.text),
+                false => self.schema_differences.push(difference.text),
+            }
+        }
+        ensure_complete(&problems)?;
         self.counters = Some(counters);
         self.written = rows_written(&follower.report());
         follower.compare_all(Cause::Finish);
@@ -107,7 +119,12 @@ impl CutOver {
         follower.watch().release()?;
         // This comes last, because a cut-over that fails must be repeatable.
         follower.record_finished()?;
-        Ok(Finished { tables: follower.pairs().len(), counters, warnings: moves.warnings })
+        Ok(Finished {
+            tables: follower.pairs().len(),
+            counters,
+            warnings: moves.warnings,
+            schema_differences: self.schema_differences.clone(),
+        })
     }
 }
 
@@ -126,7 +143,8 @@ fn plan_moves(follower: &mut Follower, in_a: &[Counter]) -> Result<CounterMoves>
     let in_b = follower.target().counters()?;
     let in_b =
         in_b.ok_or_else(|| incomplete("B's gateway is too old to move counters; upgrade it"))?;
-    Ok(CounterMoves::new(in_a, &in_b, follower.pairs()))
+    let engine = follower.target().engine();
+    Ok(CounterMoves::new(in_a, &in_b, follower.pairs(), engine))
 }
 
 /// Everything that was asked for and is not in B.

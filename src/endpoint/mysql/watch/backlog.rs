@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::super::binlog::event::{Event, LogPlace, LoggedEvent};
+use super::super::binlog::key::RowChange;
 use super::super::binlog::rows::{LoggedColumn, Rows, TableMap};
 use super::super::binlog::statement::{Mentions, Statement};
 use super::effects::{Effects, memory, record};
@@ -352,11 +353,17 @@ fn read_keys(scope: &Scope, table: &MappedTable, rows: &Rows<'_>, effects: &mut 
     let change =
         effects.tables.entry(table.name.clone()).or_insert(Change::Keys(ChangedKeys::default()));
     let Change::Keys(changed) = change else { return 0 };
-    changed.has_deletes |= rows.is_delete();
-    let layout = scope.tables.get(&table.name).and_then(|table| table.layout.as_ref());
+    let scoped = scope.tables.get(&table.name);
+    let is_versioned = scoped.is_some_and(|table| table.is_versioned);
+    changed.has_deletes |= rows.is_delete() || is_versioned;
+    let layout = scoped.and_then(|table| table.layout.as_ref());
     let mut bytes = 0;
     let read = layout.zip(table.columns.as_ref()).and_then(|(layout, columns)| {
         layout.read(rows, columns, &mut |row| {
+            let row = match row {
+                RowChange::Updated(key) if is_versioned => RowChange::InsertedOrDeleted(key),
+                row => row,
+            };
             bytes += record(changed, row);
             (bytes <= MAX_KEY_BYTES).then_some(())
         })

@@ -10,6 +10,8 @@ pub(super) struct ScopedTable {
     /// The name in the catalog.
     pub name: String,
     pub layout: Option<KeyLayout>,
+    /// With system versioning, MariaDB logs a delete as an update that ends the row's period.
+    pub is_versioned: bool,
 }
 
 /// The default scope is empty, which suits a search for positions.

@@ -89,8 +89,16 @@ pub(super) fn prepared_xids(session: &mut MysqlSession) -> Result<HashSet<String
     Ok(ids.collect())
 }
 
-/// The transactions that have written to any database, since InnoDB does not say to which.
+pub(super) fn versioned_tables(session: &mut MysqlSession) -> Result<Vec<String>> {
+    let sql = "SELECT table_name FROM information_schema.tables \
+        WHERE table_schema = DATABASE() AND table_type = 'SYSTEM VERSIONED'";
+    Ok(session.texts(sql, &[])?.iter().map(|row| field(row, 0)).collect())
+}
+
+/// The sessions that have written or wait to write, to any database, since InnoDB does not say to which.
 pub(super) fn open_writers(session: &mut MysqlSession) -> Result<Vec<String>> {
+    // These come first, because a statement that stops waiting becomes a transaction.
+    let waiting = waiting_statements(session)?;
     session.begin()?;
     let writers = list_writers(session);
     session.end()?;
@@ -103,8 +111,20 @@ pub(super) fn open_writers(session: &mut MysqlSession) -> Result<Vec<String>> {
             Err(Error::invalid(codes::LOG_UNAVAILABLE, message)
                 .hint("run the statement as an administrator, and then the same command again"))
         }
-        writers => writers,
+        writers => Ok([waiting, writers?].concat()),
     }
+}
+
+/// InnoDB does not know of a statement that waits behind `LOCK TABLES` or `FLUSH TABLES WITH READ LOCK`.
+fn waiting_statements(session: &mut MysqlSession) -> Result<Vec<String>> {
+    let may_write = |row: &&TextRow| {
+        let state = field(row, 6);
+        let is_read = field(row, 7).to_ascii_uppercase().starts_with("SELECT");
+        state.starts_with("Waiting for") && state.ends_with(" lock") && !is_read
+    };
+    let describe = |row| format!("connection {}, which waits for a lock", field(row, 0));
+    let sessions = session.show("SHOW PROCESSLIST")?;
+    Ok(sessions.iter().filter(may_write).map(describe).collect())
 }
 
 /// InnoDB caches the list. It is current if it shows the very statement that reads it.
@@ -112,7 +132,7 @@ fn list_writers(session: &mut MysqlSession) -> Result<Vec<String>> {
     let marker = getrandom::u64().expect("the system has randomness");
     let sql = format!(
         "SELECT trx_query LIKE '%{marker}%', trx_mysql_thread_id, trx_started FROM information_schema.innodb_trx \
-         WHERE trx_rows_modified > 0 OR trx_mysql_thread_id = CONNECTION_ID()"
+         WHERE trx_rows_modified > 0 OR trx_state = 'LOCK WAIT' OR trx_mysql_thread_id = CONNECTION_ID()"
     );
     let describe = |row: &TextRow| match field(row, 1).as_str() {
         "0" => "a prepared or background transaction (see XA RECOVER)".to_owned(),
