@@ -40,9 +40,7 @@ def assert_still_written(sync):
 
 
 def assert_finished(sync):
-    assert sync.wait() == 2 and "SYNC_FINISHED" in sync.output(), (
-        "a sync ran after the cut-over"
-    )
+    assert sync.wait() == 2 and "SYNC_FINISHED" in sync.output(), "a sync ran after the cut-over"
 
 
 def next_id(database, table="orders"):
@@ -98,9 +96,7 @@ def test_sequences_of_every_kind_move(scene):
     (warning,) = finish(scene, a, b, "--exclude", "excluded")["warnings"]
     assert "only_a" in warning and "start at 7" in warning
     assert b.sql(take) == a.sql(take) == [(4, -16, 1)]
-    assert b.sql(
-        "SELECT nextval('unused'), nextval('excluded_id_seq'), nextval('odd')"
-    ) == [(1, 1, 5)]
+    assert b.sql("SELECT nextval('unused'), nextval('excluded_id_seq'), nextval('odd')") == [(1, 1, 5)]
 
 
 @each(("mariadb", "postgres"), ("postgres", "mariadb"))
@@ -208,9 +204,7 @@ def test_no_sync_runs_after_the_cut_over_until_that_is_undone(scene, flag):
     for mode in ("--create", "--tables=orders", "--follow", "--log", "--finish"):
         assert_finished(scene.spawn("sync", a, b, flag, mode))
     assert (b.tables(), b.value("SELECT n FROM orders")) == (["orders"], 9)
-    assert scene.run("sync", a, b, flag, "--undo-finish", "--json").lines[0][
-        "was_finished"
-    ]
+    assert scene.run("sync", a, b, flag, "--undo-finish", "--json").lines[0]["was_finished"]
     assert b.value("SELECT n FROM orders") == 9
     scene.step(a, b, "--create", flag).settle()
     assert_equal(a, b)
@@ -245,9 +239,7 @@ def test_held_paused_and_left_out_rows_fail_the_cut_over(scene):
         "node",
         "CREATE VIRTUAL TABLE search USING fts5(text); CREATE TABLE wide (id INTEGER PRIMARY KEY, n)",
     )
-    b = scene.database(
-        "sqlite", "CREATE TABLE orders (id INTEGER PRIMARY KEY, n int CHECK (n > 1))"
-    )
+    b = scene.database("sqlite", "CREATE TABLE orders (id INTEGER PRIMARY KEY, n int CHECK (n > 1))")
     b.sql("CREATE TABLE wide (id INTEGER PRIMARY KEY)")
     texts = [
         "CUT_OVER_INCOMPLETE",

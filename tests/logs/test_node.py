@@ -10,9 +10,7 @@ ITEMS = "CREATE TABLE items (id INTEGER PRIMARY KEY, n INT); INSERT INTO items V
 
 
 def loaded(scene, a, target="sqlite", **options):
-    sync = scene.step(
-        a, scene.database(target), "--create", "--yes", **options
-    ).settle()
+    sync = scene.step(a, scene.database(target), "--create", "--yes", **options).settle()
     sync.compared.clear()
     return sync
 
@@ -35,9 +33,7 @@ def start(scene, name, **settings):
 
 
 def start_follower(scene, leader):
-    follower = start(
-        scene, "follower", preset="leader", acknowledge="disk", follow=[leader.node.url]
-    )
+    follower = start(scene, "follower", preset="leader", acknowledge="disk", follow=[leader.node.url])
     wait_until(
         "the follower has caught up",
         lambda: follower.node.position() == leader.node.position(),
@@ -81,9 +77,7 @@ def test_logged_keys_take_the_form_that_b_has(scene):
         INSERT INTO samples VALUES (1, '2026-01-02T03:04:05.500', 2)"""
     )
     assert_followed(sync, a)
-    a.sql(
-        "UPDATE pairs SET name = 'e'; DELETE FROM tokens; UPDATE samples SET level = 2.5"
-    )
+    a.sql("UPDATE pairs SET name = 'e'; DELETE FROM tokens; UPDATE samples SET level = 2.5")
     assert_followed(sync, a)
 
 
@@ -94,9 +88,7 @@ def test_a_table_without_a_usable_key_is_compared(scene):
         "CREATE TABLE lines (line TEXT); CREATE TABLE tags (name TEXT PRIMARY KEY)",
     )
     sync = loaded(scene, a)
-    a.sql(
-        "INSERT INTO lines VALUES ('same'), ('same'); INSERT INTO tags VALUES (NULL), (NULL)"
-    )
+    a.sql("INSERT INTO lines VALUES ('same'), ('same'); INSERT INTO tags VALUES (NULL), (NULL)")
     assert_followed(sync, a, compared=["lines", "tags"])
 
 
@@ -104,27 +96,17 @@ def test_a_table_without_a_usable_key_is_compared(scene):
 def test_a_migration_compares_only_its_tables(scene):
     a = scene.database("node", ITEMS, "CREATE TABLE other (id INTEGER PRIMARY KEY)")
     sync = loaded(scene, a)
-    a.sql(
-        "DROP TABLE items; CREATE TABLE items (id INTEGER PRIMARY KEY, n INT); INSERT INTO items VALUES (1, 5)"
-    )
+    a.sql("DROP TABLE items; CREATE TABLE items (id INTEGER PRIMARY KEY, n INT); INSERT INTO items VALUES (1, 5)")
     assert_followed(sync, a, compared=["items"])
-    a.sql(
-        "ALTER TABLE items ADD m INT DEFAULT 7; CREATE TABLE later (id INTEGER PRIMARY KEY)"
-    )
-    a.sql(
-        "INSERT INTO later VALUES (1); INSERT INTO other VALUES (1); CREATE INDEX by_id ON other (id)"
-    )
+    a.sql("ALTER TABLE items ADD m INT DEFAULT 7; CREATE TABLE later (id INTEGER PRIMARY KEY)")
+    a.sql("INSERT INTO later VALUES (1); INSERT INTO other VALUES (1); CREATE INDEX by_id ON other (id)")
     assert_followed(sync, a, compared=["items", "later"])
 
 
 def test_a_commit_in_many_parts_arrives_by_its_keys(scene):
-    a = scene.database(
-        "node", ITEMS, "CREATE TABLE files (id INTEGER PRIMARY KEY, body BLOB)"
-    )
+    a = scene.database("node", ITEMS, "CREATE TABLE files (id INTEGER PRIMARY KEY, body BLOB)")
     sync = loaded(scene, a)
-    large = (
-        "INSERT INTO files SELECT NULL, zeroblob(200000) FROM items x, items y, items z"
-    )
+    large = "INSERT INTO files SELECT NULL, zeroblob(200000) FROM items x, items y, items z"
     a.sql(
         "BEGIN",
         large,
@@ -144,9 +126,7 @@ def test_too_many_keys_compare_only_the_largest_table(scene):
     wait_until("B has all rows", lambda: b.value("SELECT count(*) FROM big") == 300000)
     wait_equal(a, b, ["items"])
     sync.wait_for("too_many_keys")
-    assert [
-        line["table"] for line in sync.lines() if line.get("cause") == "too_many_keys"
-    ] == ["big"]
+    assert [line["table"] for line in sync.lines() if line.get("cause") == "too_many_keys"] == ["big"]
 
 
 @only_in("all")
@@ -257,9 +237,7 @@ def test_a_mirrored_application_is_followed_and_must_stop_for_the_cut_over(scene
     assert_followed(sync, file)
     sync.stop()
     application.sql("BEGIN; INSERT INTO notes VALUES ('last')")
-    assert_fails(
-        scene, [a, sync.copy, "--finish"], "SOURCE_STILL_WRITTEN", "mirrored file open"
-    )
+    assert_fails(scene, [a, sync.copy, "--finish"], "SOURCE_STILL_WRITTEN", "mirrored file open")
     application.sql("COMMIT")
     application.close()
     scene.run("sync", a, sync.copy, "--finish")
@@ -284,27 +262,19 @@ def test_merged_writes_of_another_writer_arrive(scene):
     wait_equal(berlin, paris)
     assert_followed(sync, berlin)
     sync.stop()
-    assert_fails(
-        scene, [paris, sync.copy, "--finish"], "CUT_OVER_INCOMPLETE", "several writers"
-    )
+    assert_fails(scene, [paris, sync.copy, "--finish"], "CUT_OVER_INCOMPLETE", "several writers")
 
 
 def test_a_filter_cannot_read_the_log(scene):
     a = scene.database("node", ITEMS)
     condition = "items:EXISTS (SELECT frames FROM _syncline_log)"
     b = scene.database("sqlite", "CREATE TABLE _syncline_log (frames)")
-    assert_fails(
-        scene, [a, b, "--create", "--finish", "--where", condition], "prohibited"
-    )
+    assert_fails(scene, [a, b, "--create", "--finish", "--where", condition], "prohibited")
 
 
 def test_sources_without_a_log_are_refused(scene):
     file = scene.database("sqlite", ITEMS)
     b = scene.database("sqlite")
     assert_fails(scene, [file, b, "--log"], "LOG_UNAVAILABLE", "--follow")
-    assert_fails(
-        scene, [scene.gateway(file).url, b, "--log"], "LOG_UNAVAILABLE", "is a gateway"
-    )
-    assert_fails(
-        scene, [scene.database("node"), b, "--log", "--slot", "s"], "PostgreSQL"
-    )
+    assert_fails(scene, [scene.gateway(file).url, b, "--log"], "LOG_UNAVAILABLE", "is a gateway")
+    assert_fails(scene, [scene.database("node"), b, "--log", "--slot", "s"], "PostgreSQL")

@@ -76,24 +76,18 @@ def test_a_small_round_is_one_transaction(scene, source, target, route):
 
     def shows(saved):
         for _ in range(200):
-            balances.add(
-                tuple(reader.sql("SELECT c.n, s.n FROM checking c, savings s")[0])
-            )
+            balances.add(tuple(reader.sql("SELECT c.n, s.n FROM checking c, savings s")[0]))
         return (200 - saved, saved) in balances
 
     balances = set()
     for saved in range(101, 106):
-        a.sql(
-            "BEGIN; UPDATE checking SET n = n - 1; UPDATE savings SET n = n + 1; COMMIT"
-        )
+        a.sql("BEGIN; UPDATE checking SET n = n - 1; UPDATE savings SET n = n + 1; COMMIT")
         wait_until("the transfer arrives", lambda saved=saved: shows(saved))
     assert {sum(pair) for pair in balances} == {200}
 
 
 @each(*ROUTES)
-def test_rows_enter_and_leave_a_filter_and_other_columns_stay_behind(
-    scene, source, target, route
-):
+def test_rows_enter_and_leave_a_filter_and_other_columns_stay_behind(scene, source, target, route):
     a = scene.database(source, *SHOP)
     b = scene.database(target, *SHOP[:2])
     scene.follow(
@@ -116,18 +110,14 @@ def test_sites_with_the_same_keys_stay_apart(scene, source, target, route):
     url = address(scene, b, route)
     sites = {name: scene.database(source, *SHOP) for name in ("north", "south")}
     for name, a in sites.items():
-        scene.follow(a, url, "--create", "--site", f"site={name}").wait_for(
-            '"following"'
-        )
+        scene.follow(a, url, "--create", "--site", f"site={name}").wait_for('"following"')
     sites["north"].sql(*CHANGES)
     for name, a in sites.items():
         for query in (
             "SELECT id, name FROM customers",
             "SELECT id, customer, total FROM orders",
         ):
-            wait_rows(
-                b, f"{query} WHERE site = '{name}'", sorted(map(tuple, a.sql(query)))
-            )
+            wait_rows(b, f"{query} WHERE site = '{name}'", sorted(map(tuple, a.sql(query))))
     wait_until("both sites are reported as healthy", lambda: scene.run("sites", url))
 
 
