@@ -3,11 +3,10 @@
 //! Built only with `--features planted`, which every test build has, and chosen by the environment variable `SYNCLINE_PLANT`.
 //! The same builds have points at which `tests/logs` can pause `sync --log`.
 
+use std::fmt::Display;
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::sync::OnceLock;
-
-use serde_json::{Value, json};
 
 /// Whether the bug called `name` is planted in this process.
 pub(crate) fn planted(name: &str) -> bool {
@@ -29,13 +28,13 @@ pub(crate) fn is_stepped() -> bool {
 
 /// Waits until the stepping test lets the process pass `point`.
 pub(crate) fn pause(point: &str) {
-    pause_with(point, &Value::Null);
+    pause_with(point, &"null");
 }
 
-/// Like [`pause`], and hands `details` to the test.
-pub(crate) fn pause_with(point: &str, details: &Value) {
+/// Like [`pause`], and hands `details`, which are JSON, to the test.
+pub(crate) fn pause_with(point: &str, details: &dyn Display) {
     let Some(mut auditor) = auditor() else { return };
-    let line = format!("{}\n", json!([point, details]));
+    let line = format!("[{point:?}, {details}]\n");
     // A test closes the connection to let the process run freely.
     let _ = auditor.write_all(line.as_bytes()).and_then(|()| auditor.read_exact(&mut [0]));
 }

@@ -42,7 +42,7 @@ pub(super) fn snapshot<'a>(
         });
         snapshot.insert(table.name.clone(), content);
     }
-    pause_with("read", &snapshot.into());
+    pause_with("read", &Json::from(snapshot));
     Ok(())
 }
 
