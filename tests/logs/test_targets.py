@@ -134,3 +134,40 @@ def test_a_state_file_leaves_no_table_in_b(scene):
     assert_equal(a, b)
     assert not sync.compared
     assert not b.sql("SELECT name FROM sqlite_schema WHERE name = '_syncline_sync'")
+
+
+EDGE_VALUES = {
+    "bigint": ("-9223372036854775808", "9223372036854775807"),
+    "bigint unsigned": ("1", "18446744073709551615"),
+    "decimal(65,0)": ("-1", "9" * 65),
+    "decimal(65,30)": ("0." + "0" * 29 + "1", "9" * 35 + "." + "9" * 30),
+    "double": ("5e-324", "1.7976931348623157e308"),
+    "date": ("'0000-00-00'", "'2020-00-31'"),
+    "datetime(6)": ("'0000-00-00'", "'9999-12-31 23:59:59.999999'"),
+    "timestamp(3)": ("'0000-00-00'", "'2030-01-01 00:00:00.001'"),
+    "varchar(9) CHARACTER SET latin1": ("''", "'é '"),
+    "text CHARACTER SET utf8mb4": ("'007'", "'😀'"),
+    "blob": ("''", "x'ff00c3'"),
+}
+
+
+@each("mariadb", "mysql")
+def test_grouped_updates_keep_values_and_spare_other_rows(scene, engine):
+    columns = ", ".join(f"c{number} {kind} NULL" for number, kind in enumerate(EDGE_VALUES))
+    schema = (
+        f"CREATE TABLE t (id int, tag varbinary(4), place int UNIQUE, {columns}, PRIMARY KEY (tag, id))",
+        "INSERT INTO t (id, tag, place) VALUES " + ", ".join(f"({n}, x'ff0{n % 2}', {n})" for n in range(130)),
+    )
+    a = scene.database(engine, *schema)
+    b = scene.database(engine, *schema)
+    query = "SELECT * FROM t"
+    scene.follow(a, b)
+    for shift in range(3):
+        values = ", ".join(
+            f"c{number} = CASE (id + {shift}) % 3 WHEN 0 THEN {low} WHEN 1 THEN {high} END"
+            for number, (low, high) in enumerate(EDGE_VALUES.values())
+        )
+        a.sql("SET sql_mode = ''", f"UPDATE t SET {values} WHERE id % 10 > 0")
+        wait_rows(b, query, sorted(map(tuple, a.sql(query))))
+    a.sql("UPDATE t SET place = place + 1 ORDER BY place DESC")
+    wait_rows(b, query, sorted(map(tuple, a.sql(query))))

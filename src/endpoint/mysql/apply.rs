@@ -8,12 +8,12 @@ use std::rc::Rc;
 use mysql_async::Value as Sql;
 
 use super::catalogue::referrers;
-use super::declared::quoted;
 use super::failure::{DUPLICATE, code};
 use super::read::{StoredRow, found};
 use super::session::MysqlSession;
+use super::update::{self, RowUpdate};
 use super::write::{Put, delete_raw, insert, into, not_kept, places, refused, to_send};
-use super::{guard, multiset, order, reinsert, state, write};
+use super::{guard, multiset, reinsert, state, write};
 use crate::endpoint::{Applied, Batch, Key, Plan, Row, short};
 use crate::error::{Error, Kind, Result};
 
@@ -133,9 +133,7 @@ fn apply_keyed(
     let gone = match strategy {
         MysqlStrategy::InPlace => {
             let updates = updates(session, plan, &changes.different)?;
-            for (sql, values) in updates {
-                session.execute(&sql, values)?;
-            }
+            update::run(session, plan, &updates)?;
             insert_rows(session, plan, &changes.missing)?;
             let to_delete = to_delete(session)?;
             delete_raw(session, plan, &to_delete)?;
@@ -150,7 +148,9 @@ fn apply_keyed(
             to_delete
         }
         MysqlStrategy::RowByRow => {
-            let mut puts = updates(session, plan, &changes.different)?;
+            let sql: Rc<str> = update::row_statement(plan).into();
+            let updates = updates(session, plan, &changes.different)?.into_iter();
+            let mut puts: Vec<BoundSql> = updates.map(|row| (Rc::clone(&sql), row)).collect();
             puts.extend(inserts(session, plan, &changes.missing)?);
             run_in_turns(session, puts)?;
             let to_delete = to_delete(session)?;
@@ -233,27 +233,20 @@ fn inserts(session: &MysqlSession, plan: &Plan, puts: &[&Put]) -> Result<Vec<Bou
     puts.iter().map(|(_, row)| Ok((Rc::clone(&sql), to_send(session, plan, row)?))).collect()
 }
 
-/// An UPDATE for each row. Every column is set, equal or not: a timestamp that follows updates by itself must keep
-/// its value.
+/// Converts the changed rows, unless updating them would cascade.
 fn updates(
     session: &mut MysqlSession,
     plan: &Plan,
     different: &[(&Put, StoredRow)],
-) -> Result<Vec<BoundSql>> {
+) -> Result<Vec<RowUpdate>> {
     guard::updates(session, plan, different, false)?;
-    let (key, others) = plan.columns.split_at(plan.key);
-    if others.is_empty() {
+    if plan.columns.len() == plan.key {
         return Ok(Vec::new());
     }
-    let set = others.iter().map(|column| format!("{} = ?", quoted(&column.name)));
-    let set = set.collect::<Vec<_>>().join(", ");
-    let condition = order::is_key(key) + &plan.and_site();
-    let sql = format!("UPDATE {} SET {set} WHERE {condition}", quoted(&plan.table));
-    let sql: Rc<str> = sql.into();
     let update = |((_, row), found): &(&Put, StoredRow)| {
         let mut values = to_send(session, plan, row)?.split_off(plan.key);
         values.extend(found.raw.iter().cloned());
-        Ok((Rc::clone(&sql), values))
+        Ok(values)
     };
     different.iter().map(update).collect()
 }

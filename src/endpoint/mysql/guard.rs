@@ -12,6 +12,7 @@ use mysql_async::Value as Sql;
 use super::catalogue::{Referrer, referrers};
 use super::declared::{list, quoted};
 use super::read::{KEYS, StoredRow};
+use super::references::definition;
 use super::session::MysqlSession;
 use super::value::MysqlRenderer;
 use super::write::{Put, any_raw};
@@ -51,6 +52,9 @@ pub(super) fn updates(
     if different.is_empty() || others.is_empty() {
         return Ok(());
     }
+    if !all && !may_change_index(session, plan, different)? {
+        return Ok(());
+    }
     let is_in_key = |name: &String| key.iter().any(|column| column.name == *name);
     for referrer in referrers(session, &plan.table)?.iter().filter(|r| all || r.cascades_updates) {
         if referrer.parent_columns.iter().all(is_in_key) {
@@ -69,6 +73,30 @@ pub(super) fn updates(
         }
     }
     Ok(())
+}
+
+/// Only a change of an indexed column can cascade. This test is much cheaper than listing the referrers, for which
+/// MariaDB opens every table of the server.
+fn may_change_index(
+    session: &mut MysqlSession,
+    plan: &Plan,
+    different: &[(&Put, StoredRow)],
+) -> Result<bool> {
+    let Some(definition) = definition(session, &plan.table)? else { return Ok(true) };
+    // A column that the CREATE statement names only once is in no index.
+    let may_be_indexed =
+        |i: &usize| definition.matches(&quoted(&plan.columns[*i].name)).count() != 1;
+    let indexed: Vec<usize> = (plan.key..plan.columns.len()).filter(may_be_indexed).collect();
+    if indexed.is_empty() {
+        return Ok(false);
+    }
+    for ((_, row), found) in different {
+        let (new, old) = (plan.values(row)?, plan.values(&found.row)?);
+        if indexed.iter().any(|i| new[*i] != old[*i]) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Whether rows refer to one of these, but for those of the table itself that are excepted.

@@ -38,6 +38,7 @@ mod session;
 mod site;
 mod state;
 mod swaps;
+mod update;
 mod value;
 pub(crate) mod watch;
 #[cfg(test)]

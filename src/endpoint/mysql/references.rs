@@ -68,7 +68,7 @@ pub(super) fn cascades(session: &mut MysqlSession) -> Result<Vec<Cascade>> {
 }
 
 /// The table's CREATE statement, unless the user may read only some columns.
-fn definition(session: &mut MysqlSession, table: &str) -> Result<Option<String>> {
+pub(super) fn definition(session: &mut MysqlSession, table: &str) -> Result<Option<String>> {
     match session.texts(&format!("SHOW CREATE TABLE {}", quoted(table)), &[]) {
         Ok(lines) => Ok(lines.first().and_then(|line| line[1].clone())),
         Err(error) if error.kind() == Kind::Forbidden => Ok(None),

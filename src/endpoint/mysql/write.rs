@@ -14,9 +14,9 @@ use crate::error::{Error, Result};
 /// More rows for each statement make it no faster.
 const ROWS: usize = 100;
 /// The server's limit of placeholders per statement.
-const PLACES: usize = 65_535;
+pub(super) const PLACES: usize = 65_535;
 /// An upper bound for a statement's bytes besides its values.
-const MARGIN: usize = 8192;
+pub(super) const MARGIN: usize = 8192;
 
 /// A row to insert or update.
 pub(super) type Put = (Key, Row);
@@ -41,7 +41,7 @@ pub(super) fn to_send(session: &MysqlSession, plan: &Plan, row: &[u8]) -> Result
     Ok(values)
 }
 
-fn total(values: &[Sql]) -> usize {
+pub(super) fn total(values: &[Sql]) -> usize {
     values.iter().map(size).sum()
 }
 
