@@ -243,6 +243,8 @@ fn a_deadlock_is_tried_again() {
         );
         while server.sql("mysql", &waits) == "0\n" {
             assert!(!ours.is_finished(), "it must wait");
+            // InnoDB refreshes the list only after nobody has read it for 100 ms.
+            std::thread::sleep(std::time::Duration::from_millis(150));
         }
         run("UPDATE t SET v = 1 WHERE id = 1");
         ours.join().unwrap().unwrap_err()
