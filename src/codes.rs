@@ -744,6 +744,9 @@ codes! {
     MYSQL_URL_INVALID, retry: No,
         "the MySQL URL cannot be read",
         "it reads mysql://USER:PASSWORD@HOST:PORT/DATABASE?sslmode=verify-full&sslrootcert=FILE";
+    NAME_AMBIGUOUS, retry: No,
+        "two tables of one side get the same name, because a table's own name contains a dot",
+        "rename one of the tables, or leave both out with --exclude";
     NAME_RESERVED, retry: No,
         "a site would create a table or column whose name is reserved in the central database",
         "rename it in A, or leave the table out with --exclude";

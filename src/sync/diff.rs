@@ -263,7 +263,20 @@ impl TableComparison {
         let all: Vec<Key> = self.keys.keys().cloned().collect();
         for group in all.chunks(LOOKED_UP) {
             let (of_a, of_b) = rows_of_both(ends, pair, group)?;
+            let is_missed = |key: &&Key| {
+                !self.seen.contains_key(*key)
+                    && !of_a.contains_key(*key)
+                    && !of_b.contains_key(*key)
+            };
+            let missed: Vec<&Key> = group.iter().filter(is_missed).collect();
+            for key in found_by_scan(ends, pair, &all, &missed)? {
+                // The row cannot be rechecked, so it counts as in the first comparison.
+                self.looked_at -= u64::from(self.keys.remove(&key).is_some());
+            }
             for key in group {
+                if !self.keys.contains_key(key) {
+                    continue;
+                }
                 let (a, b) = (of_a.get(key), of_b.get(key));
                 let Some(difference) = self.judge(key, a, b) else { continue };
                 if options.rows == 0 || self.described.len() < options.rows {
@@ -317,6 +330,33 @@ impl TableComparison {
             multiset: agreement.a.is_multiset(),
         }
     }
+}
+
+/// Those of the `missed` keys that a side has, although their first lookup found no row. Both lists are ascending.
+fn found_by_scan(
+    ends: &mut Ends<'_>,
+    pair: &Pair,
+    all: &[Key],
+    missed: &[&Key],
+) -> Result<Vec<Key>> {
+    let mut found = Vec::new();
+    if missed.is_empty() {
+        return Ok(found);
+    }
+    let range = |key: &Key| Range {
+        after: all[..all.partition_point(|other| other < key)].last().cloned(),
+        upto: Some(key.clone()),
+    };
+    let ranges: Vec<Range> = missed.iter().copied().map(range).collect();
+    let mut sink = |key: &[u8], _: &[u8]| {
+        if missed.binary_search_by(|other| other.as_slice().cmp(key)).is_ok() {
+            found.push(key.to_vec());
+        }
+        Ok(())
+    };
+    ends.0.read(pair.plan(0), &ranges, &mut sink)?;
+    ends.1.read(pair.plan(1), &ranges, &mut sink)?;
+    Ok(found)
 }
 
 pub(super) fn difference(a: Option<&Row>, b: Option<&Row>) -> Option<Difference> {

@@ -215,6 +215,25 @@ impl Selection {
         self.takes(name, &[name]) && !is_narrowed
     }
 
+    /// PostgreSQL's `x.t` and `public."x.t"` get one name, by which only one of them could be read.
+    fn refuse_ambiguous(&self, sides: &[Vec<Table>; 2]) -> Result<()> {
+        for (side, tables) in ["A", "B"].into_iter().zip(sides) {
+            let mut names: Vec<&str> = tables.iter().map(|table| table.name.as_str()).collect();
+            names.sort_unstable();
+            if let Some(same) =
+                names.windows(2).find(|it| it[0] == it[1] && self.takes(it[0], &names))
+            {
+                let what = format!(
+                    "two tables in different schemas of {side} are both called {}",
+                    same[0]
+                );
+                return Err(Error::invalid(codes::NAME_AMBIGUOUS, what)
+                    .hint("rename one of the tables, or leave both out with --exclude"));
+            }
+        }
+        Ok(())
+    }
+
     /// Every named table must exist, so that a typo is not reported as "equal".
     fn refuse_unknown(&self, known: &[&Table], skipped: &[NotCompared]) -> Result<()> {
         let of_columns =
@@ -266,6 +285,7 @@ impl Selection {
     }
 
     fn pair_catalogues(&self, catalogues: Catalogues) -> Result<(Pairs, Vec<Mismatch>)> {
+        self.refuse_ambiguous(&catalogues.tables)?;
         let Catalogues { engines, tables: [of_a, of_b], mut not_compared } = catalogues;
         let known: Vec<&Table> = of_a.iter().chain(&of_b).collect();
         self.refuse_unknown(&known, &not_compared)?;

@@ -73,6 +73,20 @@ pub(super) fn text(base: Base, value: &Value) -> Option<String> {
     }
 }
 
+/// Whether the type may hold this value although it has no [`text`], so that only a scan finds it.
+pub(super) fn needs_scan(base: Base, value: &Value) -> bool {
+    let may_be_stored = match (base, value) {
+        (Base::Date | Base::Timestamp | Base::Timestamptz, Value::Text(text)) => {
+            text.ends_with(" BC") || text.find('-').is_some_and(|year_digits| year_digits > 4)
+        }
+        (Base::Time, Value::Text(text)) => text == "24:00:00",
+        (Base::Numeric | Base::Json, _)
+        | (Base::Text | Base::Char | Base::Other, Value::Blob(_)) => true,
+        _ => false,
+    };
+    may_be_stored && text(base, value).is_none()
+}
+
 /// As PostgreSQL reads it.
 pub(super) fn value_text(value: &Value) -> String {
     match value {

@@ -228,7 +228,7 @@ impl<'a> TableReader<'a> {
                 matching(RowLocation::default(), key, row)
             });
         }
-        if !comparable {
+        if !comparable || any_needs_scan(&columns, keys)? {
             let all = self.select(before, &[])?;
             return self.each_placed(session, before, &all, &mut matching);
         }
@@ -446,6 +446,16 @@ fn bounded(
         }
     }
     Ok((!bounds.is_empty()).then(|| format!("({})", bounds.join(" AND "))))
+}
+
+fn any_needs_scan(columns: &[Planned<'_>], keys: &[Key]) -> Result<bool> {
+    for key in keys {
+        let mut values = columns.iter().zip(canon::decode_key(key)?);
+        if values.any(|((_, storage), value)| literal::needs_scan(storage.base, &value)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// That the key is one of these; none if the table can hold none of them.

@@ -198,6 +198,11 @@ pub(crate) trait Watch: Send {
     /// Reads the log to its end, and describes a write to a followed table that was logged since the previous call.
     fn later_write(&mut self) -> Result<Option<String>>;
 
+    /// A warning about data that no table holds, and that a cut-over therefore leaves behind.
+    fn data_outside_tables(&mut self) -> Result<Option<String>> {
+        Ok(None)
+    }
+
     /// Removes what the source keeps for this watch, after a successful cut-over.
     fn release(&mut self) -> Result<()>;
 }

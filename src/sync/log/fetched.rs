@@ -21,6 +21,8 @@ pub(super) struct FetchedTable {
     /// The range to compare.
     pub slice: Option<Range>,
     pub cost: SliceCost,
+    /// The rows of the slice that differed, including those in `keys`.
+    pub differences: u64,
     /// The deletes among `keys` that come from beyond the cursor instead of the log. They count for `--max-delete`.
     pub stale_deletes: u64,
 }

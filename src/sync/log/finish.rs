@@ -7,18 +7,16 @@
 //! A commit can be in the log before the mark, and still be invisible. The first check finds it as an open writer. At the
 //! end, the log is read last, so that a writer who commits between the two checks is in the log.
 //!
-//! A table counts as proved only after a comparison that wrote nothing, because a trigger in B can change a row as it is
-//! written.
+//! A table counts as proved only after a comparison that found no difference, because a write can have no effect, and a
+//! trigger in B can change a row as it is written.
 //!
 //! Left out: keeping clients away from A. A write after the last check is in A only.
-
-use std::collections::BTreeMap;
 
 use serde::Serialize;
 
 use super::counters::{CounterMoves, MovedCounter};
 use super::follower::Follower;
-use super::schemas;
+use super::{hidden_writes, schemas};
 use crate::codes;
 use crate::endpoint::Counter;
 use crate::endpoint::watch::{Cause, Watch};
@@ -43,8 +41,6 @@ pub(crate) struct Finished {
 pub(crate) struct CutOver {
     /// A's counters at the mark; `None` before the mark is set.
     counters: Option<Vec<Counter>>,
-    /// The rows written to each table before its current comparison.
-    written: BTreeMap<String, u64>,
     repeats: u32,
     /// Those that do not prevent the cut-over.
     schema_differences: Vec<String>,
@@ -60,8 +56,9 @@ impl CutOver {
             return Ok(None);
         }
         let report = follower.report();
-        let differed = self.differed(&report);
+        let differed = Vec::from_iter(std::mem::take(&mut follower.differed));
         let mut gaps = gaps(&report);
+        gaps.extend(hidden_writes::remaining(follower)?);
         if gaps.is_empty() && differed.is_empty() {
             assert!(report.done(), "every reason for an incomplete copy is a gap");
             return self.complete(follower).map(Some);
@@ -70,12 +67,13 @@ impl CutOver {
         if gaps.is_empty() && self.repeats == MAX_REPEATS {
             let tables = differed.join(", ");
             gaps.push(format!(
-                "{tables}: rows differ again after each write; look for a trigger or another writer in B"
+                "{tables}: rows differ again after each write; look for a trigger or another writer in B, \
+                 or a --where that B evaluates differently"
             ));
         }
         ensure_complete(&gaps)?;
         self.repeats += 1;
-        self.written = rows_written(&report);
+        follower.force_retry();
         follower.compare_tables(&differed, Cause::Finish);
         Ok(None)
     }
@@ -95,21 +93,17 @@ impl CutOver {
         }
         ensure_complete(&problems)?;
         self.counters = Some(counters);
-        self.written = rows_written(&follower.report());
+        follower.differed.clear();
+        follower.force_retry();
         follower.compare_all(Cause::Finish);
         Ok(())
-    }
-
-    /// The tables that were written during their current comparison.
-    fn differed(&self, report: &SyncReport) -> Vec<String> {
-        let is_new = |(table, rows): &(String, u64)| self.written.get(table) != Some(rows);
-        rows_written(report).into_iter().filter(is_new).map(|(table, _)| table).collect()
     }
 
     fn complete(&self, follower: &mut Follower) -> Result<Finished> {
         let at_mark = self.counters.as_deref().expect("the mark is set");
         let mut moves = plan_moves(follower, at_mark)?;
         let counters = moves.apply(follower.target())?;
+        moves.warnings.extend(follower.watch().data_outside_tables()?);
         let now = source_counters(follower)?;
         ensure_unwritten(follower.watch())?;
         if let Some(name) = moves.used_since(&now) {
@@ -126,10 +120,6 @@ impl CutOver {
             schema_differences: self.schema_differences.clone(),
         })
     }
-}
-
-fn rows_written(report: &SyncReport) -> BTreeMap<String, u64> {
-    report.tables.iter().map(|table| (table.table.clone(), table.applied.written())).collect()
 }
 
 fn source_counters(follower: &mut Follower) -> Result<Vec<Counter>> {

@@ -1,6 +1,6 @@
 //! Runs the rounds, and keeps what they share.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
@@ -91,6 +91,8 @@ pub(crate) struct Follower {
     rate: Rate,
     /// What all rounds have written, by table.
     pub(super) applied: HashMap<String, Applied>,
+    /// The tables in which a round has found a difference or written a row, since the cut-over last took this set.
+    pub(super) differed: BTreeSet<String>,
 }
 
 impl Follower {
@@ -127,6 +129,7 @@ impl Follower {
             batch_sizes: HashMap::new(),
             sources: Sources::default(),
             applied: HashMap::new(),
+            differed: BTreeSet::new(),
         }
     }
 
@@ -164,6 +167,11 @@ impl Follower {
         for table in tables {
             self.requests.add(table, cause);
         }
+    }
+
+    /// Makes the next comparisons write the held rows, even those that have not changed.
+    pub(super) fn force_retry(&mut self) {
+        Arc::make_mut(&mut self.options).force_retry = true;
     }
 
     /// Records the cut-over, after which no sync from this A writes to B.
@@ -434,7 +442,10 @@ impl Follower {
             .retain(|table| !tables.by_name.get(table).is_some_and(|at| fetched.contains_key(at)));
         for (table, applied) in &output.written {
             *self.applied.entry(table.clone()).or_default() += *applied;
+            self.differed.insert(table.clone());
         }
+        let differing = fetched.iter().filter(|(_, table)| table.differences > 0);
+        self.differed.extend(differing.map(|(at, _)| tables.pairs[*at].name().to_owned()));
         let is_refused = self.states.unfinished().any(|(_, state)| state.refusal.is_some());
         if is_refused || output.has_refusals || !tables.paused.is_empty() {
             self.schedule.review_soon();

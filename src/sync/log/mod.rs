@@ -31,6 +31,7 @@ mod failures;
 mod fetched;
 mod finish;
 mod follower;
+mod hidden_writes;
 pub(crate) mod monitor;
 mod new_indexes;
 mod read_only;

@@ -25,6 +25,9 @@ pub(super) struct TableState {
     pub rows: u64,
     /// Deletes that were left out while a table was paused. A comparison must find them again.
     pub postponed_deletes: u64,
+    /// Some keys of written rows that `--where` hides in B.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub hidden_writes: Vec<Key>,
     /// Why the pass cannot go on.
     pub refusal: Option<Paused>,
     /// The hashes of A's plain indexes, once `--create` has seen them.

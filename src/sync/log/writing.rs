@@ -9,12 +9,13 @@ use super::read_only::ReadOnly;
 use super::related::Relations;
 use super::saved::SavedState;
 use super::state::{TableState, TableStates};
-use super::together;
+use super::{hidden_writes, together};
 use crate::endpoint::watch::{Cause, CheckpointUpdate};
 use crate::endpoint::{Applied, Endpoint};
 use crate::error::Result;
 use crate::sync::apply::{WriteContext, now, too_many_held};
 use crate::sync::compare::Ends;
+use crate::sync::event::Event;
 use crate::sync::job::TableJob;
 use crate::sync::keep::StateEntries;
 use crate::sync::pair::Pair;
@@ -84,6 +85,7 @@ impl<'t> RoundWriter<'_, 't, '_> {
         }
         self.unblock(&places, &mut jobs)?;
         for ((at, job), cause) in places.into_iter().zip(jobs).zip(causes) {
+            self.record_hidden_writes(at, &job)?;
             self.finish_job(at, job, cause, &mut output);
         }
         after.extend(self.take_unsaved()?);
@@ -95,6 +97,19 @@ impl<'t> RoundWriter<'_, 't, '_> {
         let mut ends: Ends<'_> = (&mut ReadOnly(self.fetched), &mut *self.b);
         if self.relations.unblock(&mut ends, &self.tables.pairs, places, jobs)? {
             self.with_ends(|ends, writing| release_equal(ends, jobs, writing))?;
+        }
+        Ok(())
+    }
+
+    fn record_hidden_writes(&mut self, at: usize, job: &TableJob<'_>) -> Result<()> {
+        let known = &self.states[at].hidden_writes;
+        let hidden = hidden_writes::find(self.b, self.fetched, at, job, known)?;
+        if hidden != *known {
+            if known.is_empty() {
+                let warning = hidden_writes::describe(job.pair.name(), &hidden[0]);
+                (self.writing.events)(Event::Note(&warning));
+            }
+            self.states.update(at, |state| state.hidden_writes = hidden);
         }
         Ok(())
     }
@@ -182,7 +197,7 @@ impl<'t> RoundWriter<'_, 't, '_> {
         let mut state = self.states[at].clone();
         let mut cause = None;
         if let Some(slice) = job.walk.clone() {
-            compare_slice(self.b, self.fetched, at, &slice, job)?;
+            compare_slice(self.b, self.fetched, at, &slice, &state, job)?;
             let mut ends: Ends<'_> = (&mut ReadOnly(self.fetched), &mut *self.b);
             cause = refusal(&mut ends, job, &mut state, self.writing.options)?;
             state.refusal = None;

@@ -69,7 +69,7 @@ impl KeyColumn {
         if !form::is_ready(value.as_ref(), self.agreed) {
             value = form::conform(value.as_ref(), self.agreed).into_owned();
         }
-        // A lookup skips a key without a literal, such as a date before Christ. Its row would count as deleted.
+        // No index lookup finds a key without a literal, such as a date before Christ, so its table is compared.
         (!self.needs_literal || literal::text(self.base, &value).is_some()).then_some(value)
     }
 

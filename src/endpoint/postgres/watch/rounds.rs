@@ -363,6 +363,13 @@ impl Watch for PostgresWatch {
         Ok(write.or_else(|| has_ddl.then(|| "a change of the schema".to_owned())))
     }
 
+    fn data_outside_tables(&mut self) -> Result<Option<String>> {
+        let objects = self.log.session.rows("SELECT 1 FROM pg_largeobject_metadata LIMIT 1")?;
+        let warning =
+            "A has large objects, which Syncline does not copy; copy them before you switch to B";
+        Ok((!objects.is_empty()).then(|| warning.to_owned()))
+    }
+
     fn release(&mut self) -> Result<()> {
         self.log.stream.stop();
         self.log.slot.remove(&mut self.log.session).map(drop)
