@@ -301,7 +301,12 @@ impl BatchWriter<'_> {
             "UPDATE {} t SET {set} FROM {source} WHERE t.tableoid = v.rel::oid AND t.ctid = v.tid::tid",
             self.relation.from()
         );
-        let written = self.session.execute(&sql, &parameters)?;
+        // The planner would hash the whole table for each batch, because it does not know that the rows' pages are
+        // cached. With partitions that can be right, since each location would be tried in every partition.
+        let written = match self.relation.partitioned {
+            true => self.session.execute(&sql, &parameters)?,
+            false => self.session.by_index(|session| session.execute(&sql, &parameters))?,
+        };
         self.must_be(written, changes.len())
     }
 
