@@ -144,20 +144,6 @@ pub fn compare(
     Ok(totals)
 }
 
-/// Like [`compare`], for a range in which so many rows differ that each level would read most of them again.
-pub(super) fn compare_row_by_row(
-    ends: &mut Ends<'_>,
-    pair: &Pair,
-    range: &Range,
-    found: &mut dyn FnMut(Found) -> Result<()>,
-) -> Result<Totals> {
-    let totals = totals(ends, pair, range)?;
-    if !totals.equal() {
-        narrow(ends, pair, vec![Part { range: range.clone(), rows: totals.rows }], 0, found)?;
-    }
-    Ok(totals)
-}
-
 /// Like [`compare`], for a range whose totals are known.
 pub(super) fn find_differences(
     ends: &mut Ends<'_>,

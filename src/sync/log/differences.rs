@@ -8,10 +8,9 @@ use super::state::TableState;
 use crate::codes;
 use crate::endpoint::chunk::Difference;
 use crate::endpoint::survey::Measure;
-use crate::endpoint::watch::Cause;
 use crate::endpoint::{Endpoint, Range};
 use crate::error::{Error, Result};
-use crate::sync::compare::{Ends, Found, LOOKED_UP, compare, compare_row_by_row};
+use crate::sync::compare::{Ends, Found, LOOKED_UP, compare};
 use crate::sync::hidden::hidden_keys;
 use crate::sync::job::TableJob;
 use crate::sync::key_collisions::refuse_collisions;
@@ -26,11 +25,8 @@ pub(super) fn compare_slice(
     fetched: &mut Fetched<'_>,
     at: usize,
     slice: &Range,
-    state: &TableState,
     job: &mut TableJob<'_>,
 ) -> Result<()> {
-    let is_mass_change = state.comparison.is_some_and(|it| it.cause == Cause::TooManyKeys);
-    let compare = if is_mass_change && b.sends_every_row() { compare_row_by_row } else { compare };
     // The comparison borrows `fetched` for its rows, so the keys are taken out meanwhile.
     let mut table = fetched.tables.insert(at, Default::default()).expect("the slice was read");
     let mut overlapping = Vec::new();

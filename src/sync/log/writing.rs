@@ -197,7 +197,7 @@ impl<'t> RoundWriter<'_, 't, '_> {
         let mut state = self.states[at].clone();
         let mut cause = None;
         if let Some(slice) = job.walk.clone() {
-            compare_slice(self.b, self.fetched, at, &slice, &state, job)?;
+            compare_slice(self.b, self.fetched, at, &slice, job)?;
             let mut ends: Ends<'_> = (&mut ReadOnly(self.fetched), &mut *self.b);
             cause = refusal(&mut ends, job, &mut state, self.writing.options)?;
             state.refusal = None;
