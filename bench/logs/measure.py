@@ -3,6 +3,8 @@
 import argparse
 import os
 import signal
+import subprocess
+import tempfile
 import time
 from collections import namedtuple
 from contextlib import closing, suppress
@@ -54,6 +56,7 @@ class Comparison:
         """A ratio above 1 means that Syncline is better."""
         baseline = baseline and f"{baseline} {self.native.name}"
         ratio = "" if ratio is None else f"{ratio:.2f}"
+        what += f", + {self.settings.delay_us / 1000:g} ms" if self.settings.delay_us else ", native"
         print(f"| logs: {NAMES[self.source.engine]}, {what} | {ours} | {baseline} | {ratio} | {notes} |", flush=True)
 
     def catch_up(self, follower):
@@ -134,6 +137,13 @@ class Comparison:
         self.publish("peak memory", f"{self.ours.peak_memory >> 20} MiB")
 
 
+def delay_syncs(microseconds, folder):
+    """The servers may run as another user, who must be able to load the shim."""
+    os.chmod(folder, 0o755)
+    shim = subprocess.check_output([Path(__file__).parents[2] / "tests/shim/build", folder], text=True).strip()
+    os.environ.update(LD_PRELOAD=shim, SHIM_DELAY_US=str(microseconds))
+
+
 def main():
     parser = argparse.ArgumentParser(prog="bench/logs/run")
     parser.add_argument("program", type=os.path.abspath)
@@ -144,11 +154,15 @@ def main():
     parser.add_argument("--transactions", type=int, default=40_000)
     parser.add_argument("--samples", type=int, default=500)
     parser.add_argument("--idle-tables", type=int, default=1000)
+    parser.add_argument("--delay-us", type=int, default=0, help="added to each fsync")
     settings = parser.parse_args()
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    for engine in settings.engines.split(","):
-        with Scene(settings.program, shared=None) as scene:
-            Comparison(scene, engine, settings).publish_all()
+    with tempfile.TemporaryDirectory() as folder:
+        if settings.delay_us:
+            delay_syncs(settings.delay_us, folder)
+        for engine in settings.engines.split(","):
+            with Scene(settings.program, shared=None) as scene:
+                Comparison(scene, engine, settings).publish_all()
 
 
 if __name__ == "__main__":
