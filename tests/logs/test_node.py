@@ -1,9 +1,11 @@
 """A node as the source of `sync --log`."""
 
+import os
 import shutil
+import subprocess
 
 from databases import NodeDatabase
-from harness import assert_equal, catches, only_in, wait_equal, wait_until
+from harness import Skipped, assert_equal, catches, each, only_in, wait_equal, wait_until
 from node import Refused
 
 ITEMS = "CREATE TABLE items (id INTEGER PRIMARY KEY, n INT); INSERT INTO items VALUES (1, 1), (2, 2), (3, 3)"
@@ -242,6 +244,34 @@ def test_a_mirrored_application_is_followed_and_must_stop_for_the_cut_over(scene
     application.close()
     scene.run("sync", a, sync.copy, "--finish")
     assert_equal(file, sync.copy)
+
+
+@each("NORMAL", "EXCLUSIVE")
+def test_an_application_that_reopens_its_file_prevents_the_cut_over(scene, locking):
+    file, b = scene.database("sqlite", ITEMS), scene.database("sqlite", ITEMS)
+    a = start(scene, "mirror", mirror={"source": file.path, "linger": "1ms"})
+    wait_until("the mirror has loaded", a.node.force_round)
+    wait_until("the mirror has closed the file", lambda: not a.node.status()["mirror"]["is_open"])
+    application = scene.own(file.connect())
+    application.sql(f"PRAGMA locking_mode = {locking}")
+    for statement in ("SELECT * FROM items", "BEGIN; UPDATE items SET n = 9"):
+        application.sql(statement)
+        assert_fails(scene, [a, b, "--finish"], "SOURCE_STILL_WRITTEN", "mirrored file open")
+    application.close()
+    scene.run("sync", a, b, "--finish")
+
+
+def test_a_mirror_without_a_lease_refuses_the_cut_over(scene):
+    launcher = ["setpriv", "--bounding-set=-lease", "--inh-caps=-all"]
+    if os.geteuid() != 0 or not shutil.which("setpriv") or subprocess.call([*launcher, "true"]) != 0:
+        raise Skipped("needs root and setpriv")
+    file = scene.database("sqlite", ITEMS)
+    shutil.chown(file.path, "nobody")
+    node = scene.node("mirror", {"main": {"mirror": {"source": file.path}}})
+    node.launcher = launcher
+    a = NodeDatabase(node.start())
+    wait_until("the mirror has loaded", node.force_round)
+    assert_fails(scene, [a, scene.database("sqlite", ITEMS), "--finish"], "CUT_OVER_INCOMPLETE", "file lease")
 
 
 def test_merged_writes_of_another_writer_arrive(scene):

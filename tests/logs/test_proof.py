@@ -14,10 +14,7 @@ REGIONS = "CREATE TABLE t (id int PRIMARY KEY, region varchar(9))"
 
 def test_keys_without_a_literal_are_compared_updated_and_deleted(scene):
     tables = {f"t{number}": key for number, key in enumerate(UNUSUAL_KEYS)}
-    schema = [
-        f"CREATE TABLE {name} (k {kind} PRIMARY KEY, n int)"
-        for name, (kind, _) in tables.items()
-    ]
+    schema = [f"CREATE TABLE {name} (k {kind} PRIMARY KEY, n int)" for name, (kind, _) in tables.items()]
     a, b = scene.database("postgres", *schema), scene.database("postgres", *schema)
     for change in (
         "INSERT INTO {} VALUES ('{}', 1)",
@@ -29,9 +26,7 @@ def test_keys_without_a_literal_are_compared_updated_and_deleted(scene):
             assert "became equal" not in scene.run("diff", a, b, code=1).stdout
         scene.run("sync", a, b, "--yes")
         for name in tables:
-            assert a.sql(f"SELECT k::text, n FROM {name}") == b.sql(
-                f"SELECT k::text, n FROM {name}"
-            )
+            assert a.sql(f"SELECT k::text, n FROM {name}") == b.sql(f"SELECT k::text, n FROM {name}")
 
 
 @each("mariadb", "mysql")
@@ -44,28 +39,31 @@ def test_a_copied_row_that_the_filter_hides_in_b_prevents_the_cut_over(scene, en
     sync.stop()
     assert "--where" in scene.run("sync", a, b, "--finish", unequal, code=1).stderr
     a.sql("DELETE FROM t WHERE id = 1")
-    assert (
-        "do not match --where in B"
-        in scene.run("sync", a, b, "--finish", unequal, code=1).stderr
-    )
+    assert "do not match --where in B" in scene.run("sync", a, b, "--finish", unequal, code=1).stderr
     scene.run("sync", a, b, "--finish", "--yes", "--where=t:lower(region) = 'eu'")
     assert b.sql("SELECT id FROM t ORDER BY id") == [(2,), (3,)]
 
 
 def test_the_cut_over_retries_held_rows_and_warns_about_large_objects(scene):
-    a = scene.database(
-        "postgres", REGIONS, "INSERT INTO t VALUES (1, 'eu')", "SELECT lo_create(0)"
-    )
-    b = scene.database(
-        "postgres", REGIONS, "ALTER TABLE t ADD CONSTRAINT high CHECK (id > 1)"
-    )
+    a = scene.database("postgres", REGIONS, "INSERT INTO t VALUES (1, 'eu')", "SELECT lo_create(0)")
+    b = scene.database("postgres", REGIONS, "ALTER TABLE t ADD CONSTRAINT high CHECK (id > 1)")
     assert "B refuses 1" in scene.run("sync", a, b, "--finish", code=1).stderr
     b.sql("ALTER TABLE t DROP CONSTRAINT high")
-    assert (
-        "large objects"
-        in scene.run("sync", a, b, "--finish", "--json").lines[-1]["warnings"][0]
-    )
+    assert "large objects" in scene.run("sync", a, b, "--finish", "--json").lines[-1]["warnings"][0]
     assert b.value("SELECT region FROM t") == "eu"
+
+
+def test_a_trigger_that_changes_another_table_is_reported_and_undone(scene):
+    schema = """CREATE TABLE accounts (id int PRIMARY KEY, n int); INSERT INTO accounts VALUES (1, 1);
+        CREATE TABLE posts (id int PRIMARY KEY); INSERT INTO posts VALUES (1)"""
+    trigger = "CREATE TRIGGER counted AFTER INSERT ON posts FOR EACH ROW UPDATE accounts SET n = n + 1"
+    a, b = scene.database("mariadb", schema), scene.database("mariadb", schema, trigger)
+    sync = scene.step(a, b).settle()
+    sync.wait_for("disable or drop these triggers until the cut-over")
+    sync.stop()
+    b.sql("DELETE FROM posts")
+    scene.run("sync", a, b, "--finish")
+    assert b.sql("SELECT n FROM accounts JOIN posts USING (id)") == [(1,)]
 
 
 def test_two_tables_with_one_name_are_refused(scene):

@@ -12,7 +12,7 @@ use crate::engine::state::lock;
 use crate::error::{Error, Kind, Result};
 use crate::net::{run_blocking, wait};
 use crate::protocol::heal::recount::VerifyReport;
-use crate::store::sqlite::watch::FileOrigin;
+use crate::store::sqlite::watch::{FileOrigin, Openers};
 
 /// A small file is loaded before the first client arrives.
 const FIRST_ROUND: Duration = Duration::from_secs(2);
@@ -66,6 +66,17 @@ impl Database {
     /// The last round, however long it takes. It also finds the indexes that a restore would get wrong.
     pub(crate) async fn finish_source(&self) -> Result<()> {
         self.ask_mirror(Command::Finish).await
+    }
+
+    /// Whether an application has the source open now. `None` if the mirror cannot tell.
+    pub(crate) async fn is_source_in_use(&self) -> Result<Option<bool>> {
+        self.ask_mirror(Command::Probe).await?;
+        let openers = lock(&MirrorState::of(self.shared()).view).openers;
+        Ok(match openers.expect("the probe has run") {
+            Openers::OnlyUs => Some(false),
+            Openers::Others => Some(true),
+            Openers::Unknown => None,
+        })
     }
 
     async fn ask_mirror(&self, command: Command) -> Result<()> {

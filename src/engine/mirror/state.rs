@@ -19,7 +19,7 @@ use crate::engine::state::write_rules::WriteRules;
 use crate::engine::state::{Shared, lock};
 use crate::error::{Error, Result};
 use crate::store::sqlite::SqliteStore;
-use crate::store::sqlite::watch::{LargeUpdates, Progress, SourceStamp};
+use crate::store::sqlite::watch::{LargeUpdates, Openers, Progress, SourceStamp};
 
 /// Each of these also brings the copy up to date.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,6 +32,8 @@ pub(super) enum Command {
     KeepSource,
     /// Builds the copy anew.
     Fill,
+    /// Finds out who has the source open. Any other thread could drop the mirror's locks by looking.
+    Probe,
 }
 
 pub(super) struct Request {
@@ -44,6 +46,8 @@ pub(super) struct Request {
 pub(super) struct MirrorView {
     pub is_open: bool,
     pub lease_error: Option<String>,
+    /// What the last probe found.
+    pub openers: Option<Openers>,
     pub rounds: u64,
     pub fills: u64,
     pub scans: BTreeMap<&'static str, u64>,

@@ -160,6 +160,10 @@ impl<'a> Mirror<'a> {
         if is_finishing && lock(&self.watch).demand_index_check() {
             self.catch_up(Instant::now())?;
         }
+        if self.is_asked(Command::Probe) {
+            let openers = lock(&self.watch).openers();
+            lock(&self.state.view).openers = Some(openers);
+        }
         Ok(())
     }
 

@@ -8,8 +8,8 @@ use super::saved::{SavedState, needs_table};
 use super::schemas;
 use super::state::{TableState, TableStates};
 use crate::codes;
-use crate::endpoint::Endpoint;
 use crate::endpoint::watch::{Cause, Followed, Watch};
+use crate::endpoint::{Endpoint, Engine};
 use crate::error::{Error, Kind, Result};
 use crate::sync::apply::WriteContext;
 use crate::sync::compare::Ends;
@@ -96,6 +96,7 @@ impl Describer<'_, '_> {
         let rules = self.check_sources(&pairs, &pauses)?;
         self.postpone_new_indexes(&pairs, &mut states)?;
         schemas::warn(&mut (self.watch.source(), &mut *self.b), &pairs, self.writing.events)?;
+        self.warn_of_triggers(&pairs);
         let relations = self.follow(&pairs)?;
         let tables = FollowedTables {
             by_name: pairs.iter().map(|pair| pair.name().to_owned()).zip(0..).collect(),
@@ -243,6 +244,17 @@ impl Describer<'_, '_> {
             (self.writing.events)(Event::Note(&note));
         }
         if new.is_empty() { Ok(()) } else { self.saved.reload(&mut ends, options) }
+    }
+
+    /// Pairing has named the triggers. SQLite's are disabled while a sync writes.
+    fn warn_of_triggers(&mut self, pairs: &[Pair]) {
+        let has_triggers = pairs.iter().any(|pair| !pair.b.triggers.is_empty());
+        if has_triggers && self.b.engine() != Engine::Sqlite {
+            (self.writing.events)(Event::Note(
+                "what B's triggers change in other rows or tables stays wrong until the walk or --finish repairs it; \
+                 disable or drop these triggers until the cut-over",
+            ));
+        }
     }
 
     fn follow(&mut self, pairs: &[Pair]) -> Result<Relations> {

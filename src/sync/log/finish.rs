@@ -7,8 +7,8 @@
 //! A commit can be in the log before the mark, and still be invisible. The first check finds it as an open writer. At the
 //! end, the log is read last, so that a writer who commits between the two checks is in the log.
 //!
-//! A table counts as proved only after a comparison that found no difference, because a write can have no effect, and a
-//! trigger in B can change a row as it is written.
+//! Only a comparison of all tables without any difference is a proof, because a write can have no effect, and a trigger
+//! in B can change any table.
 //!
 //! Left out: keeping clients away from A. A write after the last check is in A only.
 
@@ -23,7 +23,7 @@ use crate::endpoint::watch::{Cause, Watch};
 use crate::error::{Error, Result};
 use crate::sync::run::SyncReport;
 
-/// How often the tables that differed are compared again.
+/// How often the comparison is repeated after a difference.
 const MAX_REPEATS: u32 = 2;
 const MAX_LISTED: usize = 20;
 
@@ -74,7 +74,7 @@ impl CutOver {
         ensure_complete(&gaps)?;
         self.repeats += 1;
         follower.force_retry();
-        follower.compare_tables(&differed, Cause::Finish);
+        follower.compare_all(Cause::Finish);
         Ok(None)
     }
 

@@ -162,13 +162,6 @@ impl Follower {
         self.request_for_all = Some(self.request_for_all.map_or(cause, |other| other.min(cause)));
     }
 
-    /// The same for some tables.
-    pub(super) fn compare_tables(&mut self, tables: &[String], cause: Cause) {
-        for table in tables {
-            self.requests.add(table, cause);
-        }
-    }
-
     /// Makes the next comparisons write the held rows, even those that have not changed.
     pub(super) fn force_retry(&mut self) {
         Arc::make_mut(&mut self.options).force_retry = true;

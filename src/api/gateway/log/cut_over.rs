@@ -1,6 +1,6 @@
 //! What `sync --finish` asks of a node: whether any write is still on its way into the log.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::change::Position;
 use crate::codes;
@@ -9,9 +9,6 @@ use crate::error::{Error, Result};
 use crate::net;
 
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long a mirror may take to close its source, beyond `mirror.linger`.
-const CLOSE_MARGIN: Duration = Duration::from_secs(2);
-const CLOSE_POLL: Duration = Duration::from_millis(20);
 
 /// A position that includes every acknowledged write.
 pub(super) fn catch_up(database: &Database) -> Result<Position> {
@@ -38,23 +35,29 @@ pub(super) fn open_writers(database: &Database) -> Result<Vec<String>> {
     if database.prepared()?.is_some() {
         writers.push("a prepared transaction that spans several databases".to_owned());
     }
-    if is_source_in_use(database) {
+    if is_source_in_use(database)? {
         writers.push("an application that has the mirrored file open".to_owned());
     }
     Ok(writers)
 }
 
-/// A mirror cannot see the application's transactions, but closes the file after the application does.
-fn is_source_in_use(database: &Database) -> bool {
-    let Some(mirror) = &database.options().replication.mirror else { return false };
-    let deadline = Instant::now() + mirror.linger.min(CATCH_UP_TIMEOUT) + CLOSE_MARGIN;
-    while database.mirror_status().is_some_and(|it| it.is_open && it.lease_error.is_none()) {
-        if Instant::now() >= deadline {
-            return true;
-        }
-        std::thread::sleep(CLOSE_POLL);
+/// A mirror cannot see the application's transactions, so an open file counts as a writer.
+fn is_source_in_use(database: &Database) -> Result<bool> {
+    if database.options().replication.mirror.is_none() {
+        return Ok(false);
     }
-    false
+    let Some(answer) = net::wait(CATCH_UP_TIMEOUT, database.is_source_in_use()) else {
+        let message = "the mirror is still reading its file";
+        return Err(Error::invalid(codes::CUT_OVER_INCOMPLETE, message)
+            .hint("let the mirror catch up, and run the same command again"));
+    };
+    answer?.ok_or_else(|| {
+        let message = "the mirror cannot take a file lease, so it cannot tell whether the application has stopped";
+        Error::invalid(codes::CUT_OVER_INCOMPLETE, message).hint(
+            "run the mirror on Linux as the file's owner; or stop the application, run `syncline sync` without \
+             --finish, and check B's counters yourself",
+        )
+    })
 }
 
 fn ensure_only_writer(database: &Database) -> Result<()> {

@@ -144,7 +144,7 @@ impl SourceFile {
         is_granted.unwrap_or(false)
     }
 
-    fn openers(&self) -> Openers {
+    pub fn openers(&self) -> Openers {
         Openers::of_index(&self.tail().index)
     }
 

@@ -61,7 +61,7 @@ pub(crate) use checks::SourceStamp;
 pub(crate) use evidence::{Evidence, sample_of};
 pub(crate) use failure::RoundError;
 pub(crate) use large_values::LargeUpdates;
-pub(crate) use openers::is_open_elsewhere;
+pub(crate) use openers::{Openers, is_open_elsewhere};
 pub(crate) use origin::{FileIdentity, FileOrigin};
 pub(crate) use round::{RoundOptions, RowLoss};
 pub(crate) use snapshot::Progress;

@@ -30,7 +30,7 @@ const MAX_UNLISTED_DESCRIPTORS: RawFd = 65_536;
 
 /// Who has a file open.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Openers {
+pub(crate) enum Openers {
     /// A lease has proved that no other process has it open.
     OnlyUs,
     Others,
@@ -50,6 +50,22 @@ impl Openers {
             Err(_) if process_that_maps(index).is_some() => Openers::Others,
             Err(_) => Openers::Unknown,
         }
+    }
+
+    /// The same for a database that the mirror has closed, and does not open during the call.
+    pub(super) fn of_closed(database: &Path) -> Openers {
+        let Ok(database) = fs::canonicalize(database) else { return Openers::Unknown };
+        if sqlite_descriptor(&beside(&database, "-shm")).is_some() {
+            // The application is this process, and closing a second descriptor would drop its locks.
+            return Openers::Others;
+        }
+        // With `locking_mode = EXCLUSIVE`, an application has the WAL open, but no `-shm`.
+        let found = ["-shm", "-wal"].map(|suffix| match File::open(beside(&database, suffix)) {
+            Ok(file) => Openers::of_index(&file),
+            Err(error) if error.kind() == ErrorKind::NotFound => Openers::OnlyUs,
+            Err(_) => Openers::Unknown,
+        });
+        found.into_iter().find(|it| *it != Openers::OnlyUs).unwrap_or(Openers::OnlyUs)
     }
 }
 

@@ -216,6 +216,11 @@ impl SourceWatch {
         }
     }
 
+    /// Who has the source open now. An application can reopen a closed file without waking the mirror.
+    pub fn openers(&self) -> Openers {
+        self.file.as_ref().map_or_else(|| Openers::of_closed(&self.path), SourceFile::openers)
+    }
+
     /// Why the mirror cannot find out whether another process has the open file in use.
     pub fn lease_error(&self) -> Option<String> {
         self.file.as_ref()?.lease_error.clone()
