@@ -21,7 +21,8 @@ class SharedServers(dict):
     """One server for each engine, started at its first use."""
 
     def __missing__(self, engine):
-        self[engine] = new_server(engine, [])
+        # A new file leaves MariaDB's last commit unproved, and the earlier tests would decide whom that hits.
+        self[engine] = new_server(engine, ["max-binlog-size=1G"] if engine == "mariadb" else [])
         self[engine].create()
         return self[engine]
 

@@ -134,6 +134,7 @@ def test_a_failing_sync_of_a_file_does_not_stop_the_others(scene):
     (scene.folder / "sync.toml").write_text("".join(f"[[sync]]\na = '{x}'\nb = '{y}'\nlog = true\n" for x, y in pairs))
     port = scene.port()
     sync = scene.spawn("sync", "-c", "sync.toml", "--metrics-listen", f"127.0.0.1:{port}")
+    sync.wait_for("LOG_UNAVAILABLE")
     sync.wait_for("caught up")
     for n in range(4):
         a.sql(f"UPDATE t SET n = {n}")

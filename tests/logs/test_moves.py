@@ -138,7 +138,8 @@ def test_an_update_that_waits_for_a_lock_is_a_writer(scene, engine, lock):
             return a.sql("SELECT 1 FROM pg_locks WHERE NOT granted")
         if lock.startswith("LOCK"):
             return "metadata lock" in str(a.sql("SHOW PROCESSLIST"))
-        return "LOCK WAIT" in str(a.sql("SHOW ENGINE INNODB STATUS"))
+        # The text before this list can describe a deadlock of an earlier test.
+        return "LOCK WAIT" in str(a.sql("SHOW ENGINE INNODB STATUS")).partition("LIST OF TRANSACTIONS")[2]
 
     a = shop(scene, engine)
     b = scene.database("sqlite")

@@ -58,7 +58,7 @@ def test_a_running_sync_keeps_its_slot_when_b_loses_the_record(scene):
     a, b = scene.database("postgres", TABLE, ROWS), scene.database("sqlite", TABLE)
     sync = scene.follow(a, b, "--slot", a.name)
     sync.wait_for("caught up")
-    b.sql("DELETE FROM _syncline_sync; DELETE FROM t")
+    b.sql("BEGIN IMMEDIATE; DELETE FROM _syncline_sync; DELETE FROM t; COMMIT")
     a.sql("CREATE INDEX ON t (n)")
     wait_equal(a, b)
     sync.stop()

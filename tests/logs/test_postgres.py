@@ -90,7 +90,10 @@ def test_another_encoding_loses_no_change(scene, plugin):
 @catches("log-ceiling")
 def test_a_commit_just_before_the_snapshot_is_in_its_round(scene):
     a = scene.database("postgres", TABLE)
-    follow(scene, a).round(before_snapshot=lambda: a.sql(update(1)))
+    sync = follow(scene, a)
+    # If its marker is late, a round takes a second snapshot, which would hide the bug.
+    for _ in range(3):
+        sync.round(before_snapshot=lambda: a.sql(update(1)))
 
 
 @catches("log-ddl")

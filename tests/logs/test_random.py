@@ -106,6 +106,11 @@ class Run:
         for writer in self.writers:
             writer.finish()
 
+    def finish_unsafe_ddl(self):
+        """MariaDB's TRUNCATE and partition DDL are not atomic: a crash can keep their effect out of the log."""
+        if self.a.engine == "mariadb":
+            self.writers[0].finish()
+
     def write_unfollowed(self):
         for writer in self.writers:
             writer.write(8)
@@ -146,6 +151,7 @@ class Run:
 
     def crash_source(self):
         self.write()
+        self.finish_unsafe_ddl()
         if self.a.server:
             self.a.server.crash()
             self.a.server.start()
@@ -161,6 +167,7 @@ class Run:
         self.sync.start()
 
     def restore_disk(self):
+        self.finish_unsafe_ddl()
         self.a.server.save_disk()
         self.recover()
         self.rounds(self.random.randrange(1, 6))
