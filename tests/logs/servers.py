@@ -287,7 +287,6 @@ class Mysql(Server):
             "max-binlog-size=200K",
             "sync-binlog=0",
             "performance-schema=OFF",
-            "innodb-stats-auto-recalc=OFF",  # --finish would count this background transaction as a writer.
             "default-time-zone=+00:00",
             *(mariadb if self.is_maria else mysql),
             *self.settings,

@@ -41,13 +41,12 @@ start_postgres() {
 }
 
 # Usage: start_mariadb FOLDER. The subshell keeps the server out of the page's jobs.
-# InnoDB must not update its statistics in the background, because `sync --finish` would count that as a writer.
 start_mariadb() {
     local folder=$1
     local options=(--no-defaults --datadir="$folder" --innodb-log-file-size=16M --innodb-use-native-aio=0)
     [ "$UID" != 0 ] || options+=(--user=root)
     mariadb-install-db "${options[@]}" --auth-root-authentication-method=normal --skip-test-db || return
     (mariadbd "${options[@]}" --bind-address=127.0.0.1 --socket="$folder/socket" --server-id=1 --log-bin=binlog \
-        --binlog-format=ROW --character-set-server=utf8mb4 --innodb-stats-auto-recalc=OFF >"$folder/log" 2>&1 &)
+        --binlog-format=ROW --character-set-server=utf8mb4 >"$folder/log" 2>&1 &)
     printf '[client]\nuser=root\nsocket=%s\n' "$folder/socket" >"$HOME/.my.cnf"
 }

@@ -18,6 +18,8 @@ use crate::error::{Error, Result};
 /// InnoDB refreshes its list of transactions only after nobody has read the list for 100 ms.
 const TRANSACTION_LIST_PAUSE: Duration = Duration::from_millis(130);
 const TRANSACTION_LIST_ATTEMPTS: usize = 30;
+const BACKGROUND_RECHECKS: usize = 5;
+const WITHOUT_SESSION: &str = "a prepared or background transaction (see XA RECOVER)";
 
 fn no_position() -> Error {
     Error::invalid(
@@ -100,7 +102,15 @@ pub(super) fn open_writers(session: &mut MysqlSession) -> Result<Vec<String>> {
     // These come first, because a statement that stops waiting becomes a transaction.
     let waiting = waiting_statements(session)?;
     session.begin()?;
-    let writers = list_writers(session);
+    let mut writers = list_writers(session);
+    // InnoDB saves its statistics in short transactions, which look like prepared ones but soon end.
+    for _ in 0..BACKGROUND_RECHECKS {
+        if !writers.as_ref().is_ok_and(|list| list.iter().any(|writer| writer == WITHOUT_SESSION)) {
+            break;
+        }
+        std::thread::sleep(TRANSACTION_LIST_PAUSE);
+        writers = list_writers(session);
+    }
     session.end()?;
     match writers {
         Err(error) if error.code() == codes::ENDPOINT_FORBIDDEN => {
@@ -135,7 +145,7 @@ fn list_writers(session: &mut MysqlSession) -> Result<Vec<String>> {
          WHERE trx_rows_modified > 0 OR trx_state = 'LOCK WAIT' OR trx_mysql_thread_id = CONNECTION_ID()"
     );
     let describe = |row: &TextRow| match field(row, 1).as_str() {
-        "0" => "a prepared or background transaction (see XA RECOVER)".to_owned(),
+        "0" => WITHOUT_SESSION.to_owned(),
         connection => format!("connection {connection}, in a transaction since {}", field(row, 2)),
     };
     for _ in 0..TRANSACTION_LIST_ATTEMPTS {
