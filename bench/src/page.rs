@@ -182,7 +182,8 @@ const SECTIONS: &[Section] = &[
         title: "Following a log",
         introduction: "`bench/logs/run` measures `sync --log --every 0s` and the server's own replication, in turns. The source and\n\
             each copy have a server of their own, with durable commits. Catching up includes the follower's start. A replica's first\n\
-            load replays the inserts. Lag runs from the answer to a commit until a client that polls the copy has read the change.",
+            load replays the inserts. Lag runs from the answer to a commit until a client that polls the copy has read the change.\n\
+            A subscription keeps its default of `synchronous_commit = off`, so it does not wait for the copy's disk, while Syncline does.",
         prefixes: &["logs"],
     },
     Section {
