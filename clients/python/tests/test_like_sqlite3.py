@@ -171,6 +171,25 @@ def test_converters(twins):
     both("execute", 'SELECT b AS "b [tagged]", b AS "b[unknown]", max(b) FROM t')
 
 
+def test_a_repeated_query_follows_new_converters_and_column_types(twins):
+    both = twins(detect_types=syncline.PARSE_DECLTYPES)
+    both("executescript", "CREATE TABLE t (a belated); INSERT INTO t VALUES ('x')")
+    both("execute", "SELECT a FROM t")
+    for converter in (bytes.upper, len):
+        for module in (sqlite3, syncline):
+            module.register_converter("belated", converter)
+        both("execute", "SELECT a FROM t")
+    both("executescript", "DROP TABLE t; CREATE TABLE t (a text); INSERT INTO t VALUES ('x')")
+    both("execute", "SELECT a FROM t")
+
+
+def test_the_text_factory_skips_converted_columns(connect):
+    db = connect(detect_types=syncline.PARSE_COLNAMES)
+    db.text_factory = bytes
+    row = db.execute("""SELECT '2020-01-02' AS "day [date]", 'x', 1""").fetchone()
+    assert row == (datetime.date(2020, 1, 2), b"x", 1)
+
+
 def random_call(generator):
     key = generator.randrange(1, 6)
     savepoint = generator.choice("ab")

@@ -48,14 +48,14 @@ def column_name(name: str, detect_types: int) -> str:
     return name
 
 
-def find_converter(name: str, declared_type: str | None, detect_types: int) -> Converter | None:
-    if detect_types & PARSE_COLNAMES:
-        named = _TYPE_IN_NAME.search(name)
-        if named and named[1].upper() in converters:
-            return converters[named[1].upper()]
+def type_names(name: str, declared_type: str | None, detect_types: int) -> list[str]:
+    """The keys of `converters` that apply to a column. The last one that is registered wins."""
+    names = []
     if detect_types & PARSE_DECLTYPES and declared_type:
-        return converters.get(_END_OF_TYPE.split(declared_type, maxsplit=1)[0].upper())
-    return None
+        names.append(_END_OF_TYPE.split(declared_type, maxsplit=1)[0].upper())
+    if detect_types & PARSE_COLNAMES and (named := _TYPE_IN_NAME.search(name)):
+        names.append(named[1].upper())
+    return names
 
 
 def convert(converter: Converter, value: object) -> Any:

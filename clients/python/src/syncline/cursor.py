@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import functools
 import itertools
+import operator
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
@@ -17,6 +19,8 @@ if TYPE_CHECKING:
 Parameters = Sequence[Any] | Mapping[str, Any]
 RowFactory = Callable[[Any, tuple[Any, ...]], Any]
 Description = tuple[tuple[str, None, None, None, None, None, None], ...]
+
+_name_and_type = operator.itemgetter("name", "decltype")
 
 
 class BaseCursor:
@@ -90,20 +94,14 @@ class BaseCursor:
         self._rows = iter(())
 
     def _take_rows(self, result: Result) -> None:
-        detect_types = self.connection._detect_types
-        names = [column["name"] for column in result.columns]
-        if detect_types:
-            names = [adapters.column_name(name, detect_types) for name in names]
-        self.description = tuple([(name, None, None, None, None, None, None) for name in names])
-        self._rows = iter(result.rows)
+        self.description, types = _describe(tuple(map(_name_and_type, result.columns)), self.connection._detect_types)
+        # Converters are not cached, because the application may register one at any time.
+        converters = {index: adapters.converters[name] for index, name in types if name in adapters.converters}
         text_factory = self.connection.text_factory
-        if not detect_types and text_factory is str:
-            return
-        converters = [
-            adapters.find_converter(column["name"], column["decltype"], detect_types) for column in result.columns
-        ]
-        if any(converters) or text_factory is not str:
-            self._rows = map(lambda row: _convert_row(row, converters, text_factory), result.rows)
+        if converters or text_factory is not str:
+            self._rows = map(functools.partial(_convert_row, converters, text_factory), result.rows)
+        else:
+            self._rows = iter(result.rows)
 
 
 class Cursor(BaseCursor):
@@ -158,13 +156,27 @@ class Cursor(BaseCursor):
         return row if self.row_factory is None else self.row_factory(self, row)
 
 
+@functools.lru_cache(maxsize=128)
+def _describe(
+    columns: tuple[tuple[str, str | None], ...], detect_types: int
+) -> tuple[Description, Sequence[tuple[int, str]]]:
+    """Returns the description, and the type names that can select a converter, each with its column's index."""
+    description = []
+    types = []
+    for index, (name, declared_type) in enumerate(columns):
+        description.append((adapters.column_name(name, detect_types), None, None, None, None, None, None))
+        types += [(index, type_name) for type_name in adapters.type_names(name, declared_type, detect_types)]
+    return tuple(description), types
+
+
 def _convert_row(
-    row: tuple[Any, ...], converters: list[adapters.Converter | None], text_factory: Callable[[bytes], Any]
+    converters: dict[int, adapters.Converter], text_factory: Callable[[bytes], Any], row: tuple[Any, ...]
 ) -> tuple[Any, ...]:
     values = list(row)
-    for index, converter in enumerate(converters):
-        if converter is not None:
-            values[index] = adapters.convert(converter, row[index])
-        elif text_factory is not str and isinstance(row[index], str):
-            values[index] = text_factory(row[index].encode())
+    for index, converter in converters.items():
+        values[index] = adapters.convert(converter, row[index])
+    if text_factory is not str:
+        for index, value in enumerate(row):
+            if isinstance(value, str) and index not in converters:
+                values[index] = text_factory(value.encode())
     return tuple(values)

@@ -2,6 +2,7 @@
 
 import datetime
 import decimal
+import itertools
 import uuid
 from contextlib import suppress
 
@@ -37,6 +38,13 @@ class Orm(support.TestCase):
         super().setUp()
         with connection.schema_editor() as editor:
             editor.create_model(Item)
+
+    def test_percent_signs_are_translated_as_by_the_sqlite_backend(self):
+        with connection.cursor() as cursor:
+            for characters in itertools.product("%s ", repeat=5):
+                text = "".join(characters)
+                cursor.execute(f"SELECT '{text}', %s", [1])
+                self.assertEqual(cursor.fetchone(), (cursor.convert_query(text), 1))
 
     def test_query_sets_have_every_101st_row(self):
         numbers = list(range(1, 251))

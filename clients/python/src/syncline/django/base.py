@@ -143,5 +143,8 @@ class FormatCursor(syncline.Cursor):
         return self
 
     def _translate(self, sql: str, parameters: Any) -> str:
+        if isinstance(parameters, (tuple, list)) and "%%" not in sql:
+            # Without escapes, this equals Django's much slower regular expression.
+            return sql.replace("%s", "?")
         names = list(parameters) if isinstance(parameters, Mapping) else None
         return str(self.convert_query(sql, param_names=names))
