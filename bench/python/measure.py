@@ -1,0 +1,129 @@
+"""Runs each workload on Syncline and on its baseline in turn, and prints the medians."""
+
+import argparse
+import os
+import signal
+import subprocess
+import tempfile
+from collections.abc import Callable
+from contextlib import closing
+from functools import partial
+from pathlib import Path
+from statistics import median
+
+import blog
+import fetching
+import libsql
+from scene import Scene
+
+import syncline
+
+# These replace the settings of the tests, which trade durability for speed and log more than the default.
+POSTGRES_SETTINGS = ["fsync=on", "wal_level=replica", "shared_buffers=512MB"]
+
+# Reads come first, while both databases still have the same rows.
+ACTIONS = {
+    "django": {
+        "read": "a Django view that reads",
+        "reconnect_and_read": "a Django view that connects and reads",
+        "write": "a Django view that writes",
+    },
+    "sqlalchemy": {"read": "a SQLAlchemy session that reads", "write": "a SQLAlchemy session that writes"},
+}
+UNCOUNTED_COMMENTS = "SELECT (SELECT count(*) FROM blog_comment) - (SELECT sum(comments) FROM blog_article)"
+
+
+def compare(what: str, baseline: str, rates: list[Callable[[], float]], settings: argparse.Namespace) -> None:
+    """`rates` measure Syncline and the baseline. A ratio above 1 means that Syncline is better."""
+    samples: list[list[float]] = [[], []]
+    for run in range(settings.runs):
+        for side in (1, 0) if run % 2 else (0, 1):
+            samples[side].append(rates[side]())
+    ours, theirs = map(median, samples)
+    what += f", + {settings.delay_us / 1000:g} ms" if settings.delay_us else ", native"
+    print(f"| python: {what} | {ours:,.0f}/s | {theirs:,.0f}/s {baseline} | {ours / theirs:.2f} | |", flush=True)
+
+
+def start_node(scene: Scene, statements: list[str], **database: str) -> str:
+    url = scene.node(f"node{len(scene.nodes)}", {"main": {"default": True, **database}}).start().url
+    with closing(syncline.connect(url)) as db:
+        db.executescript(";".join(statements))
+    return url
+
+
+def compare_sites(what: str, sites: list[blog.Site], action: str, clients: int, settings: argparse.Namespace) -> None:
+    assert sites[0].warm_up(action, clients) == sites[1].warm_up(action, clients), "the responses differ"
+    compare(what, "PostgreSQL", [partial(site.rate, action, clients, settings.seconds) for site in sites], settings)
+
+
+def compare_framework(scene: Scene, framework: str, settings: argparse.Namespace) -> None:
+    articles = max(1, settings.rows // blog.COMMENTS_PER_ARTICLE)
+    load = blog.load_statements(is_postgres=False, articles=articles)
+    node_urls = [start_node(scene, load), start_node(scene, load, transactions="concurrent")]
+    server = scene.server("postgres", *POSTGRES_SETTINGS)
+    postgres = scene.database(server, *blog.load_statements(is_postgres=True, articles=articles))
+    default, concurrent, baseline = (
+        scene.own(blog.Site(f"{framework}_blog", url, articles, max(settings.clients)))
+        for url in (*node_urls, postgres.url)
+    )
+    for action, name in ACTIONS[framework].items():
+        if settings.delay_us and action != "write":
+            continue
+        for clients in settings.clients:
+            what = f"{name}, {clients} client{'s' * (clients > 1)}"
+            compare_sites(what, [default, baseline], action, clients, settings)
+            if action == "write" and clients > 1:
+                compare_sites(f"{what}, concurrent", [concurrent, baseline], action, clients, settings)
+    assert postgres.sql(UNCOUNTED_COMMENTS) == [(0,)]
+    for url in node_urls:
+        with closing(syncline.connect(url)) as db:
+            assert db.execute(UNCOUNTED_COMMENTS).fetchall() == [(0,)]
+
+
+def compare_driver(scene: Scene, settings: argparse.Namespace) -> None:
+    rows = settings.rows
+    url = start_node(scene, fetching.load_statements(rows))
+    for name, fetch in (("rows of a large result", fetching.all_rows), ("one row by its key", fetching.single_rows)):
+        assert fetch(syncline.connect(url), rows) == fetch(libsql.connect(url), rows), "the rows differ"
+        rates = [partial(fetching.rows_per_second, driver, url, fetch, rows) for driver in (syncline, libsql)]
+        compare(f"the driver, {name}", "`libsql`", rates, settings)
+
+
+def delay_syncs(microseconds: int, folder: str) -> None:
+    """PostgreSQL may run as another user, who must be able to load the shim."""
+    os.chmod(folder, 0o755)
+    shim = subprocess.check_output([Path(__file__).parents[2] / "tests/shim/build", folder], text=True).strip()
+    os.environ.update(LD_PRELOAD=shim, SHIM_DELAY_US=str(microseconds))
+
+
+def parse_arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="bench/python/run")
+    parser.add_argument("program", type=os.path.abspath)
+    parser.add_argument("--only", type=lambda text: text.split(","), default="django,sqlalchemy,driver")
+    parser.add_argument("--clients", type=lambda text: list(map(int, text.split(","))), default="1,4")
+    parser.add_argument("--runs", type=int, default=3)
+    parser.add_argument("--seconds", type=float, default=1)
+    parser.add_argument("--rows", type=int, default=100_000)
+    parser.add_argument("--delay-us", type=int, default=0, help="added to each fsync; only writes are measured then")
+    settings = parser.parse_args()
+    if not set(settings.only) <= {*ACTIONS, "driver"}:
+        parser.error("--only takes django, sqlalchemy and driver")
+    return settings
+
+
+def main() -> None:
+    settings = parse_arguments()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    with tempfile.TemporaryDirectory() as folder:
+        if settings.delay_us:
+            delay_syncs(settings.delay_us, folder)
+        for part in settings.only:
+            with Scene(settings.program, shared=None) as scene:
+                if part in ACTIONS:
+                    compare_framework(scene, part, settings)
+                elif not settings.delay_us:
+                    compare_driver(scene, settings)
+
+
+if __name__ == "__main__":
+    main()
