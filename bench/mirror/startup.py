@@ -84,7 +84,7 @@ def main():
         f"{started:.2f} s",
         f"{checked:.2f} s Litestream {version} and `integrity_check`",
         checked / started,
-        f"target: at least 0.5; Litestream alone takes {restored:.2f} s; `run` exits after {exited:.2f} s",
+        f"Litestream alone takes {restored:.2f} s; `run` exits after {exited:.2f} s",
     )
 
 

@@ -157,10 +157,7 @@ fn beside_litestream(settings: &Settings, args: &Args) -> Result<()> {
         ])
     })?;
     let restoring = Row {
-        what: format!(
-            "backup: restoring the newest moment, with its proof, {}",
-            settings.sync_label()
-        ),
+        what: format!("backup: restoring and checking the latest state, {}", settings.sync_label()),
         ours: format!("{our_time:.2} s"),
         baseline: format!("{their_time:.2} s {baseline}, and `integrity_check`"),
         ratio: Some(their_time / our_time),

@@ -1,22 +1,65 @@
-//! What a reader of the table must know of the machine.
+//! Rows about the build and the machine, for the page's method.
 
 use std::fs::File;
 use std::io::Write;
+use std::process::Command;
 use std::time::Instant;
 
-use crate::table::Latencies;
+use crate::postgres::{Postgres, checked};
+use crate::table::{Latencies, Row};
 use crate::{Result, Settings};
 
+/// How the measured program was built.
+#[derive(clap::Args)]
+pub struct Args {
+    /// The commit of its source.
+    #[arg(long)]
+    commit: String,
+    /// Its Cargo profile.
+    #[arg(long)]
+    profile: String,
+}
+
 /// The `facts` command.
-pub fn run(settings: &Settings) -> Result<()> {
-    let cores = std::thread::available_parallelism()?;
+pub fn run(settings: &Settings, args: &Args) -> Result<()> {
+    let publish = |name: &str, ours: String| {
+        let what = format!("facts: {name}, {}", settings.sync_label());
+        Row { what, ours, ..Row::default() }.publish(settings)
+    };
+    let mut syncs = syncs(settings)?;
+    publish(
+        "fsync",
+        format!("{:.2} ms (p99 {:.2} ms)", syncs.quantile(0.5), syncs.quantile(0.99)),
+    )?;
+    if settings.delay_us > 0 {
+        return Ok(());
+    }
+
+    let rust = version("rustc", "--version")?;
+    let sqlite = rusqlite::version();
+    publish("commit", args.commit.clone())?;
+    publish(
+        "build",
+        format!("`cargo build --profile {}`, Rust {rust}, SQLite {sqlite}", args.profile),
+    )?;
+
     let memory = proc_field("/proc/meminfo", "MemTotal")?;
     let gib = memory.trim_end_matches(" kB").trim().parse::<f64>()? / (1 << 20) as f64;
-    println!("- {cores} cores ({})", proc_field("/proc/cpuinfo", "model name")?);
-    println!("- {gib:.0} GiB of memory");
-    println!("- one sync (4 KiB appended, then fdatasync): {}", syncs(settings)?.summary());
-    println!("- SQLite {}", rusqlite::version());
-    Ok(())
+    publish("cores", std::thread::available_parallelism()?.to_string())?;
+    publish("processor", proc_field("/proc/cpuinfo", "model name")?)?;
+    publish("memory", format!("{gib:.0} GiB"))?;
+
+    let postgres = Postgres::start(settings)?.version.clone();
+    let etcd = version("etcd", "--version")?;
+    let litestream = version("litestream", "version")?;
+    publish("baselines", format!("PostgreSQL {postgres}, etcd {etcd}, Litestream {litestream}"))?;
+    publish("samples", format!("{} runs, of {} s each for a rate", settings.runs, settings.seconds))
+}
+
+fn version(program: &str, argument: &str) -> Result<String> {
+    let output = checked(Command::new(program).arg(argument))?;
+    let number = output.split_whitespace().find(|word| word.contains('.'));
+    Ok(number.ok_or_else(|| format!("{program} prints no version"))?.trim_start_matches('v').into())
 }
 
 fn proc_field(path: &str, field: &str) -> Result<String> {

@@ -11,7 +11,7 @@ use std::time::Instant;
 use rusqlite::Connection;
 
 use crate::node::Node;
-use crate::table::{Row, median, per_second};
+use crate::table::{Row, count, median, per_second};
 use crate::{Result, Settings};
 
 /// What to bring in.
@@ -44,9 +44,13 @@ pub fn run(settings: &Settings, args: &Args) -> Result<()> {
     }
     let (ours, base) = (median(&ours), median(&base));
     let row = Row {
-        what: format!("import: {rows} flights of 19 columns, {}", settings.sync_label()),
-        ours: format!("{} rows", per_second(ours)),
-        baseline: format!("{} rows, plain SQLite", per_second(base)),
+        what: format!(
+            "import: {} flights of 19 columns, {}",
+            count(rows as f64),
+            settings.sync_label()
+        ),
+        ours: per_second(ours),
+        baseline: format!("{} plain SQLite", per_second(base)),
         ratio: Some(ours / base),
         notes: format!(
             "gunzip and CSV in both; transactions of {} rows in the baseline",

@@ -5,6 +5,8 @@
 //! | `engine` | concurrent sessions in this process | a dumb group committer on plain SQLite; a plain loop |
 //! | `http` | `syncline serve` under keep-alive connections | PostgreSQL under pgbench; a constant handler |
 //! | `transactions` | transactions of several requests, serial and concurrent, on one node and under `quorum` | PostgreSQL under pgbench |
+//! | `background` | clients beside recounts, statistics, snapshots and checkpoints | the same clients without that work |
+//! | `steady` | the end of a long, steady load with a backup | its middle |
 //! | `websocket` | point reads and inserts over WebSockets, a stream each | the same over as many HTTP connections |
 //! | `cursor` | a million rows through a cursor over HTTP | rusqlite reading the same |
 //! | `read` | a point read through the library | a prepared rusqlite statement |
@@ -47,6 +49,7 @@ mod constant;
 mod cursor;
 mod engine;
 mod facts;
+mod floor;
 mod frames;
 mod grouped;
 mod groups;
@@ -147,8 +150,14 @@ enum Bench {
     Engine(engine::Args),
     /// Durable single-row inserts and point reads over HTTP.
     Http(http::Args),
+    /// The least that one client's durable insert can cost.
+    Floor,
     /// Transactions of several requests.
     Transactions(transactions::Args),
+    /// Clients beside background work.
+    Background(transactions::background::Args),
+    /// A long, steady load with a backup.
+    Steady(transactions::steady::Args),
     /// Point reads and inserts over WebSockets.
     Websocket(websocket::Args),
     /// Many rows through a cursor.
@@ -183,9 +192,9 @@ enum Bench {
     Import(import::Args),
     /// Memory and start-up.
     Report(report::Args),
-    /// Machine facts, for the head of the table.
-    Facts,
-    /// Prints the page of results, from the rows that the other commands wrote.
+    /// Facts about the build and the machine.
+    Facts(facts::Args),
+    /// Writes the results as a CSV file, a page, a chart and the README's table.
     Page(page::Args),
     /// Part: sends requests over keep-alive connections and counts the answers.
     Load(load::Args),
@@ -216,7 +225,10 @@ fn run(settings: &Settings, command: Bench) -> Result<()> {
     match command {
         Bench::Engine(args) => engine::run(settings, &args),
         Bench::Http(args) => http::run(settings, &args),
+        Bench::Floor => floor::run(settings),
         Bench::Transactions(args) => transactions::run(settings, &args),
+        Bench::Background(args) => transactions::background::run(settings, &args),
+        Bench::Steady(args) => transactions::steady::run(settings, &args),
         Bench::Websocket(args) => websocket::run(settings, &args),
         Bench::Cursor(args) => cursor::run(settings, &args),
         Bench::Read => read::run(settings),
@@ -234,8 +246,8 @@ fn run(settings: &Settings, command: Bench) -> Result<()> {
         Bench::Sites(args) => sites::run(settings, &args),
         Bench::Import(args) => import::run(settings, &args),
         Bench::Report(args) => report::run(settings, &args),
-        Bench::Facts => facts::run(settings),
-        Bench::Page(args) => page::run(settings, &args),
+        Bench::Facts(args) => facts::run(settings, &args),
+        Bench::Page(args) => page::run(&args),
         Bench::Load(args) => load::run(&args),
         Bench::Constant(args) => constant::run(&args),
         Bench::Reader(args) => reader::run(&args),

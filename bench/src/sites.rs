@@ -212,8 +212,7 @@ fn first_load(centre: &Centre<'_>, flights: usize) -> Result<Row> {
         baseline: format!("{needed:.1} s for {} bytes of gzipped CSV", count(compressed)),
         ratio: Some(needed / seconds),
         notes: format!(
-            "{:.2} times as long (target: at most 1.5); {} bytes in {} round trips",
-            seconds / needed,
+            "{} bytes in {} round trips",
             count(line.bytes.load(SeqCst) as f64),
             line.round_trips.load(SeqCst)
         ),
@@ -252,7 +251,7 @@ fn idle_round(centre: &Centre<'_>, has_versions: bool) -> Result<Row> {
         ),
         ours: format!("{} bytes, {trips} round trips", count(bytes as f64)),
         notes: format!(
-            "target: at most 20,000 and 10; the first round after a start takes {} and {first_trips}",
+            "the first round after a start takes {} and {first_trips}",
             count(first_bytes as f64)
         ),
         ..Row::default()
@@ -305,7 +304,7 @@ fn restore(centre: &Centre<'_>, rows: u64, has_versions: bool) -> Result<Row> {
         baseline: format!("{} bytes, the table as CSV", count(table)),
         ratio: Some(table / bytes),
         notes: format!(
-            "{:.2} % (target: below 2 %); {} round trips",
+            "{:.2} % of the table; {} round trips",
             100.0 * bytes / table,
             line.round_trips.load(SeqCst)
         ),
@@ -351,7 +350,7 @@ fn many_sites(centre: &Centre<'_>, sites: u32) -> Result<Row> {
         ),
         ours: format!("{:.0} MiB, {connections} connections", centre.gateway.memory("VmHWM")?),
         notes: format!(
-            "target: below 256 MiB and at most 20; all rows had arrived {:.0} s after the last write",
+            "all rows had arrived {:.0} s after the last write",
             last_write.elapsed().as_secs_f64()
         ),
         ..Row::default()

@@ -8,7 +8,7 @@ use std::time::Instant;
 use rusqlite::Connection;
 
 use crate::postgres::Postgres;
-use crate::table::{Row, median};
+use crate::table::{Row, count, median};
 use crate::{Result, Settings};
 
 /// Arguments of `sync`.
@@ -80,7 +80,10 @@ fn through_gateway(
     let (bytes, trips) = (summary["bytes"].as_u64(), summary["round_trips"].as_u64());
     let (bytes, trips) = bytes.zip(trips).ok_or("the summary has no traffic")?;
     let row = Row {
-        what: format!("diff through a gateway, {} rows, {differences} differ", args.rows),
+        what: format!(
+            "diff through a gateway, {} rows, {differences} differ",
+            count(args.rows as f64)
+        ),
         ours: format!("{bytes} bytes"),
         notes: format!("{trips} round trips"),
         ..Row::default()
@@ -123,7 +126,7 @@ fn equal(settings: &Settings, args: &Args, a: &Path, b: &Path) -> Result<()> {
     }
     let (ours, scan) = (median(&ours), median(&scan));
     let row = Row {
-        what: format!("diff: SQLite–SQLite, {} rows, equal", args.rows),
+        what: format!("diff: SQLite–SQLite, {} rows, equal", count(args.rows as f64)),
         ours: format!("{ours:.2} s"),
         baseline: format!("{scan:.2} s one full scan"),
         ratio: Some(scan / ours),
@@ -165,12 +168,16 @@ fn different(settings: &Settings, args: &Args, a: &Path, b: &Path) -> Result<()>
     }
     for (name, seconds) in baselines {
         let row = Row {
-            what: format!("diff: SQLite–SQLite, {} rows, {} differ", args.rows, args.differences),
+            what: format!(
+                "diff: SQLite–SQLite, {} rows, {} differ",
+                count(args.rows as f64),
+                args.differences
+            ),
             ours: format!("{ours:.2} s"),
             baseline: format!("{seconds:.2} s {name}"),
             ratio: Some(seconds / ours),
             notes: format!(
-                "peak {:.0} MiB; what differs is looked at again 0.05 s after the first look",
+                "peak {:.0} MiB; includes checking the differences again after 0.05 s",
                 median(&memory)
             ),
         };
@@ -221,11 +228,11 @@ fn servers(settings: &Settings, args: &Args, a: &Path) -> Result<()> {
     for (what, ours, base, name) in rows {
         let (ours, base) = (median(ours), median(base));
         let row = Row {
-            what: format!("{what}, {} rows", args.rows),
+            what: format!("{what}, {} rows", count(args.rows as f64)),
             ours: format!("{ours:.2} s"),
             baseline: format!("{base:.2} s {name}"),
             ratio: Some(base / ours),
-            notes: format!("peak {most:.0} MiB; a sync proves at its end that B equals A"),
+            notes: format!("peak {most:.0} MiB; a sync includes verifying the copy"),
         };
         row.publish(settings)?;
     }

@@ -162,7 +162,8 @@ fn publish_times(settings: &Settings, what: &str, times: &[f64], open_write: f64
         what: format!("cluster: {what}, {}", settings.sync_label()),
         ours: format!("p50 {:.0} ms", median(times)),
         baseline: format!("{open_write:.1} ms a write to an open one"),
-        ratio: Some(open_write / median(times)),
+        // The baseline gives the scale, but does not do the same work.
+        ratio: None,
         notes: format!("the longest of {}: {:.0} ms", times.len(), largest(times)),
     };
     row.publish(settings)

@@ -1,0 +1,94 @@
+use std::path::Path;
+
+use super::markdown::EXCERPT_START;
+use super::selection::{Choice, SECTIONS};
+use super::*;
+
+/// Every row that the page needs, with the ratio 0.1 natively and 10 with the delay.
+fn rows() -> String {
+    let mut rows = String::from("| facts: fsync, + 3 ms | 3 ms | | | |\n");
+    for fact in "commit build cores processor memory fsync baselines samples".split(' ') {
+        rows += &format!("| facts: {fact} | some | | | |\n");
+    }
+    for Choice { pattern, baseline, .. } in SECTIONS.iter().flat_map(|section| section.choices) {
+        let name = pattern.replace('*', "1,234");
+        rows += &format!("| {name}, native | 4/s | 40/s {baseline} | 0.10 | \"a\", b |\n");
+        rows += &format!("| {name}, + 3 ms | 20/s | 2/s {baseline} | 10.00 | |\n");
+    }
+    rows
+}
+
+fn texts(rows: &str) -> Result<[String; 3]> {
+    let readme = format!("before\n\n{EXCERPT_START} |\n| stale |\n\nafter\n");
+    Ok(generate(&Results::from_rows(rows)?, &readme)?.map(|(_, text)| text))
+}
+
+#[test]
+fn the_csv_file_keeps_every_cell() {
+    let results = Results::from_rows(&rows()).unwrap();
+    assert_eq!(Results::from_csv(&results.to_csv().unwrap()).unwrap(), results);
+}
+
+#[test]
+fn a_malformed_row_is_refused() {
+    for row in ["| a | 1 | 1 | 1.00 | ≥ 0.95 | |", "| a | 1 | 0 | inf | |", "| a | 1 |", "a"] {
+        assert!(Results::from_rows(row).is_err(), "{row}");
+    }
+}
+
+#[test]
+fn a_line_has_its_size_and_both_ratios() {
+    let [page, chart, _] = texts(&rows()).unwrap();
+    assert!(page.contains(
+        "| `import` of 1,234 rows of CSV | 4/s | 40/s plain SQLite | 0.10 | 20/s | 10.00 |"
+    ));
+    // A tenth and ten times are equally long, on opposite sides.
+    assert!(chart.contains("<rect x='630' y='93' width='130'"), "{chart}");
+    assert!(chart.contains("<rect x='760' y='104' width='130'"), "{chart}");
+}
+
+#[test]
+fn missing_and_ambiguous_rows_are_all_named() {
+    let rows = rows().replace("64 at once, + 3 ms", "renamed")
+        + "| import: 5 flights of 19 columns | 1/s | plain SQLite | | |";
+    assert_eq!(
+        texts(&rows).unwrap_err().to_string(),
+        "0 rows match \"http: inserts, 64 at once, + 3 ms\"\n\
+         2 rows match \"import: * flights of 19 columns, native\""
+    );
+}
+
+#[test]
+fn the_lowest_ratio_is_shown_although_it_is_not_selected() {
+    let [page, _, readme] = texts(&(rows() + "| obscure, + 3 ms | 1/s | 99/s | 0.01 | |")).unwrap();
+    assert!(page.contains("| obscure, + 3 ms for each fsync | 1/s | 99/s | 0.01 |"), "{page}");
+    assert!(readme.ends_with("| 1/s | 99/s | 0.01 |\n\nafter\n"), "{readme}");
+    assert!(readme.starts_with("before\n\n|") && !readme.contains("stale"), "{readme}");
+}
+
+#[test]
+fn the_published_files_agree_with_the_results() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let read = |path| fs::read_to_string(root.join(path)).unwrap();
+    if !root.join(CSV).exists() {
+        return assert_quotes(&read(README), &read("bench/RESULTS.md"));
+    }
+    let results = Results::from_csv(read(CSV).as_bytes()).unwrap();
+    for (path, text) in generate(&results, &read(README)).unwrap() {
+        assert_eq!(read(path), text, "run `cargo run -p syncline-bench --example bench page`");
+    }
+}
+
+/// Checks the README against a page that has no CSV file.
+fn assert_quotes(readme: &str, page: &str) {
+    let table = readme.lines().skip_while(|line| !line.starts_with(EXCERPT_START)).skip(2);
+    let quoted: Vec<&str> = table.take_while(|line| line.starts_with('|')).collect();
+    assert_eq!(quoted.len(), 3);
+    for line in quoted {
+        let cells: Vec<&str> = line.split('|').map(str::trim).collect();
+        let baseline = cells[3].rsplit(' ').next().unwrap();
+        let rates = format!("| {} | {baseline} ", cells[2]);
+        let ratio = format!("| {} |", cells[4]);
+        assert!(page.lines().any(|row| row.contains(&rates) && row.contains(&ratio)), "{line}");
+    }
+}
