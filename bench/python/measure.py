@@ -9,7 +9,7 @@ from collections.abc import Callable
 from contextlib import closing
 from functools import partial
 from pathlib import Path
-from statistics import median
+from statistics import mean, median
 
 import blog
 import fetching
@@ -20,6 +20,9 @@ import syncline
 
 # These replace the settings of the tests, which trade durability for speed and log more than the default.
 POSTGRES_SETTINGS = ["fsync=on", "wal_level=replica", "shared_buffers=512MB"]
+
+# The speed of a shared machine drifts within seconds, so the two sides alternate within each run.
+TURN_SECONDS_PER_CLIENT = 0.05
 
 # Reads come first, while both databases still have the same rows.
 ACTIONS = {
@@ -33,13 +36,15 @@ ACTIONS = {
 UNCOUNTED_COMMENTS = "SELECT (SELECT count(*) FROM blog_comment) - (SELECT sum(comments) FROM blog_article)"
 
 
-def compare(what: str, baseline: str, rates: list[Callable[[], float]], settings: argparse.Namespace) -> None:
-    """`rates` measure Syncline and the baseline. A ratio above 1 means that Syncline is better."""
+def compare(
+    what: str, baseline: str, rates: list[Callable[[], float]], turns: int, settings: argparse.Namespace
+) -> None:
+    """`rates` measure Syncline and the baseline for one turn. A ratio above 1 means that Syncline is better."""
     samples: list[list[float]] = [[], []]
-    for run in range(settings.runs):
-        for side in (1, 0) if run % 2 else (0, 1):
+    for turn in range(settings.runs * turns):
+        for side in (1, 0) if turn % 2 else (0, 1):
             samples[side].append(rates[side]())
-    ours, theirs = map(median, samples)
+    ours, theirs = (median(mean(side[i : i + turns]) for i in range(0, len(side), turns)) for side in samples)
     what += f", + {settings.delay_us / 1000:g} ms" if settings.delay_us else ", native"
     print(f"| python: {what} | {ours:,.0f}/s | {theirs:,.0f}/s {baseline} | {ours / theirs:.2f} | |", flush=True)
 
@@ -53,7 +58,9 @@ def start_node(scene: Scene, statements: list[str], **database: str) -> str:
 
 def compare_sites(what: str, sites: list[blog.Site], action: str, clients: int, settings: argparse.Namespace) -> None:
     assert sites[0].warm_up(action, clients) == sites[1].warm_up(action, clients), "the responses differ"
-    compare(what, "PostgreSQL", [partial(site.rate, action, clients, settings.seconds) for site in sites], settings)
+    turns = max(1, round(settings.seconds / (TURN_SECONDS_PER_CLIENT * clients)))
+    rates = [partial(site.rate, action, clients, settings.seconds / turns) for site in sites]
+    compare(what, "PostgreSQL", rates, turns, settings)
 
 
 def compare_framework(scene: Scene, framework: str, settings: argparse.Namespace) -> None:
@@ -86,7 +93,7 @@ def compare_driver(scene: Scene, settings: argparse.Namespace) -> None:
     for name, fetch in (("rows of a large result", fetching.all_rows), ("one row by its key", fetching.single_rows)):
         assert fetch(syncline.connect(url), rows) == fetch(libsql.connect(url), rows), "the rows differ"
         rates = [partial(fetching.rows_per_second, driver, url, fetch, rows) for driver in (syncline, libsql)]
-        compare(f"the driver, {name}", "`libsql`", rates, settings)
+        compare(f"the driver, {name}", "`libsql`", rates, turns=1, settings=settings)
 
 
 def delay_syncs(microseconds: int, folder: str) -> None:
