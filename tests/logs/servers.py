@@ -317,6 +317,9 @@ class Mysql(Server):
         (self.data / "auto.cnf").unlink(missing_ok=True)
         primary.start()
         self.start()
+        self.replicate_from(primary)
+
+    def replicate_from(self, primary):
         if self.is_maria:
             self.sql(
                 "SET GLOBAL gtid_slave_pos = @@gtid_binlog_pos",

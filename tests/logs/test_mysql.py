@@ -266,7 +266,40 @@ def test_failover(scene, engine, outcome):
     replica.take_over(a.server)
     a = a.on(replica)
     a.sql(write(3), write(3))
-    expect(a, sync, [] if (engine, outcome) == ("mysql", "complete") else ["t", "idle"])
+    expect(a, sync, ["t", "idle"])
+
+
+@each(*MYSQLS)
+@catches("log-other-server")
+def test_a_promoted_replica_has_the_witness_but_other_rows(scene, engine):
+    a, sync = follow(scene, scene.server(engine))
+    replica = scene.standby(a.server)
+    a.on(replica).sql("SET sql_log_bin = 0", "DELETE FROM idle")
+    replica.take_over(a.server)
+    expect_cause(a.on(replica), sync, "other_history")
+
+
+@each(("mariadb", "log-slave-updates=OFF"), ("mysql", "log-replica-updates=OFF"))
+@catches("log-demoted")
+def test_the_source_was_a_replica_for_a_while_and_logged_nothing(scene, engine, setting):
+    def write_elsewhere(key):
+        a.sql("START REPLICA")
+        a.on(other).sql(write(key))
+        a.server.catch_up(other)
+        a.sql("STOP REPLICA")
+
+    a = scene.database(scene.server(engine, setting), *TABLES)
+    other = scene.standby(a.server)
+    other.promote()
+    a.server.replicate_from(other)
+    a.sql("STOP REPLICA")
+    sync = start(scene, a)
+    write_elsewhere(1)
+    expect(a, sync, ["t", "idle"])
+    write_elsewhere(2)
+    expect(a, sync.restart(), ["t", "idle"])
+    a.sql(write(3))
+    expect(a, sync)
 
 
 @each(*MYSQLS)

@@ -39,7 +39,7 @@ pub(crate) enum Cause {
     FirstLoad,
     /// The log no longer reaches back to the saved position.
     LogLost,
-    /// The log does not show the witness: the source was restored, or has failed over.
+    /// The log lacks the witness, or belongs to another server: the source was restored, or has failed over.
     OtherHistory,
     /// The table was altered or truncated.
     Altered,

@@ -8,7 +8,9 @@
 //! | | MySQL | MariaDB |
 //! | --- | --- | --- |
 //! | floor | `gtid_executed` | `binlog_snapshot_position`, where the log proves it |
-//! | witness | a GTID and its commit time, which survive a failover | a place and a checksum |
+//! | witness | a GTID and its commit time | a place and a checksum |
+//!
+//! A failover compares everything, because a replica may have other rows than its primary had.
 //!
 //! Keys are decoded by the last description of their table. If an event had another layout, then DDL lies between the
 //! event and the description, and the table is compared.
@@ -85,7 +87,7 @@ struct MysqlWatch {
     variables: Variables,
     scope: Scope,
     charsets: Charsets,
-    /// `None` before `start`, and after the server has failed to read its own log.
+    /// `None` before `start`, and once the log has proved unreadable or incomplete.
     reader: Option<LogReader>,
     /// The point of the round that waits for `confirm`.
     ended: Option<ResumePoint>,
@@ -112,6 +114,13 @@ impl MysqlWatch {
             }
             result => result.map(Some),
         }
+    }
+
+    /// Gives the log up if it omits changes, because the server has become a replica under the open connection.
+    fn check_lineage(&mut self) -> Result<()> {
+        let lineage = server::lineage(&mut self.source.session)?;
+        self.reader.take_if(|reader| reader.lineage != lineage);
+        Ok(())
     }
 
     fn skip_lost_log(&mut self) -> Result<()> {
@@ -234,6 +243,7 @@ impl Watch for MysqlWatch {
     fn begin(&mut self) -> Result<Begun> {
         self.ended = None;
         self.source.read_tables.clear();
+        self.check_lineage()?;
         let may_postpone = self.descriptions >= MAX_DESCRIPTIONS;
         let mut has_news = false;
         let begun = self.read(|reader, session, scope| {
@@ -315,6 +325,7 @@ impl Watch for MysqlWatch {
     }
 
     fn later_write(&mut self) -> Result<Option<String>> {
+        self.check_lineage()?;
         let write = self.read(|reader, session, scope| {
             reader.read_to(scope, server::ceiling(session)?)?;
             if let Some(table) = reader.backlog.written.take() {

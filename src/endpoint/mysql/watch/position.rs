@@ -76,13 +76,15 @@ pub(super) struct Witness {
 ///
 /// ```text
 /// floor     HISTORY POSITION
-/// witness   HISTORY ID=STAMP ID=STAMP …
+/// witness   HISTORY LINEAGE ID=STAMP ID=STAMP …
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ResumePoint {
     /// A random number that changes when the log is not continued. The two entries are stored at different times, and a
     /// new witness must not vouch for the floor of an earlier history.
     pub history: u64,
+    /// The server's [`lineage`](super::server::lineage), which is constant within a history.
+    pub lineage: u64,
     pub floor: LogPosition,
     pub witnesses: Vec<Witness>,
 }
@@ -100,6 +102,7 @@ impl ResumePoint {
         };
         Some(ResumePoint {
             history: history.parse().ok()?,
+            lineage: words.next()?.parse().ok()?,
             floor: LogPosition::parse(floor)?,
             witnesses: words.map(witness).collect::<Option<_>>()?,
         })
@@ -110,7 +113,7 @@ impl ResumePoint {
         if stored == Some(self) {
             return CheckpointUpdate::default();
         }
-        let mut witnesses = self.history.to_string();
+        let mut witnesses = format!("{} {}", self.history, self.lineage);
         for Witness { id, stamp } in &self.witnesses {
             witnesses += &format!(" {id}={stamp}");
         }

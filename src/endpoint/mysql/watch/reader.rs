@@ -22,6 +22,7 @@ const MAX_CATCH_UPS: usize = 4;
 pub(super) struct LogReader {
     stream: LogStream,
     history: u64,
+    pub lineage: u64,
     pub backlog: Backlog,
 }
 
@@ -29,7 +30,7 @@ impl LogReader {
     /// Continues from a point that [`verify`] has accepted.
     pub fn resume(session: &mut MysqlSession, point: &ResumePoint) -> Result<LogReader> {
         let reader = LogReader::open(session, point.floor.clone(), point.start())?;
-        Ok(LogReader { history: point.history, ..reader })
+        Ok(LogReader { history: point.history, lineage: point.lineage, ..reader })
     }
 
     /// Begins a new history, before every commit that may still be invisible.
@@ -81,6 +82,7 @@ impl LogReader {
         Ok(LogReader {
             stream: LogStream::open(session, &start)?,
             history: getrandom::u64().expect("the system has randomness"),
+            lineage: server::lineage(session)?,
             backlog: Backlog::new(floor),
         })
     }
@@ -94,6 +96,7 @@ impl LogReader {
     pub fn resume_point(&self) -> ResumePoint {
         ResumePoint {
             history: self.history,
+            lineage: self.lineage,
             floor: self.backlog.floor().clone(),
             witnesses: self.backlog.witnesses(),
         }
@@ -183,7 +186,7 @@ fn scan_files(session: &mut MysqlSession, count: usize) -> Result<ResumePoint> {
     LogReader::open(session, start.clone(), start)?.scan(session)
 }
 
-/// Returns a cause unless the log reaches back to the point and shows its witnesses.
+/// Returns a cause unless the same server's log reaches back to the point and shows its witnesses.
 pub(super) fn verify(session: &mut MysqlSession, point: &ResumePoint) -> Result<Option<Cause>> {
     let ceiling = server::ceiling(session)?;
     let (is_purged, is_ahead) = match (point.start(), session.server().is_maria) {
@@ -198,7 +201,7 @@ pub(super) fn verify(session: &mut MysqlSession, point: &ResumePoint) -> Result<
             return Ok(Some(Cause::OtherHistory));
         }
     };
-    if is_ahead {
+    if is_ahead || server::lineage(session)? != point.lineage {
         return Ok(Some(Cause::OtherHistory));
     }
     if is_purged || point.witnesses.is_empty() {

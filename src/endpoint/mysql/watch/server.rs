@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use mysql_async::prelude::Queryable;
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::super::binlog::event::LogPlace;
 use super::super::binlog::gtid::GtidSet;
@@ -71,6 +72,32 @@ fn place(file: &str, offset: &str) -> Result<LogPlace> {
 
 pub(super) fn gtids(session: &mut MysqlSession, variable: &str) -> Result<GtidSet> {
     GtidSet::parse(&select(session, variable)?).ok_or_else(no_position)
+}
+
+/// A hash of the server's identity, and of what the server has applied as a replica without logging it.
+///
+/// A log explains only its own server's rows. A replica executes each change again, so it can have the primary's
+/// transactions and still other rows.
+pub(super) fn lineage(session: &mut MysqlSession) -> Result<u64> {
+    let server = session.server();
+    let (id, applied) = match server.is_maria {
+        true => ("@@global.server_id", "@@global.gtid_slave_pos"),
+        false => ("@@server_uuid", "@@global.gtid_executed"),
+    };
+    #[cfg(feature = "planted")]
+    let id = if crate::planted("log-other-server") { "0" } else { id };
+    #[cfg(feature = "planted")]
+    let applied = if crate::planted("log-demoted") { "''" } else { applied };
+    let is_renamed = !server.is_maria && server.version >= (8, 0, 26);
+    let is_logged = if is_renamed { "@@log_replica_updates" } else { "@@log_slave_updates" };
+    let sql = format!("SELECT {id}, IF({is_logged}, '', {applied})");
+    let row = session.show(&sql)?.pop().ok_or_else(no_position)?;
+    let own_prefix = format!("{}:", field(&row, 0));
+    let applied = field(&row, 1);
+    let is_foreign = |ids: &&str| !ids.is_empty() && !ids.starts_with(&own_prefix);
+    let mut foreign: Vec<&str> = applied.split(',').map(str::trim).filter(is_foreign).collect();
+    foreign.sort_unstable();
+    Ok(xxh3_64(format!("{own_prefix}{}", foreign.join(",")).as_bytes()))
 }
 
 /// The beginnings and names of the log's files, oldest first. There is at least one.

@@ -51,6 +51,7 @@ fn a_gap_after_the_witness_is_not_forgotten_with_the_witness() {
 fn a_new_witness_does_not_vouch_for_the_floor_of_another_history() {
     let point = |history| ResumePoint {
         history,
+        lineage: 5,
         floor: at(20),
         witnesses: vec![Witness { id: at(10), stamp: 7 }],
     };
