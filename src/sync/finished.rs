@@ -64,7 +64,7 @@ impl StateStore {
         ))
     }
 
-    /// The same right after `preload`, which saves a request.
+    /// Fails if a cut-over is recorded. Call it right after `preload`, whose entries save a request to B.
     pub(super) fn ensure_loaded_unfinished(&self, b: &mut dyn Endpoint) -> Result<()> {
         if self.is_file() || !self.entries(b, &self.finished_name())?.is_empty() {
             self.ensure_unfinished(b)?;
@@ -104,7 +104,7 @@ pub(crate) fn undo_finish(ends: &mut Ends<'_>, options: &SyncOptions) -> Result<
         store.keep(&store.outdated_by_cut_over(store.entries(ends.1, &own_entries)?))?;
     }
     if is_in_b {
-        // A site's endpoint takes no batch without a table.
+        // A gateway of 0.3.0 takes no batch without a table.
         let (found, _) = options.selection.pair_leniently(ends.0, ends.1)?;
         let plan =
             &found.pairs.first().map_or_else(Plan::without_table, |pair| pair.plan(1).clone());

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::codes;
-use crate::endpoint::Table;
+use crate::endpoint::{Endpoint, Table};
 use crate::error::{Error, Kind, Result};
 
 use super::compare::Ends;
@@ -21,11 +21,14 @@ use super::unequal_keys;
 const MAX_EXTENSIONS: usize = 50;
 
 /// Pairs the tables, creates those that are missing, and refuses or pauses those that could not end equal.
+///
+/// `before_create` receives B and the pairs before `--create` adds anything to B.
 pub(super) fn prepare(
     ends: &mut Ends<'_>,
     options: &SyncOptions,
     pauses: &mut Pauses,
     events: &mut Events<'_>,
+    mut before_create: impl FnMut(&mut dyn Endpoint, &Pairs) -> Result<()>,
 ) -> Result<Pairs> {
     let (mut pairs, mut mismatched) = pair_tables(ends, options, pauses)?;
     let warnings = site::check(ends.1, &pairs, &mut |table, error| pauses.refuse(table, error))?;
@@ -36,6 +39,9 @@ pub(super) fn prepare(
     }
     for _ in 0..MAX_EXTENSIONS {
         let wanted = missing_in_b(&pairs, pauses);
+        if is_writing && !wanted.is_empty() {
+            before_create(ends.1, &pairs)?;
+        }
         if create_tables(ends, &mut pairs, options, pauses, events)? && is_writing {
             (pairs, mismatched) = pair_tables(ends, options, pauses)?;
         }

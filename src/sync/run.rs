@@ -207,7 +207,7 @@ fn round(
     events: &mut Events<'_>,
 ) -> Result<SyncReport> {
     let rate = Rate::apply_to(ends, options.limit_rate);
-    let pairs = prepare(ends, options, pauses, events)?;
+    let pairs = prepare(ends, options, pauses, events, |_, _| Ok(()))?;
     let mut keep = StateStore::for_sync(ends, options)?;
     keep.preload(ends.1)?;
     if !options.dry_run {

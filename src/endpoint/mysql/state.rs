@@ -30,11 +30,16 @@ fn is_there(session: &mut MysqlSession) -> Result<bool> {
 /// Keeps entries, within the transaction that is open.
 pub(super) fn keep(session: &mut MysqlSession, entries: &[StateEntry]) -> Result<()> {
     for (name, value) in entries {
-        session.execute("DELETE FROM _syncline_sync WHERE name = ?", vec![name.into()])?;
-        if let Some(value) = value {
-            let sql = "INSERT INTO _syncline_sync VALUES (?, ?)";
-            session.execute(sql, vec![name.into(), value.into()])?;
-        }
+        match value {
+            // Unlike a DELETE of a missing row, this locks no gap into which another site inserts.
+            Some(value) => session.execute(
+                "REPLACE INTO _syncline_sync VALUES (?, ?)",
+                vec![name.into(), value.into()],
+            )?,
+            None => {
+                session.execute("DELETE FROM _syncline_sync WHERE name = ?", vec![name.into()])?
+            }
+        };
     }
     Ok(())
 }

@@ -203,7 +203,12 @@ impl PostgresEndpoint {
     /// Ends the snapshot, and keeps the descriptions of the tables.
     fn prepare_write(&mut self) -> Result<()> {
         self.may_write()?;
+        self.end_snapshot()
+    }
+
+    fn end_snapshot(&mut self) -> Result<()> {
         self.leaves.forget();
+        // A lost session has no snapshot left to end.
         match self.session.rollback() {
             Err(_) if self.session.is_lost() => Ok(()),
             ended => ended,
@@ -252,12 +257,8 @@ impl Endpoint for PostgresEndpoint {
     }
 
     fn end(&mut self) -> Result<()> {
-        self.forget();
-        // With a session that broke off there is nothing to end any more.
-        match self.session.rollback() {
-            Err(_) if self.session.is_lost() => Ok(()),
-            ended => ended,
-        }
+        self.relations.clear();
+        self.end_snapshot()
     }
 
     fn read(&mut self, plan: &Plan, ranges: &[Range], sink: &mut Sink<'_>) -> Result<()> {

@@ -1,7 +1,7 @@
 //! One site's rows of a central database, as an endpoint of their own.
 //!
-//! The view trusts nothing that its caller passes. Every plan goes through [`SiteView::scoped`], and every state name
-//! gets the site's prefix.
+//! The view trusts nothing that its caller passes. Every plan with a table goes through [`SiteView::scoped`], and every
+//! state name gets the site's prefix.
 
 use std::ops::{Deref, DerefMut};
 
@@ -86,10 +86,12 @@ impl<'e> SiteView<'e> {
             self.inner.end()?;
         }
         marks::mark(&mut *self.inner, &self.site, &plan)?;
+        Ok((plan, self.scoped_state(batch)))
+    }
+
+    fn scoped_state(&self, batch: &Batch<'_>) -> StateEntries {
         let prefix = self.site.state_prefix();
-        let state =
-            batch.state.iter().map(|(name, value)| (format!("{prefix}{name}"), value.clone()));
-        Ok((plan, state.collect()))
+        batch.state.iter().map(|(name, value)| (format!("{prefix}{name}"), value.clone())).collect()
     }
 
     /// Refuses a new site whose value the column's collation confuses with that of an existing site.
@@ -235,6 +237,10 @@ impl Endpoint for SiteView<'_> {
     }
 
     fn apply(&mut self, batch: &Batch<'_>) -> Result<Applied> {
+        if !batch.plan.has_table() && batch.puts.is_empty() && batch.deletes.is_empty() {
+            let state = self.scoped_state(batch);
+            return self.inner.apply(&Batch { state: &state, ..*batch });
+        }
         let (plan, state) = self.prepare_write(batch)?;
         self.inner.apply(&Batch { plan: &plan, state: &state, ..*batch })
     }

@@ -16,7 +16,6 @@ use crate::sync::compare::Ends;
 use crate::sync::deferred::write_order;
 use crate::sync::event::Event;
 use crate::sync::job::TableJob;
-use crate::sync::options::SyncOptions;
 use crate::sync::pair::{NotCompared, Pair, Pairs};
 use crate::sync::pause::{Paused, Pauses};
 use crate::sync::prepare::prepare;
@@ -77,9 +76,6 @@ pub(super) struct Describer<'d, 'w> {
 impl Describer<'_, '_> {
     pub fn run(mut self, mut pauses: Pauses) -> Result<(FollowedTables, TableStates, Relations)> {
         let options = self.writing.options;
-        if options.create {
-            self.forget_incomplete(options)?;
-        }
         let mut found = self.pair(&mut pauses)?;
         if self.has_synced && self.pause_unfollowable(&found.pairs, &mut pauses)? {
             found = self.pair(&mut pauses)?;
@@ -112,7 +108,11 @@ impl Describer<'_, '_> {
     /// Fails if no table is left. That ends the watch, which could not confirm any log without rounds.
     fn pair(&mut self, pauses: &mut Pauses) -> Result<Pairs> {
         let mut ends: Ends<'_> = (self.watch.source(), &mut *self.b);
-        let cause = match prepare(&mut ends, self.writing.options, pauses, self.writing.events) {
+        let prepared =
+            prepare(&mut ends, self.writing.options, pauses, self.writing.events, |b, found| {
+                forget_incomplete(b, found, self.saved, self.requests)
+            });
+        let cause = match prepared {
             Ok(found) if found.pairs.is_empty() => {
                 let what = format!("{} has no table to follow", ends.0.address());
                 Error::invalid(codes::NO_SUCH_TABLE, what)
@@ -134,31 +134,6 @@ impl Describer<'_, '_> {
             pauses.refuse(table, cause)?;
         }
         Ok(!problems.is_empty())
-    }
-
-    /// Voids the states of the tables that `--create` is about to create or extend. If B had such a table or column
-    /// before, the state from that time would leave it empty.
-    fn forget_incomplete(&mut self, options: &SyncOptions) -> Result<()> {
-        let states = self.saved.tables(self.b)?;
-        if states.is_empty() {
-            return Ok(());
-        }
-        let (found, _) = options.selection.pair_leniently(self.watch.source(), self.b)?;
-        let mut entries = Vec::new();
-        for table in found.only_a.iter().filter(|table| states.contains_key(&table.name)) {
-            self.requests.add(&table.name, Cause::FirstLoad);
-            entries.push(self.saved.table_entry(&table.name, None)?);
-        }
-        for pair in found.pairs.iter().filter(|pair| !pair.agreement.only_a.is_empty()) {
-            if let Some(state) = states.get(pair.name()) {
-                let void = TableState { slot: String::new(), ..state.clone() };
-                entries.push(self.saved.table_entry(pair.name(), Some(&void))?);
-            }
-        }
-        if found.pairs.is_empty() && needs_table(self.b) {
-            return Ok(());
-        }
-        self.saved.write(self.b, &found.pairs, &entries)
     }
 
     fn load_states(&mut self, pairs: &[Pair]) -> Result<TableStates> {
@@ -267,4 +242,33 @@ impl Describer<'_, '_> {
         }
         Ok(relations)
     }
+}
+
+/// Voids the states of the tables that `--create` is about to create or extend. If B had such a table or column
+/// before, the state from that time would leave it empty.
+fn forget_incomplete(
+    b: &mut dyn Endpoint,
+    found: &Pairs,
+    saved: &mut SavedState,
+    requests: &mut Requests,
+) -> Result<()> {
+    let states = saved.tables(b)?;
+    if states.is_empty() {
+        return Ok(());
+    }
+    let mut entries = Vec::new();
+    for table in found.only_a.iter().filter(|table| states.contains_key(&table.name)) {
+        requests.add(&table.name, Cause::FirstLoad);
+        entries.push(saved.table_entry(&table.name, None)?);
+    }
+    for pair in found.pairs.iter().filter(|pair| !pair.agreement.only_a.is_empty()) {
+        if let Some(state) = states.get(pair.name()) {
+            let void = TableState { slot: String::new(), ..state.clone() };
+            entries.push(saved.table_entry(pair.name(), Some(&void))?);
+        }
+    }
+    if found.pairs.is_empty() && needs_table(b) {
+        return Ok(());
+    }
+    saved.write(b, &found.pairs, &entries)
 }

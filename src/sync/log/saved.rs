@@ -183,7 +183,7 @@ impl SavedState {
     }
 }
 
-/// Whether B may refuse a batch without a table, as a site's endpoint and an older gateway do.
+/// Whether B may be a gateway of 0.3.0, which refuses a batch without a table. That version has no sites.
 pub(super) fn needs_table(b: &dyn Endpoint) -> bool {
-    b.site().is_some() || !b.sends_every_row()
+    b.site().is_none() && !b.sends_every_row()
 }
