@@ -36,6 +36,8 @@ mod engine;
 pub(crate) mod hex_key;
 pub mod http;
 pub(crate) mod identity;
+#[cfg(any(feature = "mysql", feature = "postgres"))]
+mod key_span;
 pub mod memory;
 #[cfg(feature = "mysql")]
 pub mod mysql;

@@ -171,3 +171,22 @@ def test_grouped_updates_keep_values_and_spare_other_rows(scene, engine):
         wait_rows(b, query, sorted(map(tuple, a.sql(query))))
     a.sql("UPDATE t SET place = place + 1 ORDER BY place DESC")
     wait_rows(b, query, sorted(map(tuple, a.sql(query))))
+
+
+@each("postgres", "mariadb", "mysql")
+def test_many_neighbouring_rows_change_in_different_columns(scene, engine):
+    """Such keys are read as a range, and only the columns that differ are set."""
+    table = "CREATE TABLE t (id int PRIMARY KEY, note text, n int, rare int, at timestamp NULL{})"
+    rows = ", ".join(f"({key}, 'same', 0, 0, '2020-01-01')" for key in range(-150, 300))
+    a = scene.database(engine, table.format(""), f"INSERT INTO t VALUES {rows}")
+    b = scene.database(engine, table.format("" if engine == "postgres" else " ON UPDATE CURRENT_TIMESTAMP"))
+    sync = scene.step(a, b, slice_rows=200).settle()
+    for change in (
+        "UPDATE t SET n = id; UPDATE t SET rare = NULL WHERE id = 77",
+        "UPDATE t SET n = n + 1 WHERE id % 9 <> 0",
+        "DELETE FROM t WHERE id > 0 AND id % 9 <> 0",
+        "DELETE FROM t WHERE id < 0",
+    ):
+        a.sql(change)
+        sync.round()
+        assert_equal(a, b)

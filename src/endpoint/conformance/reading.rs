@@ -211,6 +211,24 @@ pub(crate) fn rows_are_found_by_their_keys(world: &mut dyn World) {
     }
 }
 
+/// A server reads nearly consecutive keys as a range. The last keys lie in the gaps of the earlier ranges.
+pub(crate) fn each_of_many_keys_is_found_once(world: &mut dyn World) {
+    let rows = with_ids(vec![text("x"); 6000]);
+    let (plan, twin) = filled(world, &of_type("many", TEXT), &rows);
+    let mut numbered: Vec<(usize, &Key)> = twin.keys().enumerate().collect();
+    numbered.sort_by_key(|(number, _)| number % 10 == 5);
+    let mut wanted: Vec<Key> = numbered[..5700].iter().map(|(_, key)| key.to_vec()).collect();
+    let mut found = Vec::new();
+    let mut take = |key: &[u8], _: &[u8]| {
+        found.push(key.to_vec());
+        Ok(())
+    };
+    world.endpoint().rows(&plan, &wanted, &mut take).unwrap();
+    found.sort();
+    wanted.sort();
+    assert!(found == wanted, "{} rows for {} keys", found.len(), wanted.len());
+}
+
 /// Texts that the table keeps apart, and the agreed type does not.
 pub(crate) fn keys_that_become_one_are_refused(world: &mut dyn World) {
     let id = "6ba7b810-9dad-11d1-80b4-00c04fd430c8";

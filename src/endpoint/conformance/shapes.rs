@@ -26,7 +26,7 @@ fn column(name: &str, kind: Type, not_null: bool) -> Column {
 }
 
 /// A table of these columns, the first `key` of which are its key.
-pub(super) fn table(name: &str, key: usize, columns: &[(&str, Type)]) -> Table {
+pub(in crate::endpoint) fn table(name: &str, key: usize, columns: &[(&str, Type)]) -> Table {
     let columns = columns.iter().enumerate();
     let columns: Vec<_> = columns.map(|(i, (name, kind))| column(name, *kind, i < key)).collect();
     Table {

@@ -133,7 +133,7 @@ fn apply_keyed(
     let gone = match strategy {
         MysqlStrategy::InPlace => {
             let updates = updates(session, plan, &changes.different)?;
-            update::run(session, plan, &updates)?;
+            update::run(session, plan, &changes.different, updates)?;
             insert_rows(session, plan, &changes.missing)?;
             let to_delete = to_delete(session)?;
             delete_raw(session, plan, &to_delete)?;

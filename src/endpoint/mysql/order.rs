@@ -20,7 +20,7 @@ use mysql_async::Value as Sql;
 use super::declared::{Declared, quoted};
 use crate::change::Value;
 use crate::endpoint::canon::form::uuid_bytes;
-use crate::endpoint::{PlannedColumn, Type};
+use crate::endpoint::{Plan, PlannedColumn, Type};
 
 /// What a column of a key sorts by, in the order of its canonical bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -70,6 +70,14 @@ pub(super) fn by(column: &PlannedColumn) -> SortBy {
         Type::Bytes if declared.is_text() => SortBy::Bytes(format!("CAST({} AS BINARY)", utf8())),
         _ => SortBy::Nothing,
     }
+}
+
+/// The key's quoted column, if the key is one integer that the server compares as such.
+pub(super) fn integer_key(plan: &Plan) -> Option<String> {
+    let [column] = &plan.columns[..plan.key] else { return None };
+    let declared = Declared::of(&column.declared);
+    let is_plain = declared.is_integer() && declared.word != "year";
+    (is_plain && column.agreed == Type::Integer).then(|| quoted(&column.name))
 }
 
 /// A value to compare such a column with; none if the server could not.

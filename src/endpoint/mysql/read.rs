@@ -12,6 +12,7 @@ use super::session::MysqlSession;
 use super::value::{MysqlRenderer, raw};
 use crate::change::Value;
 use crate::endpoint::chunk::Range;
+use crate::endpoint::key_span::KeySpan;
 use crate::endpoint::sort::{OUT_OF_ORDER, check_ascending, sorted, sorted_apart};
 use crate::endpoint::{Key, Plan, PlannedColumn, Row, Sink, Type, canon, version};
 use crate::error::Result;
@@ -22,6 +23,8 @@ const RANGES: usize = 64;
 const SCANNED: usize = 512;
 /// Keys per query.
 pub(super) const KEYS: usize = 200;
+/// Keys per query if they are read as a range.
+const SPANNED_KEYS: usize = 2000;
 
 /// The rows for which a condition and the filter hold.
 pub(super) fn selection(plan: &Plan, condition: Option<String>) -> String {
@@ -218,8 +221,11 @@ pub(super) fn nth_key(
     };
     let keys = plan.only_key();
     let (condition, arguments) = within(plan, &order, &range)?;
+    // With an exact condition, the server can skip the earlier keys.
+    let is_exact = order::integer_key(plan).is_some() && condition.is_some() == after.is_some();
     let sql = format!("{} ORDER BY {}", selection(&keys, condition), order.join(", "));
-    let mut seen = 0;
+    let mut seen = if is_exact { n.saturating_sub(1) } else { 0 };
+    nth.left -= seen;
     while nth.left > 0 {
         // The condition may let through a few more, which come first.
         let (page, before) = (nth.left, seen);
@@ -250,7 +256,7 @@ pub(super) fn found(
     keys: &[&Key],
     lock: bool,
 ) -> Result<HashMap<Key, StoredRow>> {
-    let mut found = HashMap::new();
+    let mut found = HashMap::with_capacity(keys.len());
     looked_up(session, plan, keys, lock, &mut |key, row, raw| {
         found.insert(key.to_vec(), StoredRow { row: row.to_vec(), raw });
         Ok(())
@@ -268,38 +274,63 @@ fn looked_up(
     lock: bool,
     sink: &mut RawSink<'_>,
 ) -> Result<()> {
-    let columns = &plan.columns[..plan.key];
-    let lock = if lock { " FOR UPDATE" } else { "" };
-    for portion in keys.chunks(KEYS) {
-        let wanted: HashSet<&[u8]> = portion.iter().map(|key| key.as_slice()).collect();
-        let mut spelled = Some(Vec::new());
-        for key in portion {
-            let values = order::key_spellings(columns, &canon::decode_key(key)?);
-            spelled = spelled.zip(values).map(|(mut all, key)| {
-                all.extend(Some(key).filter(|key| key.iter().all(|values| !values.is_empty())));
-                all
-            });
+    let suffix = if lock { " FOR UPDATE" } else { "" };
+    for keys in keys.chunks(SPANNED_KEYS) {
+        // A range would also lock the rows in its gaps, and might lock the next site's first row.
+        let is_allowed = |span: &KeySpan| !lock || !span.has_gaps && plan.site.is_none();
+        let span = KeySpan::of(plan, keys.iter().copied()).filter(is_allowed);
+        if let Some((span, column)) = span.zip(order::integer_key(plan)) {
+            let sql = selection(plan, Some(format!("{column} BETWEEN ? AND ?"))) + suffix;
+            let bounds = vec![Sql::Int(span.first), Sql::Int(span.last)];
+            each_wanted(session, plan, &sql, bounds, keys, sink)?;
+            continue;
         }
-        let mut arguments = Vec::new();
-        let sql = match &spelled {
-            Some(keys) if keys.is_empty() => continue,
-            Some(keys) => {
-                let condition = order::any_of(columns, keys, &mut arguments);
-                format!("{}{lock}", selection(plan, Some(condition)))
+        for keys in keys.chunks(KEYS) {
+            if let Some((sql, arguments)) = listed(plan, keys, suffix)? {
+                each_wanted(session, plan, &sql, arguments, keys, sink)?;
             }
-            None => selection(plan, None),
-        };
-        let mut renderer = MysqlRenderer::new(plan);
-        stream(session, plan, &sql, arguments, &mut |sql_row| {
-            let (key, row) = renderer.render(sql_row);
-            // The collation may match other keys too.
-            match wanted.contains(key) {
-                true => sink(key, row, (0..plan.key).map(|i| raw(sql_row, i)).collect()),
-                false => Ok(()),
-            }
-        })?;
+        }
     }
     Ok(())
+}
+
+/// A query that lists these keys. `None` if the table can hold none of them.
+fn listed(plan: &Plan, keys: &[&Key], suffix: &str) -> Result<Option<(String, Vec<Sql>)>> {
+    let columns = &plan.columns[..plan.key];
+    let mut spelled = Vec::new();
+    for key in keys {
+        match order::key_spellings(columns, &canon::decode_key(key)?) {
+            None => return Ok(Some((selection(plan, None), Vec::new()))),
+            Some(key) if key.iter().any(Vec::is_empty) => {}
+            Some(key) => spelled.push(key),
+        }
+    }
+    if spelled.is_empty() {
+        return Ok(None);
+    }
+    let mut arguments = Vec::new();
+    let condition = order::any_of(columns, &spelled, &mut arguments);
+    Ok(Some((selection(plan, Some(condition)) + suffix, arguments)))
+}
+
+/// Passes on the rows with these keys. A range or a collation may match others too.
+fn each_wanted(
+    session: &mut MysqlSession,
+    plan: &Plan,
+    sql: &str,
+    arguments: Vec<Sql>,
+    keys: &[&Key],
+    sink: &mut RawSink<'_>,
+) -> Result<()> {
+    let wanted: HashSet<&[u8]> = keys.iter().map(|key| key.as_slice()).collect();
+    let mut renderer = MysqlRenderer::new(plan);
+    stream(session, plan, sql, arguments, &mut |sql_row| {
+        let (key, row) = renderer.render(sql_row);
+        match wanted.contains(key) {
+            true => sink(key, row, (0..plan.key).map(|i| raw(sql_row, i)).collect()),
+            false => Ok(()),
+        }
+    })
 }
 
 pub(super) fn keys(

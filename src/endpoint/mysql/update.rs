@@ -1,6 +1,6 @@
 //! UPDATE statements, for one row or for a group of rows.
 //!
-//! Every column is set, equal or not: a timestamp that follows updates by itself must keep its value.
+//! Timestamps are set even if they are equal, because ON UPDATE CURRENT_TIMESTAMP would change them otherwise.
 //!
 //! A group uses CASE, because ON DUPLICATE KEY UPDATE would fire INSERT triggers, and could hit another row through a
 //! unique key.
@@ -11,10 +11,11 @@ use mysql_async::Value as Sql;
 
 use super::declared::{Declared, quoted};
 use super::order;
+use super::read::StoredRow;
 use super::session::MysqlSession;
-use super::write::{MARGIN, PLACES, total};
+use super::write::{MARGIN, PLACES, Put, total};
 use crate::codes;
-use crate::endpoint::{Plan, PlannedColumn};
+use crate::endpoint::{Plan, PlannedColumn, canon};
 use crate::error::{Kind, Result};
 
 /// The rows of a group. A larger group is no faster, because the server tries the cases one by one.
@@ -31,6 +32,10 @@ pub(super) fn row_statement(plan: &Plan) -> String {
 }
 
 fn group_statement(plan: &Plan) -> String {
+    if let Some(key) = order::integer_key(plan) {
+        let cases = format!("CASE {key} {}END", "WHEN ? THEN ? ".repeat(GROUP));
+        return statement(plan, &cases, &format!("{key} IN ({})", ["?"; GROUP].join(", ")));
+    }
     let is_key = order::is_key(&plan.columns[..plan.key]);
     let cases = format!("WHEN {is_key} THEN ? ").repeat(GROUP);
     statement(plan, &format!("CASE {cases}END"), &[is_key.as_str(); GROUP].join(" OR "))
@@ -42,8 +47,54 @@ fn statement(plan: &Plan, value: &str, condition: &str) -> String {
     format!("UPDATE {} SET {set} WHERE ({condition}){}", quoted(&plan.table), plan.and_site())
 }
 
+/// Updates the rows, which correspond to `different`. Leaves out the columns in which no row differs.
+pub(super) fn run(
+    session: &mut MysqlSession,
+    plan: &Plan,
+    different: &[(&Put, StoredRow)],
+    mut rows: Vec<RowUpdate>,
+) -> Result<()> {
+    // A few rows share one prepared statement, whatever has changed.
+    if rows.len() < GROUP {
+        return run_groups(session, plan, &rows);
+    }
+    let is_needed = needed_columns(plan, different)?;
+    let mut plan = Plan { version: None, ..plan.clone() };
+    retain_needed(&mut plan.columns, &is_needed);
+    for row in &mut rows {
+        retain_needed(row, &is_needed[plan.key..]);
+    }
+    run_groups(session, &plan, &rows)
+}
+
+/// Whether the statements must name each column of the plan.
+fn needed_columns(plan: &Plan, different: &[(&Put, StoredRow)]) -> Result<Vec<bool>> {
+    let is_timestamp = |column: &PlannedColumn| {
+        matches!(Declared::of(&column.declared).word, "datetime" | "timestamp")
+    };
+    let mut is_needed: Vec<bool> = plan.columns.iter().map(is_timestamp).collect();
+    for ((_, row), stored) in different {
+        let mut new = row.as_slice();
+        let mut old = stored.row.as_slice();
+        for is_needed in &mut is_needed {
+            *is_needed |=
+                canon::take_encoded_value(&mut new)? != canon::take_encoded_value(&mut old)?;
+        }
+    }
+    // Rows may differ only in the form of their keys, and SET cannot be empty.
+    let always = if is_needed[plan.key..].contains(&true) { plan.key } else { plan.key + 1 };
+    is_needed[..always].fill(true);
+    Ok(is_needed)
+}
+
+/// Items beyond the flags stay.
+fn retain_needed<T>(items: &mut Vec<T>, is_needed: &[bool]) {
+    let mut flags = is_needed.iter();
+    items.retain(|_| flags.next() != Some(&false));
+}
+
 /// Updates the rows, in groups where possible.
-pub(super) fn run(session: &mut MysqlSession, plan: &Plan, rows: &[RowUpdate]) -> Result<()> {
+fn run_groups(session: &mut MysqlSession, plan: &Plan, rows: &[RowUpdate]) -> Result<()> {
     let (for_row, for_group) = (row_statement(plan), group_statement(plan));
     for group in rows.chunks(GROUP) {
         if can_group(plan, group) && try_group(session, &for_group, group_arguments(plan, group))? {

@@ -134,20 +134,20 @@ impl<'a> MysqlRenderer<'a> {
 
 /// A canonical value as this column takes it.
 pub(super) fn to_store(value: Value, column: &PlannedColumn) -> Sql {
-    let declared = Declared::of(&column.declared);
+    let declared = || Declared::of(&column.declared);
     match value {
         Value::Null => Sql::NULL,
         Value::Integer(i) => Sql::Int(i),
         // The digits of the largest float are, as a double, beyond it.
-        Value::Real(r) if declared.word == "float" && form::in_digits(r as f32) == r => {
+        Value::Real(r) if declared().word == "float" && form::in_digits(r as f32) == r => {
             Sql::Float(r as f32)
         }
         Value::Real(r) => Sql::Double(r),
-        Value::Text(text) if declared.word == "bit" => {
+        Value::Text(text) if column.declared.starts_with("bit") => {
             // As text it would be stored as the letters' bits.
             text.parse().map_or_else(|_| Sql::from(text), Sql::UInt)
         }
-        Value::Text(text) if column.agreed == Type::Uuid && declared.holds_bytes() => {
+        Value::Text(text) if column.agreed == Type::Uuid && declared().holds_bytes() => {
             match form::uuid_bytes(&text) {
                 Some(bytes) => Sql::Bytes(bytes),
                 None => Sql::from(text),

@@ -205,7 +205,7 @@ impl BatchWriter<'_> {
         let plan = Plan { filter: None, ..self.batch.plan.clone() };
         let keys = self.batch.puts.iter().map(|(key, _)| key).chain(self.batch.deletes);
         let keys: Vec<Key> = keys.cloned().collect();
-        let mut there: HashMap<Key, (RowLocation, Row)> = HashMap::new();
+        let mut there: HashMap<Key, (RowLocation, Row)> = HashMap::with_capacity(keys.len());
         let reader = TableReader { relation: self.relation, plan: &plan };
         if keys.len() < MANY || reader.may_hold(self.session, &keys)? {
             reader.places(self.session, &keys, &mut |place, key, row| {

@@ -173,6 +173,11 @@ pub(super) fn add_row(out: &mut Vec<u8>, row: &[Option<String>]) {
             out.extend(br"\N");
             continue;
         };
+        // Without an early exit, this test is vectorized.
+        if !text.bytes().fold(false, |found, byte| found | (byte == b'\\') | (byte <= b'\r')) {
+            out.extend_from_slice(text.as_bytes());
+            continue;
+        }
         text.bytes().for_each(|byte| match byte {
             b'\\' => out.extend(br"\\"),
             b'\t' => out.extend(br"\t"),

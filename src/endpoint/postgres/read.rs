@@ -12,6 +12,7 @@
 
 use std::collections::HashSet;
 
+use super::base::Base;
 use super::canonical::{PostgresRenderer, is_text};
 use super::literal;
 use super::relation::{Planned, Relation};
@@ -20,6 +21,7 @@ use super::tuples::TupleFields;
 use crate::change::{Value, quoted};
 use crate::codes;
 use crate::endpoint::chunk::Range;
+use crate::endpoint::key_span::KeySpan;
 use crate::endpoint::sort::{OUT_OF_ORDER, check_ascending, lies_in, sorted, sorted_apart};
 use crate::endpoint::survey::Measure;
 use crate::endpoint::{Key, Plan, PlannedColumn, Sink, canon, nth_of, version};
@@ -216,12 +218,8 @@ impl<'a> TableReader<'a> {
         let columns = self.columns()?;
         let comparable =
             columns[..self.plan.key].iter().all(|column| literal::is_comparable(*column));
-        let wanted: HashSet<&[u8]> = keys.iter().map(Vec::as_slice).collect();
-        let mut matching = |place: RowLocation, key: &[u8], row: &[u8]| match wanted.contains(key) {
-            true => sink(place, key, row),
-            false => Ok(()),
-        };
         if self.plan.is_multiset() {
+            let mut matching = only_keys(keys, sink);
             let all = self.select("", &[])?;
             let read = |sink: &mut Sink<'_>| self.each(session, &all, sink);
             return sorted(self.plan, &[Range::ALL], read, &mut |key, row| {
@@ -230,7 +228,7 @@ impl<'a> TableReader<'a> {
         }
         if !comparable || any_needs_scan(&columns, keys)? {
             let all = self.select(before, &[])?;
-            return self.each_placed(session, before, &all, &mut matching);
+            return self.each_placed(session, before, &all, &mut only_keys(keys, sink));
         }
         session.by_index(|session| {
             for some in keys.chunks(KEYS) {
@@ -238,7 +236,8 @@ impl<'a> TableReader<'a> {
                     continue;
                 };
                 let select = self.select(before, &[condition])?;
-                self.each_placed(session, before, &select, &mut matching)?;
+                // A range may also cover keys of another chunk.
+                self.each_placed(session, before, &select, &mut only_keys(some, sink))?;
             }
             Ok(())
         })
@@ -458,8 +457,23 @@ fn any_needs_scan(columns: &[Planned<'_>], keys: &[Key]) -> Result<bool> {
     Ok(false)
 }
 
-/// That the key is one of these; none if the table can hold none of them.
+/// Passes on the rows with these keys.
+fn only_keys(
+    keys: &[Key],
+    sink: &mut LocatedSink<'_>,
+) -> impl FnMut(RowLocation, &[u8], &[u8]) -> Result<()> {
+    let wanted: HashSet<&[u8]> = keys.iter().map(Vec::as_slice).collect();
+    move |place, key, row| if wanted.contains(key) { sink(place, key, row) } else { Ok(()) }
+}
+
+/// A condition for these keys, and perhaps a few others. `None` if the table can hold none of them.
 fn among(plan: &Plan, key: &[Planned<'_>], keys: &[Key]) -> Result<Option<String>> {
+    if let [(column, storage)] = key
+        && matches!(storage.base, Base::Int2 | Base::Int4 | Base::Int8)
+        && let Some(KeySpan { first, last, .. }) = KeySpan::of(plan, keys.iter())
+    {
+        return Ok(Some(format!("{} BETWEEN {first} AND {last}", quoted(&column.name))));
+    }
     let mut texts: Vec<Vec<String>> = vec![Vec::new(); key.len()];
     for wanted in keys {
         let values: Vec<Value> = canon::decode_key(wanted)?;

@@ -23,6 +23,9 @@ use crate::net::postgres::state;
 
 /// How long a snapshot retries a lock. It keeps its other locks meanwhile, which a migration may be waiting for.
 pub(super) const PIN_RETRY_LIMIT: Duration = Duration::from_secs(1);
+/// SQL for whether `pg_class c` still has the file that the snapshot knows.
+const HAS_SAME_FILE: &str =
+    "relfilenode = 0 OR relfilenode IS NOT DISTINCT FROM pg_relation_filenode(c.oid)";
 
 #[derive(Default)]
 pub(super) struct PinnedTables {
@@ -117,6 +120,13 @@ fn lock_and_check(session: &mut SyncSession, relations: &[&Relation]) -> Result<
 /// A query with a row for each table: NULL if the table has changed, and otherwise the oids to limit its reads to, if
 /// any. The catalogue tables are read in the snapshot, while `regclass` and the functions see the present.
 fn check_sql(relations: &[&Relation]) -> String {
+    // The general query takes longer to plan than a small round takes to read.
+    if let [Relation { oid, partitioned: false, sql, .. }] = relations {
+        return format!(
+            "SELECT (SELECT '' FROM pg_class c WHERE c.oid = {oid}::oid AND c.oid = {}::regclass::oid AND ({HAS_SAME_FILE}))",
+            quote(sql)
+        );
+    }
     let tables = relations.iter().enumerate().map(|(place, relation)| {
         let Relation { oid, partitioned, sql, .. } = relation;
         format!("({place}, {oid}::oid, {partitioned}, {}::regclass::oid)", quote(sql))
@@ -130,7 +140,7 @@ fn check_sql(relations: &[&Relation]) -> String {
                 THEN string_agg(c.oid::text, ',') ELSE '' END \
             FROM pg_class c WHERE c.oid = ANY (ARRAY(TABLE tree)) \
             HAVING named = root \
-                AND bool_and(relfilenode = 0 OR relfilenode IS NOT DISTINCT FROM pg_relation_filenode(c.oid)) \
+                AND bool_and({HAS_SAME_FILE}) \
                 AND (NOT partitioned OR array_agg(c.oid) <@ ARRAY(SELECT relid::oid FROM pg_partition_tree(root)))) \
          FROM (VALUES {}) t(place, root, partitioned, named) ORDER BY place",
         tables.collect::<Vec<_>>().join(", ")

@@ -126,15 +126,16 @@ pub(super) fn add_keys(
     let Some(table) = fetched.tables.get(&at) else { return Ok(()) };
     for keys in table.keys.chunks(LOOKED_UP) {
         let mut gone = Vec::new();
-        for key in keys {
-            if fetched.rows.get(at, key)?.is_some() {
+        fetched.rows.each_of(at, keys, |key, row| {
+            if row.is_some() {
                 job.work.add_row(key, Difference::Changed)?;
             } else if !job.may_delete {
                 job.postponed_deletes += 1;
             } else if !protected.is_some_and(|range| range.contains(key)) {
                 gone.push(key.clone());
             }
-        }
+            Ok(())
+        })?;
         // B deletes by key alone, but its row with that key may be outside the condition.
         let hidden = hidden_keys(b, job.pair.plan(1), &gone)?;
         for key in gone.iter().filter(|key| !hidden.contains(*key)) {

@@ -155,15 +155,14 @@ impl RowSource for Fetched<'_> {
         if plan != self.pairs[at].plan(0) {
             return self.rows_by_other_key(at, plan, keys, sink);
         }
-        for key in keys {
-            match self.rows.get(at, key)? {
-                Some(row) => sink(key, &row)?,
-                // The caller deletes a row that A lacks.
-                None => {
-                    assert!(self.tables[&at].knows(key), "a key of {} was not read", plan.table)
-                }
-            }
-        }
-        Ok(())
+        self.rows.each_of(at, keys, |key, row| {
+            // The caller deletes a row that A lacks.
+            assert!(
+                row.is_some() || self.tables[&at].knows(key),
+                "a key of {} was not read",
+                plan.table
+            );
+            row.map_or(Ok(()), |row| sink(key, row))
+        })
     }
 }

@@ -58,27 +58,68 @@ impl RowStore {
         select.query_row(params![at as i64, key], |row| row.get(0)).optional().map_err(failed)
     }
 
+    /// Visits each key with its row, if there is one. Neighbouring rows share one search.
+    pub fn each_of(
+        &self,
+        at: usize,
+        mut keys: &[Key],
+        mut visit: impl FnMut(&Key, Option<&[u8]>) -> Result<()>,
+    ) -> Result<()> {
+        while let Some(first) = keys.first() {
+            let before = keys.len();
+            self.scan(at, first, &mut |stored, row| match keys {
+                [key, rest @ ..] if key == stored => {
+                    keys = rest;
+                    visit(key, Some(row)).map(|()| true)
+                }
+                _ => Ok(false),
+            })?;
+            if keys.len() == before {
+                visit(first, None)?;
+                keys = &keys[1..];
+            }
+        }
+        Ok(())
+    }
+
     /// Visits the rows of a range in ascending order.
     pub fn each(&self, at: usize, range: &Range, sink: &mut Sink<'_>) -> Result<()> {
         // No key is empty.
         let after = range.after.as_deref().unwrap_or_default();
+        self.scan(at, after, &mut |key, row| {
+            let is_within = !range.ends_before(key);
+            if is_within && key != after {
+                sink(key, row)?;
+            }
+            Ok(is_within)
+        })
+    }
+
+    /// Visits the rows from a key on, as long as `visit` returns true.
+    fn scan(
+        &self,
+        at: usize,
+        from: &[u8],
+        visit: &mut impl FnMut(&[u8], &[u8]) -> Result<bool>,
+    ) -> Result<()> {
         let Some(file) = &self.file else {
             let Some(rows) = self.memory.get(&at) else { return Ok(()) };
-            return rows
-                .range::<[u8], _>((Bound::Excluded(after), Bound::Unbounded))
-                .take_while(|(key, _)| !range.ends_before(key))
-                .try_for_each(|(key, row)| sink(key, row));
+            for (key, row) in rows.range::<[u8], _>((Bound::Included(from), Bound::Unbounded)) {
+                if !visit(key, row)? {
+                    break;
+                }
+            }
+            return Ok(());
         };
-        let sql = "SELECT key, row FROM rows WHERE at = ? AND key > ? ORDER BY key";
+        let sql = "SELECT key, row FROM rows WHERE at = ? AND key >= ? ORDER BY key";
         let mut select = file.prepare_cached(sql).map_err(failed)?;
-        let mut rows = select.query(params![at as i64, after]).map_err(failed)?;
+        let mut rows = select.query(params![at as i64, from]).map_err(failed)?;
         while let Some(row) = rows.next().map_err(failed)? {
             let bytes =
                 |at: usize| row.get_ref(at).and_then(|it| Ok(it.as_blob()?)).map_err(failed);
-            if range.ends_before(bytes(0)?) {
+            if !visit(bytes(0)?, bytes(1)?)? {
                 break;
             }
-            sink(bytes(0)?, bytes(1)?)?;
         }
         Ok(())
     }
@@ -87,4 +128,29 @@ impl RowStore {
 fn insert_into(file: &Connection, at: usize, key: &[u8], row: &[u8]) -> Result<()> {
     let mut insert = file.prepare_cached("REPLACE INTO rows VALUES (?, ?, ?)").map_err(failed)?;
     insert.execute(params![at as i64, key, row]).map(drop).map_err(failed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_in_any_order_find_their_rows_in_memory_and_in_the_file() {
+        let mut store = RowStore::default();
+        for (at, key) in [(0, 2), (0, 3), (0, 4), (0, 6), (0, 7), (1, 5), (1, 8)] {
+            store.insert(at, &[key], &[key, key]).unwrap();
+        }
+        let keys = [1, 2, 3, 5, 6, 7, 8, 4, 4, 2, 6].map(|key| vec![key]);
+        let expected = keys.clone().map(|key| (store.get(0, &key).unwrap(), key));
+        for _ in 0..2 {
+            let mut found = Vec::new();
+            let visited = store.each_of(0, &keys, |key, row| {
+                found.push((row.map(<[u8]>::to_vec), key.clone()));
+                Ok(())
+            });
+            visited.unwrap();
+            assert_eq!(found, expected);
+            store.spill().unwrap();
+        }
+    }
 }

@@ -13,8 +13,9 @@ use super::gtid::GtidSet;
 use super::key::{KeyLayout, RowChange};
 use super::rows::MAX_EVENT_BYTES;
 use super::statement::{Statement, xid};
+use crate::endpoint::conformance::shapes;
 use crate::endpoint::watch::Followed;
-use crate::endpoint::{Column, Plan, PlannedColumn, Table, canon};
+use crate::endpoint::{Plan, PlannedColumn, canon};
 
 const SERVER: &str = "3e11fa47-71ca-11e1-9e33-c80aa9429562";
 const UNREADABLE: &str = "unreadable";
@@ -46,28 +47,8 @@ const SAMPLES: [(&str, &[u8], &[u8], &str); 15] = [
 /// The layout of a table whose only column is its key.
 fn layout(declared: &str) -> KeyLayout {
     let kind = Declared::of(declared).kind();
-    let column = Column {
-        name: "id".into(),
-        declared: declared.into(),
-        kind,
-        not_null: true,
-        generated: false,
-        folds_case: false,
-        size: None,
-        scale: None,
-    };
-    let table = Table {
-        name: "t".into(),
-        columns: vec![column],
-        key: vec!["id".into()],
-        unique: Vec::new(),
-        foreign_keys: Vec::new(),
-        triggers: Vec::new(),
-        rows: None,
-        bytes: None,
-        made_by: Vec::new(),
-        details: None,
-    };
+    let mut table = shapes::table("t", 1, &[("id", kind)]);
+    table.columns[0].declared = declared.into();
     let columns =
         vec![PlannedColumn { name: "id".into(), declared: declared.into(), agreed: kind }];
     let plan = Plan { columns, key: 1, ..Plan::without_table() };

@@ -190,6 +190,11 @@ pub(super) fn add_comparison(changes: &mut Changes, table: &str, cause: Cause) {
 pub(super) fn add_keys(changes: &mut Changes, table: &str, keys: impl IntoIterator<Item = Key>) {
     let change = changes.entry(table.to_owned()).or_insert(Change::Keys(ChangedKeys::default()));
     if let Change::Keys(changed) = change {
-        changed.keys.extend(keys);
+        if changed.keys.is_empty() {
+            // Building a set at once is much faster than inserting each key.
+            changed.keys = keys.into_iter().collect();
+        } else {
+            changed.keys.extend(keys);
+        }
     }
 }

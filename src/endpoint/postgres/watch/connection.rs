@@ -137,11 +137,23 @@ impl Connection {
 
     /// Returns the next message, or else waits briefly for more bytes.
     pub fn poll(&mut self) -> Result<Option<Frame>> {
-        match self.frames.take()? {
-            Some(frame) if frame.tag == b'E' => return Err(server_error(&frame.body)),
-            Some(frame) => return Ok(Some(frame)),
-            None => {}
+        let frame = self.take()?;
+        if frame.is_none() {
+            self.fill()?;
         }
+        Ok(frame)
+    }
+
+    /// Returns the next message, if it has arrived.
+    pub fn take(&mut self) -> Result<Option<Frame>> {
+        match self.frames.take()? {
+            Some(frame) if frame.tag == b'E' => Err(server_error(&frame.body)),
+            frame => Ok(frame),
+        }
+    }
+
+    /// Waits briefly for more bytes.
+    pub fn fill(&mut self) -> Result<()> {
         match self.socket.read(&mut self.scratch) {
             Ok(0) => return Err(lost("the server closed the replication connection")),
             Ok(count) => self.frames.feed(&self.scratch[..count]),
@@ -149,7 +161,7 @@ impl Connection {
                 if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
             Err(error) => return Err(lost(error)),
         }
-        Ok(None)
+        Ok(())
     }
 
     /// Skips messages until one has this tag, and returns its body.

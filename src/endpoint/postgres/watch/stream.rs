@@ -21,6 +21,11 @@ use crate::error::{Error, Result};
 const MAX_UNSEEN_TRANSACTIONS: usize = 2_000_000;
 /// Confirming costs the server a wake-up, so fast rounds share a confirmation.
 const CONFIRM_INTERVAL: Duration = Duration::from_millis(100);
+/// The server sends each message by itself, and waking a reader costs it more than decoding. So after this many messages
+/// without a marker, the reader pauses whenever it has found less than `SHORT_READ_BYTES`.
+const BULK_MESSAGES: usize = 1000;
+const BULK_PAUSE: Duration = Duration::from_micros(500);
+const SHORT_READ_BYTES: usize = 32 << 10;
 const NO_PANIC: &str = "no thread panics while it holds the stream's state";
 
 /// A marker that we look for. It is found by its content, because Aurora reports wrong positions for markers.
@@ -79,6 +84,7 @@ impl SlotStream {
             stall_timeout: server.stall_timeout,
             stall_bytes: server.stall_bytes,
             received: 0,
+            messages_since_marker: 0,
             reported: (Instant::now(), 0),
             progress: (Instant::now(), 0),
         };
@@ -133,6 +139,7 @@ struct SlotReader {
     stall_bytes: Option<u64>,
     /// How far the server has read its WAL.
     received: Lsn,
+    messages_since_marker: usize,
     /// When the last status was sent, and what it confirmed.
     reported: (Instant, Lsn),
     /// When the rounds last made progress, and `received` at that time.
@@ -151,9 +158,7 @@ impl SlotReader {
         self.shared.lock().is_streaming = true;
         self.shared.changed.notify_all();
         while !self.shared.lock().is_stopped {
-            while let Some(frame) = self.connection.poll()? {
-                self.receive(&frame)?;
-            }
+            self.receive_available()?;
             self.check_progress()?;
             let has_news = self.shared.lock().confirmed > self.reported.1;
             let interval = if has_news { CONFIRM_INTERVAL } else { self.stall_timeout / 4 };
@@ -162,6 +167,20 @@ impl SlotReader {
             }
         }
         self.report()
+    }
+
+    /// Takes the messages that have arrived, and then waits briefly for more.
+    fn receive_available(&mut self) -> Result<()> {
+        let mut bytes = 0;
+        while let Some(frame) = self.connection.take()? {
+            bytes += frame.body.len();
+            self.receive(&frame)?;
+        }
+        self.shared.changed.notify_all();
+        if self.messages_since_marker > BULK_MESSAGES && (1..SHORT_READ_BYTES).contains(&bytes) {
+            std::thread::sleep(BULK_PAUSE);
+        }
+        self.connection.fill()
     }
 
     /// Runs a command up to the message with this tag. The session's `lock_timeout` bounds the wait.
@@ -200,7 +219,9 @@ impl SlotReader {
             None => test_decoding::decode(message, is_cut),
         };
         let state = &mut *self.shared.lock();
+        self.messages_since_marker += 1;
         if let Some(LogEvent::Marker(content)) = event {
+            self.messages_since_marker = 0;
             for marker in [&mut state.ceiling, &mut state.witness] {
                 if marker.content.as_deref().map(str::as_bytes) == Some(content) {
                     marker.position.get_or_insert(state.backlog.position());
@@ -209,7 +230,6 @@ impl SlotReader {
         }
         if event == Some(LogEvent::Commit) {
             self.received = self.received.max(lsn);
-            self.shared.changed.notify_all();
         }
         state.backlog.add(lsn, event);
     }
