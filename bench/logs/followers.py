@@ -1,4 +1,4 @@
-"""Three ways to follow the table `t`. Each has a server of its own, and runs only between `start` and `stop`."""
+"""Ways to follow the table `t`. Each has a server of its own, and runs only between `start` and `stop`."""
 
 from node import wait_until
 
@@ -34,15 +34,18 @@ def wait_for_senders_to_end(source):
 
 
 class Syncline:
-    def __init__(self, scene, source):
+    def __init__(self, scene, source, plugin):
         self.scene = scene
         self.source = source
         self.copy = durable_database(scene, source.engine)
         self.peak_memory = 0
+        self.flags = ["--slot", "bench"] if source.engine == "postgres" else []
+        if self.flags and plugin == "pgoutput":
+            source.sql("CREATE PUBLICATION syncline FOR TABLE t")
+            self.flags += ["--publication", "syncline"]
 
     def start(self):
-        slot = ["--slot", "bench"] if self.source.engine == "postgres" else []
-        self.process = self.scene.follow(self.source.follower_url, self.copy, "--every", "0s", *slot)
+        self.process = self.scene.follow(self.source.follower_url, self.copy, "--every", "0s", *self.flags)
 
     def wait_until_ready(self):
         wait_until("sync follows", lambda: '"following"' in self.process.output(), 900)
@@ -55,17 +58,20 @@ class Syncline:
 
 
 class Subscription:
-    name = "subscription"
+    """By default a subscription has `synchronous_commit = off`, and shows rows that are not yet on its disk."""
 
-    def __init__(self, scene, source):
+    def __init__(self, scene, source, is_durable):
+        self.name = "durable subscription" if is_durable else "default subscription"
+        self.identifier = self.name.replace(" ", "_")
         self.source = source
         self.copy = durable_database(scene, source.engine)
-        source.sql("CREATE PUBLICATION native FOR TABLE t")
-        self.enabling = f"CREATE SUBSCRIPTION native CONNECTION '{source}' PUBLICATION native"
+        source.sql(f"CREATE PUBLICATION {self.identifier} FOR TABLE t")
+        self.enabling = f"""CREATE SUBSCRIPTION {self.identifier} CONNECTION '{source}' PUBLICATION {self.identifier}
+            WITH (synchronous_commit = {"local" if is_durable else "off"})"""
 
     def start(self):
         self.copy.sql(self.enabling)
-        self.enabling = "ALTER SUBSCRIPTION native ENABLE"
+        self.enabling = f"ALTER SUBSCRIPTION {self.identifier} ENABLE"
 
     def wait_until_ready(self):
         query = "SELECT 1 FROM pg_subscription_rel WHERE srsubstate IN ('s', 'r')"
@@ -73,7 +79,7 @@ class Subscription:
 
     def stop(self):
         self.wait_until_ready()
-        self.copy.sql("ALTER SUBSCRIPTION native DISABLE")
+        self.copy.sql(f"ALTER SUBSCRIPTION {self.identifier} DISABLE")
         wait_for_senders_to_end(self.source)
 
 

@@ -11,6 +11,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 from statistics import median, quantiles
 
+from floor import Floor, inserts
 from followers import SCHEMA, Replica, Subscription, Syncline, durable_database
 from scene import Scene
 
@@ -18,6 +19,7 @@ Cost = namedtuple("Cost", "seconds source_cpu")
 
 NAMES = {"postgres": "PostgreSQL", "mariadb": "MariaDB", "mysql": "MySQL"}
 CHECKSUM = "SELECT count(*), sum(n), sum(id % 997 * n) FROM t"
+UPDATE = "UPDATE t SET n = n + 1"
 PATIENCE = 900
 
 
@@ -47,17 +49,26 @@ class Comparison:
         self.settings = settings
         self.source = durable_database(scene, engine)
         self.is_postgres = engine == "postgres"
-        self.native = (Subscription if self.is_postgres else Replica)(scene, self.source)
-        self.ours = Syncline(scene, self.source)
+        if self.is_postgres:
+            self.natives = [Subscription(scene, self.source, is_durable) for is_durable in (True, False)]
+        else:
+            self.natives = [Replica(scene, self.source)]
+        self.ours = Syncline(scene, self.source, settings.plugin)
+        self.floor = Floor(self.source, scene.database(self.ours.copy.server, SCHEMA))
         self.last_row = f"SELECT n FROM t WHERE id = {settings.rows - 1}"
         self.change_last_row = f"UPDATE t SET n = n + 1 WHERE id = {settings.rows - 1}"
 
     def publish(self, what, ours, baseline="", ratio=None, notes=""):
         """A ratio above 1 means that Syncline is better."""
-        baseline = baseline and f"{baseline} {self.native.name}"
         ratio = "" if ratio is None else f"{ratio:.2f}"
         what += f", + {self.settings.delay_us / 1000:g} ms" if self.settings.delay_us else ", native"
         print(f"| logs: {NAMES[self.source.engine]}, {what} | {ours} | {baseline} | {ratio} | {notes} |", flush=True)
+
+    def publish_beside(self, native, what, ours, baseline, ratio, notes):
+        """The first baseline commits durably, as Syncline does. Another one is named in its row."""
+        if native is not self.natives[0]:
+            what += f", beside a {native.name}"
+        self.publish(what, ours, f"{baseline} {native.name}", ratio, notes)
 
     def catch_up(self, follower):
         last_row = self.source.sql(self.last_row)
@@ -73,16 +84,36 @@ class Comparison:
         follower.stop()
         return cost
 
-    def publish_backlog(self, what, count, statements, runs):
-        costs = {self.ours: [], self.native: []}
+    def publish_backlog(self, what, count, statements, runs, in_bulk=None):
+        """`in_bulk` is one statement that changes the same rows, for the floor. Returns Syncline's seconds."""
+        costs = {follower: [] for follower in (self.ours, *self.natives)}
+        floors = []
         for run in range(runs):
-            self.source.sql(*statements, self.change_last_row)
+            if in_bulk:
+                self.floor.before_backlog()
+            # The last statement flushes the whole backlog.
+            self.source.sql(*["SET synchronous_commit = off"] * self.is_postgres, *statements)
+            self.source.sql(self.change_last_row)
             for follower in reversed(costs) if run % 2 else costs:
                 costs[follower].append(self.catch_up(follower))
-        ours, native = (Cost(*map(median, zip(*samples, strict=True))) for samples in costs.values())
-        notes = f"processor time at A: {ours.source_cpu:.2f} s against {native.source_cpu:.2f} s"
-        rates = (f"{count / cost.seconds:,.0f}/s" for cost in (ours, native))
-        self.publish(what, *rates, native.seconds / ours.seconds, "one run; " * (runs == 1) + notes)
+            if in_bulk:
+                floors.append((self.floor.decoding(), self.floor.writing(in_bulk)))
+        ours, *others = (Cost(*map(median, zip(*samples, strict=True))) for samples in costs.values())
+        for native, theirs in zip(self.natives, others, strict=True):
+            notes = f"processor time at A: {ours.source_cpu:.2f} s against {theirs.source_cpu:.2f} s"
+            rates = (f"{count / cost.seconds:,.0f}/s" for cost in (ours, theirs))
+            self.publish_beside(native, what, *rates, theirs.seconds / ours.seconds, "one run; " * (runs == 1) + notes)
+        if floors:
+            decoding, writing = map(median, zip(*floors, strict=True))
+            notes = (
+                f"{decoding:.2f} s for `test_decoding` alone, " * self.is_postgres + f"{writing:.2f} s for one UPDATE"
+            )
+            self.publish_floor(what, count, ours.seconds, decoding + writing, notes)
+        return ours.seconds
+
+    def publish_floor(self, what, count, ours, floor, notes):
+        rates = (f"{count / ours:,.0f}/s", f"{count / floor:,.0f}/s plain SQL")
+        self.publish(f"{what}, beside the floor", *rates, floor / ours, notes)
 
     def publish_first_load(self):
         rows = self.settings.rows
@@ -90,15 +121,23 @@ class Comparison:
         for size in (1 << power for power in range(rows.bit_length())):
             statements.append(f"INSERT INTO t SELECT id + {size}, n, note FROM t WHERE id + {size} < {rows}")
         statements.append("VACUUM ANALYZE t" if self.is_postgres else "ANALYZE TABLE t")
-        self.publish_backlog(f"first load of {rows:,} rows", rows, statements, runs=1)
+        what = f"first load of {rows:,} rows"
+        ours = self.publish_backlog(what, rows, statements, runs=1)
+        floor = self.floor.writing(*inserts(rows))
+        # PostgreSQL's floor is COPY, which a subscription uses.
+        if not self.is_postgres:
+            self.publish_floor(what, rows, ours, floor, "INSERT statements alone")
 
     def publish_catch_up(self):
         rows = self.settings.rows
         count = self.settings.transactions
         for what, spread in (("scattered rows", rows), ("100 hot rows", 100)):
-            updates = [f"UPDATE t SET n = n + 1 WHERE id = {step * 7919 % spread}" for step in range(count)]
-            self.publish_backlog(f"catching up with {count:,} updates of {what}", count, updates, self.settings.runs)
-        self.publish_backlog("one transaction on every row", rows, ["UPDATE t SET n = n + 1"], self.settings.runs)
+            keys = [step * 7919 % spread for step in range(count)]
+            updates = [f"{UPDATE} WHERE id = {key}" for key in keys]
+            in_bulk = f"{UPDATE} WHERE id IN ({', '.join(map(str, set(keys)))})" if self.is_postgres else None
+            title = f"catching up with {count:,} updates of {what}"
+            self.publish_backlog(title, count, updates, self.settings.runs, in_bulk)
+        self.publish_backlog("one transaction on every row", rows, [UPDATE], self.settings.runs, UPDATE)
 
     def lag(self, follower):
         """Returns the median and the 99th percentile, in milliseconds from the commit's answer to the copy's."""
@@ -119,9 +158,10 @@ class Comparison:
 
     def publish_lag(self, what="lag"):
         ours, our_p99 = self.lag(self.ours)
-        native, native_p99 = self.lag(self.native)
-        notes = f"p99 {our_p99:.1f} ms against {native_p99:.1f} ms"
-        self.publish(what, f"p50 {ours:.1f} ms", f"p50 {native:.1f} ms", native / ours, notes)
+        for native in self.natives:
+            theirs, their_p99 = self.lag(native)
+            notes = f"p99 {our_p99:.1f} ms against {their_p99:.1f} ms"
+            self.publish_beside(native, what, f"p50 {ours:.1f} ms", f"p50 {theirs:.1f} ms", theirs / ours, notes)
 
     def publish_idle(self):
         count = self.settings.idle_tables
@@ -149,6 +189,7 @@ def main():
     parser.add_argument("program", type=os.path.abspath)
     parser.add_argument("--engines", default="postgres,mariadb")
     parser.add_argument("--only", default="catch-up,lag,idle")
+    parser.add_argument("--plugin", choices=["test_decoding", "pgoutput"], default="test_decoding")
     parser.add_argument("--runs", type=int, default=3)
     parser.add_argument("--rows", type=int, default=500_000)
     parser.add_argument("--transactions", type=int, default=40_000)
