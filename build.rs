@@ -60,16 +60,30 @@ const THEIRS: &[&str] = &[
 const PATCHES: &[(&str, &str)] = &[
     ("/*\n** Return the current time for a statement.", include_str!("src/store/sqlite/hooks.c")),
     ("  if( *piTime==0 ){\n", "  synclineNow(p->pOut->db, piTime);\n"),
-    // One system call for a frame of the WAL instead of two.
+    // Buffered writes to the WAL. The buffer holds a frame of the largest page size, and stays below the 128 KiB that the
+    // VFS writes at once. Padding frames, which have a sync point, bypass it.
+    ("} WalWriter;\n", "  int nBuffered;\n  u8 aBuffer[16*(WAL_FRAME_HDRSIZE + 4096)];\n"),
+    ("/*\n** Write out a single frame of the WAL\n", include_str!("src/store/sqlite/wal_writes.c")),
+    ("  w.iSyncPoint = 0;\n", "  w.nBuffered = 0;\n"),
     (
         "  rc = walWriteToLog(p, aFrame, sizeof(aFrame), iOffset);\n",
+        "  if( p->iSyncPoint==0 ) return synclineBufferFrame(p, aFrame, pData, iOffset);\n",
+    ),
+    (
+        "  /* Recalculate checksums within the wal file if required. */\n",
         r"
-  if( p->szPage==4096 ){
-    u8 aWhole[WAL_FRAME_HDRSIZE + 4096];
-    memcpy(aWhole, aFrame, WAL_FRAME_HDRSIZE);
-    memcpy(aWhole + WAL_FRAME_HDRSIZE, pData, 4096);
-    return walWriteToLog(p, aWhole, sizeof(aWhole), iOffset);
-  }
+  if( isCommit && WAL_SYNC_FLAGS(sync_flags)!=0 ) rc = synclineGrowWal(&w, iOffset);
+  if( rc==SQLITE_OK ) rc = synclineFlushFrames(&w, iOffset);
+  if( rc ) return rc;
+",
+    ),
+    // SQLite syncs the database only in a checkpoint that reaches the end of the WAL, which is the one that commits wait for.
+    (
+        "          if( mxSafeFrame==walIndexHdr(pWal)->mxFrame ){\n",
+        r"
+          if( mxSafeFrame!=walIndexHdr(pWal)->mxFrame && mxSafeFrame>=nBackfill+256 ){
+            rc = sqlite3OsSync(pWal->pDbFd, CKPT_SYNC_FLAGS(sync_flags));
+          }else
 ",
     ),
     // random() and randomblob().

@@ -138,6 +138,21 @@ fn id(file: &fs::Metadata) -> FileId {
     FileId { device: file.dev(), object: file.ino() }
 }
 
+/// Does not ask for the file's times. Once they have been read, Linux (since 6.13) gives the next write a new, precise
+/// time, and the next sync may have to write the inode too. The writer looks at its WAL after every commit.
+fn id_at(path: &Path) -> io::Result<FileId> {
+    #[cfg(target_os = "linux")]
+    {
+        use rustix::fs::{AtFlags, CWD, StatxFlags, makedev, statx};
+        // Old kernels and some sandboxes lack `statx`. Any other error occurs again below.
+        if let Ok(file) = statx(CWD, path, AtFlags::empty(), StatxFlags::INO) {
+            let device = makedev(file.stx_dev_major, file.stx_dev_minor);
+            return Ok(FileId { device, object: file.stx_ino });
+        }
+    }
+    Ok(id(&fs::metadata(path)?))
+}
+
 /// The operating system's disk.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NativeDisk;
@@ -191,8 +206,7 @@ impl Disk for NativeDisk {
     }
 
     fn identity(&self, path: &Path) -> io::Result<Option<FileId>> {
-        let found = unless_missing(fs::metadata(path))?;
-        Ok(found.as_ref().map(id))
+        unless_missing(id_at(path))
     }
 
     fn len(&self, path: &Path) -> io::Result<Option<u64>> {
@@ -341,6 +355,16 @@ mod tests {
     fn the_native_disk_conforms() {
         let directory = tempfile::tempdir().unwrap();
         conforms(&NativeDisk, directory.path());
+    }
+
+    /// Marks store identities, so they must equal those of earlier releases, also behind a symbolic link.
+    #[test]
+    fn an_identity_is_the_device_and_inode_of_stat() {
+        let directory = tempfile::tempdir().unwrap();
+        let link = directory.path().join("link");
+        std::os::unix::fs::symlink(directory.path(), &link).unwrap();
+        let expected = id(&fs::metadata(directory.path()).unwrap());
+        assert_eq!(NativeDisk.identity(&link).unwrap(), Some(expected));
     }
 
     #[test]

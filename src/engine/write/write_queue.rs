@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use super::intake::{Intake, QueueDepth};
 use super::job::{WriteJob, WriterMessage};
@@ -14,9 +14,6 @@ use crate::codes;
 use crate::engine::state::lock;
 use crate::engine::state::task::{TaskResult, closing, new_task, no_thread};
 use crate::error::{Error, Result};
-
-/// How long the thread spins for more work before it sleeps.
-const SPIN: Duration = Duration::from_micros(30);
 
 /// The writer's thread. It returns the leader when its queue is closed, unless it panicked.
 pub(crate) type WriterThread = Background<Option<Box<dyn Leader>>>;
@@ -160,11 +157,10 @@ fn serve(writer: &Mutex<Option<Writer>>, receiver: &Receiver<WriterMessage>) {
             return writer.end(receiver);
         }
         until = writer.next_deadline();
-        spin_until = (writer.worked + SPIN).min(until);
+        spin_until = writer.spins_until().min(until);
     }
 }
 
-/// A client that was just answered often writes again at once. Spinning for that costs less than sleeping and waking.
 fn receive(
     receiver: &Receiver<WriterMessage>,
     spin_until: Instant,

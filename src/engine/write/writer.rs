@@ -13,7 +13,7 @@
 //! itself.
 
 use std::sync::mpsc::Receiver;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::former_mirror::MirrorEnding;
 use super::group::MAX_MEMBERS;
@@ -27,6 +27,9 @@ use crate::engine::state::{Shared, lock};
 use crate::protocol::acknowledge::Level;
 use crate::store::sqlite::text::Control;
 
+/// How long the thread may spin for more work before it sleeps.
+const SPIN: Duration = Duration::from_micros(30);
+
 pub(super) struct Writer {
     scheduler: Scheduler,
     /// Work within open transactions that waits for one which runs alone.
@@ -34,7 +37,7 @@ pub(super) struct Writer {
     /// A group has committed while chores waited for a holder. They come before the next holder.
     are_chores_late: bool,
     mirror_ending: MirrorEnding,
-    pub worked: Instant,
+    worked: Instant,
     renewed: Instant,
     flushed: Instant,
 }
@@ -148,6 +151,12 @@ impl Writer {
         refusals
             .chain(self.scheduler.wait_deadline())
             .fold(deadline.expect("a holder expires"), Instant::min)
+    }
+
+    /// A client that was answered from memory often writes again at once, and spinning for that costs less than sleeping
+    /// and waking. Between synced commits, spinning only delays the thread that sends the answer.
+    pub fn spins_until(&self) -> Instant {
+        if self.scheduler.leader.has_unflushed() { self.worked + SPIN } else { self.worked }
     }
 
     /// Works until it has to wait, a group has committed, or time limits should be looked at again.

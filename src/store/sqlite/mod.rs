@@ -79,7 +79,7 @@ pub use source::{Files, SqliteSource};
 
 pub use client::Row;
 
-pub(crate) use checkpoint::{Checkpointer, WalLength};
+pub(crate) use checkpoint::{Backlog, Checkpointer, WalLength};
 pub(crate) use client::authorizer::{check_name, only_reads};
 pub(crate) use client::chance::Chance;
 pub(crate) use client::functions::Context;
@@ -133,6 +133,7 @@ struct GroupStatements {
     write_table: RawStatement,
     delete_table: RawStatement,
     insert_log: RawStatement,
+    requests: Option<meta::requests::RequestStatements>,
     sequences: schema::sequences::SequenceStatements,
 }
 

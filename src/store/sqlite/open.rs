@@ -30,6 +30,7 @@ impl GroupStatements {
             write_table: db.prepare(state::WRITE_TABLE)?,
             delete_table: db.prepare(state::DELETE_TABLE)?,
             insert_log: log::prepare_insert(db)?,
+            requests: None,
             sequences: Default::default(),
         })
     }

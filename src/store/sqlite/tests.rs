@@ -6,6 +6,7 @@ mod logged;
 mod recounted;
 mod reported;
 mod steps;
+mod wal_writes;
 
 use std::sync::Arc;
 

@@ -394,7 +394,7 @@ impl Comparison<'_> {
         if !self.only.begun {
             return Ok(());
         }
-        let (there, only, hold) = (&self.there, &mut self.only, &mut *self.hold);
+        let (there, only, hold) = (&mut *self.there, &mut self.only, &mut *self.hold);
         let sql = "SELECT client, sequence, response FROM main._syncline_request \
                    WHERE version > ?1 ORDER BY version";
         self.here.db.query(sql, &[int(fork.map_or(0, |fork| fork.0))], |row| {

@@ -8,15 +8,61 @@ use crate::change::{RequestId, Timestamp, ValueRef, Version};
 use crate::error::Result;
 use crate::store::answers::{EACH, KEEP, MOST, STEP, StoredResponse};
 use crate::store::sqlite::SqliteStore;
-use crate::store::sqlite::raw::Db;
+use crate::store::sqlite::raw::{Db, RawStatement};
 
-/// Adds `by` to the total size and subtracts the size of the response stored under `id`.
-fn grow(db: Db, id: &RequestId, by: u64) -> Result<()> {
-    let sql = "UPDATE main._syncline_state SET version = version + ?3 - coalesce( \
-                   (SELECT ?4 + length(response) FROM main._syncline_request \
-                    WHERE client = ?1 AND sequence = ?2), 0) \
-               WHERE name = '_syncline_request'";
-    db.execute(sql, &[ValueRef::Text(&id.client), int(id.sequence), int(by), int(EACH)])
+const FIND: &str =
+    "SELECT version, response FROM main._syncline_request WHERE client = ?1 AND sequence = ?2";
+const INSERT: &str = "INSERT OR REPLACE INTO main._syncline_request \
+    (client, sequence, version, at, response) VALUES (?1, ?2, ?3, ?4, ?5)";
+const DELETE: &str = "DELETE FROM main._syncline_request WHERE client = ?1 AND sequence = ?2";
+const GROW: &str = "UPDATE main._syncline_state SET version = version + ?3 - coalesce( \
+    (SELECT ?4 + length(response) FROM main._syncline_request WHERE client = ?1 AND sequence = ?2), 0) \
+    WHERE name = '_syncline_request'";
+/// It has no LIMIT, because SQLite prepares a statement again whenever its limit is bound.
+const OLDEST: &str = "SELECT client, sequence, at, ?2 + length(response), \
+    (SELECT version FROM main._syncline_state WHERE name = '_syncline_request') \
+    FROM main._syncline_request WHERE version <> ?1 ORDER BY at, client, sequence";
+
+/// Prepared at the first write with a key.
+pub(crate) struct RequestStatements {
+    find: RawStatement,
+    insert: RawStatement,
+    delete: RawStatement,
+    grow: RawStatement,
+    oldest: RawStatement,
+}
+
+impl RequestStatements {
+    fn new(db: Db) -> Result<RequestStatements> {
+        Ok(RequestStatements {
+            find: db.prepare(FIND)?,
+            insert: db.prepare(INSERT)?,
+            delete: db.prepare(DELETE)?,
+            grow: db.prepare(GROW)?,
+            oldest: db.prepare(OLDEST)?,
+        })
+    }
+
+    /// Adds `by` to the total size and subtracts the size of the response stored under `id`.
+    fn grow(&mut self, id: &RequestId, by: u64) -> Result<()> {
+        self.grow.execute(&[ValueRef::Text(&id.client), int(id.sequence), int(by), int(EACH)])
+    }
+}
+
+/// Runs [`OLDEST`] up to the first response that stays. The caller must reset it.
+fn expired(oldest: &mut RawStatement, version: Version, at: Timestamp) -> Result<Vec<RequestId>> {
+    oldest.bind_all(&[int(version.0), int(EACH)])?;
+    let mut gone = Vec::new();
+    let mut bytes = 0;
+    while (gone.len() as u64) < STEP && oldest.step()? {
+        let is_old = oldest.u64(2) < at.0.saturating_sub(KEEP);
+        if !is_old && oldest.u64(4).saturating_sub(bytes) <= MOST {
+            break;
+        }
+        bytes += oldest.u64(3);
+        gone.push(RequestId { client: oldest.text(0)?.to_owned(), sequence: oldest.u64(1) });
+    }
+    Ok(gone)
 }
 
 /// Visits the answers of commits up to `end`.
@@ -35,11 +81,22 @@ pub(crate) fn each(
 }
 
 impl SqliteStore {
+    fn request_statements(&mut self) -> Result<&mut RequestStatements> {
+        Ok(match &mut self.statements.requests {
+            Some(statements) => statements,
+            unprepared => unprepared.insert(RequestStatements::new(self.db)?),
+        })
+    }
+
     /// The version and the response of the write with this id.
-    pub(crate) fn answered(&self, id: &RequestId) -> Result<Option<(Version, Vec<u8>)>> {
-        let sql = "SELECT version, response FROM main._syncline_request WHERE client = ?1 AND sequence = ?2";
-        let args = [ValueRef::Text(&id.client), int(id.sequence)];
-        self.db.query_row(sql, &args, |row| Ok((Version(row.u64(0)), row.blob(1)?.to_vec())))
+    pub(crate) fn answered(&mut self, id: &RequestId) -> Result<Option<(Version, Vec<u8>)>> {
+        let key = [ValueRef::Text(&id.client), int(id.sequence)];
+        let mut found = None;
+        self.request_statements()?.find.rows(&key, |row| {
+            found = Some((Version(row.u64(0)), row.blob(1)?.to_vec()));
+            Ok(())
+        })?;
+        Ok(found)
     }
 
     /// Stores a response and expires the oldest ones.
@@ -58,38 +115,28 @@ impl SqliteStore {
 
     pub(crate) fn insert_response(&mut self, answer: StoredResponse<'_>) -> Result<()> {
         let id = answer.id;
-        grow(self.db, id, answer.size())?;
-        let sql = "INSERT OR REPLACE INTO main._syncline_request \
-                   (client, sequence, version, at, response) VALUES (?1, ?2, ?3, ?4, ?5)";
-        let key = [ValueRef::Text(&id.client), int(id.sequence)];
-        let response = ValueRef::Blob(answer.response);
-        self.db.execute(sql, &[key[0], key[1], int(answer.version.0), int(answer.at.0), response])
+        let statements = self.request_statements()?;
+        statements.grow(id, answer.size())?;
+        statements.insert.execute(&[
+            ValueRef::Text(&id.client),
+            int(id.sequence),
+            int(answer.version.0),
+            int(answer.at.0),
+            ValueRef::Blob(answer.response),
+        ])
     }
 
     pub(crate) fn delete_response(&mut self, id: &RequestId) -> Result<()> {
-        grow(self.db, id, 0)?;
-        let sql = "DELETE FROM main._syncline_request WHERE client = ?1 AND sequence = ?2";
-        self.db.execute(sql, &[ValueRef::Text(&id.client), int(id.sequence)])
+        let statements = self.request_statements()?;
+        statements.grow(id, 0)?;
+        statements.delete.execute(&[ValueRef::Text(&id.client), int(id.sequence)])
     }
 
     /// Deletes responses that are too old or over the size limit, except those of `version`.
     fn expire_responses(&mut self, version: Version, at: Timestamp) -> Result<()> {
-        let sql = "SELECT client, sequence, at, ?2 + length(response), \
-                          (SELECT version FROM main._syncline_state WHERE name = '_syncline_request') \
-                   FROM main._syncline_request WHERE version <> ?1 \
-                   ORDER BY at, client, sequence LIMIT ?3";
-        let mut oldest = self.db.prepare(sql)?;
-        oldest.bind_all(&[int(version.0), int(EACH), int(STEP)])?;
-        let (mut gone, mut bytes) = (Vec::new(), 0);
-        while oldest.step()? {
-            let is_old = oldest.u64(2) < at.0.saturating_sub(KEEP);
-            if !is_old && oldest.u64(4).saturating_sub(bytes) <= MOST {
-                break;
-            }
-            bytes += oldest.u64(3);
-            gone.push(RequestId { client: oldest.text(0)?.to_owned(), sequence: oldest.u64(1) });
-        }
-        drop(oldest);
-        gone.iter().try_for_each(|id| self.delete_response(id))
+        let oldest = &mut self.request_statements()?.oldest;
+        let gone = expired(oldest, version, at);
+        oldest.reset();
+        gone?.iter().try_for_each(|id| self.delete_response(id))
     }
 }

@@ -113,7 +113,7 @@ impl SqliteStore {
         }
     }
 
-    fn refuse_repeated(&self, id: &RequestId) -> Result<()> {
+    fn refuse_repeated(&mut self, id: &RequestId) -> Result<()> {
         match self.answered(id)? {
             None => Ok(()),
             Some((version, _)) => {
