@@ -50,6 +50,7 @@ pub use failure::{Failure, Refusal};
 pub(crate) use local::LocalProbe;
 pub(crate) use sql::from_json as value_from_json;
 pub use sql::{Part, Rows, SqlError, Stream};
+pub(crate) use transaction::PlainArguments;
 pub use transaction::{Arguments, StepError, Transaction};
 
 /// `Result` with a [`Failure`].

@@ -10,6 +10,9 @@
 //! ```
 //!
 //! Written as JSON while its rows come in: a tree of millions of values would cost more than running them.
+//!
+//! A node parses `"plain_args":[7]` several times as fast as `"args":[{"type":"integer","value":"7"}]`. Releases up to
+//! 0.3.0 ignore that field and refuse the statement for lack of arguments. The transaction is then sent again with types.
 
 use std::fmt::Write as _;
 
@@ -20,6 +23,10 @@ use serde_json::value::RawValue;
 
 use super::{Client, Result, SqlError};
 use crate::change::ValueRef;
+use crate::codes;
+
+/// About how many bytes its type adds to a value.
+const TYPE_BYTES: usize = 28;
 
 /// Arguments of one statement, as the protocol writes them.
 #[derive(Debug, Default)]
@@ -67,6 +74,48 @@ impl Arguments {
     }
 }
 
+/// Arguments of one statement as plain JSON values. Only a blob has its type.
+#[derive(Debug, Default)]
+pub(crate) struct PlainArguments {
+    json: Arguments,
+    count: usize,
+}
+
+impl PlainArguments {
+    /// Adds a value, which must be finite.
+    pub fn push(&mut self, value: ValueRef<'_>) {
+        let out = &mut self.json.0;
+        if self.count > 0 && !matches!(value, ValueRef::Blob(_)) {
+            out.push(',');
+        }
+        match value {
+            ValueRef::Null => out.push_str("null"),
+            ValueRef::Integer(n) => write!(out, "{n}").expect("it is a string"),
+            // This format always has a point or an exponent.
+            ValueRef::Real(x) => write!(out, "{x:?}").expect("it is a string"),
+            ValueRef::Text(text) => push_string(out, text),
+            ValueRef::Blob(_) => self.json.push(value),
+        }
+        self.count += 1;
+    }
+
+    /// About how many bytes they would take with types.
+    pub fn size(&self) -> usize {
+        self.json.size() + self.count * TYPE_BYTES
+    }
+}
+
+/// Adds the type to one value of [`PlainArguments`].
+fn with_type(plain: &str) -> Arguments {
+    Arguments(match plain.as_bytes()[0] {
+        b'{' => plain.to_owned(),
+        b'n' => r#"{"type":"null"}"#.to_owned(),
+        b'"' => format!(r#"{{"type":"text","value":{plain}}}"#),
+        _ if plain.contains(['.', 'e']) => format!(r#"{{"type":"float","value":{plain}}}"#),
+        _ => format!(r#"{{"type":"integer","value":"{plain}"}}"#),
+    })
+}
+
 fn push_string(out: &mut String, text: &str) {
     let plain = |byte: u8| byte >= 0x20 && byte != b'"' && byte != b'\\';
     if text.bytes().all(plain) {
@@ -85,6 +134,8 @@ pub struct Transaction {
     /// Where each statement begins in the JSON.
     starts: Vec<usize>,
     json: String,
+    /// How many of its arguments are plain.
+    plain_count: usize,
 }
 
 /// Why a transaction did not happen.
@@ -101,20 +152,50 @@ pub struct StepError {
 impl Transaction {
     /// An empty one; `before` runs outside of it.
     pub fn new(before: &[&'static str]) -> Transaction {
-        Transaction { before: before.to_vec(), starts: Vec::new(), json: String::new() }
+        Transaction {
+            before: before.to_vec(),
+            starts: Vec::new(),
+            json: String::new(),
+            plain_count: 0,
+        }
     }
 
     /// Adds a statement.
     pub fn push(&mut self, sql: &str, arguments: &Arguments) {
-        let after = self.head() + self.len() - 1;
-        self.starts.push(self.json.len());
-        push_step(&mut self.json, &after_ok(after), sql, arguments);
+        self.push_as(sql, "args", arguments);
     }
 
-    /// A copy with only the statements before `n`.
+    pub(crate) fn push_plain(&mut self, sql: &str, arguments: &PlainArguments) {
+        self.plain_count += arguments.count;
+        self.push_as(sql, "plain_args", &arguments.json);
+    }
+
+    fn push_as(&mut self, sql: &str, field: &str, arguments: &Arguments) {
+        let after = self.head() + self.len() - 1;
+        self.starts.push(self.json.len());
+        push_step(&mut self.json, &after_ok(after), sql, Some((field, arguments)));
+    }
+
+    /// A copy with only the statements before `n`. All its arguments have types.
     pub fn up_to(&self, n: usize) -> Transaction {
-        let json = self.json[..self.starts[n]].to_owned();
-        Transaction { before: self.before.clone(), starts: self.starts[..n].to_vec(), json }
+        if self.plain_count == 0 {
+            let json = self.json[..self.starts[n]].to_owned();
+            return Transaction {
+                starts: self.starts[..n].to_vec(),
+                json,
+                ..Transaction::new(&self.before)
+            };
+        }
+        let mut copy = Transaction::new(&self.before);
+        for index in 0..n {
+            let (sql, each) = self.statement(index).expect("it has so many statements");
+            let mut arguments = Arguments::default();
+            for one in &each {
+                arguments.append(one);
+            }
+            copy.push(&sql, &arguments);
+        }
+        copy
     }
 
     /// The SQL of its statement `n`, and its arguments one by one.
@@ -128,12 +209,15 @@ impl Transaction {
             sql: String,
             #[serde(default)]
             args: Vec<Box<RawValue>>,
+            #[serde(default)]
+            plain_args: Vec<Box<RawValue>>,
         }
         let end = self.starts.get(n + 1).copied().unwrap_or(self.json.len());
         let step = self.json.get(*self.starts.get(n)?..end)?.trim_end_matches(',');
         let EncodedStep { stmt } = serde_json::from_str(step).ok()?;
-        let args = stmt.args.iter().map(|arg| Arguments(arg.get().to_owned())).collect();
-        Some((stmt.sql, args))
+        let args = stmt.args.iter().map(|arg| Arguments(arg.get().to_owned()));
+        let plain = stmt.plain_args.iter().map(|arg| with_type(arg.get()));
+        Some((stmt.sql, args.chain(plain).collect()))
     }
 
     /// How many statements it has, without `first`.
@@ -146,9 +230,9 @@ impl Transaction {
         self.starts.is_empty()
     }
 
-    /// About how large its request will be.
+    /// About how large its request will be, if all arguments are sent with types.
     pub fn size(&self) -> usize {
-        self.json.len()
+        self.json.len() + self.plain_count * TYPE_BYTES
     }
 
     /// Steps in front of the statements.
@@ -160,16 +244,15 @@ impl Transaction {
     pub fn body(&self, first: &str, arguments: &Arguments) -> String {
         let mut out = String::with_capacity(self.json.len() + 1024);
         out.push_str(r#"{"requests":[{"type":"batch","batch":{"steps":["#);
-        let none = Arguments::default();
         for sql in &self.before {
-            push_step(&mut out, "", sql, &none);
+            push_step(&mut out, "", sql, None);
         }
-        push_step(&mut out, "", "BEGIN IMMEDIATE", &none);
-        push_step(&mut out, &after_ok(self.head() - 2), first, arguments);
+        push_step(&mut out, "", "BEGIN IMMEDIATE", None);
+        push_step(&mut out, &after_ok(self.head() - 2), first, Some(("args", arguments)));
         out.push_str(&self.json);
-        push_step(&mut out, &after_ok(self.head() + self.len() - 1), "COMMIT", &none);
+        push_step(&mut out, &after_ok(self.head() + self.len() - 1), "COMMIT", None);
         let open = r#""condition":{"type":"not","cond":{"type":"is_autocommit"}},"#;
-        push_step(&mut out, open, "ROLLBACK", &none);
+        push_step(&mut out, open, "ROLLBACK", None);
         out.pop();
         out.push_str(r#"]}},{"type":"close"}]}"#);
         out
@@ -185,15 +268,16 @@ fn after_ok(step: usize) -> String {
     format!(r#""condition":{{"type":"ok","step":{step}}},"#)
 }
 
-fn push_step(out: &mut String, condition: &str, sql: &str, arguments: &Arguments) {
+/// `arguments` come with the name of their field.
+fn push_step(out: &mut String, condition: &str, sql: &str, arguments: Option<(&str, &Arguments)>) {
     out.push('{');
     out.push_str(condition);
     out.push_str(r#""stmt":{"want_rows":false,"sql":"#);
     push_string(out, sql);
-    if arguments.size() > 0 {
-        out.push_str(r#","args":["#);
-        out.push_str(&arguments.0);
-        out.push(']');
+    if let Some((field, Arguments(json))) = arguments
+        && !json.is_empty()
+    {
+        write!(out, r#","{field}":[{json}]"#).expect("it is a string");
     }
     out.push_str("}},");
 }
@@ -224,6 +308,22 @@ struct StepErrors {
 impl Client {
     /// Runs a transaction. The outer failure is the node's, the inner one a statement's: then nothing happened.
     pub async fn transact(
+        &self,
+        transaction: &Transaction,
+        first: &str,
+        arguments: &Arguments,
+    ) -> Result<std::result::Result<(), StepError>> {
+        match self.transact_once(transaction, first, arguments).await? {
+            Err(failed)
+                if transaction.plain_count > 0 && failed.error.code == codes::ARGS_INVALID =>
+            {
+                self.transact_once(&transaction.up_to(transaction.len()), first, arguments).await
+            }
+            outcome => Ok(outcome),
+        }
+    }
+
+    async fn transact_once(
         &self,
         transaction: &Transaction,
         first: &str,

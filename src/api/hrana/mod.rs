@@ -22,6 +22,7 @@
 //! [`json`] writes what leaves, [`stream`] keeps what outlives a request, [`pipeline`] runs it all,
 //! [`forward_remaining`]
 //! sends the rest of a pipeline to the writer, and [`relayed`] rewrites what comes back for a cursor.
+//! [`plain_argument`] parses arguments without types.
 //! [`base_url`] decides whether a client is told where its stream goes on.
 
 mod base_url;
@@ -31,6 +32,7 @@ mod json;
 mod lines;
 mod operation;
 mod pipeline;
+mod plain_argument;
 mod program;
 mod relayed;
 mod request;

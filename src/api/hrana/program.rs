@@ -141,7 +141,9 @@ pub(super) fn statement(stmt: Option<Stmt<'_>>, texts: &StoredSql) -> Result<Sta
     let positional = stmt.args.unwrap_or_default();
     let named = stmt.named_args.unwrap_or_default();
     let arguments = match (positional.is_empty(), named.is_empty()) {
-        (true, true) => Arguments::None,
+        (true, true) => stmt.plain_args.map_or(Arguments::None, |plain| {
+            Arguments::Positional(plain.into_iter().map(|argument| argument.0).collect())
+        }),
         (false, true) => {
             Arguments::Positional(positional.into_iter().map(value).collect::<Result<_>>()?)
         }
@@ -272,6 +274,43 @@ mod tests {
         assert_eq!(get(r#"{"type":"blob","base64":"AAE"}"#), Blob(vec![0, 1]));
         assert_eq!(get(r#"{"type":"blob","base64":"AAE="}"#), Blob(vec![0, 1]));
         assert_eq!(get(r#"{"type":"blob","base64":""}"#), Blob(vec![]));
+    }
+
+    #[test]
+    fn plain_arguments_arrive_exactly_also_when_sent_again_with_types() {
+        use change::Value::*;
+        let values = vec![
+            Null,
+            Integer(i64::MIN),
+            Integer(i64::MAX),
+            Real(1.0),
+            Real(-0.0),
+            Real(1e16),
+            Real(5e-324),
+            Text("7".into()),
+            Text("a\"\0é".into()),
+            Blob(vec![0, 255]),
+        ];
+        let mut sent = crate::client::PlainArguments::default();
+        for value in &values {
+            sent.push(value.as_ref());
+        }
+        let mut plain = crate::client::Transaction::new(&[]);
+        plain.push_plain("insert", &sent);
+        for (transaction, is_plain) in [(&plain, true), (&plain.up_to(1), false)] {
+            let body = transaction.body("first", &Default::default());
+            assert_eq!(body.contains("plain_args"), is_plain);
+            let request = parse(body.as_bytes()).unwrap().requests.remove(0);
+            let step = batch(request.batch, &texts()).unwrap().steps.remove(2);
+            assert_eq!(
+                format!("{:?}", step.statement.arguments),
+                format!("Positional({values:?})")
+            );
+        }
+        for wrong in ["true", "[1]", "9223372036854775808", r#"{"type":"blob"}"#] {
+            let refused = of(&format!(r#"{{"sql":"SELECT ?","plain_args":[{wrong}]}}"#));
+            assert_eq!(refused.unwrap_err().code(), "JSON_INVALID", "{wrong}");
+        }
     }
 
     #[test]

@@ -11,6 +11,7 @@ use serde::Deserialize;
 use serde::de::{Deserializer, Visitor};
 use serde_json::value::RawValue;
 
+use super::plain_argument::PlainArgument;
 use crate::codes;
 use crate::engine::StreamState;
 use crate::error::{Error, Result};
@@ -98,6 +99,8 @@ pub(super) struct Stmt<'a> {
     /// Arguments by place.
     #[serde(borrow, default)]
     pub args: Option<Vec<Value<'a>>>,
+    /// In place of `args`. Only Syncline has this field.
+    pub plain_args: Option<Vec<PlainArgument>>,
     /// Arguments by name.
     #[serde(borrow, default)]
     pub named_args: Option<Vec<Named<'a>>>,
@@ -282,7 +285,12 @@ pub(super) fn no_step_before(here: usize) -> Error {
 }
 
 pub(super) fn from_json<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T> {
-    serde_json::from_slice(body).map_err(|error| {
+    // Checking the whole body's UTF-8 is much faster than checking each string's.
+    let parsed = match std::str::from_utf8(body) {
+        Ok(text) => serde_json::from_str(text),
+        Err(_) => serde_json::from_slice(body),
+    };
+    parsed.map_err(|error| {
         Error::invalid(codes::JSON_INVALID, format!("the JSON is not a valid request: {error}"))
             .hint("send {\"baton\": null, \"requests\": [{\"type\": \"execute\", \"stmt\": {\"sql\": \"…\"}}, {\"type\": \"close\"}]}")
     })

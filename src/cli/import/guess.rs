@@ -30,10 +30,11 @@ impl Guess {
     pub fn see(&mut self, text: &str, line: u64, decimal: Option<Decimal>) {
         let value = ValueTraits::of(text, decimal);
         self.asked.see(value);
+        let is_plain_integer = value.is_integer && decimal.is_none();
         for (read, decimal) in
             [(&mut self.comma, Decimal::Comma), (&mut self.point, Decimal::Point)]
         {
-            let matters = Decimal::matters(text);
+            let matters = !is_plain_integer && !read.is_text() && Decimal::matters(text);
             read.see(if matters { ValueTraits::of(text, Some(decimal)) } else { value });
         }
         self.codes |= value.is_code;
@@ -144,6 +145,11 @@ impl Narrowest {
             _ if value.is_real && !self.wide => ImportType::Real,
             _ => ImportType::Text,
         });
+    }
+
+    /// No further value can change that.
+    fn is_text(self) -> bool {
+        self.kind == Some(ImportType::Text)
     }
 
     /// Whether all values could be either numbers or codes.

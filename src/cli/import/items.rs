@@ -17,7 +17,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::super::exit::{Exit, Failure};
 use crate::change::{ValueRef, quoted};
-use crate::client::{Arguments, Transaction};
+use crate::client::{Arguments, PlainArguments, Transaction};
 use crate::codes;
 
 /// Rows of one INSERT: more of them are no faster, and the statement's text is kept by the node.
@@ -122,15 +122,12 @@ impl Packed {
         for (n, origin) in self.about.iter().enumerate() {
             match origin {
                 StatementOrigin::Rows(goal, places) => {
-                    let mut insert = PendingInsert::new(goal);
-                    for ((sql, arguments), at) in self.rows(n)?.iter().zip(places) {
-                        if takes_next() {
-                            insert.add_encoded(sql, arguments, *at);
-                        }
-                    }
-                    if !insert.places.is_empty() {
-                        part.transaction.push(&insert.sql, &insert.arguments);
-                        part.about.push(StatementOrigin::Rows(insert.goal, insert.places));
+                    let taken = self.rows(n)?.into_iter().zip(places).filter(|_| takes_next());
+                    let ((rows, arguments), places): ((Vec<_>, Vec<_>), Vec<u64>) = taken.unzip();
+                    if !places.is_empty() {
+                        let sql = format!("{}{}", goal.insert, rows.join(","));
+                        part.transaction.push(&sql, &joined(arguments.iter()));
+                        part.about.push(StatementOrigin::Rows(goal.clone(), places));
                     }
                 }
                 StatementOrigin::Statement(_) if takes_next() => {
@@ -170,7 +167,7 @@ fn joined<'a>(arguments: impl Iterator<Item = &'a Arguments>) -> Arguments {
 struct PendingInsert {
     goal: InsertTarget,
     sql: String,
-    arguments: Arguments,
+    arguments: PlainArguments,
     /// The source position of each row.
     places: Vec<u64>,
 }
@@ -290,7 +287,7 @@ impl Packer {
         let passed = self.passed();
         self.scratch.clear();
         let mut sql = format!("UPDATE {}", quoted(table));
-        let mut arguments = Arguments::default();
+        let mut arguments = PlainArguments::default();
         for (first, next, columns) in [(" SET ", ", ", set), (" WHERE ", " AND ", key)] {
             for (i, (name, value)) in columns.iter().enumerate() {
                 sql.push_str(if i == 0 { first } else { next });
@@ -305,7 +302,7 @@ impl Packer {
             return Ok(());
         }
         self.close();
-        self.transaction.push(&sql, &arguments);
+        self.transaction.push_plain(&sql, &arguments);
         self.about.push(StatementOrigin::Statement(sql));
         self.flush_if_full()
     }
@@ -358,7 +355,7 @@ impl Packer {
 
     fn close(&mut self) {
         if let Some(open) = self.open.take() {
-            self.transaction.push(&open.sql, &open.arguments);
+            self.transaction.push_plain(&open.sql, &open.arguments);
             self.about.push(StatementOrigin::Rows(open.goal, open.places));
         }
     }
@@ -383,7 +380,7 @@ impl Packer {
 
 impl PendingInsert {
     fn new(goal: &InsertTarget) -> PendingInsert {
-        let (sql, arguments) = (goal.insert.to_string(), Arguments::default());
+        let (sql, arguments) = (goal.insert.to_string(), PlainArguments::default());
         PendingInsert { goal: goal.clone(), sql, arguments, places: Vec::new() }
     }
 
@@ -398,19 +395,9 @@ impl PendingInsert {
         self.sql.push(')');
         self.places.push(at);
     }
-
-    /// Adds one of [`Packed::rows`].
-    fn add_encoded(&mut self, sql: &str, arguments: &Arguments, at: u64) {
-        if !self.places.is_empty() {
-            self.sql.push(',');
-        }
-        self.sql.push_str(sql);
-        self.arguments.append(arguments);
-        self.places.push(at);
-    }
 }
 
-fn push_value(sql: &mut String, arguments: &mut Arguments, value: ValueRef<'_>) {
+fn push_value(sql: &mut String, arguments: &mut PlainArguments, value: ValueRef<'_>) {
     match value {
         // The protocol's JSON has no number for these.
         ValueRef::Real(x) if x.is_infinite() => {

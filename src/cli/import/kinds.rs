@@ -139,6 +139,12 @@ pub fn fit(kind: ImportType, text: &str, decimal: Option<Decimal>) -> Fit {
     if kind == ImportType::Text {
         return Fit::Text;
     }
+    // The most common case needs no normalizing.
+    if kind == ImportType::Integer
+        && let Some(n) = integer(text)
+    {
+        return Fit::Integer(n);
+    }
     let number = plain(text, decimal);
     let number = number.as_deref();
     if kind == ImportType::Integer

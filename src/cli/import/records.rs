@@ -62,12 +62,17 @@ impl CsvRecord {
 
     /// Its fields, and whether each was quoted.
     pub fn fields(&self) -> impl Iterator<Item = (&str, bool)> {
+        let text = std::str::from_utf8(&self.text).expect("the parser has checked it");
         let mut start = 0;
-        self.ends.iter().map(move |&(end, quoted)| {
-            let field = &self.text[std::mem::replace(&mut start, end)..end];
-            // The whole was checked when it was read, and a field ends beside an ASCII byte.
-            (std::str::from_utf8(field).unwrap_or_default(), quoted)
-        })
+        self.ends
+            .iter()
+            .map(move |&(end, quoted)| (&text[std::mem::replace(&mut start, end)..end], quoted))
+    }
+
+    /// The ends of two invalid fields can form a valid character, because `text` has no delimiters.
+    fn is_utf8(&self) -> bool {
+        std::str::from_utf8(&self.text)
+            .is_ok_and(|text| self.ends.iter().all(|(end, _)| text.is_char_boundary(*end)))
     }
 
     /// Nothing is on its line, or spaces.
@@ -156,7 +161,7 @@ impl<R: BufRead> CsvParser<R> {
                 "is a delimiter inside a field not quoted? --skip skips a title above the names";
             return Err(self.wrong(what, hint));
         }
-        if std::str::from_utf8(&self.record.text).is_err() {
+        if !self.record.is_utf8() {
             return Err(self.wrong("is not UTF-8".into(), self.record.encoding_hint()));
         }
         Ok(Some(&self.record))
@@ -278,6 +283,7 @@ enum ParserAction {
     LoneReturn,
 }
 
+#[inline(always)]
 fn step(at: ParserState, byte: u8, delimiter: u8, blanks: bool) -> ParserAction {
     match (at, byte) {
         (ParserState::Quoted, b'"') => ParserAction::Pass(ParserState::Quote),
@@ -383,6 +389,7 @@ mod tests {
             (b"a,b\n\"x\"y,1\n", 2, "after a quoted field"),
             (b"a,b\n\"x\"\ry,1\n", 2, "after a quoted field"),
             (b"a,b\n\"1\n\n\",2\nx,\xff\n", 5, "not UTF-8"),
+            (b"a,b\n\xc3,\xa9\n", 2, "not UTF-8"),
             (b"a,b\r1,2\r3,4\r", 1, "CR that is not followed by LF"),
             (b"a,b\n1,2\r3,4\n", 2, "CR that is not followed by LF"),
             (b"a,b\r\n1,2\r", 2, "CR that is not followed by LF"),

@@ -14,7 +14,7 @@ use super::deployment::{A, B, C, Deployment};
 use super::{assert_verified, release_0_2_0, upgrade_node};
 use crate::support::ports::Ports;
 use crate::support::process::{Node, execute};
-use crate::support::program::previous_version;
+use crate::support::program::{command, previous_version};
 use crate::support::trio::insist;
 use crate::support::{Random, back_off, wait_until};
 
@@ -61,6 +61,26 @@ fn under_relay() {
 #[test]
 fn under_writers() {
     upgrade("writers");
+}
+
+/// Releases up to 0.3.0 lack `plain_args`. The second import goes through an upgraded follower.
+#[test]
+fn an_import_reaches_an_old_leader() {
+    let mut deployment = Deployment::new("leader", [(); 3].map(|()| Ports::reserve(3)));
+    deployment.create();
+    deployment.write_everywhere(0);
+    upgrade_node(&mut deployment.nodes[B]);
+    deployment.write_everywhere(3);
+    let csv = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&csv, "i,r,t,n\n-7,0.5,x,\n").unwrap();
+    let path = csv.path().to_str().unwrap();
+    for (node, table) in [(A, "direct"), (B, "forwarded")] {
+        let url = format!("http://{}", deployment.nodes[node].listen);
+        let output = command(&["import", &url, "--csv", path, "--table", table]).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        let sql = format!("SELECT group_concat(json_array(i, r, t, n)) FROM {table}");
+        assert_eq!(query(&deployment, A, &sql), r#"[-7,0.5,"x",null]"#);
+    }
 }
 
 /// Each `#` becomes a digit from 1 to 3.
