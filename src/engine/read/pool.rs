@@ -15,6 +15,7 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::thread::ThreadId;
 use std::time::Duration;
 
+use super::position;
 use super::row_stream::{RowStream, Sink};
 use super::run::ReadRun;
 use super::slots::{MAX_SLOTS, OpenTransactions, Slot, Slots};
@@ -234,6 +235,15 @@ impl ReadPool {
         }
     }
 
+    /// Ends a transaction's snapshot, and keeps its connection for other reads.
+    pub fn end_transaction(&self, transaction: ReadTransaction) {
+        if let Some((generation, reader)) = transaction.reader
+            && position::end_snapshot(&reader).is_ok()
+        {
+            self.checkin(generation, reader);
+        }
+    }
+
     /// Runs a program that seems to read only on a read thread; gives it back with what came of it,
     /// unless a sink got that.
     pub fn run(
@@ -293,11 +303,12 @@ impl ReadPool {
     ) -> Option<Result<ReadResult>> {
         let has_connection = transaction.as_ref().is_some_and(|open| open.reader.is_some())
             || !lock(&self.pool.inner).idle.is_empty();
-        let [kind] = program.kinds.as_slice() else { return None };
-        // Within a transaction, and for its control, a sink gets every outcome.
-        let needs_sink =
-            few && (transaction.is_some() || matches!(kind, StatementKind::Control(_)));
-        if needs_sink || !has_connection {
+        let was_open = transaction.is_some();
+        let is_short = program.steps.len() == 1 || (!was_open && program.is_begin_with_statement());
+        // Within a READONLY transaction, and for a transaction's control, a sink gets every outcome.
+        let is_readonly = transaction.as_ref().is_some_and(|it| it.open.journal.is_readonly);
+        let needs_sink = few && (is_readonly || program.has_control(|_| true));
+        if !is_short || needs_sink || !has_connection {
             return None;
         }
         let began = self.pool.brief_runs.begin()?;
@@ -312,7 +323,10 @@ impl ReadPool {
         };
         match read {
             Ok(read) if needs_thread(&read) => {
-                *transaction = read.transaction;
+                match read.transaction {
+                    Some(begun) if !was_open => self.end_transaction(*begun),
+                    open => *transaction = open,
+                }
                 None
             }
             read => Some(read),
@@ -394,7 +408,7 @@ fn busy() -> Error {
 impl ReadResult {
     fn failed_with(&self, code: &str) -> bool {
         let Some((outcome, _)) = &self.ran else { return false };
-        matches!(&outcome.steps[..], [StepOutcome::Failed(error)] if error.code() == code)
+        matches!(&outcome.steps[..], [.., StepOutcome::Failed(error)] if error.code() == code)
     }
 }
 

@@ -114,6 +114,13 @@ impl ClassifiedProgram {
         self.kinds == [StatementKind::Control(control)] && self.steps[0].condition.is_none()
     }
 
+    /// Whether it is a BEGIN and one ordinary statement, which cannot run outside that transaction.
+    pub fn is_begin_with_statement(&self) -> bool {
+        use StatementKind::{Other, Query};
+        matches!(self.kinds[..], [StatementKind::Control(Control::Begin(_)), Query | Other])
+            && self.steps[1].condition == Some(Condition::Ok(0))
+    }
+
     /// Whether it begins a transaction and does not end it, as far as its text tells.
     pub fn leaves_transaction_open(&self) -> bool {
         let opens = self.has_control(|c| matches!(c, Control::Begin(_) | Control::Savepoint(_)));

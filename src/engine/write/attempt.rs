@@ -29,6 +29,17 @@ pub(super) struct Attempt {
     pub after: TransactionAfter,
 }
 
+impl Attempt {
+    /// Of a job that could not begin.
+    pub const NOTHING: Attempt = Attempt {
+        transaction: None,
+        can_be_recorded: false,
+        has_committed: false,
+        steps: 0,
+        after: TransactionAfter::None,
+    };
+}
+
 /// Resumes the job's transaction unless that is `resident`, and runs its program.
 pub(super) fn run(
     leader: &mut dyn Leader,

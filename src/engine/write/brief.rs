@@ -5,10 +5,13 @@
 //! undone, and the writer's thread resumes the transaction and runs it again.
 //!
 //! A lone client's first write runs so too, if the lock on the file is free. Only its COMMIT goes to the writer's thread.
+//!
+//! Left out: resuming a suspended transaction. Several clients are served faster by one thread that runs their statements
+//! in a row, with SQLite's code and pages in its processor's cache.
 
 use std::time::Duration;
 
-use super::attempt::Interruption;
+use super::attempt::{Attempt, Interruption};
 use super::job::{JobResult, WriteJob};
 use super::run::{GroupAbort, RunMode};
 use super::schedule::Scheduler;
@@ -16,10 +19,13 @@ use super::transactions::is_heavy;
 use crate::codes;
 use crate::engine::sql::program::StepOutcome;
 use crate::engine::state::brief::BRIEF;
-use crate::store::sqlite::text::StatementKind;
+use crate::error::Kind;
+use crate::store::sqlite::text::{Control, StatementKind};
 
 /// No time limit covers preparing a statement.
 const MAX_BYTES: usize = 4 << 10;
+/// The same for the reads that are repeated before a first write.
+const MAX_REPEATED_BYTES: usize = 16 << 10;
 
 impl Scheduler {
     /// Returns the job if the writer's thread has to run it.
@@ -60,7 +66,7 @@ impl Scheduler {
         }
     }
 
-    /// Runs the first write of a serial transaction, which then holds the writer.
+    /// Runs the request with which a lone client's transaction comes to the writer.
     fn begin_briefly(&mut self, mut job: Box<WriteJob>) -> Option<Box<WriteJob>> {
         if !self.may_begin_briefly(&job) {
             return Some(job);
@@ -69,7 +75,7 @@ impl Scheduler {
         self.group.begins(job.options.level);
         job.time_limit = BRIEF;
         self.leader.store().set_waits_for_locks(false);
-        let (attempt, ran) = self.attempt(&mut job, RunMode::Alone);
+        let (attempt, ran) = self.attempt_first(&mut job);
         self.leader.store().set_waits_for_locks(true);
         job.time_limit = Duration::MAX;
         self.brief_runs.end(began);
@@ -96,18 +102,40 @@ impl Scheduler {
         }
     }
 
+    fn attempt_first(&mut self, job: &mut WriteJob) -> (Attempt, Result<JobResult, Interruption>) {
+        if !self.is_concurrent(job) {
+            return self.attempt(job, RunMode::Alone);
+        }
+        // A concurrent transaction is a unit of a group, so that it can be suspended.
+        match self.leader.begin(job.options.level) {
+            Ok(()) => self.attempt(job, self.group.mode()),
+            Err(error) if error.kind() == Kind::Storage => {
+                (Attempt::NOTHING, Err(Interruption::Abort(GroupAbort::Stop(error))))
+            }
+            Err(error) => (Attempt::NOTHING, Err(Interruption::NotResumed(error))),
+        }
+    }
+
     fn may_begin_briefly(&mut self, job: &WriteJob) -> bool {
         let options = &self.leader.shared().options;
         // The writer's thread is not told. It sleeps until it has to renew the lease at most, and then sees the deadline.
         let expires_late = options.limits.idle_transaction.min(options.limits.total_transaction)
             >= options.lease / 3;
-        let has_only_begun =
-            job.journal.as_deref().is_some_and(|it| it.entries.is_empty() && !it.is_concurrent);
-        has_only_begun
+        let is_short = match job.journal.as_deref() {
+            Some(reads) => {
+                is_one_statement(job) && !is_heavy(reads) && reads.bytes() <= MAX_REPEATED_BYTES
+            }
+            None => {
+                matches!(job.program.kinds[..], [StatementKind::Control(Control::Begin(_))])
+                    || job.program.is_begin_with_statement()
+            }
+        };
+        is_short
             && expires_late
             && job.options.request.is_none()
             && self.is_small(job)
             && self.transactions.is_empty()
+            && self.waiting.is_empty()
             && self.intake.is_alone()
             && !self.intake.has_tasks()
             && self.group.is_empty()
@@ -119,24 +147,24 @@ impl Scheduler {
         let has_its_turn = self.transactions.holder() == job.transaction || !do_others_wait;
         self.transactions.is_resident(job)
             && has_its_turn
+            && is_one_statement(job)
             && self.is_small(job)
             && !self.must_wait_for_sync(job)
             && self.journal_of(job).is_some_and(|journal| !is_heavy(journal))
     }
 
-    /// Whether it is one short statement that can run again, and needs no room to be made on the disk.
+    /// Whether it is short, can run again, and needs no room to be made on the disk.
     fn is_small(&self, job: &WriteJob) -> bool {
-        let ([step], [StatementKind::Query | StatementKind::Other]) =
-            (&job.program.steps[..], &job.program.kinds[..])
-        else {
-            return false;
-        };
-        step.statement.bytes() <= MAX_BYTES
+        job.program.steps.iter().all(|step| step.statement.bytes() <= MAX_BYTES)
             && self.is_repeatable(job)
             && !self.leader.shared().membership.disk.is_low()
     }
 }
 
+fn is_one_statement(job: &WriteJob) -> bool {
+    matches!(job.program.kinds[..], [StatementKind::Query | StatementKind::Other])
+}
+
 fn is_cut_short(result: &JobResult) -> bool {
-    matches!(&result.outcome.steps[0], StepOutcome::Failed(error) if error.code() == codes::STATEMENT_TIMEOUT)
+    matches!(result.outcome.steps.last(), Some(StepOutcome::Failed(error)) if error.code() == codes::STATEMENT_TIMEOUT)
 }

@@ -126,7 +126,7 @@ impl Runner<'_> {
         context.stream().total_changes = journal.counters.total_changes;
 
         // Reads on the read pool may have taken much longer than any statement may keep the writer.
-        let mut time_for_reads = self.leader.shared().options.limits.statement;
+        let mut time_for_reads = self.leader.shared().options.limits.statement.min(self.time_limit);
         for entry in &mut journal.entries {
             let is_same = match entry {
                 Entry::Savepoint(control) => self.control(control).map(|_| true)?,
@@ -141,10 +141,12 @@ impl Runner<'_> {
                     match recorded.is_read {
                         true if are_reads_current => {
                             // The answer is known to hold. This run only records the footprint, and may be cut short.
-                            if !self.repeat_read(recorded, &mut time_for_reads)? {
+                            let is_complete = self.repeat_read(recorded, &mut time_for_reads)?;
+                            if !is_complete {
                                 self.leader.store().key_order.assume_everything_read();
                             }
-                            true
+                            // A brief run fails instead, and the writer's thread gets the exact footprint.
+                            is_complete || self.time_limit == Duration::MAX
                         }
                         true => self.repeat_read(recorded, &mut time_for_reads)?,
                         false => self.repeat_write(recorded)?,

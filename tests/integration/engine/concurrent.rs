@@ -545,3 +545,62 @@ fn a_first_write_that_is_slow_or_meets_a_lock_takes_effect_once() {
     assert_eq!(node.number("SELECT count(*) FROM note"), 60001);
     node.close();
 }
+
+/// Sends BEGIN with the first statement, as drivers do.
+fn begin_with(session: &mut Session, begin: &str, sql: &str) {
+    let mut both = program(&[begin, sql]);
+    both.steps[1].condition = Some(Condition::Ok(0));
+    try_run(session, both, &RequestOptions::default()).unwrap();
+}
+
+/// The first try is cut short after a millisecond, and must leave neither rows nor an open transaction.
+#[test]
+fn a_slow_statement_that_comes_with_its_begin_takes_effect_once() {
+    for begin in ["BEGIN", "BEGIN IMMEDIATE", "BEGIN CONCURRENT"] {
+        for (slow, rows) in [
+            ("INSERT INTO note (a) SELECT value FROM generate_series(1, 20000)", 20000),
+            ("SELECT sum(value) FROM generate_series(1, 500000)", 0),
+        ] {
+            let node = Node::start(TransactionMode::Serial);
+            let mut session = node.database.session();
+            assert_eq!(count(&mut session, "note"), 0);
+            begin_with(&mut session, begin, slow);
+            assert_eq!(node.number("SELECT count(*) FROM note"), 0);
+            ok(&mut session, &["COMMIT"]);
+            assert_eq!(count(&mut session, "note"), rows, "{begin}");
+            node.close();
+        }
+    }
+}
+
+#[test]
+fn a_begin_that_meets_a_lock_on_the_file_waits_for_it() {
+    for begin in ["BEGIN IMMEDIATE", "BEGIN CONCURRENT"] {
+        let node = Node::start(TransactionMode::Serial);
+        let mut session = node.database.session();
+        let other =
+            rusqlite::Connection::open(node.database.options().backing.file().unwrap()).unwrap();
+        other.execute_batch("BEGIN IMMEDIATE").unwrap();
+        thread::scope(|scope| {
+            scope.spawn(|| begin_with(&mut session, begin, "INSERT INTO note (a) VALUES (0)"));
+            // If the write comes later than this, it only finds the lock free.
+            thread::sleep(Duration::from_millis(100));
+            drop(other);
+        });
+        ok(&mut session, &["COMMIT"]);
+        assert_eq!(count(&mut session, "note"), 1, "{begin}");
+        node.close();
+    }
+}
+
+/// The read was short at first, so it is repeated on the client's thread, where it runs out of time.
+#[test]
+fn a_read_that_has_become_slow_is_no_conflict() {
+    let node = Node::start(TransactionMode::Serial);
+    let mut session = node.begin(&["SELECT count(*) FROM note WHERE a < 0"]);
+    node.write("INSERT INTO note (a) SELECT value FROM generate_series(1, 50000)");
+    assert_eq!(node.number("SELECT count(a) FROM note"), 50000);
+    one_by_one(&mut session, &["UPDATE account SET n = n + 1", "COMMIT"]);
+    assert_eq!(node.number("SELECT sum(n) FROM account"), 22);
+    node.close();
+}

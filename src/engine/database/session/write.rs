@@ -104,6 +104,9 @@ impl Session {
             }
         };
         self.stream = stream;
+        if let Some(reading) = self.take_reading() {
+            self.database.readers().end_transaction(*reading);
+        }
         self.open = match transaction {
             TransactionAfter::None => None,
             TransactionAfter::Open(id) => Some(SessionTransaction::Writing(id)),
@@ -227,4 +230,27 @@ fn check_request(program: &ClassifiedProgram, options: &RequestOptions) -> Resul
         .hint("put BEGIN before its statements and COMMIT after them"));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::engine::{Database, DatabaseOptions};
+    use crate::net::block_on;
+
+    #[test]
+    fn a_first_write_returns_its_read_connection_to_the_pool() {
+        let dir = tempfile::tempdir().unwrap();
+        let database = Database::open(DatabaseOptions::writer(dir.path().join("a.db"))).unwrap();
+        let mut session = database.session();
+        let mut run = |sql| block_on(session.sequence(sql, &Default::default())).unwrap();
+        // The first call only notes that the pool was used.
+        let closes_idle = || (0..2).any(|_| database.readers().release_if_unused());
+        run("CREATE TABLE t (a)");
+        run("BEGIN; SELECT * FROM t");
+        closes_idle();
+        run("INSERT INTO t VALUES (1)");
+        assert!(closes_idle());
+        run("COMMIT");
+        database.close();
+    }
 }
