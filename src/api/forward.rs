@@ -29,13 +29,15 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(660);
 const RETRY_EVERY: Duration = Duration::from_millis(100);
 /// The same in a cluster, where a hand-over takes less than that.
 const CLUSTER_RETRY_EVERY: Duration = Duration::from_millis(10);
+/// Most requests are answered within this time, and need no watch on the writer.
+const WATCH_AFTER: Duration = Duration::from_millis(50);
 /// While a request is outstanding, the writer is asked this often whether it is alive.
 const PROBE_EVERY: Duration = Duration::from_secs(2);
 const WRITER_SILENCE: Duration = Duration::from_secs(10);
 const MOST_HOPS: usize = 4;
 
 /// The headers that go with a request.
-const PASSED_ON: [HeaderName; 10] = [
+static PASSED_ON: [HeaderName; 10] = [
     LOCK,
     READ,
     ACKNOWLEDGE,
@@ -85,8 +87,11 @@ impl Forwarder {
             timeout: Timeout::Total(request.timeout.unwrap_or(DEFAULT_TIMEOUT)),
             body_mode: BodyMode::Counted(self.buffers.share()),
         };
-        let response =
-            forward(&self.client, outgoing, self.writer_lost(request.database, writer)).await;
+        let given_up = async {
+            tokio::time::sleep(WATCH_AFTER).await;
+            Box::pin(self.writer_lost(request.database, writer)).await
+        };
+        let response = Box::pin(forward(&self.client, outgoing, given_up)).await;
         metrics::forwarded(&response);
         response
     }
@@ -101,9 +106,9 @@ impl Forwarder {
 
     fn headers_for_writer(&self, request: &WriterRequest<'_>) -> HeaderMap {
         let mut headers = HeaderMap::new();
-        for name in PASSED_ON {
-            if let Some(value) = request.headers.get(&name) {
-                headers.insert(name, value.clone());
+        for (name, value) in request.headers {
+            if PASSED_ON.contains(name) {
+                headers.entry(name).or_insert_with(|| value.clone());
             }
         }
         if let Some(authorization) = request.principal.authorization() {

@@ -94,6 +94,9 @@ pub(super) fn answer(headers: &mut HeaderMap, own: &Trace) {
 
 /// Takes the trace out of the headers, and drops invalid trace headers.
 fn take(headers: &mut HeaderMap) -> Option<Trace> {
+    if !headers.keys().any(|name| name.as_str().starts_with("trace")) {
+        return None;
+    }
     let mut all = headers.get_all(TRACEPARENT).iter();
     let only = all.next().filter(|_| all.next().is_none());
     let trace = only.and_then(|value| Trace::read(value.to_str().ok()?));

@@ -57,7 +57,7 @@ struct WriterPipeline<'a> {
     /// Set when the writer hands the stream back.
     remembered: Option<StreamState>,
     /// Set when the writer keeps the stream.
-    session: Option<Box<StreamState>>,
+    session: Option<Box<RawValue>>,
     /// The stored SQL of a stream that is handed back.
     #[serde(default)]
     stored: Vec<(i32, String)>,
@@ -195,7 +195,7 @@ impl RemainingRequests<'_> {
     /// The receipt in `headers`, after this node's own copy has it too (or the wait for it is over).
     async fn await_receipt(&self, headers: &HeaderMap) -> Option<Position> {
         let receipt: Position = headers.get(RECEIPT)?.to_str().ok()?.parse().ok()?;
-        if self.database.reached(receipt, self.wait().min(WAKE_GRACE)).await.is_err() {
+        if self.database.caught_up_with(receipt, self.wait().min(WAKE_GRACE)).await.is_err() {
             self.database.wake();
             // A copy that is late says how late in its response's headers: that is no error.
             let _ = self.database.reached(receipt, self.wait()).await;

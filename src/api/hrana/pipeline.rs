@@ -35,7 +35,7 @@ pub(in crate::api) async fn answer(
     let ApiRequest { head, body, principal, connection } = call;
     let body = read(&node.limits, &head.headers, body, node.limits.body).await?;
     ensure_within_share(node, database, &connection, &body.bytes)?;
-    run(node, database, &head, &body.bytes, &principal).await
+    Box::pin(run(node, database, &head, &body.bytes, &principal)).await
 }
 
 /// An open transaction may exceed its database's share, because the requests that fill the share may be waiting for it.

@@ -23,6 +23,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use hyper::HeaderMap;
+use serde_json::value::RawValue;
 use tokio::sync::Notify;
 
 use super::program::StoredSql;
@@ -50,7 +51,8 @@ pub(super) struct Remote {
     /// The baton it gave us last.
     pub baton: String,
     /// The session's state after the last response. Writers up to version 0.3.0 do not report it.
-    pub state: Option<Box<StreamState>>,
+    /// It is needed only if the writer fails, so it is parsed then.
+    pub state: Option<Box<RawValue>>,
 }
 
 /// A client's stream.
@@ -109,7 +111,9 @@ impl SqlStream {
     pub(super) fn session_state(&self) -> Option<StreamState> {
         match &self.place {
             StreamLocation::Local(session) => Some(session.remembered()),
-            StreamLocation::Writer(remote) => remote.state.as_deref().cloned(),
+            StreamLocation::Writer(remote) => {
+                serde_json::from_str(remote.state.as_ref()?.get()).ok()
+            }
         }
     }
 }
@@ -234,10 +238,14 @@ impl Streams {
     /// baton as soon as they have the last row, and some leave before.
     pub(super) async fn await_response(&self, baton: Option<&str>) {
         let Some(key) = baton.and_then(parse) else { return };
+        let is_answering = || matches!(self.table().slots.get(&key), Some(Slot::Answering));
+        if !is_answering() {
+            return;
+        }
         let over = async {
             loop {
                 let filled = self.filled.notified();
-                if !matches!(self.table().slots.get(&key), Some(Slot::Answering)) {
+                if !is_answering() {
                     return;
                 }
                 filled.await;

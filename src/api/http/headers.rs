@@ -8,9 +8,9 @@
 //! The protocol of the stock clients has no slot for these, so they travel beside it; a client that
 //! cannot set headers uses the SQL functions of the same names.
 
+use std::fmt::Write;
 use std::time::Duration;
 
-use bytes::Bytes;
 use hyper::header::{HeaderMap, HeaderName, HeaderValue};
 
 use crate::change::{Position, RequestId};
@@ -112,8 +112,9 @@ fn request_id(key: &str) -> Result<RequestId> {
 }
 
 pub(crate) fn set_position(headers: &mut HeaderMap, name: HeaderName, position: Position) {
-    let text = Bytes::from(position.to_string());
-    headers.insert(name, HeaderValue::from_maybe_shared(text).expect("digits and dots"));
+    let mut text = String::with_capacity(64);
+    write!(text, "{position}").expect("it is a string");
+    headers.insert(name, HeaderValue::try_from(text).expect("digits and dots"));
 }
 
 pub(crate) fn set_stale(headers: &mut HeaderMap, stale: Duration) {

@@ -350,12 +350,15 @@ pub(crate) fn find<'a>(
     upgrade: bool,
 ) -> RouteLookup<'a> {
     let method = Method::of(http_method, upgrade);
-    // Nearly all requests: no need to take the path apart.
-    if let ("/v2/pipeline" | "/v3/pipeline", Some(Method::Post), Listener::Clients) =
-        (path, method, listener)
+    // Nearly all requests: no need to search the table.
+    if (method, listener) == (Some(Method::Post), Listener::Clients)
+        && let Some(prefix) =
+            path.strip_suffix("/v2/pipeline").or(path.strip_suffix("/v3/pipeline"))
+        && let Some((database, item)) =
+            if prefix.is_empty() { Some((None, "")) } else { matches("{db}?", prefix) }
     {
         let (route, permission) = (Route::Pipeline, READ);
-        return RouteLookup::Matched(MatchedRoute { route, permission, database: None, item: "" });
+        return RouteLookup::Matched(MatchedRoute { route, permission, database, item });
     }
     let mut takes = RouteLookup::NotFound;
     let is_served = |row: &&RouteSpec| {

@@ -98,12 +98,13 @@ fn refused_times(code: &'static str, times: u64) {
 
 /// A request was sent on to the writer.
 pub(in crate::api) fn forwarded<T>(sent: &Result<T>) {
-    let outcome = match sent.as_ref().map_err(Error::code) {
-        Ok(_) => "answered",
-        Err(codes::OUTCOME_UNKNOWN) => "unknown",
-        Err(_) => "unreachable",
-    };
-    counter!("syncline_forwarded_total", "outcome" => outcome).increment(1);
+    static ANSWERED: OnceLock<Counter> = OnceLock::new();
+    let series = |outcome: &'static str| counter!("syncline_forwarded_total", "outcome" => outcome);
+    match sent.as_ref().map_err(Error::code) {
+        Ok(_) => ANSWERED.get_or_init(|| series("answered")).increment(1),
+        Err(codes::OUTCOME_UNKNOWN) => series("unknown").increment(1),
+        Err(_) => series("unreachable").increment(1),
+    }
 }
 
 #[cfg(test)]

@@ -39,17 +39,7 @@ impl Database {
         if self.role() == Role::Writer && !self.has(receipt) {
             self.preset().order.ensure_missing_is_undone(receipt)?;
         }
-        let mut positions = self.watch();
-        let deadline = tokio::time::Instant::now() + within;
-        while self.is_before(*positions.borrow_and_update(), receipt) {
-            if self.is_superseded(receipt) {
-                return Err(undone(receipt));
-            }
-            let moved = tokio::time::timeout_at(deadline, positions.changed()).await;
-            if moved.is_err() {
-                return Err(behind(self.position(), receipt));
-            }
-        }
+        self.caught_up_with(receipt, within).await?;
         if self.position().chain == receipt.chain {
             return Ok(());
         }
@@ -68,6 +58,22 @@ impl Database {
             )
             .hint("try again in a moment")),
         }
+    }
+
+    /// Waits until this copy is no longer behind `receipt`, without reading the log to see if it has that very commit.
+    pub(crate) async fn caught_up_with(&self, receipt: Position, within: Duration) -> Result<()> {
+        let mut positions = self.watch();
+        let deadline = tokio::time::Instant::now() + within;
+        while self.is_before(*positions.borrow_and_update(), receipt) {
+            if self.is_superseded(receipt) {
+                return Err(undone(receipt));
+            }
+            let moved = tokio::time::timeout_at(deadline, positions.changed()).await;
+            if moved.is_err() {
+                return Err(behind(self.position(), receipt));
+            }
+        }
+        Ok(())
     }
 
     /// Gives a position that may still arrive some time to do so. Fails with `BEHIND` if it has not.

@@ -216,9 +216,10 @@ impl Session {
         // At most three rounds: the writer hands a transaction back, and the read pool finds that the program writes.
         loop {
             let at_writer = needs_writer || prefers_writer;
+            // Boxed, or each of the ten futures around this one would copy their two kilobytes.
             let routed = match at_writer {
-                true => self.write(program, options, prefers_writer).await?,
-                false => self.read(program, options, sink.take()).await?,
+                true => Box::pin(self.write(program, options, prefers_writer)).await?,
+                false => Box::pin(self.read(program, options, sink.take())).await?,
             };
             match routed {
                 Routed::Done(outcome) => return Ok(outcome),
