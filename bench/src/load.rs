@@ -220,16 +220,13 @@ fn check(answer: &[u8]) -> Result<()> {
     Err(format!("not what was asked for: {}", String::from_utf8_lossy(answer)).into())
 }
 
+/// Clients share the processors with the server, so this must be fast.
 pub fn find(haystack: &[u8], needle: &[u8]) -> Option<usize> {
-    let first = needle[0];
-    let mut from = 0;
-    while let Some(at) = haystack[from..].iter().position(|&b| b == first) {
-        if haystack[from + at..].starts_with(needle) {
-            return Some(from + at);
-        }
-        from += at + 1;
-    }
-    None
+    let start = haystack.as_ptr();
+    // SAFETY: each pointer comes with the length of its slice.
+    let found =
+        unsafe { libc::memmem(start.cast(), haystack.len(), needle.as_ptr().cast(), needle.len()) };
+    (!found.is_null()).then(|| found.addr() - start.addr())
 }
 
 /// The `load` command: prints the rate a second, then p50, p99, p99.9 and max in milliseconds.

@@ -7,7 +7,7 @@ mod catch_up;
 mod heal;
 mod inserts;
 pub mod member;
-mod proxy;
+pub mod proxy;
 pub mod traffic;
 pub mod visible;
 

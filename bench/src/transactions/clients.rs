@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::io::{ErrorKind, Read, Write};
 use std::net::SocketAddr;
+use std::num::NonZeroU32;
 use std::os::fd::AsRawFd;
 use std::time::{Duration, Instant};
 
@@ -25,6 +26,14 @@ pub struct Load {
     pub begin: &'static str,
     pub over_websocket: bool,
     pub scale: u64,
+}
+
+impl Load {
+    /// Concurrent transactions of 16 clients over HTTP.
+    pub fn usual(address: SocketAddr, workload: Workload, scale: u64) -> Load {
+        let begin = "BEGIN CONCURRENT";
+        Load { address, clients: 16, workload, begin, over_websocket: false, scale }
+    }
 }
 
 #[derive(Default)]
@@ -212,8 +221,21 @@ fn wait(poll: &mut Poll, events: &mut Events, until: Option<Instant>) -> Result<
 
 /// Runs the load for so long. Each client then finishes its transaction, so that none is left open.
 pub fn run(load: Load, duration: Duration) -> Result<Figures> {
+    let mut first_commit = None;
+    run_until(load, None, &mut |_| {
+        first_commit.get_or_insert_with(Instant::now).elapsed() >= duration
+    })
+}
+
+/// Runs the load until `is_enough`, which gets the latency of each commit. At a fixed `rate`, a latency counts from
+/// when the transaction was due.
+pub fn run_until(
+    load: Load,
+    rate: Option<NonZeroU32>,
+    is_enough: &mut dyn FnMut(Duration) -> bool,
+) -> Result<Figures> {
     let mut statements = load.workload.statements().to_vec();
-    if load.workload != Workload::Read {
+    if load.workload.has_begin() {
         statements.insert(0, load.begin);
         statements.push("COMMIT");
     }
@@ -240,6 +262,7 @@ pub fn run(load: Load, duration: Duration) -> Result<Figures> {
     let mut conflicts = 0;
     let mut commits = vec![0_usize; load.clients];
     let mut running = load.clients;
+    let mut is_ending = false;
     while running > 0 {
         while let Some(&(due, number)) = thinking.front()
             && due <= Instant::now()
@@ -254,17 +277,24 @@ pub fn run(load: Load, duration: Duration) -> Result<Figures> {
             if !client.receive(&load)? {
                 continue;
             }
-            match client.advance(&script)? {
+            let progress = client.advance(&script)?;
+            match progress {
                 Progress::GoesOn => {}
                 Progress::Conflict => conflicts += 1,
                 Progress::Committed => {
                     commits[number] += 1;
-                    figures.latencies.record(client.began.elapsed());
+                    let latency = client.began.elapsed();
+                    figures.latencies.record(latency);
+                    is_ending |= is_enough(latency);
                     client.draw(&mut random, load.scale);
                 }
             }
-            if client.step == Some(0) && started.elapsed() >= duration {
+            if client.step == Some(0) && is_ending {
                 running -= 1;
+            } else if let (Progress::Committed, Some(rate)) = (progress, rate) {
+                client.began =
+                    started + Duration::from_secs(figures.latencies.len() as u64) / rate.get();
+                thinking.push_back((client.began, number));
             } else if load.workload == Workload::Thinking {
                 thinking.push_back((Instant::now() + THINKING, number));
             } else {

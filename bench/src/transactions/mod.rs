@@ -1,15 +1,18 @@
 //! Transactions of several requests beside PostgreSQL under pgbench: on one node, and under `quorum` beside a synchronous
 //! standby. Both sides pay for their clients on the same cores, over TCP on loopback, and their runs take turns.
 
+pub mod background;
 mod clients;
+pub mod steady;
 mod workload;
 
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
 
 use self::clients::{Figures, Load};
 use self::workload::{MORE_TABLES, SQLITE_CHECK, Workload, sqlite_setup};
 use crate::cluster::trio::Trio;
+use crate::leader::proxy::Proxy;
 use crate::node::Node;
 use crate::postgres::{DEFAULT, Postgres};
 use crate::previous::Pair;
@@ -19,7 +22,7 @@ use crate::{Result, Settings};
 /// Which measurements to take.
 #[derive(clap::Args)]
 pub struct Args {
-    /// Only the cases whose title contains all of these.
+    /// Only the rows whose name contains all of these. `|` separates alternatives, as in `one node;inserts|point reads`.
     #[arg(long, value_delimiter = ';')]
     only: Vec<String>,
     /// As pgbench's: 100,000 accounts each.
@@ -30,11 +33,31 @@ pub struct Args {
     previous: Option<PathBuf>,
 }
 
+impl Args {
+    /// The selected rows of a case: the name of each, and its BEGIN.
+    fn rows(&self, case: Case, is_cluster: bool) -> Vec<(String, &'static str)> {
+        let title = case.title(is_cluster);
+        let mut rows = match case.workload.is_interactive() {
+            true => vec![
+                (format!("{title}, serial"), case.serial_begin()),
+                (format!("{title}, concurrent"), "BEGIN CONCURRENT"),
+            ],
+            false => vec![(title, case.serial_begin())],
+        };
+        rows.retain(|(name, _)| {
+            self.only.iter().all(|choices| choices.split('|').any(|text| name.contains(text)))
+        });
+        rows
+    }
+}
+
 #[derive(Clone, Copy, PartialEq)]
 enum Route {
     Http,
     Websocket,
     Follower,
+    /// To the leader, through a proxy that only copies bytes: what a second hop costs without a follower's work.
+    Proxy,
 }
 
 #[derive(Clone, Copy)]
@@ -45,6 +68,11 @@ struct Case {
 }
 
 impl Case {
+    /// A serial transaction that reads first would need retries, unless it takes the writer at once.
+    fn serial_begin(&self) -> &'static str {
+        if self.workload == Workload::HotRow { "BEGIN IMMEDIATE" } else { "BEGIN" }
+    }
+
     fn title(&self, is_cluster: bool) -> String {
         let place = if is_cluster { "`quorum`" } else { "one node" };
         let plural = if self.clients == 1 { "" } else { "s" };
@@ -52,6 +80,7 @@ impl Case {
             Route::Http => "",
             Route::Websocket => " over WebSocket",
             Route::Follower => " through a follower",
+            Route::Proxy => " through a TCP proxy",
         };
         format!("{place}, {}, {} client{plural}{route}", self.workload.title(), self.clients)
     }
@@ -64,11 +93,14 @@ fn cases(settings: &Settings, is_cluster: bool) -> Vec<Case> {
         cases.extend([over_http(workload, 16), over_http(workload, 64)]);
     }
     cases.extend([Workload::HotRow, Workload::Order, Workload::Batch].map(|it| over_http(it, 16)));
-    cases.push(over_http(Workload::Tpcb, 1));
+    cases.extend([over_http(Workload::Tpcb, 1), over_http(Workload::Insert, 1)]);
     cases.push(Case { route: Route::Websocket, ..over_http(Workload::Tpcb, 16) });
     if is_cluster {
-        cases.push(Case { route: Route::Follower, ..over_http(Workload::Tpcb, 16) });
-    } else if settings.delay_us == 0 {
+        for route in [Route::Follower, Route::Proxy] {
+            cases.push(Case { route, ..over_http(Workload::Tpcb, 16) });
+        }
+    }
+    if settings.delay_us == 0 {
         cases.push(over_http(Workload::Read, 16));
     }
     cases
@@ -118,7 +150,12 @@ impl Site {
         begin: &'static str,
         scale: u64,
     ) -> Result<Figures> {
-        let address: SocketAddr = self.node(case.route)?.address;
+        let mut address: SocketAddr = self.node(case.route)?.address;
+        if case.route == Route::Proxy {
+            let listener = TcpListener::bind("127.0.0.1:0")?;
+            let leader = std::mem::replace(&mut address, listener.local_addr()?);
+            Proxy::start(listener, leader);
+        }
         let Case { workload, clients, route } = case;
         let over_websocket = route == Route::Websocket;
         let before = self.hot_row()?;
@@ -151,7 +188,7 @@ struct Sides {
 pub fn run(settings: &Settings, args: &Args) -> Result<()> {
     for is_cluster in [false, true] {
         let mut cases = cases(settings, is_cluster);
-        cases.retain(|case| args.only.iter().all(|word| case.title(is_cluster).contains(word)));
+        cases.retain(|case| !args.rows(*case, is_cluster).is_empty());
         if cases.is_empty() {
             continue;
         }
@@ -165,7 +202,7 @@ pub fn run(settings: &Settings, args: &Args) -> Result<()> {
         let ours = Site::start(settings, is_cluster, args.scale)?;
         let sides = Sides { ours, previous: previous.transpose()?, postgres, _standby: standby };
         for case in cases {
-            compare(settings, &sides, case, &case.title(is_cluster), args.scale)?;
+            compare(settings, &sides, case, &args.rows(case, is_cluster), args.scale)?;
         }
         sides.ours.check()?;
     }
@@ -197,15 +234,15 @@ pub fn compare_versions(pair: &Pair, scale: u64) -> Result<()> {
     sites.iter().try_for_each(Site::check)
 }
 
-fn compare(settings: &Settings, sides: &Sides, case: Case, title: &str, scale: u64) -> Result<()> {
-    // A serial transaction that reads first would need retries, unless it takes the writer at once.
-    let serial = if case.workload == Workload::HotRow { "BEGIN IMMEDIATE" } else { "BEGIN" };
-    let mut modes = vec![(", serial", serial, Vec::new())];
-    if !case.workload.is_interactive() {
-        modes[0].0 = "";
-    } else if case.clients > 1 {
-        modes.push((", concurrent", "BEGIN CONCURRENT", Vec::new()));
-    }
+fn compare(
+    settings: &Settings,
+    sides: &Sides,
+    case: Case,
+    rows: &[(String, &'static str)],
+    scale: u64,
+) -> Result<()> {
+    let serial = case.serial_begin();
+    let mut modes: Vec<_> = rows.iter().map(|(name, begin)| (name, *begin, Vec::new())).collect();
     let script = case.workload.pgbench_script(scale);
     let mut theirs = Vec::new();
     let mut previous = Vec::new();
@@ -220,7 +257,7 @@ fn compare(settings: &Settings, sides: &Sides, case: Case, title: &str, scale: u
     }
 
     let mut serial_rate = None;
-    for (mode, _, mut runs) in modes {
+    for (name, begin, mut runs) in modes {
         runs.sort_by(|a, b| a.rate.total_cmp(&b.rate));
         let Figures { rate, conflict_share, mut latencies, .. } =
             runs.swap_remove((runs.len() - 1) / 2);
@@ -234,10 +271,10 @@ fn compare(settings: &Settings, sides: &Sides, case: Case, title: &str, scale: u
                     rate / serial
                 );
             }
-            None if previous.is_empty() => {}
+            None if previous.is_empty() || begin != serial => {}
             None => notes += &format!("; {:.2} × the last release", rate / median(&previous)),
         }
-        let what = format!("transactions: {title}{mode}");
+        let what = format!("transactions: {name}");
         let row = Row::rates(settings, &what, [rate, median(&theirs)], "PostgreSQL");
         Row { notes, ..row }.publish(settings)?;
     }

@@ -20,8 +20,12 @@ pub enum Workload {
     HotRow,
     /// An order, and two lines that refer to its generated key.
     Order,
+    /// An update and a select, which keep the size of the data.
+    Update,
     /// `pgbench -S`: one select, outside a transaction.
     Read,
+    /// One insert, outside a transaction.
+    Insert,
 }
 
 /// The values that one transaction draws, and keeps when it is retried.
@@ -38,12 +42,15 @@ pub struct Values {
 /// In both dialects. Parameters are named as in pgbench's scripts.
 const UPDATE_ACCOUNT: &str =
     "UPDATE pgbench_accounts SET abalance = abalance + :delta WHERE aid = :aid";
+const REWRITE_ACCOUNT: &str =
+    "UPDATE pgbench_accounts SET filler = format('%84s', :delta) WHERE aid = :aid";
 const SELECT_ACCOUNT: &str = "SELECT abalance FROM pgbench_accounts WHERE aid = :aid";
 const UPDATE_TELLER: &str =
     "UPDATE pgbench_tellers SET tbalance = tbalance + :delta WHERE tid = :tid";
 const UPDATE_BRANCH: &str =
     "UPDATE pgbench_branches SET bbalance = bbalance + :delta WHERE bid = :bid";
 const INSERT_HISTORY: &str = "INSERT INTO pgbench_history (tid, bid, aid, delta, mtime) VALUES (:tid, :bid, :aid, :delta, CURRENT_TIMESTAMP)";
+const INSERT_EVENT: &str = "INSERT INTO events (aid, delta) VALUES (:aid, :delta)";
 const SELECT_HOT: &str = "SELECT n AS answered FROM hot WHERE id = 1";
 const UPDATE_HOT: &str = "UPDATE hot SET n = :answered + 1 WHERE id = 1";
 const INSERT_ORDER: &str = "INSERT INTO orders (aid) VALUES (:aid) RETURNING id AS answered";
@@ -58,12 +65,19 @@ impl Workload {
             Workload::Batch => "TPC-B as one batch",
             Workload::HotRow => "a hot row with retries",
             Workload::Order => "an order with two lines",
+            Workload::Update => "updates",
             Workload::Read => "point reads",
+            Workload::Insert => "inserts",
         }
     }
 
     pub fn is_interactive(self) -> bool {
-        !matches!(self, Workload::Batch | Workload::Read)
+        self.has_begin() && self != Workload::Batch
+    }
+
+    /// Whether its statements stand between BEGIN and COMMIT.
+    pub fn has_begin(self) -> bool {
+        !matches!(self, Workload::Read | Workload::Insert)
     }
 
     /// The statements between BEGIN and COMMIT.
@@ -77,7 +91,9 @@ impl Workload {
             }
             Workload::HotRow => &[SELECT_HOT, UPDATE_HOT],
             Workload::Order => &[INSERT_ORDER, INSERT_LINE, INSERT_LINE],
+            Workload::Update => &[REWRITE_ACCOUNT, SELECT_ACCOUNT],
             Workload::Read => &[SELECT_ACCOUNT],
+            Workload::Insert => &[INSERT_EVENT],
         }
     }
 
@@ -89,7 +105,7 @@ impl Workload {
             scale * 10
         );
         let mut statements = self.statements().to_vec();
-        if self != Workload::Read {
+        if self.has_begin() {
             statements.insert(0, "BEGIN");
             statements.push("COMMIT");
         }
@@ -150,7 +166,8 @@ impl Prepared {
 }
 
 /// The tables beside pgbench's own. `KEY_TYPE` stands for the type of a generated key.
-pub const MORE_TABLES: [&str; 5] = [
+pub const MORE_TABLES: [&str; 6] = [
+    "CREATE TABLE events (id KEY_TYPE PRIMARY KEY, aid INTEGER, delta INTEGER)",
     "CREATE TABLE hot (id INTEGER PRIMARY KEY, n INTEGER NOT NULL)",
     "INSERT INTO hot VALUES (1, 0)",
     "CREATE TABLE orders (id KEY_TYPE PRIMARY KEY, aid INTEGER)",
