@@ -92,6 +92,7 @@
 //! net   functions   sqlite_format     reaching a server: HTTP, TLS, PostgreSQL, MySQL, AWS; SQL functions; SQLite's pages
 //!           change                    values, commits, positions, digests: pure
 //! buffers  background  reloading      memory that all large things share; threads; secrets whose files change
+//! pacing                              background work yields to clients
 //!  codes   quantity   backoff         error codes; durations as text; pauses between retries
 //!     error   wire_error              errors, sorted by what the caller does next; errors between nodes
 //! ```
@@ -120,6 +121,7 @@ pub mod engine;
 pub mod error;
 mod functions;
 mod net;
+mod pacing;
 mod protocol;
 mod quantity;
 pub mod queue;

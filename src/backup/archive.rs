@@ -13,6 +13,7 @@ use super::objects::{Listed, Objects, Place};
 use super::scratch::scratch_failed;
 use crate::codes;
 use crate::error::{Error, Kind, Result};
+use crate::pacing::PacedReader;
 
 const LEVEL: i32 = 3;
 
@@ -108,7 +109,7 @@ impl Archive {
     }
 
     pub(super) fn put(&self, name: &str, content: impl Read, size_hint: u64) -> Result<()> {
-        let mut packed = compress(content, LEVEL).map_err(scratch_failed)?;
+        let mut packed = compress(PacedReader(content), LEVEL).map_err(scratch_failed)?;
         match &self.key {
             Some(key) => self.objects.put(name, &mut key.seal(name, packed), size_hint),
             None => self.objects.put(name, &mut packed, size_hint),
@@ -141,7 +142,7 @@ impl Archive {
                 Box::new(opened.ok_or_else(|| wrong_key("is encrypted with another key"))?)
             }
         };
-        Ok(Box::new(BufReader::new(zstd::Decoder::new(packed).map_err(failed)?)))
+        Ok(Box::new(BufReader::new(PacedReader(zstd::Decoder::new(packed).map_err(failed)?))))
     }
 
     /// Checks an object's checksum.

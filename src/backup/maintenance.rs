@@ -23,6 +23,7 @@ use crate::background::{Background, StopSignal};
 use crate::change::{Clock, Timestamp};
 use crate::codes;
 use crate::error::{Error, Kind, Result};
+use crate::pacing::Pace;
 use crate::quantity::show_duration;
 use crate::store::Source;
 use crate::store::sqlite::SqliteStore;
@@ -36,6 +37,8 @@ const SNAPSHOTS_PER_PERIOD: u32 = 4;
 const EXPIRY_RETRY: Duration = Duration::from_secs(60);
 /// A round that deletes nothing reads only the oldest note, and so many of the newest.
 const RECENT_NOTES: usize = 3;
+/// With so many segments to merge, the rounds have fallen behind, and stop yielding to clients.
+const MANY_UNMERGED: usize = 1000;
 
 /// All that is needed to write one backup.
 #[derive(Clone)]
@@ -185,7 +188,11 @@ impl Maintenance {
     /// Starts a round, unless one is running.
     pub fn start(&mut self, job: &BackupJob, catalog: Catalog) {
         self.spawn(job, move |job, state, progress| {
-            let failure = Round { job, catalog, state }.run(progress).err();
+            let keeps_up = catalog.history.mergeable().iter().flatten().count() < MANY_UNMERGED;
+            // After a failure, a restore point may depend on this round.
+            let pace =
+                if keeps_up && state.failure.is_none() { Pace::Yielding } else { Pace::Full };
+            let failure = pace.run(|| Round { job, catalog, state }.run(progress)).err();
             state.is_refused = failure.as_ref().is_some_and(may_be_full);
             state.failure = failure.as_ref().map(Error::to_string);
         });

@@ -20,6 +20,7 @@ use crate::engine::state::backup_view::{FinishRequest, LastCheck, TrackedBackup}
 use crate::engine::state::lock;
 use crate::engine::state::task::{closing, no_thread};
 use crate::error::{Error, Result};
+use crate::pacing::Pace;
 
 const FIRST_RETRY: Duration = Duration::from_millis(200);
 const LONGEST_RETRY: Duration = Duration::from_secs(10);
@@ -221,7 +222,12 @@ impl Origin for OwnDatabase {
     }
 
     fn snapshot(&self, file: &Path, progress: Progress<'_>) -> Result<()> {
-        self.database()?.copy_to(file, &mut |done, all| progress("rows", done, all))
+        let database = self.database()?;
+        let pace = match Pace::current() {
+            Pace::Yielding => database.shared().copy_pace(),
+            Pace::Full => Pace::Full,
+        };
+        pace.run(|| database.copy_to(file, &mut |done, all| progress("rows", done, all)))
     }
 
     fn leader(&self) -> Result<LeaderInfo> {

@@ -241,7 +241,7 @@ impl Follower {
         if self.recount.is_none() {
             let (shared, (sender, result)) = (self.shared.clone(), channel());
             let work = move |stop| {
-                let _ = sender.send(shared.serving.recount(&stop));
+                let _ = sender.send(shared.background_pace().run(|| shared.serving.recount(&stop)));
                 shared.membership.interrupt.notify_waiters();
             };
             self.recount =

@@ -27,7 +27,8 @@ use crate::engine::state::health::State;
 use crate::engine::state::lock;
 use crate::engine::state::membership::MemberState;
 use crate::error::{Error, Result};
-use crate::protocol::acknowledge::roster;
+use crate::pacing::Pace;
+use crate::protocol::acknowledge::{Level, roster};
 use crate::protocol::order::grant::PreVoteReply;
 use crate::protocol::order::succession::{Succession, judge};
 use crate::store::disk_watch::disk_stalled;
@@ -262,20 +263,29 @@ impl Database {
         self.with_reader(|reader| in_snapshot(reader.db, || work(reader)))
     }
 
+    /// A copy for a peer yields only if no acknowledgement, election or promotion can be waiting for it.
+    fn transfer_pace(&self) -> Pace {
+        let shared = self.shared();
+        let needs_no_peer = self.role() == Role::Writer
+            && !shared.membership.is_managed()
+            && self.policy() <= Level::Disk;
+        if needs_no_peer { shared.copy_pace() } else { Pace::Full }
+    }
+
     fn pages(&self, request: &BlockRequest) -> Result<Bytes> {
         let shared = self.shared();
-        let block = shared
-            .membership
-            .pages
-            .answer(request, || self.preset().order.snapshot_for_peer(self))?;
+        let block = shared.membership.pages.answer(request, self.transfer_pace(), || {
+            self.preset().order.snapshot_for_peer(self)
+        })?;
         Ok(encode_uncompressed(&block))
     }
 
     fn transfer(&self, request: &[u8]) -> Result<Bytes> {
         let shared = self.shared();
         let open = || Ok(Box::new(self.preset().order.snapshot_for_peer(self)?) as _);
+        let pace = self.transfer_pace();
         let response =
-            shared.membership.transfers.answer(request, &shared.options.folder(), &open)?;
+            shared.membership.transfers.answer(request, &shared.options.folder(), pace, &open)?;
         Ok(encode(&Bytes::from(response)))
     }
 }

@@ -34,6 +34,7 @@ use crate::engine::write::leader::Leader;
 use crate::engine::write::write_queue::WriteQueue;
 use crate::error::{Kind, Result};
 use crate::store::Trimmed;
+use crate::store::sqlite::Backlog;
 
 /// The thread wakes this often in each `mark_every`.
 const TICKS: u32 = 5;
@@ -159,7 +160,10 @@ impl Maintenance {
         let size = options.disk.len(&beside(file, "-wal")).ok().flatten().unwrap_or(0);
         let shrink = size > SHRINK * options.checkpoint_at;
         let passed = lock(&checkpointer).pass();
-        passed.inspect_err(|_| lock(&checkpointer).release_snapshot())?;
+        if !matches!(passed, Ok(Backlog::Copied)) {
+            lock(&checkpointer).release_snapshot();
+            return passed.map(drop);
+        }
         self.between_groups(move |leader| {
             lock(&checkpointer).release_snapshot();
             leader.checkpoint(shrink)

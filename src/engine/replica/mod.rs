@@ -237,7 +237,7 @@ impl Replica {
         if self.shared.membership.disk.is_low() {
             return Ok(false);
         }
-        self.store.refresh_statistics()
+        self.store.refresh_statistics(|| self.shared.background_pace())
     }
 
     /// Recounts every stored row.

@@ -9,6 +9,7 @@ use metrics::{Counter, Histogram};
 use crate::codes;
 use crate::engine::sql::program::{Outcome, StepOutcome};
 use crate::error::{Error, Result};
+use crate::pacing;
 
 /// The handles of one database.
 pub(crate) struct Meters {
@@ -47,6 +48,7 @@ impl Meters {
     }
 
     pub fn steps(&self, steps: &[StepOutcome]) {
+        pacing::count_request();
         let run = steps.iter().filter(|step| !matches!(step, StepOutcome::Skipped)).count();
         if run > 0 {
             self.statements.increment(run as u64);

@@ -50,6 +50,7 @@ use crate::codes;
 use crate::engine::options::{DatabaseOptions, Role, WorkingCopy};
 use crate::engine::sql::pragmas::BusyLimits;
 use crate::error::Error;
+use crate::pacing::Pace;
 use crate::store::Standing;
 use crate::transport::readers::{Report, report_signature};
 use addresses::AddressBook;
@@ -418,6 +419,23 @@ impl Shared {
             undone,
         );
         Report { on_disk: self.is_on_disk(), ..report }
+    }
+
+    /// The pace of a long read that nobody waits for. Yielding lets the WAL grow for longer, which takes room on a disk.
+    pub fn background_pace(&self) -> Pace {
+        let has_room =
+            self.is_on_disk() && self.serving.file().is_ok_and(|file| file.has_ample_room());
+        if has_room { Pace::Yielding } else { Pace::Full }
+    }
+
+    /// The same for a copy, which is useless unless the log still has the commits that were made meanwhile.
+    pub fn copy_pace(&self) -> Pace {
+        const AMPLE_LOG_BYTES: u64 = 1 << 30;
+        if self.options.log_keep_size >= AMPLE_LOG_BYTES {
+            self.background_pace()
+        } else {
+            Pace::Full
+        }
     }
 
     /// Whether the copy outlives its process.

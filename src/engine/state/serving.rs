@@ -7,7 +7,7 @@ use crate::background::StopSignal;
 use crate::codes;
 use crate::error::{Error, Result};
 use crate::protocol::heal::recount::VerifyReport;
-use crate::store::disk::{Disk, FileId};
+use crate::store::disk::{Disk, FileId, capacity};
 use crate::store::sqlite::ReadConnection;
 
 /// Opens a connection of some kind to a file.
@@ -24,6 +24,13 @@ pub(crate) struct ServedFile {
 impl ServedFile {
     pub fn is_in_place(&self) -> bool {
         self.disk.identity(&self.path).ok() == Some(self.identity)
+    }
+
+    /// Whether its disk has room for a copy of it, and for a long WAL besides.
+    pub fn has_ample_room(&self) -> bool {
+        const WAL_BYTES: u64 = 1 << 30;
+        let length = self.disk.len(&self.path).ok().flatten().unwrap_or(0);
+        capacity(&self.path).is_ok_and(|disk| disk.free >= length + WAL_BYTES)
     }
 
     /// Refuses a file that was moved to the path: SQLite would read it through the old file's write-ahead log.
@@ -82,6 +89,6 @@ impl Serving {
 }
 
 pub(crate) fn recount_on(mut reader: ReadConnection, stop: &StopSignal) -> Result<VerifyReport> {
-    reader.ends_with(stop.0.clone())?;
+    reader.pace_until(stop.clone())?;
     reader.recount().map(VerifyReport::of)
 }

@@ -18,6 +18,7 @@ use crate::engine::state::health::State;
 use crate::engine::state::serving::recount_on;
 use crate::engine::state::task::no_thread;
 use crate::error::{Kind, Result};
+use crate::pacing;
 use crate::protocol::heal::schedule::recount_pause;
 use crate::store::sqlite::ReadConnection;
 
@@ -43,7 +44,7 @@ impl Recounter {
                 continue;
             }
             (last, counted) = (began, Some(position));
-            match self.recount(stop) {
+            match self.shared.background_pace().run(|| self.recount(stop)) {
                 Err(_) if stop.is_set() => return,
                 Err(error) if error.kind() == Kind::Corrupt && self.is_ok() => {
                     self.shared.record_recount(Some(error.to_string()));
@@ -54,7 +55,8 @@ impl Recounter {
                 }
                 Ok(()) => {}
             }
-            took = began.elapsed();
+            // Yielding must not make recounts rarer.
+            took = began.elapsed().saturating_sub(pacing::take_rested());
         }
     }
 

@@ -7,7 +7,7 @@ use std::ffi::{CStr, c_char, c_int, c_void};
 use std::path::{Path, PathBuf};
 use std::ptr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rusqlite::{Connection, ffi};
 
@@ -19,6 +19,7 @@ use crate::background::Background;
 use crate::change::Position;
 use crate::codes;
 use crate::error::Result;
+use crate::pacing;
 use crate::store::disk::{Disk, FileId};
 
 /// How long the last step waits for readers of old snapshots: commits wait with it.
@@ -28,9 +29,20 @@ const READER_TIMEOUT: Duration = Duration::from_millis(10);
 const PASSES: usize = 4;
 /// The first step ends once a pass copies fewer pages than this.
 const MAX_REMAINING_PAGES: i64 = 256;
+/// If a reader holds back so many pages, the last step is not tried. It would fail, or copy them all while commits wait.
+const HELD_BACK_PAGES: i64 = 2000;
 
-/// A store that checkpoints by itself begins at so many pages. At four times as many, commits wait for the first step.
+/// A store that checkpoints by itself begins at so many pages.
 const AUTOMATIC_PAGES: u64 = 4000;
+/// It repeats a first step that a reader has held back after this time.
+const RETRY_AFTER: Duration = Duration::from_millis(100);
+
+/// What the first step did with the pages that it found.
+#[derive(Debug, PartialEq)]
+pub(crate) enum Backlog {
+    Copied,
+    HeldBack,
+}
 
 /// How far the write-ahead log has grown, as SQLite tells after each commit.
 #[derive(Default)]
@@ -49,31 +61,50 @@ struct AutomaticCheckpoints {
 
 enum Stage {
     Growing,
-    FirstStep(Background),
-    /// Each commit copies what is left, until no reader keeps the log from starting over.
-    LastStep,
+    /// Commits wait for the thread once the log has `max_pages`.
+    FirstStep {
+        thread: Background<Option<Backlog>>,
+        max_pages: u64,
+    },
+    HeldBack {
+        since: Instant,
+    },
+    /// Each commit copies what is left, until no reader keeps the log from starting over, or it has `max_pages`.
+    LastStep {
+        max_pages: u64,
+    },
 }
 
 impl AutomaticCheckpoints {
     /// As with SQLite's own, a checkpoint that fails loses nothing, and is tried again.
     fn after_commit(&mut self, db: Db, pages: u64) {
+        let last_step = Stage::LastStep { max_pages: pages + HELD_BACK_PAGES as u64 };
         self.stage = match std::mem::replace(&mut self.stage, Stage::Growing) {
             _ if pages < AUTOMATIC_PAGES => Stage::Growing,
-            Stage::Growing => self.begin().map_or(Stage::LastStep, Stage::FirstStep),
-            Stage::FirstStep(thread) if !thread.is_finished() && pages < 4 * AUTOMATIC_PAGES => {
-                Stage::FirstStep(thread)
+            Stage::FirstStep { thread, max_pages }
+                if !thread.is_finished() && pages < max_pages =>
+            {
+                Stage::FirstStep { thread, max_pages }
             }
-            // Dropping the thread waits for it.
-            _ => Stage::LastStep,
+            Stage::FirstStep { mut thread, .. } => match thread.join().flatten() {
+                Some(Backlog::HeldBack) => Stage::HeldBack { since: Instant::now() },
+                Some(Backlog::Copied) | None => last_step,
+            },
+            stage @ Stage::HeldBack { since } if since.elapsed() < RETRY_AFTER => stage,
+            stage @ Stage::LastStep { max_pages } if pages < max_pages => stage,
+            Stage::Growing | Stage::HeldBack { .. } | Stage::LastStep { .. } => {
+                let max_pages = 2 * (pages + AUTOMATIC_PAGES);
+                self.begin().map_or(last_step, |thread| Stage::FirstStep { thread, max_pages })
+            }
         };
-        if let Stage::LastStep = self.stage {
+        if let Stage::LastStep { .. } = self.stage {
             // SAFETY: SQLite's own hook makes this call at this point.
             unsafe { ffi::sqlite3_wal_checkpoint(db.0, c"main".as_ptr()) };
         }
     }
 
     /// The thread has connections only while it works, for a node may have thousands of idle databases.
-    fn begin(&self) -> std::io::Result<Background> {
+    fn begin(&self) -> std::io::Result<Background<Option<Backlog>>> {
         let disk = self.disk.clone();
         let path = self.path.clone();
         let identity = self.identity;
@@ -84,8 +115,9 @@ impl AutomaticCheckpoints {
                 && let Ok(mut checkpointer) = Checkpointer::open(&disk, &path)
                 && is_in_place()
             {
-                let _ = checkpointer.pass();
+                return checkpointer.pass().ok();
             }
+            None
         })
     }
 }
@@ -99,9 +131,11 @@ unsafe extern "C" fn on_commit(
     // SAFETY: the context is the boxed WalLength of this connection, and the name is NUL-terminated.
     let (length, schema) = unsafe { (&*context.cast::<WalLength>(), CStr::from_ptr(schema)) };
     if schema == c"main" {
-        length.pages.set(u64::try_from(pages).unwrap_or(0));
+        let pages = u64::try_from(pages).unwrap_or(0);
+        length.pages.set(pages);
+        pacing::count_commit(pages);
         if let Some(automatic) = length.automatic.borrow_mut().as_mut() {
-            automatic.after_commit(Db(db), length.pages.get());
+            automatic.after_commit(Db(db), pages);
         }
     }
     ffi::SQLITE_OK
@@ -134,20 +168,25 @@ impl Checkpointer {
 
     /// Copies the WAL's pages and syncs both files. Repeats while the WAL grows quickly, because commits wait for the
     /// rest.
-    pub fn pass(&mut self) -> Result<()> {
+    pub fn pass(&mut self) -> Result<Backlog> {
         let mut done = 0;
-        for _ in 0..PASSES {
-            let before = std::mem::replace(&mut done, self.pass_once()?);
+        for pass in 0..PASSES {
+            let (length, copied) = self.pass_once()?;
+            // Later passes do not count, because one large commit between them would look the same.
+            if pass == 0 && length - copied >= HELD_BACK_PAGES {
+                return Ok(Backlog::HeldBack);
+            }
+            let before = std::mem::replace(&mut done, copied);
             if done < before + MAX_REMAINING_PAGES {
                 break;
             }
         }
-        Ok(())
+        Ok(Backlog::Copied)
     }
 
-    /// Copies the pages of a new snapshot and returns the total copied. SQLite does not restart the WAL while the
-    /// snapshot is held.
-    fn pass_once(&mut self) -> Result<i64> {
+    /// Copies the pages of a new snapshot and returns the WAL's length and the total copied. SQLite does not restart the
+    /// WAL while the snapshot is held.
+    fn pass_once(&mut self) -> Result<(i64, i64)> {
         let db = Db::of(&self.snapshot);
         if !db.is_autocommit() {
             db.execute_batch("ROLLBACK")?;
@@ -155,7 +194,9 @@ impl Checkpointer {
         db.execute_batch("BEGIN")?;
         db.query_i64("SELECT count(*) FROM main.sqlite_schema", &[])?;
         let sql = "PRAGMA wal_checkpoint(PASSIVE)";
-        Ok(Db::of(&self.worker).query_row(sql, &[], |row| Ok(row.i64(2)))?.unwrap_or(0))
+        Ok(Db::of(&self.worker)
+            .query_row(sql, &[], |row| Ok((row.i64(1), row.i64(2))))?
+            .unwrap_or_default())
     }
 
     /// Releases the snapshot.
@@ -237,4 +278,68 @@ fn copy_pages(from: &Connection, disk: &dyn Disk, to: &Path) -> Result<()> {
     backup.run_to_completion(4096, Duration::ZERO, None).map_err(from_rusqlite)?;
     drop(backup);
     Db::of(&target).query("PRAGMA wal_checkpoint(TRUNCATE)", &[], |_| Ok(()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::sqlite::tests::{run_each, writer};
+    use crate::store::vfs::{Fault, FaultError, FaultOn, MemoryDisk, Times};
+
+    fn begin_reading(disk: &dyn Disk, path: &Path) -> Connection {
+        let reader = connection::open_readonly(disk, path).unwrap();
+        reader.execute_batch("BEGIN; SELECT count(*) FROM sqlite_schema").unwrap();
+        reader
+    }
+
+    #[test]
+    fn a_first_step_that_stops_before_the_end_syncs_what_it_has_copied() {
+        let memory = Arc::new(MemoryDisk::new());
+        let disk: Arc<dyn Disk> = memory.clone();
+        let path = Path::new("/t.db");
+        let db = connection::open_writable(&*disk, path, connection::Sync::Full).unwrap();
+        db.execute_batch("CREATE TABLE t AS SELECT zeroblob(2000000)").unwrap();
+        let _reader = begin_reading(&*disk, path);
+        db.execute_batch("INSERT INTO t VALUES (1)").unwrap();
+
+        let mut checkpointer = Checkpointer::open(&disk, path).unwrap();
+        let file = Some(".db".into());
+        memory.fail(Fault {
+            on: FaultOn::Sync,
+            nth: 1,
+            error: FaultError::Io,
+            times: Times::Once,
+            file,
+        });
+        assert!(checkpointer.pass().is_err());
+        let before = memory.operations();
+        assert_eq!(checkpointer.pass().unwrap(), Backlog::Copied);
+        assert!(memory.operations() > before + 400, "pages that failed to sync are written again");
+    }
+
+    #[test]
+    fn no_commit_copies_the_pages_that_a_long_read_has_held_back() {
+        let mut store = writer();
+        store.checkpoint_by_itself().unwrap();
+        let reader = begin_reading(&*store.disk, &store.path);
+        let fill = ["CREATE TABLE t (x)", "INSERT INTO t VALUES (randomblob(20000000))"];
+        assert!(run_each(&mut store, &fill).is_empty());
+
+        let mut automatic = store.wal_length.automatic.take().unwrap();
+        let mut next_stage = |is_expected: fn(&Stage) -> bool| {
+            match &mut automatic.stage {
+                Stage::FirstStep { max_pages, .. } => *max_pages = 0,
+                Stage::HeldBack { since } => *since -= RETRY_AFTER,
+                Stage::Growing | Stage::LastStep { .. } => {}
+            }
+            automatic.after_commit(store.db, store.log_pages());
+            is_expected(&automatic.stage)
+        };
+        assert!(next_stage(|it| matches!(it, Stage::HeldBack { .. })));
+        drop(reader);
+        assert!(next_stage(|it| matches!(it, Stage::FirstStep { .. })));
+        assert!(next_stage(|it| matches!(it, Stage::LastStep { .. })));
+        assert!(run_each(&mut store, &["INSERT INTO t VALUES (1)"]).is_empty());
+        assert!(store.log_pages() < 100, "the log has started over");
+    }
 }

@@ -15,9 +15,11 @@ use super::client::functions::{self, Context};
 use super::client::like::PATTERN_LIMIT;
 use super::codes::from_rusqlite;
 use super::raw::Db;
+use crate::background::StopSignal;
 use crate::change::layout::system_tables_sql;
 use crate::codes;
 use crate::error::{Error, Result};
+use crate::pacing;
 use crate::store::Encoding;
 use crate::store::disk::Disk;
 
@@ -54,6 +56,16 @@ pub(crate) const LOG_LIMIT: i32 = 1 << 30;
 pub(crate) fn set_length_limit(db: Db, bytes: i32) -> i32 {
     // SAFETY: plain setter.
     unsafe { ffi::sqlite3_limit(db.0, ffi::SQLITE_LIMIT_LENGTH, bytes) }
+}
+
+/// Runs statements at the [pace](pacing) of their thread, and interrupts them once `stop` is set.
+pub(super) fn pace_until(connection: &mut Connection, stop: StopSignal) -> Result<()> {
+    const STEPS_BETWEEN_CALLS: i32 = 1000;
+    let is_stopped = move || {
+        pacing::rest_if_due();
+        stop.is_set()
+    };
+    connection.progress_handler(STEPS_BETWEEN_CALLS, Some(is_stopped)).map_err(from_rusqlite)
 }
 
 /// ATTACH and VACUUM INTO could reach every file of this user.

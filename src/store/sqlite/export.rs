@@ -8,6 +8,7 @@ use rusqlite::{Connection, OpenFlags};
 use super::meta::log;
 use super::source::{self, Rowids};
 use super::{ReadConnection, SqliteStore, Sync, connection};
+use crate::background::StopSignal;
 use crate::change::{Chain, Commit, DatabaseDigest, Version};
 use crate::codes;
 use crate::error::{Error, Result};
@@ -28,6 +29,7 @@ impl ReadConnection {
     pub fn copy_to(&mut self, path: &Path, progress: RowProgress<'_>) -> Result<()> {
         assert!(!self.db.is_autocommit(), "all is read in one transaction");
         let mut copy = SqliteStore::open_scratch_for(self.encoding()?, path)?;
+        connection::pace_until(&mut copy.connection, StopSignal::default())?;
         copy.fill(&mut WithAllRowids { reader: self, progress })?;
         copy.close_without_log()
     }

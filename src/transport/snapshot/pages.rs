@@ -21,6 +21,7 @@ use super::io_failed;
 use crate::background::Background;
 use crate::error::Result;
 use crate::net::wait;
+use crate::pacing::{self, Pace};
 use crate::store::sqlite::ReadConnection;
 
 /// A multiple of every page size.
@@ -70,6 +71,7 @@ impl PageServer {
     pub fn answer(
         &self,
         request: &BlockRequest,
+        pace: Pace,
         open: impl FnOnce() -> Result<ReadConnection>,
     ) -> Result<Option<Block>> {
         let is_asked = |session: &mut PageSession| {
@@ -79,7 +81,8 @@ impl PageServer {
         if request.offset == 0 {
             self.sessions().retain(|session| !session.blocks.is_closed());
             let has_room = self.sessions().len() < MOST_SESSIONS;
-            session = if has_room { PageSession::start(request.session, open()?)? } else { None };
+            session =
+                if has_room { PageSession::start(request.session, pace, open()?)? } else { None };
         }
         let Some(mut session) = session else { return Ok(None) };
         let Some(bytes) = wait(PATIENCE, session.blocks.recv()).flatten().transpose()? else {
@@ -97,7 +100,7 @@ impl PageServer {
 
 impl PageSession {
     /// None for a file that is small, is mostly log and free pages, or has held commits, which belong to this node alone.
-    fn start(id: u64, snapshot: ReadConnection) -> Result<Option<PageSession>> {
+    fn start(id: u64, pace: Pace, snapshot: ReadConnection) -> Result<Option<PageSession>> {
         let ((log, _), (file_length, free)) = (snapshot.log_extent()?, snapshot.file_extent()?);
         if file_length < SMALLEST_FILE
             || log + free > file_length / 3 * 2
@@ -109,8 +112,10 @@ impl PageSession {
         let read_ahead = move |_| {
             let mut blocks = (0..file_length)
                 .step_by(BLOCK as usize)
+                .inspect(|_| pacing::rest_if_due())
                 .map(|start| snapshot.file_bytes(start..file_length.min(start + BLOCK)));
-            if blocks.all(|block| matches!(wait(PATIENCE, sender.send(block)), Some(Ok(())))) {
+            let send = |block| matches!(wait(PATIENCE, sender.send(block)), Some(Ok(())));
+            if pace.run(|| blocks.all(send)) {
                 wait(PATIENCE, sender.closed());
             }
         };
@@ -166,7 +171,7 @@ mod tests {
             let mut sent = 0;
             let mut call = |request: BlockRequest| {
                 let block = if request.offset < blocks * BLOCK {
-                    server.answer(&request, open)?
+                    server.answer(&request, Pace::Full, open)?
                 } else {
                     None
                 };

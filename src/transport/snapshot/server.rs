@@ -16,6 +16,7 @@ use crate::background::{Background, StopSignal};
 use crate::change::Encoder;
 use crate::codes;
 use crate::error::{Error, Result};
+use crate::pacing::{self, Pace};
 use crate::store::Source;
 
 pub const MAX_SESSIONS: usize = 4;
@@ -57,6 +58,7 @@ impl TransferServer {
         &self,
         request: &[u8],
         dir: &Path,
+        pace: Pace,
         open: &dyn Fn() -> Result<Box<dyn Source>>,
     ) -> Result<Vec<u8>> {
         let (kind, id, rest) = parse(request, |input| {
@@ -66,7 +68,7 @@ impl TransferServer {
         match kind {
             format::OPEN => {
                 let (receiver, salt) = parse(rest, |input| Ok((input.varint()?, input.varint()?)))?;
-                out.varint(self.start(receiver, salt, dir, open()?)?);
+                out.varint(self.start(receiver, salt, dir, pace, open()?)?);
             }
             format::STATUS => {
                 let session = self.find(id)?;
@@ -87,7 +89,14 @@ impl TransferServer {
         Ok(out.0)
     }
 
-    fn start(&self, receiver: u64, salt: u64, dir: &Path, source: Box<dyn Source>) -> Result<u64> {
+    fn start(
+        &self,
+        receiver: u64,
+        salt: u64,
+        dir: &Path,
+        pace: Pace,
+        source: Box<dyn Source>,
+    ) -> Result<u64> {
         // A retry replaces the receiver's earlier session, so one bad link cannot take all slots.
         self.close(|handle| handle.receiver == receiver || handle.thread.is_finished());
         let mut sessions = lock(&self.sessions);
@@ -108,7 +117,7 @@ impl TransferServer {
         });
         let (id, session) = (format::random_id(), Arc::downgrade(&owned));
         let timeout = self.idle_timeout.unwrap_or(IDLE_TIMEOUT);
-        let work = move |stop| owned.run(source, salt, timeout, &stop);
+        let work = move |stop| pace.run(|| owned.run(source, salt, timeout, &stop));
         let thread = Background::spawn("transfer", work).map_err(io_failed)?;
         sessions.push(SessionHandle { id, receiver, session, thread });
         Ok(id)
@@ -163,6 +172,7 @@ impl TransferSession {
                 }
                 *lock(&self.written) += block.len() as u64;
                 self.changed.notify_all();
+                pacing::rest_if_due();
                 if is_wanted() { Ok(()) } else { Err(expired()) }
             })?;
         tree.end_file();

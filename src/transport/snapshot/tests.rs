@@ -10,6 +10,7 @@ use super::server::MAX_SESSIONS;
 use super::{Download, TransferServer, download, format};
 use crate::change::*;
 use crate::error::{Error, Result};
+use crate::pacing::Pace;
 use crate::store::answers::StoredResponse;
 use crate::store::{Encoding, SnapshotItem, Source, Standing};
 use crate::support::tier::is_long;
@@ -137,7 +138,7 @@ impl Nodes {
     }
 
     fn answer(&self, source: Generated, request: &[u8]) -> Result<Vec<u8>> {
-        self.server.answer(request, self.dir.path(), &|| Ok(Box::new(source)))
+        self.server.answer(request, self.dir.path(), Pace::Full, &|| Ok(Box::new(source)))
     }
 
     fn download(

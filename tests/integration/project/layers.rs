@@ -19,7 +19,7 @@ const LAYERS: &[&[&str]] = &[
     // `planted` holds the bugs on purpose; every checker's target may ask it.
     &["error", "planted"],
     &["codes", "quantity", "backoff"],
-    &["buffers", "background", "reloading", "wire_error"],
+    &["buffers", "background", "pacing", "reloading", "wire_error"],
     &["change"],
     &["net", "functions", "sqlite_format"],
     &["store", "endpoint", "queue"],

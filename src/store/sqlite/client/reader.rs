@@ -3,19 +3,18 @@
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use rusqlite::Connection;
 
 use super::functions::Context;
 use super::{Deadline, Row, StatementRunner};
+use crate::background::StopSignal;
 use crate::change::{DatabaseDigest, Object, Position, Timestamp, Value, ValueRef};
 use crate::error::{Error, Result};
 use crate::store::Standing;
 use crate::store::disk::Disk;
-use crate::store::sqlite::codes::from_rusqlite;
 use crate::store::sqlite::connection::{
-    VALUE_LIMIT, open_readonly, set_length_limit, set_up_for_clients,
+    VALUE_LIMIT, open_readonly, pace_until, set_length_limit, set_up_for_clients,
 };
 use crate::store::sqlite::meta::held::{self, HeldCommit};
 use crate::store::sqlite::meta::{log, state};
@@ -49,10 +48,9 @@ impl ReadConnection {
         Ok(ReadConnection { client, db, connection, deadline, context })
     }
 
-    /// Interrupts statements once `ended` is set. This replaces the deadline.
-    pub fn ends_with(&mut self, ended: Arc<AtomicBool>) -> Result<()> {
-        let has_ended = move || ended.load(Ordering::Relaxed);
-        self.connection.progress_handler(4000, Some(has_ended)).map_err(from_rusqlite)
+    /// Paces statements, and interrupts them once `stop` is set. This replaces the deadline.
+    pub fn pace_until(&mut self, stop: StopSignal) -> Result<()> {
+        pace_until(&mut self.connection, stop)
     }
 
     pub fn query(

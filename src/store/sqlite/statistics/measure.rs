@@ -6,15 +6,14 @@ use crate::background::Background;
 use crate::change::{ValueRef, quoted};
 use crate::codes;
 use crate::error::{Error, Result};
+use crate::pacing::Pace;
 use crate::store::sqlite::client::text::index_parts;
-use crate::store::sqlite::codes::from_rusqlite;
+use crate::store::sqlite::connection::pace_until;
 use crate::store::sqlite::raw::Db;
+use crate::store::sqlite::source;
 
 /// A smaller table counts as so large. Otherwise SQLite would scan it, also in the transaction that makes it grow.
 pub(super) const FEWEST_ROWS: u64 = 100;
-
-/// Steps of SQLite's virtual machine between two looks at the signal to stop.
-const STEPS: i32 = 4000;
 
 /// A row of `sqlite_stat1`.
 #[derive(Debug, PartialEq)]
@@ -33,15 +32,14 @@ pub(crate) struct Measurement {
 }
 
 impl Measurement {
-    pub fn begin(mut connection: Connection, table: String) -> Result<Measurement> {
+    pub fn begin(mut connection: Connection, table: String, pace: Pace) -> Result<Measurement> {
         let name = table.clone();
         let thread = Background::spawn("syncline-statistics", move |stop| {
-            connection
-                .progress_handler(STEPS, Some(move || stop.is_set()))
-                .map_err(from_rusqlite)?;
+            pace_until(&mut connection, stop)?;
             let db = Db::of(&connection);
             db.execute_batch("BEGIN")?;
-            measure(db, &name)
+            let rows = source::digests(db)?.get(&name).map_or(0, |table| table.rows);
+            pace.run(|| measure(db, &name, rows))
         });
         Ok(Measurement { table, thread: thread.map_err(|error| thread_failed().source(error))? })
     }
@@ -60,7 +58,7 @@ fn thread_failed() -> Error {
 }
 
 /// Reads each index once for each of its columns. A table that was dropped meanwhile has no entries.
-pub(super) fn measure(db: Db, table: &str) -> Result<Vec<Entry>> {
+pub(super) fn measure(db: Db, table: &str, table_rows: u64) -> Result<Vec<Entry>> {
     let name = [ValueRef::Text(table)];
     if db
         .query_i64("SELECT 1 FROM main.sqlite_schema WHERE type = 'table' AND name = ?1", &name)?
@@ -70,7 +68,6 @@ pub(super) fn measure(db: Db, table: &str) -> Result<Vec<Entry>> {
     }
     let entry =
         |index: &str, numbers: String| Entry { table: table.into(), index: index.into(), numbers };
-    let table_rows = count(db, &format!("main.{}", quoted(table)))?;
     let mut entries = vec![entry("", table_rows.max(FEWEST_ROWS).to_string())];
 
     // The key of a table WITHOUT ROWID has no row in the schema, and goes by its table's name.
@@ -151,8 +148,10 @@ mod tests {
         let connection = in_memory().unwrap();
         let db = Db::of(&connection);
         db.execute_batch(SCHEMA).unwrap();
-        let mut ours: Vec<Entry> =
-            ["t", "w"].iter().flat_map(|table| measure(db, table).unwrap()).collect();
+        let mut ours: Vec<Entry> = [("t", 2000), ("w", 500)]
+            .iter()
+            .flat_map(|(table, rows)| measure(db, table, *rows).unwrap())
+            .collect();
         ours.retain(|entry| !entry.index.is_empty());
         ours.sort_by_key(|entry| entry.index.clone());
 

@@ -24,6 +24,7 @@ use super::schema::cookie;
 use crate::change::layout::is_system_table;
 use crate::change::{ObjectKind, ValueRef};
 use crate::error::Result;
+use crate::pacing::Pace;
 
 /// Until one table has so many rows, no plan is slow, and a database gets no statistics.
 const FIRST_AT_ROWS: u64 = 1000;
@@ -43,12 +44,12 @@ impl SqliteStore {
     }
 
     /// Measures some of the tables that need it, and returns whether it has stored any. No transaction may be open.
-    pub(crate) fn refresh_statistics(&mut self) -> Result<bool> {
+    pub(crate) fn refresh_statistics(&mut self, pace: impl Fn() -> Pace) -> Result<bool> {
         if self.statistics.paused_until.is_none_or(|until| Instant::now() >= until) {
             let stale = self.stale_tables()?;
             self.statistics.due.extend(stale);
         }
-        let stored = self.run_round();
+        let stored = self.run_round(pace);
         if !matches!(stored, Ok(false)) {
             let pause = if stored.is_ok() { PAUSE } else { PAUSE_AFTER_FAILURE };
             self.statistics.paused_until = Some(Instant::now() + pause);
@@ -57,7 +58,7 @@ impl SqliteStore {
         stored
     }
 
-    fn run_round(&mut self) -> Result<bool> {
+    fn run_round(&mut self, pace: impl Fn() -> Pace) -> Result<bool> {
         let began = Instant::now();
         let mut measured = Vec::new();
         if let Some(finished) = self.statistics.running.take_if(|it| it.is_finished()) {
@@ -69,11 +70,11 @@ impl SqliteStore {
             if self.row_count(&table) > SMALL_TABLE {
                 if self.statistics.running.is_none() {
                     let connection = open_readonly(self.disk.as_ref(), &self.path)?;
-                    self.statistics.running = Some(Measurement::begin(connection, table)?);
+                    self.statistics.running = Some(Measurement::begin(connection, table, pace())?);
                 }
             } else if began.elapsed() < ROUND {
                 self.statistics.due.remove(&table);
-                let entries = measure(self.db, &table)?;
+                let entries = measure(self.db, &table, self.row_count(&table))?;
                 measured.push((table, entries));
             }
         }
