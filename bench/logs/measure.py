@@ -15,7 +15,7 @@ from floor import Floor, inserts
 from followers import SCHEMA, Replica, Subscription, Syncline, durable_database
 from scene import Scene
 
-Cost = namedtuple("Cost", "seconds source_cpu")
+Cost = namedtuple("Cost", "seconds source_cpu copy_cpu")
 
 NAMES = {"postgres": "PostgreSQL", "mariadb": "MariaDB", "mysql": "MySQL"}
 CHECKSUM = "SELECT count(*), sum(n), sum(id % 997 * n) FROM t"
@@ -73,14 +73,14 @@ class Comparison:
     def catch_up(self, follower):
         last_row = self.source.sql(self.last_row)
         checksum = self.source.sql(CHECKSUM)
-        server = self.source.server.process.pid
+        servers = [database.server.process.pid for database in (self.source, follower.copy)]
         with closing(follower.copy.connect()) as copy:
-            cpu_before = cpu_seconds(server)
+            cpu_before = {server: cpu_seconds(server) for server in servers}
             began = time.monotonic()
             follower.start()
             poll(copy, self.last_row, last_row, 0.005)
             seconds = poll(copy, CHECKSUM, checksum, 0.2) - began
-            cost = Cost(seconds, cpu_seconds(server) - cpu_before)
+            cost = Cost(seconds, *(cpu_seconds(server) - cpu_before[server] for server in servers))
         follower.stop()
         return cost
 
@@ -101,6 +101,7 @@ class Comparison:
         ours, *others = (Cost(*map(median, zip(*samples, strict=True))) for samples in costs.values())
         for native, theirs in zip(self.natives, others, strict=True):
             notes = f"processor time at A: {ours.source_cpu:.2f} s against {theirs.source_cpu:.2f} s"
+            notes += f"; at B: {ours.copy_cpu:.2f} s against {theirs.copy_cpu:.2f} s"
             rates = (f"{count / cost.seconds:,.0f}/s" for cost in (ours, theirs))
             self.publish_beside(native, what, *rates, theirs.seconds / ours.seconds, "one run; " * (runs == 1) + notes)
         if floors:
