@@ -99,7 +99,7 @@
 //!
 //! From the top: [`cli`], [`client`], [`config`], [`api`], [`engine`], [`backup`], [`protocol`], [`transport`], [`sync`], [`store`],
 //! [`endpoint`], [`queue`], [`net`], [`functions`], [`sqlite_format`], [`change`], [`buffers`], [`background`], [`reloading`], [`error`], [`codes`].
-//! [`quantity`], [`backoff`] and [`wire_error`] are small. Begin with [`change`], whose types all others use, then
+//! [`pacing`], [`quantity`], [`backoff`] and [`wire_error`] are small. Begin with [`change`], whose types all others use, then
 //! [`engine`]. `docs/internals/walkthrough.md` follows a write and a merge through the code.
 
 // Links to private items help those who read the source, or build with `--document-private-items`.

@@ -356,6 +356,37 @@ mod tests {
     use serde_json::{Value as Json, json};
 
     #[test]
+    fn plain_arguments_get_their_types_when_they_are_sent_again() {
+        use ValueRef::*;
+        let mut plain = PlainArguments::default();
+        let mut typed = Arguments::default();
+        for value in [
+            Null,
+            Integer(i64::MIN),
+            Real(1.0),
+            Real(1e16),
+            Text("7"),
+            Text("a\"\0é"),
+            Blob(&[0, 255]),
+        ] {
+            plain.push(value);
+            typed.push(value);
+        }
+        let mut transaction = Transaction::new(&[]);
+        transaction.push_plain("INSERT", &plain);
+        let statement = |transaction: &Transaction, step: usize| {
+            let body: Json = serde_json::from_str(&transaction.body("GUARD", &typed)).unwrap();
+            body["requests"][0]["batch"]["steps"][step]["stmt"].clone()
+        };
+        let with_types = &statement(&transaction, 1)["args"];
+        assert_eq!(
+            statement(&transaction, 2)["plain_args"],
+            json!([null, i64::MIN, 1.0, 1e16, "7", "a\"\0é", with_types[6]])
+        );
+        assert_eq!(&statement(&transaction.up_to(1), 2)["args"], with_types);
+    }
+
+    #[test]
     fn a_body_is_json_in_which_each_step_waits_for_the_one_before() {
         let mut arguments = Arguments::default();
         for value in [

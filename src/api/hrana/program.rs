@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn plain_arguments_arrive_exactly_also_when_sent_again_with_types() {
+    fn plain_arguments_arrive_exactly() {
         use change::Value::*;
         let values = vec![
             Null,
@@ -291,22 +291,9 @@ mod tests {
             Text("a\"\0é".into()),
             Blob(vec![0, 255]),
         ];
-        let mut sent = crate::client::PlainArguments::default();
-        for value in &values {
-            sent.push(value.as_ref());
-        }
-        let mut plain = crate::client::Transaction::new(&[]);
-        plain.push_plain("insert", &sent);
-        for (transaction, is_plain) in [(&plain, true), (&plain.up_to(1), false)] {
-            let body = transaction.body("first", &Default::default());
-            assert_eq!(body.contains("plain_args"), is_plain);
-            let request = parse(body.as_bytes()).unwrap().requests.remove(0);
-            let step = batch(request.batch, &texts()).unwrap().steps.remove(2);
-            assert_eq!(
-                format!("{:?}", step.statement.arguments),
-                format!("Positional({values:?})")
-            );
-        }
+        let json = r#"{"sql":"x","plain_args":[null,-9223372036854775808,9223372036854775807,
+            1.0,-0.0,1e16,5e-324,"7","a\"\u0000é",{"type":"blob","base64":"AP8"}]}"#;
+        assert_eq!(format!("{:?}", of(json).unwrap().arguments), format!("Positional({values:?})"));
         for wrong in ["true", "[1]", "9223372036854775808", r#"{"type":"blob"}"#] {
             let refused = of(&format!(r#"{{"sql":"SELECT ?","plain_args":[{wrong}]}}"#));
             assert_eq!(refused.unwrap_err().code(), "JSON_INVALID", "{wrong}");

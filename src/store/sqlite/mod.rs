@@ -133,7 +133,7 @@ struct GroupStatements {
     write_table: RawStatement,
     delete_table: RawStatement,
     insert_log: RawStatement,
-    requests: Option<meta::requests::RequestStatements>,
+    requests: Option<meta::request_statements::RequestStatements>,
     sequences: schema::sequences::SequenceStatements,
 }
 

@@ -5,9 +5,10 @@
 //! | [`state`] | position, lineage and digests; defines all the tables |
 //! | [`log`] | the commits |
 //! | [`held`] | commits that were undone |
-//! | [`requests`] | responses by idempotency key |
+//! | [`requests`], [`request_statements`] | responses by idempotency key |
 
 pub(super) mod held;
 pub(super) mod log;
+pub(super) mod request_statements;
 pub(super) mod requests;
 pub(super) mod state;

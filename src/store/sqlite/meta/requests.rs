@@ -3,6 +3,7 @@
 //! Their total size is kept in `_syncline_state`, whose page every commit writes anyway. It uses the column `version`,
 //! because a value in `rows` would mark the entry as a table.
 
+use super::request_statements::RequestStatements;
 use super::state::int;
 use crate::change::{RequestId, Timestamp, ValueRef, Version};
 use crate::error::Result;
@@ -10,46 +11,14 @@ use crate::store::answers::{EACH, KEEP, MOST, STEP, StoredResponse};
 use crate::store::sqlite::SqliteStore;
 use crate::store::sqlite::raw::{Db, RawStatement};
 
-const FIND: &str =
-    "SELECT version, response FROM main._syncline_request WHERE client = ?1 AND sequence = ?2";
-const INSERT: &str = "INSERT OR REPLACE INTO main._syncline_request \
-    (client, sequence, version, at, response) VALUES (?1, ?2, ?3, ?4, ?5)";
-const DELETE: &str = "DELETE FROM main._syncline_request WHERE client = ?1 AND sequence = ?2";
-const GROW: &str = "UPDATE main._syncline_state SET version = version + ?3 - coalesce( \
-    (SELECT ?4 + length(response) FROM main._syncline_request WHERE client = ?1 AND sequence = ?2), 0) \
-    WHERE name = '_syncline_request'";
-/// It has no LIMIT, because SQLite prepares a statement again whenever its limit is bound.
-const OLDEST: &str = "SELECT client, sequence, at, ?2 + length(response), \
-    (SELECT version FROM main._syncline_state WHERE name = '_syncline_request') \
-    FROM main._syncline_request WHERE version <> ?1 ORDER BY at, client, sequence";
-
-/// Prepared at the first write with a key.
-pub(crate) struct RequestStatements {
-    find: RawStatement,
-    insert: RawStatement,
-    delete: RawStatement,
-    grow: RawStatement,
-    oldest: RawStatement,
-}
-
 impl RequestStatements {
-    fn new(db: Db) -> Result<RequestStatements> {
-        Ok(RequestStatements {
-            find: db.prepare(FIND)?,
-            insert: db.prepare(INSERT)?,
-            delete: db.prepare(DELETE)?,
-            grow: db.prepare(GROW)?,
-            oldest: db.prepare(OLDEST)?,
-        })
-    }
-
     /// Adds `by` to the total size and subtracts the size of the response stored under `id`.
     fn grow(&mut self, id: &RequestId, by: u64) -> Result<()> {
         self.grow.execute(&[ValueRef::Text(&id.client), int(id.sequence), int(by), int(EACH)])
     }
 }
 
-/// Runs [`OLDEST`] up to the first response that stays. The caller must reset it.
+/// Runs `oldest` up to the first response that stays. The caller must reset it.
 fn expired(oldest: &mut RawStatement, version: Version, at: Timestamp) -> Result<Vec<RequestId>> {
     oldest.bind_all(&[int(version.0), int(EACH)])?;
     let mut gone = Vec::new();

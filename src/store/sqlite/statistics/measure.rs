@@ -10,7 +10,6 @@ use crate::pacing::Pace;
 use crate::store::sqlite::client::text::index_parts;
 use crate::store::sqlite::connection::pace_until;
 use crate::store::sqlite::raw::Db;
-use crate::store::sqlite::source;
 
 /// A smaller table counts as so large. Otherwise SQLite would scan it, also in the transaction that makes it grow.
 pub(super) const FEWEST_ROWS: u64 = 100;
@@ -32,13 +31,17 @@ pub(crate) struct Measurement {
 }
 
 impl Measurement {
-    pub fn begin(mut connection: Connection, table: String, pace: Pace) -> Result<Measurement> {
+    pub fn begin(
+        mut connection: Connection,
+        table: String,
+        rows: u64,
+        pace: Pace,
+    ) -> Result<Measurement> {
         let name = table.clone();
         let thread = Background::spawn("syncline-statistics", move |stop| {
             pace_until(&mut connection, stop)?;
             let db = Db::of(&connection);
             db.execute_batch("BEGIN")?;
-            let rows = source::digests(db)?.get(&name).map_or(0, |table| table.rows);
             pace.run(|| measure(db, &name, rows))
         });
         Ok(Measurement { table, thread: thread.map_err(|error| thread_failed().source(error))? })

@@ -67,14 +67,16 @@ impl SqliteStore {
         }
         self.statistics.due.retain(|table| self.schema.shapes.contains_key(table));
         for table in self.statistics.due.clone() {
-            if self.row_count(&table) > SMALL_TABLE {
+            let rows = self.row_count(&table);
+            if rows > SMALL_TABLE {
                 if self.statistics.running.is_none() {
                     let connection = open_readonly(self.disk.as_ref(), &self.path)?;
-                    self.statistics.running = Some(Measurement::begin(connection, table, pace())?);
+                    self.statistics.running =
+                        Some(Measurement::begin(connection, table, rows, pace())?);
                 }
             } else if began.elapsed() < ROUND {
                 self.statistics.due.remove(&table);
-                let entries = measure(self.db, &table, self.row_count(&table))?;
+                let entries = measure(self.db, &table, rows)?;
                 measured.push((table, entries));
             }
         }
