@@ -151,7 +151,9 @@ fn gaps(report: &SyncReport) -> Vec<String> {
         let refused = table.held.len() as u64 + table.put_aside;
         if refused > 0 {
             let why = table.held.first().map_or(&table.why_put_aside, |held| &held.reason);
-            gaps.push(format!("{name}: B refuses {refused} of its rows: {why}"));
+            let why = why.strip_prefix(&format!("{name}: ")).unwrap_or(why);
+            let example = if refused > 1 { ", for example" } else { "" };
+            gaps.push(format!("{name}: B refuses {refused} of its rows{example}: {why}"));
         } else if table.postponed_deletes > 0 || table.totals.is_some_and(|it| !it.equal()) {
             gaps.push(format!("{name} differs"));
         }
