@@ -4,15 +4,20 @@
 use super::*;
 use crate::store::vfs::{Fault, FaultError, FaultOn, Times};
 
+/// Lengths of a value, by the writes to the WAL that its commit takes.
+const ONE_WRITE: usize = 9000;
+const MANY_WRITES: usize = 700_000;
+
 /// A history of small commits: few operations of the disk, so that each can fail.
-fn small() -> Author {
+fn small(length: usize) -> Author {
     let mut author = Author::new();
     author.group(&[
         "CREATE TABLE t(id INTEGER PRIMARY KEY, v TEXT)",
         "INSERT INTO t VALUES (1, 'a'), (2, 'b')",
     ]);
     author.group(&["CREATE INDEX i ON t(v)", "UPDATE t SET v = 'c' WHERE id = 2"]);
-    author.group(&["INSERT INTO t VALUES (3, printf('%.9000c', 'x'))", "DROP INDEX i"]);
+    author
+        .group(&[&format!("INSERT INTO t VALUES (3, printf('%.{length}c', 'x'))"), "DROP INDEX i"]);
     author
 }
 
@@ -26,7 +31,7 @@ fn half_way(author: &mut Author) -> (MemoryDisk, Place, AnyStore) {
     (disk, place, copy)
 }
 
-/// Fails the `nth` call and looks what a restart finds. False once there is no such call.
+/// Fails the `nth` call and looks what a restart finds. Returns whether the apply failed.
 fn strikes(author: &mut Author, on: FaultOn, error: FaultError, nth: u64) -> bool {
     let (disk, place, mut copy) = half_way(author);
     let before = look(&mut copy);
@@ -59,32 +64,22 @@ fn strikes(author: &mut Author, on: FaultOn, error: FaultError, nth: u64) -> boo
     applied.is_err()
 }
 
-/// Fails one call after the other, until an apply needs no more of them; gives how many failed.
-fn strike_each(author: &mut Author, on: FaultOn, error: FaultError, every: usize) -> usize {
-    let mut struck = 0;
-    for nth in (1..).step_by(every) {
-        if !strikes(author, on, error, nth) {
-            break;
-        }
-        struck += 1;
-    }
-    struck
+/// Fails one call after the other with each error. Returns at how many calls both errors failed the apply.
+fn strike_each(author: &mut Author, on: FaultOn, every: usize) -> usize {
+    let calls = (1..).step_by(every).take_while(|nth| strikes(author, on, FaultError::Io, *nth));
+    let calls: Vec<u64> = calls.collect();
+    // An apply survives a full disk at the writes that only grow the WAL in advance.
+    calls.into_iter().filter(|nth| strikes(author, on, FaultError::Full, *nth)).count()
 }
 
 #[test]
 fn an_apply_is_whole_or_not_there_whichever_call_fails() {
-    for (on, error) in [
-        (FaultOn::Write, FaultError::Io),
-        (FaultOn::Write, FaultError::Full),
-        (FaultOn::Sync, FaultError::Io),
-        (FaultOn::Sync, FaultError::Full),
-    ] {
-        assert!(strike_each(&mut small(), on, error, 1) > 0, "{on:?}: nothing failed");
+    for on in [FaultOn::Write, FaultOn::Sync] {
+        for length in [ONE_WRITE, MANY_WRITES] {
+            assert!(strike_each(&mut small(length), on, 1) > 0, "{on:?}: nothing failed");
+        }
     }
-    let mut in_parts = Author::with_history();
-    for error in [FaultError::Io, FaultError::Full] {
-        assert!(strike_each(&mut in_parts, FaultOn::Write, error, 163) > 4);
-    }
+    assert!(strike_each(&mut Author::with_history(), FaultOn::Write, 7) > 4);
 }
 
 /// The power goes at the `nth` operation of an apply. False once it is over before.
@@ -106,10 +101,12 @@ fn dies(author: &mut Author, nth: u64) -> bool {
 
 #[test]
 fn an_apply_is_whole_or_not_there_wherever_the_power_goes() {
-    let mut author = small();
+    let mut author = small(ONE_WRITE);
+    assert!((0..).take_while(|nth| dies(&mut author, *nth)).count() > 1);
+    let mut author = small(MANY_WRITES);
     assert!((0..).take_while(|nth| dies(&mut author, *nth)).count() > 10);
     let mut in_parts = Author::with_history();
-    assert!((0..).step_by(211).take_while(|nth| dies(&mut in_parts, *nth)).count() > 3);
+    assert!((0..).step_by(11).take_while(|nth| dies(&mut in_parts, *nth)).count() > 3);
 }
 
 /// A disk without space refuses, and everything else goes on; with space, so does writing.
