@@ -292,8 +292,8 @@ impl ReadPool {
         (limits.statement, limits.room())
     }
 
-    /// The same on a thread that must not block; none if that takes too long, or gives more than a `few`
-    /// rows where only those are wanted. Then `transaction` is as it was.
+    /// The same on a thread that must not block. Returns `None` if the program must run again on a read thread:
+    /// because it takes too long, or because only a `few` rows may be held back and it gives more or fails.
     pub fn run_briefly(
         &self,
         program: &ClassifiedProgram,
@@ -318,8 +318,13 @@ impl ReadPool {
         let read = self.read(program, stream.clone(), transaction.take(), allowance, None);
         self.pool.brief_runs.end(began);
         let needs_thread = |read: &ReadResult| {
-            let too_long = limit > BRIEF && read.failed_with(codes::STATEMENT_TIMEOUT);
-            too_long || (few && read.failed_with(codes::RESPONSE_TOO_LARGE))
+            match read.error_code() {
+                // A denied statement has no rows, and has been audited already.
+                None | Some(codes::AUTH_SCOPE) => false,
+                Some(codes::STATEMENT_TIMEOUT) => limit > BRIEF,
+                // A sink also gets the rows before an error, which this run has dropped.
+                Some(_) => few,
+            }
         };
         match read {
             Ok(read) if needs_thread(&read) => {
@@ -406,9 +411,13 @@ fn busy() -> Error {
 }
 
 impl ReadResult {
-    fn failed_with(&self, code: &str) -> bool {
-        let Some((outcome, _)) = &self.ran else { return false };
-        matches!(&outcome.steps[..], [.., StepOutcome::Failed(error)] if error.code() == code)
+    /// The error code of the last step, if that step failed.
+    fn error_code(&self) -> Option<&'static str> {
+        let (outcome, _) = self.ran.as_ref()?;
+        match outcome.steps.last()? {
+            StepOutcome::Failed(error) => Some(error.code()),
+            _ => None,
+        }
     }
 }
 

@@ -94,6 +94,20 @@ async fn beginning(socket: &mut TcpStream) -> String {
     text
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_short_read_that_fails_gives_the_rows_before_its_error() {
+    let node = ServedWriter::start().await;
+    let failing = json!([step("SELECT json(column1) FROM (VALUES ('1'), ('2'), ('{'))")]);
+    for first in ["SELECT 1", "BEGIN"] {
+        let mut last = node.lines(first).await;
+        // After a slow read, the next hundred go to a read thread at once.
+        for _ in 0..150 {
+            last = lines(&node.cursor(Some(baton(&last)), failing.clone()).await);
+            assert_eq!(kinds(&last), ["step_begin", "2 row", "step_error", "replication_index"]);
+        }
+    }
+}
+
 /// A read that is answered while it runs has the lines that it has when all of it is there at once.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_batch_has_the_same_lines_however_they_leave() {
