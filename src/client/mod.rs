@@ -27,6 +27,8 @@ mod transaction;
 
 use std::fmt;
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -114,6 +116,8 @@ pub struct Client {
     token: Option<String>,
     /// The node's admin address, if `endpoint` is known to be its client address.
     admin: Option<String>,
+    /// The node has refused `plain_args`, so later transactions do not try them.
+    needs_typed_arguments: Arc<AtomicBool>,
 }
 
 impl Client {
@@ -144,7 +148,14 @@ impl Client {
             return Err(Failure::Unreachable { url: endpoint.base, why, perhaps_done: false });
         }
         let http = HttpClient::with_timeouts(peers, None, idle);
-        Ok(Client { endpoint, http, timeout, token: None, admin: None })
+        Ok(Client {
+            endpoint,
+            http,
+            timeout,
+            token: None,
+            admin: None,
+            needs_typed_arguments: Arc::default(),
+        })
     }
 
     /// Sends the requests that only `admin_listen` serves to this address.

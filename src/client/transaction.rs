@@ -15,6 +15,7 @@
 //! 0.3.0 ignore that field and refuse the statement for lack of arguments. The transaction is then sent again with types.
 
 use std::fmt::Write as _;
+use std::sync::atomic::Ordering;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
@@ -313,14 +314,17 @@ impl Client {
         first: &str,
         arguments: &Arguments,
     ) -> Result<std::result::Result<(), StepError>> {
-        match self.transact_once(transaction, first, arguments).await? {
-            Err(failed)
-                if transaction.plain_count > 0 && failed.error.code == codes::ARGS_INVALID =>
-            {
-                self.transact_once(&transaction.up_to(transaction.len()), first, arguments).await
-            }
-            outcome => Ok(outcome),
+        if transaction.plain_count == 0 {
+            return self.transact_once(transaction, first, arguments).await;
         }
+        if !self.needs_typed_arguments.load(Ordering::Relaxed) {
+            let outcome = self.transact_once(transaction, first, arguments).await?;
+            if !outcome.as_ref().is_err_and(|failed| failed.error.code == codes::ARGS_INVALID) {
+                return Ok(outcome);
+            }
+            self.needs_typed_arguments.store(true, Ordering::Relaxed);
+        }
+        self.transact_once(&transaction.up_to(transaction.len()), first, arguments).await
     }
 
     async fn transact_once(

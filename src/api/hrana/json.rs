@@ -4,7 +4,7 @@ use base64::Engine as _;
 use bytes::Bytes;
 use serde::Serialize;
 
-use super::program::BASE64;
+use super::blob::BASE64;
 use crate::api::http::reply::with_hint;
 use crate::buffers::{Buffers, Share};
 use crate::change::{Value, ValueRef};

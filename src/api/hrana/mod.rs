@@ -26,6 +26,7 @@
 //! [`base_url`] decides whether a client is told where its stream goes on.
 
 mod base_url;
+mod blob;
 mod cursor;
 mod forward_remaining;
 mod json;
@@ -44,10 +45,11 @@ mod stream;
 mod streamed_batch;
 
 pub(super) use base_url::own_base;
+pub(super) use blob::BASE64;
 pub(super) use cursor::answer as answer_cursor;
 pub(super) use json::Json as JsonWriter;
 pub(super) use pipeline::answer;
-pub(super) use program::{BASE64, parse_statement};
+pub(super) use program::parse_statement;
 pub(super) use socket::{answer as answer_socket, is_wanted as wants_socket, switch_to_socket};
 pub(super) use stateless::answer as answer_stateless;
 pub(super) use statements::answer as answer_statements;

@@ -4,11 +4,11 @@
 use std::fmt;
 
 use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD_NO_PAD;
 use serde::Deserialize;
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{Deserializer, Error, MapAccess, Visitor};
 
+use super::blob::BASE64;
 use crate::change::Value;
 
 #[derive(Debug)]
@@ -55,7 +55,7 @@ impl<'de> Visitor<'de> for PlainVisitor {
             base64: String,
         }
         let blob = EncodedBlob::deserialize(MapAccessDeserializer::new(map))?;
-        let bytes = STANDARD_NO_PAD.decode(blob.base64.trim_end_matches('='));
+        let bytes = BASE64.decode(blob.base64);
         bytes.map(Value::Blob).map_err(|_| A::Error::custom("a blob is not valid base64"))
     }
 }

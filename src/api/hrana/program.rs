@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
-use base64::{Engine as _, alphabet};
+use base64::Engine as _;
 
+use super::blob::BASE64;
 use super::json::Json;
 use super::request::{
     Batch, Condition, ConditionType, Named, Request, RequestType, Scalar, Stmt, Text, Value,
@@ -16,14 +16,6 @@ use crate::change;
 use crate::codes;
 use crate::engine::{Arguments, Condition as When, Program, Statement, Step};
 use crate::error::{Error, Kind, Result};
-
-/// Sent without padding, read with or without.
-pub(in crate::api) const BASE64: GeneralPurpose = GeneralPurpose::new(
-    &alphabet::STANDARD,
-    GeneralPurposeConfig::new()
-        .with_encode_padding(false)
-        .with_decode_padding_mode(DecodePaddingMode::Indifferent),
-);
 
 /// Bytes of text that one stream may store.
 const STREAM_TEXTS: usize = 1 << 20;
