@@ -267,6 +267,7 @@ impl Server {
         shutdown: impl Future<Output = ()>,
     ) -> Result<()> {
         let (stage, watched) = watch::channel(ServerStage::Serving);
+        let _watchdog = crate::runtime::start_watchdog().map_err(crate::engine::no_thread)?;
         metrics::record_metrics();
         // Every task that answers holds a sender: when all are gone, everything was answered.
         let (answering, mut answered) = mpsc::channel::<Infallible>(1);

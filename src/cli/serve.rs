@@ -61,7 +61,7 @@ fn start(arguments: &ServeArgs) -> Outcome {
     unsafe { container::choose_temporary_directory(&config) };
     container::warn_if_unreachable(&config);
     crate::background::expect_databases(config.databases.len());
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let runtime = crate::runtime::for_node()?;
     let outcome = runtime.block_on(node(&config, arguments));
     // A blocked thread (a reader of standard input) must not keep the process.
     runtime.shutdown_timeout(Duration::from_secs(1));

@@ -132,6 +132,7 @@ pub(crate) use state::commit_kind::CommitKind;
 pub use state::commit_times::Times;
 pub use state::health::State;
 pub use state::registry::ReaderStatus;
+pub(crate) use state::task::no_thread;
 pub use writers::confirmation::Confirmation;
 pub use writers::conflicts::{Conflict, ConflictVersion, Resolution};
 pub(crate) use writers::held::bulk::BulkReport;

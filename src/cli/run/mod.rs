@@ -69,7 +69,7 @@ fn start(arguments: &RunArgs) -> Result<i32, Failure> {
     // SAFETY: no database has been opened yet.
     unsafe { container::choose_temporary_directory(&config) };
     crate::background::expect_databases(config.databases.len());
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let runtime = crate::runtime::for_node()?;
     let code = runtime.block_on(supervise(&config, arguments, umask));
     runtime.shutdown_background();
     code

@@ -311,12 +311,12 @@ impl ReadPool {
         if !is_short || needs_sink || !has_connection {
             return None;
         }
-        let began = self.pool.brief_runs.begin()?;
+        let run = self.pool.brief_runs.begin()?;
         let limit = self.shared.options.limits.statement;
         let room = if few { self.shared.options.limits.room_for(FEW) } else { self.allowance().1 };
         let allowance = (limit.min(BRIEF), room);
         let read = self.read(program, stream.clone(), transaction.take(), allowance, None);
-        self.pool.brief_runs.end(began);
+        self.pool.brief_runs.end(run);
         let needs_thread = |read: &ReadResult| {
             match read.error_code() {
                 // A denied statement has no rows, and has been audited already.

@@ -3,6 +3,8 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
+use crate::runtime::BorrowedWorker;
+
 /// How long such a statement may run.
 pub(crate) const BRIEF: Duration = Duration::from_millis(1);
 
@@ -15,16 +17,23 @@ pub(crate) struct BriefRuns {
     to_skip: AtomicU32,
 }
 
+pub(crate) struct BriefRun {
+    began: Instant,
+    _worker: BorrowedWorker,
+}
+
 impl BriefRuns {
-    /// Returns the start of a run, or none if this statement has to go to a thread that may block.
-    pub fn begin(&self) -> Option<Instant> {
+    /// Begins a run, or returns `None` if this statement has to go to a thread that may block.
+    pub fn begin(&self) -> Option<BriefRun> {
         let less = |count: u32| count.checked_sub(1);
-        let is_skipped = self.to_skip.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
-        is_skipped.is_err().then(Instant::now)
+        if self.to_skip.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less).is_ok() {
+            return None;
+        }
+        Some(BriefRun { _worker: BorrowedWorker::take()?, began: Instant::now() })
     }
 
-    pub fn end(&self, began: Instant) {
-        if began.elapsed() >= BRIEF {
+    pub fn end(&self, run: BriefRun) {
+        if run.began.elapsed() >= BRIEF {
             self.to_skip.store(SKIPPED_AFTER_LONG, Ordering::Relaxed);
         }
     }

@@ -1,7 +1,7 @@
 //! Runs a short statement of the resident transaction on its caller's thread, even one that must not block.
 //!
 //! Such a statement takes a few microseconds, and waking the writer's thread and then the caller's takes ten times that.
-//! It takes no lock on the file and syncs nothing. If it needs more than a millisecond, or ends its transaction, it is
+//! It waits for no lock and commits nothing. If it needs more than a millisecond, or ends its transaction, it is
 //! undone, and the writer's thread resumes the transaction and runs it again.
 //!
 //! A lone client's first write runs so too, if the lock on the file is free. Only its COMMIT goes to the writer's thread.
@@ -40,12 +40,12 @@ impl Scheduler {
         if !self.may_run_briefly(&job, do_others_wait) {
             return Some(job);
         }
-        let Some(began) = self.brief_runs.begin() else { return Some(job) };
+        let Some(run) = self.brief_runs.begin() else { return Some(job) };
         assert!(self.transactions.admit(&mut job).is_ok(), "a resident transaction is open");
         job.time_limit = BRIEF;
         let (attempt, ran) = self.attempt(&mut job, self.group.mode());
         job.time_limit = Duration::MAX;
-        self.brief_runs.end(began);
+        self.brief_runs.end(run);
 
         match ran {
             Ok(result) if attempt.can_be_recorded && !is_cut_short(&result) => {
@@ -71,14 +71,14 @@ impl Scheduler {
         if !self.may_begin_briefly(&job) {
             return Some(job);
         }
-        let Some(began) = self.brief_runs.begin() else { return Some(job) };
+        let Some(run) = self.brief_runs.begin() else { return Some(job) };
         self.group.begins(job.options.level);
         job.time_limit = BRIEF;
         self.leader.store().set_waits_for_locks(false);
         let (attempt, ran) = self.attempt_first(&mut job);
         self.leader.store().set_waits_for_locks(true);
         job.time_limit = Duration::MAX;
-        self.brief_runs.end(began);
+        self.brief_runs.end(run);
 
         match ran {
             Ok(result)

@@ -15,6 +15,7 @@ mod reports;
 mod restore;
 mod rights;
 mod server;
+mod slow_functions;
 mod socket;
 mod socket_reader;
 mod socket_recovery;

@@ -20,6 +20,7 @@ const OTHER_WORDS: &[&str] = &[
     "NOTIFY_SOCKET",
     "OTEL_",
     "SSL_CERT_FILE",
+    "TOKIO_",
     "SYNCLINE_",
     "XDG_",
     "AUTO_INCREMENT",

@@ -20,6 +20,7 @@ const LAYERS: &[&[&str]] = &[
     &["error", "planted"],
     &["codes", "quantity", "backoff"],
     &["buffers", "background", "pacing", "reloading", "wire_error"],
+    &["runtime"],
     &["change"],
     &["net", "functions", "sqlite_format"],
     &["store", "endpoint", "queue"],
