@@ -89,7 +89,7 @@ pub(super) struct BackedLeader {
     pub needs_recovery: bool,
     /// Set, with the reason, if the replica was filled with externally changed rows.
     pub damaged: Option<String>,
-    /// The last complete checkpoint; none while another one is under way or was held back by readers.
+    /// The last checkpoint; none while another one is under way.
     pub checkpointed: Option<Checkpointed>,
 }
 
@@ -98,8 +98,10 @@ pub(super) struct BackedLeader {
 pub(super) struct Checkpointed {
     /// The hash of the main file's first page.
     pub page: String,
-    /// Everything up to this version is in the main file.
+    /// The WAL cannot restart before everything up to this version is in the main file.
     pub version: Version,
+    /// False if readers held pages back. The main file may not have been synced then.
+    pub is_complete: bool,
 }
 
 impl BackedLeader {
@@ -463,7 +465,7 @@ impl Leader for BackedLeader {
         self.file_mut().map_or(Ok(()), SqliteStore::vacuum)?;
         for _ in 0..CHECKPOINT_TRIES {
             self.checkpoint_fully()?;
-            if self.file().is_none() || self.checkpointed.is_some() {
+            if self.file().is_none() || self.complete_checkpoint().is_some() {
                 break;
             }
         }

@@ -108,7 +108,7 @@ impl Maintenance {
                 self.trimmed = last;
             }
             is_incomplete = self.between_groups(|leader| {
-                Ok(leader.file().is_some() && leader.checkpointed.is_none())
+                Ok(leader.file().is_some() && leader.complete_checkpoint().is_none())
             })?;
         }
         let wal_bytes = || shared.counters.wal_bytes.load(Ordering::Relaxed);
@@ -162,7 +162,8 @@ impl Maintenance {
         let passed = lock(&checkpointer).pass();
         if !matches!(passed, Ok(Backlog::Copied)) {
             lock(&checkpointer).release_snapshot();
-            return passed.map(drop);
+            passed?;
+            return self.between_groups(|leader| leader.end_checkpoint(false));
         }
         self.between_groups(move |leader| {
             lock(&checkpointer).release_snapshot();
@@ -204,7 +205,7 @@ impl BackedLeader {
         let file = self.file().map(|file| file.path().to_owned());
         if let Some(file) = &file {
             mark.remember_files(disk, file)?;
-            mark.page = self.checkpointed.as_ref().map(|left| left.page.clone());
+            mark.page = self.complete_checkpoint().map(|left| left.page.clone());
         }
         let same = mark::read(disk, &path)?.as_ref() == Some(&mark);
         if !same {
@@ -223,20 +224,25 @@ impl BackedLeader {
     /// Brings the rest of the write-ahead log into the main file, and lets it start over: in place, or from
     /// nothing.
     fn checkpoint(&mut self, shrink: bool) -> Result<()> {
-        let Some((path, disk)) = self.file_place() else { return self.write_mark() };
-        let version = self.durable().position().version;
-        let done = self.file_mut().map_or(Ok(true), |file| file.checkpoint_rest(shrink));
+        let Some(file) = self.file_mut() else { return self.write_mark() };
+        let done = file.checkpoint_rest(shrink);
         self.publish_wal_size();
-        match done {
-            // SQLite syncs the main file only if it could bring everything over.
-            Ok(true) => {
-                let page = mark::first_page_hash(disk.as_ref(), &path)?;
-                self.checkpointed = page.map(|page| Checkpointed { page, version });
-                self.write_mark()
-            }
-            Ok(false) => Ok(()),
-            Err(error) => Err(self.failed(error)),
-        }
+        let is_complete = done.map_err(|error| self.failed(error))?;
+        self.end_checkpoint(is_complete)
+    }
+
+    /// Remembers the first page, so that the writer notices an overwritten file. The mark gets that page only after a
+    /// complete checkpoint, because a power loss may still tear the pages of a partial one.
+    fn end_checkpoint(&mut self, is_complete: bool) -> Result<()> {
+        let Some((path, disk)) = self.file_place() else { return Ok(()) };
+        let version = self.durable().position().version;
+        let page = mark::first_page_hash(disk.as_ref(), &path)?;
+        self.checkpointed = page.map(|page| Checkpointed { page, version, is_complete });
+        if is_complete { self.write_mark() } else { Ok(()) }
+    }
+
+    pub fn complete_checkpoint(&self) -> Option<&Checkpointed> {
+        self.checkpointed.as_ref().filter(|checkpoint| checkpoint.is_complete)
     }
 
     /// A whole checkpoint on the writer's thread, which truncates the write-ahead log.

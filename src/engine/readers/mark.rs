@@ -146,6 +146,15 @@ pub(super) fn leave_beside(disk: &dyn Disk, file: &Path, mark: &Mark) -> Result<
     write(disk, &path, mark)
 }
 
+/// Puts the hash of a first page into both marks.
+pub(super) fn expect_first_page(options: &DatabaseOptions, page: &str) -> Result<()> {
+    let Some(mut mark) = read_own(options)? else { return Ok(()) };
+    mark.page = Some(page.to_owned());
+    let disk = options.disk.as_ref();
+    write(disk, &path(options), &mark)?;
+    options.backing.file().map_or(Ok(()), |file| leave_beside(disk, file, &mark))
+}
+
 /// The first epoch of which no commit may be missing, for a writer that has just begun `epoch`. After a reboot that is
 /// `epoch` itself: a power loss may have taken commits that were acknowledged from memory.
 pub(super) fn intact_since(options: &DatabaseOptions, epoch: Epoch) -> Result<Epoch> {

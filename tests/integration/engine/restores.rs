@@ -281,6 +281,30 @@ fn a_file_that_is_overwritten_while_it_is_open_stops_the_writer() {
     }
 }
 
+/// A read keeps the checkpoint of VACUUM from completing. No other checkpoint is due during the test.
+#[test]
+fn an_overwritten_file_is_noticed_after_a_read_has_held_a_checkpoint_back() {
+    let world = World::with(|o| DatabaseOptions { mark_every: Duration::from_secs(600), ..o });
+    world.readers.iter().for_each(Database::close);
+    write_much(&world.writer);
+    ok(&mut world.writer.session(), &["VACUUM"]);
+    world.insert(100);
+    let mut reading = world.writer.session();
+    ok(&mut reading, &["BEGIN", "SELECT count(*) FROM t"]);
+    ok(&mut world.writer.session(), &["VACUUM"]);
+    drop(reading);
+    assert!(
+        String::from_utf8_lossy(&world.disk.snapshot("/a/main.mark")).contains(r#""page":null"#)
+    );
+
+    world.restore(How::CopyOver);
+    world.writer.close();
+    assert_eq!(stopped(&world.writer), Some(5));
+    let writer = Database::open(writer_on(&world.disk.kill(), "a")).unwrap();
+    assert_eq!(writer.status().state, State::Restored);
+    writer.close();
+}
+
 fn write_much(writer: &Database) {
     run(&mut writer.session(), &["INSERT INTO t (fill) VALUES (randomblob(20000))"]);
 }
