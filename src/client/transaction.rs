@@ -75,7 +75,7 @@ impl Arguments {
     }
 }
 
-/// Arguments of one statement as plain JSON values. Only a blob has its type.
+/// Arguments of one statement as plain JSON values. Only blobs and very large reals have their type.
 #[derive(Debug, Default)]
 pub(crate) struct PlainArguments {
     json: Arguments,
@@ -86,16 +86,18 @@ impl PlainArguments {
     /// Adds a value, which must be finite.
     pub fn push(&mut self, value: ValueRef<'_>) {
         let out = &mut self.json.0;
-        if self.count > 0 && !matches!(value, ValueRef::Blob(_)) {
+        // A node could not tell such a real from an integer that has too many digits.
+        let is_large = matches!(value, ValueRef::Real(x) if x.abs() >= i64::MAX as f64);
+        if self.count > 0 && !is_large && !matches!(value, ValueRef::Blob(_)) {
             out.push(',');
         }
         match value {
             ValueRef::Null => out.push_str("null"),
             ValueRef::Integer(n) => write!(out, "{n}").expect("it is a string"),
             // This format always has a point or an exponent.
-            ValueRef::Real(x) => write!(out, "{x:?}").expect("it is a string"),
+            ValueRef::Real(x) if !is_large => write!(out, "{x:?}").expect("it is a string"),
             ValueRef::Text(text) => push_string(out, text),
-            ValueRef::Blob(_) => self.json.push(value),
+            ValueRef::Real(_) | ValueRef::Blob(_) => self.json.push(value),
         }
         self.count += 1;
     }
@@ -372,6 +374,7 @@ mod tests {
             Text("7"),
             Text("a\"\0é"),
             Blob(&[0, 255]),
+            Real(i64::MIN as f64),
         ] {
             plain.push(value);
             typed.push(value);
@@ -385,7 +388,7 @@ mod tests {
         let with_types = &statement(&transaction, 1)["args"];
         assert_eq!(
             statement(&transaction, 2)["plain_args"],
-            json!([null, i64::MIN, 1.0, 1e16, "7", "a\"\0é", with_types[6]])
+            json!([null, i64::MIN, 1.0, 1e16, "7", "a\"\0é", with_types[6], with_types[7]])
         );
         assert_eq!(&statement(&transaction.up_to(1), 2)["args"], with_types);
     }

@@ -11,6 +11,8 @@ use serde::de::{Deserializer, Error, MapAccess, Visitor};
 use super::blob::BASE64;
 use crate::change::Value;
 
+const TOO_LARGE: &str = "a plain number is too large; send it as text, or with the type float";
+
 #[derive(Debug)]
 pub(super) struct PlainArgument(pub Value);
 
@@ -38,10 +40,14 @@ impl<'de> Visitor<'de> for PlainVisitor {
     }
 
     fn visit_u64<E: Error>(self, n: u64) -> Result<Value, E> {
-        i64::try_from(n).map(Value::Integer).map_err(|_| E::custom("an integer is too large"))
+        i64::try_from(n).map(Value::Integer).map_err(|_| E::custom(TOO_LARGE))
     }
 
-    fn visit_f64<E>(self, x: f64) -> Result<Value, E> {
+    fn visit_f64<E: Error>(self, x: f64) -> Result<Value, E> {
+        // The parser also gives an integer beyond 64 bits as a real, which has lost digits.
+        if x.abs() >= i64::MAX as f64 {
+            return Err(E::custom(TOO_LARGE));
+        }
         Ok(Value::Real(x))
     }
 
@@ -51,11 +57,17 @@ impl<'de> Visitor<'de> for PlainVisitor {
 
     fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Value, A::Error> {
         #[derive(Deserialize)]
-        struct EncodedBlob {
-            base64: String,
+        #[serde(tag = "type", rename_all = "lowercase")]
+        enum TypedArgument {
+            Float { value: f64 },
+            Blob { base64: String },
         }
-        let blob = EncodedBlob::deserialize(MapAccessDeserializer::new(map))?;
-        let bytes = BASE64.decode(blob.base64);
-        bytes.map(Value::Blob).map_err(|_| A::Error::custom("a blob is not valid base64"))
+        match TypedArgument::deserialize(MapAccessDeserializer::new(map))? {
+            TypedArgument::Float { value } => Ok(Value::Real(value)),
+            TypedArgument::Blob { base64 } => {
+                let bytes = BASE64.decode(base64);
+                bytes.map(Value::Blob).map_err(|_| A::Error::custom("a blob is not valid base64"))
+            }
+        }
     }
 }

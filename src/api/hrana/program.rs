@@ -132,6 +132,10 @@ pub(super) fn statement(stmt: Option<Stmt<'_>>, texts: &StoredSql) -> Result<Sta
     let sql = texts.resolve(stmt.sql.as_ref(), stmt.sql_id)?;
     let positional = stmt.args.unwrap_or_default();
     let named = stmt.named_args.unwrap_or_default();
+    if stmt.plain_args.is_some() && !(positional.is_empty() && named.is_empty()) {
+        let message = "the statement has both plain_args and other arguments";
+        return Err(Error::invalid(codes::ARGS_INVALID, message).hint("use one of them"));
+    }
     let arguments = match (positional.is_empty(), named.is_empty()) {
         (true, true) => stmt.plain_args.map_or(Arguments::None, |plain| {
             Arguments::Positional(plain.into_iter().map(|argument| argument.0).collect())
@@ -279,14 +283,24 @@ mod tests {
             Real(-0.0),
             Real(1e16),
             Real(5e-324),
+            Real(1e300),
             Text("7".into()),
             Text("a\"\0é".into()),
             Blob(vec![0, 255]),
         ];
         let json = r#"{"sql":"x","plain_args":[null,-9223372036854775808,9223372036854775807,
-            1.0,-0.0,1e16,5e-324,"7","a\"\u0000é",{"type":"blob","base64":"AP8"}]}"#;
+            1.0,-0.0,1e16,5e-324,{"type":"float","value":1e300},"7","a\"\u0000é",{"type":"blob","base64":"AP8"}]}"#;
         assert_eq!(format!("{:?}", of(json).unwrap().arguments), format!("Positional({values:?})"));
-        for wrong in ["true", "[1]", "9223372036854775808", r#"{"type":"blob"}"#] {
+        let both = of(r#"{"sql":"x","plain_args":[1],"args":[{"type":"null"}]}"#);
+        assert_eq!(both.unwrap_err().code(), "ARGS_INVALID");
+        for wrong in [
+            "true",
+            "[1]",
+            "9223372036854775808",
+            "-9223372036854775809",
+            "89014103211118510720",
+            r#"{"type":"blob"}"#,
+        ] {
             let refused = of(&format!(r#"{{"sql":"SELECT ?","plain_args":[{wrong}]}}"#));
             assert_eq!(refused.unwrap_err().code(), "JSON_INVALID", "{wrong}");
         }
