@@ -175,7 +175,7 @@ def test_a_repeated_query_follows_new_converters_and_column_types(twins):
     both = twins(detect_types=syncline.PARSE_DECLTYPES)
     both("executescript", "CREATE TABLE t (a belated); INSERT INTO t VALUES ('x')")
     both("execute", "SELECT a FROM t")
-    for converter in (bytes.upper, len):
+    for converter in (bytes.upper, None, len):
         for module in (sqlite3, syncline):
             module.register_converter("belated", converter)
         both("execute", "SELECT a FROM t")

@@ -96,7 +96,9 @@ class BaseCursor:
     def _take_rows(self, result: Result) -> None:
         self.description, types = _describe(tuple(map(_name_and_type, result.columns)), self.connection._detect_types)
         # Converters are not cached, because the application may register one at any time.
-        converters = {index: adapters.converters[name] for index, name in types if name in adapters.converters}
+        registered = {index: adapters.converters[name] for index, name in types if name in adapters.converters}
+        # As in sqlite3, registering None turns a converter off.
+        converters = {index: converter for index, converter in registered.items() if converter is not None}
         text_factory = self.connection.text_factory
         if converters or text_factory is not str:
             self._rows = map(functools.partial(_convert_row, converters, text_factory), result.rows)
