@@ -104,5 +104,7 @@ def lose_majority(world):
     if late:
         time.sleep(2 * LEASE)
         late.start()
+    # Version 0.3.0 does not know `cluster recover`.
+    asked = next(node for node in (survivor, *lost) if node.program == world.program)
     # This fails while a database is missing, or waits for the operator to accept a loss.
-    world.insist("cluster recover", survivor.admin.url)
+    world.insist("cluster recover", asked.admin.url)

@@ -21,7 +21,7 @@ def restart_application(world):
     application.open(application.node)
 
 
-@action("mirror", alone=True)
+@action("mirror !previous", alone=True)
 def nightly_job(world):
     """A job opens the idle file, and deletes the expired sessions."""
     rows = ", ".join(f"('{world.unique('session')}', 0)" for _ in range(1000))

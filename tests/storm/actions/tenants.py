@@ -43,7 +43,9 @@ def resume_feed(world):
     with suppress(Failed):
         move(world)
     for node in world.members:
-        eventually(f"the feed resumes at {node.name}", partial(node.client.lines, path))
+        # A new copy of version 0.3.0 does not ask the others for earlier commits.
+        if node.program == world.program:
+            eventually(f"the feed resumes at {node.name}", partial(node.client.lines, path))
 
 
 @action("placed !previous")
