@@ -20,6 +20,9 @@ def database_settings(url: str) -> dict[str, Any]:
     parts = urlsplit(url)
     if parts.scheme == "http":
         return {"ENGINE": "syncline.django", "NAME": url}
+    if parts.scheme == "sqlite":
+        options = {"transaction_mode": "IMMEDIATE"}
+        return {"ENGINE": "django.db.backends.sqlite3", "NAME": parts.path[1:], "OPTIONS": options}
     return {
         "ENGINE": "django.db.backends.postgresql",
         "NAME": parts.path[1:],

@@ -3,6 +3,7 @@
 import argparse
 import os
 import signal
+import sqlite3
 import subprocess
 import tempfile
 from collections.abc import Callable
@@ -87,6 +88,24 @@ def compare_framework(scene: Scene, framework: str, settings: argparse.Namespace
             assert db.execute(UNCOUNTED_COMMENTS).fetchall() == [(0,)]
 
 
+def compare_floor(scene: Scene, framework: str, file: Path, settings: argparse.Namespace) -> None:
+    """The writes on a local SQLite file, which has one write lock as `serial` transactions do."""
+    articles = max(1, settings.rows // blog.COMMENTS_PER_ARTICLE)
+    load = blog.load_statements(is_postgres=False, articles=articles)
+    with closing(sqlite3.connect(file)) as db:
+        db.executescript(";".join(["PRAGMA journal_mode = WAL", *load]))
+        assert db.execute("PRAGMA synchronous").fetchall() == [(2,)], "this SQLite does not sync each commit"
+    server = scene.server("postgres", *POSTGRES_SETTINGS)
+    postgres = scene.database(server, *blog.load_statements(is_postgres=True, articles=articles))
+    sites = [
+        scene.own(blog.Site(f"{framework}_blog", url, articles, max(settings.clients)))
+        for url in (f"sqlite:///{file}", postgres.url)
+    ]
+    for clients in settings.clients:
+        what = f"{ACTIONS[framework]['write']}, {clients} client{'s' * (clients > 1)}, on an SQLite file"
+        compare_sites(what, sites, "write", clients, settings)
+
+
 def compare_driver(scene: Scene, settings: argparse.Namespace) -> None:
     rows = settings.rows
     url = start_node(scene, fetching.load_statements(rows))
@@ -112,6 +131,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--seconds", type=float, default=1)
     parser.add_argument("--rows", type=int, default=100_000)
     parser.add_argument("--delay-us", type=int, default=0, help="added to each fsync; only writes are measured then")
+    parser.add_argument("--floor", action="store_true", help="measures writes to an SQLite file instead of Syncline")
     settings = parser.parse_args()
     if not set(settings.only) <= {*ACTIONS, "driver"}:
         parser.error("--only takes django, sqlalchemy and driver")
@@ -126,9 +146,11 @@ def main() -> None:
             delay_syncs(settings.delay_us, folder)
         for part in settings.only:
             with Scene(settings.program, shared=None) as scene:
-                if part in ACTIONS:
+                if part in ACTIONS and settings.floor:
+                    compare_floor(scene, part, Path(folder, f"{part}.db"), settings)
+                elif part in ACTIONS:
                     compare_framework(scene, part, settings)
-                elif not settings.delay_us:
+                elif not settings.delay_us and not settings.floor:
                     compare_driver(scene, settings)
 
 

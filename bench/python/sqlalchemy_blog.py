@@ -6,7 +6,7 @@ from datetime import datetime
 from sqlalchemy import ForeignKey, create_engine, select
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, joinedload, mapped_column, relationship
 
-DIALECTS = {"http": "syncline", "postgres": "postgresql+psycopg"}
+DIALECTS = {"http": "syncline", "postgres": "postgresql+psycopg", "sqlite": "sqlite"}
 
 scheme, _, address = os.environ["DATABASE_URL"].partition("://")
 engine = create_engine(f"{DIALECTS[scheme]}://{address}")

@@ -49,7 +49,6 @@ mod constant;
 mod cursor;
 mod engine;
 mod facts;
-mod floor;
 mod frames;
 mod grouped;
 mod groups;
@@ -150,7 +149,7 @@ enum Bench {
     Engine(engine::Args),
     /// Durable single-row inserts and point reads over HTTP.
     Http(http::Args),
-    /// The least that one client's durable insert can cost.
+    /// One client of a minimal server.
     Floor,
     /// Transactions of several requests.
     Transactions(transactions::Args),
@@ -225,7 +224,7 @@ fn run(settings: &Settings, command: Bench) -> Result<()> {
     match command {
         Bench::Engine(args) => engine::run(settings, &args),
         Bench::Http(args) => http::run(settings, &args),
-        Bench::Floor => floor::run(settings),
+        Bench::Floor => transactions::floor::run(settings),
         Bench::Transactions(args) => transactions::run(settings, &args),
         Bench::Background(args) => transactions::background::run(settings, &args),
         Bench::Steady(args) => transactions::steady::run(settings, &args),

@@ -3,6 +3,7 @@
 
 pub mod background;
 mod clients;
+pub mod floor;
 pub mod steady;
 mod workload;
 
@@ -176,6 +177,14 @@ impl Site {
     }
 }
 
+/// PostgreSQL, with the tables.
+fn start_postgres(settings: &Settings, scale: u64) -> Result<Postgres> {
+    let postgres = Postgres::start(settings)?;
+    postgres.pgbench_initialize(scale)?;
+    postgres.psql(DEFAULT, &MORE_TABLES.join("; ").replace("KEY_TYPE", "bigserial"))?;
+    Ok(postgres)
+}
+
 /// All that one table of cases runs against.
 struct Sides {
     ours: Site,
@@ -192,9 +201,7 @@ pub fn run(settings: &Settings, args: &Args) -> Result<()> {
         if cases.is_empty() {
             continue;
         }
-        let postgres = Postgres::start(settings)?;
-        postgres.pgbench_initialize(args.scale)?;
-        postgres.psql(DEFAULT, &MORE_TABLES.join("; ").replace("KEY_TYPE", "bigserial"))?;
+        let postgres = start_postgres(settings, args.scale)?;
         let standby = is_cluster.then(|| postgres.synchronous_standby(settings)).transpose()?;
         let previous = args.previous.clone().map(|syncline| {
             Site::start(&Settings { syncline, ..settings.clone() }, is_cluster, args.scale)
