@@ -204,8 +204,11 @@ impl BackedLeader {
         mark.intact_since = Epoch(shared.intact_since.load(Ordering::Relaxed));
         let file = self.file().map(|file| file.path().to_owned());
         if let Some(file) = &file {
+            match self.checkpointed.clone() {
+                Some(left) if left.is_complete => mark.page = Some(left.page),
+                partial => mark.unsynced_page = partial.map(|left| left.page),
+            }
             mark.remember_files(disk, file)?;
-            mark.page = self.complete_checkpoint().map(|left| left.page.clone());
         }
         let same = mark::read(disk, &path)?.as_ref() == Some(&mark);
         if !same {
@@ -231,14 +234,13 @@ impl BackedLeader {
         self.end_checkpoint(is_complete)
     }
 
-    /// Remembers the first page, so that the writer notices an overwritten file. The mark gets that page only after a
-    /// complete checkpoint, because a power loss may still tear the pages of a partial one.
+    /// Remembers the first page, so that the writer notices an overwritten file.
     fn end_checkpoint(&mut self, is_complete: bool) -> Result<()> {
         let Some((path, disk)) = self.file_place() else { return Ok(()) };
         let version = self.durable().position().version;
         let page = mark::first_page_hash(disk.as_ref(), &path)?;
         self.checkpointed = page.map(|page| Checkpointed { page, version, is_complete });
-        if is_complete { self.write_mark() } else { Ok(()) }
+        self.write_mark()
     }
 
     pub fn complete_checkpoint(&self) -> Option<&Checkpointed> {

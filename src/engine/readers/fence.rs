@@ -146,12 +146,6 @@ impl BackedLeader {
         if self.was_replaced()? {
             return Ok(());
         }
-        if !left.is_complete {
-            // The mark has no first page now. Without one, the next start would open this file with the old WAL.
-            if let Err(error) = mark::expect_first_page(&self.shared.options, &left.page) {
-                tracing::error!(%error, "could not record that the database file was overwritten");
-            }
-        }
         Err(self.failed(
             Error::corrupt(
                 codes::BACKING_OVERWRITTEN,

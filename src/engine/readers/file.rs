@@ -52,7 +52,7 @@ pub(super) fn check_files(
     mark: &Mark,
 ) -> Result<Option<String>> {
     let disk = options.disk.as_ref();
-    let restored = mark::files_were_restored(disk, path, mark)?;
+    let restored = mark::files_were_restored(&options.disk, path, mark)?;
     if restored.is_some() {
         ensure_file_exists(options, path)?;
     }

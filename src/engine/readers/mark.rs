@@ -3,13 +3,14 @@
 //!
 //! A small file in the data directory, at most a second old: lineage and position, which file it was,
 //! and what its first page was as last checkpointed. A `-wal` that lies beside another main file is
-//! never opened with it: SQLite would mix the two, and `integrity_check` would say ok.
+//! never used with it: SQLite would mix the two, and `integrity_check` would say ok.
 //!
 //! Another node may have been the writer since, and have checkpointed. So a writer leaves its mark beside
 //! the backing file, too. It counts only if its lineage goes on from one's own mark: a file that was put
 //! back together with the mark beside it does not.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
@@ -18,11 +19,14 @@ use crate::change::{Epoch, Lineage, Position};
 use crate::codes;
 use crate::engine::options::DatabaseOptions;
 use crate::engine::replica::files::{beside, disk_full, io_failed};
-use crate::error::{Error, Result};
+use crate::engine::state::corruption::file_fault;
+use crate::error::{Error, Kind, Result};
+use crate::protocol::heal::recount::VerifyReport;
 use crate::protocol::heal::restore::restore_evidence;
 use crate::protocol::order::fence::succeeds;
 use crate::store::Source;
 use crate::store::disk::{Disk, FileId};
+use crate::store::sqlite::ReadConnection;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Mark {
@@ -36,6 +40,12 @@ pub(super) struct Mark {
     pub log: Option<(u64, u64)>,
     /// The hash of its first page on the disk; none while a checkpoint may be changing it.
     pub page: Option<String>,
+    /// In place of `page` after a partial checkpoint, whose writes a power loss may undo.
+    #[serde(default)]
+    pub unsynced_page: Option<String>,
+    /// The salts that the WAL had while `page` was the first page. They change whenever the WAL restarts.
+    #[serde(default)]
+    pub wal_salts: Option<String>,
     /// Tells whether the machine has restarted since.
     #[serde(default, rename = "run")]
     pub boot_id: Option<String>,
@@ -99,15 +109,22 @@ impl Mark {
             file: (0, 0),
             log: None,
             page: None,
+            unsynced_page: None,
+            wal_salts: None,
             boot_id: disk.boot_id(),
             intact_since: Epoch::default(),
         }
     }
 
-    /// … and which files it lies in.
+    /// Remembers which files the database has. Set `page` first.
     pub fn remember_files(&mut self, disk: &dyn Disk, file: &Path) -> Result<()> {
         self.file = identity(disk, file)?.unwrap_or_default();
         self.log = identity(disk, &beside(file, "-wal"))?;
+        // The salts come first, because another program may checkpoint between the two reads.
+        let salts = wal_salts(disk, file);
+        if self.page.is_some() && first_page_hash(disk, file).ok().flatten() == self.page {
+            self.wal_salts = salts;
+        }
         Ok(())
     }
 }
@@ -135,7 +152,8 @@ pub(super) fn leave_beside(disk: &dyn Disk, file: &Path, mark: &Mark) -> Result<
     let path = path_beside(file);
     if let Some(there) = read(disk, &path)? {
         let matters = |m: &Mark| {
-            (m.file, m.log, m.page.clone(), m.lineage.clone(), m.boot_id.clone(), m.intact_since)
+            let pages = (m.page.clone(), m.unsynced_page.clone());
+            (m.file, m.log, pages, m.lineage.clone(), m.boot_id.clone(), m.intact_since)
         };
         let same = matters(&there) == matters(mark);
         // A writer that was overtaken, and has not noticed yet, must not hide its successor's.
@@ -144,15 +162,6 @@ pub(super) fn leave_beside(disk: &dyn Disk, file: &Path, mark: &Mark) -> Result<
         }
     }
     write(disk, &path, mark)
-}
-
-/// Puts the hash of a first page into both marks.
-pub(super) fn expect_first_page(options: &DatabaseOptions, page: &str) -> Result<()> {
-    let Some(mut mark) = read_own(options)? else { return Ok(()) };
-    mark.page = Some(page.to_owned());
-    let disk = options.disk.as_ref();
-    write(disk, &path(options), &mark)?;
-    options.backing.file().map_or(Ok(()), |file| leave_beside(disk, file, &mark))
 }
 
 /// The first epoch of which no commit may be missing, for a writer that has just begun `epoch`. After a reboot that is
@@ -209,22 +218,23 @@ fn first_page(disk: &dyn Disk, file: &Path) -> Result<Option<Vec<u8>>> {
 
 /// Why the files, before anything opens them, are not those that this node left; none if they are.
 pub(super) fn files_were_restored(
-    disk: &dyn Disk,
+    disk: &Arc<dyn Disk>,
     file: &Path,
     mine: &Mark,
 ) -> Result<Option<String>> {
     loop {
-        let beside = read(disk, &path_beside(file))?;
+        let beside = read(disk.as_ref(), &path_beside(file))?;
         let last = last_of(mine, beside.as_ref());
         let mismatch = files_mismatch(disk, file, last)?;
         // Its writer may live and be in a checkpoint: mark and page must be of the same moment.
-        if mismatch.is_none() || read(disk, &path_beside(file))? == beside {
+        if mismatch.is_none() || read(disk.as_ref(), &path_beside(file))? == beside {
             return Ok(mismatch);
         }
     }
 }
 
-fn files_mismatch(disk: &dyn Disk, file: &Path, mark: &Mark) -> Result<Option<String>> {
+fn files_mismatch(shared_disk: &Arc<dyn Disk>, file: &Path, mark: &Mark) -> Result<Option<String>> {
+    let disk = shared_disk.as_ref();
     if identity(disk, file)?.is_none() {
         return Ok(Some(format!("{} is gone", file.display())));
     }
@@ -239,11 +249,36 @@ fn files_mismatch(disk: &dyn Disk, file: &Path, mark: &Mark) -> Result<Option<St
     if identity(disk, file)? != Some(mark.file) {
         return Ok(None);
     }
-    match &mark.page {
-        Some(left) if !first_page_is(disk, file, left)? => {
-            Ok(Some("the main file was overwritten beside the old write-ahead log".into()))
-        }
-        _ => Ok(None),
+    let Some(page) = mark.page.as_ref().or(mark.unsynced_page.as_ref()) else { return Ok(None) };
+    if first_page_is(disk, file, page)? {
+        return Ok(None);
+    }
+    // If the WAL has restarted, the page may come from another program's checkpoint. The WAL then has acknowledged commits.
+    let is_same_wal = mark.wal_salts.is_some() && mark.wal_salts == wal_salts(disk, file);
+    if !is_same_wal && fits_its_wal(shared_disk, file)? {
+        return Ok(None);
+    }
+    Ok(Some("the main file was overwritten beside the old write-ahead log".into()))
+}
+
+fn wal_salts(disk: &dyn Disk, file: &Path) -> Option<String> {
+    disk.read_at(&beside(file, "-wal"), 16, 8).ok().map(hex::encode)
+}
+
+/// Whether the file and its WAL together have intact pages, and the rows that their last commit has recorded.
+/// This reads the whole database, and writes to neither file.
+fn fits_its_wal(disk: &Arc<dyn Disk>, file: &Path) -> Result<bool> {
+    // SQLite deletes the WAL of an empty file.
+    if first_page(disk.as_ref(), file)?.is_none() {
+        return Ok(false);
+    }
+    tracing::info!(file = %file.display(), "the database file has changed since the last checkpoint; checking all rows");
+    let open = || ReadConnection::open(disk, file);
+    let fits = file_fault(open())
+        .and_then(|fault| Ok(fault.is_none() && VerifyReport::of(open()?.recount()?).equal));
+    match fits {
+        Err(error) if matches!(error.kind(), Kind::Corrupt | Kind::Invalid) => Ok(false),
+        fits => fits,
     }
 }
 

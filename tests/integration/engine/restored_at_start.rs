@@ -60,6 +60,38 @@ fn down_and_restored(working_copy: WorkingCopy, how: How, killed: bool, with_log
     writer.close();
 }
 
+/// The checkpoint changes the first page, and the restarted WAL no longer has that page.
+#[test]
+fn another_programs_checkpoint_before_a_crash_is_no_restore() {
+    for is_overwritten in [false, true] {
+        let world = World::new(WorkingCopy::Disk);
+        world.readers.iter().for_each(Database::close);
+        world.wait_for_the_mark();
+        let other = behind_its_back(&world.disk, MAIN);
+        expect_soon("the WAL is truncated", || {
+            other.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |row| row.get(0)) == Ok(0)
+        });
+        drop(other);
+        // These commits leave the pages of `t` out of the WAL.
+        ok(&mut world.writer.session(), &["CREATE TABLE u (v)", "INSERT INTO u VALUES (1)"]);
+        let acknowledged = world.writer.position().version;
+        let disk = world.disk.kill();
+        world.writer.close();
+        if is_overwritten {
+            restore(&disk, How::CopyOver, &world.backup);
+        }
+
+        let writer = Database::open(writer_on(&disk, "a")).unwrap();
+        if is_overwritten {
+            assert_eq!((writer.status().state, ids(&writer)), (State::Restored, vec![1]));
+        } else {
+            assert_eq!((writer.status().state, ids(&writer)), (State::Ok, vec![1, 2, 3]));
+            assert_eq!(writer.position().version, acknowledged);
+        }
+        writer.close();
+    }
+}
+
 /// The same while the first writer was down: by position alone nothing is wrong.
 #[test]
 fn a_restored_and_continued_database_is_noticed_at_the_start() {

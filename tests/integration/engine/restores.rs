@@ -281,27 +281,38 @@ fn a_file_that_is_overwritten_while_it_is_open_stops_the_writer() {
     }
 }
 
-/// A read keeps the checkpoint of VACUUM from completing. No other checkpoint is due during the test.
 #[test]
 fn an_overwritten_file_is_noticed_after_a_read_has_held_a_checkpoint_back() {
-    let world = World::with(|o| DatabaseOptions { mark_every: Duration::from_secs(600), ..o });
+    for is_killed in [false, true] {
+        overwrite_after_partial_checkpoint(is_killed);
+    }
+}
+
+fn overwrite_after_partial_checkpoint(is_killed: bool) {
+    let mut world = World::new(WorkingCopy::Disk);
     world.readers.iter().for_each(Database::close);
     write_much(&world.writer);
     ok(&mut world.writer.session(), &["VACUUM"]);
     world.insert(100);
-    let mut reading = world.writer.session();
-    ok(&mut reading, &["BEGIN", "SELECT count(*) FROM t"]);
-    ok(&mut world.writer.session(), &["VACUUM"]);
-    drop(reading);
-    assert!(
-        String::from_utf8_lossy(&world.disk.snapshot("/a/main.mark")).contains(r#""page":null"#)
-    );
-
-    world.restore(How::CopyOver);
+    let reading = behind_its_back(&world.disk, MAIN);
+    reading.execute_batch("BEGIN").unwrap();
+    reading.query_row("SELECT count(*) FROM t", [], |_| Ok(())).unwrap();
+    // A reopened writer checkpoints at once. No other checkpoint is due during the test.
     world.writer.close();
-    assert_eq!(stopped(&world.writer), Some(5));
-    let writer = Database::open(writer_on(&world.disk.kill(), "a")).unwrap();
+    let options =
+        DatabaseOptions { mark_every: Duration::from_secs(600), ..writer_on(&world.disk, "a") };
+    world.writer = Database::open(options).unwrap();
+    drop(reading);
+    let mark = world.disk.snapshot("/a/main.mark");
+    assert!(String::from_utf8_lossy(&mark).contains(r#""page":null"#));
+
+    let disk = if is_killed { world.disk.kill() } else { world.disk.clone() };
+    restore(&disk, How::CopyOver, &world.backup);
+    world.writer.close();
+    assert!(is_killed || stopped(&world.writer) == Some(5));
+    let writer = Database::open(writer_on(&disk.kill(), "a")).unwrap();
     assert_eq!(writer.status().state, State::Restored);
+    assert_eq!(ids(&writer), [1]);
     writer.close();
 }
 
