@@ -18,6 +18,8 @@ use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
+use super::mark;
+use super::wal_base::BaseTracker;
 use crate::change::{Commit, Position, Version};
 use crate::codes;
 use crate::engine::options::WorkingCopy;
@@ -89,19 +91,10 @@ pub(super) struct BackedLeader {
     pub needs_recovery: bool,
     /// Set, with the reason, if the replica was filled with externally changed rows.
     pub damaged: Option<String>,
-    /// The last checkpoint; none while another one is under way.
-    pub checkpointed: Option<Checkpointed>,
-}
-
-/// What a checkpoint left.
-#[derive(Clone)]
-pub(super) struct Checkpointed {
-    /// The hash of the main file's first page.
-    pub page: String,
-    /// The WAL cannot restart before everything up to this version is in the main file.
-    pub version: Version,
-    /// False if readers held pages back. The main file may not have been synced then.
-    pub is_complete: bool,
+    /// Shows whether the backing file was overwritten.
+    pub wal_base: BaseTracker,
+    /// False during a checkpoint, and if readers held pages back. The main file may have unsynced writes then.
+    pub is_checkpoint_complete: bool,
 }
 
 impl BackedLeader {
@@ -121,12 +114,16 @@ impl BackedLeader {
             unflushed: false,
             needs_recovery: false,
             damaged: None,
-            checkpointed: None,
+            wal_base: BaseTracker::default(),
+            is_checkpoint_complete: false,
         };
         leader.identity = leader.file_identity()?;
         leader.log = leader.log_identity()?;
         if let Some((path, disk)) = leader.file_place() {
             leader.checkpointer = Some(Arc::new(Mutex::new(Checkpointer::open(&disk, &path)?)));
+            let shared = leader.shared.clone();
+            leader.wal_base = mark::inherit_base(&shared.options, leader.durable())?;
+            leader.accept_files()?;
         }
         if let Backing::File(file) = &leader.backing {
             file.follow()?;
@@ -465,7 +462,7 @@ impl Leader for BackedLeader {
         self.file_mut().map_or(Ok(()), SqliteStore::vacuum)?;
         for _ in 0..CHECKPOINT_TRIES {
             self.checkpoint_fully()?;
-            if self.file().is_none() || self.complete_checkpoint().is_some() {
+            if self.file().is_none() || self.is_checkpoint_complete {
                 break;
             }
         }

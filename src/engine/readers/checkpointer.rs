@@ -6,8 +6,8 @@
 //!                                                         checkpoint the rest ─ log restarts ─ mark
 //! ```
 //!
-//! The first mark says that a checkpoint is under way: a power loss may tear the first page, and that must not look
-//! like a restore. The second mark has the hash of the new first page.
+//! The first mark says that a checkpoint is under way: a power loss may tear pages of the main file, and that must not
+//! look like a restore.
 //!
 //! A failed sync of this thread may discard pages that the writer is about to sync. Until this thread has reported the
 //! failure, the writer relies on hearing of it through its own file handle (Linux since 4.13).
@@ -18,11 +18,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use super::backed_leader::{BackedLeader, Backing, Checkpointed};
+use super::backed_leader::{BackedLeader, Backing};
 use super::external_writes::recount_backing;
 use super::mark::{self, Mark};
 use crate::background::{Background, StopSignal};
-use crate::change::{Epoch, Position, Version};
+use crate::change::{Epoch, Version};
 use crate::engine::database::Keep;
 use crate::engine::options::OnRestore;
 use crate::engine::replica::files::beside;
@@ -52,7 +52,6 @@ pub(super) fn start(shared: Arc<Shared>, queue: WriteQueue) -> Result<Background
         shared,
         queue,
         marked: now,
-        marked_position: None,
         trimmed: now,
         recounted: now,
         disconnected: None,
@@ -67,7 +66,6 @@ struct Maintenance {
     /// The size of the write-ahead log at which the next checkpoint is due.
     checkpoint_at: u64,
     marked: Instant,
-    marked_position: Option<Position>,
     trimmed: Instant,
     /// When a damaged server's rows were last recounted.
     recounted: Instant,
@@ -108,17 +106,16 @@ impl Maintenance {
                 self.trimmed = last;
             }
             is_incomplete = self.between_groups(|leader| {
-                Ok(leader.file().is_some() && leader.complete_checkpoint().is_none())
+                Ok(leader.file().is_some() && !leader.is_checkpoint_complete)
             })?;
         }
         let wal_bytes = || shared.counters.wal_bytes.load(Ordering::Relaxed);
-        let position = Some(shared.position());
         if is_incomplete || wal_bytes() >= self.checkpoint_at {
             self.checkpoint()?;
             // If readers held it back, the log stays large: retry when it has grown, or after a while.
             self.checkpoint_at = wal_bytes() + options.checkpoint_at;
-        } else if self.marked.elapsed() >= options.mark_every && self.marked_position != position {
-            (self.marked, self.marked_position) = (Instant::now(), position);
+        } else if self.marked.elapsed() >= options.mark_every {
+            self.marked = Instant::now();
             self.between_groups(BackedLeader::write_mark)?;
         }
         Ok(())
@@ -190,7 +187,7 @@ impl BackedLeader {
         is_lost
     }
 
-    /// Writes the mark: where the durable copy stands, and the first page of its main file.
+    /// Writes the mark: the position of the durable copy, and what is known about its files.
     fn write_mark(&mut self) -> Result<()> {
         // What is not synced must not be remembered: its loss would look like a restore.
         self.flush()?;
@@ -203,12 +200,11 @@ impl BackedLeader {
         let mut mark = Mark::of(disk, durable.position(), durable.lineage());
         mark.intact_since = Epoch(shared.intact_since.load(Ordering::Relaxed));
         let file = self.file().map(|file| file.path().to_owned());
-        if let Some(file) = &file {
-            match self.checkpointed.clone() {
-                Some(left) if left.is_complete => mark.page = Some(left.page),
-                partial => mark.unsynced_page = partial.map(|left| left.page),
-            }
-            mark.remember_files(disk, file)?;
+        if file.is_some() {
+            mark.remember_files(self.identity, self.log);
+            let base = self.wal_base.base();
+            mark.page = base.page().filter(|_| self.is_checkpoint_complete).map(str::to_owned);
+            mark.base = Some(base.clone());
         }
         let same = mark::read(disk, &path)?.as_ref() == Some(&mark);
         if !same {
@@ -217,10 +213,9 @@ impl BackedLeader {
         file.map_or(Ok(()), |file| mark::leave_beside(disk, &file, &mark))
     }
 
-    /// From now on the first page may be torn by a loss of power: the mark says so.
+    /// From now on a power loss may tear pages of the main file, and the mark says so.
     fn begin_checkpoint(&mut self) -> Result<()> {
-        self.ensure_not_overwritten()?;
-        self.checkpointed = None;
+        self.is_checkpoint_complete = false;
         self.write_mark()
     }
 
@@ -234,17 +229,11 @@ impl BackedLeader {
         self.end_checkpoint(is_complete)
     }
 
-    /// Remembers the first page, so that the writer notices an overwritten file.
     fn end_checkpoint(&mut self, is_complete: bool) -> Result<()> {
-        let Some((path, disk)) = self.file_place() else { return Ok(()) };
-        let version = self.durable().position().version;
-        let page = mark::first_page_hash(disk.as_ref(), &path)?;
-        self.checkpointed = page.map(|page| Checkpointed { page, version, is_complete });
+        // This saves searching the WAL for the new first page.
+        self.accept_files()?;
+        self.is_checkpoint_complete = is_complete;
         self.write_mark()
-    }
-
-    pub fn complete_checkpoint(&self) -> Option<&Checkpointed> {
-        self.checkpointed.as_ref().filter(|checkpoint| checkpoint.is_complete)
     }
 
     /// A whole checkpoint on the writer's thread, which truncates the write-ahead log.

@@ -8,14 +8,13 @@
 //! its log has no name any more           ─► log gone     set a copy aside, stop (exit 5)
 //! ```
 //!
-//! Left out: noticing a file that is copied over the open one and differs from it in nothing that a
-//! checkpoint would not have written. Then every other page is in the log, and no harm is done.
+//! [`wal_base`](super::wal_base) says how an overwritten file is recognized, and when it is not.
 
 use std::path::{Path, PathBuf};
 
 use super::backed_leader::BackedLeader;
 use super::file::set_aside_path;
-use super::mark;
+use super::wal_base::FileState;
 use crate::codes;
 use crate::engine::options::Role;
 use crate::engine::replica::files::{beside, copy_failed, remove_database};
@@ -25,7 +24,6 @@ use crate::engine::write::leader::Leader;
 use crate::error::{Error, Kind, Result};
 use crate::protocol::order::fence::was_overtaken;
 use crate::store::disk::FileId;
-use crate::store::sqlite::position_without_log;
 use crate::store::{Standing, Store};
 
 impl BackedLeader {
@@ -123,28 +121,36 @@ impl BackedLeader {
         })
     }
 
-    /// Only checkpoints may write the main file: after any other write it no longer fits its log.
-    ///
-    /// The checkpoint may be another's: a new writer's (then this one is fenced), or that of any program
-    /// that opened the file. What such a one brought over is of this history, and since the last one here.
-    pub fn ensure_not_overwritten(&mut self) -> Result<()> {
-        let Some(left) = self.checkpointed.clone() else { return Ok(()) };
+    /// Takes the main file as it is, without a check.
+    pub fn accept_files(&mut self) -> Result<()> {
         let Some((path, disk)) = self.file_place() else { return Ok(()) };
-        if self.was_replaced()? || mark::first_page_is(disk.as_ref(), &path, &left.page)? {
+        let version = self.durable().position().version;
+        let files = FileState::read(disk.as_ref(), &path);
+        if !self.was_replaced()? {
+            self.wal_base.accept(files?, version);
+        }
+        Ok(())
+    }
+
+    /// Only checkpoints may write the main file: after any other write it no longer fits its log.
+    pub fn ensure_not_overwritten(&mut self) -> Result<()> {
+        let Some((path, disk)) = self.file_place() else { return Ok(()) };
+        let version = self.durable().position().version;
+        let lineage = self.durable().lineage().clone();
+        let checked = self.wal_base.check(disk.as_ref(), &path, &lineage);
+        // Then the check has read other files than the open ones. The next write or renewal reports that.
+        if self.was_replaced()? || self.log_is_gone()? {
             return Ok(());
         }
-        if let Ok(Some(_)) = successor(self.durable()) {
+        if let Ok(files) = checked? {
+            // Another program's checkpoint may have been partial.
+            self.is_checkpoint_complete &= self.wal_base.has_first_page_of(&files);
+            self.wal_base.accept(files, version);
+            return Ok(());
+        }
+        // A new writer or a restore through SQLite's backup API changes the main file too, but also the position row.
+        if self.durable().confirm().is_err_and(|error| error.code() == codes::FENCED) {
             return Err(self.fenced());
-        }
-        if let Ok(there) = position_without_log(disk.as_ref(), &path)
-            && there.version >= left.version
-            && self.durable().chain_at(there.version)? == Some(there.chain)
-        {
-            return Ok(());
-        }
-        // Another file may have taken its place between these looks: then it was not overwritten.
-        if self.was_replaced()? {
-            return Ok(());
         }
         Err(self.failed(
             Error::corrupt(

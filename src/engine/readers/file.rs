@@ -44,39 +44,50 @@ pub(super) fn set_aside_path(options: &DatabaseOptions) -> PathBuf {
     options.data_file("before-restore.db")
 }
 
-/// Checks the files against the mark before SQLite opens them, and detaches the write-ahead log of another file.
-/// Returns the evidence of a restore, if there is any.
+/// Checks the files against the last writer's mark before SQLite opens them, and detaches the write-ahead log of another
+/// file. Returns the evidence of a restore, if there is any.
 pub(super) fn check_files(
     options: &DatabaseOptions,
     path: &Path,
-    mark: &Mark,
+    own_mark: Option<&Mark>,
 ) -> Result<Option<String>> {
-    let disk = options.disk.as_ref();
-    let restored = mark::files_were_restored(&options.disk, path, mark)?;
-    if restored.is_some() {
-        ensure_file_exists(options, path)?;
+    if !exists(options, path)? {
+        return if own_mark.is_some() { Err(gone(options, path)) } else { Ok(None) };
     }
+    let restored = mark::files_were_restored(&options.disk, path, own_mark)?;
     // Even an empty log must go: readers that have the old file open still use it.
-    if restored.is_some() || mark::log_is_of_another_file(disk, path, mark)? {
+    if restored.is_some() || mark::log_is_of_another_file(options.disk.as_ref(), path, own_mark)? {
         detach_wal(options, path)?;
     }
-    Ok(restored)
+    Ok(restored.map(str::to_owned))
 }
 
-fn ensure_file_exists(options: &DatabaseOptions, path: &Path) -> Result<()> {
-    let there =
-        options.disk.identity(path).map_err(io_failed("the backing file cannot be reached"))?;
-    if there.is_some() {
+/// A promoted reader must not write to a main file that belongs to another WAL, and cannot decide a restore.
+pub(super) fn ensure_promotable(options: &DatabaseOptions, path: &Path) -> Result<()> {
+    if !exists(options, path)? {
         return Ok(());
     }
-    Err(Error::diverged(
+    match mark::files_were_restored(&options.disk, path, mark::read_own(options)?.as_ref())? {
+        None => Ok(()),
+        Some(why) => Err(Error::diverged(codes::RESTORED, why)
+            .hint("start a node with role = \"writer\", and then run `syncline resolve` there")),
+    }
+}
+
+fn exists(options: &DatabaseOptions, path: &Path) -> Result<bool> {
+    let identity = options.disk.identity(path);
+    Ok(identity.map_err(io_failed("the backing file cannot be reached"))?.is_some())
+}
+
+fn gone(options: &DatabaseOptions, path: &Path) -> Error {
+    Error::diverged(
         codes::BACKING_GONE,
         format!("the backing file {} is gone; this node had written to it", path.display()),
     )
     .hint(format!(
         "put it back (a backup will do), promote a reader, or remove {} to begin an empty database",
         mark::path(options).display()
-    )))
+    ))
 }
 
 /// Detaches a main file from a log that belongs to another one.

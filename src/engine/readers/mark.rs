@@ -1,9 +1,7 @@
-//! The mark: what a node remembers of its database outside it, so that a restore, which puts back its
-//! own evidence, is noticed.
+//! The mark: a node's record of its database, kept outside the database because a restore rolls that back too.
 //!
-//! A small file in the data directory, at most a second old: lineage and position, which file it was,
-//! and what its first page was as last checkpointed. A `-wal` that lies beside another main file is
-//! never used with it: SQLite would mix the two, and `integrity_check` would say ok.
+//! The mark is a small file in the data directory, and at most a second old. It has the lineage and the position, the
+//! identities of the main file and the WAL, and the [base](super::wal_base) of that WAL.
 //!
 //! Another node may have been the writer since, and have checkpointed. So a writer leaves its mark beside
 //! the backing file, too. It counts only if its lineage goes on from one's own mark: a file that was put
@@ -13,20 +11,18 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use xxhash_rust::xxh3::xxh3_128;
 
+use super::wal_base::{BaseTracker, FileState, Mismatch, WalBase};
 use crate::change::{Epoch, Lineage, Position};
 use crate::codes;
 use crate::engine::options::DatabaseOptions;
 use crate::engine::replica::files::{beside, disk_full, io_failed};
-use crate::engine::state::corruption::file_fault;
 use crate::error::{Error, Kind, Result};
-use crate::protocol::heal::recount::VerifyReport;
 use crate::protocol::heal::restore::restore_evidence;
 use crate::protocol::order::fence::succeeds;
 use crate::store::Source;
 use crate::store::disk::{Disk, FileId};
-use crate::store::sqlite::ReadConnection;
+use crate::store::sqlite::SqliteSource;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Mark {
@@ -38,14 +34,12 @@ pub(super) struct Mark {
     /// … and of its write-ahead log.
     #[serde(default)]
     pub log: Option<(u64, u64)>,
-    /// The hash of its first page on the disk; none while a checkpoint may be changing it.
+    /// The hash of the main file's first page. None from the start of a checkpoint until one has completed, because a
+    /// power loss may tear pages then.
     pub page: Option<String>,
-    /// In place of `page` after a partial checkpoint, whose writes a power loss may undo.
+    /// Release 0.3.0 does not write this field, and relies on `page`.
     #[serde(default)]
-    pub unsynced_page: Option<String>,
-    /// The salts that the WAL had while `page` was the first page. They change whenever the WAL restarts.
-    #[serde(default)]
-    pub wal_salts: Option<String>,
+    pub base: Option<WalBase>,
     /// Tells whether the machine has restarted since.
     #[serde(default, rename = "run")]
     pub boot_id: Option<String>,
@@ -65,7 +59,11 @@ fn io(what: &str, error: std::io::Error) -> Error {
 
 fn identity(disk: &dyn Disk, path: &Path) -> Result<Option<(u64, u64)>> {
     let id = disk.identity(path).map_err(|e| io("the backing file cannot be reached", e))?;
-    Ok(id.map(|FileId { device, object }| (device, object)))
+    Ok(id.map(numbers))
+}
+
+fn numbers(FileId { device, object }: FileId) -> (u64, u64) {
+    (device, object)
 }
 
 pub(super) fn path(options: &DatabaseOptions) -> PathBuf {
@@ -109,23 +107,21 @@ impl Mark {
             file: (0, 0),
             log: None,
             page: None,
-            unsynced_page: None,
-            wal_salts: None,
+            base: None,
             boot_id: disk.boot_id(),
             intact_since: Epoch::default(),
         }
     }
 
-    /// Remembers which files the database has. Set `page` first.
-    pub fn remember_files(&mut self, disk: &dyn Disk, file: &Path) -> Result<()> {
-        self.file = identity(disk, file)?.unwrap_or_default();
-        self.log = identity(disk, &beside(file, "-wal"))?;
-        // The salts come first, because another program may checkpoint between the two reads.
-        let salts = wal_salts(disk, file);
-        if self.page.is_some() && first_page_hash(disk, file).ok().flatten() == self.page {
-            self.wal_salts = salts;
-        }
-        Ok(())
+    /// Whether a power loss may have torn or undone writes to the main file.
+    fn may_be_torn(&self, disk: &dyn Disk) -> bool {
+        self.page.is_none() && (self.boot_id.is_none() || self.boot_id != disk.boot_id())
+    }
+
+    /// Remembers which files the writer has open.
+    pub fn remember_files(&mut self, file: Option<FileId>, log: Option<FileId>) {
+        self.file = file.map(numbers).unwrap_or_default();
+        self.log = log.map(numbers);
     }
 }
 
@@ -142,9 +138,11 @@ pub(crate) fn forget_mark(options: &DatabaseOptions) -> Result<()> {
         .map_err(io_failed("the mark file (this node's last position) cannot be removed"))
 }
 
-/// The last writer's mark: this node's own, or that of a successor.
-fn last_of<'a>(mine: &'a Mark, beside: Option<&'a Mark>) -> &'a Mark {
-    beside.filter(|there| succeeds(&there.lineage, &mine.lineage)).unwrap_or(mine)
+/// The last writer's mark: the one beside the file, unless this node has its own and that writer was no successor.
+fn read_last(disk: &dyn Disk, file: &Path, mine: Option<&Mark>) -> Result<Option<Mark>> {
+    let there = read(disk, &path_beside(file))?;
+    let is_newer = |there: &Mark| mine.is_none_or(|mine| succeeds(&there.lineage, &mine.lineage));
+    Ok(there.filter(is_newer).or_else(|| mine.cloned()))
 }
 
 /// Leaves the mark beside the backing file, unless it says already what others need of it.
@@ -152,7 +150,7 @@ pub(super) fn leave_beside(disk: &dyn Disk, file: &Path, mark: &Mark) -> Result<
     let path = path_beside(file);
     if let Some(there) = read(disk, &path)? {
         let matters = |m: &Mark| {
-            let pages = (m.page.clone(), m.unsynced_page.clone());
+            let pages = (m.page.clone(), m.base.clone());
             (m.file, m.log, pages, m.lineage.clone(), m.boot_id.clone(), m.intact_since)
         };
         let same = matters(&there) == matters(mark);
@@ -186,99 +184,84 @@ pub(super) fn writer_accepted(disk: &dyn Disk, file: &Path) -> bool {
     there.is_some() && there == mark.map(|mark| mark.file)
 }
 
-fn hash(page: &[u8]) -> String {
-    format!("{:032x}", xxh3_128(page))
-}
-
-/// The hash of the first page as it lies in the main file.
-pub(super) fn first_page_hash(disk: &dyn Disk, file: &Path) -> Result<Option<String>> {
-    Ok(first_page(disk, file)?.map(|page| hash(&page)))
-}
-
-/// Whether the first page in the main file is the one with this hash, or one that the log holds: then a
-/// checkpoint wrote it.
-pub(super) fn first_page_is(disk: &dyn Disk, file: &Path, known: &str) -> Result<bool> {
-    let Some(page) = first_page(disk, file)? else { return Ok(false) };
-    Ok(known == hash(&page) || wal_holds(disk, &beside(file, "-wal"), &page)?)
-}
-
-/// The first page as it lies in the main file; none if there is no file yet.
-fn first_page(disk: &dyn Disk, file: &Path) -> Result<Option<Vec<u8>>> {
-    let reach = |e| io("the backing file cannot be read", e);
-    if disk.len(file).map_err(reach)?.unwrap_or(0) < 512 {
-        return Ok(None);
+/// Continues the last writer's knowledge of the WAL's base, if the database in `store` continues that writer's history.
+pub(super) fn inherit_base(
+    options: &DatabaseOptions,
+    store: &mut dyn Source,
+) -> Result<BaseTracker> {
+    let Some(file) = options.backing.file() else { return Ok(BaseTracker::default()) };
+    let last = read_last(options.disk.as_ref(), file, read_own(options)?.as_ref())?;
+    if let Some(last) = last
+        && !last.may_be_torn(options.disk.as_ref())
+        && content_was_restored(store, &last)?.is_none()
+        && let Some(base) = last.base
+    {
+        return Ok(BaseTracker::new(base, last.position.parse::<Position>()?.version));
     }
-    let header = disk.read_at(file, 16, 2).map_err(reach)?;
-    let size = match u16::from_be_bytes([header[0], header[1]]) {
-        1 => 65536,
-        size => usize::from(size),
-    };
-    Ok(Some(disk.read_at(file, 0, size).map_err(reach)?))
+    Ok(BaseTracker::default())
 }
 
-/// Why the files, before anything opens them, are not those that this node left; none if they are.
+/// Why the main file does not belong to the WAL that the last writer left; none if nothing shows that.
 pub(super) fn files_were_restored(
     disk: &Arc<dyn Disk>,
     file: &Path,
-    mine: &Mark,
-) -> Result<Option<String>> {
+    mine: Option<&Mark>,
+) -> Result<Option<&'static str>> {
     loop {
-        let beside = read(disk.as_ref(), &path_beside(file))?;
-        let last = last_of(mine, beside.as_ref());
-        let mismatch = files_mismatch(disk, file, last)?;
-        // Its writer may live and be in a checkpoint: mark and page must be of the same moment.
-        if mismatch.is_none() || read(disk.as_ref(), &path_beside(file))? == beside {
+        let Some(last) = read_last(disk.as_ref(), file, mine)? else { return Ok(None) };
+        let mismatch = files_mismatch(disk, file, &last)?;
+        // That writer may still be running, and may have resolved a restore meanwhile.
+        if mismatch.is_none() || read_last(disk.as_ref(), file, mine)? == Some(last) {
             return Ok(mismatch);
         }
     }
 }
 
-fn files_mismatch(shared_disk: &Arc<dyn Disk>, file: &Path, mark: &Mark) -> Result<Option<String>> {
+fn files_mismatch(disk: &Arc<dyn Disk>, file: &Path, mark: &Mark) -> Result<Option<&'static str>> {
+    if log_is_empty(disk.as_ref(), &beside(file, "-wal"))? {
+        return Ok(None);
+    }
+    if lies_beside_another_file(disk.as_ref(), file, mark)? {
+        return Ok(Some("the database file was replaced, but its old write-ahead log remains"));
+    }
+    Ok(was_overwritten(disk, file, mark)?
+        .then_some("the main file was overwritten beside the old write-ahead log"))
+}
+
+fn was_overwritten(shared_disk: &Arc<dyn Disk>, file: &Path, mark: &Mark) -> Result<bool> {
     let disk = shared_disk.as_ref();
-    if identity(disk, file)?.is_none() {
-        return Ok(Some(format!("{} is gone", file.display())));
-    }
-    if log_is_empty(disk, &beside(file, "-wal"))? {
-        return Ok(None);
-    }
-    if lies_beside_another_file(disk, file, mark)? {
-        return Ok(Some(
-            "the database file was replaced, but its old write-ahead log remains".into(),
-        ));
-    }
-    if identity(disk, file)? != Some(mark.file) {
-        return Ok(None);
-    }
-    let Some(page) = mark.page.as_ref().or(mark.unsynced_page.as_ref()) else { return Ok(None) };
-    if first_page_is(disk, file, page)? {
-        return Ok(None);
-    }
-    // If the WAL has restarted, the page may come from another program's checkpoint. The WAL then has acknowledged commits.
-    let is_same_wal = mark.wal_salts.is_some() && mark.wal_salts == wal_salts(disk, file);
-    if !is_same_wal && fits_its_wal(shared_disk, file)? {
-        return Ok(None);
-    }
-    Ok(Some("the main file was overwritten beside the old write-ahead log".into()))
-}
-
-fn wal_salts(disk: &dyn Disk, file: &Path) -> Option<String> {
-    disk.read_at(&beside(file, "-wal"), 16, 8).ok().map(hex::encode)
-}
-
-/// Whether the file and its WAL together have intact pages, and the rows that their last commit has recorded.
-/// This reads the whole database, and writes to neither file.
-fn fits_its_wal(disk: &Arc<dyn Disk>, file: &Path) -> Result<bool> {
-    // SQLite deletes the WAL of an empty file.
-    if first_page(disk.as_ref(), file)?.is_none() {
+    if mark.may_be_torn(disk) {
         return Ok(false);
     }
-    tracing::info!(file = %file.display(), "the database file has changed since the last checkpoint; checking all rows");
-    let open = || ReadConnection::open(disk, file);
-    let fits = file_fault(open())
-        .and_then(|fault| Ok(fault.is_none() && VerifyReport::of(open()?.recount()?).equal));
-    match fits {
-        Err(error) if matches!(error.kind(), Kind::Corrupt | Kind::Invalid) => Ok(false),
-        fits => fits,
+    let base = match (&mark.base, &mark.page) {
+        (Some(base), _) => base.clone(),
+        (None, Some(page)) if identity(disk, file)? == Some(mark.file) => {
+            WalBase::with_page(page.clone(), &FileState::read(disk, file)?)
+        }
+        (None, _) => return Ok(false),
+    };
+    let seen: Position = mark.position.parse()?;
+    match BaseTracker::new(base, seen.version).check(disk, file, &mark.lineage)? {
+        Ok(_) => Ok(false),
+        Err(Mismatch::Pages) => Ok(true),
+        Err(Mismatch::Position) => wal_may_continue(shared_disk, file, seen, &mark.lineage),
+    }
+}
+
+/// False if the file and its WAL together end before `seen`, or in another epoch than `lineage`.
+fn wal_may_continue(
+    disk: &Arc<dyn Disk>,
+    file: &Path,
+    seen: Position,
+    lineage: &Lineage,
+) -> Result<bool> {
+    match SqliteSource::open(disk.clone(), file, None).and_then(|mut both| both.standing()) {
+        Ok(end) => Ok(end.position.version >= seen.version
+            && lineage.0.last().is_some_and(|epoch| epoch.tag == end.tag)),
+        // A main file that belongs to the WAL would be readable.
+        Err(error) if matches!(error.kind(), Kind::Corrupt | Kind::Invalid) => Ok(true),
+        Err(error) if error.code() == codes::BACKING_EMPTY => Ok(true),
+        Err(error) => Err(error),
     }
 }
 
@@ -291,27 +274,19 @@ fn lies_beside_another_file(disk: &dyn Disk, file: &Path, left: &Mark) -> Result
 }
 
 /// Whether the log at the file's place, perhaps an empty one, is of a file that lay there before.
-pub(super) fn log_is_of_another_file(disk: &dyn Disk, file: &Path, mine: &Mark) -> Result<bool> {
-    let there = read(disk, &path_beside(file))?;
-    lies_beside_another_file(disk, file, last_of(mine, there.as_ref()))
+pub(super) fn log_is_of_another_file(
+    disk: &dyn Disk,
+    file: &Path,
+    mine: Option<&Mark>,
+) -> Result<bool> {
+    let last = read_last(disk, file, mine)?;
+    last.map_or(Ok(false), |last| lies_beside_another_file(disk, file, &last))
 }
 
 /// Whether there is nothing in a write-ahead log but its header, if that.
 pub(super) fn log_is_empty(disk: &dyn Disk, wal: &Path) -> Result<bool> {
     let length = disk.len(wal).map_err(|e| io("the write-ahead log cannot be reached", e))?;
     Ok(length.unwrap_or(0) <= 32)
-}
-
-/// Whether the write-ahead log holds `page` as a version of page 1: then a checkpoint wrote it.
-fn wal_holds(disk: &dyn Disk, wal: &Path, page: &[u8]) -> Result<bool> {
-    let bytes = disk.read(wal).map_err(|e| io("the write-ahead log cannot be read", e))?;
-    let bytes = bytes.unwrap_or_default();
-    if bytes.len() < 32 {
-        return Ok(false);
-    }
-    let salts = &bytes[16..24];
-    let frames = bytes[32..].chunks_exact(24 + page.len());
-    Ok(frames.into_iter().any(|f| f[..4] == [0, 0, 0, 1] && &f[8..16] == salts && &f[24..] == page))
 }
 
 /// Why the opened database is not the one that this node left; none if it is.

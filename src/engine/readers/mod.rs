@@ -2,7 +2,7 @@
 //!
 //! | backing database | the writer's replica | what shows a restore |
 //! | --- | --- | --- |
-//! | a SQLite file | is that file, or lies beside it | the position, which file lies at the path, and its first page |
+//! | a SQLite file | is that file, or lies beside it | the position, which file lies at the path, and whether it fits its WAL |
 //! | a server | lies in memory or in the data directory | the position alone |
 //!
 //! | file | subject |
@@ -12,6 +12,7 @@
 //! | `backed_leader` | a commit over replica and backing database |
 //! | `fence`, `reports` | noticing another writer or a restore, by itself or from a reader |
 //! | `mark`, `file` | noticing a restore at start; replacing a SQLite file safely |
+//! | `wal_base` | whether a main file belongs to its WAL |
 //! | `resolve` | deciding a restore |
 //! | `commit_recovery` | a COMMIT whose answer was lost |
 //! | `external_writes` | rows that other programs changed |
@@ -29,6 +30,7 @@ mod open;
 mod reports;
 mod resolve;
 mod upstream;
+mod wal_base;
 
 pub(super) use epoch::data_dir_in_use;
 pub(super) use external_writes::verify;

@@ -8,7 +8,7 @@ use super::checkpointer;
 use super::epoch::{
     may_take_epoch, open_backing_file, open_backing_server, take_epoch, take_epoch_after_restore,
 };
-use super::file::{check_files, unreadable};
+use super::file::{check_files, ensure_promotable, unreadable};
 use super::mark::{self, Mark};
 use super::resolve::{hold_left_behind, left_behind};
 use super::upstream::new_follower;
@@ -38,7 +38,7 @@ pub(crate) fn open_writer(shared: &Arc<Shared>) -> Result<WriterRole> {
 }
 
 fn over_file(shared: &Arc<Shared>, path: &Path, mark: Option<&Mark>) -> Result<WriterRole> {
-    let restored = mark.map_or(Ok(None), |mark| check_files(&shared.options, path, mark))?;
+    let restored = check_files(&shared.options, path, mark)?;
     let mut file = open_backing_file(shared, path)?;
     let undecided = take_epoch_unless_restored(shared, &mut file, mark, restored)?;
     let leader = BackedLeader::of_file(shared, file)?;
@@ -113,7 +113,10 @@ fn await_decision(mut leader: BackedLeader, why: &str) -> Result<WriterRole> {
 pub(crate) fn promote(follower: &mut Follower, accept_loss: bool) -> Result<WriterRole> {
     let shared = follower.shared.clone();
     let mut backing = match &shared.options.backing {
-        BackingPlace::File(path) => Backing::File(Box::new(open_backing_file(&shared, path)?)),
+        BackingPlace::File(path) => {
+            ensure_promotable(&shared.options, path)?;
+            Backing::File(Box::new(open_backing_file(&shared, path)?))
+        }
         BackingPlace::Server(place) => {
             Backing::Server(open_backing_server(&shared, place.as_ref())?)
         }

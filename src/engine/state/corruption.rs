@@ -34,27 +34,22 @@ impl Shared {
 
     /// The first fault in the pages or indexes of the served file. Blocks on storage.
     pub fn file_fault(&self) -> Result<Option<String>> {
-        file_fault(self.serving.open(ReadConnection::open).map(|(_, reader)| reader))
-    }
-}
-
-/// The first fault in the pages or indexes of a file, which may have failed to open.
-pub(crate) fn file_fault(opened: Result<ReadConnection>) -> Result<Option<String>> {
-    let mut fault = None;
-    let checked = opened.and_then(|reader| {
-        reader.db.query("PRAGMA main.integrity_check", &[], |row| {
-            let finding = row.text(0)?;
-            if fault.is_none() && FILE_FAULTS.iter().any(|start| finding.starts_with(start)) {
-                fault = Some(Vec::from_iter(finding.lines().take(2)).join(" "));
+        let mut fault = None;
+        let checked = self.serving.open(ReadConnection::open).and_then(|(_, reader)| {
+            reader.db.query("PRAGMA main.integrity_check", &[], |row| {
+                let finding = row.text(0)?;
+                if fault.is_none() && FILE_FAULTS.iter().any(|start| finding.starts_with(start)) {
+                    fault = Some(Vec::from_iter(finding.lines().take(2)).join(" "));
+                }
+                Ok(())
+            })
+        });
+        match checked {
+            Err(error) if fault.is_none() && is_sqlite_corruption(&error) => {
+                Ok(Some(error.message().into()))
             }
-            Ok(())
-        })
-    });
-    match checked {
-        Err(error) if fault.is_none() && is_sqlite_corruption(&error) => {
-            Ok(Some(error.message().into()))
+            Err(error) if fault.is_none() => Err(error),
+            _ => Ok(fault),
         }
-        Err(error) if fault.is_none() => Err(error),
-        _ => Ok(fault),
     }
 }

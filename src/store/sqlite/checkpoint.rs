@@ -16,7 +16,7 @@ use super::meta::state;
 use super::raw::Db;
 use super::{SqliteStore, connection};
 use crate::background::Background;
-use crate::change::Position;
+use crate::change::{Position, Tag};
 use crate::codes;
 use crate::error::Result;
 use crate::pacing;
@@ -205,10 +205,11 @@ impl Checkpointer {
     }
 }
 
-/// The position in the main file alone, ignoring its WAL.
-pub(crate) fn position_without_log(disk: &dyn Disk, path: &Path) -> Result<Position> {
+/// The position and its epoch's tag in the main file alone, ignoring its WAL.
+pub(crate) fn position_without_log(disk: &dyn Disk, path: &Path) -> Result<(Position, Tag)> {
     let connection = connection::open_without_log(disk, path)?;
-    Ok(state::position(Db::of(&connection))?.position)
+    let row = state::position(Db::of(&connection))?;
+    Ok((row.position, row.tag))
 }
 
 impl SqliteStore {

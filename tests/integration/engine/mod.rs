@@ -6,6 +6,7 @@ mod demotion;
 mod groups;
 mod held;
 mod key_order;
+mod overwritten;
 mod promises;
 mod reader_ahead;
 mod readers;

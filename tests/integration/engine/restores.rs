@@ -320,21 +320,6 @@ fn write_much(writer: &Database) {
     run(&mut writer.session(), &["INSERT INTO t (fill) VALUES (randomblob(20000))"]);
 }
 
-/// Every page of a backup that is younger than the last checkpoint is in the log too, if it is not as it
-/// was then: copied over the open file it changes nothing.
-#[test]
-fn a_backup_that_the_log_covers_does_no_harm() {
-    let world = World::new(WorkingCopy::Disk);
-    world.restore(How::CopyOver);
-    world.insert(10);
-    world.wait_for_the_mark();
-    assert_eq!(world.writer.status().state, State::Ok);
-    assert_eq!(ids(&world.writer), [1, 2, 3, 10]);
-    let disk = world.disk.clone();
-    world.close();
-    assert_eq!(integrity(&disk, MAIN), "ok");
-}
-
 /// A writer that acknowledges from memory is overtaken before it could flush. What clients were told was
 /// done is not in the backing database, and never will be: the writer holds it before it stops.
 #[test]
