@@ -91,9 +91,9 @@
 //!   store   endpoint   queue          rows, log and position; any database, for diff and sync; message brokers
 //! net   functions   sqlite_format     reaching a server: HTTP, TLS, PostgreSQL, MySQL, AWS; SQL functions; SQLite's pages
 //!           change                    values, commits, positions, digests: pure
+//! runtime                             keeps the async runtime responsive
 //! buffers  background  reloading      memory that all large things share; threads; secrets whose files change
 //! pacing                              background work yields to clients
-//! runtime                             keeps the async runtime responsive
 //!  codes   quantity   backoff         error codes; durations as text; pauses between retries
 //!     error   wire_error              errors, sorted by what the caller does next; errors between nodes
 //! ```
