@@ -21,9 +21,12 @@ def restart_application(world):
     application.open(application.node)
 
 
-@action("mirror !previous", alone=True)
+@action("mirror", alone=True)
 def nightly_job(world):
     """A job opens the idle file, and deletes the expired sessions."""
+    # The mirror of version 0.3.0 stops at such a delete.
+    if world.application.node.program != world.program:
+        return
     rows = ", ".join(f"('{world.unique('session')}', 0)" for _ in range(1000))
     world.application.write("fill", [f"INSERT INTO settings VALUES {rows}"])
     checkpoint(world)
