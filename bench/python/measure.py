@@ -15,6 +15,7 @@ from statistics import mean, median
 import blog
 import fetching
 import libsql
+from databases import ServerDatabase
 from scene import Scene
 
 import syncline
@@ -57,6 +58,11 @@ def start_node(scene: Scene, statements: list[str], **database: str) -> str:
     return url
 
 
+def start_postgres(scene: Scene, articles: int) -> ServerDatabase:
+    server = scene.server("postgres", *POSTGRES_SETTINGS)
+    return scene.database(server, *blog.load_statements(is_postgres=True, articles=articles))
+
+
 def compare_sites(what: str, sites: list[blog.Site], action: str, clients: int, settings: argparse.Namespace) -> None:
     assert sites[0].warm_up(action, clients) == sites[1].warm_up(action, clients), "the responses differ"
     turns = max(1, round(settings.seconds / (TURN_SECONDS_PER_CLIENT * clients)))
@@ -68,8 +74,7 @@ def compare_framework(scene: Scene, framework: str, settings: argparse.Namespace
     articles = max(1, settings.rows // blog.COMMENTS_PER_ARTICLE)
     load = blog.load_statements(is_postgres=False, articles=articles)
     node_urls = [start_node(scene, load), start_node(scene, load, transactions="concurrent")]
-    server = scene.server("postgres", *POSTGRES_SETTINGS)
-    postgres = scene.database(server, *blog.load_statements(is_postgres=True, articles=articles))
+    postgres = start_postgres(scene, articles)
     default, concurrent, baseline = (
         scene.own(blog.Site(f"{framework}_blog", url, articles, max(settings.clients)))
         for url in (*node_urls, postgres.url)
@@ -95,8 +100,7 @@ def compare_floor(scene: Scene, framework: str, file: Path, settings: argparse.N
     with closing(sqlite3.connect(file)) as db:
         db.executescript(";".join(["PRAGMA journal_mode = WAL", *load]))
         assert db.execute("PRAGMA synchronous").fetchall() == [(2,)], "this SQLite does not sync each commit"
-    server = scene.server("postgres", *POSTGRES_SETTINGS)
-    postgres = scene.database(server, *blog.load_statements(is_postgres=True, articles=articles))
+    postgres = start_postgres(scene, articles)
     sites = [
         scene.own(blog.Site(f"{framework}_blog", url, articles, max(settings.clients)))
         for url in (f"sqlite:///{file}", postgres.url)
