@@ -143,11 +143,25 @@ async fn node(config: &Config, arguments: &ServeArgs) -> Outcome {
     let served = (listen, admin, signals);
     let server = server().peer_listener(peers).cluster(cluster.clone()).placed(placed.clone());
     let outcome = serve(config, server, served, (&databases, cluster.as_ref()), arguments).await;
-    let closed = close_databases(databases, placed.cluster(), backup_timeout(config)).await;
+    let closed = close_databases(databases.clone(), placed.cluster(), backup_timeout(config)).await;
+    let closed = ensure_no_storage_failure(&databases).and(closed);
     // Last, because closing a database can write audit events.
     security.close().await;
     // A fatal error decides the exit code. An incomplete backup is in the log either way.
     outcome.and_then(|exit| closed.map(|()| exit))
+}
+
+/// The last writes and the checkpoint of a stopping node can fail too.
+fn ensure_no_storage_failure(databases: &[Database]) -> Result<(), Failure> {
+    let mut stops = databases.iter().filter_map(|database| database.stopped().now_or_never());
+    match stops.find(|(code, _)| *code == 5) {
+        Some((code, why)) => Err(fatal(code, &why)),
+        None => Ok(()),
+    }
+}
+
+fn fatal(code: u8, why: &str) -> Failure {
+    Failure { exit: Exit::from_code(code), text: format!("error: {why}") }
 }
 
 /// No client has written yet. But an application may have, and the last process may have left commits to back up.
@@ -379,13 +393,10 @@ async fn serve(
         tokio::spawn(exit_on_second_signal(signals));
     };
     server.serve(listen, Some(admin), shutdown).await?;
-    Ok(match why.await {
-        Ok(StopReason::Fatal(code, why)) => {
-            let (exit, text) = (Exit::from_code(code), format!("error: {why}"));
-            return Err(Failure { exit, text });
-        }
-        _ => Exit::Yes,
-    })
+    match why.await {
+        Ok(StopReason::Fatal(code, why)) => Err(fatal(code, &why)),
+        _ => Ok(Exit::Yes),
+    }
 }
 
 enum StopReason {
