@@ -17,12 +17,14 @@ use std::cmp::Ordering::{Equal, Greater, Less};
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
+use std::time::SystemTime;
 
 use super::mark;
 use super::wal_base::BaseTracker;
 use crate::change::{Commit, Position, Version};
 use crate::codes;
 use crate::engine::options::WorkingCopy;
+use crate::engine::replica::files::beside;
 use crate::engine::replica::{Location, Replica};
 use crate::engine::state::Shared;
 use crate::engine::state::health::State;
@@ -80,6 +82,8 @@ pub(super) struct BackedLeader {
     pub identity: Option<FileId>,
     /// Its write-ahead log, likewise.
     pub log: Option<FileId>,
+    /// Read only once, because asking for a file's times slows its next sync down.
+    pub log_created: Option<SystemTime>,
     /// The node's own copy was set aside when the backing file was replaced.
     pub rescued: bool,
     /// The node's own copy, set aside by an earlier process.
@@ -108,6 +112,7 @@ impl BackedLeader {
             sync: Sync::Full,
             identity: None,
             log: None,
+            log_created: None,
             rescued: false,
             left_behind: None,
             found_restored: false,
@@ -120,6 +125,7 @@ impl BackedLeader {
         leader.identity = leader.file_identity()?;
         leader.log = leader.log_identity()?;
         if let Some((path, disk)) = leader.file_place() {
+            leader.log_created = disk.created(&beside(&path, "-wal"));
             leader.checkpointer = Some(Arc::new(Mutex::new(Checkpointer::open(&disk, &path)?)));
             let shared = leader.shared.clone();
             leader.wal_base = mark::inherit_base(&shared.options, leader.durable())?;

@@ -202,6 +202,7 @@ impl BackedLeader {
         let file = self.file().map(|file| file.path().to_owned());
         if file.is_some() {
             mark.remember_files(self.identity, self.log);
+            mark.log_created = self.log_created;
             let base = self.wal_base.base();
             mark.page = base.page().filter(|_| self.is_checkpoint_complete).map(str::to_owned);
             mark.base = Some(base.clone());

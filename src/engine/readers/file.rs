@@ -55,6 +55,9 @@ pub(super) fn check_files(
         return if own_mark.is_some() { Err(gone(options, path)) } else { Ok(None) };
     }
     let restored = mark::files_were_restored(&options.disk, path, own_mark)?;
+    if restored.is_some() {
+        mark::adopt_last(options, path)?;
+    }
     // Even an empty log must go: readers that have the old file open still use it.
     if restored.is_some() || mark::log_is_of_another_file(options.disk.as_ref(), path, own_mark)? {
         detach_wal(options, path)?;
@@ -70,7 +73,8 @@ pub(super) fn ensure_promotable(options: &DatabaseOptions, path: &Path) -> Resul
     match mark::files_were_restored(&options.disk, path, mark::read_own(options)?.as_ref())? {
         None => Ok(()),
         Some(why) => Err(Error::diverged(codes::RESTORED, why)
-            .hint("start a node with role = \"writer\", and then run `syncline resolve` there")),
+            .hint("keep this reader running, because it may have the only copy of newer rows; start another node \
+                with role = \"writer\", run `syncline resolve` there, and replay what this reader then holds")),
     }
 }
 

@@ -9,6 +9,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
 
@@ -34,6 +35,9 @@ pub(super) struct Mark {
     /// … and of its write-ahead log.
     #[serde(default)]
     pub log: Option<(u64, u64)>,
+    /// When that log was created, because a file system reuses the numbers of removed files.
+    #[serde(default)]
+    pub log_created: Option<SystemTime>,
     /// The hash of the main file's first page. None from the start of a checkpoint until one has completed, because a
     /// power loss may tear pages then.
     pub page: Option<String>,
@@ -106,6 +110,7 @@ impl Mark {
             lineage: lineage.clone(),
             file: (0, 0),
             log: None,
+            log_created: None,
             page: None,
             base: None,
             boot_id: disk.boot_id(),
@@ -116,6 +121,14 @@ impl Mark {
     /// Whether a power loss may have torn or undone writes to the main file.
     fn may_be_torn(&self, disk: &dyn Disk) -> bool {
         self.page.is_none() && (self.boot_id.is_none() || self.boot_id != disk.boot_id())
+    }
+
+    /// Whether the WAL beside `file` is the file that this mark's writer had open.
+    fn has_log_of(&self, disk: &dyn Disk, file: &Path) -> Result<bool> {
+        let wal = beside(file, "-wal");
+        let Some(log) = identity(disk, &wal)? else { return Ok(false) };
+        Ok(self.log.is_none_or(|known| known == log)
+            && self.log_created.is_none_or(|known| disk.created(&wal) == Some(known)))
     }
 
     /// Remembers which files the writer has open.
@@ -151,7 +164,14 @@ pub(super) fn leave_beside(disk: &dyn Disk, file: &Path, mark: &Mark) -> Result<
     if let Some(there) = read(disk, &path)? {
         let matters = |m: &Mark| {
             let pages = (m.page.clone(), m.base.clone());
-            (m.file, m.log, pages, m.lineage.clone(), m.boot_id.clone(), m.intact_since)
+            (
+                m.file,
+                (m.log, m.log_created),
+                pages,
+                m.lineage.clone(),
+                m.boot_id.clone(),
+                m.intact_since,
+            )
         };
         let same = matters(&there) == matters(mark);
         // A writer that was overtaken, and has not noticed yet, must not hide its successor's.
@@ -217,6 +237,14 @@ pub(super) fn files_were_restored(
     }
 }
 
+/// Makes the last writer's mark this node's own. Once the WAL is set aside, only that mark shows the restore to the next
+/// start.
+pub(super) fn adopt_last(options: &DatabaseOptions, file: &Path) -> Result<()> {
+    let disk = options.disk.as_ref();
+    let last = read_last(disk, file, read_own(options)?.as_ref())?;
+    last.map_or(Ok(()), |last| write(disk, &path(options), &last))
+}
+
 fn files_mismatch(disk: &Arc<dyn Disk>, file: &Path, mark: &Mark) -> Result<Option<&'static str>> {
     if log_is_empty(disk.as_ref(), &beside(file, "-wal"))? {
         return Ok(None);
@@ -244,23 +272,23 @@ fn was_overwritten(shared_disk: &Arc<dyn Disk>, file: &Path, mark: &Mark) -> Res
     match BaseTracker::new(base, seen.version).check(disk, file, &mark.lineage)? {
         Ok(_) => Ok(false),
         Err(Mismatch::Pages) => Ok(true),
-        Err(Mismatch::Position) => wal_may_continue(shared_disk, file, seen, &mark.lineage),
+        Err(Mismatch::Position) => wal_continues(shared_disk, file, mark),
     }
 }
 
-/// False if the file and its WAL together end before `seen`, or in another epoch than `lineage`.
-fn wal_may_continue(
-    disk: &Arc<dyn Disk>,
-    file: &Path,
-    seen: Position,
-    lineage: &Lineage,
-) -> Result<bool> {
+/// Whether the WAL ends in the mark's epoch, and not before its position.
+fn wal_continues(disk: &Arc<dyn Disk>, file: &Path, mark: &Mark) -> Result<bool> {
+    let seen: Position = mark.position.parse()?;
     match SqliteSource::open(disk.clone(), file, None).and_then(|mut both| both.standing()) {
         Ok(end) => Ok(end.position.version >= seen.version
-            && lineage.0.last().is_some_and(|epoch| epoch.tag == end.tag)),
-        // A main file that belongs to the WAL would be readable.
-        Err(error) if matches!(error.kind(), Kind::Corrupt | Kind::Invalid) => Ok(true),
-        Err(error) if error.code() == codes::BACKING_EMPTY => Ok(true),
+            && mark.lineage.0.last().is_some_and(|epoch| epoch.tag == end.tag)),
+        // Either a mixture, or another program's database with its own WAL.
+        Err(error)
+            if matches!(error.kind(), Kind::Corrupt | Kind::Invalid)
+                || error.code() == codes::BACKING_EMPTY =>
+        {
+            mark.has_log_of(disk.as_ref(), file)
+        }
         Err(error) => Err(error),
     }
 }
@@ -268,9 +296,7 @@ fn wal_may_continue(
 /// Whether the log is one that was left, and the main file is not. (Where both are others, they were moved
 /// here together, or another writer made the log.)
 fn lies_beside_another_file(disk: &dyn Disk, file: &Path, left: &Mark) -> Result<bool> {
-    let log = identity(disk, &beside(file, "-wal"))?;
-    let was_left = log.is_some() && (left.log.is_none() || left.log == log);
-    Ok(was_left && identity(disk, file)? != Some(left.file))
+    Ok(left.has_log_of(disk, file)? && identity(disk, file)? != Some(left.file))
 }
 
 /// Whether the log at the file's place, perhaps an empty one, is of a file that lay there before.

@@ -39,6 +39,11 @@ pub(crate) fn open_writer(shared: &Arc<Shared>) -> Result<WriterRole> {
 
 fn over_file(shared: &Arc<Shared>, path: &Path, mark: Option<&Mark>) -> Result<WriterRole> {
     let restored = check_files(&shared.options, path, mark)?;
+    if restored.is_some()
+        && let Some(adopted) = mark::read_own(&shared.options)?
+    {
+        shared.note_epochs(&adopted.lineage);
+    }
     let mut file = open_backing_file(shared, path)?;
     let undecided = take_epoch_unless_restored(shared, &mut file, mark, restored)?;
     let leader = BackedLeader::of_file(shared, file)?;

@@ -139,7 +139,10 @@ fn an_older_copy_with_the_same_first_page_is_a_restore() {
         let copy = scene.outdated_copy();
         let disk = scene.kill();
         restore(&disk, How::CopyOver, &copy.bytes);
-        assert_eq!(start(&disk, node), (State::Restored, copy.rows), "node {node}");
+        // A restart does not decide the restore.
+        for _ in 0..2 {
+            assert_eq!(start(&disk, node), (State::Restored, copy.rows.clone()), "node {node}");
+        }
     }
 }
 
@@ -193,7 +196,9 @@ fn a_vacuumed_copy_stops_the_writer() {
 #[test]
 fn a_truncated_file_is_refused_and_keeps_its_wal() {
     let mut scene = Scene::new();
-    scene.outdated_copy();
+    scene.checkpoint();
+    // SQLite takes the size from the first page in the WAL, and so does not notice the missing pages.
+    scene.insert();
     let disk = scene.kill();
     let whole = disk.snapshot(MAIN);
     restore(&disk, How::CopyOver, &whole[..whole.len() - 3 * 4096]);
@@ -252,6 +257,20 @@ fn edits_and_checkpoints_of_another_program_are_no_restore() {
     let (state, rows) = start(&scene.kill(), "a");
     assert_ne!(state, State::Restored);
     assert_eq!(rows, scene.acknowledged);
+}
+
+/// The mark beside the file is left from a database that was deleted.
+#[test]
+fn another_programs_database_at_the_same_path_keeps_its_wal() {
+    let mut scene = Scene::new();
+    scene.outdated_copy();
+    let disk = scene.kill();
+    remove_log(&disk);
+    disk.replace(MAIN, b"");
+    let application = behind_its_back(&disk, MAIN);
+    let sql = "PRAGMA journal_mode = WAL; CREATE TABLE t (id INTEGER PRIMARY KEY, n); INSERT INTO t VALUES (1, 2)";
+    application.execute_batch(sql).unwrap();
+    assert_eq!(start(&disk.kill(), "b"), (State::Ok, Rows::from([(1, 2)])));
 }
 
 #[test]

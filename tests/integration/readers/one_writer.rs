@@ -273,6 +273,50 @@ fn a_writer_keeps_its_lock_on_the_backing_file() {
     assert_eq!(rows(&writer), all);
 }
 
+/// Unpacking an archive gives new files, but the file system may reuse the number of the old WAL.
+#[test]
+fn a_new_wal_with_the_old_inode_number_is_no_restore() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut writer = started(dir.path(), "w", "writer");
+    execute(writer.listen, "CREATE TABLE t(a)", &[]).unwrap();
+    insert(&writer, "acknowledged");
+    writer.kill();
+    let (wal, copy) = (dir.path().join("main.db-wal"), dir.path().join("copy"));
+    if wal.metadata().unwrap().created().is_err() {
+        return;
+    }
+    for file in [&dir.path().join("main.db"), &wal] {
+        std::fs::copy(file, &copy).unwrap();
+        std::fs::rename(&copy, file).unwrap();
+    }
+    let path = writer.folder().join("main.mark");
+    let mut mark: serde_json::Value =
+        serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+    mark["log"][1] = std::os::unix::fs::MetadataExt::ino(&wal.metadata().unwrap()).into();
+    std::fs::write(&path, mark.to_string()).unwrap();
+
+    writer.start();
+    writer.wait_ready();
+    assert_eq!(rows(&writer), ["acknowledged"]);
+}
+
+#[test]
+fn a_writer_that_finds_its_file_overwritten_while_stopping_exits_with_5() {
+    let dir = tempfile::tempdir().unwrap();
+    let (backing, copy) = (dir.path().join("main.db"), dir.path().join("copy.db"));
+    let mut writer = started(dir.path(), "w", "writer");
+    execute(writer.listen, "CREATE TABLE t(a)", &[]).unwrap();
+    let version = format!(".{}.", writer.position().unwrap()["version"].as_str().unwrap());
+    let mark = writer.folder().join("main.mark");
+    wait_until("the mark has the table", || {
+        std::fs::read_to_string(&mark).is_ok_and(|mark| mark.contains(&version))
+    });
+    Connection::open(&backing).unwrap().execute("VACUUM INTO ?1", [copy.to_str()]).unwrap();
+    std::fs::copy(&copy, &backing).unwrap();
+    writer.signal(libc::SIGTERM);
+    assert_eq!(writer.wait_ended(), 5, "{}", writer.logged());
+}
+
 /// SQLite writes on into a log that has no name any more, and no reader would ever read it: nothing of that may be
 /// acknowledged. What the log alone had is not lost.
 #[test]
