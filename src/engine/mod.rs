@@ -81,7 +81,7 @@ pub use crate::protocol::heal::recount::VerifyReport;
 pub use crate::store::sqlite::{
     Arguments, Description, ResultColumn, Row, Statement, StatementResult,
 };
-pub(crate) use application::{Launch, back_up_file, link_target};
+pub(crate) use application::{Launch, back_up_file};
 pub(crate) use backup::shutdown::{finish_backups, flush_backups};
 pub use backup::status::BackupStatus;
 pub use cluster::{

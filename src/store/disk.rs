@@ -266,6 +266,19 @@ pub(crate) fn beside(file: &Path, suffix: &str) -> PathBuf {
     PathBuf::from(name)
 }
 
+/// Follows symbolic links, also to a file that does not exist yet.
+pub(crate) fn link_target(path: &Path) -> PathBuf {
+    const MAX_LINKS: usize = 40;
+    let follow = |link: &PathBuf| Some(directory_of(link).join(link.read_link().ok()?));
+    let chain = std::iter::successors(Some(path.to_owned()), follow);
+    chain.take(MAX_LINKS).last().expect("the chain begins with the path")
+}
+
+/// The path of a database's WAL. SQLite puts it beside the target of a symbolic link.
+pub(crate) fn wal_of(database: &Path) -> PathBuf {
+    beside(&link_target(database), "-wal")
+}
+
 /// The kind of network file system that holds `path`, if one does.
 pub(crate) fn network_file_system(path: &Path) -> Option<&'static str> {
     const NETWORK: [(u32, &str); 4] =

@@ -14,11 +14,9 @@ use crate::codes;
 use crate::engine::mirror::forget_source;
 use crate::engine::options::DatabaseOptions;
 use crate::error::{Error, Result};
-use crate::store::disk::beside;
+use crate::store::disk::{beside, link_target};
 use crate::store::sqlite::watch::journal::{rollback_counter, turn_wal_on};
 use crate::store::sqlite::{Inexact, SqliteStore};
-
-const MAX_LINKS: usize = 40;
 
 /// What the user has decided for this start.
 #[derive(Clone, Copy)]
@@ -33,13 +31,6 @@ pub(super) enum Provided {
     Found,
     Restored,
     Created,
-}
-
-/// Follows symbolic links, also to a file that does not exist yet.
-pub(crate) fn link_target(path: &Path) -> PathBuf {
-    let follow = |link: &PathBuf| Some(folder_of(link).join(link.read_link().ok()?));
-    let chain = std::iter::successors(Some(path.to_owned()), follow);
-    chain.take(MAX_LINKS).last().expect("the chain begins with the path")
 }
 
 pub(super) fn source_of(options: &DatabaseOptions) -> PathBuf {

@@ -24,5 +24,5 @@ mod own_copy;
 mod rollback;
 mod session;
 
-pub(crate) use file::{Launch, link_target};
+pub(crate) use file::Launch;
 pub(crate) use once::back_up_file;

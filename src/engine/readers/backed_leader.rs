@@ -24,7 +24,6 @@ use super::wal_base::BaseTracker;
 use crate::change::{Commit, Position, Version};
 use crate::codes;
 use crate::engine::options::WorkingCopy;
-use crate::engine::replica::files::beside;
 use crate::engine::replica::{Location, Replica};
 use crate::engine::state::Shared;
 use crate::engine::state::health::State;
@@ -33,7 +32,7 @@ use crate::engine::write::leader::Leader;
 use crate::engine::write::unacknowledged::Unacknowledged;
 use crate::error::{Error, Kind, Result};
 use crate::protocol::acknowledge::Level;
-use crate::store::disk::{Disk, FileId};
+use crate::store::disk::{Disk, FileId, wal_of};
 use crate::store::sqlite::{CHECKPOINT_TRIES, Checkpointer, SqliteStore, Sync};
 use crate::store::{ServerStore, Source, Store};
 
@@ -42,6 +41,10 @@ const FLUSH: usize = 8 << 20;
 
 /// What a page takes in the write-ahead log, about.
 const PAGE: u64 = 4096;
+
+/// The hint for a backing file with wrong rows, which only a writer that works on that file can repair.
+pub(super) const VERIFY_ON_DISK: &str =
+    "start this node with working_copy = \"disk\", then `syncline verify --repair` or `--adopt`";
 
 /// The backing database, as seen from the working copy.
 pub(super) enum Backing {
@@ -82,6 +85,8 @@ pub(super) struct BackedLeader {
     pub identity: Option<FileId>,
     /// Its write-ahead log, likewise.
     pub log: Option<FileId>,
+    /// Resolved once, because every commit checks the log.
+    pub log_path: Option<PathBuf>,
     /// Read only once, because asking for a file's times slows its next sync down.
     pub log_created: Option<SystemTime>,
     /// The node's own copy was set aside when the backing file was replaced.
@@ -112,6 +117,7 @@ impl BackedLeader {
             sync: Sync::Full,
             identity: None,
             log: None,
+            log_path: None,
             log_created: None,
             rescued: false,
             left_behind: None,
@@ -123,9 +129,10 @@ impl BackedLeader {
             is_checkpoint_complete: false,
         };
         leader.identity = leader.file_identity()?;
+        leader.log_path = leader.file().map(|file| wal_of(file.path()));
         leader.log = leader.log_identity()?;
         if let Some((path, disk)) = leader.file_place() {
-            leader.log_created = disk.created(&beside(&path, "-wal"));
+            leader.log_created = disk.created(&wal_of(&path));
             leader.checkpointer = Some(Arc::new(Mutex::new(Checkpointer::open(&disk, &path)?)));
             let shared = leader.shared.clone();
             leader.wal_base = mark::inherit_base(&shared.options, leader.durable())?;
@@ -145,7 +152,14 @@ impl BackedLeader {
                 Self::new(Replica::new(shared, file, Location::External), Backing::Itself)
             }
             WorkingCopy::Memory => {
-                Self::new(Replica::in_memory(shared, &mut file)?, Backing::File(Box::new(file)))
+                let replica = Replica::in_memory(shared, &mut file).map_err(|error| {
+                    if error.code() == codes::SOURCE_DAMAGED {
+                        error.hint(VERIFY_ON_DISK)
+                    } else {
+                        error
+                    }
+                })?;
+                Self::new(replica, Backing::File(Box::new(file)))
             }
         }
     }

@@ -25,7 +25,6 @@ use crate::background::{Background, StopSignal};
 use crate::change::{Epoch, Version};
 use crate::engine::database::Keep;
 use crate::engine::options::OnRestore;
-use crate::engine::replica::files::beside;
 use crate::engine::replica::retention_cutoff;
 use crate::engine::state::health::State;
 use crate::engine::state::task::no_thread;
@@ -34,6 +33,7 @@ use crate::engine::write::leader::Leader;
 use crate::engine::write::write_queue::WriteQueue;
 use crate::error::{Kind, Result};
 use crate::store::Trimmed;
+use crate::store::disk::wal_of;
 use crate::store::sqlite::Backlog;
 
 /// The thread wakes this often in each `mark_every`.
@@ -154,7 +154,7 @@ impl Maintenance {
             leader.begin_checkpoint()?;
             Ok(leader.checkpointer.clone().expect("a backing file has one"))
         })?;
-        let size = options.disk.len(&beside(file, "-wal")).ok().flatten().unwrap_or(0);
+        let size = options.disk.len(&wal_of(file)).ok().flatten().unwrap_or(0);
         let shrink = size > SHRINK * options.checkpoint_at;
         let passed = lock(&checkpointer).pass();
         if !matches!(passed, Ok(Backlog::Copied)) {

@@ -14,7 +14,7 @@
 //!
 //! Left out: a scratch copy on disk. A node that adopts needs memory for all rows once more.
 
-use super::backed_leader::{BackedLeader, Backing};
+use super::backed_leader::{BackedLeader, Backing, VERIFY_ON_DISK};
 use super::epoch::open_backing_server;
 use crate::change::{Commit, Version};
 use crate::codes;
@@ -120,9 +120,7 @@ pub(super) fn recount_backing(shared: &Shared) -> Result<VerifyReport> {
 fn backing_differs(findings: &[String]) -> Error {
     let message =
         format!("this copy is right, the backing database is not: {}", findings.join("; "));
-    Error::diverged(codes::BACKING_DIFFERS, message).hint(
-        "start this node with working_copy = \"disk\", then `syncline verify --repair` or `--adopt`",
-    )
+    Error::diverged(codes::BACKING_DIFFERS, message).hint(VERIFY_ON_DISK)
 }
 
 /// The note that status shows.

@@ -10,7 +10,7 @@
 //!
 //! [`wal_base`](super::wal_base) says how an overwritten file is recognized, and when it is not.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use super::backed_leader::BackedLeader;
 use super::file::set_aside_path;
@@ -27,20 +27,20 @@ use crate::store::disk::FileId;
 use crate::store::{Standing, Store};
 
 impl BackedLeader {
-    fn identity_of(&self, path: impl Fn(&Path) -> PathBuf) -> Result<Option<FileId>> {
-        let Some(file) = self.file() else { return Ok(None) };
-        file.disk().identity(&path(file.path())).map_err(|error| {
+    fn identity_of(&self, path: Option<&Path>) -> Result<Option<FileId>> {
+        let (Some(file), Some(path)) = (self.file(), path) else { return Ok(None) };
+        file.disk().identity(path).map_err(|error| {
             let message = format!("the backing file cannot be reached: {error}");
             Error::unavailable(codes::BACKING_UNAVAILABLE, message)
         })
     }
 
     pub fn file_identity(&self) -> Result<Option<FileId>> {
-        self.identity_of(Path::to_owned)
+        self.identity_of(self.file().map(|file| file.path()))
     }
 
     pub fn log_identity(&self) -> Result<Option<FileId>> {
-        self.identity_of(|file| beside(file, "-wal"))
+        self.identity_of(self.log_path.as_deref())
     }
 
     /// Whether another file lies at the backing file's path.

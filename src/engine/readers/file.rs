@@ -7,7 +7,7 @@ use crate::codes;
 use crate::engine::options::DatabaseOptions;
 use crate::engine::replica::files::{beside, io_failed, remove_database};
 use crate::error::{Error, Result};
-use crate::store::disk::network_file_system;
+use crate::store::disk::{link_target, network_file_system};
 use crate::store::sqlite::copy_without_log;
 
 /// WAL needs memory that processes share; network file systems have none.
@@ -100,13 +100,14 @@ fn gone(options: &DatabaseOptions, path: &Path) -> Error {
 /// is copied to a new file that no process has open.
 pub(crate) fn detach_wal(options: &DatabaseOptions, path: &Path) -> Result<()> {
     let disk = options.disk.as_ref();
+    let path = &link_target(path);
     let fresh = beside(path, ".parted");
     remove_database(disk, &fresh);
     copy_without_log(disk, path, &fresh)?;
     put_in_place(options, &fresh, path)
 }
 
-/// Puts a new file at the database's place, without the log that lies there.
+/// Puts a new file at the database's place, without the log that lies there. `path` must not be a symbolic link.
 pub(crate) fn put_in_place(options: &DatabaseOptions, fresh: &Path, path: &Path) -> Result<()> {
     set_log_aside(options, path)?;
     let disk = options.disk.as_ref();

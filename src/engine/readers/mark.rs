@@ -22,7 +22,7 @@ use crate::error::{Error, Kind, Result};
 use crate::protocol::heal::restore::restore_evidence;
 use crate::protocol::order::fence::succeeds;
 use crate::store::Source;
-use crate::store::disk::{Disk, FileId};
+use crate::store::disk::{Disk, FileId, wal_of};
 use crate::store::sqlite::SqliteSource;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -125,7 +125,7 @@ impl Mark {
 
     /// Whether the WAL beside `file` is the file that this mark's writer had open.
     fn has_log_of(&self, disk: &dyn Disk, file: &Path) -> Result<bool> {
-        let wal = beside(file, "-wal");
+        let wal = wal_of(file);
         let Some(log) = identity(disk, &wal)? else { return Ok(false) };
         Ok(self.log.is_none_or(|known| known == log)
             && self.log_created.is_none_or(|known| disk.created(&wal) == Some(known)))
@@ -246,7 +246,7 @@ pub(super) fn adopt_last(options: &DatabaseOptions, file: &Path) -> Result<()> {
 }
 
 fn files_mismatch(disk: &Arc<dyn Disk>, file: &Path, mark: &Mark) -> Result<Option<&'static str>> {
-    if log_is_empty(disk.as_ref(), &beside(file, "-wal"))? {
+    if log_is_empty(disk.as_ref(), &wal_of(file))? {
         return Ok(None);
     }
     if lies_beside_another_file(disk.as_ref(), file, mark)? {

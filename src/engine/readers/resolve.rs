@@ -22,6 +22,7 @@ use crate::engine::replica::{Replica, held_store};
 use crate::engine::state::Shared;
 use crate::engine::state::health::State;
 use crate::error::{Error, Result};
+use crate::store::disk::link_target;
 use crate::store::sqlite::{SqliteSource, SqliteStore};
 use crate::store::{ServerStore, Store};
 
@@ -140,14 +141,15 @@ impl BackedLeader {
     fn keep_node_in_file(&mut self, path: &Path) -> Result<Position> {
         let shared = self.shared.clone();
         let options = &shared.options;
-        let fresh = beside(path, ".resolving");
+        let target = link_target(path);
+        let fresh = beside(&target, ".resolving");
         remove_database(options.disk.as_ref(), &fresh);
         let copied = self.with_node_copy(|copy| copy.copy_pages(options.disk.as_ref(), &fresh))?;
         copied.ok_or_else(no_node_copy)?;
         if !self.is_gone()? {
-            self.hold_theirs(path)?;
+            self.hold_theirs(&target)?;
         }
-        put_in_place(options, &fresh, path)?;
+        put_in_place(options, &fresh, &target)?;
         let file = open_synced(options, path)?;
         self.resume_with_file(file)
     }

@@ -29,10 +29,9 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::change::{Lineage, Version};
 use crate::codes;
-use crate::engine::replica::files::beside;
 use crate::error::{Error, Result};
 use crate::sqlite_format::{FileHeader, u32_at};
-use crate::store::disk::Disk;
+use crate::store::disk::{Disk, wal_of};
 use crate::store::sqlite::{is_foreign_file, position_without_log};
 
 const WAL_HEADER_BYTES: usize = 32;
@@ -260,7 +259,7 @@ fn any_frame(disk: &dyn Disk, path: &Path, matches: impl Fn(&Frame) -> bool) -> 
 
 /// Reads from the WAL of the main file at `path`. A missing WAL is empty.
 fn read_wal(disk: &dyn Disk, path: &Path, offset: usize, length: usize) -> Result<Vec<u8>> {
-    match disk.read_at(&beside(path, "-wal"), offset as u64, length) {
+    match disk.read_at(&wal_of(path), offset as u64, length) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         bytes => bytes.map_err(read_failed),
     }

@@ -16,7 +16,7 @@ use crate::change::{Chain, Commit, DatabaseDigest, KeyKind, ObjectKind, Version}
 use crate::codes;
 use crate::error::{Error, Result};
 use crate::store::answers::StoredResponse;
-use crate::store::disk::{Disk, FileId};
+use crate::store::disk::{Disk, FileId, wal_of};
 use crate::store::{Encoding, SnapshotItem, Source, Standing};
 
 /// The identities of the main file and the WAL at a path.
@@ -28,9 +28,7 @@ pub struct Files {
 
 impl Files {
     fn at(disk: &dyn Disk, path: &Path) -> Result<Files> {
-        let mut log = path.as_os_str().to_owned();
-        log.push("-wal");
-        Ok(Files { main: identity(disk, path)?, log: identity(disk, Path::new(&log))? })
+        Ok(Files { main: identity(disk, path)?, log: identity(disk, &wal_of(path))? })
     }
 
     /// Another main file beside the same log: SQLite would mix the two.

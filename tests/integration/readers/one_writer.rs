@@ -300,17 +300,51 @@ fn a_new_wal_with_the_old_inode_number_is_no_restore() {
     assert_eq!(rows(&writer), ["acknowledged"]);
 }
 
+/// SQLite keeps the WAL beside the link's target.
+#[test]
+fn a_backing_file_may_be_a_symbolic_link() {
+    let dir = tempfile::tempdir().unwrap();
+    let [link, target, copy] = ["main.db", "target.db", "copy.db"].map(|it| dir.path().join(it));
+    std::os::unix::fs::symlink(&target, &link).unwrap();
+    let mut writer = started(dir.path(), "w", "writer");
+    execute(writer.listen, "CREATE TABLE t(a)", &[]).unwrap();
+    insert(&writer, "copied");
+    wait_for_the_mark(&writer);
+    Connection::open(&link).unwrap().execute("VACUUM INTO ?1", [copy.to_str()]).unwrap();
+    insert(&writer, "later");
+    wait_for_the_mark(&writer);
+    writer.kill();
+    writer.start();
+    writer.wait_ready();
+    insert(&writer, "after the crash");
+    assert_eq!(rows(&writer), ["copied", "later", "after the crash"]);
+
+    writer.kill();
+    std::fs::copy(&copy, &target).unwrap();
+    writer.start();
+    wait_until("the writer reports the restore", || {
+        let refused = execute(writer.listen, "INSERT INTO t VALUES ('refused')", &[]);
+        refused.expect_err("it was acknowledged").contains("RESTORED")
+    });
+    assert_eq!(rows(&writer), ["copied"]);
+    assert!(link.is_symlink());
+}
+
+fn wait_for_the_mark(writer: &Node) {
+    let version = format!(".{}.", writer.position().unwrap()["version"].as_str().unwrap());
+    let mark = writer.folder().join("main.mark");
+    wait_until("the mark has the last commit", || {
+        std::fs::read_to_string(&mark).is_ok_and(|mark| mark.contains(&version))
+    });
+}
+
 #[test]
 fn a_writer_that_finds_its_file_overwritten_while_stopping_exits_with_5() {
     let dir = tempfile::tempdir().unwrap();
     let (backing, copy) = (dir.path().join("main.db"), dir.path().join("copy.db"));
     let mut writer = started(dir.path(), "w", "writer");
     execute(writer.listen, "CREATE TABLE t(a)", &[]).unwrap();
-    let version = format!(".{}.", writer.position().unwrap()["version"].as_str().unwrap());
-    let mark = writer.folder().join("main.mark");
-    wait_until("the mark has the table", || {
-        std::fs::read_to_string(&mark).is_ok_and(|mark| mark.contains(&version))
-    });
+    wait_for_the_mark(&writer);
     Connection::open(&backing).unwrap().execute("VACUUM INTO ?1", [copy.to_str()]).unwrap();
     std::fs::copy(&copy, &backing).unwrap();
     writer.signal(libc::SIGTERM);
@@ -327,12 +361,7 @@ fn a_writer_whose_log_was_taken_away_acknowledges_nothing_more() {
         let mut writer = started(dir.path(), "w", "writer");
         execute(writer.listen, "CREATE TABLE t(a)", &[]).unwrap();
         insert(&writer, "acknowledged");
-        let stands = writer.position().unwrap();
-        let mark = writer.folder().join("main.mark");
-        let version = format!(".{}.", stands["version"].as_str().unwrap());
-        wait_until("the mark knows of it", || {
-            std::fs::read_to_string(&mark).is_ok_and(|mark| mark.contains(&version))
-        });
+        wait_for_the_mark(&writer);
         std::fs::remove_file(&log).unwrap();
         if replaced {
             std::fs::write(&log, "").unwrap();
