@@ -3,7 +3,6 @@
 import argparse
 import os
 import subprocess
-import sys
 import time
 from collections import namedtuple
 from concurrent.futures import ThreadPoolExecutor
@@ -22,6 +21,10 @@ Lag = namedtuple("Lag", "p50 p99 cpu")
 Rate = namedtuple("Rate", "commits wal_bytes")
 
 TURNS_PER_RUN = 8
+
+
+class BaselineStopped(Exception):
+    """The copy of `litestream restore -f` has stopped following, which happens at high rates."""
 
 
 class Comparison:
@@ -50,15 +53,6 @@ class Comparison:
             return bank.run_paced(500, 4 * self.settings.seconds)
 
     def measure_lag(self, replicator, rate):
-        """A run in which Litestream's copy stops following is repeated. Ours must not stop."""
-        for _ in range(0 if replicator is Mirror else 3):
-            try:
-                return self.measure_lag_once(replicator, rate)
-            except TimeoutError as error:
-                print(f"repeating a run of Litestream: {error}", file=sys.stderr)
-        return self.measure_lag_once(replicator, rate)
-
-    def measure_lag_once(self, replicator, rate):
         with self.beside(replicator) as (bank, running), ThreadPoolExecutor(1) as pool:
             copy = running.start_copy()
             wait_until("the copy is there", lambda: events_after(copy, 0))
@@ -66,7 +60,12 @@ class Comparison:
             cpu_before = cpu_seconds(running.process)
             began = time.monotonic()
             writing = pool.submit(bank.run_paced, rate, 2 * self.settings.seconds)
-            lags = watch_lags(copy, seen, pool.submit(bank.last_event))
+            try:
+                lags = watch_lags(copy, seen, pool.submit(bank.last_event))
+            except TimeoutError as error:
+                if replicator is Mirror:
+                    raise
+                raise BaselineStopped from error
             writing.result()
             cpu = (cpu_seconds(running.process) - cpu_before) / (time.monotonic() - began)
         return Lag(1000 * median(lags), 1000 * quantiles(lags, n=100)[98], 100 * cpu)
@@ -102,9 +101,17 @@ class Comparison:
         )
 
     def publish_lag(self, rate):
-        ours, theirs = self.medians(self.measure_lag, [Mirror, FastLitestream], rate)
+        what = f"lag to a copy at {rate:,} transactions/s, {self.sync}"
+        try:
+            ours, theirs = self.medians(self.measure_lag, [Mirror, FastLitestream], rate)
+        except BaselineStopped:
+            [ours] = self.medians(self.measure_lag, [Mirror], rate)
+            publish(
+                what, f"p50 {ours.p50:.1f} ms", "", notes=f"p99 {ours.p99:.0f} ms; Litestream's copy stopped following"
+            )
+            return
         publish(
-            f"lag to a copy at {rate:,} transactions/s, {self.sync}",
+            what,
             f"p50 {ours.p50:.1f} ms",
             f"p50 {theirs.p50:.1f} ms Litestream at 10 ms",
             theirs.p50 / ours.p50,

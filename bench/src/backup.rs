@@ -112,7 +112,13 @@ fn beside_litestream(settings: &Settings, args: &Args) -> Result<()> {
 
     update_both(&node, &database, args.updating)?;
     wait_backed_up(&node)?;
-    std::thread::sleep(Duration::from_secs(2));
+    let expected = sum(&database)?;
+    wait_until("Litestream has every update", PATIENCE, || {
+        succeed(litestream().args(["restore", "-o"]).arg(&restored).arg(&replica))?;
+        let found = sum(&Connection::open(&restored)?)?;
+        std::fs::remove_file(&restored)?;
+        Ok(found == expected)
+    })?;
     replicating.terminate()?;
     node.process.terminate()?;
 
@@ -131,10 +137,6 @@ fn beside_litestream(settings: &Settings, args: &Args) -> Result<()> {
     };
     stored.publish(settings)?;
 
-    let sum = |file: &Connection| {
-        file.query_row("SELECT total(dep_delay) FROM flights", [], |row| row.get::<_, f64>(0))
-    };
-    let expected = sum(&database)?;
     let timed = |restore: &mut Command, checks_integrity: bool| -> Result<f64> {
         let began = Instant::now();
         succeed(restore)?;
@@ -164,6 +166,10 @@ fn beside_litestream(settings: &Settings, args: &Args) -> Result<()> {
         notes: String::new(),
     };
     restoring.publish(settings)
+}
+
+fn sum(file: &Connection) -> Result<f64> {
+    Ok(file.query_row("SELECT total(dep_delay) FROM flights", [], |row| row.get(0))?)
 }
 
 /// Yields the number of each update when it is due.

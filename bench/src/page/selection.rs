@@ -167,8 +167,8 @@ pub const SECTIONS: &[Section] = &[
                 "backup: restoring and checking the latest state",
             ).beside("Litestream"),
             native(
-                "a mirror's lag at 1,000 transactions/s",
-                "mirror: lag to a copy at 1,000 transactions/s",
+                "a mirror's lag at 100 transactions/s",
+                "mirror: lag to a copy at 100 transactions/s",
             ).beside("Litestream"),
             both(
                 "a mirrored application at full speed",

@@ -70,25 +70,8 @@ fn the_lowest_ratio_is_shown_although_it_is_not_selected() {
 fn the_published_files_agree_with_the_results() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let read = |path| fs::read_to_string(root.join(path)).unwrap();
-    if !root.join(CSV).exists() {
-        return assert_quotes(&read(README), &read("bench/RESULTS.md"));
-    }
     let results = Results::from_csv(read(CSV).as_bytes()).unwrap();
     for (path, text) in generate(&results, &read(README)).unwrap() {
         assert_eq!(read(path), text, "run `cargo run -p syncline-bench --example bench page`");
-    }
-}
-
-/// Checks the README against a page that has no CSV file.
-fn assert_quotes(readme: &str, page: &str) {
-    let table = readme.lines().skip_while(|line| !line.starts_with(EXCERPT_START)).skip(2);
-    let quoted: Vec<&str> = table.take_while(|line| line.starts_with('|')).collect();
-    assert_eq!(quoted.len(), 3);
-    for line in quoted {
-        let cells: Vec<&str> = line.split('|').map(str::trim).collect();
-        let baseline = cells[3].rsplit(' ').next().unwrap();
-        let rates = format!("| {} | {baseline} ", cells[2]);
-        let ratio = format!("| {} |", cells[4]);
-        assert!(page.lines().any(|row| row.contains(&rates) && row.contains(&ratio)), "{line}");
     }
 }
