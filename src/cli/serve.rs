@@ -24,7 +24,7 @@ use tokio::sync::oneshot;
 use super::arguments::ServeArgs;
 use super::exit::{Exit, Failure, Outcome};
 use super::security::{ServerSecurity, Signals, scheme};
-use super::shutdown::{backup_timeout, close_databases, last_line};
+use super::shutdown::{backup_timeout, close_databases, fatal, last_line};
 use super::{configure, container, log, supervisor};
 use crate::api::{HttpLimits, Server, raised_limit, record_metrics};
 use crate::codes;
@@ -143,25 +143,11 @@ async fn node(config: &Config, arguments: &ServeArgs) -> Outcome {
     let served = (listen, admin, signals);
     let server = server().peer_listener(peers).cluster(cluster.clone()).placed(placed.clone());
     let outcome = serve(config, server, served, (&databases, cluster.as_ref()), arguments).await;
-    let closed = close_databases(databases.clone(), placed.cluster(), backup_timeout(config)).await;
-    let closed = ensure_no_storage_failure(&databases).and(closed);
+    let closed = close_databases(databases, placed.cluster(), backup_timeout(config)).await;
     // Last, because closing a database can write audit events.
     security.close().await;
     // A fatal error decides the exit code. An incomplete backup is in the log either way.
     outcome.and_then(|exit| closed.map(|()| exit))
-}
-
-/// The last writes and the checkpoint of a stopping node can fail too.
-fn ensure_no_storage_failure(databases: &[Database]) -> Result<(), Failure> {
-    let mut stops = databases.iter().filter_map(|database| database.stopped().now_or_never());
-    match stops.find(|(code, _)| *code == 5) {
-        Some((code, why)) => Err(fatal(code, &why)),
-        None => Ok(()),
-    }
-}
-
-fn fatal(code: u8, why: &str) -> Failure {
-    Failure { exit: Exit::from_code(code), text: format!("error: {why}") }
 }
 
 /// No client has written yet. But an application may have, and the last process may have left commits to back up.

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tokio::task::spawn_blocking;
 
-use super::exit::Failure;
+use super::exit::{Exit, Failure};
 use crate::codes;
 use crate::config::Config;
 use crate::engine::{Cluster, Database, finish_backups};
@@ -18,7 +19,8 @@ pub(super) fn backup_timeout(config: &Config) -> Duration {
     config.limits.http.drain.clamp(MIN_BACKUP_TIMEOUT, MAX_BACKUP_TIMEOUT)
 }
 
-/// Closes `configured`, and stops the cluster with its placed databases. Fails afterwards if a backup is incomplete.
+/// Closes `configured`, and stops the cluster with its placed databases. Fails afterwards if a backup is incomplete,
+/// or if the storage of a configured database has failed.
 ///
 /// Call it once the server has drained. A mirror's backup gets what the application has committed before the call.
 pub(super) async fn close_databases(
@@ -33,7 +35,9 @@ pub(super) async fn close_databases(
         Some(cluster) => cluster.stop_with_outcome().await,
         None => Ok(()),
     };
-    blocking(move || configured.iter().for_each(Database::close)).await?;
+    let closing = configured.clone();
+    blocking(move || closing.iter().for_each(Database::close)).await?;
+    ensure_no_storage_failure(&configured)?;
 
     let mut incomplete = incomplete?.into_iter();
     let Some(first) = incomplete.next() else { return stopped.map_err(last_line) };
@@ -42,6 +46,19 @@ pub(super) async fn close_databases(
         failure.text += &format!("; other incomplete backups, logged above: {}", incomplete.len());
     }
     Err(failure)
+}
+
+/// The last writes and the checkpoint of a stopping node can fail too.
+fn ensure_no_storage_failure(databases: &[Database]) -> Result<(), Failure> {
+    let mut stops = databases.iter().filter_map(|database| database.stopped().now_or_never());
+    match stops.find(|(code, _)| *code == 5) {
+        Some((code, why)) => Err(fatal(code, &why)),
+        None => Ok(()),
+    }
+}
+
+pub(super) fn fatal(code: u8, why: &str) -> Failure {
+    Failure { exit: Exit::from_code(code), text: format!("error: {why}") }
 }
 
 /// Puts the message and its hint on one line, because supervisors often show only the last one.
