@@ -19,6 +19,7 @@ use crate::change::{
 };
 use crate::codes;
 use crate::error::{Error, Kind, Result};
+use crate::store::disk::sync_directory_of;
 use crate::store::sqlite::watch::FileOrigin;
 use crate::store::sqlite::{Inexact, PlainFile, SqliteStore};
 use crate::store::{Parts, Store};
@@ -378,11 +379,7 @@ pub(crate) fn publish_plain(plain: &PlainFile, target: &Path) -> Result<()> {
     }
     let link = || {
         tempfile::TempPath::try_from_path(built)?.persist_noclobber(target)?;
-        File::open(folder_of(target))?.sync_all()
+        sync_directory_of(target)
     };
     link().map_err(scratch_failed)
-}
-
-pub(crate) fn folder_of(file: &Path) -> &Path {
-    file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }

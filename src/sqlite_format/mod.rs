@@ -11,12 +11,13 @@
 //!
 //! No length or offset is trusted. Left out: reading pages, the free list, and pointer maps.
 //!
-//! [`sql`] reads the other format that SQLite defines: the text of statements.
+//! [`wal`] and [`sql`] read SQLite's other formats: the write-ahead log, and the text of statements.
 
 mod bytes;
 mod page;
 mod record;
 pub(crate) mod sql;
+pub(crate) mod wal;
 
 pub(crate) use bytes::{damaged, u32_at};
 pub(crate) use page::{Cell, FileCounters, FileHeader, MAX_DEPTH, TreeKind, TreePage};

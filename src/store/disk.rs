@@ -247,7 +247,7 @@ fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
-fn directory_of(path: &Path) -> &Path {
+pub(crate) fn directory_of(path: &Path) -> &Path {
     match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
         _ => Path::new("."),
@@ -255,7 +255,7 @@ fn directory_of(path: &Path) -> &Path {
 }
 
 /// A name is durable only once its directory is: a synced file may otherwise be lost by name.
-fn sync_directory_of(path: &Path) -> io::Result<()> {
+pub(crate) fn sync_directory_of(path: &Path) -> io::Result<()> {
     fs::File::open(directory_of(path))?.sync_all()
 }
 

@@ -4,14 +4,15 @@ use super::arguments::{ExportArgs, remote_node};
 use super::report::{publish_file, with_progress};
 use crate::backup::Scratch;
 use crate::backup::origin::Origin;
-use crate::backup::restore::{ensure_free, folder_of};
+use crate::backup::restore::ensure_free;
 use crate::cli::exit::Outcome;
+use crate::store::disk::directory_of;
 use crate::store::sqlite::SqliteStore;
 
 pub(super) fn run(arguments: &ExportArgs) -> Outcome {
     let node = remote_node(&arguments.url, arguments.database.as_deref())?;
     ensure_free(&arguments.to)?;
-    let scratch = Scratch::below(folder_of(&arguments.to))?;
+    let scratch = Scratch::below(directory_of(&arguments.to))?;
     let path = scratch.file("export.db");
     with_progress(arguments.json, |progress| node.snapshot(&path, progress))?;
     publish_file(SqliteStore::open_scratch(&path)?, &arguments.to, arguments.json)

@@ -10,7 +10,7 @@ use super::parent::Parent;
 use super::report::{print_commit, publish_file, rows_in_words, rows_json, with_progress};
 use crate::backup::later::LaterCommits;
 use crate::backup::origin::{Origin, Progress};
-use crate::backup::restore::{Moment, ensure_free, folder_of};
+use crate::backup::restore::{Moment, ensure_free};
 use crate::backup::revert::Preview;
 use crate::backup::{Catalog, Scratch};
 use crate::change::layout::is_system_table;
@@ -22,6 +22,7 @@ use crate::cli::target;
 use crate::codes;
 use crate::error::{Error, Kind, Result};
 use crate::store::Source;
+use crate::store::disk::directory_of;
 use crate::store::sqlite::SqliteStore;
 
 /// So many commits are shown on each side of the moment.
@@ -111,7 +112,7 @@ fn to_file(arguments: &RestoreArgs, target: &Path) -> Outcome {
     if arguments.dry_run {
         return Ok(Exit::Yes);
     }
-    let scratch = Scratch::below(folder_of(target))?;
+    let scratch = Scratch::below(directory_of(target))?;
     let json = arguments.place.json;
     publish_file(build(&mut found, &scratch, json)?, target, json)
 }

@@ -30,12 +30,11 @@ use super::exit::{Exit, Failure, Outcome};
 use super::security::ServerSecurity;
 use super::shutdown::{backup_timeout, blocking};
 use super::{configure, container, log, supervisor};
-use crate::backup::restore::folder_of;
 use crate::codes;
 use crate::config::Config;
 use crate::engine::{Database, DatabaseOptions, Launch, finish_backups};
 use crate::error::{Error, Result};
-use crate::store::disk::{Disk, NativeDisk, beside, link_target};
+use crate::store::disk::{Disk, NativeDisk, beside, directory_of, link_target};
 pub use arguments::RunArgs;
 use child::{Child, SignalInbox};
 use ports::Ports;
@@ -78,7 +77,7 @@ fn start(arguments: &RunArgs) -> Result<i32, Failure> {
 /// Keeps a second `run` away from the file, whatever its data directory. Creates the file's folder.
 fn lock_source(source: &Path) -> Result<Box<dyn Send + Sync>> {
     let path = beside(&link_target(source), "-syncline.lock");
-    let locked = std::fs::create_dir_all(folder_of(&path)).and_then(|()| NativeDisk.lock(&path));
+    let locked = std::fs::create_dir_all(directory_of(&path)).and_then(|()| NativeDisk.lock(&path));
     let locked = locked.map_err(|error| {
         let message = format!("{} cannot be written: {error}", path.display());
         Error::invalid(codes::SOURCE_UNREADABLE, message)

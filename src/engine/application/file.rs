@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 use rustix::fs::Mode;
 
 use super::own_copy::ChosenCopy;
-use crate::backup::restore::{folder_of, publish_plain};
+use crate::backup::restore::publish_plain;
 use crate::backup::scratch_failed;
 use crate::change::Version;
 use crate::codes;
 use crate::engine::mirror::forget_source;
 use crate::engine::options::DatabaseOptions;
 use crate::error::{Error, Result};
-use crate::store::disk::{beside, link_target};
+use crate::store::disk::{beside, link_target, sync_directory_of};
 use crate::store::sqlite::watch::journal::{rollback_counter, turn_wal_on};
 use crate::store::sqlite::{Inexact, SqliteStore};
 
@@ -84,7 +84,7 @@ fn create(built: &Path, source: &Path, launch: Launch) -> Result<()> {
     let publish = || {
         rustix::fs::chmod(built, launch.new_file_mode)?;
         tempfile::TempPath::try_from_path(built)?.persist_noclobber(source)?;
-        fs::File::open(folder_of(source))?.sync_all()
+        sync_directory_of(source)
     };
     publish().map_err(scratch_failed)
 }

@@ -201,8 +201,7 @@ impl BackedLeader {
         mark.intact_since = Epoch(shared.intact_since.load(Ordering::Relaxed));
         let file = self.file().map(|file| file.path().to_owned());
         if file.is_some() {
-            mark.remember_files(self.identity, self.log);
-            mark.log_created = self.log_created;
+            mark.remember_files(self.identity, self.log, self.log_created);
             let base = self.wal_base.base();
             mark.page = base.page().filter(|_| self.is_checkpoint_complete).map(str::to_owned);
             mark.base = Some(base.clone());

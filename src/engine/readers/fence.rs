@@ -138,7 +138,8 @@ impl BackedLeader {
         let version = self.durable().position().version;
         let lineage = self.durable().lineage().clone();
         let checked = self.wal_base.check(disk.as_ref(), &path, &lineage);
-        // Then the check has read other files than the open ones. The next write or renewal reports that.
+        // The check reads by path, so its result means nothing if a file was replaced. The next write or renewal
+        // reports the replacement.
         if self.was_replaced()? || self.log_is_gone()? {
             return Ok(());
         }

@@ -21,6 +21,7 @@ use crate::engine::replica::files::{beside, disk_full, io_failed};
 use crate::error::{Error, Kind, Result};
 use crate::protocol::heal::restore::restore_evidence;
 use crate::protocol::order::fence::succeeds;
+use crate::sqlite_format::wal::WAL_HEADER_BYTES;
 use crate::store::Source;
 use crate::store::disk::{Disk, FileId, wal_of};
 use crate::store::sqlite::SqliteSource;
@@ -120,7 +121,11 @@ impl Mark {
 
     /// Whether a power loss may have torn or undone writes to the main file.
     fn may_be_torn(&self, disk: &dyn Disk) -> bool {
-        self.page.is_none() && (self.boot_id.is_none() || self.boot_id != disk.boot_id())
+        self.page.is_none() && !self.is_from_this_boot(disk)
+    }
+
+    fn is_from_this_boot(&self, disk: &dyn Disk) -> bool {
+        self.boot_id.is_some() && self.boot_id == disk.boot_id()
     }
 
     /// Whether the WAL beside `file` is the file that this mark's writer had open.
@@ -132,9 +137,15 @@ impl Mark {
     }
 
     /// Remembers which files the writer has open.
-    pub fn remember_files(&mut self, file: Option<FileId>, log: Option<FileId>) {
+    pub fn remember_files(
+        &mut self,
+        file: Option<FileId>,
+        log: Option<FileId>,
+        log_created: Option<SystemTime>,
+    ) {
         self.file = file.map(numbers).unwrap_or_default();
         self.log = log.map(numbers);
+        self.log_created = log_created;
     }
 }
 
@@ -188,9 +199,7 @@ pub(super) fn intact_since(options: &DatabaseOptions, epoch: Epoch) -> Result<Ep
     let (disk, file) = (options.disk.as_ref(), options.backing.file());
     let beside = file.map(|file| read(disk, &path_beside(file))).transpose()?;
     let marks = [read_own(options)?, beside.flatten()];
-    let run = disk.boot_id();
-    let same_run = |mark: &Mark| mark.boot_id.is_some() && mark.boot_id == run;
-    match marks.iter().flatten().all(same_run) {
+    match marks.iter().flatten().all(|mark| mark.is_from_this_boot(disk)) {
         true => Ok(marks.iter().flatten().map(|mark| mark.intact_since).max().unwrap_or_default()),
         false => Ok(epoch),
     }
@@ -199,7 +208,7 @@ pub(super) fn intact_since(options: &DatabaseOptions, epoch: Epoch) -> Result<Ep
 /// Whether the last writer left its mark for the main file that lies there now: then it has opened it, and
 /// decided what to do about whatever lay beside it.
 pub(super) fn writer_accepted(disk: &dyn Disk, file: &Path) -> bool {
-    let there = disk.identity(file).ok().flatten().map(|id| (id.device, id.object));
+    let there = disk.identity(file).ok().flatten().map(numbers);
     let mark = read(disk, &path_beside(file)).ok().flatten();
     there.is_some() && there == mark.map(|mark| mark.file)
 }
@@ -312,7 +321,7 @@ pub(super) fn log_is_of_another_file(
 /// Whether there is nothing in a write-ahead log but its header, if that.
 pub(super) fn log_is_empty(disk: &dyn Disk, wal: &Path) -> Result<bool> {
     let length = disk.len(wal).map_err(|e| io("the write-ahead log cannot be reached", e))?;
-    Ok(length.unwrap_or(0) <= 32)
+    Ok(length.unwrap_or(0) <= WAL_HEADER_BYTES as u64)
 }
 
 /// Why the opened database is not the one that this node left; none if it is.

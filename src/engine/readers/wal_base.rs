@@ -30,13 +30,10 @@ use xxhash_rust::xxh3::xxh3_128;
 use crate::change::{Lineage, Version};
 use crate::codes;
 use crate::error::{Error, Result};
+use crate::sqlite_format::wal::any_frame;
 use crate::sqlite_format::{FileHeader, u32_at};
 use crate::store::disk::{Disk, wal_of};
 use crate::store::sqlite::{is_foreign_file, position_without_log};
-
-const WAL_HEADER_BYTES: usize = 32;
-const FRAME_HEADER_BYTES: usize = 24;
-const FRAMES_PER_READ: usize = 64;
 
 /// How often a check is repeated while another process keeps checkpointing.
 const MAX_TRIES: usize = 10;
@@ -78,7 +75,7 @@ pub(super) struct FileState {
 
 impl FileState {
     pub fn read(disk: &dyn Disk, path: &Path) -> Result<FileState> {
-        let salts = read_wal(disk, path, 16, 8)?;
+        let salts = read_wal(disk, path, 16, 8).map_err(read_failed)?;
         let salts = (salts.len() == 8).then(|| hex::encode(salts));
         let read = |length| disk.read_at(path, 0, length).map_err(read_failed);
         let mut first_page = read(FileHeader::BYTES)?;
@@ -156,6 +153,10 @@ impl BaseTracker {
     }
 
     fn pages_fit(&self, disk: &dyn Disk, path: &Path, files: &FileState) -> Result<bool> {
+        #[cfg(feature = "planted")]
+        if crate::planted("wal-pages-unchecked") {
+            return Ok(true);
+        }
         // After a partial checkpoint, this saves reading a long WAL at every look.
         if let Some(seen) = &self.seen
             && seen.first_page == files.first_page
@@ -169,13 +170,15 @@ impl BaseTracker {
         if !is_changed && short_pages.is_none() {
             return Ok(true);
         }
-        any_frame(disk, path, |frame| {
+        let read = |offset, length| read_wal(disk, path, offset, length);
+        let is_explained = any_frame(read, |frame| {
             // The checkpoint of a commit that has shrunk the database truncates the file.
             let has_truncated =
                 frame.database_pages.is_some() && frame.database_pages <= short_pages;
             let has_written = frame.page_number == 1 && frame.page == files.first_page;
             has_written || (!is_changed && has_truncated)
-        })
+        });
+        Ok(is_explained.map_err(read_failed)? == Some(true))
     }
 
     fn position_fits(
@@ -186,6 +189,8 @@ impl BaseTracker {
         lineage: &Lineage,
     ) -> bool {
         let oldest = self.base_version(files);
+        #[cfg(feature = "planted")]
+        let oldest = if crate::planted("wal-base-forgotten") { Version(0) } else { oldest };
         if oldest == Version(0) {
             return true;
         }
@@ -220,48 +225,11 @@ impl BaseTracker {
     }
 }
 
-struct Frame<'a> {
-    page_number: u32,
-    /// The size of the database, if the frame ends a commit.
-    database_pages: Option<u64>,
-    page: &'a [u8],
-}
-
-/// Whether a frame since the WAL's last restart matches. The format is <https://www.sqlite.org/walformat.html>.
-fn any_frame(disk: &dyn Disk, path: &Path, matches: impl Fn(&Frame) -> bool) -> Result<bool> {
-    let header = read_wal(disk, path, 0, WAL_HEADER_BYTES)?;
-    let page_size = u32_at(&header, 8).unwrap_or(0) as usize;
-    if header.len() < WAL_HEADER_BYTES || !(512..=65_536).contains(&page_size) {
-        return Ok(false);
-    }
-    let frame_bytes = FRAME_HEADER_BYTES + page_size;
-    let mut offset = WAL_HEADER_BYTES;
-    loop {
-        let frames = read_wal(disk, path, offset, FRAMES_PER_READ * frame_bytes)?;
-        for bytes in frames.chunks_exact(frame_bytes) {
-            // Old versions of SQLite write some frames without salts.
-            let is_current = bytes[8..16] == header[16..24] || bytes[8..16] == [0; 8];
-            let frame = Frame {
-                page_number: u32_at(bytes, 0)?,
-                database_pages: Some(u64::from(u32_at(bytes, 4)?)).filter(|pages| *pages > 0),
-                page: &bytes[FRAME_HEADER_BYTES..],
-            };
-            if is_current && matches(&frame) {
-                return Ok(true);
-            }
-        }
-        if frames.len() < FRAMES_PER_READ * frame_bytes {
-            return Ok(false);
-        }
-        offset += frames.len();
-    }
-}
-
 /// Reads from the WAL of the main file at `path`. A missing WAL is empty.
-fn read_wal(disk: &dyn Disk, path: &Path, offset: usize, length: usize) -> Result<Vec<u8>> {
-    match disk.read_at(&wal_of(path), offset as u64, length) {
+fn read_wal(disk: &dyn Disk, path: &Path, offset: u64, length: usize) -> io::Result<Vec<u8>> {
+    match disk.read_at(&wal_of(path), offset, length) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        bytes => bytes.map_err(read_failed),
+        bytes => bytes,
     }
 }
 

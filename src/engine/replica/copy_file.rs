@@ -17,7 +17,7 @@
 //! Left out: creating the folder, whose group and mode decide which users may read.
 
 use std::ffi::OsString;
-use std::fs::{self, File, Permissions};
+use std::fs::{self, Permissions};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -27,12 +27,11 @@ use super::files::{
     io_failed, make_current, open_synced, remove_database,
 };
 use super::{Location, Replica};
-use crate::backup::restore::folder_of;
 use crate::codes;
 use crate::engine::options::{DatabaseOptions, WorkingCopy};
 use crate::error::{Error, Result};
 use crate::store::Encoding;
-use crate::store::disk::{Disk, NativeDisk, network_file_system};
+use crate::store::disk::{Disk, NativeDisk, directory_of, network_file_system, sync_directory_of};
 use crate::store::sqlite::{SqliteStore, is_foreign_file};
 
 /// SQLite gives `-wal` and `-shm` the mode of the main file.
@@ -80,7 +79,7 @@ fn usable_path(options: &DatabaseOptions, path: &Path) -> Result<PathBuf> {
         return Err(refused(path, "needs a node that keeps a copy on a disk of its own")
             .hint("set it on a follower whose working copy is on disk"));
     }
-    let folder = folder_of(path).canonicalize().ok().filter(|folder| {
+    let folder = directory_of(path).canonicalize().ok().filter(|folder| {
         folder.is_dir() && rustix::fs::access(folder, rustix::fs::Access::WRITE_OK).is_ok()
     });
     let Some((folder, name)) = folder.zip(path.file_name()) else {
@@ -177,7 +176,7 @@ fn create(options: &DatabaseOptions, copy: &SqliteStore, path: &Path) -> Result<
         NativeDisk.remove(&beside(path, suffix)).map_err(&failed)?;
     }
     building.persist_noclobber(path).map_err(|refusal| failed(refusal.error))?;
-    File::open(folder_of(path)).and_then(|folder| folder.sync_all()).map_err(&failed)
+    sync_directory_of(path).map_err(&failed)
 }
 
 fn recorded_path(options: &DatabaseOptions) -> Result<Option<PathBuf>> {

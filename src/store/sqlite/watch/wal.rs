@@ -11,16 +11,15 @@
 //! <https://www.sqlite.org/walformat.html>.
 
 use std::fs::File;
-use std::io;
+use std::io::{self, Read, Seek, SeekFrom};
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use super::page_set::PageSet;
 use crate::sqlite_format::u32_at;
+use crate::sqlite_format::wal::{FRAME_HEADER_BYTES, WAL_HEADER_BYTES, any_frame};
 
-const WAL_HEADER_BYTES: u64 = 32;
-const FRAME_HEADER_BYTES: usize = 24;
 const INDEX_HEADER_BYTES: usize = 48;
 
 /// How often the header is read while a writer is changing it.
@@ -44,7 +43,7 @@ impl IndexHeader {
     }
 
     fn offset_of(&self, frame: u32) -> u64 {
-        WAL_HEADER_BYTES + u64::from(frame) * self.frame_bytes()
+        WAL_HEADER_BYTES as u64 + u64::from(frame) * self.frame_bytes()
     }
 }
 
@@ -79,31 +78,21 @@ impl Checksum {
 /// Whether the database file has a page of this WAL, as it does after even part of a checkpoint. Fails for a WAL without
 /// a header. No connection of this process may have the file open.
 pub(super) fn shares_a_page(wal: &Path, database: &Path) -> io::Result<bool> {
-    let number_at = |bytes: &[u8], at| u32_at(bytes, at).map_or(0, u64::from);
     let wal = File::open(wal)?;
-    let mut header = [0; WAL_HEADER_BYTES as usize];
-    wal.read_exact_at(&mut header, 0)?;
-    let page_size = number_at(&header, 8);
-    if !(512..=65_536).contains(&page_size) {
-        return Err(io::ErrorKind::InvalidData.into());
-    }
     let database = File::open(database)?;
-    let mut page = vec![0; page_size as usize];
-    let mut frame = vec![0; FRAME_HEADER_BYTES + page.len()];
-    let mut offset = WAL_HEADER_BYTES;
-    while wal.read_exact_at(&mut frame, offset).is_ok() {
-        let place = number_at(&frame, 0).saturating_sub(1) * page_size;
-        // Frames under an older salt were checkpointed long ago. Old versions write some frames without a salt.
-        let is_current = frame[8..16] == header[16..24] || frame[8..16] == [0; 8];
-        if is_current
-            && database.read_exact_at(&mut page, place).is_ok()
-            && page == frame[FRAME_HEADER_BYTES..]
-        {
-            return Ok(true);
-        }
-        offset += frame.len() as u64;
-    }
-    Ok(false)
+    let read = |offset, length| {
+        let mut bytes = Vec::with_capacity(length);
+        (&wal).seek(SeekFrom::Start(offset))?;
+        (&wal).take(length as u64).read_to_end(&mut bytes)?;
+        Ok(bytes)
+    };
+    let mut page = Vec::new();
+    let is_shared = any_frame(read, |frame| {
+        page.resize(frame.page.len(), 0);
+        let offset = u64::from(frame.page_number.saturating_sub(1)) * page.len() as u64;
+        database.read_exact_at(&mut page, offset).is_ok() && page == frame.page
+    })?;
+    is_shared.ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
 
 pub(crate) struct WalTail {
@@ -157,7 +146,7 @@ impl WalTail {
     /// Whether a committed frame lacks the salt or the checksum that SQLite's recovery requires. Reads the whole WAL.
     pub(super) fn would_recovery_lose_commits(&self) -> io::Result<bool> {
         let Some(index) = self.header().filter(|index| index.frames > 0) else { return Ok(false) };
-        let mut header = [0; WAL_HEADER_BYTES as usize];
+        let mut header = [0; WAL_HEADER_BYTES];
         self.wal.read_exact_at(&mut header, 0)?;
         let mut checksum = Checksum::for_wal(&header);
         checksum.add(&header[..24]);
