@@ -86,6 +86,19 @@ const PATCHES: &[(&str, &str)] = &[
           }else
 ",
     ),
+    // A background checkpoint also syncs while it copies.
+    (
+        "/*\n** Copy as much content as we can from the WAL back into the database file\n",
+        include_str!("src/store/sqlite/checkpoint_steps.c"),
+    ),
+    ("  u32 iDbpage = 0; ", "  SynclineSteps steps = {0, 0, 0};\n"),
+    (
+        "          iOffset = (iDbpage-1)*(i64)szPage;\n",
+        r"
+          rc = synclineCheckpointStep(&steps, db, pWal, iDbpage, CKPT_SYNC_FLAGS(sync_flags));
+          if( rc!=SQLITE_OK ) break;
+",
+    ),
     // random() and randomblob().
     (
         "  sqlite3_randomness(sizeof(r), &r);\n  if( r<0 ){\n",

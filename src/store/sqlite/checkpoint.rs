@@ -27,6 +27,8 @@ const READER_TIMEOUT: Duration = Duration::from_millis(10);
 
 /// How often the first step is repeated at most.
 const PASSES: usize = 4;
+/// So many passes sync in small steps. The later ones run at full speed, to catch up even with a fast writer.
+const STEPPED_PASSES: usize = 2;
 /// The first step ends once a pass copies fewer pages than this.
 const MAX_REMAINING_PAGES: i64 = 256;
 /// If a reader holds back so many pages, the last step is not tried. It would fail, or copy them all while commits wait.
@@ -171,6 +173,7 @@ impl Checkpointer {
     pub fn pass(&mut self) -> Result<Backlog> {
         let mut done = 0;
         for pass in 0..PASSES {
+            self.set_syncs_in_steps(pass < STEPPED_PASSES);
             let (length, copied) = self.pass_once()?;
             // Later passes do not count, because one large commit between them would look the same.
             if pass == 0 && length - copied >= HELD_BACK_PAGES {
@@ -182,6 +185,14 @@ impl Checkpointer {
             }
         }
         Ok(Backlog::Copied)
+    }
+
+    /// See `checkpoint_steps.c`.
+    fn set_syncs_in_steps(&self, on: bool) {
+        let name = c"syncline_checkpoint_steps";
+        let flag = if on { ptr::dangling_mut() } else { ptr::null_mut() };
+        // SAFETY: SQLite copies the name, and the flag is only compared with null.
+        unsafe { ffi::sqlite3_set_clientdata(Db::of(&self.worker).0, name.as_ptr(), flag, None) };
     }
 
     /// Copies the pages of a new snapshot and returns the WAL's length and the total copied. SQLite does not restart the
@@ -293,6 +304,17 @@ mod tests {
         reader
     }
 
+    fn fail_sync_of_main_file(disk: &MemoryDisk, nth: u64) {
+        let file = Some(".db".into());
+        disk.fail(Fault {
+            on: FaultOn::Sync,
+            nth,
+            error: FaultError::Io,
+            times: Times::Once,
+            file,
+        });
+    }
+
     #[test]
     fn a_first_step_that_stops_before_the_end_syncs_what_it_has_copied() {
         let memory = Arc::new(MemoryDisk::new());
@@ -304,18 +326,37 @@ mod tests {
         db.execute_batch("INSERT INTO t VALUES (1)").unwrap();
 
         let mut checkpointer = Checkpointer::open(&disk, path).unwrap();
-        let file = Some(".db".into());
-        memory.fail(Fault {
-            on: FaultOn::Sync,
-            nth: 1,
-            error: FaultError::Io,
-            times: Times::Once,
-            file,
-        });
+        fail_sync_of_main_file(&memory, 1);
         assert!(checkpointer.pass().is_err());
         let before = memory.operations();
         assert_eq!(checkpointer.pass().unwrap(), Backlog::Copied);
         assert!(memory.operations() > before + 400, "pages that failed to sync are written again");
+    }
+
+    #[test]
+    fn scattered_pages_are_synced_in_steps_and_a_failed_step_loses_nothing() {
+        let memory = Arc::new(MemoryDisk::new());
+        let disk: Arc<dyn Disk> = memory.clone();
+        let path = Path::new("/t.db");
+        let db = connection::open_writable(&*disk, path, connection::Sync::Full).unwrap();
+        db.execute_batch(
+            "CREATE TABLE t AS WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 400)
+                 SELECT 2 AS x, zeroblob(3000) FROM n;
+             PRAGMA wal_checkpoint(TRUNCATE);
+             UPDATE t SET x = 3 WHERE rowid % 2 = 0",
+        )
+        .unwrap();
+        let copied_rows = || {
+            let file = connection::open_without_log(&*disk, path).unwrap();
+            Db::of(&file).query_i64("SELECT count(*) FROM t WHERE x = 3", &[]).unwrap().unwrap()
+        };
+
+        let mut checkpointer = Checkpointer::open(&disk, path).unwrap();
+        fail_sync_of_main_file(&memory, 2);
+        assert!(checkpointer.pass().is_err());
+        assert!((1..100).contains(&copied_rows()), "it has stopped at its second step");
+        assert_eq!(checkpointer.pass().unwrap(), Backlog::Copied);
+        assert_eq!(copied_rows(), 200);
     }
 
     #[test]
