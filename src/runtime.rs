@@ -45,13 +45,18 @@ pub(crate) fn start_watchdog() -> io::Result<Background> {
     })
 }
 
+/// The workers of the current runtime. A thread outside a runtime counts as one.
+pub(crate) fn worker_count() -> usize {
+    Handle::try_current().map_or(1, |runtime| runtime.metrics().num_workers())
+}
+
 /// The permission to run a statement on the calling thread, until it is dropped.
 pub(crate) struct BorrowedWorker(());
 
 impl BorrowedWorker {
     /// Returns `None` on the last free worker.
     pub fn take() -> Option<BorrowedWorker> {
-        let workers = Handle::try_current().map_or(1, |runtime| runtime.metrics().num_workers());
+        let workers = worker_count();
         let borrowed = BORROWED_WORKERS.fetch_add(1, Ordering::Relaxed) + 1;
         let worker = BorrowedWorker(());
         if borrowed < workers || workers == 1 { Some(worker) } else { None }

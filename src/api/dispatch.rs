@@ -50,6 +50,7 @@ pub(super) async fn answer(
     mut request: Request<Incoming>,
 ) -> std::result::Result<Response, Infallible> {
     let busy = connection.busy();
+    node.connections.count_request(connection);
     let origin = request.headers().get(ORIGIN).cloned();
     let mut log = RequestLog::begin(request.headers_mut());
     let span = log.span.clone();

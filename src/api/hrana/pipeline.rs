@@ -352,7 +352,9 @@ impl PipelineRun<'_> {
             _ => {
                 let ask = Operation::of(request, texts)?;
                 let before = session.receipt();
+                session.set_lone_client(self.node.connections.has_lone_client());
                 let ran = ask.run(session, &self.options, &mut self.out, &mut self.receipt).await;
+                session.set_lone_client(false);
                 // A write that followers did not confirm fails, and has a receipt to ask about.
                 ran.inspect_err(|_| {
                     self.receipt =

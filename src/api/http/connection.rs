@@ -30,6 +30,8 @@ const BUSY: u64 = u64::MAX;
 const MAX_CLOSING: usize = 128;
 /// Operators get an eighth as many slots as clients, but at least this many.
 const MIN_OPERATOR_SLOTS: usize = 32;
+/// A client that has sent so many requests in a row counts as the only active one.
+const LONE_AFTER_REQUESTS: u64 = 16;
 
 pub(crate) struct ClientConnection {
     id: u64,
@@ -117,6 +119,10 @@ pub(crate) struct Connections {
     clients: Mutex<ConnectionTable>,
     operators: Mutex<ConnectionTable>,
     peers: Mutex<ConnectionTable>,
+    /// The client connection with the last request, and how many it has sent in a row. A race between the two only
+    /// affects speed.
+    last_client: AtomicU64,
+    requests_in_a_row: AtomicU64,
 }
 
 /// One listener's open connections and their eviction order.
@@ -143,6 +149,8 @@ impl Connections {
             clients: table(max),
             operators: table((max / 8).max(MIN_OPERATOR_SLOTS)),
             peers: table(max),
+            last_client: AtomicU64::default(),
+            requests_in_a_row: AtomicU64::default(),
         }
     }
 
@@ -159,6 +167,21 @@ impl Connections {
         [Listener::Clients, Listener::Operators, Listener::Peers]
             .into_iter()
             .map(|listener| self.open(listener))
+    }
+
+    pub fn count_request(&self, connection: &ClientConnection) {
+        if connection.listener != Listener::Clients {
+            return;
+        }
+        if self.last_client.swap(connection.id, Ordering::Relaxed) == connection.id {
+            self.requests_in_a_row.fetch_add(1, Ordering::Relaxed);
+        } else {
+            self.requests_in_a_row.store(1, Ordering::Relaxed);
+        }
+    }
+
+    pub fn has_lone_client(&self) -> bool {
+        self.requests_in_a_row.load(Ordering::Relaxed) >= LONE_AFTER_REQUESTS
     }
 
     /// Connections above a lower limit are evicted when the next client connects.
@@ -355,6 +378,21 @@ mod tests {
             is_called(&first) && is_called(&second),
             "one for the new one, one above the limit"
         );
+    }
+
+    #[test]
+    fn a_client_is_lone_until_another_one_sends_a_request() {
+        let connections = Connections::new(2);
+        let admit = |listener| connections.admit(listener, None, None).unwrap();
+        let first = admit(Listener::Clients);
+        for _ in 0..LONE_AFTER_REQUESTS {
+            assert!(!connections.has_lone_client());
+            connections.count_request(&first);
+            connections.count_request(&admit(Listener::Operators));
+        }
+        assert!(connections.has_lone_client());
+        connections.count_request(&admit(Listener::Clients));
+        assert!(!connections.has_lone_client());
     }
 
     #[test]

@@ -77,6 +77,7 @@ pub struct Session {
     open: Option<SessionTransaction>,
     admission: Option<Admission>,
     may_block: bool,
+    is_lone_client: bool,
     /// The level that was asked for when the last write transaction began.
     began_at: Option<Level>,
     /// The open transaction reads on a snapshot, but began IMMEDIATE or has read at the writer. So its end vouches for its
@@ -113,6 +114,7 @@ impl Database {
             open: None,
             admission: None,
             may_block: false,
+            is_lone_client: false,
             began_at: None,
             confirms_reads: false,
             system: None,
@@ -126,6 +128,11 @@ impl Session {
     pub fn blocking(mut self) -> Session {
         self.may_block = true;
         self
+    }
+
+    /// Says whether its client has the node to itself, so that a commit on the runtime's thread would delay nobody.
+    pub(crate) fn set_lone_client(&mut self, is_lone_client: bool) {
+        self.is_lone_client = is_lone_client;
     }
 
     /// From now on its SQL may do no more than this; at first it may do everything.

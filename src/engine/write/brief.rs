@@ -4,7 +4,7 @@
 //! It waits for no lock and commits nothing. If it needs more than a millisecond, or ends its transaction, it is
 //! undone, and the writer's thread resumes the transaction and runs it again.
 //!
-//! A lone client's first write runs so too, if the lock on the file is free. Only its COMMIT goes to the writer's thread.
+//! A lone client's first write runs so too, if the lock on the file is free. For its COMMIT, see [`super::lone_commit`].
 //!
 //! Left out: resuming a suspended transaction. Several clients are served faster by one thread that runs their statements
 //! in a row, with SQLite's code and pages in its processor's cache.
@@ -107,6 +107,13 @@ impl Scheduler {
             return self.attempt(job, RunMode::Alone);
         }
         // A concurrent transaction is a unit of a group, so that it can be suspended.
+        self.attempt_in_new_group(job)
+    }
+
+    pub fn attempt_in_new_group(
+        &mut self,
+        job: &mut WriteJob,
+    ) -> (Attempt, Result<JobResult, Interruption>) {
         match self.leader.begin(job.options.level) {
             Ok(()) => self.attempt(job, self.group.mode()),
             Err(error) if error.kind() == Kind::Storage => {
@@ -135,12 +142,17 @@ impl Scheduler {
             && job.options.request.is_none()
             && self.is_small(job)
             && self.transactions.is_empty()
-            && self.waiting.is_empty()
+            && self.is_idle()
+            && !self.leader.store().has_group()
+            && self.leader.can_begin_at_once()
+    }
+
+    /// Whether no job, task or member of a group waits.
+    pub fn is_idle(&self) -> bool {
+        self.waiting.is_empty()
             && self.intake.is_alone()
             && !self.intake.has_tasks()
             && self.group.is_empty()
-            && !self.leader.store().has_group()
-            && self.leader.can_begin_at_once()
     }
 
     fn may_run_briefly(&self, job: &WriteJob, do_others_wait: bool) -> bool {
@@ -154,7 +166,7 @@ impl Scheduler {
     }
 
     /// Whether it is short, can run again, and needs no room to be made on the disk.
-    fn is_small(&self, job: &WriteJob) -> bool {
+    pub fn is_small(&self, job: &WriteJob) -> bool {
         job.program.steps.iter().all(|step| step.statement.bytes() <= MAX_BYTES)
             && self.is_repeatable(job)
             && !self.leader.shared().membership.disk.is_low()

@@ -118,6 +118,11 @@ impl Group {
         self.deadline().min(answered + self.sync)
     }
 
+    /// False before the first sync.
+    pub fn usually_syncs_within(&self, limit: Duration) -> bool {
+        !self.sync.is_zero() && self.sync < limit
+    }
+
     pub fn deadline(&self) -> Instant {
         // Nothing is gained by sharing a commit that does not sync.
         if self.level == Level::Memory {

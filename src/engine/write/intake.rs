@@ -77,6 +77,7 @@ impl Intake {
             WriterMessage::Prompt(task) => self.prompt.push(task),
             WriterMessage::Urgent(task) => self.urgent.push(task),
             WriterMessage::Deferred(task) => self.deferred.push(task),
+            WriterMessage::Wake => {}
             WriterMessage::Close => self.closing = true,
         }
     }

@@ -220,5 +220,7 @@ pub(super) enum WriterMessage {
     Urgent(Task<dyn Leader>),
     /// A task between groups that waits until clients' transactions are over.
     Deferred(Task<dyn Leader>),
+    /// Work on a caller's thread has brought the writer's next deadline forward.
+    Wake,
     Close,
 }

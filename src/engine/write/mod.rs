@@ -7,7 +7,8 @@
 //!
 //! `commit` admits every commit, and makes those that need a group of their own. `unacknowledged` is its result.
 //! `group` has the programs that wait for the next sync, and `transactions` those that are open. `brief` spares
-//! their short statements the way to the writer's thread. `commit_wait` delays a commit for transactions with earlier keys.
+//! their short statements the way to the writer's thread, and `lone_commit` does so for a lone client's commits.
+//! `commit_wait` delays a commit for transactions with earlier keys.
 //! `job` is what travels that way, and `idempotency` answers retries. Between groups run tasks: `replay` and `repair` have those that
 //! write rows, and `recounter` checks the stored rows in the background.
 //! `locks` and `prepared` are the tables behind locks and spanning transactions. `format` switches a database to format 2.
@@ -25,6 +26,7 @@ pub(super) mod intake;
 pub(super) mod job;
 pub(super) mod leader;
 pub(super) mod locks;
+mod lone_commit;
 pub(super) mod prepared;
 pub(super) mod recounter;
 pub(super) mod repair;

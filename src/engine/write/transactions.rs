@@ -81,6 +81,10 @@ impl Transactions {
         self.open.is_empty()
     }
 
+    pub fn len(&self) -> usize {
+        self.open.len()
+    }
+
     pub fn ids(&self) -> Vec<u64> {
         self.open.keys().copied().collect()
     }

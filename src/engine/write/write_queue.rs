@@ -93,6 +93,26 @@ impl WriteQueue {
         self.run(job)
     }
 
+    /// Like [`run`](Self::run), but may [commit on the runtime's thread](super::lone_commit).
+    pub fn run_for_lone_client(&self, job: Box<WriteJob>) -> Result<()> {
+        if self.waiting.is_empty()
+            && let Ok(mut writer) = self.writer.try_lock()
+            && let Some(writer) = writer.as_mut()
+            && writer.is_lone_commit(&job)
+        {
+            self.waiting.programs.fetch_add(1, Ordering::Relaxed);
+            if let Some(unrun) = writer.run_lone_commit(job) {
+                return self.sender.send(WriterMessage::Run(unrun)).map_err(|_| closing());
+            }
+            // While a transaction held the writer, the thread may have put off renewing the lease.
+            if writer.next_deadline() < writer.sleeps_until {
+                let _ = self.sender.send(WriterMessage::Wake);
+            }
+            return Ok(());
+        }
+        self.run(job)
+    }
+
     /// Gives up an open transaction.
     pub fn abandon(&self, transaction: u64) {
         let _ = self.sender.send(WriterMessage::Abandon(transaction));
@@ -157,6 +177,7 @@ fn serve(writer: &Mutex<Option<Writer>>, receiver: &Receiver<WriterMessage>) {
             return writer.end(receiver);
         }
         until = writer.next_deadline();
+        writer.sleeps_until = until;
         spin_until = writer.spins_until().min(until);
     }
 }

@@ -40,6 +40,8 @@ pub(super) struct Writer {
     worked: Instant,
     renewed: Instant,
     flushed: Instant,
+    /// When the writer's thread wakes up if no message arrives.
+    pub sleeps_until: Instant,
 }
 
 impl Writer {
@@ -59,6 +61,7 @@ impl Writer {
             worked: now,
             renewed: now,
             flushed: now,
+            sleeps_until: now,
         }
     }
 
@@ -126,6 +129,18 @@ impl Writer {
         let shared = self.scheduler.leader.shared().clone();
         let mut unrun = None;
         shared.stop_on_panic("writer", || unrun = self.scheduler.run_briefly(job, do_others_wait));
+        unrun
+    }
+
+    pub fn is_lone_commit(&mut self, job: &WriteJob) -> bool {
+        self.scheduler.is_lone_commit(job) && !self.has_chores() && !self.mirror_ending.is_due()
+    }
+
+    /// Commits on its caller's thread, or gives the job back.
+    pub fn run_lone_commit(&mut self, job: Box<WriteJob>) -> Option<Box<WriteJob>> {
+        let shared = self.scheduler.leader.shared().clone();
+        let mut unrun = None;
+        shared.stop_on_panic("writer", || unrun = self.scheduler.run_lone_commit(job));
         unrun
     }
 

@@ -371,6 +371,7 @@ impl EventLoop {
         let caller = self.caller()?.clone();
         let request = message.request()?;
         self.version.has(request.verb)?;
+        self.node.connections.count_request(&self.connection);
         self.claim_connection(&caller.database.options().name)?;
         let id = message.request_id;
         match request.verb {

@@ -80,7 +80,13 @@ impl Session {
             JobOptions { system: self.system.take(), level, request, deadline, lock_deadline };
         let stream = self.stream.clone();
         let (job, answer) = WriteJob::new(program, stream, options, continues);
-        let sent = if self.may_block { queue.run_here(job) } else { queue.run(job) };
+        let sent = if self.may_block {
+            queue.run_here(job)
+        } else if self.is_lone_client {
+            queue.run_for_lone_client(job)
+        } else {
+            queue.run(job)
+        };
         sent.map_err(|error| self.unless_stepping_down(error, is_repeatable))?;
         let JobReply { end, program } = match self.database.unless_stalled(answer).await {
             Ok(Ok(reply)) => reply,
