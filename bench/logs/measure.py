@@ -62,7 +62,8 @@ class Comparison:
         """A ratio above 1 means that Syncline is better."""
         ratio = "" if ratio is None else f"{ratio:.2f}"
         what += f", + {self.settings.delay_us / 1000:g} ms" if self.settings.delay_us else ", native"
-        print(f"| logs: {NAMES[self.source.engine]}, {what} | {ours} | {baseline} | {ratio} | {notes} |", flush=True)
+        name = f"sync --log: {NAMES[self.source.engine]}, {what}"
+        print(f"| {name} | {ours} | {baseline} | {ratio} | {notes} |", flush=True)
 
     def publish_beside(self, native, what, ours, baseline, ratio, notes):
         """The first baseline commits durably, as Syncline does. Another one is named in its row."""

@@ -194,9 +194,9 @@ pub const SECTIONS: &[Section] = &[
             ).beside("COPY"),
             native(
                 "`sync --log`, catching up with * updates",
-                "logs: PostgreSQL, catching up with * updates of scattered rows, beside a default subscription",
+                "sync --log: PostgreSQL, catching up with * updates of scattered rows, beside a default subscription",
             ).beside("subscription"),
-            both("`sync --log`, lag", "logs: PostgreSQL, lag, beside a default subscription").beside("subscription"),
+            both("`sync --log`, lag", "sync --log: PostgreSQL, lag, beside a default subscription").beside("subscription"),
         ],
     },
 ];

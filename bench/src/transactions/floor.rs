@@ -1,7 +1,7 @@
-//! A minimal server for one client, beside Syncline and PostgreSQL. It shows what HTTP, JSON and SQLite cost by themselves.
+//! A minimal server beside Syncline and PostgreSQL. It shows what HTTP, JSON and SQLite cost by themselves.
 //!
 //! The server has no sessions, limits, capture, digests or checkpoints. Each commit adds the two rows that any
-//! replication needs: a log entry and the position.
+//! replication needs: a log entry and the position. Several clients share one transaction, without any isolation.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -22,7 +22,7 @@ use tokio::sync::oneshot;
 
 use super::clients::{self, Load};
 use super::workload::{SQLITE_CHECK, Workload, sqlite_setup};
-use super::{Route, Site, start_postgres};
+use super::{Case, Route, Site, start_postgres};
 use crate::table::{Row, median};
 use crate::{Result, Settings};
 
@@ -55,7 +55,7 @@ struct Integer<'a> {
 struct Server {
     db: Arc<Mutex<Connection>>,
     /// A server that must go on answering while its disk hangs commits on another thread.
-    committer: Option<mpsc::Sender<oneshot::Sender<Result<()>>>>,
+    committer: Option<mpsc::Sender<oneshot::Sender<()>>>,
 }
 
 impl Server {
@@ -76,8 +76,12 @@ impl Server {
         let (committer, replies) = mpsc::channel::<oneshot::Sender<_>>();
         let server = self.clone();
         std::thread::spawn(move || {
-            for reply in replies {
-                let _ = reply.send(server.commit());
+            for first in &replies {
+                let group: Vec<_> = std::iter::once(first).chain(replies.try_iter()).collect();
+                server.commit().expect("the disk works");
+                for reply in group {
+                    let _ = reply.send(());
+                }
             }
         });
         Server { committer: Some(committer), ..self.clone() }
@@ -110,7 +114,7 @@ impl Server {
                 (None, Some(committer)) => {
                     let (reply, committed) = oneshot::channel();
                     committer.send(reply)?;
-                    committed.await??;
+                    committed.await?;
                 }
             }
         }
@@ -135,6 +139,10 @@ impl Server {
 
     fn commit(&self) -> Result<()> {
         let db = self.db.lock().expect("no panic while held");
+        // Another client's commit has included this one's statements.
+        if db.is_autocommit() {
+            return Ok(());
+        }
         db.prepare_cached("INSERT INTO log (body) VALUES (zeroblob(150))")?.execute([])?;
         db.prepare_cached("UPDATE position SET version = version + 1")?.execute([])?;
         db.prepare_cached("COMMIT")?.execute([])?;
@@ -165,20 +173,23 @@ pub fn run(settings: &Settings) -> Result<()> {
         ("a minimal server on two threads", server.with_committer().listen(&runtime)?),
         ("Syncline", syncline.node(Route::Http)?.address),
     ];
-    for workload in [Workload::Insert, Workload::Tpcb] {
+    for (workload, clients) in
+        [(Workload::Insert, 1), (Workload::Tpcb, 1), (Workload::Thinking, 16)]
+    {
+        let title = Case { workload, clients, route: Route::Http }.title(false);
         let script = workload.pgbench_script(SCALE);
         let mut rates = sides.map(|_| Vec::new());
         let mut theirs = Vec::new();
         for _ in 0..settings.runs {
             for ((_, address), rates) in sides.iter().zip(&mut rates) {
                 server.check_and_checkpoint()?;
-                let load = Load { clients: 1, ..Load::usual(*address, workload, SCALE) };
+                let load = Load { clients, ..Load::usual(*address, workload, SCALE) };
                 rates.push(clients::run(load, settings.duration())?.rate);
             }
-            theirs.push(postgres.pgbench_script(&script, 1, settings.seconds)?.rate);
+            theirs.push(postgres.pgbench_script(&script, clients, settings.seconds)?.rate);
         }
         for ((name, _), rates) in sides.iter().zip(&rates) {
-            let what = format!("floor: {}, 1 client, {name}", workload.title());
+            let what = format!("floor: {title}, {name}");
             let medians = [median(rates), median(&theirs)];
             Row::rates(settings, &what, medians, "PostgreSQL").publish(settings)?;
         }
