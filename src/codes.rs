@@ -122,7 +122,7 @@ codes! {
         "change the request";
     BACKING_DIFFERS, retry: No,
         "this copy is right, and the backing database differs from it",
-        "start this node with working_copy = \"disk\", then `syncline verify --repair` or `--adopt`";
+        "with PostgreSQL, run `syncline verify`; with a file, start this node with working_copy = \"disk\", then `syncline verify --repair` or `--adopt`";
     BACKING_DIVERGED, retry: No,
         "the backing database no longer has the rows of this copy",
         "open it with working_copy = \"disk\", then `syncline verify` says what is different";
