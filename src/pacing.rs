@@ -15,9 +15,9 @@
 
 use std::cell::Cell;
 use std::io::{self, Read};
-use std::sync::LazyLock;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU32, AtomicU64};
+use std::sync::{LazyLock, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -32,7 +32,11 @@ const MAX_REST: Duration = Duration::from_millis(20);
 const LONG_WAL_PAGES: u64 = 65_536;
 /// Work runs at full speed for so long after a commit to such a WAL.
 const HURRY_FOR: Duration = Duration::from_secs(5);
+/// A periodic read waits this long at most for such a WAL to restart, because a client's read may be holding it back.
+const MAX_RESTART_WAIT: Duration = Duration::from_secs(60);
+const RESTART_POLL: Duration = Duration::from_millis(20);
 
+static LAST_LONG_WAL_COMMIT: Mutex<Option<Instant>> = Mutex::new(None);
 static REQUESTS: AtomicU64 = AtomicU64::new(0);
 static LONG_WAL_COMMITS: AtomicU64 = AtomicU64::new(0);
 static RESTING_THREADS: AtomicU32 = AtomicU32::new(0);
@@ -77,6 +81,26 @@ pub(crate) fn count_commit(wal_pages: u64) {
     count_request();
     if wal_pages >= LONG_WAL_PAGES {
         LONG_WAL_COMMITS.fetch_add(1, Relaxed);
+        *LAST_LONG_WAL_COMMIT.lock().expect("no panic while held") = Some(Instant::now());
+    }
+}
+
+/// Waits while a long WAL grows, and the caller `is_running`. Call it before a periodic read takes its snapshot: if each
+/// began before the checkpoint after the last one had ended, the WAL would never restart.
+pub(crate) fn wait_for_wal_restart(is_running: impl FnMut() -> bool) {
+    wait_while_recent(&LAST_LONG_WAL_COMMIT, MAX_RESTART_WAIT, is_running);
+}
+
+fn wait_while_recent(
+    commit: &Mutex<Option<Instant>>,
+    limit: Duration,
+    mut is_running: impl FnMut() -> bool,
+) {
+    let is_recent =
+        || commit.lock().expect("no panic while held").is_some_and(|at| at.elapsed() < HURRY_FOR);
+    let began = Instant::now();
+    while is_recent() && began.elapsed() < limit && is_running() {
+        thread::sleep(RESTART_POLL);
     }
 }
 
@@ -204,6 +228,20 @@ mod tests {
     fn work_stops_yielding_while_a_long_wal_grows() {
         let steps = [(SLICE, 1, 0), (SLICE, 1, 1), (SLICE, 1, 0), (HURRY_FOR, 1, 0)];
         assert_eq!(rests(1, 2, steps).map(|it| !it.is_zero()), [true, false, false, true]);
+    }
+
+    #[test]
+    fn a_periodic_read_waits_until_the_long_wal_has_stopped_growing() {
+        let commit = Mutex::new(Some(Instant::now()));
+        wait_while_recent(&commit, Duration::ZERO, || panic!("the wait is bounded"));
+        let mut polls = 0;
+        wait_while_recent(&commit, Duration::MAX, || {
+            polls += 1;
+            let age = if polls < 3 { Duration::ZERO } else { HURRY_FOR };
+            *commit.lock().unwrap() = Some(Instant::now() - age);
+            true
+        });
+        assert_eq!(polls, 3);
     }
 
     #[test]

@@ -20,10 +20,10 @@ use super::scratch::{Scratch, scratch_failed};
 use super::segment::SegmentWriter;
 use super::survey::read_branches;
 use crate::background::{Background, StopSignal};
-use crate::change::{Clock, Timestamp};
+use crate::change::{Chain, Clock, Timestamp, Version};
 use crate::codes;
 use crate::error::{Error, Kind, Result};
-use crate::pacing::Pace;
+use crate::pacing::{self, Pace};
 use crate::quantity::show_duration;
 use crate::store::Source;
 use crate::store::sqlite::SqliteStore;
@@ -73,9 +73,11 @@ impl BackupJob {
         self.keep_for.unwrap_or(DEFAULT_PERIOD) / SNAPSHOTS_PER_PERIOD
     }
 
+    /// The leader's log must still reach the finished snapshot, unless `catalog` has received its last commit by then.
     pub(super) fn take_snapshot(
         &self,
         database: DatabaseId,
+        catalog: Option<&mut Catalog>,
         progress: Progress<'_>,
     ) -> Result<LocalSnapshot> {
         let scratch = Scratch::below(&self.scratch)?;
@@ -87,15 +89,21 @@ impl BackupJob {
         // The copy may have been ahead of the acknowledgements, or on a history that a failover has ended.
         let request = ReadRequest { after: Some(position.version), ..ReadRequest::default() };
         let vouched = self.origin.read(&request)?;
+        let chain = match (vouched.chain, catalog) {
+            // The leader trims what the backup has stored, and a snapshot can take longer than the log's retention.
+            (None, Some(catalog)) => stored_chain(catalog, position.version)?,
+            (chain, _) => chain,
+        };
         let entry = epoch_at(&vouched.lineage, position.version).copied();
         let stands = vouched.database == database
-            && vouched.chain == Some(position.chain)
+            && chain == Some(position.chain)
             && entry.as_ref() == epoch_at(&standing.lineage, position.version);
         let Some(entry) = entry.filter(|_| stands) else {
             let message =
                 format!("the leader's log does not continue from the snapshot at {position}");
-            return Err(Error::retry(codes::BACKUP_INTERRUPTED, message)
-                .hint("after a failover, try again; if it repeats, raise log.keep_size"));
+            return Err(Error::retry(codes::BACKUP_INTERRUPTED, message).hint(
+                "after a failover, try again; if it repeats, raise log.keep_for and log.keep_size",
+            ));
         };
         let name = SnapshotName {
             database,
@@ -134,6 +142,19 @@ impl BackupJob {
         let has_deleted = round.expire(progress)?;
         Ok(round.delete_redundant()? || has_deleted)
     }
+}
+
+/// The chain of the commit `version`, if the backup has that commit now. Only acknowledged commits are stored.
+fn stored_chain(catalog: &mut Catalog, version: Version) -> Result<Option<Chain>> {
+    #[cfg(feature = "planted")]
+    if crate::planted("snapshot-needs-log") {
+        return Ok(None);
+    }
+    catalog.refresh()?;
+    if catalog.history.range_of(version).is_none() {
+        return Ok(None);
+    }
+    catalog.chain_at(version).map(Some)
 }
 
 /// Stores report a lack of space in many ways, so every refusal counts.
@@ -356,10 +377,12 @@ impl Round<'_> {
         Ok(!names.is_empty())
     }
 
-    fn store_snapshot(&self, progress: Progress<'_>) -> Result<()> {
+    fn store_snapshot(&mut self, progress: Progress<'_>) -> Result<()> {
         let Some(range) = self.catalog.history.ranges.last() else { return Ok(()) };
+        let database = range.first().database;
+        pacing::wait_for_wal_restart(|| progress("waiting for a checkpoint", 0, 0).is_ok());
         progress("taking a snapshot", 0, 0)?;
-        let snapshot = self.job.take_snapshot(range.first().database, progress)?;
+        let snapshot = self.job.take_snapshot(database, Some(&mut self.catalog), progress)?;
         // No segment may know a newer epoch yet. The next round takes another snapshot.
         if snapshot.vouched.lineage == self.catalog.lineage {
             snapshot.store(&self.job.archive)?;

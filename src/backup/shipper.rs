@@ -352,7 +352,7 @@ impl Shipper {
             && change < stored
             && session.newest_snapshot <= Some(change)
         {
-            let snapshot = self.job.take_snapshot(session.claimant.database, progress)?;
+            let snapshot = self.job.take_snapshot(session.claimant.database, None, progress)?;
             if snapshot.vouched.lineage != session.lineage {
                 return Err(epoch_changed());
             }
@@ -399,7 +399,7 @@ impl Shipper {
             if self.mode == Mode::Stopping {
                 self.read(None, false)?;
             }
-            let snapshot = self.job.take_snapshot(session.claimant.database, progress)?;
+            let snapshot = self.job.take_snapshot(session.claimant.database, None, progress)?;
             let name = snapshot.name;
             // An epoch that has begun meanwhile needs its own announcement. And another database may have taken
             // an empty location.

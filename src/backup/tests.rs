@@ -122,11 +122,12 @@ impl Origin for Leader {
         Ok(())
     }
 
-    fn snapshot(&self, file: &Path, _: Progress<'_>) -> Result<()> {
+    fn snapshot(&self, file: &Path, progress: Progress<'_>) -> Result<()> {
         let disk: Arc<dyn Disk> = Arc::new(NativeDisk);
         let mut reader = ReadConnection::open(&disk, &self.folder.path().join("main.db"))?;
         reader.db.execute_batch("BEGIN")?;
-        reader.copy_to(file, &mut |_, _| Ok(()))
+        reader.copy_to(file, &mut |_, _| Ok(()))?;
+        progress("rows", 0, 0)
     }
 }
 
@@ -447,6 +448,36 @@ fn where_the_log_does_not_reach_a_new_snapshot_begins_a_new_range() {
     assert_eq!(restored(&job, Moment::Newest).unwrap(), without_epoch(truth[12].0));
     assert_eq!(restored(&job, Moment::At(truth[8].1)).unwrap(), without_epoch(truth[8].0));
     assert_eq!(restored(&job, Moment::At(truth[11].1)).unwrap_err().code(), "BACKUP_MISSING");
+}
+
+/// On a busy node, every periodic snapshot of a large database failed, and so nothing ever expired.
+#[test]
+fn a_snapshot_that_outlasts_the_log_counts_if_the_backup_has_its_commit() {
+    for (is_shipped, is_undone) in [(true, false), (false, false), (true, true)] {
+        let (leader, _place, job, mut shipper) = small_backup();
+        let mut catalog = Catalog::load(job.archive.clone()).unwrap();
+        let database = catalog.history.ranges[0].first().database;
+        leader.write(1, "random()");
+        let taken = job.take_snapshot(database, Some(&mut catalog), &mut |_, _, _| {
+            if is_undone {
+                leader.fail_over(1);
+            }
+            for _ in 0..3 {
+                leader.write(1, "random()");
+            }
+            if is_shipped {
+                catch_up(&mut shipper)?;
+            }
+            leader.store.lock().unwrap().drop_log()
+        });
+        if !is_shipped || is_undone {
+            assert_eq!(taken.err().unwrap().code(), "BACKUP_INTERRUPTED");
+            continue;
+        }
+        taken.unwrap().store(&job.archive).unwrap();
+        assert!(problems(&job).unwrap().is_empty());
+        assert_eq!(restored(&job, Moment::Newest).unwrap(), without_epoch(leader.truth()[13].0));
+    }
 }
 
 /// The old leader's last upload arrives after its successor has begun.

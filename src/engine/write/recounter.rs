@@ -39,10 +39,12 @@ impl Recounter {
         let every = self.shared.options.full_every;
         let (mut took, mut last, mut counted) = (Duration::ZERO, Instant::now(), None);
         while stop.sleep(recount_pause(every, took)) {
-            let (began, position) = (Instant::now(), self.shared.position());
+            let position = self.shared.position();
             if counted == Some(position) && last.elapsed() < every {
                 continue;
             }
+            pacing::wait_for_wal_restart(|| !stop.is_set());
+            let began = Instant::now();
             (last, counted) = (began, Some(position));
             match self.shared.background_pace().run(|| self.recount(stop)) {
                 Err(_) if stop.is_set() => return,

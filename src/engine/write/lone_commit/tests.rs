@@ -83,7 +83,6 @@ fn a_lone_client_gets_the_answers_of_the_writers_thread_and_they_are_durable() {
         "COMMIT",
         "UPDATE t SET parent = 1 WHERE id = last_insert_rowid()",
         "COMMIT",
-        "INSERT INTO t (v) SELECT count(*) FROM generate_series(1, 20000)",
         "BEGIN CONCURRENT",
         "INSERT INTO t (v) VALUES (total_changes())",
         "COMMIT",
@@ -93,12 +92,17 @@ fn a_lone_client_gets_the_answers_of_the_writers_thread_and_they_are_durable() {
     let mut usual = Client::open(Arc::new(MemoryDisk::new()), false);
     let began = Instant::now();
     let mut sequence = 0;
-    while lone.immediate_commits < 100 {
+    while sequence < 60 || lone.immediate_commits < 100 {
         assert!(began.elapsed() < TIMEOUT, "commits do not run on the caller's thread");
         for sql in script {
             assert_eq!(lone.run(sql), usual.run(sql), "{sql}");
         }
         sequence += 1;
+        // Only now and then, because slow statements send the following ones to the writer's thread.
+        if sequence % 20 == 0 {
+            let slow = "INSERT INTO t (v) SELECT count(*) FROM generate_series(1, 100000)";
+            assert_eq!(lone.run(slow), usual.run(slow));
+        }
         for client in [&mut lone, &mut usual] {
             client.options.request = Some(RequestId { client: "retrying".into(), sequence });
             assert_eq!(client.run(script[0]), client.run(script[0]));
