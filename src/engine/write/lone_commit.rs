@@ -7,8 +7,8 @@
 //! - Syncs usually take less than a [brief](super::brief) statement may. If one hangs, the [watchdog](crate::runtime)
 //!   wakes another thread for the other clients.
 //!
-//! Left out: the presets with a disk for each node. Their commits must reach the followers during the sync, and their
-//! clients must get an answer if the disk stalls.
+//! Left out: the presets with a disk for each node. Their commits must reach the followers during the sync, which
+//! takes a second thread anyway.
 
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 
 use super::intake::{Intake, QueueDepth};
@@ -95,22 +95,37 @@ impl WriteQueue {
 
     /// Like [`run`](Self::run), but may [commit on the runtime's thread](super::lone_commit).
     pub fn run_for_lone_client(&self, job: Box<WriteJob>) -> Result<()> {
-        if self.waiting.is_empty()
-            && let Ok(mut writer) = self.writer.try_lock()
-            && let Some(writer) = writer.as_mut()
-            && writer.is_lone_commit(&job)
-        {
-            self.waiting.programs.fetch_add(1, Ordering::Relaxed);
-            if let Some(unrun) = writer.run_lone_commit(job) {
-                return self.sender.send(WriterMessage::Run(unrun)).map_err(|_| closing());
-            }
-            // While a transaction held the writer, the thread may have put off renewing the lease.
-            if writer.next_deadline() < writer.sleeps_until {
-                let _ = self.sender.send(WriterMessage::Wake);
-            }
-            return Ok(());
+        if !self.waiting.is_empty() || self.lock_for_lone_commit(&job).is_none() {
+            return self.run(job);
         }
-        self.run(job)
+        self.waiting.programs.fetch_add(1, Ordering::Relaxed);
+        let queue = self.clone();
+        // Tokio runs this task next, on this thread. The connection's own task stays free, so that a shutdown can close
+        // the connection even if the disk hangs.
+        tokio::spawn(async move {
+            if let Some(message) = queue.run_lone_commit(job) {
+                let _ = queue.sender.send(message);
+            }
+        });
+        Ok(())
+    }
+
+    fn lock_for_lone_commit(&self, job: &WriteJob) -> Option<MutexGuard<'_, Option<Writer>>> {
+        let mut writer = self.writer.try_lock().ok()?;
+        writer.as_mut()?.is_lone_commit(job).then_some(writer)
+    }
+
+    /// Returns what the writer's thread has to be told.
+    fn run_lone_commit(&self, job: Box<WriteJob>) -> Option<WriterMessage> {
+        let Some(mut writer) = self.lock_for_lone_commit(&job) else {
+            return Some(WriterMessage::Run(job));
+        };
+        let writer = writer.as_mut().expect("it has accepted the job");
+        if let Some(unrun) = writer.run_lone_commit(job) {
+            return Some(WriterMessage::Run(unrun));
+        }
+        // While a transaction held the writer, the thread may have put off renewing the lease.
+        (writer.next_deadline() < writer.sleeps_until).then_some(WriterMessage::Wake)
     }
 
     /// Gives up an open transaction.

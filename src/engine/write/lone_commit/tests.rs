@@ -1,11 +1,10 @@
-use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use futures_util::FutureExt;
 use tokio::runtime::{Builder, Runtime};
 
-use crate::change::RequestId;
+use crate::change::{Clock, RequestId, Timestamp};
 use crate::engine::sql::program::StepOutcome;
 use crate::engine::{Database, DatabaseOptions, Program, RequestOptions, Session, Statement};
 use crate::protocol::acknowledge::Level;
@@ -14,20 +13,35 @@ use crate::store::vfs::MemoryDisk;
 const HOUR: Duration = Duration::from_secs(3600);
 const TIMEOUT: Duration = Duration::from_secs(90);
 const ALL_ROWS: &str = "SELECT * FROM t";
+const WORKER: &str = "worker";
+
+/// Counts how often the runtime's workers ask for the time of a commit.
+#[derive(Default)]
+struct CountingClock(AtomicUsize);
+
+impl Clock for CountingClock {
+    fn now(&self) -> Timestamp {
+        if std::thread::current().name() == Some(WORKER) {
+            self.0.fetch_add(1, Ordering::Relaxed);
+        }
+        Timestamp(1 << 50)
+    }
+}
 
 struct Client {
     database: Database,
     session: Session,
     options: RequestOptions,
     runtime: Runtime,
-    /// The commits for which the caller did not have to wait for another thread.
-    immediate_commits: usize,
+    clock: Arc<CountingClock>,
 }
 
 impl Client {
     /// No timer wakes the writer's thread, except the one for flushing.
     fn open(disk: Arc<MemoryDisk>, is_lone: bool) -> Client {
+        let clock = Arc::new(CountingClock::default());
         let options = DatabaseOptions {
+            clock: clock.clone(),
             disk,
             lease: HOUR,
             mark_every: HOUR,
@@ -38,9 +52,14 @@ impl Client {
         let database = Database::open(options).unwrap();
         let mut session = database.session();
         session.set_lone_client(is_lone);
-        let runtime = Builder::new_multi_thread().worker_threads(8).enable_time().build().unwrap();
+        let runtime = Builder::new_multi_thread()
+            .worker_threads(8)
+            .thread_name(WORKER)
+            .enable_time()
+            .build()
+            .unwrap();
         let options = RequestOptions::default();
-        let mut client = Client { database, session, options, runtime, immediate_commits: 0 };
+        let mut client = Client { database, session, options, runtime, clock };
         client.run(
             "CREATE TABLE IF NOT EXISTS t (id INTEGER PRIMARY KEY, v CHECK (v >= 0),
                  parent REFERENCES t DEFERRABLE INITIALLY DEFERRED)",
@@ -52,14 +71,9 @@ impl Client {
     fn run(&mut self, sql: &str) -> String {
         // The writer's thread needs a moment to release its lock after an answer.
         std::thread::sleep(Duration::from_millis(1));
-        let _entered = self.runtime.enter();
         let program = Program::single(Statement::new(sql, []));
-        let mut running = pin!(self.session.run(program, &self.options));
-        let at_once = running.as_mut().now_or_never();
-        let is_immediate = at_once.is_some();
-        let outcome = at_once.unwrap_or_else(|| self.runtime.block_on(running)).unwrap();
+        let outcome = self.runtime.block_on(self.session.run(program, &self.options)).unwrap();
         let version = outcome.receipt.map(|receipt| receipt.version);
-        self.immediate_commits += usize::from(is_immediate && version.is_some());
         match &outcome.steps[0] {
             StepOutcome::Done(result) => {
                 format!("{:?}", (&result.rows, result.affected, result.last_insert_rowid, version))
@@ -91,22 +105,17 @@ fn a_lone_client_gets_the_answers_of_the_writers_thread_and_they_are_durable() {
     let mut lone = Client::open(disk.clone(), true);
     let mut usual = Client::open(Arc::new(MemoryDisk::new()), false);
     let began = Instant::now();
-    let mut sequence = 0;
-    while sequence < 60 || lone.immediate_commits < 100 {
-        assert!(began.elapsed() < TIMEOUT, "commits do not run on the caller's thread");
+    let mut round = 0;
+    while round < 60 || lone.clock.0.load(Ordering::Relaxed) < 100 {
+        assert!(began.elapsed() < TIMEOUT, "commits do not run on the runtime");
         for sql in script {
             assert_eq!(lone.run(sql), usual.run(sql), "{sql}");
         }
-        sequence += 1;
+        round += 1;
         // Only now and then, because slow statements send the following ones to the writer's thread.
-        if sequence % 20 == 0 {
+        if round % 20 == 0 {
             let slow = "INSERT INTO t (v) SELECT count(*) FROM generate_series(1, 100000)";
             assert_eq!(lone.run(slow), usual.run(slow));
-        }
-        for client in [&mut lone, &mut usual] {
-            client.options.request = Some(RequestId { client: "retrying".into(), sequence });
-            assert_eq!(client.run(script[0]), client.run(script[0]));
-            client.options.request = None;
         }
     }
     let mut restarted = Client::open(Arc::new(disk.crash(1)), false);
@@ -114,6 +123,21 @@ fn a_lone_client_gets_the_answers_of_the_writers_thread_and_they_are_durable() {
     for client in [lone, usual, restarted] {
         client.database.close();
     }
+}
+
+#[test]
+fn a_lone_clients_retry_gets_the_stored_answer() {
+    let mut client = Client::open(Arc::new(MemoryDisk::new()), true);
+    let insert = "INSERT INTO t (v) VALUES (1) RETURNING id";
+    let began = Instant::now();
+    let mut sequence = 0;
+    while client.clock.0.load(Ordering::Relaxed) < 10 {
+        assert!(began.elapsed() < TIMEOUT, "commits do not run on the runtime");
+        sequence += 1;
+        client.options.request = Some(RequestId { client: "retrying".into(), sequence });
+        assert_eq!(client.run(insert), client.run(insert));
+    }
+    client.database.close();
 }
 
 #[test]
