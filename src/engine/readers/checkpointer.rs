@@ -215,6 +215,9 @@ impl BackedLeader {
 
     /// From now on a power loss may tear pages of the main file, and the mark says so.
     fn begin_checkpoint(&mut self) -> Result<()> {
+        // A WAL that has lost its name must not be copied into a restored file, nor a replaced file's WAL be emptied.
+        self.ensure_same_file()?;
+        self.ensure_wal_exists()?;
         self.is_checkpoint_complete = false;
         self.write_mark()
     }

@@ -16,8 +16,8 @@ use super::backed_leader::BackedLeader;
 use super::file::set_aside_path;
 use super::wal_base::FileState;
 use crate::codes;
-use crate::engine::options::Role;
-use crate::engine::replica::files::{beside, copy_failed, remove_database};
+use crate::engine::options::{DatabaseOptions, Role};
+use crate::engine::replica::files::{beside, copy_failed, open_synced, remove_database};
 use crate::engine::replica::held_store;
 use crate::engine::state::health::State;
 use crate::engine::write::leader::Leader;
@@ -73,6 +73,9 @@ impl BackedLeader {
         // It is still open here, and what was acknowledged before may be in it alone.
         if let Err(error) = self.rescue() {
             tracing::error!(%error, "this node's own copy could not be set aside");
+            if error.kind() == Kind::Corrupt {
+                return Err(self.failed(overwritten()));
+            }
         }
         Err(self.failed(
             Error::corrupt(
@@ -138,8 +141,8 @@ impl BackedLeader {
         let version = self.durable().position().version;
         let lineage = self.durable().lineage().clone();
         let checked = self.wal_base.check(disk.as_ref(), &path, &lineage);
-        // The check reads by path, so its result means nothing if a file was replaced. The next write or renewal
-        // reports the replacement.
+        // The check reads by path, so its result means nothing if a file was replaced. The next write, renewal or
+        // checkpoint reports the replacement.
         if self.was_replaced()? || self.log_is_gone()? {
             return Ok(());
         }
@@ -153,13 +156,7 @@ impl BackedLeader {
         if self.durable().confirm().is_err_and(|error| error.code() == codes::FENCED) {
             return Err(self.fenced());
         }
-        Err(self.failed(
-            Error::corrupt(
-                codes::BACKING_OVERWRITTEN,
-                "the database file was overwritten while it was open: it no longer fits its log",
-            )
-            .hint("restart the node, which treats the file as a restored backup; then run `syncline resolve`"),
-        ))
+        Err(self.failed(overwritten()))
     }
 
     /// Sets this node's own copy aside, while it is still open: `resolve --keep node` puts it back, also
@@ -179,6 +176,9 @@ impl BackedLeader {
         let growing = beside(&path, ".growing");
         remove_database(disk.as_ref(), &growing);
         self.replica.store.copy_pages(disk.as_ref(), &growing)?;
+        if self.backing.is_itself() && !self.was_replaced()? {
+            ensure_not_mixed(options, &growing)?;
+        }
         remove_database(disk.as_ref(), &path);
         disk.rename(&growing, &path).map_err(copy_failed)?;
         remove_database(disk.as_ref(), &growing);
@@ -236,6 +236,38 @@ impl BackedLeader {
         // No client has been answered for an open group.
         self.replica.store.rollback()?;
         held_store::hold(&self.shared, &mut self.replica.store, there, "fenced")
+    }
+}
+
+fn overwritten() -> Error {
+    Error::corrupt(
+        codes::BACKING_OVERWRITTEN,
+        "the database file was overwritten while it was open: it no longer fits its log",
+    )
+    .hint(
+        "restart the node, which treats the file as a restored backup; then run `syncline resolve`",
+    )
+}
+
+/// Moves a saved copy out of the way if it is damaged. The main file may have been overwritten before its WAL was removed,
+/// and the copy then mixes the pages of both.
+fn ensure_not_mixed(options: &DatabaseOptions, copy: &Path) -> Result<()> {
+    let checked = open_synced(options, copy).and_then(|mut store| {
+        store.prove()?;
+        store.check_integrity()
+    });
+    match checked {
+        Err(error) if matches!(error.kind(), Kind::Corrupt | Kind::Diverged) => {
+            // It may still have rows that exist nowhere else.
+            let kept = options.data_file(&format!("damaged-{}.db", options.clock.now().0));
+            options.disk.rename(copy, &kept).map_err(copy_failed)?;
+            remove_database(options.disk.as_ref(), copy);
+            let message =
+                format!("it is damaged, and was kept as {}: {}", kept.display(), error.message());
+            Err(Error::corrupt(codes::BACKING_OVERWRITTEN, message))
+        }
+        // A check that could not run is no reason to give up acknowledged writes.
+        _ => Ok(()),
     }
 }
 

@@ -16,6 +16,7 @@ use crate::support::{Random, expect_soon, sized};
 
 /// The first rows, which take a few pages.
 const ROWS: i64 = 40;
+const SAVED_COPY: &str = "/a/main.before-restore.db";
 
 /// The number in each row of `t`, by its key.
 type Rows = BTreeMap<i64, i64>;
@@ -115,8 +116,12 @@ impl Scene {
 }
 
 fn stored_rows(disk: &MemoryDisk) -> Rows {
-    assert_eq!(integrity(disk, MAIN), "ok");
-    let file = behind_its_back(disk, MAIN);
+    rows_of(disk, MAIN)
+}
+
+fn rows_of(disk: &MemoryDisk, path: &str) -> Rows {
+    assert_eq!(integrity(disk, path), "ok");
+    let file = behind_its_back(disk, path);
     let mut query = file.prepare("SELECT id, n FROM t").unwrap();
     let rows = query.query_map([], |row| Ok((row.get(0)?, row.get(1)?))).unwrap();
     rows.map(Result::unwrap).collect()
@@ -191,6 +196,40 @@ fn a_vacuumed_copy_stops_the_writer() {
     restore(&scene.disk, How::CopyOver, &scene.disk.snapshot("/copy.db"));
     expect_soon("the writer stops", || stopped(&scene.writer) == Some(5));
     assert_eq!(start(&scene.kill(), "a"), (State::Restored, scene.acknowledged));
+}
+
+#[test]
+fn removing_the_wal_of_an_overwritten_file_leaves_no_mixture() {
+    for is_closed_at_once in [true, false] {
+        let mut scene = Scene::new();
+        let copy = scene.outdated_copy();
+        // The writer's cache has the right pages until another connection changes the WAL.
+        scene.checkpoint();
+        scene.insert();
+        scene.wait_for_the_mark();
+        restore(&scene.disk, How::CopyOver, &copy.bytes);
+        for suffix in ["-wal", "-shm"] {
+            scene.disk.remove(Path::new(&format!("{MAIN}{suffix}"))).unwrap();
+        }
+        if !is_closed_at_once {
+            expect_soon("the writer stops", || stopped(&scene.writer) == Some(5));
+        }
+        scene.writer.close();
+        let disk = scene.disk.kill();
+        assert_eq!(start(&disk, "a"), (State::Restored, copy.rows));
+        assert!(!disk.files().contains(&SAVED_COPY.into()), "`resolve` would trust that copy");
+    }
+}
+
+#[test]
+fn a_writer_that_stops_right_after_a_rename_saves_its_copy() {
+    let mut scene = Scene::new();
+    let copy = scene.outdated_copy();
+    restore(&scene.disk, How::Rename, &copy.bytes);
+    scene.writer.close();
+    let disk = scene.disk.kill();
+    assert_eq!(rows_of(&disk, SAVED_COPY), scene.acknowledged);
+    assert_eq!(start(&disk, "a"), (State::Restored, copy.rows));
 }
 
 #[test]
