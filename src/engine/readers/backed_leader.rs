@@ -476,6 +476,7 @@ impl Leader for BackedLeader {
 
     fn vacuum(&mut self) -> Result<()> {
         self.flush()?;
+        self.ensure_not_overwritten()?;
         if !self.backing.is_itself() {
             self.replica.vacuum()?;
         }
@@ -497,7 +498,7 @@ impl Leader for BackedLeader {
             return Ok(());
         }
         self.flush()?;
-        self.durable().release()?;
+        self.release_epoch()?;
         self.checkpoint_fully()
     }
 }

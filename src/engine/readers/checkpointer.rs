@@ -217,7 +217,9 @@ impl BackedLeader {
     fn begin_checkpoint(&mut self) -> Result<()> {
         // A WAL that has lost its name must not be copied into a restored file, nor a replaced file's WAL be emptied.
         self.ensure_same_file()?;
-        self.ensure_wal_exists()?;
+        if self.may_be_overwritten() {
+            self.ensure_wal_exists()?;
+        }
         self.is_checkpoint_complete = false;
         self.write_mark()
     }

@@ -64,6 +64,13 @@ impl BackedLeader {
         Ok(self.log.is_some() && self.log_identity()? != self.log && !self.was_replaced()?)
     }
 
+    /// A rough check of the main file, which works even if the write-ahead log is gone.
+    pub fn may_be_overwritten(&self) -> bool {
+        self.file().is_some_and(|file| {
+            !self.wal_base.seems_unchanged(file.disk().as_ref(), file.path(), file.lineage())
+        })
+    }
+
     /// Asked after each commit, before it is acknowledged. Another main file at the path is a restore, and said so
     /// by [`ensure_same_file`](Self::ensure_same_file).
     pub fn ensure_wal_exists(&mut self) -> Result<()> {
@@ -176,7 +183,7 @@ impl BackedLeader {
         let growing = beside(&path, ".growing");
         remove_database(disk.as_ref(), &growing);
         self.replica.store.copy_pages(disk.as_ref(), &growing)?;
-        if self.backing.is_itself() && !self.was_replaced()? {
+        if self.backing.is_itself() && !self.was_replaced()? && self.may_be_overwritten() {
             ensure_not_mixed(options, &growing)?;
         }
         remove_database(disk.as_ref(), &path);
@@ -192,6 +199,16 @@ impl BackedLeader {
     /// Passes an error on. If it is the store's `FENCED`, acts on its cause first.
     pub fn explain_fence(&mut self, error: Error) -> Error {
         if error.code() == codes::FENCED { self.fenced() } else { error }
+    }
+
+    /// Gives up the epoch. This is the last chance to save this node's copy after a restore through SQLite's backup API.
+    pub fn release_epoch(&mut self) -> Result<()> {
+        let is_fenced = self.file().is_some()
+            && self.durable().confirm().is_err_and(|error| error.code() == codes::FENCED);
+        if is_fenced && successor(self.durable())?.is_none() {
+            return Err(self.fenced());
+        }
+        self.durable().release()
     }
 
     /// The position row is not as this writer left it: overtaken, or restored.

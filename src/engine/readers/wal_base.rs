@@ -139,7 +139,7 @@ impl BaseTracker {
         for _ in 0..MAX_TRIES {
             let mismatch = if !self.pages_fit(disk, path, &files)? {
                 Mismatch::Pages
-            } else if !self.position_fits(disk, path, &files, lineage) {
+            } else if !position_fits(disk, path, self.base_version(&files), lineage) {
                 Mismatch::Position
             } else {
                 break;
@@ -181,26 +181,10 @@ impl BaseTracker {
         Ok(is_explained.map_err(read_failed)? == Some(true))
     }
 
-    fn position_fits(
-        &self,
-        disk: &dyn Disk,
-        path: &Path,
-        files: &FileState,
-        lineage: &Lineage,
-    ) -> bool {
-        let oldest = self.base_version(files);
-        #[cfg(feature = "planted")]
-        let oldest = if crate::planted("wal-base-forgotten") { Version(0) } else { oldest };
-        if oldest == Version(0) {
-            return true;
-        }
-        match position_without_log(disk, path) {
-            Ok((position, tag)) => {
-                position.version >= oldest && lineage.0.iter().any(|epoch| epoch.tag == tag)
-            }
-            // After part of a checkpoint, a valid file may be unreadable without its WAL.
-            Err(_) => !is_foreign_file(disk, path),
-        }
+    /// Whether the main file seems unchanged since the last look. This needs no WAL, so a checkpoint is a change too.
+    pub fn seems_unchanged(&self, disk: &dyn Disk, path: &Path, lineage: &Lineage) -> bool {
+        FileState::read(disk, path).is_ok_and(|files| self.has_first_page_of(&files))
+            && position_fits(disk, path, self.base.version, lineage)
     }
 
     /// The version that the base of the current WAL has at least.
@@ -222,6 +206,22 @@ impl BaseTracker {
     /// Whether the first page is as it was at the last look.
     pub fn has_first_page_of(&self, files: &FileState) -> bool {
         self.base.page == Some(files.page_hash())
+    }
+}
+
+/// Whether the main file alone has at least the version `oldest` of `lineage`.
+fn position_fits(disk: &dyn Disk, path: &Path, oldest: Version, lineage: &Lineage) -> bool {
+    #[cfg(feature = "planted")]
+    let oldest = if crate::planted("wal-base-forgotten") { Version(0) } else { oldest };
+    if oldest == Version(0) {
+        return true;
+    }
+    match position_without_log(disk, path) {
+        Ok((position, tag)) => {
+            position.version >= oldest && lineage.0.iter().any(|epoch| epoch.tag == tag)
+        }
+        // After part of a checkpoint, a valid file may be unreadable without its WAL.
+        Err(_) => !is_foreign_file(disk, path),
     }
 }
 

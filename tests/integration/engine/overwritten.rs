@@ -221,6 +221,17 @@ fn removing_the_wal_of_an_overwritten_file_leaves_no_mixture() {
     }
 }
 
+/// The copy fails a recount, but it is no mixture, and has the only record of the last insert.
+#[test]
+fn removing_only_the_wal_keeps_rows_that_another_program_has_edited() {
+    let mut scene = Scene::new();
+    scene.insert();
+    behind_its_back(&scene.disk, MAIN).execute_batch("INSERT INTO other VALUES (1)").unwrap();
+    scene.disk.remove(Path::new(&format!("{MAIN}-wal"))).unwrap();
+    expect_soon("the writer stops", || stopped(&scene.writer) == Some(5));
+    assert_eq!(rows_of(&scene.kill(), SAVED_COPY), scene.acknowledged);
+}
+
 #[test]
 fn a_writer_that_stops_right_after_a_rename_saves_its_copy() {
     let mut scene = Scene::new();
@@ -230,6 +241,19 @@ fn a_writer_that_stops_right_after_a_rename_saves_its_copy() {
     let disk = scene.disk.kill();
     assert_eq!(rows_of(&disk, SAVED_COPY), scene.acknowledged);
     assert_eq!(start(&disk, "a"), (State::Restored, copy.rows));
+}
+
+#[test]
+fn a_working_copy_in_memory_is_saved_by_a_stop_right_after_a_restore() {
+    let disk = MemoryDisk::power_loss();
+    let options = DatabaseOptions { working_copy: WorkingCopy::Memory, ..writer_on(&disk, "a") };
+    let writer = Database::open(options).unwrap();
+    ok(&mut writer.session(), &["CREATE TABLE t (id INTEGER PRIMARY KEY, n)"]);
+    let copy = backup(&disk);
+    ok(&mut writer.session(), &["INSERT INTO t VALUES (1, 10)"]);
+    restore(&disk, How::BackupApi, &copy);
+    writer.close();
+    assert_eq!(rows_of(&disk, SAVED_COPY), Rows::from([(1, 10)]));
 }
 
 #[test]
