@@ -73,11 +73,7 @@ impl Scheduler {
         }
         let Some(run) = self.brief_runs.begin() else { return Some(job) };
         self.group.begins(job.options.level);
-        job.time_limit = BRIEF;
-        self.leader.store().set_waits_for_locks(false);
-        let (attempt, ran) = self.attempt_first(&mut job);
-        self.leader.store().set_waits_for_locks(true);
-        job.time_limit = Duration::MAX;
+        let (attempt, ran) = self.without_blocking(&mut job, Self::attempt_first);
         self.brief_runs.end(run);
 
         match ran {
@@ -100,6 +96,20 @@ impl Scheduler {
                 Some(job)
             }
         }
+    }
+
+    /// Makes `attempt` fail instead of running long or waiting for another process's lock.
+    pub fn without_blocking<T>(
+        &mut self,
+        job: &mut WriteJob,
+        attempt: impl FnOnce(&mut Self, &mut WriteJob) -> T,
+    ) -> T {
+        job.time_limit = BRIEF;
+        self.leader.store().set_waits_for_locks(false);
+        let result = attempt(self, job);
+        self.leader.store().set_waits_for_locks(true);
+        job.time_limit = Duration::MAX;
+        result
     }
 
     fn attempt_first(&mut self, job: &mut WriteJob) -> (Attempt, Result<JobResult, Interruption>) {

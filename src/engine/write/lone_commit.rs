@@ -10,8 +10,6 @@
 //! Left out: the presets with a disk for each node. Their commits must reach the followers during the sync, which
 //! takes a second thread anyway.
 
-use std::time::Duration;
-
 use super::attempt::Interruption;
 use super::idempotency::answered_before;
 use super::job::WriteJob;
@@ -22,7 +20,7 @@ use crate::engine::sql::program::StepOutcome;
 use crate::engine::state::brief::BRIEF;
 use crate::protocol::acknowledge::Level;
 use crate::runtime::{BorrowedWorker, worker_count};
-use crate::store::sqlite::text::{Control, StatementKind};
+use crate::store::sqlite::text::StatementKind;
 
 impl Scheduler {
     /// Whether the job is the COMMIT of a short transaction, or one statement outside a transaction, of a lone client.
@@ -32,7 +30,7 @@ impl Scheduler {
                 && self.transactions.is_empty()
                 && !self.leader.store().has_group()
         } else {
-            job.program.is_only(Control::Commit)
+            job.program.only_commits()
                 && self.transactions.is_resident(job)
                 && self.transactions.len() == 1
                 && self.journal_of(job).is_some_and(|journal| !is_heavy(journal))
@@ -71,11 +69,7 @@ impl Scheduler {
         }
         self.group.begins(job.options.level);
         self.group.expect_member();
-        job.time_limit = BRIEF;
-        self.leader.store().set_waits_for_locks(false);
-        let (attempt, ran) = self.attempt_in_new_group(&mut job);
-        self.leader.store().set_waits_for_locks(true);
-        job.time_limit = Duration::MAX;
+        let (attempt, ran) = self.without_blocking(&mut job, Self::attempt_in_new_group);
         let _worker = self.brief_runs.end(run);
 
         let mut unrun = None;

@@ -126,10 +126,7 @@ impl Writer {
         job: Box<WriteJob>,
         do_others_wait: bool,
     ) -> Option<Box<WriteJob>> {
-        let shared = self.scheduler.leader.shared().clone();
-        let mut unrun = None;
-        shared.stop_on_panic("writer", || unrun = self.scheduler.run_briefly(job, do_others_wait));
-        unrun
+        self.offer(|scheduler| scheduler.run_briefly(job, do_others_wait))
     }
 
     pub fn is_lone_commit(&mut self, job: &WriteJob) -> bool {
@@ -138,9 +135,17 @@ impl Writer {
 
     /// Commits on its caller's thread, or gives the job back.
     pub fn run_lone_commit(&mut self, job: Box<WriteJob>) -> Option<Box<WriteJob>> {
+        self.offer(|scheduler| scheduler.run_lone_commit(job))
+    }
+
+    /// A panic on a caller's thread stops the node, as it does on the writer's own.
+    fn offer(
+        &mut self,
+        run: impl FnOnce(&mut Scheduler) -> Option<Box<WriteJob>>,
+    ) -> Option<Box<WriteJob>> {
         let shared = self.scheduler.leader.shared().clone();
         let mut unrun = None;
-        shared.stop_on_panic("writer", || unrun = self.scheduler.run_lone_commit(job));
+        shared.stop_on_panic("writer", || unrun = run(&mut self.scheduler));
         unrun
     }
 
