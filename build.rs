@@ -99,6 +99,34 @@ const PATCHES: &[(&str, &str)] = &[
           if( rc!=SQLITE_OK ) break;
 ",
     ),
+    // File controls that notice a removed `-shm` file, and the check before each write to the WAL.
+    (
+        "/*\n** Information and control of an open file handle.\n*/\nstatic int unixFileControl",
+        r"
+#define SYNCLINE_FCNTL_INDEX_DESCRIPTOR 0x5359
+#define SYNCLINE_FCNTL_CHECK_INDEX 0x535a
+static int synclineIndexControl(unixFile*, int, void*);
+",
+    ),
+    (
+        "    case SQLITE_FCNTL_EXTERNAL_READER: {\n",
+        r"
+    case SYNCLINE_FCNTL_INDEX_DESCRIPTOR:
+    case SYNCLINE_FCNTL_CHECK_INDEX:
+      return synclineIndexControl(pFile, op, pArg);
+",
+    ),
+    (
+        "/*\n** Constants used for locking\n*/\n#define UNIX_SHM_BASE",
+        include_str!("src/store/sqlite/wal_index.c"),
+    ),
+    (
+        "  if( SQLITE_OK!=(rc = walRestartLog(pWal)) ){\n",
+        r"
+  rc = sqlite3OsFileControl(pWal->pDbFd, SYNCLINE_FCNTL_CHECK_INDEX, pWal->pWalFd);
+  if( rc==SQLITE_IOERR_SHMLOCK ) return rc;
+",
+    ),
     // random() and randomblob().
     (
         "  sqlite3_randomness(sizeof(r), &r);\n  if( r<0 ){\n",

@@ -139,7 +139,7 @@ codes! {
         "another session of PostgreSQL holds a lock that is needed",
         "`SELECT * FROM pg_locks` on the server names it";
     BACKING_LOG_GONE, retry: No,
-        "the write-ahead log of the database file was removed or replaced while it was open",
+        "the write-ahead log (-wal) or its index (-shm) was removed or replaced while the database was open",
         "restart the node; if it reports a restore, `syncline resolve --keep node` recovers the commits \
          from the write-ahead log";
     BACKING_NOT_DURABLE, retry: No,

@@ -134,7 +134,7 @@ fn kept_open(path: &Path) -> io::Result<Arc<fs::File>> {
     Ok(file)
 }
 
-fn id(file: &fs::Metadata) -> FileId {
+pub(crate) fn id(file: &fs::Metadata) -> FileId {
     FileId { device: file.dev(), object: file.ino() }
 }
 

@@ -33,7 +33,7 @@ use crate::engine::write::unacknowledged::Unacknowledged;
 use crate::error::{Error, Kind, Result};
 use crate::protocol::acknowledge::Level;
 use crate::store::disk::{Disk, FileId, wal_of};
-use crate::store::sqlite::{CHECKPOINT_TRIES, Checkpointer, SqliteStore, Sync};
+use crate::store::sqlite::{CHECKPOINT_TRIES, Checkpointer, SqliteStore, Sync, WalIndex};
 use crate::store::{ServerStore, Source, Store};
 
 /// How many bytes of commits are flushed in one transaction of the backing database.
@@ -89,6 +89,7 @@ pub(super) struct BackedLeader {
     pub log_path: Option<PathBuf>,
     /// Read only once, because asking for a file's times slows its next sync down.
     pub log_created: Option<SystemTime>,
+    pub wal_index: WalIndex,
     /// The node's own copy was set aside when the backing file was replaced.
     pub rescued: bool,
     /// The node's own copy, set aside by an earlier process.
@@ -119,6 +120,7 @@ impl BackedLeader {
             log: None,
             log_path: None,
             log_created: None,
+            wal_index: WalIndex::default(),
             rescued: false,
             left_behind: None,
             found_restored: false,
@@ -131,6 +133,9 @@ impl BackedLeader {
         leader.identity = leader.file_identity()?;
         leader.log_path = leader.file().map(|file| wal_of(file.path()));
         leader.log = leader.log_identity()?;
+        if let Some(file) = leader.file() {
+            leader.wal_index = file.wal_index()?;
+        }
         if let Some((path, disk)) = leader.file_place() {
             leader.log_created = disk.created(&wal_of(&path));
             leader.checkpointer = Some(Arc::new(Mutex::new(Checkpointer::open(&disk, &path)?)));
@@ -338,7 +343,7 @@ impl Leader for BackedLeader {
     fn confirm(&mut self) -> Result<()> {
         self.ensure_leader()?;
         self.ensure_recovered()?;
-        self.ensure_same_file()?;
+        self.ensure_files_in_place()?;
         self.durable().confirm().map_err(|error| self.explain_fence(error))
     }
 
@@ -347,6 +352,7 @@ impl Leader for BackedLeader {
             && self.ensure_leader().is_ok()
             && !self.needs_recovery
             && matches!(self.was_replaced(), Ok(false))
+            && matches!(self.wal_index.is_gone(), Ok(false))
             && self.durable().confirm().is_ok()
     }
 
@@ -446,6 +452,13 @@ impl Leader for BackedLeader {
     }
 
     fn failed(&mut self, error: Error) -> Error {
+        // SQLite reports a second WAL index as an I/O error.
+        if error.kind() == Kind::Storage
+            && let Err(cause) = self.ensure_wal_is_shared()
+            && cause.kind() == Kind::Corrupt
+        {
+            return cause;
+        }
         if error.code() == codes::DISK_FULL {
             let note = "no space is left for the database; reads continue";
             self.shared.set_health(State::DiskFull, note);
@@ -476,6 +489,7 @@ impl Leader for BackedLeader {
 
     fn vacuum(&mut self) -> Result<()> {
         self.flush()?;
+        self.ensure_files_in_place()?;
         self.ensure_not_overwritten()?;
         if !self.backing.is_itself() {
             self.replica.vacuum()?;

@@ -191,6 +191,7 @@ impl BackedLeader {
     fn write_mark(&mut self) -> Result<()> {
         // What is not synced must not be remembered: its loss would look like a restore.
         self.flush()?;
+        self.ensure_wal_is_shared()?;
         self.ensure_not_overwritten()?;
         let shared = self.shared.clone();
         let options = &shared.options;
@@ -215,9 +216,9 @@ impl BackedLeader {
 
     /// From now on a power loss may tear pages of the main file, and the mark says so.
     fn begin_checkpoint(&mut self) -> Result<()> {
-        // A WAL that has lost its name must not be copied into a restored file, nor a replaced file's WAL be emptied.
-        self.ensure_same_file()?;
-        if self.may_be_overwritten() {
+        self.ensure_files_in_place()?;
+        // A checkpoint saves the commits of a removed WAL, but must not mix them into a restored main file.
+        if self.log_is_gone()? && self.may_be_overwritten() {
             self.ensure_wal_exists()?;
         }
         self.is_checkpoint_complete = false;
@@ -227,6 +228,7 @@ impl BackedLeader {
     /// Brings the rest of the write-ahead log into the main file, and lets it start over: in place, or from
     /// nothing.
     fn checkpoint(&mut self, shrink: bool) -> Result<()> {
+        self.ensure_wal_is_shared()?;
         let Some(file) = self.file_mut() else { return self.write_mark() };
         let done = file.checkpoint_rest(shrink);
         self.publish_wal_size();

@@ -70,14 +70,16 @@ pub(super) fn open_backing_server(
 /// Opens the backing file for writing. If another process keeps SQLite's lock, the error names it.
 pub(super) fn open_backing_file(shared: &Shared, path: &Path) -> Result<SqliteStore> {
     let options = &shared.options;
-    open_synced(options, path).map_err(|error| match error.code() {
+    let file = open_synced(options, path).map_err(|error| match error.code() {
         codes::SQLITE_BUSY => {
             let holder = holder_of(options);
             let alive = may_take_epoch(shared, holder.as_ref(), options.take_over).err();
             alive.unwrap_or_else(|| locked_by(holder.as_ref()))
         }
         _ => error,
-    })
+    })?;
+    file.wal_index()?.ensure_shared()?;
+    Ok(file)
 }
 
 pub(super) fn may_take_epoch(

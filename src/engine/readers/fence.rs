@@ -5,7 +5,7 @@
 //! position row not as left: goes on      ─► fenced       hold what was not flushed, stop (exit 4)
 //!                           does not     ─► restored
 //! main file written by another program   ─► overwritten  stop (exit 5), before the log is mixed with it
-//! its log has no name any more           ─► log gone     set a copy aside, stop (exit 5)
+//! its -wal or -shm file was removed      ─► log gone     set a copy aside, stop (exit 5)
 //! ```
 //!
 //! [`wal_base`](super::wal_base) says how an overwritten file is recognized, and when it is not.
@@ -58,10 +58,25 @@ impl BackedLeader {
         Ok(self.log.is_some() && self.log_identity()? == self.log)
     }
 
-    /// Whether the write-ahead log was removed or replaced. SQLite goes on writing to the unlinked file without an
-    /// error.
-    fn log_is_gone(&self) -> Result<bool> {
-        Ok(self.log.is_some() && self.log_identity()? != self.log && !self.was_replaced()?)
+    /// Whether the write-ahead log or its index was removed or replaced. SQLite goes on writing to the unlinked file
+    /// without an error.
+    pub fn log_is_gone(&self) -> Result<bool> {
+        let is_gone = self.log.is_some() && (!self.log_is_ours()? || self.wal_index.is_gone()?);
+        Ok(is_gone && !self.was_replaced()?)
+    }
+
+    pub fn ensure_files_in_place(&mut self) -> Result<()> {
+        self.ensure_same_file()?;
+        self.ensure_wal_is_shared()
+    }
+
+    /// Stops the writer if other processes can open its WAL but not its index. A checkpoint could then truncate frames
+    /// that they rely on.
+    pub fn ensure_wal_is_shared(&mut self) -> Result<()> {
+        if self.wal_index.is_gone()? && self.log_is_ours()? {
+            return self.ensure_wal_exists();
+        }
+        Ok(())
     }
 
     /// A rough check of the main file, which works even if the write-ahead log is gone.
@@ -87,7 +102,7 @@ impl BackedLeader {
         Err(self.failed(
             Error::corrupt(
                 codes::BACKING_LOG_GONE,
-                "the write-ahead log of the database file was removed or replaced while it was open",
+                "the write-ahead log (-wal) or its index (-shm) was removed or replaced while the database was open",
             )
             .hint("restart the node; if it reports a restore, `syncline resolve --keep node` recovers \
                 the commits from the write-ahead log"),
@@ -160,7 +175,7 @@ impl BackedLeader {
             return Ok(());
         }
         // A new writer or a restore through SQLite's backup API changes the main file too, but also the position row.
-        if self.durable().confirm().is_err_and(|error| error.code() == codes::FENCED) {
+        if self.is_fenced() {
             return Err(self.fenced());
         }
         Err(self.failed(overwritten()))
@@ -196,6 +211,10 @@ impl BackedLeader {
         Ok(())
     }
 
+    fn is_fenced(&mut self) -> bool {
+        self.durable().confirm().is_err_and(|error| error.code() == codes::FENCED)
+    }
+
     /// Passes an error on. If it is the store's `FENCED`, acts on its cause first.
     pub fn explain_fence(&mut self, error: Error) -> Error {
         if error.code() == codes::FENCED { self.fenced() } else { error }
@@ -203,9 +222,8 @@ impl BackedLeader {
 
     /// Gives up the epoch. This is the last chance to save this node's copy after a restore through SQLite's backup API.
     pub fn release_epoch(&mut self) -> Result<()> {
-        let is_fenced = self.file().is_some()
-            && self.durable().confirm().is_err_and(|error| error.code() == codes::FENCED);
-        if is_fenced && successor(self.durable())?.is_none() {
+        self.ensure_wal_is_shared()?;
+        if self.file().is_some() && self.is_fenced() && successor(self.durable())?.is_none() {
             return Err(self.fenced());
         }
         self.durable().release()
@@ -279,8 +297,11 @@ fn ensure_not_mixed(options: &DatabaseOptions, copy: &Path) -> Result<()> {
             let kept = options.data_file(&format!("damaged-{}.db", options.clock.now().0));
             options.disk.rename(copy, &kept).map_err(copy_failed)?;
             remove_database(options.disk.as_ref(), copy);
-            let message =
-                format!("it is damaged, and was kept as {}: {}", kept.display(), error.message());
+            let message = format!(
+                "this node's copy has pages of the overwriting file, and was kept as {}: {}",
+                kept.display(),
+                error.message()
+            );
             Err(Error::corrupt(codes::BACKING_OVERWRITTEN, message))
         }
         // A check that could not run is no reason to give up acknowledged writes.

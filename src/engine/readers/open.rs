@@ -119,6 +119,8 @@ pub(crate) fn promote(follower: &mut Follower, accept_loss: bool) -> Result<Writ
     let shared = follower.shared.clone();
     let mut backing = match &shared.options.backing {
         BackingPlace::File(path) => {
+            // New connections would inherit the follower's WAL index, which may have been removed since its last poll.
+            follower.disconnect();
             ensure_promotable(&shared.options, path)?;
             Backing::File(Box::new(open_backing_file(&shared, path)?))
         }

@@ -192,6 +192,7 @@ impl BackedLeader {
 
     fn resume_with_file(&mut self, mut file: SqliteStore) -> Result<Position> {
         let shared = self.shared.clone();
+        file.wal_index()?.ensure_shared()?;
         take_epoch_after_restore(&shared, &mut file, true)?;
         *self = BackedLeader::of_file(&shared, file)?;
         self.resolved()

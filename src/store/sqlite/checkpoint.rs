@@ -27,8 +27,8 @@ const READER_TIMEOUT: Duration = Duration::from_millis(10);
 
 /// How often the first step is repeated at most.
 const PASSES: usize = 4;
-/// So many passes sync in small steps. The later ones run at full speed, to catch up even with a fast writer.
-const STEPPED_PASSES: usize = 2;
+/// So many passes sync after every few pages. The later ones run at full speed, to catch up even with a fast writer.
+const GENTLE_PASSES: usize = 2;
 /// The first step ends once a pass copies fewer pages than this.
 const MAX_REMAINING_PAGES: i64 = 256;
 /// If a reader holds back so many pages, the last step is not tried. It would fail, or copy them all while commits wait.
@@ -173,7 +173,7 @@ impl Checkpointer {
     pub fn pass(&mut self) -> Result<Backlog> {
         let mut done = 0;
         for pass in 0..PASSES {
-            self.set_syncs_in_steps(pass < STEPPED_PASSES);
+            self.set_syncs_often(pass < GENTLE_PASSES);
             let (length, copied) = self.pass_once()?;
             // Later passes do not count, because one large commit between them would look the same.
             if pass == 0 && length - copied >= HELD_BACK_PAGES {
@@ -188,7 +188,7 @@ impl Checkpointer {
     }
 
     /// See `checkpoint_steps.c`.
-    fn set_syncs_in_steps(&self, on: bool) {
+    fn set_syncs_often(&self, on: bool) {
         let name = c"syncline_checkpoint_steps";
         let flag = if on { ptr::dangling_mut() } else { ptr::null_mut() };
         // SAFETY: SQLite copies the name, and the flag is only compared with null.

@@ -16,6 +16,7 @@
 //! | [`meta`] | Syncline's own tables: position, log, held commits, responses |
 //! | [`schema`] | table shapes, keys and schema steps |
 //! | [`recount`], [`checkpoint`] | recomputes digests; checkpoints the WAL |
+//! | [`wal_index`] | notices that the `-shm` file was removed |
 //! | [`statistics`] | keeps the query planner's statistics current |
 //! | [`vacuum`] | gives free pages back |
 //! | [`export`], [`revert`] | copies for backups; commits the difference to such a copy |
@@ -61,6 +62,7 @@ mod store;
 #[cfg(test)]
 pub(crate) mod tests;
 mod vacuum;
+mod wal_index;
 pub(crate) mod watch;
 mod write;
 
@@ -101,6 +103,7 @@ pub(crate) use schema::layout::layout_columns;
 pub(crate) use schema::logged::LoggedSchema;
 pub(crate) use snapshot_log::SnapshotLog;
 pub(crate) use vacuum::CHECKPOINT_TRIES;
+pub(crate) use wal_index::WalIndex;
 pub(crate) use write::generated_keys::GeneratedKeys;
 pub(crate) use write::group::{Point, broken_key};
 pub(crate) use write::key_order::{Footprint, Tick, Ticks};

@@ -10,7 +10,7 @@ use super::meta::{log, requests, state};
 use super::raw::Db;
 use super::schema::sequences::Sequences;
 use super::schema::{self, Schema, SchemaEntry};
-use super::{ReadConnection, SqliteStore, connection, recount};
+use super::{ReadConnection, SqliteStore, WalIndex, connection, recount};
 use crate::change::layout::ROWIDS_TABLE;
 use crate::change::{Chain, Commit, DatabaseDigest, KeyKind, ObjectKind, Version};
 use crate::codes;
@@ -44,6 +44,7 @@ pub struct SqliteSource {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     files: Files,
+    index: WalIndex,
 }
 
 impl SqliteSource {
@@ -72,7 +73,10 @@ impl SqliteSource {
         }
         let connection = connection::open_readonly(disk.as_ref(), path)?;
         let db = Db::of(&connection);
-        if !state::exists(db)? {
+        let is_initialised = state::exists(db)?;
+        let index = WalIndex::of(db, path)?;
+        index.ensure_shared()?;
+        if !is_initialised {
             return Err(Error::unavailable(
                 codes::BACKING_EMPTY,
                 format!("{} holds no Syncline database yet", path.display()),
@@ -88,12 +92,12 @@ impl SqliteSource {
         }
         // SQLite makes the log when it opens a database that has none.
         let files = now;
-        Ok(SqliteSource { db, _connection: connection, disk, path: path.to_owned(), files })
+        Ok(SqliteSource { db, _connection: connection, disk, path: path.to_owned(), files, index })
     }
 
     /// Whether the path still leads to the files that are open: a restore by rename puts others there.
     pub fn is_current(&self) -> Result<bool> {
-        Ok(Files::at(self.disk.as_ref(), &self.path)? == self.files)
+        Ok(Files::at(self.disk.as_ref(), &self.path)? == self.files && !self.index.is_gone()?)
     }
 
     /// The files that are open.
@@ -102,14 +106,13 @@ impl SqliteSource {
     }
 }
 
-fn identity(disk: &dyn Disk, path: &Path) -> Result<Option<FileId>> {
-    disk.identity(path).map_err(|error| {
-        Error::unavailable(
-            codes::BACKING_UNAVAILABLE,
-            format!("{} cannot be reached: {error}", path.display()),
-        )
-        .source(error)
-    })
+pub(super) fn identity(disk: &dyn Disk, path: &Path) -> Result<Option<FileId>> {
+    disk.identity(path).map_err(|error| unreachable_file(path, error))
+}
+
+pub(super) fn unreachable_file(path: &Path, error: std::io::Error) -> Error {
+    let message = format!("{} cannot be reached: {error}", path.display());
+    Error::unavailable(codes::BACKING_UNAVAILABLE, message).source(error)
 }
 
 /// Runs `work` in one read transaction, unless one is open.

@@ -257,6 +257,16 @@ fn a_working_copy_in_memory_is_saved_by_a_stop_right_after_a_restore() {
 }
 
 #[test]
+fn a_vacuum_right_after_an_overwrite_leaves_no_mixture() {
+    let mut scene = Scene::new();
+    let copy = scene.outdated_copy();
+    restore(&scene.disk, How::CopyOver, &copy.bytes);
+    let vacuumed = block_on(scene.writer.session().sequence("VACUUM", &Default::default()));
+    expect_soon(&format!("the writer stops: {vacuumed:?}"), || stopped(&scene.writer) == Some(5));
+    assert_eq!(start(&scene.kill(), "a"), (State::Restored, copy.rows));
+}
+
+#[test]
 fn a_truncated_file_is_refused_and_keeps_its_wal() {
     let mut scene = Scene::new();
     scene.checkpoint();

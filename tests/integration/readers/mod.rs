@@ -2,3 +2,4 @@
 
 mod drained_node;
 mod one_writer;
+mod removed_index;

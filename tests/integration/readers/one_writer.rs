@@ -17,7 +17,7 @@ use crate::support::wait_until;
 /// that on a busy machine, too.
 const LEASE: &str = "6s";
 
-fn node(dir: &Path, name: &str, role: &str) -> Node {
+pub(super) fn node(dir: &Path, name: &str, role: &str) -> Node {
     let backing = dir.join("main.db");
     let body = format!(
         "role = \"{role}\"\nbacking = \"sqlite:{}\"\nlease = \"{LEASE}\"\n\
@@ -28,7 +28,7 @@ fn node(dir: &Path, name: &str, role: &str) -> Node {
     Node::new(dir, name, &body)
 }
 
-fn started(dir: &Path, name: &str, role: &str) -> Node {
+pub(super) fn started(dir: &Path, name: &str, role: &str) -> Node {
     let mut node = node(dir, name, role);
     node.start();
     node.wait_ready();
@@ -49,14 +49,14 @@ fn stop_between_groups(writer: &Node, backing: &Path) {
     }
 }
 
-fn pipeline(baton: Option<&str>, statements: &[&str]) -> String {
+pub(super) fn pipeline(baton: Option<&str>, statements: &[&str]) -> String {
     let execute = |sql: &&str| json!({"type": "execute", "stmt": {"sql": sql}});
     let requests: Vec<Json> = statements.iter().map(execute).collect();
     json!({"baton": baton, "requests": requests}).to_string()
 }
 
 /// Runs statements of one stream; its baton.
-fn stream(node: &Node, baton: Option<&str>, statements: &[&str]) -> String {
+pub(super) fn stream(node: &Node, baton: Option<&str>, statements: &[&str]) -> String {
     let body = pipeline(baton, statements);
     let (status, text) = request(node.listen, "POST", "/v2/pipeline", &body).unwrap();
     let answer: Json = serde_json::from_str(&text).unwrap();
@@ -66,13 +66,13 @@ fn stream(node: &Node, baton: Option<&str>, statements: &[&str]) -> String {
 }
 
 /// All of `t`, in order.
-fn rows(node: &Node) -> Vec<String> {
+pub(super) fn rows(node: &Node) -> Vec<String> {
     let result = execute(node.listen, "SELECT a FROM t ORDER BY rowid", &[]).unwrap();
     let text = |row: &Json| row[0]["value"].as_str().unwrap().to_owned();
     result["rows"].as_array().unwrap().iter().map(text).collect()
 }
 
-fn insert(node: &Node, text: &str) {
+pub(super) fn insert(node: &Node, text: &str) {
     execute(node.listen, &format!("INSERT INTO t VALUES ('{text}')"), &[]).unwrap();
 }
 
