@@ -94,6 +94,20 @@ def test_a_start_spares_a_hidden_transaction(scene):
     scene.assert_mirrored(scene.connect(), mirror)
 
 
+@on_every_version
+def test_an_application_whose_index_was_removed_keeps_its_commits(scene):
+    app = scene.create_notes()
+    mirror = scene.unstarted_mirror().start()
+    scene.wait_for_state(mirror, "ok")
+    scene.shm.unlink()
+    scene.wait_for_state(mirror, "stale", "SOURCE_UNLOCKED")
+    app.insert("notes", notes(20))
+    app.close()
+    scene.wait_for_state(mirror, "ok")
+    assert_file_has(scene, 120)
+    scene.assert_mirrored(scene.connect(), mirror)
+
+
 def test_a_start_spares_an_exclusive_application_that_has_lost_its_lock(scene):
     scene.create_notes().close()
     app = scene.connect()

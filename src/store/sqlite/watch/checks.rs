@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use super::failure::unreadable;
 use super::openers::{
-    FILE_USERS_BYTE, INDEX_USERS_BYTE, Openers, is_locked_by_another, is_sole_opener,
-    process_that_maps, sqlite_descriptor,
+    FILE_USERS_BYTE, INDEX_USERS_BYTE, Openers, is_locked_by_another, is_locked_exclusively,
+    is_sole_opener, process_that_maps, sqlite_descriptor,
 };
 use crate::codes;
 use crate::error::{Error, Result};
@@ -163,7 +163,9 @@ impl Claim {
             }
         }
         if is_locked_by_another(file, FILE_USERS_BYTE) {
-            return false;
+            // A process that shares the file, but not `-shm`, is using an index that was removed. A new index would
+            // miss its later commits, and a checkpoint would then discard them.
+            return !is_locked_exclusively(file, FILE_USERS_BYTE);
         }
         // With `locking_mode = EXCLUSIVE`, an application has the WAL open, but no `-shm`.
         let path = beside(&self.path, "-wal");
@@ -236,7 +238,7 @@ fn unlocked(path: &Path, process: Option<u32>) -> Error {
     );
     Error::unavailable(codes::SOURCE_UNLOCKED, message).hint(
         "restart the application. An application loses its locks when it reads its own database files outside \
-         SQLite, for example to archive them",
+         SQLite, for example to archive them, or when its -shm file is removed",
     )
 }
 

@@ -118,9 +118,18 @@ fn take_and_release_lease(_: &File) -> io::Result<()> {
 
 /// Whether another process has a lock on this byte. An error counts as a lock.
 pub(super) fn is_locked_by_another(file: &File, byte: i32) -> bool {
+    would_conflict(file, byte, libc::F_WRLCK as libc::c_short)
+}
+
+/// The same for an exclusive lock.
+pub(super) fn is_locked_exclusively(file: &File, byte: i32) -> bool {
+    would_conflict(file, byte, libc::F_RDLCK as libc::c_short)
+}
+
+fn would_conflict(file: &File, byte: i32, lock_type: libc::c_short) -> bool {
     // SAFETY: all zeros are a valid `flock`.
     let mut lock: libc::flock = unsafe { std::mem::zeroed() };
-    lock.l_type = libc::F_WRLCK as libc::c_short;
+    lock.l_type = lock_type;
     lock.l_whence = libc::SEEK_SET as libc::c_short;
     lock.l_start = byte.into();
     lock.l_len = 1;
