@@ -198,7 +198,11 @@ impl PeerUpstream {
         let me = shared.own_view();
         let has_past = !me.lineage.0.is_empty() || me.record.roster.serial > 0;
         if has_past && me.lineage.0.first() != source.response.view.lineage.0.first() {
-            // The record is about a database that this copy is giving up.
+            // The record is about a database that this copy is giving up. But a former leader may know its source's
+            // address only from that record.
+            if contacts(&me).any(|contact| contact.url == source.url) {
+                shared.membership.state().file.other_urls.push(source.url.clone());
+            }
             become_new_member(shared)?;
         }
         // Lowered before commits are undone, or the next start would take this copy for a restored one.

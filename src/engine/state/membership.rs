@@ -46,7 +46,7 @@ pub(crate) struct MemberFile {
     pub configured_to_lead: bool,
     pub record: NodeRecord,
     /// Nodes that the roster may lack: followers that were missing at a promotion with `--accept-loss`, and may have
-    /// been promoted too; or the node that deposed this one, and those that it knew.
+    /// been promoted too; the node that deposed this one, and those that it knew; or the source of a copy that was lost.
     pub other_urls: Vec<String>,
     /// The first epoch of the database that this node led until its disk was wiped. Until the copy is of that database,
     /// the node follows it whatever it has written since, and holds those writes.

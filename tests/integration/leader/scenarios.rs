@@ -244,6 +244,24 @@ fn followers_do_not_forget_what_a_restored_leader_has_lost() {
     }
 }
 
+/// No checkpoint has run yet, so the leader restarts with an empty database.
+#[test]
+fn a_leader_that_has_lost_its_first_wal_copies_its_follower() {
+    let site = Site::new();
+    let mut a = site.leader("");
+    let b = site.follower("b", &a, "");
+    a.insert(1);
+    a.kill();
+    fs::remove_file(a.folder().join("main.db-wal")).unwrap();
+    b.signal(libc::SIGSTOP);
+    a.restart();
+    b.signal(libc::SIGCONT);
+    assert_eq!(equal(&[&b, &a]), [1]);
+    b.promote(false).unwrap();
+    b.insert(2);
+    assert_eq!(equal(&[&a, &b]), [1, 2]);
+}
+
 /// Both copies then stand at the same epoch and version, with different rows.
 #[test]
 fn two_separate_promotions_wait_for_a_decision() {
