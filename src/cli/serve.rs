@@ -375,8 +375,15 @@ async fn serve(
         };
         supervisor::stopping();
         tracing::info!("draining: {}", reason.message());
+        let is_fatal = matches!(reason, StopReason::Fatal(..));
         let _ = said.send(reason);
-        tokio::spawn(exit_on_second_signal(signals));
+        tokio::spawn(async move {
+            if is_fatal {
+                // No signal has begun this shutdown, so the next one is the first.
+                signals.end().await;
+            }
+            exit_on_second_signal(signals).await;
+        });
     };
     server.serve(listen, Some(admin), shutdown).await?;
     match why.await {

@@ -64,6 +64,16 @@ fn a_writer_stops_without_its_index_and_readers_follow_its_restart() {
     }
 }
 
+#[test]
+fn a_signal_after_the_failure_keeps_the_exit_code() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut writer = writer_with_a_row(dir.path());
+    remove_index(dir.path());
+    execute(writer.listen, "INSERT INTO t VALUES ('unknown')", &[]).unwrap_err();
+    writer.signal(libc::SIGTERM);
+    expect_stop(&mut writer);
+}
+
 /// The write lock was in the removed file, so it does not hold the successor back.
 #[test]
 fn an_open_transaction_does_not_overwrite_the_commits_of_a_successor() {
