@@ -140,7 +140,8 @@ codes! {
         "`SELECT * FROM pg_locks` on the server names it";
     BACKING_LOG_GONE, retry: No,
         "the write-ahead log (-wal) or its index (-shm) was removed or replaced while the database was open",
-        "restart the node; if it reports a restore, `syncline resolve --keep node` recovers the commits \
+        "close programs such as sqlite3 that have the file open, then restart the node; \
+         if it reports a restore, `syncline resolve --keep node` recovers the commits \
          from the write-ahead log";
     BACKING_NOT_DURABLE, retry: No,
         "a setting of PostgreSQL lets it lose commits that it has confirmed",

@@ -335,11 +335,6 @@ impl Follower {
         held_store::hold_all_of(&self.shared, &mut replica.store, source)?;
         Replica::in_memory(&self.shared, source)
     }
-
-    /// Closes the connection to the source. The next poll opens another.
-    pub fn disconnect(&mut self) {
-        self.upstream.disconnect();
-    }
 }
 
 fn is_damage(error: &Error) -> bool {

@@ -104,7 +104,8 @@ impl BackedLeader {
                 codes::BACKING_LOG_GONE,
                 "the write-ahead log (-wal) or its index (-shm) was removed or replaced while the database was open",
             )
-            .hint("restart the node; if it reports a restore, `syncline resolve --keep node` recovers \
+            .hint("close programs such as sqlite3 that have the file open, then restart the node; \
+                if it reports a restore, `syncline resolve --keep node` recovers \
                 the commits from the write-ahead log"),
         ))
     }

@@ -12,14 +12,15 @@ use super::file::{check_files, ensure_promotable, unreadable};
 use super::mark::{self, Mark};
 use super::resolve::{hold_left_behind, left_behind};
 use super::upstream::new_follower;
+use crate::change::Epoch;
 use crate::codes;
 use crate::engine::database::WriterRole;
 use crate::engine::follow::follower::Follower;
 use crate::engine::options::{BackingPlace, OnRestore};
 use crate::engine::replica::Replica;
 use crate::engine::replica::files::current_copy;
-use crate::engine::state::Shared;
 use crate::engine::state::health::State;
+use crate::engine::state::{Shared, lock};
 use crate::engine::write::recounter::Recounter;
 use crate::error::{Error, Result};
 use crate::store::{ServerPlace, Store};
@@ -119,9 +120,12 @@ pub(crate) fn promote(follower: &mut Follower, accept_loss: bool) -> Result<Writ
     let shared = follower.shared.clone();
     let mut backing = match &shared.options.backing {
         BackingPlace::File(path) => {
-            // New connections would inherit the follower's WAL index, which may have been removed since its last poll.
-            follower.disconnect();
             ensure_promotable(&shared.options, path)?;
+            // This also drops a removed WAL index, which new connections would inherit. `hand_over` deals with errors.
+            let _ = follower.poll();
+            if !accept_loss && shared.options.on_restore == OnRestore::Stop {
+                ensure_nothing_undone(&shared)?;
+            }
             Backing::File(Box::new(open_backing_file(&shared, path)?))
         }
         BackingPlace::Server(place) => {
@@ -131,6 +135,21 @@ pub(crate) fn promote(follower: &mut Follower, accept_loss: bool) -> Result<Writ
     let store = backing.beside().expect("it is opened beside the replica");
     take_epoch(&shared, store, accept_loss || shared.options.take_over).map_err(held_by_another)?;
     start(BackedLeader::new(follower.hand_over(store)?, backing)?)
+}
+
+/// Fails if the backing file has lost commits that this reader had, and no writer has resolved that.
+fn ensure_nothing_undone(shared: &Shared) -> Result<()> {
+    let Some(undone) = *lock(&shared.undone) else { return Ok(()) };
+    if undone.epoch < mark::intact_since(&shared.options, Epoch(undone.epoch.0 + 1))? {
+        return Ok(());
+    }
+    let message = format!(
+        "the backing file was restored or has lost commits: this reader had already seen {undone}"
+    );
+    Err(Error::diverged(codes::RESTORED, message).hint(
+        "start the writer and run `syncline resolve` there; or promote with --accept-loss, and replay what this \
+         reader holds",
+    ))
 }
 
 /// Gives `HOLDER_ALIVE` the hint that fits a promotion.

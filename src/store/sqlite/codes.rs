@@ -63,6 +63,11 @@ fn kind(code: i32) -> Kind {
 /// Converts a SQLite error. The names of its result codes become the error codes.
 pub(crate) fn error(code: i32, message: &str) -> Error {
     let error = match code & 0xff {
+        // See `wal_index.c`.
+        _ if code == ffi::SQLITE_IOERR_SHMLOCK => Error::new(kind(code), primary_name(code), message).hint(
+            "the database's -shm file may have been removed; close other programs that have the file open, then \
+             restart the node",
+        ),
         ffi::SQLITE_FULL => Error::new(Kind::Unavailable, codes::DISK_FULL, message)
             .hint("free space on the disk that holds the database; writing resumes by itself"),
         ffi::SQLITE_INTERRUPT => Error::new(

@@ -25,6 +25,25 @@ fn a_reader_that_is_ahead_stops_the_writer() {
     world.close();
 }
 
+#[test]
+fn a_reader_that_has_undone_commits_is_promoted_only_after_a_decision() {
+    for is_resolved in [false, true] {
+        let world = World::new(WorkingCopy::Disk);
+        world.writer.close();
+        restore(&world.disk, How::BackupApi, &world.backup);
+        let reader = &world.readers[0];
+        assert_eq!(reader.promote(false).unwrap_err().code(), "RESTORED");
+        if is_resolved {
+            let writer = Database::open(writer_on(&world.disk, "a")).unwrap();
+            writer.resolve(Keep::Backing).unwrap();
+            writer.close();
+        }
+        reader.promote(!is_resolved).unwrap();
+        assert_eq!(reader.status().held, 2);
+        world.readers.iter().for_each(Database::close);
+    }
+}
+
 /// Writes no mark after its start.
 fn without_marks(options: DatabaseOptions) -> DatabaseOptions {
     DatabaseOptions { mark_every: Duration::from_secs(3600), ..options }
