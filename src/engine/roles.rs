@@ -149,14 +149,21 @@ impl Database {
         if self.role() == Role::Reader && self.shared().membership.has_own_disk() {
             leader::promote(self, accept_loss)?;
         } else if self.role() == Role::Reader {
+            // A reader without a copy cannot list them, and its promotion fails with a better message below.
+            let held = self.held_commits().unwrap_or_default();
             // Once the epoch is taken, this node's own address is the writer's: it must not report to itself.
             lock(&self.0.follower).as_mut().ok_or_else(no_copy)?.listeners.clear();
             let promoted =
-                self.with_follower(move |follower| readers::promote(follower, accept_loss));
+                self.with_follower(move |follower| readers::promote(follower, &held, accept_loss));
             let writer = promoted.inspect_err(|_| self.listen())?;
             lock(&self.0.follower).take();
             self.lead(writer);
             self.shared().set_health(State::Ok, "");
+        } else if !self.shared().membership.has_own_disk()
+            && matches!(self.shared().state(), State::Restored | State::Fenced)
+        {
+            // This node has the role, but takes no writes. The error says why.
+            self.confirm()?.wait()?;
         }
         Ok(self.position())
     }

@@ -14,6 +14,7 @@ use super::resolve::{hold_left_behind, left_behind};
 use super::upstream::new_follower;
 use crate::change::Epoch;
 use crate::codes;
+use crate::engine::Held;
 use crate::engine::database::WriterRole;
 use crate::engine::follow::follower::Follower;
 use crate::engine::options::{BackingPlace, OnRestore};
@@ -115,8 +116,12 @@ fn await_decision(mut leader: BackedLeader, why: &str) -> Result<WriterRole> {
     start(leader)
 }
 
-/// Takes the epoch, and starts a writer on the follower's replica.
-pub(crate) fn promote(follower: &mut Follower, accept_loss: bool) -> Result<WriterRole> {
+/// Takes the epoch, and starts a writer on the follower's replica. `held` are this node's held commits.
+pub(crate) fn promote(
+    follower: &mut Follower,
+    held: &[Held],
+    accept_loss: bool,
+) -> Result<WriterRole> {
     let shared = follower.shared.clone();
     let mut backing = match &shared.options.backing {
         BackingPlace::File(path) => {
@@ -124,7 +129,7 @@ pub(crate) fn promote(follower: &mut Follower, accept_loss: bool) -> Result<Writ
             // This also drops a removed WAL index, which new connections would inherit. `hand_over` deals with errors.
             let _ = follower.poll();
             if !accept_loss && shared.options.on_restore == OnRestore::Stop {
-                ensure_nothing_undone(&shared)?;
+                ensure_nothing_undone(&shared, held)?;
             }
             Backing::File(Box::new(open_backing_file(&shared, path)?))
         }
@@ -138,8 +143,11 @@ pub(crate) fn promote(follower: &mut Follower, accept_loss: bool) -> Result<Writ
 }
 
 /// Fails if the backing file has lost commits that this reader had, and no writer has resolved that.
-fn ensure_nothing_undone(shared: &Shared) -> Result<()> {
-    let Some(undone) = *lock(&shared.undone) else { return Ok(()) };
+fn ensure_nothing_undone(shared: &Shared, held: &[Held]) -> Result<()> {
+    // After a restart, only the held commits show what was undone.
+    let held = held.iter().filter(|it| it.reason.starts_with("undone")).map(|it| it.position);
+    let latest = held.chain(*lock(&shared.undone)).max_by_key(|it| (it.epoch, it.version));
+    let Some(undone) = latest else { return Ok(()) };
     if undone.epoch < mark::intact_since(&shared.options, Epoch(undone.epoch.0 + 1))? {
         return Ok(());
     }

@@ -31,16 +31,19 @@ fn a_reader_that_has_undone_commits_is_promoted_only_after_a_decision() {
         let world = World::new(WorkingCopy::Disk);
         world.writer.close();
         restore(&world.disk, How::BackupApi, &world.backup);
-        let reader = &world.readers[0];
-        assert_eq!(reader.promote(false).unwrap_err().code(), "RESTORED");
+        assert_eq!(world.readers[0].promote(false).unwrap_err().code(), "RESTORED");
+        world.readers.iter().for_each(Database::close);
+        let reader = open_reader(&world.disk, "r", WorkingCopy::Memory);
+        assert_eq!(reader.promote(false).unwrap_err().code(), "RESTORED", "after a restart");
         if is_resolved {
             let writer = Database::open(writer_on(&world.disk, "a")).unwrap();
+            assert_eq!(writer.promote(false).unwrap_err().code(), "RESTORED");
             writer.resolve(Keep::Backing).unwrap();
             writer.close();
         }
         reader.promote(!is_resolved).unwrap();
         assert_eq!(reader.status().held, 2);
-        world.readers.iter().for_each(Database::close);
+        reader.close();
     }
 }
 
