@@ -148,7 +148,9 @@ fn ensure_nothing_undone(shared: &Shared, held: &[Held]) -> Result<()> {
     let held = held.iter().filter(|it| it.reason.starts_with("undone")).map(|it| it.position);
     let latest = held.chain(*lock(&shared.undone)).max_by_key(|it| (it.epoch, it.version));
     let Some(undone) = latest else { return Ok(()) };
-    if undone.epoch < mark::intact_since(&shared.options, Epoch(undone.epoch.0 + 1))? {
+    // A later writer has accepted the loss, or a reboot explains it.
+    let intact_since = mark::intact_since(&shared.options, Epoch(undone.epoch.0 + 1))?;
+    if undone.epoch < intact_since.max(shared.position().epoch) {
         return Ok(());
     }
     let message = format!(

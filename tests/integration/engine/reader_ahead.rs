@@ -43,6 +43,9 @@ fn a_reader_that_has_undone_commits_is_promoted_only_after_a_decision() {
         }
         reader.promote(!is_resolved).unwrap();
         assert_eq!(reader.status().held, 2);
+        // The decision stands, although the commits are still held.
+        reader.demote().unwrap();
+        reader.promote(false).unwrap();
         reader.close();
     }
 }
