@@ -10,6 +10,8 @@ from scene import NOBODY, Skipped, assert_intact, notes, on_every_version, on_ve
 
 # In WAL mode, every connection holds a shared lock on this byte of the database file.
 FILE_USERS_BYTE = 0x4000_0002
+# A checkpoint locks this byte of -shm.
+CHECKPOINT_BYTE = 121
 
 
 def let_linger_pass(mirror):
@@ -106,6 +108,19 @@ def test_an_application_whose_index_was_removed_keeps_its_commits(scene):
     scene.wait_for_state(mirror, "ok")
     assert_file_has(scene, 120)
     scene.assert_mirrored(scene.connect(), mirror)
+
+
+def test_a_start_during_the_first_write_of_a_checkpoint_is_no_overwrite(scene):
+    app = scene.create_notes()
+    mirror = scene.mirror()
+    mirror.stop()
+    app.script("PRAGMA wal_checkpoint(TRUNCATE)")
+    app.insert("notes", notes(1))
+    with scene.shm.open("r+b") as shm:
+        fcntl.lockf(shm, fcntl.LOCK_EX, 1, CHECKPOINT_BYTE)
+        later = scene.wal.stat().st_mtime_ns + 1_000_000
+        os.utime(scene.source, ns=(later, later))
+        scene.assert_mirrored(app, mirror.start())
 
 
 def test_a_start_spares_an_exclusive_application_that_has_lost_its_lock(scene):

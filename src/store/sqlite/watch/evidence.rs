@@ -13,6 +13,7 @@ use std::time::Duration;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::checks::{FileStamp, SourceStamp};
+use super::openers::may_be_checkpointing;
 use super::origin::FileIdentity;
 use super::wal::shares_a_page;
 use crate::change::Timestamp;
@@ -75,6 +76,8 @@ fn is_overwritten(path: &Path) -> bool {
         return folder.is_some_and(|folder| folder.modified < file.modified);
     };
     wal.modified < file.modified
+        // A write sets the file's timestamp before it stores its page.
+        && !may_be_checkpointing(path)
         && matches!(shares_a_page(&wal_path, path), Ok(false))
         && FileStamp::at(&wal_path) == Some(wal)
         && FileStamp::at(path) == Some(file)

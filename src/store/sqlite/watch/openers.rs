@@ -22,6 +22,8 @@ use crate::store::disk::beside;
 
 /// Every connection holds a shared lock on this byte of `-shm`.
 pub(super) const INDEX_USERS_BYTE: i32 = 128;
+/// A checkpoint locks this byte of `-shm`, except the one at the last close, which locks the database file.
+const CHECKPOINT_BYTE: i32 = 121;
 /// In WAL mode, every connection holds a shared lock on this byte of the database file.
 pub(super) const FILE_USERS_BYTE: i32 = 0x4000_0002;
 
@@ -72,6 +74,15 @@ impl Openers {
 /// Call it only after this process has closed the database, whose locks it would otherwise drop.
 pub(crate) fn is_open_elsewhere(database: &Path) -> bool {
     File::open(beside(database, "-shm")).is_ok_and(|it| Openers::of_index(&it) == Openers::Others)
+}
+
+/// Whether another process holds the locks of a checkpoint. The mirror must not have the database open.
+pub(super) fn may_be_checkpointing(database: &Path) -> bool {
+    let is_locked = |path, byte| File::open(path).is_ok_and(|it| is_locked_exclusively(&it, byte));
+    let index = beside(database, "-shm");
+    // If the application is this process, closing a second descriptor would drop its locks.
+    sqlite_descriptor(&index).is_none()
+        && (is_locked(index.as_path(), CHECKPOINT_BYTE) || is_locked(database, FILE_USERS_BYTE))
 }
 
 /// Takes a write lease and releases it at once. A process that opens the file in between only waits.
