@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::change::Version;
 use crate::engine::database::Database;
 use crate::engine::database::verdict::{Grade, Verdict};
-use crate::engine::options::Role;
+use crate::engine::options::{Role, Ship};
 use crate::engine::state::addresses::unconfirmed;
 use crate::engine::state::lock;
 use crate::store::Source;
@@ -90,10 +90,12 @@ impl Database {
         })
     }
 
-    /// The follower of one of many writers does not use the queue until it leads.
+    /// A follower that fetches from its leader does not use the queue, whatever problem it had while it led.
     pub(super) fn queue_problem(&self) -> Option<String> {
         let shared = self.shared();
-        if shared.write_rules.has_shared_log() && self.role() != Role::Writer {
+        let is_destination =
+            shared.options.replication.ship == Ship::Queue && !shared.write_rules.has_shared_log();
+        if !is_destination && self.role() != Role::Writer {
             return None;
         }
         let problem = lock(&shared.queue).problem.clone();

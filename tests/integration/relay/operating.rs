@@ -169,6 +169,23 @@ fn a_destination_takes_over_and_the_old_leader_follows_it() {
     assert_eq!(equal(&[&west, &south, &east]), [1, 3, 4]);
 }
 
+#[test]
+fn a_leader_that_steps_down_during_a_brokers_outage_stops_reporting_it() {
+    let site = Site::new();
+    let mut broker = TestBroker::start("node").unwrap();
+    let queue = format!("queue = '{}'", broker.url);
+    let old = site.leader(&queue);
+    let new = site.follower("new", &old, &queue);
+    old.wait_counted(1);
+    let has_problem = |node: &Peer| node.status()["queue"]["problem"].is_string();
+    broker.kill();
+    old.insert(1);
+    wait_until("the leader reports the outage", || has_problem(&old));
+    new.promote(false).unwrap();
+    wait_until("its successor reports the outage", || has_problem(&new));
+    assert!(!has_problem(&old), "{}", old.status());
+}
+
 /// A follower can turn to a destination while its leader restarts. Here its configuration sends it there.
 #[test]
 fn a_listed_follower_returns_from_a_destination_to_its_leader() {
