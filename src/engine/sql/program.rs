@@ -114,15 +114,6 @@ impl ClassifiedProgram {
         self.kinds == [StatementKind::Control(control)] && self.steps[0].condition.is_none()
     }
 
-    /// Whether it runs a COMMIT and nothing else. The Python driver adds a step that never runs, which takes a retry to
-    /// the writer.
-    pub fn only_commits(&self) -> bool {
-        let never = Some(Condition::Or(Vec::new()));
-        self.kinds.first() == Some(&StatementKind::Control(Control::Commit))
-            && self.steps[0].condition.is_none()
-            && self.steps[1..].iter().all(|step| step.condition == never)
-    }
-
     /// Whether it is a BEGIN and one ordinary statement, which cannot run outside that transaction.
     pub fn is_begin_with_statement(&self) -> bool {
         use StatementKind::{Other, Query};

@@ -16,6 +16,7 @@ use super::schedule::{Arrivals, Scheduler};
 use super::transactions::next_id;
 use crate::engine::sql::journal::conflict;
 use crate::store::sqlite::Footprint;
+use crate::store::sqlite::text::Control;
 
 const MAX_WAIT: Duration = Duration::from_secs(1);
 /// Further commits do not wait.
@@ -59,7 +60,7 @@ impl Scheduler {
 
     /// Finds the blocker of a lone COMMIT without the work of resuming its transaction.
     pub fn known_blocker(&mut self, job: &WriteJob) -> Option<u64> {
-        let id = job.transaction.filter(|_| job.program.only_commits())?;
+        let id = job.transaction.filter(|_| job.program.is_only(Control::Commit))?;
         self.leader.store().key_order.blocker_of_suspended(id, Instant::now())
     }
 

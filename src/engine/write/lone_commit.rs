@@ -20,7 +20,7 @@ use crate::engine::sql::program::StepOutcome;
 use crate::engine::state::brief::BRIEF;
 use crate::protocol::acknowledge::Level;
 use crate::runtime::{BorrowedWorker, worker_count};
-use crate::store::sqlite::text::StatementKind;
+use crate::store::sqlite::text::{Control, StatementKind};
 
 impl Scheduler {
     /// Whether the job is the COMMIT of a short transaction, or one statement outside a transaction, of a lone client.
@@ -30,7 +30,7 @@ impl Scheduler {
                 && self.transactions.is_empty()
                 && !self.leader.store().has_group()
         } else {
-            job.program.only_commits()
+            job.program.is_only(Control::Commit)
                 && self.transactions.is_resident(job)
                 && self.transactions.len() == 1
                 && self.journal_of(job).is_some_and(|journal| !is_heavy(journal))

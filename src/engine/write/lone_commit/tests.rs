@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::change::{Clock, RequestId, Timestamp};
-use crate::engine::sql::program::{Condition, Step, StepOutcome};
+use crate::engine::sql::program::StepOutcome;
 use crate::engine::{Database, DatabaseOptions, Program, RequestOptions, Session, Statement};
 use crate::protocol::acknowledge::Level;
 use crate::store::vfs::MemoryDisk;
@@ -69,12 +69,9 @@ impl Client {
 
     /// Returns what the client is told.
     fn run(&mut self, sql: &str) -> String {
-        self.run_program(Program::single(Statement::new(sql, [])))
-    }
-
-    fn run_program(&mut self, program: Program) -> String {
         // The writer's thread needs a moment to release its lock after an answer.
         std::thread::sleep(Duration::from_millis(1));
+        let program = Program::single(Statement::new(sql, []));
         let outcome = self.runtime.block_on(self.session.run(program, &self.options)).unwrap();
         let version = outcome.receipt.map(|receipt| receipt.version);
         match &outcome.steps[0] {
@@ -139,26 +136,6 @@ fn a_lone_clients_retry_gets_the_stored_answer() {
         sequence += 1;
         client.options.request = Some(RequestId { client: "retrying".into(), sequence });
         assert_eq!(client.run(insert), client.run(insert));
-    }
-    client.database.close();
-}
-
-#[test]
-fn the_python_drivers_commit_runs_on_the_runtime_and_can_be_repeated() {
-    let mut client = Client::open(Arc::new(MemoryDisk::new()), true);
-    let mut commit = Program::single(Statement::new("COMMIT", []));
-    let never = Some(Condition::Or(Vec::new()));
-    commit.steps.push(Step { statement: Statement::new("BEGIN IMMEDIATE", []), condition: never });
-    let began = Instant::now();
-    let mut sequence = 0;
-    while client.clock.0.load(Ordering::Relaxed) < 10 {
-        assert!(began.elapsed() < TIMEOUT, "commits do not run on the runtime");
-        client.options.request = None;
-        client.run("BEGIN IMMEDIATE");
-        client.run("INSERT INTO t (v) VALUES (1)");
-        sequence += 1;
-        client.options.request = Some(RequestId { client: "python".into(), sequence });
-        assert_eq!(client.run_program(commit.clone()), client.run_program(commit.clone()));
     }
     client.database.close();
 }
