@@ -349,7 +349,7 @@ fn a_flipped_byte_is_named_and_never_restored() {
     let objects = place.state().objects.clone();
     let mut noticed = 0;
     for (name, bytes) in &objects {
-        for at in (0..bytes.len()).step_by(bytes.len() / scenario_size(4, 20, 100)) {
+        for at in (0..bytes.len()).step_by((bytes.len() / scenario_size(4, 20, 100)).max(1)) {
             place.state().objects.get_mut(name).unwrap()[at] ^= 0x10;
             match restored(&job, Moment::Newest) {
                 Ok(position) => assert_eq!(position, newest),
