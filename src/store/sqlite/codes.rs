@@ -1,5 +1,7 @@
 //! SQLite's result codes, as errors sorted by what the caller does next.
 
+use std::path::Path;
+
 use rusqlite::ffi;
 
 use crate::codes;
@@ -12,6 +14,12 @@ macro_rules! names {
             _ => None,
         }
     };
+}
+
+/// The error for a file of the backing database whose metadata cannot be read.
+pub(super) fn unreachable_file(path: &Path, error: std::io::Error) -> Error {
+    let message = format!("{} cannot be reached: {error}", path.display());
+    Error::unavailable(codes::BACKING_UNAVAILABLE, message).source(error)
 }
 
 fn extended_name(code: i32) -> Option<&'static str> {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use rusqlite::Connection;
 
+use super::codes::unreachable_file;
 use super::connection::encoding;
 use super::meta::{log, requests, state};
 use super::raw::Db;
@@ -106,13 +107,8 @@ impl SqliteSource {
     }
 }
 
-pub(super) fn identity(disk: &dyn Disk, path: &Path) -> Result<Option<FileId>> {
+fn identity(disk: &dyn Disk, path: &Path) -> Result<Option<FileId>> {
     disk.identity(path).map_err(|error| unreachable_file(path, error))
-}
-
-pub(super) fn unreachable_file(path: &Path, error: std::io::Error) -> Error {
-    let message = format!("{} cannot be reached: {error}", path.display());
-    Error::unavailable(codes::BACKING_UNAVAILABLE, message).source(error)
 }
 
 /// Runs `work` in one read transaction, unless one is open.

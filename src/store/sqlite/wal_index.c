@@ -1,10 +1,12 @@
 /*
-** Two file controls of the unix VFS, for a -shm file that was removed while it was open. See wal_index.rs.
+** Two file controls of the unix VFS, for a -shm file that was removed or renamed while it was open. See wal_index.rs.
 */
 
-static int synclineIsUnlinked(int fd){
-  struct stat file;
-  return osFstat(fd, &file)==0 && file.st_nlink==0;
+/* Returns 1 if zPath leads to the open file fd, 0 if it leads to another file, and -1 if it leads to none. */
+static int synclineIsAt(int fd, const char *zPath){
+  struct stat opened, named;
+  if( osStat(zPath, &named) || osFstat(fd, &opened) ) return -1;
+  return opened.st_dev==named.st_dev && opened.st_ino==named.st_ino;
 }
 
 static int synclineIndexControl(unixFile *pDb, int op, void *pArg){
@@ -14,11 +16,9 @@ static int synclineIndexControl(unixFile *pDb, int op, void *pArg){
     *(int*)pArg = pIndex->hShm;
     return SQLITE_OK;
   }
-  /* pArg is the WAL. If another process has built a new index of it, a write could overwrite frames in that index. */
-  if( synclineIsUnlinked(pIndex->hShm)
-   && osAccess(pIndex->zFilename, F_OK)==0
-   && !synclineIsUnlinked(((unixFile*)pArg)->h)
-  ){
+  /* If another process has built a new index of this WAL, a write could overwrite frames in that index. */
+  unixFile *pWal = pArg;
+  if( synclineIsAt(pIndex->hShm, pIndex->zFilename)==0 && synclineIsAt(pWal->h, pWal->zPath)==1 ){
     return SQLITE_IOERR_SHMLOCK;
   }
   return SQLITE_OK;

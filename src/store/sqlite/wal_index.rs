@@ -17,11 +17,11 @@ use std::path::{Path, PathBuf};
 use rusqlite::ffi;
 
 use super::SqliteStore;
+use super::codes::unreachable_file;
 use super::raw::Db;
-use super::source::{identity, unreachable_file};
 use crate::codes;
 use crate::error::{Error, Result};
-use crate::store::disk::{self, FileId, NativeDisk, beside, link_target};
+use crate::store::disk::{self, Disk, FileId, NativeDisk, beside, link_target};
 
 /// As defined in `build.rs`. SQLite reserves the numbers below 100.
 const FCNTL_INDEX_DESCRIPTOR: c_int = 0x5359;
@@ -54,7 +54,8 @@ impl WalIndex {
             return Ok(false);
         }
         let Some((path, open)) = &self.0 else { return Ok(false) };
-        Ok(identity(&NativeDisk, path)? != Some(*open))
+        let at_path = NativeDisk.identity(path).map_err(|error| unreachable_file(path, error))?;
+        Ok(at_path != Some(*open))
     }
 
     /// Refuses a new connection that has inherited a removed index.

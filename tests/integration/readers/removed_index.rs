@@ -77,11 +77,22 @@ fn a_signal_after_the_failure_keeps_the_exit_code() {
 /// The write lock was in the removed file, so it does not hold the successor back.
 #[test]
 fn an_open_transaction_does_not_overwrite_the_commits_of_a_successor() {
+    commit_after_a_successor(remove_index);
+}
+
+#[test]
+fn a_renamed_index_counts_as_removed() {
+    commit_after_a_successor(|dir| {
+        std::fs::rename(dir.join("main.db-shm"), dir.join("moved")).unwrap()
+    });
+}
+
+fn commit_after_a_successor(lose_index: fn(&Path)) {
     let dir = tempfile::tempdir().unwrap();
     let mut old = writer_with_a_row(dir.path());
     let baton = stream(&old, None, &["BEGIN IMMEDIATE", "INSERT INTO t VALUES ('late')"]);
     old.signal(libc::SIGSTOP);
-    remove_index(dir.path());
+    lose_index(dir.path());
     let mut new = node(dir.path(), "new", "writer");
     new.start_and(&["--take-over"]);
     new.wait_ready();

@@ -164,7 +164,7 @@ pub(super) fn process_that_maps(index: &File) -> Option<u32> {
     })
 }
 
-/// The descriptor with which SQLite in this process has opened a `-shm` file. SQLite has no call that returns it.
+/// The descriptor with which any connection of this process has opened a `-shm` file.
 ///
 /// All connections to a database share this descriptor. Use it only while one of them is open.
 pub(super) fn sqlite_descriptor(index: &Path) -> Option<ManuallyDrop<File>> {
