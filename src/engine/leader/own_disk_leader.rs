@@ -22,7 +22,7 @@ use std::time::Instant;
 use crate::change::member::{EPOCHS_PER_TERM, Promotion, Roster, term_of};
 use crate::change::{Captured, Epoch, Position, Tag, Version};
 use crate::codes;
-use crate::engine::replica::files::{beside, copy_failed, random};
+use crate::engine::replica::files::random;
 use crate::engine::replica::refill::Refill;
 use crate::engine::replica::{Replica, retention_cutoff};
 use crate::engine::state::health::State;
@@ -34,7 +34,6 @@ use crate::error::{Error, Kind, Result};
 use crate::protocol::acknowledge::confirmations::needed;
 use crate::protocol::acknowledge::{Level, roster};
 use crate::store::Store;
-use crate::store::disk::FileId;
 use crate::store::sqlite::Sync;
 
 /// The log is trimmed by at most so many steps between two groups.
@@ -52,8 +51,6 @@ enum EpochState {
 pub(in crate::engine) struct OwnDiskLeader {
     replica: Replica,
     sync: Sync,
-    /// The main file and the write-ahead log that are open.
-    files: [Option<FileId>; 2],
     epoch_state: EpochState,
     was_disk_low: bool,
     /// The version and the time of the last trim that left nothing to do.
@@ -105,8 +102,8 @@ pub(crate) fn open_roster(shared: &Shared, inherited: Option<Roster>) -> Result<
 impl OwnDiskLeader {
     /// Begins the first epoch of `promotion`, or else the next one of the replica's term.
     pub fn new(replica: Replica, promotion: Option<(Promotion, Roster)>) -> Result<OwnDiskLeader> {
+        replica.ensure_in_place()?;
         let mut leader = OwnDiskLeader {
-            files: files_of(&replica)?,
             replica,
             sync: Sync::Full,
             // An earlier leader may have shipped a group and crashed before its sync.
@@ -123,7 +120,6 @@ impl OwnDiskLeader {
     pub fn resume(mut replica: Replica) -> Result<OwnDiskLeader> {
         replica.serve_clients()?;
         Ok(OwnDiskLeader {
-            files: files_of(&replica)?,
             replica,
             sync: Sync::Full,
             epoch_state: EpochState::Open,
@@ -144,7 +140,6 @@ impl OwnDiskLeader {
         self.begin_epoch(None)?;
         self.shared().membership.state().tail = Tail::default();
         refill.replace(&mut self.replica)?;
-        self.files = files_of(&self.replica)?;
         self.shared().membership.wake_held_fetches();
         Ok(())
     }
@@ -201,18 +196,6 @@ impl OwnDiskLeader {
         Ok(())
     }
 
-    /// SQLite goes on writing to a file that has lost its name, without an error.
-    fn ensure_same_files(&self) -> Result<()> {
-        if files_of(&self.replica)? == self.files {
-            return Ok(());
-        }
-        Err(Error::storage(
-            codes::COPY_REPLACED,
-            "the leader's database files were removed or replaced while they were open",
-        )
-        .hint("promote a follower, or stop the node before you put a backup in place"))
-    }
-
     /// Commits the open group. After an error, `epoch_state` says whether its versions are in doubt.
     fn ship_and_sync(&mut self) -> Result<Position> {
         let Replica { store, shared, .. } = &mut self.replica;
@@ -251,13 +234,13 @@ impl OwnDiskLeader {
         self.epoch_state = EpochState::Open;
 
         // A commit to a file that has lost its name is gone after a restart, so it must not be acknowledged.
-        self.ensure_same_files()?;
+        self.replica.ensure_in_place()?;
         Ok(position)
     }
 
     /// Emptying the write-ahead log returns what a commit that found no space has left in it.
     fn free_space(&mut self) -> Result<()> {
-        self.ensure_same_files()?;
+        self.replica.ensure_in_place()?;
         self.replica.store.checkpoint_rest(true)?;
         self.trim()
     }
@@ -282,13 +265,6 @@ impl OwnDiskLeader {
         }
         Ok(())
     }
-}
-
-fn files_of(replica: &Replica) -> Result<[Option<FileId>; 2]> {
-    let identity = |suffix| {
-        replica.store.disk().identity(&beside(replica.store.path(), suffix)).map_err(copy_failed)
-    };
-    Ok([identity("")?, identity("-wal")?])
 }
 
 impl Leader for OwnDiskLeader {
@@ -334,7 +310,7 @@ impl Leader for OwnDiskLeader {
         if self.trimmed.is_some_and(|(version, at)| version == head && at.elapsed() < pause) {
             return Ok(());
         }
-        self.ensure_same_files().map_err(|error| self.failed(error))?;
+        self.replica.ensure_in_place().map_err(|error| self.failed(error))?;
         self.trim().map_err(|error| self.failed(error))
     }
 

@@ -344,7 +344,7 @@ pub(crate) fn resolve(database: &Database, keep: Keep) -> Result<()> {
     }
     database.with_follower(move |follower| {
         // This copy is about to undo commits that it has confirmed, so its old id must no longer vouch for them.
-        become_new_member(&follower.shared)?;
+        become_new_member(&follower.shared, &peer.url)?;
         follower.shared.membership.state().redirect = Some(peer.url.clone());
         catch_up(follower, peer)?;
         // In a cluster the next fetch may stay open for a minute.

@@ -198,12 +198,8 @@ impl PeerUpstream {
         let me = shared.own_view();
         let has_past = !me.lineage.0.is_empty() || me.record.roster.serial > 0;
         if has_past && me.lineage.0.first() != source.response.view.lineage.0.first() {
-            // The record is about a database that this copy is giving up. But a former leader may know its source's
-            // address only from that record.
-            if contacts(&me).any(|contact| contact.url == source.url) {
-                shared.membership.state().file.other_urls.push(source.url.clone());
-            }
-            become_new_member(shared)?;
+            // The record is about a database that this copy is giving up.
+            become_new_member(shared, &source.url)?;
         }
         // Lowered before commits are undone, or the next start would take this copy for a restored one.
         let fork = me.fork_with(&source.response.view);
@@ -300,8 +296,15 @@ impl Database {
 }
 
 /// Drops this node's promises and all that it has confirmed, together with the id under which it gave them.
-pub(super) fn become_new_member(shared: &Shared) -> Result<()> {
+pub(super) fn become_new_member(shared: &Shared, source_url: &str) -> Result<()> {
     shared.membership.change(&shared.options, |state| {
+        // A former leader may know its source's address only from the record.
+        let is_recorded = contacts(&shared.view(state)).any(|contact| contact.url == source_url);
+        #[cfg(feature = "planted")]
+        let is_recorded = is_recorded && !crate::planted("source-forgotten");
+        if is_recorded && !state.file.other_urls.iter().any(|url| url == source_url) {
+            state.file.other_urls.push(source_url.to_owned());
+        }
         state.file.id = MemberId(random()?);
         state.file.record = NodeRecord::default();
         Ok(())

@@ -72,7 +72,10 @@ impl Replica {
     pub fn catch_up(&mut self, source: &mut dyn Source) -> Result<CatchUp, HealError> {
         for _ in 0..MOST_STEPS {
             let reached = match self.next_rung(source)? {
-                Rung::InStep => CatchUp::InStep,
+                Rung::InStep => {
+                    self.ensure_in_place().map_err(HealError::Copy)?;
+                    CatchUp::InStep
+                }
                 Rung::Incremental => self.apply_batch(source)?,
                 Rung::Rewind(to) => self.rewind(to).map_err(HealError::Copy)?,
                 Rung::Full(why) => CatchUp::NeedsRebuild(why.to_owned()),
@@ -120,6 +123,8 @@ impl Replica {
             }
             Err(error) => return Err(HealError::writing(error)),
         }
+        // The next fetch confirms the published position.
+        self.ensure_in_place().map_err(HealError::Copy)?;
         if !commits.is_empty() {
             self.count_heal(INCREMENTAL);
         }

@@ -28,11 +28,11 @@ use crate::engine::sql::stream::Settings;
 use crate::engine::state::freshness::age_of;
 use crate::engine::state::{Shared, lock};
 use crate::error::{Error, Result};
-use crate::store::disk::Disk;
+use crate::store::disk::{Disk, FileId};
 use crate::store::sqlite::{CHECKPOINT_TRIES, LoggedSchema, SqliteStore, Sync};
 use crate::store::vfs::MemoryDisk;
 use crate::store::{Encoding, Source, Store};
-use files::{FIXED, copy_path, current_copy, current_number};
+use files::{FIXED, beside, copy_failed, copy_path, current_copy, current_number};
 
 /// The log of a copy in memory keeps no more than this; its source has the rest.
 const MEMORY_LOG: u64 = 64 << 20;
@@ -56,6 +56,8 @@ pub(crate) struct Replica {
     pub store: SqliteStore,
     pub shared: Arc<Shared>,
     location: Location,
+    /// The main file and the WAL that were open when this copy began to serve.
+    files: [Option<FileId>; 2],
     /// The stream settings that the connection has now.
     settings: Settings,
     /// A client deferred its foreign keys. SQLite then prepares statements that it cannot undo alone, and would
@@ -63,11 +65,17 @@ pub(crate) struct Replica {
     pub deferred_keys: bool,
 }
 
+fn replaced() -> Error {
+    let message = "the database's files were removed or replaced while the node was running";
+    Error::storage(codes::COPY_REPLACED, message)
+        .hint("restart the node; stop it before you put a backup in place")
+}
+
 impl Replica {
     pub fn new(shared: &Arc<Shared>, mut store: SqliteStore, location: Location) -> Replica {
         store.release_held_when_applied();
         let (shared, settings) = (shared.clone(), Settings::default());
-        Replica { store, shared, location, settings, deferred_keys: false }
+        Replica { store, shared, location, files: [None; 2], settings, deferred_keys: false }
     }
 
     /// Opens the copy with this number in the data directory, or else a new one in memory.
@@ -110,16 +118,13 @@ impl Replica {
 
     /// Opens the copy that is being served, whose last owner has closed it.
     pub fn resume(shared: &Arc<Shared>) -> Result<Replica> {
-        let replica =
+        let mut replica =
             Replica::open(shared, Some(current_number(&shared.options)?), Encoding::Utf8)?;
+        replica.files = replica.files_at_path()?;
         if replica.store.position() == shared.position() && shared.serving.file()?.is_in_place() {
             return Ok(replica);
         }
-        Err(Error::storage(
-            codes::COPY_REPLACED,
-            "the database's file was removed or replaced while the node was running",
-        )
-        .hint("restart the node; stop it before you put a backup in place"))
+        Err(replaced())
     }
 
     /// A full copy of `source` in memory. Fails with `SOURCE_DAMAGED` if its rows do not give its digest.
@@ -151,10 +156,25 @@ impl Replica {
     }
 
     /// Directs reads to this copy.
-    pub fn serve(&self) -> Result<()> {
+    pub fn serve(&mut self) -> Result<()> {
         self.shared.serving.switch_to(self.store.disk().clone(), self.store.path().to_owned());
         self.shared.counters.verified.store(self.store.verified()?.0, Ordering::Relaxed);
+        self.files = self.files_at_path()?;
         self.publish();
+        Ok(())
+    }
+
+    fn files_at_path(&self) -> Result<[Option<FileId>; 2]> {
+        let identity = |suffix| self.store.disk().identity(&beside(self.store.path(), suffix));
+        Ok([identity("").map_err(copy_failed)?, identity("-wal").map_err(copy_failed)?])
+    }
+
+    /// Fails if the served copy's files have lost their names. SQLite would go on writing to them without an error, but
+    /// those commits would be gone after a restart. With a backing database, no commit depends on these files.
+    pub fn ensure_in_place(&self) -> Result<()> {
+        if self.shared.membership.has_own_disk() && self.files_at_path()? != self.files {
+            return Err(replaced());
+        }
         Ok(())
     }
 

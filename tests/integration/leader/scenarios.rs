@@ -244,18 +244,35 @@ fn followers_do_not_forget_what_a_restored_leader_has_lost() {
     }
 }
 
-/// No checkpoint has run yet, so the leader restarts with an empty database.
 #[test]
-fn a_leader_that_has_lost_its_first_wal_copies_its_follower() {
+fn a_follower_confirms_nothing_once_its_files_are_removed() {
+    for suffix in [".db", ".db-wal"] {
+        let site = Site::new();
+        let a = site.leader("");
+        let mut b = site.follower("b", &a, "");
+        a.insert(1);
+        let mut files = fs::read_dir(b.folder()).unwrap().map(|entry| entry.unwrap().path());
+        fs::remove_file(files.find(|file| file.to_str().unwrap().ends_with(suffix)).unwrap())
+            .unwrap();
+        assert_ne!(a.write(2, SOON).code, "", "{suffix}");
+        assert_eq!(b.wait_ended(), 5);
+        assert!(b.logged().contains("removed or replaced"), "{}", b.logged());
+        b.restart();
+        assert_eq!(equal(&[&a, &b]), [1, 2]);
+    }
+}
+
+#[test]
+fn a_leader_that_has_lost_its_file_copies_its_follower() {
     let site = Site::new();
     let mut a = site.leader("");
     let b = site.follower("b", &a, "");
     a.insert(1);
-    a.kill();
-    fs::remove_file(a.folder().join("main.db-wal")).unwrap();
-    b.signal(libc::SIGSTOP);
+    a.stop();
+    fs::remove_file(a.folder().join("main.db")).unwrap();
+    // A source without a route to a leader is not remembered from one fetch to the next.
+    wait_until("the follower misses its leader", || b.status()["state"] == "stale");
     a.restart();
-    b.signal(libc::SIGCONT);
     assert_eq!(equal(&[&b, &a]), [1]);
     b.promote(false).unwrap();
     b.insert(2);
