@@ -133,8 +133,8 @@ codes! {
         "PostgreSQL failed",
         "see the server's log";
     BACKING_GONE, retry: No,
-        "the backing file is gone, and this node had written to it",
-        "put it back (a backup will do), or promote a reader";
+        "the backing file of an existing database is gone",
+        "put it back (a backup will do), or promote a reader with --accept-loss";
     BACKING_LOCKED, retry: Yes,
         "another session of PostgreSQL holds a lock that is needed",
         "`SELECT * FROM pg_locks` on the server names it";
@@ -167,7 +167,7 @@ codes! {
         "nothing was done: try again";
     BACKING_UNREADABLE, retry: No,
         "the backing file cannot be read",
-        "stop the node, put a backup in the file's place and start it again, or promote a reader, which has a copy";
+        "stop the node, put a backup in the file's place and start it again; or move the file away, and promote a reader with --accept-loss";
     BACKUP_BRANCHED, retry: No,
         "several nodes have continued one backup with different commits",
         "`syncline backup list` shows the branches; restore one with --branch, or choose one for good \
@@ -337,7 +337,7 @@ codes! {
         "restore the database from its backup; `syncline cluster recover` lists all such databases";
     COPY_REPLACED, retry: Unknown,
         "the database's files were removed or replaced while they were open",
-        "promote a follower, or stop the node before you put a backup in place";
+        "restart the node; stop it before you put a backup in place";
     CREATIONS_FULL, retry: Yes,
         "the node is creating 64 databases already",
         "try again when some of them are done";
@@ -813,7 +813,7 @@ codes! {
         "this follower reaches no leader",
         "start the leader, or `syncline promote` a follower";
     NO_NODE_COPY, retry: No,
-        "this node has no copy of its own: the one it had was the backing file, and that is overwritten",
+        "this node works directly on the backing file, and has no separate copy",
         "keep the backing database; readers hold what they undo, and `syncline held replay` brings it back";
     NO_RANDOMNESS, retry: Yes,
         "the system gives the engine no random numbers",

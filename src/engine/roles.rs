@@ -21,6 +21,7 @@ use super::state::write_rules::OneWriter;
 use super::{backup, leader, mirror, readers, writers};
 use crate::backup::incomplete::FINISH_TIMEOUT;
 use crate::change::Position;
+use crate::codes;
 use crate::engine::state::registry::Registry;
 use crate::error::Result;
 use crate::net::run_blocking;
@@ -149,12 +150,15 @@ impl Database {
         if self.role() == Role::Reader && self.shared().membership.has_own_disk() {
             leader::promote(self, accept_loss)?;
         } else if self.role() == Role::Reader {
-            // A reader without a copy cannot list them, and its promotion fails with a better message below.
-            let held = self.held_commits().unwrap_or_default();
+            let undone = match self.last_undone() {
+                // Unreadable held entries must not block a forced promotion.
+                Err(_) if accept_loss => None,
+                undone => undone?,
+            };
             // Once the epoch is taken, this node's own address is the writer's: it must not report to itself.
             lock(&self.0.follower).as_mut().ok_or_else(no_copy)?.listeners.clear();
             let promoted =
-                self.with_follower(move |follower| readers::promote(follower, &held, accept_loss));
+                self.with_follower(move |follower| readers::promote(follower, undone, accept_loss));
             let writer = promoted.inspect_err(|_| self.listen())?;
             lock(&self.0.follower).take();
             self.lead(writer);
@@ -166,6 +170,17 @@ impl Database {
             self.confirm()?.wait()?;
         }
         Ok(self.position())
+    }
+
+    /// The last commit that this reader has undone and still holds.
+    fn last_undone(&self) -> Result<Option<Position>> {
+        let held = match self.held_headers() {
+            // A reader without a copy has undone nothing.
+            Err(error) if error.code() == codes::NOT_READY => return Ok(None),
+            held => held?,
+        };
+        let undone = held.iter().filter(|(_, held)| held.reason.starts_with("undone"));
+        Ok(undone.map(|(_, held)| held.commit.position()).max_by_key(|it| (it.epoch, it.version)))
     }
 
     /// Makes this writer a reader, and releases its lease so that another node can be promoted at once. Reads go on

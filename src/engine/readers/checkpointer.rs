@@ -216,7 +216,7 @@ impl BackedLeader {
 
     /// From now on a power loss may tear pages of the main file, and the mark says so.
     fn begin_checkpoint(&mut self) -> Result<()> {
-        self.ensure_files_in_place()?;
+        self.ensure_same_file()?;
         // A checkpoint saves the commits of a removed WAL, but must not mix them into a restored main file.
         if self.log_is_gone()? && self.may_be_overwritten() {
             self.ensure_wal_exists()?;

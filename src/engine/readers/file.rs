@@ -7,8 +7,11 @@ use crate::codes;
 use crate::engine::options::DatabaseOptions;
 use crate::engine::replica::files::{beside, io_failed, remove_database};
 use crate::error::{Error, Result};
-use crate::store::disk::{link_target, network_file_system};
-use crate::store::sqlite::copy_without_log;
+use crate::store::disk::{link_target, network_file_system, wal_of};
+use crate::store::sqlite::{SqliteStore, copy_without_log};
+
+pub(super) const CREATE_FOLDER: &str =
+    "create the backing file's folder if it is gone, let the node write there, and try again";
 
 /// WAL needs memory that processes share; network file systems have none.
 pub(crate) fn check_file_system(options: &DatabaseOptions) -> Result<()> {
@@ -35,7 +38,7 @@ pub(super) fn unreadable(path: &Path, error: Error) -> Error {
     let message =
         format!("the backing file {} cannot be read: {}", path.display(), error.message());
     Error::corrupt(codes::BACKING_UNREADABLE, message)
-        .hint("stop the node, put a backup in the file's place and start it again, or promote a reader, which has a copy")
+        .hint("stop the node, put a backup in the file's place and start it again; or move the file away, and promote a reader with --accept-loss")
         .source(error)
 }
 
@@ -51,7 +54,7 @@ pub(super) fn check_files(
     path: &Path,
     own_mark: Option<&Mark>,
 ) -> Result<Option<String>> {
-    if !exists(options, path)? {
+    if is_missing(options, path)? {
         return if own_mark.is_some() { Err(gone(options, path)) } else { Ok(None) };
     }
     let restored = mark::files_were_restored(&options.disk, path, own_mark)?;
@@ -65,31 +68,22 @@ pub(super) fn check_files(
     Ok(restored.map(str::to_owned))
 }
 
-/// A promoted reader must not write to a main file that belongs to another WAL, and cannot decide a restore.
-pub(super) fn ensure_promotable(options: &DatabaseOptions, path: &Path) -> Result<()> {
-    if !exists(options, path)? {
-        return Ok(());
+/// An empty file counts as missing, because `sqlite3` creates one when you look for the database.
+pub(super) fn is_missing(options: &DatabaseOptions, path: &Path) -> Result<bool> {
+    match options.disk.len(path).map_err(io_failed("the backing file cannot be reached"))? {
+        None => Ok(true),
+        Some(0) => mark::log_is_empty(options.disk.as_ref(), &wal_of(path)),
+        Some(_) => Ok(false),
     }
-    match mark::files_were_restored(&options.disk, path, mark::read_own(options)?.as_ref())? {
-        None => Ok(()),
-        Some(why) => Err(Error::diverged(codes::RESTORED, why)
-            .hint("keep this reader running, because it may have the only copy of newer rows; start another node \
-                with role = \"writer\", run `syncline resolve` there, and replay what this reader then holds")),
-    }
-}
-
-fn exists(options: &DatabaseOptions, path: &Path) -> Result<bool> {
-    let identity = options.disk.identity(path);
-    Ok(identity.map_err(io_failed("the backing file cannot be reached"))?.is_some())
 }
 
 fn gone(options: &DatabaseOptions, path: &Path) -> Error {
     Error::diverged(
         codes::BACKING_GONE,
-        format!("the backing file {} is gone; this node had written to it", path.display()),
+        format!("the backing file {} is gone or empty; this node had written to it", path.display()),
     )
     .hint(format!(
-        "put it back (a backup will do), promote a reader, or remove {} to begin an empty database",
+        "put it back (a backup will do), promote a reader with --accept-loss, or remove {} to begin an empty database",
         mark::path(options).display()
     ))
 }
@@ -105,6 +99,21 @@ pub(crate) fn detach_wal(options: &DatabaseOptions, path: &Path) -> Result<()> {
     remove_database(disk, &fresh);
     copy_without_log(disk, path, &fresh)?;
     put_in_place(options, &fresh, path)
+}
+
+/// Writes `copy` to a new file beside `path`, for [`put_in_place`].
+pub(super) fn copy_beside(
+    options: &DatabaseOptions,
+    copy: &SqliteStore,
+    path: &Path,
+) -> Result<PathBuf> {
+    let fresh = beside(path, ".resolving");
+    remove_database(options.disk.as_ref(), &fresh);
+    copy.copy_pages(options.disk.as_ref(), &fresh).map_err(|error| match error.code() {
+        codes::BACKING_UNAVAILABLE => error.hint(CREATE_FOLDER),
+        _ => error,
+    })?;
+    Ok(fresh)
 }
 
 /// Puts a new file at the database's place, without the log that lies there. `path` must not be a symbolic link.

@@ -80,6 +80,11 @@ pub(super) fn read_own(options: &DatabaseOptions) -> Result<Option<Mark>> {
     read(options.disk.as_ref(), &path(options))
 }
 
+/// The mark that the last writer, whichever node it was, left beside a backing file.
+pub(super) fn read_beside(options: &DatabaseOptions) -> Result<Option<Mark>> {
+    options.backing.file().map_or(Ok(None), |file| read(options.disk.as_ref(), &path_beside(file)))
+}
+
 pub(super) fn read(disk: &dyn Disk, path: &Path) -> Result<Option<Mark>> {
     let bytes = disk
         .read(path)
@@ -169,26 +174,14 @@ fn read_last(disk: &dyn Disk, file: &Path, mine: Option<&Mark>) -> Result<Option
     Ok(there.filter(is_newer).or_else(|| mine.cloned()))
 }
 
-/// Leaves the mark beside the backing file, unless it says already what others need of it.
+/// Leaves the mark beside the backing file, for the next writer.
 pub(super) fn leave_beside(disk: &dyn Disk, file: &Path, mark: &Mark) -> Result<()> {
     let path = path_beside(file);
-    if let Some(there) = read(disk, &path)? {
-        let matters = |m: &Mark| {
-            let pages = (m.page.clone(), m.base.clone());
-            (
-                m.file,
-                (m.log, m.log_created),
-                pages,
-                m.lineage.clone(),
-                m.boot_id.clone(),
-                m.intact_since,
-            )
-        };
-        let same = matters(&there) == matters(mark);
-        // A writer that was overtaken, and has not noticed yet, must not hide its successor's.
-        if same || succeeds(&there.lineage, &mark.lineage) {
-            return Ok(());
-        }
+    // A writer that was overtaken, and has not noticed yet, must not hide its successor's.
+    if read(disk, &path)?
+        .is_some_and(|there| there == *mark || succeeds(&there.lineage, &mark.lineage))
+    {
+        return Ok(());
     }
     write(disk, &path, mark)
 }
@@ -196,9 +189,8 @@ pub(super) fn leave_beside(disk: &dyn Disk, file: &Path, mark: &Mark) -> Result<
 /// The first epoch of which no commit may be missing, for a writer that has just begun `epoch`. After a reboot that is
 /// `epoch` itself: a power loss may have taken commits that were acknowledged from memory.
 pub(super) fn intact_since(options: &DatabaseOptions, epoch: Epoch) -> Result<Epoch> {
-    let (disk, file) = (options.disk.as_ref(), options.backing.file());
-    let beside = file.map(|file| read(disk, &path_beside(file))).transpose()?;
-    let marks = [read_own(options)?, beside.flatten()];
+    let disk = options.disk.as_ref();
+    let marks = [read_own(options)?, read_beside(options)?];
     match marks.iter().flatten().all(|mark| mark.is_from_this_boot(disk)) {
         true => Ok(marks.iter().flatten().map(|mark| mark.intact_since).max().unwrap_or_default()),
         false => Ok(epoch),

@@ -7,7 +7,7 @@
 //!
 //! | file | subject |
 //! | --- | --- |
-//! | `open`, `upstream` | starting as the writer or by promotion; starting as a reader |
+//! | `open`, `promote`, `upstream` | starting as the writer, by promotion, or as a reader |
 //! | `epoch` | the lease, and taking the next epoch |
 //! | `backed_leader` | a commit over replica and backing database |
 //! | `fence`, `reports` | noticing another writer or a restore, by itself or from a reader |
@@ -27,6 +27,7 @@ mod fence;
 mod file;
 mod mark;
 mod open;
+mod promote;
 mod reports;
 mod resolve;
 mod upstream;
@@ -36,6 +37,7 @@ pub(super) use epoch::data_dir_in_use;
 pub(super) use external_writes::verify;
 pub(super) use file::check_file_system;
 pub(super) use mark::forget_mark;
-pub(super) use open::{open_writer, promote};
+pub(super) use open::open_writer;
+pub(super) use promote::promote;
 pub(super) use resolve::resolve;
 pub(super) use upstream::{listen, new_follower, upstream, warn_if_last_writer};

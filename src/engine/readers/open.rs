@@ -1,4 +1,4 @@
-//! Starts the writer of a backing database: when the process starts, or when a reader is promoted.
+//! Starts a node as the writer.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -8,22 +8,19 @@ use super::checkpointer;
 use super::epoch::{
     may_take_epoch, open_backing_file, open_backing_server, take_epoch, take_epoch_after_restore,
 };
-use super::file::{check_files, ensure_promotable, unreadable};
+use super::file::{check_files, unreadable};
 use super::mark::{self, Mark};
 use super::resolve::{hold_left_behind, left_behind};
 use super::upstream::new_follower;
-use crate::change::Epoch;
 use crate::codes;
-use crate::engine::Held;
 use crate::engine::database::WriterRole;
-use crate::engine::follow::follower::Follower;
 use crate::engine::options::{BackingPlace, OnRestore};
 use crate::engine::replica::Replica;
 use crate::engine::replica::files::current_copy;
+use crate::engine::state::Shared;
 use crate::engine::state::health::State;
-use crate::engine::state::{Shared, lock};
 use crate::engine::write::recounter::Recounter;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::store::{ServerPlace, Store};
 
 pub(crate) fn open_writer(shared: &Arc<Shared>) -> Result<WriterRole> {
@@ -116,64 +113,7 @@ fn await_decision(mut leader: BackedLeader, why: &str) -> Result<WriterRole> {
     start(leader)
 }
 
-/// Takes the epoch, and starts a writer on the follower's replica. `held` are this node's held commits.
-pub(crate) fn promote(
-    follower: &mut Follower,
-    held: &[Held],
-    accept_loss: bool,
-) -> Result<WriterRole> {
-    let shared = follower.shared.clone();
-    let mut backing = match &shared.options.backing {
-        BackingPlace::File(path) => {
-            ensure_promotable(&shared.options, path)?;
-            // This also drops a removed WAL index, which new connections would inherit. `hand_over` deals with errors.
-            let _ = follower.poll();
-            if !accept_loss && shared.options.on_restore == OnRestore::Stop {
-                ensure_nothing_undone(&shared, held)?;
-            }
-            Backing::File(Box::new(open_backing_file(&shared, path)?))
-        }
-        BackingPlace::Server(place) => {
-            Backing::Server(open_backing_server(&shared, place.as_ref())?)
-        }
-    };
-    let store = backing.beside().expect("it is opened beside the replica");
-    take_epoch(&shared, store, accept_loss || shared.options.take_over).map_err(held_by_another)?;
-    start(BackedLeader::new(follower.hand_over(store)?, backing)?)
-}
-
-/// Fails if the backing file has lost commits that this reader had, and no writer has resolved that.
-fn ensure_nothing_undone(shared: &Shared, held: &[Held]) -> Result<()> {
-    // After a restart, only the held commits show what was undone.
-    let held = held.iter().filter(|it| it.reason.starts_with("undone")).map(|it| it.position);
-    let latest = held.chain(*lock(&shared.undone)).max_by_key(|it| (it.epoch, it.version));
-    let Some(undone) = latest else { return Ok(()) };
-    // A later writer has accepted the loss, or a reboot explains it.
-    let intact_since = mark::intact_since(&shared.options, Epoch(undone.epoch.0 + 1))?;
-    if undone.epoch < intact_since.max(shared.position().epoch) {
-        return Ok(());
-    }
-    let message = format!(
-        "the backing file was restored or has lost commits: this reader had already seen {undone}"
-    );
-    Err(Error::diverged(codes::RESTORED, message).hint(
-        "start the writer and run `syncline resolve` there; or promote with --accept-loss, and replay what this \
-         reader holds",
-    ))
-}
-
-/// Gives `HOLDER_ALIVE` the hint that fits a promotion.
-fn held_by_another(error: Error) -> Error {
-    match error.code() {
-        codes::HOLDER_ALIVE => error.hint(
-            "if that writer has stopped, try again when its lease has expired; otherwise stop it first, \
-             or take over at once with --accept-loss",
-        ),
-        _ => error,
-    }
-}
-
-fn start(mut leader: BackedLeader) -> Result<WriterRole> {
+pub(super) fn start(mut leader: BackedLeader) -> Result<WriterRole> {
     let shared = leader.shared.clone();
     if shared.state() != State::Restored {
         leader.checkpoint_fully()?;

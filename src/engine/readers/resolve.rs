@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use super::backed_leader::{BackedLeader, Backing};
 use super::epoch::{open_backing_server, take_epoch_after_restore};
-use super::file::{detach_wal, put_in_place, set_aside_path};
+use super::file::{copy_beside, detach_wal, put_in_place, set_aside_path};
 use crate::change::Position;
 use crate::codes;
 use crate::engine::database::{Database, Keep};
@@ -27,7 +27,10 @@ use crate::store::sqlite::{SqliteSource, SqliteStore};
 use crate::store::{ServerStore, Store};
 
 pub(crate) fn resolve(database: &Database, keep: Keep) -> Result<Position> {
-    database.write_queue()?.task(move |leader| BackedLeader::of(leader).resolve(keep)).wait()
+    let queue = database
+        .write_queue()
+        .map_err(|error| error.hint("run `syncline resolve` at the writer"))?;
+    queue.task(move |leader| BackedLeader::of(leader).resolve(keep)).wait()
 }
 
 fn not_in_place(error: std::io::Error) -> Error {
@@ -37,7 +40,7 @@ fn not_in_place(error: std::io::Error) -> Error {
 fn no_node_copy() -> Error {
     Error::invalid(
         codes::NO_NODE_COPY,
-        "this node has no copy of its own: the one it had was the backing file, and that is overwritten",
+        "this node works directly on the backing file, and has no separate copy",
     )
     .hint("keep the backing database; readers hold what they undo, and `syncline held replay` brings it back")
 }
@@ -142,10 +145,8 @@ impl BackedLeader {
         let shared = self.shared.clone();
         let options = &shared.options;
         let target = link_target(path);
-        let fresh = beside(&target, ".resolving");
-        remove_database(options.disk.as_ref(), &fresh);
-        let copied = self.with_node_copy(|copy| copy.copy_pages(options.disk.as_ref(), &fresh))?;
-        copied.ok_or_else(no_node_copy)?;
+        let fresh = self.with_node_copy(|copy| copy_beside(options, copy, &target))?;
+        let fresh = fresh.ok_or_else(no_node_copy)?;
         if !self.is_gone()? {
             self.hold_theirs(&target)?;
         }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use syncline::acknowledge::Level;
 use syncline::change::Position;
 use syncline::engine::{Database, DatabaseOptions, Keep, State, WorkingCopy};
+use syncline::store::disk::Disk;
 use syncline::store::vfs::MemoryDisk;
 
 use crate::support::engine::*;
@@ -29,8 +30,11 @@ fn a_reader_that_is_ahead_stops_the_writer() {
 fn a_reader_that_has_undone_commits_is_promoted_only_after_a_decision() {
     for is_resolved in [false, true] {
         let world = World::new(WorkingCopy::Disk);
+        let seen = world.writer.position();
         world.writer.close();
         restore(&world.disk, How::BackupApi, &world.backup);
+        // Only the reader must know of the restore.
+        world.disk.remove(format!("{MAIN}-mark").as_ref()).unwrap();
         assert_eq!(world.readers[0].promote(false).unwrap_err().code(), "RESTORED");
         world.readers.iter().for_each(Database::close);
         let reader = open_reader(&world.disk, "r", WorkingCopy::Memory);
@@ -43,6 +47,8 @@ fn a_reader_that_has_undone_commits_is_promoted_only_after_a_decision() {
         }
         reader.promote(!is_resolved).unwrap();
         assert_eq!(reader.status().held, 2);
+        reader.register_reader("late", seen);
+        assert_eq!(settled_state(&reader), State::Ok);
         // The decision stands, although the commits are still held.
         reader.demote().unwrap();
         reader.promote(false).unwrap();

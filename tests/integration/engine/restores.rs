@@ -13,11 +13,12 @@ use syncline::acknowledge::Level;
 use syncline::engine::{
     Database, DatabaseOptions, Keep, OnRestore, RequestOptions, State, WorkingCopy,
 };
-use syncline::store::disk::Disk;
+use syncline::store::disk::{Disk, NativeDisk};
 use syncline::store::vfs::MemoryDisk;
 
 use crate::support::engine::*;
 use crate::support::expect_soon;
+use crate::support::pair::Pair;
 use crate::support::world::*;
 
 /// The backup takes the file's place under a running writer.
@@ -240,6 +241,88 @@ fn a_backing_file_that_is_gone_is_not_begun_anew() {
         reader.close();
     });
     writer.close();
+}
+
+#[test]
+fn a_promotion_recreates_a_missing_file_from_the_readers_copy() {
+    for promoted in 0..2 {
+        let world = World::new(WorkingCopy::Disk);
+        world.writer.close();
+        world.disk.remove(Path::new(MAIN)).unwrap();
+        let without_copy = open_reader(&world.disk, "new", WorkingCopy::Memory);
+        let reader = &world.readers[promoted];
+        for reader in [reader, &without_copy] {
+            assert_eq!(reader.promote(false).unwrap_err().code(), "BACKING_GONE");
+        }
+        reader.promote(true).unwrap();
+        insert(reader, 4);
+        for other in [&without_copy, &world.readers[1 - promoted]] {
+            assert_equal(reader, other);
+            assert_eq!((ids(other), other.status().held), (vec![1, 2, 3, 4], 0));
+            other.close();
+        }
+        reader.close();
+        let writer = Database::open(writer_on(&world.disk, "a")).unwrap();
+        assert_eq!((writer.status().state, ids(&writer)), (State::Ok, vec![1, 2, 3, 4]));
+        writer.close();
+    }
+}
+
+#[test]
+fn only_one_reader_at_a_time_recreates_the_file() {
+    let pair = Pair::new(WorkingCopy::Memory);
+    pair.writer.close();
+    let file = pair.dir.path().join("real/main.db");
+    std::fs::remove_file(&file).unwrap();
+    let other = NativeDisk.lock(&file.with_extension("db-recreation.lock")).unwrap();
+    assert_eq!(pair.reader.promote(true).unwrap_err().code(), "ROLE_CHANGING");
+    assert!(!file.exists());
+    drop(other);
+    pair.reader.promote(true).unwrap();
+    insert(&pair.reader, 1);
+    pair.reader.close();
+}
+
+#[test]
+fn a_promotion_begins_a_database_that_never_existed() {
+    let reader = open_reader(&MemoryDisk::new(), "first", WorkingCopy::Memory);
+    reader.promote(false).unwrap();
+    ok(&mut reader.session(), &["CREATE TABLE t (a)"]);
+    reader.close();
+}
+
+/// `sqlite3` leaves such a file when you look for the missing one.
+#[test]
+fn an_empty_backing_file_counts_as_missing() {
+    let world = World::new(WorkingCopy::Disk);
+    world.writer.close();
+    world.disk.replace(MAIN, &[]);
+    assert_eq!(Database::open(writer_on(&world.disk, "a")).err().unwrap().code(), "BACKING_GONE");
+    assert_eq!(world.readers[0].promote(false).unwrap_err().code(), "BACKING_GONE");
+    world.readers[0].promote(true).unwrap();
+    assert_eq!(ids(&world.readers[0]), [1, 2, 3]);
+    world.readers.iter().for_each(Database::close);
+}
+
+#[test]
+fn a_new_reader_learns_of_a_restore_from_the_mark_of_a_running_writer() {
+    let world = World::new(WorkingCopy::Disk);
+    world.readers.iter().for_each(Database::close);
+    for id in 4..7 {
+        world.insert(id);
+        let position = world.writer.position().to_string();
+        expect_soon("the mark beside the file follows each commit", || {
+            String::from_utf8_lossy(&world.disk.snapshot(format!("{MAIN}-mark")))
+                .contains(&position)
+        });
+    }
+    restore(&world.disk, How::BackupApi, &world.backup);
+    let reader = open_reader(&world.disk, "new", WorkingCopy::Memory);
+    assert_eq!(reader.promote(false).unwrap_err().code(), "RESTORED");
+    world.writer.close();
+    reader.promote(true).unwrap();
+    assert_eq!(ids(&reader), [1]);
+    reader.close();
 }
 
 /// Copying over an open file corrupts any SQLite database. The node must not checkpoint its log into it,

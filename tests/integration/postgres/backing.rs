@@ -404,6 +404,7 @@ fn a_restored_dump_stops_the_writer_until_someone_decides() {
         assert_eq!(run(&mut a.session(), &["INSERT INTO t (id) VALUES (4)"]), ["RESTORED"]);
         assert_eq!(a.status().state, State::Restored);
         assert_eq!(count(&mut a.session(), "t"), 3, "reads go on");
+        assert_eq!(b.promote(false).unwrap_err().code(), "RESTORED");
         a.resolve(keep).unwrap();
         let kept = if keep == Keep::Backing { 1 } else { 3 };
         assert_eq!(count(&mut a.session(), "t"), kept);

@@ -1,0 +1,168 @@
+//! Turns a reader into the writer.
+//!
+//! The new writer continues the backing database, whatever the reader's copy has. So without `accept_loss`, the promotion
+//! fails if that database is known to have lost commits.
+
+use std::path::Path;
+
+use super::backed_leader::{BackedLeader, Backing};
+use super::epoch::{open_backing_file, open_backing_server, take_epoch, take_epoch_after_restore};
+use super::file::{CREATE_FOLDER, copy_beside, is_missing, put_in_place};
+use super::mark;
+use super::open::start;
+use crate::change::{Epoch, Position};
+use crate::codes;
+use crate::engine::database::WriterRole;
+use crate::engine::follow::follower::Follower;
+use crate::engine::options::{BackingPlace, DatabaseOptions, OnRestore};
+use crate::engine::replica::files::beside;
+use crate::engine::state::lock;
+use crate::error::{Error, Result};
+use crate::store::Source;
+use crate::store::disk::link_target;
+
+/// Takes the epoch, and starts a writer on the follower's replica. `held` is the last undone commit that it holds.
+pub(crate) fn promote(
+    follower: &mut Follower,
+    held: Option<Position>,
+    accept_loss: bool,
+) -> Result<WriterRole> {
+    let shared = follower.shared.clone();
+    let options = &shared.options;
+    let mut recreation = None;
+    match options.backing.file() {
+        Some(path) if is_missing(options, path)? => {
+            recreation = recreate_file(follower, path, accept_loss)?
+        }
+        Some(path) => ensure_file_fits_wal(options, path)?,
+        None => {}
+    }
+    let mut is_restored = recreation.is_some();
+    let mut judge = |evidence: Option<String>| match evidence {
+        Some(why) if !accept_loss && options.on_restore == OnRestore::Stop => Err(restored(&why)),
+        _ => {
+            is_restored |= evidence.is_some();
+            Ok(())
+        }
+    };
+    // This comes first, because opening an empty database for writing initializes it.
+    judge(evidence_of_reader(follower, held)?)?;
+    let mut backing = match &options.backing {
+        BackingPlace::File(path) => Backing::File(Box::new(open_backing_file(&shared, path)?)),
+        BackingPlace::Server(place) => {
+            Backing::Server(open_backing_server(&shared, place.as_ref())?)
+        }
+    };
+    let store = backing.beside().expect("it is opened beside the replica");
+    judge(evidence_of_mark(options, store)?)?;
+
+    let take_over = accept_loss || options.take_over;
+    let taken = match is_restored {
+        true => take_epoch_after_restore(&shared, store, take_over),
+        false => take_epoch(&shared, store, take_over).map(drop),
+    };
+    taken.map_err(held_by_another)?;
+    start(BackedLeader::new(follower.hand_over(store)?, backing)?)
+}
+
+/// A promoted reader must not write to a main file that belongs to another WAL, and cannot decide a restore.
+fn ensure_file_fits_wal(options: &DatabaseOptions, path: &Path) -> Result<()> {
+    match mark::files_were_restored(&options.disk, path, mark::read_own(options)?.as_ref())? {
+        None => Ok(()),
+        Some(why) => Err(Error::diverged(codes::RESTORED, why)
+            .hint("keep this reader running, because it may have the only copy of newer rows; start another node \
+                with role = \"writer\", run `syncline resolve` there, and replay what this reader then holds")),
+    }
+}
+
+/// Keeps other readers from recreating the backing file at the same time.
+type RecreationLock = Box<dyn Send + Sync>;
+
+/// Puts the reader's copy, if it has one, in the place of a missing backing file.
+fn recreate_file(
+    follower: &Follower,
+    path: &Path,
+    accept_loss: bool,
+) -> Result<Option<RecreationLock>> {
+    let options = &follower.shared.options;
+    let gone = |hint: &'static str| {
+        let message = format!("the backing file {} is gone or empty", path.display());
+        Err(Error::diverged(codes::BACKING_GONE, message).hint(hint))
+    };
+    match &follower.replica {
+        Some(replica) if accept_loss => {
+            let target = link_target(path);
+            let lock = lock_missing_file(options, &target)?;
+            put_in_place(options, &copy_beside(options, &replica.store, &target)?, &target)?;
+            Ok(Some(lock))
+        }
+        Some(_) => gone(
+            "put it back; if the writer is still running, use `syncline resolve --keep node` there; otherwise \
+             promote the reader with the highest version with --accept-loss, which recreates the file from its copy",
+        ),
+        None if !accept_loss && mark::read_beside(options)?.is_some() => gone(
+            "put it back, or promote a reader that has a copy; here, --accept-loss begins an empty database",
+        ),
+        // The first writer of a new database may be a promoted reader.
+        None => Ok(None),
+    }
+}
+
+fn lock_missing_file(options: &DatabaseOptions, path: &Path) -> Result<RecreationLock> {
+    let lock = options.disk.lock(&beside(path, "-recreation.lock")).map_err(|error| {
+        let message = format!("{} cannot be created: {error}", path.display());
+        Error::unavailable(codes::BACKING_UNAVAILABLE, message).hint(CREATE_FOLDER)
+    })?;
+    match lock {
+        Some(lock) if is_missing(options, path)? => Ok(lock),
+        _ => {
+            Err(Error::retry(codes::ROLE_CHANGING, "another reader is recreating the backing file")
+                .hint("that reader becomes the writer; see `syncline status`"))
+        }
+    }
+}
+
+/// How this reader knows that the backing database has lost commits, unless a writer has resolved that.
+fn evidence_of_reader(follower: &mut Follower, held: Option<Position>) -> Result<Option<String>> {
+    // This also drops a removed WAL index, which new connections would inherit. `hand_over` deals with other errors.
+    let is_empty = follower.poll().is_err_and(|error| error.code() == codes::BACKING_EMPTY);
+    if is_empty && follower.replica.is_some() {
+        return Ok(Some("it no longer has Syncline's tables".into()));
+    }
+    let shared = &follower.shared;
+    #[cfg(feature = "planted")]
+    let held = held.filter(|_| !crate::planted("undone-forgotten"));
+    // After a restart, only the held commits show what was undone.
+    let undone = held.into_iter().chain(*lock(&shared.undone));
+    let Some(undone) = undone.max_by_key(|it| (it.epoch, it.version)) else { return Ok(None) };
+    // A later writer has accepted the loss, or a reboot explains it.
+    let intact_since = mark::intact_since(&shared.options, Epoch(undone.epoch.0 + 1))?;
+    let is_settled = undone.epoch < intact_since.max(shared.position().epoch);
+    Ok((!is_settled).then(|| format!("this reader had already seen {undone}")))
+}
+
+/// The same from the last writer's mark, which also knows of commits that never reached this reader.
+fn evidence_of_mark(options: &DatabaseOptions, backing: &mut dyn Source) -> Result<Option<String>> {
+    let Some(last) = mark::read_beside(options)? else { return Ok(None) };
+    let is_restored = mark::content_was_restored(backing, &last)?.is_some();
+    Ok(is_restored.then(|| format!("the last writer had already committed {}", last.position)))
+}
+
+fn restored(why: &str) -> Error {
+    let message = format!("the backing database was restored or has lost commits: {why}");
+    Error::diverged(codes::RESTORED, message).hint(
+        "start the writer and run `syncline resolve` there; or promote with --accept-loss to continue with the rows \
+         that the backing database has now, and replay any entries that the readers then hold",
+    )
+}
+
+/// Gives `HOLDER_ALIVE` the hint that fits a promotion.
+fn held_by_another(error: Error) -> Error {
+    match error.code() {
+        codes::HOLDER_ALIVE => error.hint(
+            "if that writer has stopped, try again when its lease has expired; otherwise stop it first, \
+             or take over at once with --accept-loss",
+        ),
+        _ => error,
+    }
+}
