@@ -1,4 +1,5 @@
 # Syncline in a container: `docker build -t syncline .`
+# For production, add `--build-arg PGO=yes`: the build takes twice as long, and the program is faster.
 FROM rust:1-slim AS build
 WORKDIR /build
 COPY Cargo.toml Cargo.lock build.rs ./
@@ -7,7 +8,15 @@ COPY data data
 # Cargo reads the manifests of all members of the workspace.
 COPY bench/Cargo.toml bench/
 COPY tests/merge/Cargo.toml tests/merge/
-RUN cargo build --profile dist --locked --bin syncline
+COPY packaging/pgo packaging/pgo
+ARG PGO=no
+RUN if [ "$PGO" = yes ]; then \
+        apt-get update && apt-get install -y --no-install-recommends python3 \
+        && rustup component add llvm-tools \
+        && packaging/pgo/build && install -D target/pgo/syncline target/dist/syncline; \
+    else \
+        cargo build --profile dist --locked --bin syncline; \
+    fi
 
 FROM debian:stable-slim
 # The certificates that a PostgreSQL elsewhere is checked against.

@@ -15,7 +15,7 @@ pub struct Args {
     /// The commit of its source.
     #[arg(long)]
     commit: String,
-    /// Its Cargo profile.
+    /// Its Cargo profile, or `pgo`.
     #[arg(long)]
     profile: String,
 }
@@ -38,10 +38,11 @@ pub fn run(settings: &Settings, args: &Args) -> Result<()> {
     let rust = version("rustc", "--version")?;
     let sqlite = rusqlite::version();
     publish("commit", args.commit.clone())?;
-    publish(
-        "build",
-        format!("`cargo build --profile {}`, Rust {rust}, SQLite {sqlite}", args.profile),
-    )?;
+    let build = match args.profile.as_str() {
+        "pgo" => "the [production build](../docs/install.md#a-production-build) (`cargo install` gives a slower program)".into(),
+        profile => format!("`cargo build --profile {profile}`"),
+    };
+    publish("build", format!("{build}, Rust {rust}, SQLite {sqlite}"))?;
 
     let memory = proc_field("/proc/meminfo", "MemTotal")?;
     let gib = memory.trim_end_matches(" kB").trim().parse::<f64>()? / (1 << 20) as f64;

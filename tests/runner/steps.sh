@@ -112,19 +112,20 @@ step_format() {
     run "format of the hiqlite baseline" cargo fmt --check --manifest-path bench/hiqlite/Cargo.toml
 }
 
-lint_storm() {
-    local ruff=$PWD/target/clients/driver/bin/ruff
-    if [ -x "$ruff" ]; then
-        run "format of tests/storm" "$ruff" format --check --no-cache tests/storm
-        run "lint of tests/storm" "$ruff" check --no-cache tests/storm
+lint_scripts() {
+    local tools=$PWD/target/clients/driver/bin folders=(tests/storm packaging/pgo)
+    if [ -x "$tools/ruff" ]; then
+        run "format of ${folders[*]}" "$tools/ruff" format --check --no-cache "${folders[@]}"
+        run "lint of ${folders[*]}" "$tools/ruff" check --no-cache "${folders[@]}"
+        run "types of packaging/pgo" "$tools/mypy" --strict --cache-dir /dev/null packaging/pgo
     else
-        skip "lint of tests/storm: ruff is not installed: ./test --install"
+        skip "lint of ${folders[*]}: ruff is not installed: ./test --install"
     fi
 }
 
 step_lint() {
     will_run format || step_format
-    lint_storm
+    lint_scripts
     if cargo clippy --version >/dev/null 2>&1; then
         run "clippy" cargo clippy --locked --quiet --workspace --all-targets -- -D warnings
         run "clippy without the planted bugs" cargo clippy --locked --quiet -- -D warnings
@@ -204,6 +205,15 @@ step_manual() {
         build_program && run_lines "the manual" tests/manual/run $PROGRAM "$@"
     else
         skip "the manual's examples: Python is not installed: ./test --install"
+    fi
+}
+
+# The workload of the production build, at a small size.
+step_training() {
+    if python3 -c 'import sys; sys.exit(sys.version_info < (3, 10))' 2>/dev/null; then
+        build_program && run "the training of the production build" python3 -B packaging/pgo/train.py $PROGRAM --scale 0.01
+    else
+        skip "the training of the production build: it needs Python 3.10"
     fi
 }
 
