@@ -73,6 +73,8 @@ class Client:
         while line := self.responses.readline().strip():
             if line.startswith(b"content-length:"):
                 length = int(line.split()[1])
+        if length == 0:
+            raise ConnectionError("the node closed the connection")
         response = json.loads(self.responses.read(length))
         self.baton = response.get("baton")
         for result in response.get("results", [{"error": response}]):

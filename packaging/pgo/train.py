@@ -34,7 +34,7 @@ class Training:
     def run(self, *arguments: str, codes: tuple[int, ...] = (0,)) -> int:
         done = subprocess.run([self.program, *arguments], cwd=self.folder, capture_output=True, timeout=COMMAND_SECONDS)
         if done.returncode not in codes:
-            sys.exit(f"syncline {' '.join(arguments)} failed: {done.stderr.decode()}")
+            sys.exit(f"syncline {' '.join(arguments)} failed: {(done.stdout + done.stderr).decode()}")
         return done.returncode
 
     @contextmanager
