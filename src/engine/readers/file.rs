@@ -83,7 +83,7 @@ fn gone(options: &DatabaseOptions, path: &Path) -> Error {
         format!("the backing file {} is gone or empty; this node had written to it", path.display()),
     )
     .hint(format!(
-        "put it back (a backup will do), promote a reader with --accept-loss, or remove {} to begin an empty database",
+        "put it back (a backup will do), promote a reader that has a copy with --accept-loss, or remove {} to begin an empty database",
         mark::path(options).display()
     ))
 }

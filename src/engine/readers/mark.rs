@@ -18,6 +18,7 @@ use crate::change::{Epoch, Lineage, Position};
 use crate::codes;
 use crate::engine::options::DatabaseOptions;
 use crate::engine::replica::files::{beside, disk_full, io_failed};
+use crate::engine::state::Shared;
 use crate::error::{Error, Kind, Result};
 use crate::protocol::heal::restore::restore_evidence;
 use crate::protocol::order::fence::succeeds;
@@ -314,6 +315,18 @@ pub(super) fn log_is_of_another_file(
 pub(super) fn log_is_empty(disk: &dyn Disk, wal: &Path) -> Result<bool> {
     let length = disk.len(wal).map_err(|e| io("the write-ahead log cannot be reached", e))?;
     Ok(length.unwrap_or(0) <= WAL_HEADER_BYTES as u64)
+}
+
+/// Why the opened file is not the database that its last writer left. This node may never have seen the missing commits.
+pub(super) fn last_writer_was_ahead(
+    shared: &Shared,
+    store: &mut dyn Source,
+) -> Result<Option<String>> {
+    let Some(last) = read_beside(&shared.options)? else { return Ok(None) };
+    // The restored file may not list every epoch that was used.
+    shared.note_epochs(&last.lineage);
+    let is_restored = content_was_restored(store, &last)?.is_some();
+    Ok(is_restored.then(|| format!("the last writer had already committed {}", last.position)))
 }
 
 /// Why the opened database is not the one that this node left; none if it is.

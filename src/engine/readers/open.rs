@@ -8,7 +8,7 @@ use super::checkpointer;
 use super::epoch::{
     may_take_epoch, open_backing_file, open_backing_server, take_epoch, take_epoch_after_restore,
 };
-use super::file::{check_files, unreadable};
+use super::file::{check_files, is_missing, unreadable};
 use super::mark::{self, Mark};
 use super::resolve::{hold_left_behind, left_behind};
 use super::upstream::new_follower;
@@ -37,14 +37,21 @@ pub(crate) fn open_writer(shared: &Arc<Shared>) -> Result<WriterRole> {
 }
 
 fn over_file(shared: &Arc<Shared>, path: &Path, mark: Option<&Mark>) -> Result<WriterRole> {
-    let restored = check_files(&shared.options, path, mark)?;
+    let is_new = is_missing(&shared.options, path)?;
+    let mut restored = check_files(&shared.options, path, mark)?;
     if restored.is_some()
         && let Some(adopted) = mark::read_own(&shared.options)?
     {
         shared.note_epochs(&adopted.lineage);
     }
     let mut file = open_backing_file(shared, path)?;
-    let undecided = take_epoch_unless_restored(shared, &mut file, mark, restored)?;
+    if let (Some(mark), None) = (mark, &restored) {
+        restored = mark::content_was_restored(&mut file, mark)?;
+    }
+    if !is_new && restored.is_none() {
+        restored = mark::last_writer_was_ahead(shared, &mut file)?;
+    }
+    let undecided = take_epoch_unless_restored(shared, &mut file, restored)?;
     let leader = BackedLeader::of_file(shared, file)?;
     match undecided {
         Some(why) => await_decision(leader, &why),
@@ -59,7 +66,9 @@ fn over_server(
     mark: Option<&Mark>,
 ) -> Result<WriterRole> {
     let mut server = open_backing_server(shared, place)?;
-    if let Some(why) = take_epoch_unless_restored(shared, server.as_mut(), mark, None)? {
+    let restored =
+        mark.map_or(Ok(None), |mark| mark::content_was_restored(server.as_mut(), mark))?;
+    if let Some(why) = take_epoch_unless_restored(shared, server.as_mut(), restored)? {
         let (replica, _) = Replica::in_memory_as_found(shared, server.as_mut())?;
         return await_decision(BackedLeader::new(replica, Backing::Server(server))?, &why);
     }
@@ -79,13 +88,9 @@ fn over_server(
 fn take_epoch_unless_restored(
     shared: &Shared,
     backing: &mut dyn Store,
-    mark: Option<&Mark>,
-    mut restored: Option<String>,
+    restored: Option<String>,
 ) -> Result<Option<String>> {
     let options = &shared.options;
-    if let (Some(mark), None) = (mark, &restored) {
-        restored = mark::content_was_restored(backing, mark)?;
-    }
     match restored {
         Some(why) if options.on_restore == OnRestore::Stop => {
             may_take_epoch(shared, backing.standing()?.holder.as_ref(), options.take_over)?;

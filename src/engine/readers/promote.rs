@@ -18,7 +18,6 @@ use crate::engine::options::{BackingPlace, DatabaseOptions, OnRestore};
 use crate::engine::replica::files::beside;
 use crate::engine::state::lock;
 use crate::error::{Error, Result};
-use crate::store::Source;
 use crate::store::disk::link_target;
 
 /// Takes the epoch, and starts a writer on the follower's replica. `held` is the last undone commit that it holds.
@@ -40,10 +39,12 @@ pub(crate) fn promote(
     let mut is_restored = recreation.is_some();
     let mut judge = |evidence: Option<String>| match evidence {
         Some(why) if !accept_loss && options.on_restore == OnRestore::Stop => Err(restored(&why)),
-        _ => {
-            is_restored |= evidence.is_some();
+        Some(why) => {
+            tracing::warn!(database = %options.name, why, "promoting although the backing database has lost commits");
+            is_restored = true;
             Ok(())
         }
+        None => Ok(()),
     };
     // This comes first, because opening an empty database for writing initializes it.
     judge(evidence_of_reader(follower, held)?)?;
@@ -54,7 +55,7 @@ pub(crate) fn promote(
         }
     };
     let store = backing.beside().expect("it is opened beside the replica");
-    judge(evidence_of_mark(options, store)?)?;
+    judge(mark::last_writer_was_ahead(&shared, store)?)?;
 
     let take_over = accept_loss || options.take_over;
     let taken = match is_restored {
@@ -139,13 +140,6 @@ fn evidence_of_reader(follower: &mut Follower, held: Option<Position>) -> Result
     let intact_since = mark::intact_since(&shared.options, Epoch(undone.epoch.0 + 1))?;
     let is_settled = undone.epoch < intact_since.max(shared.position().epoch);
     Ok((!is_settled).then(|| format!("this reader had already seen {undone}")))
-}
-
-/// The same from the last writer's mark, which also knows of commits that never reached this reader.
-fn evidence_of_mark(options: &DatabaseOptions, backing: &mut dyn Source) -> Result<Option<String>> {
-    let Some(last) = mark::read_beside(options)? else { return Ok(None) };
-    let is_restored = mark::content_was_restored(backing, &last)?.is_some();
-    Ok(is_restored.then(|| format!("the last writer had already committed {}", last.position)))
 }
 
 fn restored(why: &str) -> Error {

@@ -325,6 +325,23 @@ fn a_new_reader_learns_of_a_restore_from_the_mark_of_a_running_writer() {
     reader.close();
 }
 
+#[test]
+fn another_writer_learns_of_a_restore_from_the_last_writers_mark() {
+    let world = World::new(WorkingCopy::Disk);
+    world.readers.iter().for_each(Database::close);
+    world.writer.close();
+    restore(&world.disk, How::Rename, &world.backup);
+    let start = || Database::open(writer_on(&world.disk, "b")).unwrap();
+    start().close();
+    let writer = start();
+    assert_eq!(refused(&writer), "RESTORED");
+    writer.resolve(Keep::Backing).unwrap();
+    writer.close();
+    let writer = start();
+    assert_eq!((writer.status().state, ids(&writer)), (State::Ok, vec![1]));
+    writer.close();
+}
+
 /// Copying over an open file corrupts any SQLite database. The node must not checkpoint its log into it,
 /// and must say so; a copy in memory is not touched by that and can be kept after the restart.
 #[test]
