@@ -323,6 +323,10 @@ pub(super) fn last_writer_was_ahead(
     store: &mut dyn Source,
 ) -> Result<Option<String>> {
     let Some(last) = read_beside(&shared.options)? else { return Ok(None) };
+    // The mark may be left from a database that was deleted.
+    if last.lineage.0.first() != store.standing()?.lineage.0.first() {
+        return Ok(None);
+    }
     // The restored file may not list every epoch that was used.
     shared.note_epochs(&last.lineage);
     let is_restored = content_was_restored(store, &last)?.is_some();

@@ -8,7 +8,7 @@ use super::checkpointer;
 use super::epoch::{
     may_take_epoch, open_backing_file, open_backing_server, take_epoch, take_epoch_after_restore,
 };
-use super::file::{check_files, is_missing, unreadable};
+use super::file::{check_files, unreadable};
 use super::mark::{self, Mark};
 use super::resolve::{hold_left_behind, left_behind};
 use super::upstream::new_follower;
@@ -37,7 +37,6 @@ pub(crate) fn open_writer(shared: &Arc<Shared>) -> Result<WriterRole> {
 }
 
 fn over_file(shared: &Arc<Shared>, path: &Path, mark: Option<&Mark>) -> Result<WriterRole> {
-    let is_new = is_missing(&shared.options, path)?;
     let mut restored = check_files(&shared.options, path, mark)?;
     if restored.is_some()
         && let Some(adopted) = mark::read_own(&shared.options)?
@@ -48,7 +47,8 @@ fn over_file(shared: &Arc<Shared>, path: &Path, mark: Option<&Mark>) -> Result<W
     if let (Some(mark), None) = (mark, &restored) {
         restored = mark::content_was_restored(&mut file, mark)?;
     }
-    if !is_new && restored.is_none() {
+    // A takeover overrules the last writer, and so its mark too.
+    if restored.is_none() && !shared.options.take_over {
         restored = mark::last_writer_was_ahead(shared, &mut file)?;
     }
     let undecided = take_epoch_unless_restored(shared, &mut file, restored)?;

@@ -330,7 +330,13 @@ fn another_writer_learns_of_a_restore_from_the_last_writers_mark() {
     let world = World::new(WorkingCopy::Disk);
     world.readers.iter().for_each(Database::close);
     world.writer.close();
-    restore(&world.disk, How::Rename, &world.backup);
+    // This backup has no lease that the other writer would have to wait for.
+    let backup = backup(&world.disk);
+    let writer = Database::open(writer_on(&world.disk, "a")).unwrap();
+    insert(&writer, 4);
+    writer.close();
+    remove_log(&world.disk);
+    restore(&world.disk, How::Rename, &backup);
     let start = || Database::open(writer_on(&world.disk, "b")).unwrap();
     start().close();
     let writer = start();
@@ -338,7 +344,7 @@ fn another_writer_learns_of_a_restore_from_the_last_writers_mark() {
     writer.resolve(Keep::Backing).unwrap();
     writer.close();
     let writer = start();
-    assert_eq!((writer.status().state, ids(&writer)), (State::Ok, vec![1]));
+    assert_eq!((writer.status().state, ids(&writer)), (State::Ok, vec![1, 2, 3]));
     writer.close();
 }
 
