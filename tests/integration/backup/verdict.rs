@@ -63,7 +63,8 @@ fn a_dead_follow_is_reported_until_it_stops_cleanly() {
 fn the_backup_of_a_stopped_mirror_is_down_and_ages() {
     let site = Site::new();
     let (_application, mirror) = application(&site);
-    let node = site.start("a", &(mirror.replace("1h", "10ms") + &backup_to(&site.path("place"))));
+    let node =
+        site.start("a", &(mirror.replace("'1h'", "'10ms'") + &backup_to(&site.path("place"))));
     wait_backed_up(&node);
     std::fs::remove_file(site.path("app.db")).unwrap();
     wait_problem(&node, "the mirror has stopped");
