@@ -49,7 +49,7 @@ capabilities! {
     /// A mirror's copies hold STORED columns as plain ones, and may have triggers on shadow tables.
     MirrorOriginals = 4,
     /// Of the decisions about one held transaction only the first applies, and a decision that loses is not held itself.
-    /// A row keeps its stamps when its key changes.
+    /// A row keeps its stamps when its key changes. Existing rows get every kind of default in an added column.
     RevisedMergeRules = 5,
 }
 

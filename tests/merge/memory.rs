@@ -226,7 +226,7 @@ impl Tables for Memory {
         Ok(0)
     }
 
-    fn defaults(&mut self, _: &str) -> Result<Values> {
+    fn defaults(&mut self, _: &str, _: bool) -> Result<Values> {
         unreachable!("the schema is fixed")
     }
 

@@ -154,7 +154,7 @@ fn alter(journal: &mut Journal, tables: &mut dyn Tables, was: &Object, is: &Obje
         journal.create(tables, object)?;
     }
     let layout = tables.layout(&is.name)?.ok_or_else(|| refusal("the altered table has no key"))?;
-    let defaults = tables.defaults(&is.name)?;
+    let defaults = tables.defaults(&is.name, false)?;
     for row in &rows {
         journal.put(tables, &is.name, None, Some(&old.align(&layout, row, &defaults)))?;
     }

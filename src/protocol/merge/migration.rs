@@ -301,7 +301,7 @@ impl Migration {
             open.journal.create(open.tables, object)?;
         }
         let layout = layout_of(open.tables, is)?;
-        let defaults = open.tables.defaults(&is.name)?;
+        let defaults = open.tables.defaults(&is.name, open.batch.has_revised_rules)?;
         // Undoing the table's creation removes these rows too.
         parked.each_row(open.tables, |tables, row| {
             let row = parked.header.align(&layout, &row, &defaults);

@@ -14,7 +14,9 @@ use super::state::{self, OUTBOX, UNDO, WRITERS, broken};
 use super::tables::Tables;
 use super::transaction::StreamPlace;
 use crate::change::capability::Capability;
-use crate::error::Result;
+use crate::change::{ObjectKind, SchemaStep};
+use crate::codes;
+use crate::error::{Error, Result};
 
 /// The row of [`WRITERS`].
 pub(crate) const CURSOR_KEY: u64 = 1;
@@ -103,13 +105,39 @@ impl OwnCursor {
         applier.journal.room = view.is_none().then_some(LARGEST_TRANSACTION);
         let transaction = &batch.transactions[0];
         let place = StreamPlace { count: batch.seen, at: transaction.at, ..StreamPlace::default() };
-        match applier.apply(tables, &batch, transaction, view, place)? {
-            Some(refusal) => Err(refusal),
-            None => {
-                state::write(tables, UNDO, number, Some(state::encode(&applier.journal.entries)))
+        if let Some(refusal) = applier.apply(tables, &batch, transaction, view, place)? {
+            return Err(refusal);
+        }
+        if !batch.has_revised_rules {
+            check_added_defaults(tables, &batch)?;
+        }
+        state::write(tables, UNDO, number, Some(state::encode(&applier.journal.entries)))
+    }
+}
+
+/// Fails if the applied batch has added a column in which release 0.3.0 gives existing rows a wrong value.
+fn check_added_defaults(tables: &mut dyn Tables, batch: &WriterBatch) -> Result<()> {
+    for step in batch.operations().filter_map(Operation::step) {
+        let SchemaStep::Alter { objects, .. } = step else { continue };
+        for (was, is) in objects.iter().filter(|(_, is)| is.kind == ObjectKind::Table) {
+            let Some(layout) = tables.layout(&is.name)? else { continue };
+            let (right, older) =
+                (tables.defaults(&is.name, true)?, tables.defaults(&is.name, false)?);
+            let Some(last) = (0..right.len()).rfind(|i| right[*i] != older[*i]) else { continue };
+            let column = &layout.columns[last];
+            let width = tables.column_names(was)?.len();
+            if tables.column_names(is)?.iter().skip(width).any(|added| added == column) {
+                let message = format!(
+                    "a writer of an older release would misread the default of {}.{column}",
+                    is.name
+                );
+                return Err(Error::invalid(codes::WRITERS_REFUSED, message).hint(
+                    "upgrade all writers first, or put the default in single quotes and use a type other than ANY",
+                ));
             }
         }
     }
+    Ok(())
 }
 
 /// What the tables show of a batch that is not confirmed.

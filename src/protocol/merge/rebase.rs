@@ -203,7 +203,8 @@ impl<'a> Rebase<'a> {
     fn complete(&mut self, row: &RowAddress<'_>, image: &[Value]) -> Result<Values> {
         let RowAddress { header, layout, .. } = *row;
         let is_whole = header.columns == layout.columns;
-        let defaults = if is_whole { Vec::new() } else { self.tables.defaults(&layout.name)? };
+        let defaults =
+            if is_whole { Vec::new() } else { self.tables.defaults(&layout.name, true)? };
         let mut values = header.align(layout, image, &defaults).into_owned();
         for Supplied { table, column, value } in self.supplied {
             let place = layout.columns.iter().position(|it| it.eq_ignore_ascii_case(column));

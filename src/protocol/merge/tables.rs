@@ -57,8 +57,9 @@ pub(crate) trait Tables {
         after: Option<&[Value]>,
     ) -> Result<bool>;
 
-    /// For each column, the value of a row that was written before the column existed.
-    fn defaults(&mut self, table: &str) -> Result<Values>;
+    /// For each column, the value of a row that was written before the column existed. Without the revised rules, these
+    /// are the values that release 0.3.0 computes, a few of which are wrong.
+    fn defaults(&mut self, table: &str, has_revised_rules: bool) -> Result<Values>;
 
     fn objects(&self) -> Vec<Object>;
 

@@ -112,7 +112,7 @@ impl OpenTransaction<'_> {
         if header.columns == layout.columns {
             return Ok(Vec::new());
         }
-        self.tables.defaults(&layout.name)
+        self.tables.defaults(&layout.name, self.batch.has_revised_rules)
     }
 
     pub fn new_mark(&self, kind: MarkKind) -> Mark {

@@ -36,6 +36,25 @@ fn begin_case(writers: &Writers) {
 }
 
 #[test]
+fn old_and_concurrent_rows_get_the_default_of_an_added_column() {
+    let writers = Writers::start();
+    let insert = "INSERT INTO typed (id) VALUES (2)";
+    for (column, expected) in
+        [("ANY DEFAULT '7'", "'7', '7'"), ("TEXT DEFAULT new", "'new', 'new'")]
+    {
+        for late in [A, B] {
+            writers[A].sql(
+                "BEGIN; DROP TABLE IF EXISTS typed; CREATE TABLE typed (id INTEGER PRIMARY KEY) STRICT;
+                INSERT INTO typed VALUES (1); COMMIT",
+            );
+            writers.wait_merged();
+            writers.race(late, &[(A, &format!("ALTER TABLE typed ADD x {column}")), (B, insert)]);
+            assert_eq!(writers.text(C, "SELECT quote(x) FROM typed"), expected);
+        }
+    }
+}
+
+#[test]
 fn a_step_destroys_only_what_its_writer_saw() {
     let writers = Writers::start();
     let steps = [COPY_AND_DROP, "BEGIN; DROP TABLE pets; DROP TABLE people; COMMIT"];

@@ -24,7 +24,7 @@ use crate::support::tier::{is_long, seed_asked_for, sized};
 const RULES: [&str; 6] = ["last-writer", "last-writer", "versions", "sum", "max", "older || newer"];
 
 /// A number that refers to a text, and a held row with a negative zero.
-const RARE_SEEDS: [u64; 2] = [1094, 1266];
+const RARE_SEEDS: [u64; 3] = [312, 1094, 1266];
 
 type Generator = fn(&mut Dice, &SqliteStore) -> String;
 
@@ -369,6 +369,26 @@ fn simulate(seed: u64) -> (u64, u64) {
     assert_replicates(&mut simulation.writers[0].store);
     let SimulatedWriter { store, merger, .. } = &simulation.witness;
     (merger.progress.summary.count, store.row_count(state::REJECTED))
+}
+
+#[test]
+fn a_default_that_older_writers_misread_waits_for_their_upgrade() {
+    let table: [Generator; 2] = [
+        |_, _| "CREATE TABLE t (id TEXT PRIMARY KEY, old TEXT DEFAULT word) STRICT".into(),
+        |_, _| "INSERT INTO t (id) VALUES (1)".into(),
+    ];
+    let misread: [Generator; 2] = [
+        |_, _| "ALTER TABLE t ADD a ANY DEFAULT '7'".into(),
+        |_, _| "ALTER TABLE t ADD b TEXT DEFAULT word".into(),
+    ];
+    let mut simulation = Simulation { legacy_until: u64::MAX, ..Simulation::new(0) };
+    simulation.settle();
+    assert!(simulation.write(0, &table));
+    assert!(simulation.write(0, &[|_, _| "ALTER TABLE t ADD c ANY DEFAULT 7".into()]));
+    assert!(!misread.iter().any(|step| simulation.write(0, &[*step])));
+    simulation.legacy_until = 0;
+    simulation.settle();
+    assert!(simulation.write(0, &misread));
 }
 
 #[test]

@@ -71,8 +71,8 @@ impl Tables for SqliteStore {
         SqliteStore::keeps_references(self, table, before, after)
     }
 
-    fn defaults(&mut self, table: &str) -> Result<Values> {
-        SqliteStore::defaults(self, table)
+    fn defaults(&mut self, table: &str, has_revised_rules: bool) -> Result<Values> {
+        SqliteStore::defaults(self, table, has_revised_rules)
     }
 
     fn objects(&self) -> Vec<Object> {
@@ -131,7 +131,8 @@ fn appended_column(
     let shape = catalogue.shape(&is.name)?;
     let column =
         shape.columns.get(width).filter(|column| column.is_stored() && !adds(&["CHECK"]))?.clone();
-    let fits_all_rows = match catalogue.default_of(shape, width).ok()? {
+    // All releases must choose the same way. Where this value is wrong, the table is rewritten.
+    let fits_all_rows = match catalogue.default_in_0_3(shape, width).ok()? {
         Value::Null => !column.notnull && (!adds(&["DEFAULT"]) || adds(&["DEFAULT", "NULL"])),
         _ => !adds(&["REFERENCES"]) && !shape.strict,
     };

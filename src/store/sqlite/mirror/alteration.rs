@@ -8,11 +8,10 @@ use std::ptr;
 
 use rusqlite::ffi;
 
-use super::plan::value_if_added;
 use crate::change::{Column, TableShape, Value, ValueRef};
 use crate::error::Result;
 use crate::store::sqlite::raw::Db;
-use crate::store::sqlite::schema::catalogue::declared_defaults;
+use crate::store::sqlite::schema::defaults::{declared_defaults, value_if_added};
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Alteration {

@@ -18,15 +18,14 @@ use rusqlite::{Connection, ffi};
 use super::catalogue::{SourceSchema, read_schema};
 use super::notes::{MirrorForm, Note, NoteKind};
 use crate::change::layout::{MIRROR_SCHEMA_TABLE, ROWIDS_COLUMNS, ROWIDS_TABLE, is_system_table};
-use crate::change::{Column, KeyKind, Object, ObjectKind, SchemaStep, TableShape, Value, quoted};
+use crate::change::{Column, KeyKind, Object, ObjectKind, SchemaStep, TableShape, quoted};
 use crate::codes;
 use crate::error::{Error, Result};
 use crate::sqlite_format::sql::{tokens, without_stored_clauses};
 use crate::store::sqlite::client::authorizer::Authorizer;
-use crate::store::sqlite::client::text::has_prefix;
 use crate::store::sqlite::connection::in_memory;
 use crate::store::sqlite::raw::Db;
-use crate::store::sqlite::schema::catalogue::{added_column_value, declared_defaults};
+use crate::store::sqlite::schema::defaults::{declared_defaults, plain_type};
 use crate::store::sqlite::schema::{
     self, Schema, SchemaEntry, apply_schema, has_rows, is_internal, keys,
 };
@@ -232,15 +231,6 @@ fn excluded_tables(shadows: &[String], exclude: &[String]) -> HashSet<String> {
     shadows.iter().filter(is_owned).chain(&named).cloned().collect()
 }
 
-/// The declared type that gives a column the same affinity in a table that is not STRICT.
-pub(crate) fn plain_type(shape: &TableShape, column: &Column) -> String {
-    let decltype = &column.decltype;
-    if decltype.is_empty() || (shape.strict && has_prefix(decltype, "ANY")) {
-        return String::new();
-    }
-    quoted(decltype)
-}
-
 /// SQLite reports an expression without its parentheses, and a bare word must have none.
 fn default_clause(default: &str) -> String {
     match tokens(default).next() {
@@ -275,21 +265,4 @@ fn plain_sql(shape: &TableShape, defaults: &[String]) -> String {
     }
     let suffix = if shape.without_rowid { " WITHOUT ROWID" } else { "" };
     format!("CREATE TABLE {} ({}){suffix}", quoted(&shape.name), parts.join(", "))
-}
-
-/// What a record that ends before this column has there. None if SQLite adds such a column only to an empty table.
-pub(crate) fn value_if_added(
-    shape: &TableShape,
-    column: usize,
-    default: &str,
-) -> Result<Option<Value>> {
-    if default.is_empty() {
-        return Ok(Some(Value::Null));
-    }
-    // SQLite reports an expression without its parentheses, and a bare word must have none.
-    let decltype = plain_type(shape, &shape.columns[column]);
-    match added_column_value(&decltype, default)? {
-        Some(value) => Ok(Some(value)),
-        None => added_column_value(&decltype, &format!("({default}\n)")),
-    }
 }

@@ -7,9 +7,10 @@
 
 use rusqlite::Connection;
 
+use super::defaults::{declared_defaults, value_if_added, value_in_0_3};
 use super::keys::unique_keys;
 use super::{Schema, apply_schema, keeps_values};
-use crate::change::{Object, SchemaStep, TableShape, Value, ValueRef};
+use crate::change::{Object, SchemaStep, TableShape, Value};
 use crate::error::Result;
 use crate::store::sqlite::client::authorizer::Authorizer;
 use crate::store::sqlite::connection::in_memory;
@@ -67,31 +68,14 @@ impl Catalogue {
     /// The value of an added column in existing rows. NULL for a default that SQLite allows only on an empty table.
     pub fn default_of(&self, shape: &TableShape, column: usize) -> Result<Value> {
         let default = declared_defaults(self.db, shape)?.swap_remove(column);
-        if default.is_empty() {
-            return Ok(Value::Null);
-        }
-        // A double-quoted word is a string only outside parentheses. The newline ends a trailing comment.
-        let default = if default.starts_with('"') { default } else { format!("({default}\n)") };
-        Ok(added_column_value(&shape.columns[column].decltype, &default)?.unwrap_or(Value::Null))
+        Ok(value_if_added(shape, column, &default)?.unwrap_or(Value::Null))
     }
-}
 
-/// The text of each column's default; empty if it has none.
-pub(crate) fn declared_defaults(db: Db, shape: &TableShape) -> Result<Vec<String>> {
-    let sql = "SELECT dflt_value FROM pragma_table_xinfo(?1, 'main')";
-    db.query_all(sql, &[ValueRef::Text(&shape.name)], |row| Ok(row.lossy_text(0).into_owned()))
-}
-
-/// What an existing row gets when such a column is added. None if SQLite refuses to add it.
-pub(crate) fn added_column_value(decltype: &str, default: &str) -> Result<Option<Value>> {
-    let aside = in_memory()?;
-    let db = Db::of(&aside);
-    db.execute_batch("CREATE TABLE t (a); INSERT INTO t VALUES (0)")?;
-    let added = format!("ALTER TABLE t ADD COLUMN b {decltype} DEFAULT {default}");
-    if db.execute_batch(&added).is_err() {
-        return Ok(None);
+    /// The same as releases up to 0.3.0 compute it, for a writer that must reach the same rows as they do.
+    pub fn default_in_0_3(&self, shape: &TableShape, column: usize) -> Result<Value> {
+        let default = declared_defaults(self.db, shape)?.swap_remove(column);
+        Ok(value_in_0_3(&shape.columns[column], &default)?.unwrap_or(Value::Null))
     }
-    db.query_row("SELECT b FROM t", &[], |row| Ok(row.value(0)?.to_owned()))
 }
 
 #[cfg(test)]
@@ -157,6 +141,17 @@ mod tests {
         ];
         for (column, expected) in expected.into_iter().enumerate() {
             assert_eq!(catalogue.default_of(shape, column).unwrap(), expected, "column {column}");
+        }
+    }
+
+    #[test]
+    fn the_wrong_defaults_of_older_writers_can_be_reproduced() {
+        let sql = "CREATE TABLE t(a ANY DEFAULT '7', b TEXT DEFAULT word) STRICT";
+        let catalogue = Catalogue::of([&table("t", sql)]).unwrap();
+        let shape = catalogue.shape("t").unwrap();
+        for (column, right, wrong) in [(0, "7", Value::Integer(7)), (1, "word", Value::Null)] {
+            assert_eq!(catalogue.default_of(shape, column).unwrap(), Value::Text(right.into()));
+            assert_eq!(catalogue.default_in_0_3(shape, column).unwrap(), wrong);
         }
     }
 }

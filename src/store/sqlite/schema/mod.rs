@@ -7,6 +7,7 @@
 //! | [`incremental`] | follows a step without reading the whole schema |
 //! | [`keys`] | how rows are addressed |
 //! | [`constraints`] | unique and foreign keys |
+//! | [`defaults`] | what existing rows have in an added column |
 //! | [`layout`] | a table as merging sees it |
 //! | [`new_functions`] | what release 0.2.0 could not compute |
 //! | [`sequences`] | AUTOINCREMENT counters |
@@ -22,6 +23,7 @@ pub(super) mod apply_schema;
 #[cfg_attr(not(feature = "postgres"), allow(dead_code))]
 pub(super) mod catalogue;
 pub(super) mod constraints;
+pub(super) mod defaults;
 pub(super) mod drift;
 mod incremental;
 pub(super) mod keys;

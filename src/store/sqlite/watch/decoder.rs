@@ -10,9 +10,8 @@ use crate::change::{Encoder, KeyKind, TableShape, Value, ValueRef};
 use crate::error::Result;
 use crate::sqlite_format::{Field, TreeKind, damaged, split};
 use crate::store::Encoding;
-use crate::store::sqlite::mirror::plan::{plain_type, value_if_added};
 use crate::store::sqlite::raw::Db;
-use crate::store::sqlite::schema::catalogue::declared_defaults;
+use crate::store::sqlite::schema::defaults::{declared_defaults, plain_type, value_if_added};
 use crate::store::sqlite::schema::keys::key_indexes;
 
 struct DecodedColumn {

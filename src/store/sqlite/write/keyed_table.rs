@@ -71,7 +71,8 @@ pub(crate) struct KeyedTable {
     pub counts: bool,
     /// It has nothing but its rowid to tell rows apart.
     pub is_keyless: bool,
-    pub defaults: Option<Vec<Value>>,
+    /// Before and under the revised merge rules.
+    pub defaults: [Option<Vec<Value>>; 2],
 }
 
 impl KeyedTable {
@@ -131,7 +132,7 @@ impl KeyedTable {
             after: select(format!("WHERE ({key}) > ({given}) ORDER BY {order}"))?,
             is_keyless: merge_key(db, shape)?.is_none(),
             counts: shape.autoincrement,
-            defaults: None,
+            defaults: [None, None],
             relatives: keys
                 .iter()
                 .flat_map(|it| [&it.child.name, &it.parent_name])

@@ -260,19 +260,22 @@ impl SqliteStore {
     }
 
     /// The constant defaults of the stored columns, and NULL for the others.
-    pub(crate) fn defaults(&mut self, table: &str) -> Result<Vec<Value>> {
-        if self.keyed(table)?.defaults.is_none() {
-            let catalogue = Catalogue::of(
-                self.objects().filter(|it| it.kind == ObjectKind::Table && it.name == table),
-            )?;
-            let shape = &self.schema.shapes[table];
-            let rowid = shape.keyed_by_rowid().then_some(Ok(Value::Null));
-            let stored =
-                shape.stored_columns().map(|(column, _)| catalogue.default_of(shape, column));
-            let defaults = rowid.into_iter().chain(stored).collect::<Result<_>>()?;
-            self.keyed(table)?.defaults = Some(defaults);
+    pub(crate) fn defaults(&mut self, table: &str, has_revised_rules: bool) -> Result<Vec<Value>> {
+        let slot = usize::from(has_revised_rules);
+        if let Some(defaults) = &self.keyed(table)?.defaults[slot] {
+            return Ok(defaults.clone());
         }
-        Ok(self.keyed(table)?.defaults.clone().unwrap_or_default())
+        let catalogue = Catalogue::of(
+            self.objects().filter(|it| it.kind == ObjectKind::Table && it.name == table),
+        )?;
+        let shape = &self.schema.shapes[table];
+        let rowid = shape.keyed_by_rowid().then_some(Ok(Value::Null));
+        let stored = shape.stored_columns().map(|(column, _)| match has_revised_rules {
+            true => catalogue.default_of(shape, column),
+            false => catalogue.default_in_0_3(shape, column),
+        });
+        let defaults = rowid.into_iter().chain(stored).collect::<Result<_>>()?;
+        Ok(self.keyed(table)?.defaults[slot].insert(defaults).clone())
     }
 
     pub(crate) fn objects(&self) -> impl Iterator<Item = &Object> {
