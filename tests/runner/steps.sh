@@ -68,6 +68,7 @@ cluster_tests() { names_in integration | grep -E "$CLUSTER_TESTS"; }
 
 step_unit() {
     local selection=()
+    [ $tier != long ] || build_tests "${OPTIMIZED[@]}" --lib || return
     run_tests unit syncline "$@"
 }
 
