@@ -134,7 +134,7 @@ codes! {
         "see the server's log";
     BACKING_GONE, retry: No,
         "the backing file of an existing database is gone",
-        "put it back (a backup will do), or promote a reader with --accept-loss";
+        "put it back (a backup will do), or promote a reader that has a copy with --accept-loss";
     BACKING_LOCKED, retry: Yes,
         "another session of PostgreSQL holds a lock that is needed",
         "`SELECT * FROM pg_locks` on the server names it";
@@ -167,7 +167,7 @@ codes! {
         "nothing was done: try again";
     BACKING_UNREADABLE, retry: No,
         "the backing file cannot be read",
-        "stop the node, put a backup in the file's place and start it again; or move the file away, and promote a reader with --accept-loss";
+        "stop the node, put a backup in the file's place and start it again; or move the file away, and promote a reader that has a copy with --accept-loss";
     BACKUP_BRANCHED, retry: No,
         "several nodes have continued one backup with different commits",
         "`syncline backup list` shows the branches; restore one with --branch, or choose one for good \
@@ -813,7 +813,7 @@ codes! {
         "this follower reaches no leader",
         "start the leader, or `syncline promote` a follower";
     NO_NODE_COPY, retry: No,
-        "this node works directly on the backing file, and has no separate copy",
+        "this node has no copy from before the restore",
         "keep the backing database; readers hold what they undo, and `syncline held replay` brings it back";
     NO_RANDOMNESS, retry: Yes,
         "the system gives the engine no random numbers",

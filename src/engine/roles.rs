@@ -175,8 +175,8 @@ impl Database {
     /// The last commit that this reader has undone and still holds.
     fn last_undone(&self) -> Result<Option<Position>> {
         let held = match self.held_headers() {
-            // A reader without a copy has undone nothing.
-            Err(error) if error.code() == codes::NOT_READY => return Ok(None),
+            // This reader has no copy.
+            Err(error) if error.code() == codes::NOT_READY => self.headers_in_held_store()?,
             held => held?,
         };
         let undone = held.iter().filter(|(_, held)| held.reason.starts_with("undone"));

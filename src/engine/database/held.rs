@@ -52,10 +52,14 @@ impl Database {
     pub(in crate::engine) fn held_headers(&self) -> Result<Vec<(i64, HeldCommit)>> {
         let in_copy = self.with_reader(|reader| reader.held())?;
         let mut all: Vec<_> = in_copy.into_iter().map(|held| (held.id, held)).collect();
-        if let Some(store) = held_store::existing(self.options())? {
-            all.extend(store.held()?.into_iter().map(|held| (held.id + HELD_STORE_IDS, held)));
-        }
+        all.extend(self.headers_in_held_store()?);
         Ok(all)
+    }
+
+    /// The held commits that are kept outside the copy.
+    pub(in crate::engine) fn headers_in_held_store(&self) -> Result<Vec<(i64, HeldCommit)>> {
+        let Some(store) = held_store::existing(self.options())? else { return Ok(Vec::new()) };
+        Ok(store.held()?.into_iter().map(|held| (held.id + HELD_STORE_IDS, held)).collect())
     }
 
     /// Where the history of `position` left this one. What was undone here is held, and each commit names

@@ -38,7 +38,7 @@ pub(super) fn unreadable(path: &Path, error: Error) -> Error {
     let message =
         format!("the backing file {} cannot be read: {}", path.display(), error.message());
     Error::corrupt(codes::BACKING_UNREADABLE, message)
-        .hint("stop the node, put a backup in the file's place and start it again; or move the file away, and promote a reader with --accept-loss")
+        .hint("stop the node, put a backup in the file's place and start it again; or move the file away, and promote a reader that has a copy with --accept-loss")
         .source(error)
 }
 

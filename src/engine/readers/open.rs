@@ -37,21 +37,14 @@ pub(crate) fn open_writer(shared: &Arc<Shared>) -> Result<WriterRole> {
 }
 
 fn over_file(shared: &Arc<Shared>, path: &Path, mark: Option<&Mark>) -> Result<WriterRole> {
-    let mut restored = check_files(&shared.options, path, mark)?;
+    let restored = check_files(&shared.options, path, mark)?;
     if restored.is_some()
         && let Some(adopted) = mark::read_own(&shared.options)?
     {
         shared.note_epochs(&adopted.lineage);
     }
     let mut file = open_backing_file(shared, path)?;
-    if let (Some(mark), None) = (mark, &restored) {
-        restored = mark::content_was_restored(&mut file, mark)?;
-    }
-    // A takeover overrules the last writer, and so its mark too.
-    if restored.is_none() && !shared.options.take_over {
-        restored = mark::last_writer_was_ahead(shared, &mut file)?;
-    }
-    let undecided = take_epoch_unless_restored(shared, &mut file, restored)?;
+    let undecided = take_epoch_unless_restored(shared, &mut file, mark, restored)?;
     let leader = BackedLeader::of_file(shared, file)?;
     match undecided {
         Some(why) => await_decision(leader, &why),
@@ -66,9 +59,7 @@ fn over_server(
     mark: Option<&Mark>,
 ) -> Result<WriterRole> {
     let mut server = open_backing_server(shared, place)?;
-    let restored =
-        mark.map_or(Ok(None), |mark| mark::content_was_restored(server.as_mut(), mark))?;
-    if let Some(why) = take_epoch_unless_restored(shared, server.as_mut(), restored)? {
+    if let Some(why) = take_epoch_unless_restored(shared, server.as_mut(), mark, None)? {
         let (replica, _) = Replica::in_memory_as_found(shared, server.as_mut())?;
         return await_decision(BackedLeader::new(replica, Backing::Server(server))?, &why);
     }
@@ -88,9 +79,17 @@ fn over_server(
 fn take_epoch_unless_restored(
     shared: &Shared,
     backing: &mut dyn Store,
-    restored: Option<String>,
+    mark: Option<&Mark>,
+    mut restored: Option<String>,
 ) -> Result<Option<String>> {
     let options = &shared.options;
+    if let (Some(mark), None) = (mark, &restored) {
+        restored = mark::content_was_restored(backing, mark)?;
+    }
+    // A takeover overrules the last writer, and so its mark too.
+    if restored.is_none() && !options.take_over {
+        restored = mark::last_writer_was_ahead(shared, backing)?;
+    }
     match restored {
         Some(why) if options.on_restore == OnRestore::Stop => {
             may_take_epoch(shared, backing.standing()?.holder.as_ref(), options.take_over)?;

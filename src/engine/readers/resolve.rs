@@ -40,7 +40,7 @@ fn not_in_place(error: std::io::Error) -> Error {
 fn no_node_copy() -> Error {
     Error::invalid(
         codes::NO_NODE_COPY,
-        "this node works directly on the backing file, and has no separate copy",
+        "this node has no copy from before the restore",
     )
     .hint("keep the backing database; readers hold what they undo, and `syncline held replay` brings it back")
 }

@@ -284,6 +284,23 @@ fn only_one_reader_at_a_time_recreates_the_file() {
 }
 
 #[test]
+fn a_promotion_does_not_take_an_unrelated_file_for_the_database() {
+    let pair = Pair::new(WorkingCopy::Memory);
+    pair.writer.close();
+    let [file, other] = ["real/main.db", "other.db"].map(|name| pair.dir.path().join(name));
+    rusqlite::Connection::open(&other).unwrap().execute_batch("CREATE TABLE other (a)").unwrap();
+    let bytes = std::fs::read(&other).unwrap();
+    for suffix in ["db", "db-wal", "db-shm"] {
+        std::fs::remove_file(file.with_extension(suffix)).unwrap();
+    }
+    std::fs::rename(other, &file).unwrap();
+    let error = pair.reader.promote(false).unwrap_err();
+    assert!(error.message().contains("no longer has Syncline's tables"), "{error}");
+    assert_eq!(std::fs::read(file).unwrap(), bytes);
+    pair.reader.close();
+}
+
+#[test]
 fn a_promotion_begins_a_database_that_never_existed() {
     let reader = open_reader(&MemoryDisk::new(), "first", WorkingCopy::Memory);
     reader.promote(false).unwrap();
