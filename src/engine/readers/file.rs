@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use super::mark::{self, Mark};
 use crate::codes;
 use crate::engine::options::DatabaseOptions;
-use crate::engine::replica::files::{beside, io_failed, remove_database};
+use crate::engine::replica::files::{beside, copy_on_disk, io_failed, remove_database};
+use crate::engine::replica::held_store;
+use crate::engine::state::Shared;
 use crate::error::{Error, Result};
 use crate::store::disk::{link_target, network_file_system, wal_of};
 use crate::store::sqlite::{SqliteStore, copy_without_log};
@@ -55,7 +57,7 @@ pub(super) fn check_files(
     own_mark: Option<&Mark>,
 ) -> Result<Option<String>> {
     if is_missing(options, path)? {
-        return if own_mark.is_some() { Err(gone(options, path)) } else { Ok(None) };
+        return ensure_new_database(options, path, own_mark).map(|()| None);
     }
     let restored = mark::files_were_restored(&options.disk, path, own_mark)?;
     if restored.is_some() {
@@ -77,15 +79,23 @@ pub(super) fn is_missing(options: &DatabaseOptions, path: &Path) -> Result<bool>
     }
 }
 
-fn gone(options: &DatabaseOptions, path: &Path) -> Error {
-    Error::diverged(
-        codes::BACKING_GONE,
-        format!("the backing file {} is gone or empty; this node had written to it", path.display()),
-    )
-    .hint(format!(
+/// Fails if this node's data directory shows that the missing file has existed.
+fn ensure_new_database(
+    options: &DatabaseOptions,
+    path: &Path,
+    own_mark: Option<&Mark>,
+) -> Result<()> {
+    let (known, evidence) = match (own_mark, copy_on_disk(options)?) {
+        (Some(_), _) => ("had written to it", mark::path(options)),
+        (None, Some((_, copy))) => ("has a copy of it from its time as a reader", copy),
+        (None, None) => return Ok(()),
+    };
+    let message =
+        format!("the backing file {} is gone or empty; this node {known}", path.display());
+    Err(Error::diverged(codes::BACKING_GONE, message).hint(format!(
         "put it back (a backup will do), promote a reader that has a copy with --accept-loss, or remove {} to begin an empty database",
-        mark::path(options).display()
-    ))
+        evidence.display()
+    )))
 }
 
 /// Detaches a main file from a log that belongs to another one.
@@ -102,11 +112,10 @@ pub(crate) fn detach_wal(options: &DatabaseOptions, path: &Path) -> Result<()> {
 }
 
 /// Writes `copy` to a new file beside `path`, for [`put_in_place`].
-pub(super) fn copy_beside(
-    options: &DatabaseOptions,
-    copy: &SqliteStore,
-    path: &Path,
-) -> Result<PathBuf> {
+pub(super) fn copy_beside(shared: &Shared, copy: &mut SqliteStore, path: &Path) -> Result<PathBuf> {
+    // Held entries stay at this node. In the new file, they could be replayed a second time.
+    held_store::take_over(shared, copy)?;
+    let options = &shared.options;
     let fresh = beside(path, ".resolving");
     remove_database(options.disk.as_ref(), &fresh);
     copy.copy_pages(options.disk.as_ref(), &fresh).map_err(|error| match error.code() {

@@ -14,6 +14,7 @@
 //! | `mark`, `file` | noticing a restore at start; replacing a SQLite file safely |
 //! | `wal_base` | whether a main file belongs to its WAL |
 //! | `resolve` | deciding a restore |
+//! | `unused_copy` | the held entries and lost commits in a former reader's copy |
 //! | `commit_recovery` | a COMMIT whose answer was lost |
 //! | `external_writes` | rows that other programs changed |
 //! | `checkpointer` | background work: checkpoints, the mark, trimming |
@@ -30,6 +31,7 @@ mod open;
 mod promote;
 mod reports;
 mod resolve;
+mod unused_copy;
 mod upstream;
 mod wal_base;
 

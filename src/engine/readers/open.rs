@@ -11,6 +11,7 @@ use super::epoch::{
 use super::file::{check_files, unreadable};
 use super::mark::{self, Mark};
 use super::resolve::{hold_left_behind, left_behind};
+use super::unused_copy;
 use super::upstream::new_follower;
 use crate::codes;
 use crate::engine::database::WriterRole;
@@ -45,6 +46,9 @@ fn over_file(shared: &Arc<Shared>, path: &Path, mark: Option<&Mark>) -> Result<W
     }
     let mut file = open_backing_file(shared, path)?;
     let undecided = take_epoch_unless_restored(shared, &mut file, mark, restored)?;
+    if undecided.is_none() {
+        unused_copy::hold_lost_commits(shared, &mut file)?;
+    }
     let leader = BackedLeader::of_file(shared, file)?;
     match undecided {
         Some(why) => await_decision(leader, &why),
@@ -107,6 +111,7 @@ fn take_epoch_unless_restored(
 
 /// Serves the restored database, and refuses writes until an operator decides.
 fn await_decision(mut leader: BackedLeader, why: &str) -> Result<WriterRole> {
+    unused_copy::move_held_entries(&leader.shared)?;
     leader.found_restored = true;
     leader.left_behind = left_behind(&leader.shared.options);
     if leader.left_behind.is_none() && leader.file().is_none() {

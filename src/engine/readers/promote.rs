@@ -71,8 +71,8 @@ fn ensure_file_fits_wal(options: &DatabaseOptions, path: &Path) -> Result<()> {
     match mark::files_were_restored(&options.disk, path, mark::read_own(options)?.as_ref())? {
         None => Ok(()),
         Some(why) => Err(Error::diverged(codes::RESTORED, why)
-            .hint("keep this reader running, because it may have the only copy of newer rows; start another node \
-                with role = \"writer\", run `syncline resolve` there, and replay what this reader then holds")),
+            .hint("keep this reader running, because it may have the only copy of newer rows; run `syncline resolve` at the \
+                writer, and replay what this reader then holds; if no writer is running, start one with role = \"writer\"")),
     }
 }
 
@@ -81,7 +81,7 @@ type RecreationLock = Box<dyn Send + Sync>;
 
 /// Puts the reader's copy, if it has one, in the place of a missing backing file.
 fn recreate_file(
-    follower: &Follower,
+    follower: &mut Follower,
     path: &Path,
     accept_loss: bool,
 ) -> Result<Option<RecreationLock>> {
@@ -90,11 +90,12 @@ fn recreate_file(
         let message = format!("the backing file {} is gone or empty", path.display());
         Err(Error::diverged(codes::BACKING_GONE, message).hint(hint))
     };
-    match &follower.replica {
+    match &mut follower.replica {
         Some(replica) if accept_loss => {
             let target = link_target(path);
             let lock = lock_missing_file(options, &target)?;
-            put_in_place(options, &copy_beside(options, &replica.store, &target)?, &target)?;
+            let fresh = copy_beside(&follower.shared, &mut replica.store, &target)?;
+            put_in_place(options, &fresh, &target)?;
             Ok(Some(lock))
         }
         Some(_) => gone(

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use super::backed_leader::{BackedLeader, Backing};
 use super::epoch::{open_backing_server, take_epoch_after_restore};
 use super::file::{copy_beside, detach_wal, put_in_place, set_aside_path};
+use super::unused_copy;
 use crate::change::Position;
 use crate::codes;
 use crate::engine::database::{Database, Keep};
@@ -145,7 +146,7 @@ impl BackedLeader {
         let shared = self.shared.clone();
         let options = &shared.options;
         let target = link_target(path);
-        let fresh = self.with_node_copy(|copy| copy_beside(options, copy, &target))?;
+        let fresh = self.with_node_copy(|copy| copy_beside(&shared, copy, &target))?;
         let fresh = fresh.ok_or_else(no_node_copy)?;
         if !self.is_gone()? {
             self.hold_theirs(&target)?;
@@ -194,6 +195,7 @@ impl BackedLeader {
     fn resume_with_file(&mut self, mut file: SqliteStore) -> Result<Position> {
         let shared = self.shared.clone();
         file.wal_index()?.ensure_shared()?;
+        unused_copy::hold_lost_commits(&shared, &mut file)?;
         take_epoch_after_restore(&shared, &mut file, true)?;
         *self = BackedLeader::of_file(&shared, file)?;
         self.resolved()

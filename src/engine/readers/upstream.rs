@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::mark;
+use super::{mark, unused_copy};
 use crate::engine::follow::follower::{Follower, Upstream};
 use crate::engine::follow::thread::FollowerThread;
-use crate::engine::options::BackingPlace;
+use crate::engine::options::{BackingPlace, WorkingCopy};
 use crate::engine::replica::Replica;
 use crate::engine::state::{Shared, lock};
 use crate::error::Result;
@@ -66,6 +66,9 @@ pub(in crate::engine) fn upstream(place: BackingPlace, disk: Arc<dyn Disk>) -> B
 }
 
 pub(crate) fn new_follower(shared: &Arc<Shared>, replica: Option<Replica>) -> Result<Follower> {
+    if shared.options.working_copy == WorkingCopy::Memory {
+        unused_copy::move_held_entries(shared)?;
+    }
     Follower::new(
         shared.clone(),
         upstream(shared.options.backing.clone(), shared.options.disk.clone()),

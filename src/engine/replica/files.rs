@@ -127,6 +127,11 @@ pub(crate) fn current_copy(options: &DatabaseOptions) -> Result<Option<(u64, Pat
     if options.working_copy == WorkingCopy::Memory {
         return Ok(None);
     }
+    copy_on_disk(options)
+}
+
+/// The same, even if the node now keeps its copy in memory.
+pub(crate) fn copy_on_disk(options: &DatabaseOptions) -> Result<Option<(u64, PathBuf)>> {
     let number = current_number(options)?;
     let path = copy_path(options, number);
     Ok(options

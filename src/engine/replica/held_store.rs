@@ -3,6 +3,7 @@
 //! A copy on disk holds what it undoes in a table of its own, in the same transaction. The held store takes the rest:
 //!
 //! - what a copy in memory undoes, since that copy ends with its process;
+//! - the entries of a disk copy that the node no longer uses;
 //! - what a fenced writer had not flushed;
 //! - the losing side of a restore, which is held before anything is replaced;
 //! - the rows of a replaced copy whose log began too late to name their commits.
@@ -112,21 +113,22 @@ pub(super) fn copy_held(held: &HeldCommit, from: &SqliteStore, to: &mut SqliteSt
     to.hold(&held.commit, &held.reason, held.at, &mut |_, i| Ok(bodies[i as usize].clone()))
 }
 
-/// Holds what `one` has and `other` lacks.
+/// Holds what `one` has and `other` lacks. Returns false if `other` continues the history of `one`.
 pub(crate) fn hold_only_in(
     shared: &Shared,
     one: &mut dyn Source,
     other: &mut dyn Source,
-) -> Result<()> {
+) -> Result<bool> {
     match LogView::of(one)?.compare(LogView::of(other)?, heal::only_in)? {
-        Only::Nothing => Ok(()),
-        Only::Commits(fork) => hold(shared, one, fork, "undone").map(drop),
+        Only::Nothing => return Ok(false),
+        Only::Commits(fork) => _ = hold(shared, one, fork, "undone")?,
         Only::Rows(fork) => {
             let mut mine = Scratch::of(shared, "one", one)?;
             let mut theirs = Scratch::of(shared, "other", other)?;
-            hold_rows(shared, mine.copy(), theirs.copy(), fork, other)
+            hold_rows(shared, mine.copy(), theirs.copy(), fork, other)?;
         }
     }
+    Ok(true)
 }
 
 /// Holds the rows that only `one` has, where its log does not reach back to the `fork`. `log` has the commits of

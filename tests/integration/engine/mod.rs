@@ -18,4 +18,5 @@ mod restores;
 mod retries;
 mod shared_syncs;
 mod transactions;
+mod unused_copy;
 mod verify;

@@ -1,0 +1,96 @@
+//! A reader with a disk copy restarts in a role that does not use that copy.
+
+use std::path::Path;
+
+use syncline::engine::{Database, DatabaseOptions, Keep, OnRestore, WorkingCopy};
+use syncline::store::disk::Disk;
+
+use crate::support::expect_soon;
+use crate::support::world::*;
+
+/// The file has lost rows 2 and 3, and all nodes are stopped. The disk copy of node `s` still has those rows.
+fn restored() -> World {
+    let world = World::new(WorkingCopy::Disk);
+    world.readers.iter().for_each(Database::close);
+    world.writer.close();
+    remove_log(&world.disk);
+    world.restore(How::Rename);
+    world
+}
+
+fn reader_that_holds_both_rows(world: &World) -> Database {
+    let reader = open_reader(&world.disk, "s", WorkingCopy::Disk);
+    expect_soon("the reader undoes both rows", || reader.status().held == 2);
+    reader
+}
+
+/// The restored file has the old writer's lease.
+fn as_writer(world: &World) -> DatabaseOptions {
+    DatabaseOptions { take_over: true, ..writer_on(&world.disk, "s") }
+}
+
+fn assert_replays_once(world: &World, writer: Database) {
+    assert_eq!((ids(&writer), writer.status().held), (vec![1], 2));
+    replay_all(&writer, &writer);
+    writer.close();
+    let writer = Database::open(as_writer(world)).unwrap();
+    assert_eq!((ids(&writer), writer.status().held), (vec![1, 2, 3], 0));
+    writer.close();
+}
+
+#[test]
+fn a_promoted_reader_keeps_its_entries_when_it_restarts_as_the_writer() {
+    for recreates_file in [false, true] {
+        let world = restored();
+        let reader = reader_that_holds_both_rows(&world);
+        if recreates_file {
+            world.disk.remove(Path::new(MAIN)).unwrap();
+        }
+        reader.promote(true).unwrap();
+        assert_eq!(reader.status().held, 2);
+        reader.close();
+        assert_replays_once(&world, Database::open(as_writer(&world)).unwrap());
+    }
+}
+
+#[test]
+fn a_writer_holds_the_commits_that_only_its_former_copy_has() {
+    let world = restored();
+    assert_replays_once(&world, Database::open(as_writer(&world)).unwrap());
+}
+
+#[test]
+fn resolving_a_restore_holds_them_too() {
+    for (has_undone, on_restore) in
+        [(false, OnRestore::Stop), (true, OnRestore::Stop), (false, OnRestore::Adopt)]
+    {
+        let world = restored();
+        if has_undone {
+            reader_that_holds_both_rows(&world).close();
+        }
+        // With a mark of its own, the node notices the restore in spite of the takeover.
+        world.disk.replace("/s/main.mark", &world.disk.snapshot("/a/main.mark"));
+        let writer = Database::open(DatabaseOptions { on_restore, ..as_writer(&world) }).unwrap();
+        if on_restore == OnRestore::Stop {
+            assert_eq!(writer.status().held, if has_undone { 2 } else { 0 });
+            writer.resolve(Keep::Backing).unwrap();
+        }
+        assert_replays_once(&world, writer);
+    }
+}
+
+#[test]
+fn a_reader_keeps_its_entries_when_its_copy_moves_into_memory() {
+    let world = restored();
+    reader_that_holds_both_rows(&world).close();
+    let reader = open_reader(&world.disk, "s", WorkingCopy::Memory);
+    assert_eq!(reader.status().held, 2);
+    reader.close();
+}
+
+#[test]
+fn a_former_reader_does_not_begin_an_empty_database() {
+    let world = restored();
+    world.disk.remove(Path::new(MAIN)).unwrap();
+    assert_eq!(Database::open(as_writer(&world)).err().unwrap().code(), "BACKING_GONE");
+}
