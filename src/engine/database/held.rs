@@ -88,7 +88,10 @@ impl Database {
     /// Blocks on storage.
     pub(in crate::engine) fn discard_held_commit(&self, id: i64) -> Result<()> {
         if id > HELD_STORE_IDS {
-            return held_store::discard(self.shared(), id);
+            // The held store's own error would name the id without the offset.
+            return held_store::discard(self.shared(), id).map_err(|error| {
+                if error.code() == codes::HELD_UNKNOWN { unknown(id) } else { error }
+            });
         }
         self.with_replica(move |replica| replica.store.discard(id))
     }

@@ -10,11 +10,12 @@ use super::epoch::{open_backing_file, open_backing_server, take_epoch, take_epoc
 use super::file::{CREATE_FOLDER, copy_beside, is_missing, put_in_place};
 use super::mark;
 use super::open::start;
+use super::unused_copy;
 use crate::change::{Epoch, Position};
 use crate::codes;
 use crate::engine::database::WriterRole;
 use crate::engine::follow::follower::Follower;
-use crate::engine::options::{BackingPlace, DatabaseOptions, OnRestore};
+use crate::engine::options::{BackingPlace, DatabaseOptions, OnRestore, WorkingCopy};
 use crate::engine::replica::files::beside;
 use crate::engine::state::lock;
 use crate::error::{Error, Result};
@@ -63,6 +64,9 @@ pub(crate) fn promote(
         false => take_epoch(&shared, store, take_over).map(drop),
     };
     taken.map_err(held_by_another)?;
+    if options.working_copy == WorkingCopy::Memory {
+        unused_copy::hold_lost_commits(&shared, store)?;
+    }
     start(BackedLeader::new(follower.hand_over(store)?, backing)?)
 }
 

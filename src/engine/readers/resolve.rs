@@ -41,7 +41,7 @@ fn not_in_place(error: std::io::Error) -> Error {
 fn no_node_copy() -> Error {
     Error::invalid(
         codes::NO_NODE_COPY,
-        "this node has no copy from before the restore",
+        "this node has no copy that it was writing before the restore",
     )
     .hint("keep the backing database; readers hold what they undo, and `syncline held replay` brings it back")
 }

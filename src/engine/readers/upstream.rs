@@ -66,14 +66,11 @@ pub(in crate::engine) fn upstream(place: BackingPlace, disk: Arc<dyn Disk>) -> B
 }
 
 pub(crate) fn new_follower(shared: &Arc<Shared>, replica: Option<Replica>) -> Result<Follower> {
+    let mut upstream = upstream(shared.options.backing.clone(), shared.options.disk.clone());
     if shared.options.working_copy == WorkingCopy::Memory {
-        unused_copy::move_held_entries(shared)?;
+        unused_copy::give_up(shared, upstream.as_mut())?;
     }
-    Follower::new(
-        shared.clone(),
-        upstream(shared.options.backing.clone(), shared.options.disk.clone()),
-        replica,
-    )
+    Follower::new(shared.clone(), upstream, replica)
 }
 
 /// Lets the writer and a backing server wake the follower. Without them it still polls every `check_every`.

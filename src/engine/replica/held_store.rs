@@ -51,6 +51,11 @@ fn publish_count(shared: &Shared, store: &SqliteStore) -> Result<u64> {
     store.held_count().inspect(|count| shared.counters.held.store(*count, Ordering::Relaxed))
 }
 
+pub(crate) fn contains(shared: &Shared, chain: Chain) -> Result<bool> {
+    let Some(store) = existing(&shared.options)? else { return Ok(false) };
+    Ok(store.held()?.iter().any(|held| held.commit.chain() == chain))
+}
+
 pub(crate) fn discard(shared: &Shared, id: i64) -> Result<()> {
     let mut store = open_synced(&shared.options, &shared.options.data_file(FILE))?;
     store.discard(id - HELD_STORE_IDS)?;

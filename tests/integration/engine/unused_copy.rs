@@ -80,11 +80,49 @@ fn resolving_a_restore_holds_them_too() {
 }
 
 #[test]
-fn a_reader_keeps_its_entries_when_its_copy_moves_into_memory() {
+fn a_reader_holds_each_commit_once_when_its_copy_moves_into_memory_and_back() {
+    for has_undone in [false, true] {
+        let world = restored();
+        if has_undone {
+            reader_that_holds_both_rows(&world).close();
+        }
+        let reader = open_reader(&world.disk, "s", WorkingCopy::Memory);
+        assert_eq!(reader.status().held, 2);
+        for held in reader.held_list().unwrap() {
+            reader.held_discard(held.id).unwrap();
+            let repeated = reader.held_discard(held.id).unwrap_err();
+            assert!(repeated.message().ends_with(&held.id.to_string()), "{repeated}");
+        }
+        reader.close();
+        let reader = open_reader(&world.disk, "s", WorkingCopy::Disk);
+        expect_soon("the reader has the restored rows", || ids(&reader) == [1]);
+        assert_eq!(reader.status().held, 0);
+        reader.close();
+    }
+}
+
+#[test]
+fn commits_that_two_copies_have_are_held_once() {
+    let world = World::new(WorkingCopy::Disk);
+    world.readers.iter().for_each(Database::close);
+    world.writer.close();
+    // This copy begins with all rows, so it has no log of them.
+    open_reader(&world.disk, "a", WorkingCopy::Disk).close();
+    let writer = Database::open(writer_on(&world.disk, "a")).unwrap();
+    world.restore(How::Rename);
+    assert_eq!(refused(&writer), "RESTORED");
+    writer.resolve(Keep::Backing).unwrap();
+    assert_eq!(writer.status().held, 2);
+    writer.close();
+}
+
+#[test]
+fn a_forced_promotion_over_a_missing_file_holds_the_rows_of_the_unused_copy() {
     let world = restored();
-    reader_that_holds_both_rows(&world).close();
+    world.disk.remove(Path::new(MAIN)).unwrap();
     let reader = open_reader(&world.disk, "s", WorkingCopy::Memory);
-    assert_eq!(reader.status().held, 2);
+    reader.promote(true).unwrap();
+    assert_ne!(reader.status().held, 0);
     reader.close();
 }
 
