@@ -24,7 +24,7 @@ use crate::support::tier::{is_long, seed_asked_for, sized};
 const RULES: [&str; 6] = ["last-writer", "last-writer", "versions", "sum", "max", "older || newer"];
 
 /// A number that refers to a text, and a held row with a negative zero.
-const RARE_SEEDS: [u64; 3] = [312, 1094, 1266];
+const RARE_SEEDS: [u64; 4] = [312, 1094, 1266, 1677];
 
 type Generator = fn(&mut Dice, &SqliteStore) -> String;
 
@@ -317,9 +317,12 @@ impl Simulation {
         (0..3).for_each(|who| self.beat(who));
         (0..3).for_each(|who| self.merge(who, usize::MAX));
         assert!(self.writers.iter().all(|writer| writer.merger.unconfirmed.is_empty()));
-        // SQLite cannot check a foreign key whose parent has no fitting key.
+        // SQLite cannot check a foreign key whose parent has no fitting key. It also mistakes a unique index on (a, a)
+        // for the key (a, b).
         let sql = "SELECT count(*) FROM pragma_foreign_key_check \
-            WHERE parent COLLATE NOCASE IN (SELECT name FROM sqlite_schema WHERE type = 'table')";
+            WHERE parent COLLATE NOCASE IN (SELECT name FROM sqlite_schema WHERE type = 'table') \
+            AND NOT EXISTS (SELECT 1 FROM pragma_index_list(parent) AS i, pragma_index_info(i.name) AS c \
+                WHERE i.[unique] AND c.cid >= 0 GROUP BY i.name, c.cid HAVING count(*) > 1)";
         let orphans = self.witness.store.db().query_i64(sql, &[]);
         assert!(!matches!(orphans, Ok(Some(1..))), "a foreign key is broken");
     }
