@@ -85,15 +85,19 @@ fn ensure_new_database(
     path: &Path,
     own_mark: Option<&Mark>,
 ) -> Result<()> {
-    let (known, evidence) = match (own_mark, copy_on_disk(options)?) {
-        (Some(_), _) => ("had written to it", mark::path(options)),
-        (None, Some((_, copy))) => ("has a copy of it from its time as a reader", copy),
+    let (known, promote, evidence) = match (own_mark, copy_on_disk(options)?) {
+        (Some(_), _) => {
+            ("had written to it", "promote a reader that has a copy", mark::path(options))
+        }
+        (None, Some((_, copy))) => {
+            ("has a copy of it", "start this node as a disk reader and promote it", copy)
+        }
         (None, None) => return Ok(()),
     };
     let message =
         format!("the backing file {} is gone or empty; this node {known}", path.display());
     Err(Error::diverged(codes::BACKING_GONE, message).hint(format!(
-        "put it back (a backup will do), promote a reader that has a copy with --accept-loss, or remove {} to begin an empty database",
+        "put it back (a backup will do), {promote} with --accept-loss, or remove {} to begin an empty database",
         evidence.display()
     )))
 }

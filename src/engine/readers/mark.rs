@@ -175,6 +175,14 @@ fn read_last(disk: &dyn Disk, file: &Path, mine: Option<&Mark>) -> Result<Option
     Ok(there.filter(is_newer).or_else(|| mine.cloned()))
 }
 
+/// Whether another node has begun an epoch in the backing file since this node was the writer.
+pub(super) fn has_later_writer(options: &DatabaseOptions) -> Result<bool> {
+    let epoch = |mark: Option<Mark>| Some(mark?.lineage.0.last()?.epoch);
+    Ok(epoch(read_own(options)?)
+        .zip(epoch(read_beside(options)?))
+        .is_some_and(|(own, last)| own < last))
+}
+
 /// Leaves the mark beside the backing file, for the next writer.
 pub(super) fn leave_beside(disk: &dyn Disk, file: &Path, mark: &Mark) -> Result<()> {
     let path = path_beside(file);

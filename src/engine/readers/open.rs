@@ -90,10 +90,9 @@ fn take_epoch_unless_restored(
     if let (Some(mark), None) = (mark, &restored) {
         restored = mark::content_was_restored(backing, mark)?;
     }
-    // A takeover overrules the last writer, and so its mark too.
-    if restored.is_none() && !options.take_over {
-        restored = mark::last_writer_was_ahead(shared, backing)?;
-    }
+    // This also keeps the last writer's epochs from being used again. A takeover overrules only its position.
+    let of_last_writer = mark::last_writer_was_ahead(shared, backing)?;
+    let restored = restored.or(of_last_writer.filter(|_| !options.take_over));
     match restored {
         Some(why) if options.on_restore == OnRestore::Stop => {
             may_take_epoch(shared, backing.standing()?.holder.as_ref(), options.take_over)?;

@@ -25,7 +25,7 @@ use crate::engine::state::health::State;
 use crate::error::{Error, Result};
 use crate::store::disk::link_target;
 use crate::store::sqlite::{SqliteSource, SqliteStore};
-use crate::store::{ServerStore, Store};
+use crate::store::{ServerStore, Source};
 
 pub(crate) fn resolve(database: &Database, keep: Keep) -> Result<Position> {
     let queue = database
@@ -55,7 +55,7 @@ pub(super) fn left_behind(options: &DatabaseOptions) -> Option<PathBuf> {
 
 /// An earlier process set its copy aside, and now the backing file goes on: what only that copy has is
 /// held.
-pub(super) fn hold_left_behind(shared: &Shared, there: &mut dyn Store) {
+pub(super) fn hold_left_behind(shared: &Shared, there: &mut dyn Source) {
     let options = &shared.options;
     let Some(path) = left_behind(options) else { return };
     let held = open_synced(options, &path)

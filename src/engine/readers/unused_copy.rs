@@ -27,6 +27,7 @@ pub(super) fn hold_lost_commits(shared: &Shared, backing: &mut dyn Source) -> Re
             let path = copy.path().to_owned();
             drop(copy);
             remove_database(shared.options.disk.as_ref(), &path);
+            tracing::info!(database = %shared.options.name, file = %path.display(), "removed an unused copy");
         }
         Ok(())
     })

@@ -166,8 +166,9 @@ pub(crate) fn hold_all_of(
     copy: &mut SqliteStore,
     other: &mut dyn Source,
 ) -> Result<()> {
-    hold_only_in(shared, copy, other)?;
-    take_over(shared, copy)
+    // The older entries get the lower ids.
+    take_over(shared, copy)?;
+    hold_only_in(shared, copy, other).map(drop)
 }
 
 /// Moves what a copy holds into the held store.

@@ -365,6 +365,24 @@ fn another_writer_learns_of_a_restore_from_the_last_writers_mark() {
     writer.close();
 }
 
+#[test]
+fn a_writer_does_not_reuse_the_lost_epoch_of_another_writer() {
+    let world = World::new(WorkingCopy::Disk);
+    world.readers.iter().for_each(Database::close);
+    world.writer.close();
+    let other = Database::open(writer_on(&world.disk, "b")).unwrap();
+    insert(&other, 4);
+    let lost = other.position().epoch;
+    other.close();
+    remove_log(&world.disk);
+    world.restore(How::Rename);
+    let writer = Database::open(writer_on(&world.disk, "a")).unwrap();
+    writer.resolve(Keep::Backing).unwrap();
+    insert(&writer, 5);
+    assert!(writer.position().epoch > lost);
+    writer.close();
+}
+
 /// Copying over an open file corrupts any SQLite database. The node must not checkpoint its log into it,
 /// and must say so; a copy in memory is not touched by that and can be kept after the restart.
 #[test]

@@ -1,4 +1,4 @@
-//! A reader with a disk copy restarts in a role that does not use that copy.
+//! A node restarts in a role that does not use its copy on disk.
 
 use std::path::Path;
 
@@ -124,6 +124,26 @@ fn a_forced_promotion_over_a_missing_file_holds_the_rows_of_the_unused_copy() {
     reader.promote(true).unwrap();
     assert_ne!(reader.status().held, 0);
     reader.close();
+}
+
+#[test]
+fn a_former_writer_holds_its_saved_commits_once_another_node_has_decided() {
+    let world = World::new(WorkingCopy::Memory);
+    world.readers.iter().for_each(Database::close);
+    world.restore(How::BackupApi);
+    assert_eq!(refused(&world.writer), "RESTORED");
+    world.writer.close();
+    let held_at_former_writer = || {
+        let reader = open_reader(&world.disk, "a", WorkingCopy::Memory);
+        let held = reader.status().held;
+        reader.close();
+        held
+    };
+    assert_eq!(held_at_former_writer(), 0);
+    let successor = open_reader(&world.disk, "new", WorkingCopy::Memory);
+    successor.promote(true).unwrap();
+    assert_eq!(held_at_former_writer(), 2);
+    successor.close();
 }
 
 #[test]
