@@ -813,7 +813,7 @@ codes! {
         "this follower reaches no leader",
         "start the leader, or `syncline promote` a follower";
     NO_NODE_COPY, retry: No,
-        "this node has no copy that it was writing before the restore",
+        "this node has no writer's copy from before the restore",
         "keep the backing database; readers hold what they undo, and `syncline held replay` brings it back";
     NO_RANDOMNESS, retry: Yes,
         "the system gives the engine no random numbers",

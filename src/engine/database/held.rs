@@ -58,25 +58,19 @@ impl Database {
 
     /// The held commits that are kept outside the copy.
     pub(in crate::engine) fn headers_in_held_store(&self) -> Result<Vec<(i64, HeldCommit)>> {
-        let Some(store) = held_store::existing(self.options())? else { return Ok(Vec::new()) };
-        Ok(store.held()?.into_iter().map(|held| (held.id + HELD_STORE_IDS, held)).collect())
+        let entries = held_store::entries(self.options())?;
+        Ok(entries.into_iter().map(|held| (held.id + HELD_STORE_IDS, held)).collect())
     }
 
     /// Where the history of `position` left this one. What was undone here is held, and each commit names
     /// the chain that it continued: so it is known, or nothing is said.
     pub(crate) fn fork_of(&self, position: Position) -> Result<Option<Position>> {
-        let held = self.held_headers()?;
-        let mut chain = position.chain;
-        while let Some((_, undone)) = held.iter().find(|(_, held)| held.commit.chain() == chain) {
-            chain = undone.commit.header().previous;
-            let version = Version(undone.commit.version().0.saturating_sub(1));
-            if self.with_reader(|reader| reader.chain_at(version))? == Some(chain) {
-                let epoch = lock(&self.shared().lineage).at(version).map(|entry| entry.epoch);
-                let epoch = epoch.unwrap_or_default();
-                return Ok(Some(Position { epoch, version, chain, ..Position::default() }));
-            }
-        }
-        Ok(None)
+        let held = self.held_headers()?.into_iter().map(|(_, held)| held);
+        let chain_at = |version: Version| self.with_reader(|reader| reader.chain_at(version));
+        Ok(held_store::find_fork(held, position.chain, chain_at)?.map(|(version, chain)| {
+            let epoch = lock(&self.shared().lineage).at(version).map(|entry| entry.epoch);
+            Position { epoch: epoch.unwrap_or_default(), version, chain, ..Position::default() }
+        }))
     }
 
     /// With its changes in words. Blocks on storage.

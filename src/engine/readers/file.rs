@@ -49,6 +49,12 @@ pub(super) fn set_aside_path(options: &DatabaseOptions) -> PathBuf {
     options.data_file("before-restore.db")
 }
 
+/// That path, if a copy was saved there.
+pub(super) fn saved_copy(options: &DatabaseOptions) -> Option<PathBuf> {
+    let path = set_aside_path(options);
+    matches!(options.disk.identity(&path), Ok(Some(_))).then_some(path)
+}
+
 /// Checks the files against the last writer's mark before SQLite opens them, and detaches the write-ahead log of another
 /// file. Returns the evidence of a restore, if there is any.
 pub(super) fn check_files(

@@ -175,12 +175,12 @@ fn read_last(disk: &dyn Disk, file: &Path, mine: Option<&Mark>) -> Result<Option
     Ok(there.filter(is_newer).or_else(|| mine.cloned()))
 }
 
-/// Whether another node has begun an epoch in the backing file since this node was the writer.
-pub(super) fn has_later_writer(options: &DatabaseOptions) -> Result<bool> {
-    let epoch = |mark: Option<Mark>| Some(mark?.lineage.0.last()?.epoch);
-    Ok(epoch(read_own(options)?)
-        .zip(epoch(read_beside(options)?))
-        .is_some_and(|(own, last)| own < last))
+/// Whether a writer has begun an epoch since this node wrote its mark. `stored` is the backing database's lineage,
+/// which counts if there is no mark beside that database.
+pub(super) fn has_later_writer(options: &DatabaseOptions, stored: Lineage) -> Result<bool> {
+    let epoch = |lineage: Lineage| lineage.0.last().map(|entry| entry.epoch);
+    let own = read_own(options)?.and_then(|mark| epoch(mark.lineage));
+    Ok(own < epoch(read_beside(options)?.map_or(stored, |mark| mark.lineage)))
 }
 
 /// Leaves the mark beside the backing file, for the next writer.

@@ -14,7 +14,7 @@
 //! | `mark`, `file` | noticing a restore at start; replacing a SQLite file safely |
 //! | `wal_base` | whether a main file belongs to its WAL |
 //! | `resolve` | deciding a restore |
-//! | `unused_copy` | the held entries and lost commits in a former reader's copy |
+//! | `unused_copy` | the held entries and lost commits in copies that the node no longer uses |
 //! | `commit_recovery` | a COMMIT whose answer was lost |
 //! | `external_writes` | rows that other programs changed |
 //! | `checkpointer` | background work: checkpoints, the mark, trimming |

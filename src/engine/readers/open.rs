@@ -8,9 +8,8 @@ use super::checkpointer;
 use super::epoch::{
     may_take_epoch, open_backing_file, open_backing_server, take_epoch, take_epoch_after_restore,
 };
-use super::file::{check_files, unreadable};
+use super::file::{check_files, saved_copy, unreadable};
 use super::mark::{self, Mark};
-use super::resolve::{hold_left_behind, left_behind};
 use super::unused_copy;
 use super::upstream::new_follower;
 use crate::codes;
@@ -47,6 +46,7 @@ fn over_file(shared: &Arc<Shared>, path: &Path, mark: Option<&Mark>) -> Result<W
     let mut file = open_backing_file(shared, path)?;
     let undecided = take_epoch_unless_restored(shared, &mut file, mark, restored)?;
     if undecided.is_none() {
+        unused_copy::hold_saved_commits(shared, &mut file, None);
         unused_copy::hold_lost_commits(shared, &mut file)?;
     }
     let leader = BackedLeader::of_file(shared, file)?;
@@ -104,7 +104,6 @@ fn take_epoch_unless_restored(
         }
         None => _ = take_epoch(shared, backing, options.take_over)?,
     }
-    hold_left_behind(shared, backing);
     Ok(None)
 }
 
@@ -112,7 +111,7 @@ fn take_epoch_unless_restored(
 fn await_decision(mut leader: BackedLeader, why: &str) -> Result<WriterRole> {
     unused_copy::move_held_entries(&leader.shared)?;
     leader.found_restored = true;
-    leader.left_behind = left_behind(&leader.shared.options);
+    leader.left_behind = saved_copy(&leader.shared.options);
     if leader.left_behind.is_none() && leader.file().is_none() {
         leader.left_behind = current_copy(&leader.shared.options)?.map(|(_, path)| path);
     }

@@ -65,7 +65,11 @@ pub(crate) fn promote(
     };
     taken.map_err(held_by_another)?;
     if options.working_copy == WorkingCopy::Memory {
+        unused_copy::hold_saved_commits(&shared, store, None);
         unused_copy::hold_lost_commits(&shared, store)?;
+    } else {
+        let in_use = follower.replica.as_mut().map(|replica| &mut replica.store);
+        unused_copy::hold_saved_commits(&shared, store, in_use);
     }
     start(BackedLeader::new(follower.hand_over(store)?, backing)?)
 }

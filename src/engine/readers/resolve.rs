@@ -8,7 +8,7 @@
 //!
 //! The losing side goes into the [held store](held_store) first, so an interruption loses nothing.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use super::backed_leader::{BackedLeader, Backing};
 use super::epoch::{open_backing_server, take_epoch_after_restore};
@@ -17,15 +17,14 @@ use super::unused_copy;
 use crate::change::Position;
 use crate::codes;
 use crate::engine::database::{Database, Keep};
-use crate::engine::options::{BackingPlace, DatabaseOptions};
+use crate::engine::options::BackingPlace;
 use crate::engine::replica::files::{beside, current_copy, open_synced, remove_database};
 use crate::engine::replica::{Replica, held_store};
-use crate::engine::state::Shared;
 use crate::engine::state::health::State;
 use crate::error::{Error, Result};
+use crate::store::ServerStore;
 use crate::store::disk::link_target;
 use crate::store::sqlite::{SqliteSource, SqliteStore};
-use crate::store::{ServerStore, Source};
 
 pub(crate) fn resolve(database: &Database, keep: Keep) -> Result<Position> {
     let queue = database
@@ -41,31 +40,9 @@ fn not_in_place(error: std::io::Error) -> Error {
 fn no_node_copy() -> Error {
     Error::invalid(
         codes::NO_NODE_COPY,
-        "this node has no copy that it was writing before the restore",
+        "this node has no writer's copy from before the restore",
     )
     .hint("keep the backing database; readers hold what they undo, and `syncline held replay` brings it back")
-}
-
-/// The copy that an earlier process set aside.
-pub(super) fn left_behind(options: &DatabaseOptions) -> Option<PathBuf> {
-    let path = set_aside_path(options);
-    let there = options.disk.identity(&path).is_ok_and(|there| there.is_some());
-    there.then_some(path)
-}
-
-/// An earlier process set its copy aside, and now the backing file goes on: what only that copy has is
-/// held.
-pub(super) fn hold_left_behind(shared: &Shared, there: &mut dyn Source) {
-    let options = &shared.options;
-    let Some(path) = left_behind(options) else { return };
-    let held = open_synced(options, &path)
-        .and_then(|mut copy| held_store::hold_all_of(shared, &mut copy, there));
-    match held {
-        Ok(_) => remove_database(options.disk.as_ref(), &path),
-        Err(error) => {
-            tracing::error!(database = %options.name, %error, kept = %path.display(), "could not save the commits of the replaced copy as held entries");
-        }
-    }
 }
 
 impl BackedLeader {

@@ -3,11 +3,10 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::resolve::{hold_left_behind, left_behind};
 use super::{mark, unused_copy};
 use crate::engine::follow::follower::{Follower, Upstream};
 use crate::engine::follow::thread::FollowerThread;
-use crate::engine::options::{BackingPlace, WorkingCopy};
+use crate::engine::options::BackingPlace;
 use crate::engine::replica::Replica;
 use crate::engine::state::{Shared, lock};
 use crate::error::Result;
@@ -68,26 +67,10 @@ pub(in crate::engine) fn upstream(place: BackingPlace, disk: Arc<dyn Disk>) -> B
 
 pub(crate) fn new_follower(shared: &Arc<Shared>, replica: Option<Replica>) -> Result<Follower> {
     let mut upstream = upstream(shared.options.backing.clone(), shared.options.disk.clone());
-    if shared.options.working_copy == WorkingCopy::Memory {
+    if replica.is_none() {
         unused_copy::give_up(shared, upstream.as_mut())?;
     }
-    check_left_behind(shared, upstream.as_mut())?;
     Follower::new(shared.clone(), upstream, replica)
-}
-
-/// Holds the commits that this node saved as the writer of a restored file, if another writer has decided that restore.
-/// Until then, `resolve --keep node` may still need the saved copy.
-fn check_left_behind(shared: &Shared, upstream: &mut dyn Upstream) -> Result<()> {
-    let Some(path) = left_behind(&shared.options) else { return Ok(()) };
-    if mark::has_later_writer(&shared.options)?
-        && let Ok(backing) = upstream.connect()
-    {
-        hold_left_behind(shared, backing);
-    } else {
-        tracing::warn!(database = %shared.options.name, file = %path.display(),
-            "this copy from before a restore may have commits that are not held yet");
-    }
-    Ok(())
 }
 
 /// Lets the writer and a backing server wake the follower. Without them it still polls every `check_every`.

@@ -11,7 +11,7 @@
 //! A commit is held once (by its chain), so an interrupted step can be repeated. Both places are listed together and
 //! told apart by their ids.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -51,9 +51,28 @@ fn publish_count(shared: &Shared, store: &SqliteStore) -> Result<u64> {
     store.held_count().inspect(|count| shared.counters.held.store(*count, Ordering::Relaxed))
 }
 
-pub(crate) fn contains(shared: &Shared, chain: Chain) -> Result<bool> {
-    let Some(store) = existing(&shared.options)? else { return Ok(false) };
-    Ok(store.held()?.iter().any(|held| held.commit.chain() == chain))
+/// The entries of the held store, without the offset in their ids.
+pub(crate) fn entries(options: &DatabaseOptions) -> Result<Vec<HeldCommit>> {
+    existing(options)?.map_or(Ok(Vec::new()), |store| store.held())
+}
+
+/// Follows the `held` commits back from `chain` to where they left the history that `chain_at` describes.
+/// Returns none if a commit on the way is not held.
+pub(crate) fn find_fork(
+    held: impl IntoIterator<Item = HeldCommit>,
+    mut chain: Chain,
+    mut chain_at: impl FnMut(Version) -> Result<Option<Chain>>,
+) -> Result<Option<(Version, Chain)>> {
+    let mut by_chain: HashMap<_, _> =
+        held.into_iter().map(|held| (held.commit.chain(), held.commit)).collect();
+    while let Some(commit) = by_chain.remove(&chain) {
+        chain = commit.header().previous;
+        let version = Version(commit.version().0.saturating_sub(1));
+        if chain_at(version)? == Some(chain) {
+            return Ok(Some((version, chain)));
+        }
+    }
+    Ok(None)
 }
 
 pub(crate) fn discard(shared: &Shared, id: i64) -> Result<()> {
@@ -128,6 +147,11 @@ pub(crate) fn hold_only_in(
         Only::Nothing => return Ok(false),
         Only::Commits(fork) => _ = hold(shared, one, fork, "undone")?,
         Only::Rows(fork) => {
+            // Another copy may have had the same commits in its log. Comparing rows would hold them a second time.
+            let (held, head) = (entries(&shared.options)?, one.standing()?.position.chain);
+            if find_fork(held, head, |version| other.chain_at(version))?.is_some() {
+                return Ok(true);
+            }
             let mut mine = Scratch::of(shared, "one", one)?;
             let mut theirs = Scratch::of(shared, "other", other)?;
             hold_rows(shared, mine.copy(), theirs.copy(), fork, other)?;
@@ -160,15 +184,16 @@ pub(super) fn hold_rows(
     Ok(())
 }
 
-/// Before `copy` is given up for `other`: holds what only it has, and what it held itself.
+/// Before `copy` is given up for `other`: holds what only it has, and what it held itself. Returns the result of
+/// [`hold_only_in`].
 pub(crate) fn hold_all_of(
     shared: &Shared,
     copy: &mut SqliteStore,
     other: &mut dyn Source,
-) -> Result<()> {
+) -> Result<bool> {
     // The older entries get the lower ids.
     take_over(shared, copy)?;
-    hold_only_in(shared, copy, other).map(drop)
+    hold_only_in(shared, copy, other)
 }
 
 /// Moves what a copy holds into the held store.

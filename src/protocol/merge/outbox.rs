@@ -116,6 +116,7 @@ impl OwnCursor {
 }
 
 /// Fails if the applied batch has added a column in which release 0.3.0 gives existing rows a wrong value.
+/// That includes a table that is empty here, because other writers may have inserted rows.
 fn check_added_defaults(tables: &mut dyn Tables, batch: &WriterBatch) -> Result<()> {
     for step in batch.operations().filter_map(Operation::step) {
         let SchemaStep::Alter { objects, .. } = step else { continue };

@@ -117,6 +117,30 @@ fn commits_that_two_copies_have_are_held_once() {
 }
 
 #[test]
+fn a_copy_whose_last_commit_is_held_is_still_compared() {
+    let world = World::new(WorkingCopy::Disk);
+    let newer_backup = backup(&world.disk);
+    world.insert(4);
+    world.all_end_equal();
+    world.readers[1].close();
+    world.writer.close();
+    remove_log(&world.disk);
+    restore(&world.disk, How::Rename, &newer_backup);
+    let reader = &world.readers[0];
+    expect_soon("the reader undoes row 4", || reader.status().held == 1);
+    reader.close();
+    world.disk.replace("/s/main.held.db", &world.disk.snapshot("/r/main.held.db"));
+
+    remove_log(&world.disk);
+    world.restore(How::Rename);
+    let writer = Database::open(as_writer(&world)).unwrap();
+    assert_eq!(writer.status().held, 3);
+    replay_all(&writer, &writer);
+    assert_eq!(ids(&writer), [1, 2, 3, 4]);
+    writer.close();
+}
+
+#[test]
 fn a_forced_promotion_over_a_missing_file_holds_the_rows_of_the_unused_copy() {
     let world = restored();
     world.disk.remove(Path::new(MAIN)).unwrap();
@@ -126,13 +150,29 @@ fn a_forced_promotion_over_a_missing_file_holds_the_rows_of_the_unused_copy() {
     reader.close();
 }
 
-#[test]
-fn a_former_writer_holds_its_saved_commits_once_another_node_has_decided() {
+/// All nodes are stopped. The writer `a` has saved its copy, because the file has lost rows 2 and 3.
+fn restored_under_the_writer() -> World {
     let world = World::new(WorkingCopy::Memory);
     world.readers.iter().for_each(Database::close);
     world.restore(How::BackupApi);
     assert_eq!(refused(&world.writer), "RESTORED");
     world.writer.close();
+    world
+}
+
+#[test]
+fn a_former_writer_holds_its_saved_commits_when_it_is_promoted() {
+    let world = restored_under_the_writer();
+    let reader = open_reader(&world.disk, "a", WorkingCopy::Memory);
+    reader.promote(true).unwrap();
+    replay_all(&reader, &reader);
+    assert_eq!(ids(&reader), [1, 2, 3]);
+    reader.close();
+}
+
+#[test]
+fn a_former_writer_holds_its_saved_commits_once_another_node_has_decided() {
+    let world = restored_under_the_writer();
     let held_at_former_writer = || {
         let reader = open_reader(&world.disk, "a", WorkingCopy::Memory);
         let held = reader.status().held;

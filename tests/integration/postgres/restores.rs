@@ -129,6 +129,42 @@ fn a_copy_on_disk_beside_a_server_is_the_nodes_own() {
 }
 
 #[test]
+fn a_former_writer_holds_its_saved_commit_once_after_another_node_has_decided() {
+    let Some(server) = Server::get() else { return };
+    for (working_copy, follows_before_decision) in
+        [(WorkingCopy::Memory, true), (WorkingCopy::Disk, true), (WorkingCopy::Disk, false)]
+    {
+        let (url, dir) = (server.database(), tempfile::tempdir().unwrap());
+        let open = |options| Database::open(DatabaseOptions { working_copy, ..options }).unwrap();
+        let writer = open(writer_options(&url, dir.path(), "a"));
+        ok(&mut writer.session(), &["CREATE TABLE t (id INTEGER PRIMARY KEY)"]);
+        let dump = server.dump(name_in(&url));
+        ok(&mut writer.session(), &["INSERT INTO t VALUES (1)"]);
+        server.restore(name_in(&url), &dump);
+        assert_eq!(run(&mut writer.session(), &["INSERT INTO t VALUES (2)"]), ["RESTORED"]);
+        writer.close();
+        let follow = || {
+            let reader = open(reader_options(&url, dir.path(), "a"));
+            expect_soon("the reader has the restored rows", || ids(&reader).is_empty());
+            reader
+        };
+        if follows_before_decision {
+            follow().close();
+        }
+        let saved = dir.path().join("a/main.before-restore.db");
+        assert!(saved.exists());
+
+        let successor = open(reader_options(&url, dir.path(), "b"));
+        successor.promote(true).unwrap();
+        let reader = follow();
+        assert_eq!((reader.held_list().unwrap().len(), saved.exists()), (1, false));
+        replay(&reader, &successor);
+        assert_eq!(ids(&successor), [1]);
+        [reader, successor].iter().for_each(Database::close);
+    }
+}
+
+#[test]
 fn a_retry_after_a_restart_or_a_promotion_has_no_second_effect() {
     let Some(server) = Server::get() else { return };
     let (url, dir) = (server.database(), tempfile::tempdir().unwrap());

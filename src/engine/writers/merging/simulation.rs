@@ -23,7 +23,8 @@ use crate::support::tier::{is_long, seed_asked_for, sized};
 
 const RULES: [&str; 6] = ["last-writer", "last-writer", "versions", "sum", "max", "older || newer"];
 
-/// A number that refers to a text, and a held row with a negative zero.
+/// These seeds produce a text default in an added `ANY` column, a number that refers to a text, a held row with a
+/// negative zero, and a unique index that repeats a column.
 const RARE_SEEDS: [u64; 4] = [312, 1094, 1266, 1677];
 
 type Generator = fn(&mut Dice, &SqliteStore) -> String;

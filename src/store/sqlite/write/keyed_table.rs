@@ -71,7 +71,7 @@ pub(crate) struct KeyedTable {
     pub counts: bool,
     /// It has nothing but its rowid to tell rows apart.
     pub is_keyless: bool,
-    /// Before and under the revised merge rules.
+    /// The columns' defaults, once computed: first without the revised merge rules, and then with them.
     pub defaults: [Option<Vec<Value>>; 2],
 }
 
