@@ -98,7 +98,9 @@ impl Database {
             .ok_or_else(|| readers::data_dir_in_use(options))?;
         let shared = database.shared();
         copy_file::prepare(options).inspect_err(|_| database.close())?;
-        if options.replication.returns_to_readers && leader::may_return_to_readers(shared) {
+        if options.replication.returns_to_readers
+            && leader::may_return_to_readers(shared).inspect_err(|_| database.close())?
+        {
             let returned =
                 readers::forget_mark(options).and_then(|()| leader::return_to_readers(shared));
             returned.inspect_err(|_| database.close())?;

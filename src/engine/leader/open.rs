@@ -15,6 +15,7 @@ use super::promote::{not_on_disk, promote};
 use super::transitions::{check_before_leading, follow, lead};
 use crate::change::Version;
 use crate::change::member::MemberId;
+use crate::codes;
 use crate::engine::database::Database;
 use crate::engine::options::{DatabaseOptions, Role};
 use crate::engine::replica::Replica;
@@ -23,7 +24,7 @@ use crate::engine::replica::files::{
     remove_database,
 };
 use crate::engine::state::Shared;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::protocol::acknowledge::Level;
 
 /// Opens a database in its recorded role. The configured role counts at the first start, and when it is changed to
@@ -136,14 +137,23 @@ fn open_copy(database: &Database, leads: bool, wants_to_lead: bool) -> Result<Op
     Ok(replica)
 }
 
-/// Only a leader by hand knows that its copy has every write.
-pub(crate) fn may_return_to_readers(shared: &Shared) -> bool {
-    let file = &shared.membership.state().file;
+/// Only a leader by hand knows that its copy has every write, and only if that copy was not restored or removed.
+pub(crate) fn may_return_to_readers(shared: &Shared) -> Result<bool> {
+    let options = &shared.options;
+    let file = shared.membership.state().file.clone();
     let is_leader = file.record.leads && file.record.roster.leader.id == file.id;
-    file.own_disk
-        && is_leader
-        && file.record.roster.granted.is_none()
-        && shared.options.backing.file().is_some()
+    let is_by_hand = file.own_disk && file.record.roster.granted.is_none();
+    if !is_leader || !is_by_hand || options.backing.file().is_none() {
+        return Ok(false);
+    }
+    // An interrupted return may have renamed the copy already.
+    for number in [current_number(options)?, 0] {
+        if exists(options, number)? {
+            let head = open_synced(options, &copy_path(options, number))?.position();
+            return Ok(head.version >= file.record.vouched);
+        }
+    }
+    Ok(false)
 }
 
 /// Makes the leader's copy the backing file. After a crash at any step, the next start completes the rest.
@@ -155,10 +165,12 @@ pub(crate) fn return_to_readers(shared: &Shared) -> Result<()> {
     let backing = copy_path(options, 0);
     if number > 0 && exists(options, number)? {
         if exists(options, 0)? {
-            return Err(copy_failed(std::io::Error::other(format!(
-                "{} is in its way",
+            let message = format!(
+                "the leader's copy cannot become the backing file, because {} exists",
                 backing.display()
-            ))));
+            );
+            return Err(Error::storage(codes::COPY_FAILED, message)
+                .hint("set `backing` to a new path, or move that file away if no node uses it"));
         }
         // Only the main file is renamed, so it must hold every commit, and find no stale write-ahead log there.
         open_synced(options, &copy)?.close_without_log()?;

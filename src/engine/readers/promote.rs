@@ -155,7 +155,8 @@ fn restored(why: &str) -> Error {
     let message = format!("the backing database was restored or has lost commits: {why}");
     Error::diverged(codes::RESTORED, message).hint(
         "start the writer and run `syncline resolve` there; or promote with --accept-loss to continue with the rows \
-         that the backing database has now, and replay any entries that the readers then hold",
+         that the backing database has now, then restart the old writer as a reader, and \
+         replay any entries that the readers then hold",
     )
 }
 

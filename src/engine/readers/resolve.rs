@@ -181,8 +181,16 @@ impl BackedLeader {
     fn resume_with_server(&mut self, mut server: Box<dyn ServerStore>) -> Result<Position> {
         let shared = self.shared.clone();
         take_epoch_after_restore(&shared, server.as_mut(), true)?;
-        let (copy, damage) = Replica::in_memory_as_found(&shared, server.as_mut())?;
         let left = current_copy(&shared.options)?;
+        let (copy, damage) = match Replica::copy_of(&shared, server.as_mut()) {
+            Err(error) if [codes::SOURCE_DAMAGED, codes::DISK_FULL].contains(&error.code()) => {
+                tracing::warn!(database = %shared.options.name, %error, "keeping the copy in memory until the next start");
+                Replica::in_memory_as_found(&shared, server.as_mut())?
+            }
+            copy => (copy?, None),
+        };
+        // A `copy_file` is replaced in place.
+        let left = left.filter(|(_, path)| path != copy.store.path());
         *self = BackedLeader::new(copy, Backing::Server(server))?;
         if let Some((_, path)) = left {
             // All that only it had is held.

@@ -214,6 +214,13 @@ impl Replica {
         Replica::open(shared, Some(number), Encoding::default())?.replace(live)
     }
 
+    /// Makes a full copy of `source` the current one. The caller serves it, and removes the former copy.
+    pub fn copy_of(shared: &Arc<Shared>, source: &mut dyn Source) -> Result<Replica> {
+        let mut fresh = Replica::create(shared, source.encoding()?)?;
+        fresh.store.fill(source).inspect_err(|_| fresh.remove_files())?;
+        fresh.into_current()
+    }
+
     /// An empty copy where the options want it.
     fn create(shared: &Arc<Shared>, encoding: Encoding) -> Result<Replica> {
         if !shared.is_on_disk() {

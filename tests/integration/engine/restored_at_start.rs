@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use syncline::acknowledge::Level;
 use syncline::engine::{
-    Database, DatabaseOptions, Keep, OnRestore, RequestOptions, State, WorkingCopy,
+    Database, DatabaseOptions, Keep, OnRestore, RequestOptions, Role, State, WorkingCopy,
 };
 use syncline::store::vfs::MemoryDisk;
 
@@ -273,4 +273,29 @@ fn the_log_of_a_writer_that_went_on_from_the_backup_is_kept() {
     assert_eq!(ids(&writer), [1, 102, 103]);
     assert_eq!(integrity(&disk, MAIN), "ok");
     writer.close();
+}
+
+#[test]
+fn a_restored_leader_does_not_write_when_it_returns_to_the_preset_readers() {
+    for (is_restored, role) in [(false, Role::Writer), (true, Role::Reader)] {
+        let disk = MemoryDisk::new();
+        let open = |own_disk: bool| {
+            let mut options = writer_on(&disk, "a");
+            options.replication.own_disk = own_disk;
+            options.replication.returns_to_readers = !own_disk;
+            Database::open(options).unwrap()
+        };
+        let leader = open(true);
+        ok(&mut leader.session(), &["CREATE TABLE t (id INTEGER PRIMARY KEY, fill)"]);
+        let older = backup(&disk);
+        insert(&leader, 1);
+        leader.close();
+        if is_restored {
+            remove_log(&disk);
+            restore(&disk, How::Rename, &older);
+        }
+        let node = open(false);
+        assert_eq!(node.role(), role);
+        node.close();
+    }
 }

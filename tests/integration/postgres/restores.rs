@@ -129,6 +129,30 @@ fn a_copy_on_disk_beside_a_server_is_the_nodes_own() {
 }
 
 #[test]
+fn a_writer_keeps_its_copy_on_disk_after_a_decision() {
+    let Some(server) = Server::get() else { return };
+    for (keep, kept) in [(Keep::Backing, vec![2]), (Keep::Node, vec![1, 2])] {
+        let (url, dir) = (server.database(), tempfile::tempdir().unwrap());
+        let open = || {
+            let options = writer_options(&url, dir.path(), "a");
+            Database::open(DatabaseOptions { working_copy: WorkingCopy::Disk, ..options }).unwrap()
+        };
+        let mut writer = open();
+        ok(&mut writer.session(), &["CREATE TABLE t (id INTEGER PRIMARY KEY)"]);
+        let dump = server.dump(name_in(&url));
+        for (id, keep) in [(1, keep), (2, Keep::Node)] {
+            ok(&mut writer.session(), &[&format!("INSERT INTO t VALUES ({id})")]);
+            writer.close();
+            server.restore(name_in(&url), &dump);
+            writer = open();
+            writer.resolve(keep).unwrap();
+        }
+        assert_eq!(ids(&writer), kept);
+        writer.close();
+    }
+}
+
+#[test]
 fn a_former_writer_holds_its_saved_commit_once_after_another_node_has_decided() {
     let Some(server) = Server::get() else { return };
     for (working_copy, follows_before_decision) in
