@@ -333,7 +333,7 @@ impl Follower {
             return Ok(replica);
         }
         held_store::hold_all_of(&self.shared, &mut replica.store, source)?;
-        Replica::in_memory(&self.shared, source)
+        Replica::rebuild(&self.shared, source)
     }
 }
 

@@ -137,13 +137,14 @@ fn open_copy(database: &Database, leads: bool, wants_to_lead: bool) -> Result<Op
     Ok(replica)
 }
 
-/// Only a leader by hand knows that its copy has every write, and only if that copy was not restored or removed.
+/// Whether this node knows that its copy has every write. It must be the leader, appointed by an operator and not by a
+/// cluster, and its copy must not have been restored or removed.
 pub(crate) fn may_return_to_readers(shared: &Shared) -> Result<bool> {
     let options = &shared.options;
     let file = shared.membership.state().file.clone();
     let is_leader = file.record.leads && file.record.roster.leader.id == file.id;
-    let is_by_hand = file.own_disk && file.record.roster.granted.is_none();
-    if !is_leader || !is_by_hand || options.backing.file().is_none() {
+    let is_appointed = file.own_disk && file.record.roster.granted.is_none();
+    if !is_leader || !is_appointed || options.backing.file().is_none() {
         return Ok(false);
     }
     // An interrupted return may have renamed the copy already.

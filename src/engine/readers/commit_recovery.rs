@@ -91,7 +91,7 @@ impl BackedLeader {
                 CatchUp::NeedsRebuild(why) => {
                     tracing::info!(database = %self.shared.options.name, why, "copying everything");
                     held_store::hold_all_of(&self.shared, &mut self.replica.store, backing)?;
-                    self.replica = Replica::in_memory(&self.shared, backing)?;
+                    self.replica = Replica::rebuild(&self.shared, backing)?;
                     self.serve()?;
                     reached = CatchUp::InStep;
                 }

@@ -21,7 +21,8 @@ use crate::codes;
 use crate::engine::database::Database;
 use crate::engine::database::verify::VerifyMode;
 use crate::engine::options::{BackingPlace, Role};
-use crate::engine::replica::Replica;
+use crate::engine::replica::files::{current_copy, open_synced};
+use crate::engine::replica::{Replica, held_store};
 use crate::engine::state::Shared;
 use crate::engine::state::commit_kind::CommitKind;
 use crate::engine::state::health::State;
@@ -228,12 +229,21 @@ impl BackedLeader {
         self.ensure_recovered()?;
         let shared = self.shared.clone();
         let Backing::Server(server) = &mut self.backing else { return Ok(()) };
-        let (copy, damage) = Replica::in_memory_as_found(&shared, server.as_mut())?;
-        if let Some(damage) = damage {
-            return Err(Error::new(Kind::Diverged, codes::SOURCE_DAMAGED, damage.message())
-                .hint(damage.hint_text()));
+        held_store::take_over(&shared, &mut self.replica.store)?;
+        // A writer that started on a damaged server may have been unable to compare its disk copy with that server.
+        if let Some((_, path)) = current_copy(&shared.options)?
+            && path != self.replica.store.path()
+        {
+            let mut unused = open_synced(&shared.options, &path)?;
+            held_store::hold_all_of(&shared, &mut unused, server.as_mut())?;
         }
-        self.replica = copy;
+        self.replica = match Replica::rebuild(&shared, server.as_mut()) {
+            Err(damage) if damage.code() == codes::SOURCE_DAMAGED => {
+                return Err(Error::diverged(codes::SOURCE_DAMAGED, damage.message())
+                    .hint(damage.hint_text()));
+            }
+            copy => copy?,
+        };
         self.serve()?;
         self.set_damage(None);
         Ok(())

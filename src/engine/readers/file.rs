@@ -49,7 +49,7 @@ pub(super) fn set_aside_path(options: &DatabaseOptions) -> PathBuf {
     options.data_file("before-restore.db")
 }
 
-/// That path, if a copy was saved there.
+/// The copy that the writer saved when it noticed a restore, if there is one.
 pub(super) fn saved_copy(options: &DatabaseOptions) -> Option<PathBuf> {
     let path = set_aside_path(options);
     matches!(options.disk.identity(&path), Ok(Some(_))).then_some(path)

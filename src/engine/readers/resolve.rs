@@ -18,7 +18,7 @@ use crate::change::Position;
 use crate::codes;
 use crate::engine::database::{Database, Keep};
 use crate::engine::options::BackingPlace;
-use crate::engine::replica::files::{beside, current_copy, open_synced, remove_database};
+use crate::engine::replica::files::{beside, open_synced, remove_database};
 use crate::engine::replica::{Replica, held_store};
 use crate::engine::state::health::State;
 use crate::error::{Error, Result};
@@ -181,21 +181,8 @@ impl BackedLeader {
     fn resume_with_server(&mut self, mut server: Box<dyn ServerStore>) -> Result<Position> {
         let shared = self.shared.clone();
         take_epoch_after_restore(&shared, server.as_mut(), true)?;
-        let left = current_copy(&shared.options)?;
-        let (copy, damage) = match Replica::copy_of(&shared, server.as_mut()) {
-            Err(error) if [codes::SOURCE_DAMAGED, codes::DISK_FULL].contains(&error.code()) => {
-                tracing::warn!(database = %shared.options.name, %error, "keeping the copy in memory until the next start");
-                Replica::in_memory_as_found(&shared, server.as_mut())?
-            }
-            copy => (copy?, None),
-        };
-        // A `copy_file` is replaced in place.
-        let left = left.filter(|(_, path)| path != copy.store.path());
+        let (copy, damage) = Replica::rebuild_as_found(&shared, server.as_mut())?;
         *self = BackedLeader::new(copy, Backing::Server(server))?;
-        if let Some((_, path)) = left {
-            // All that only it had is held.
-            remove_database(shared.options.disk.as_ref(), &path);
-        }
         self.set_damage(damage.as_ref());
         self.resolved()
     }

@@ -10,11 +10,13 @@
 //! A reader uses it at every poll; a writer when it starts, is promoted, or has lost the answer to a COMMIT.
 
 use std::collections::HashSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::files::{FIXED, beside, clear_next_copy, copy_failed, copy_path, remove_database};
+use super::files::{
+    FIXED, beside, clear_next_copy, copy_failed, copy_path, current_copy, remove_database,
+};
 use super::log_view::LogView;
 use super::{Location, Replica, held_store};
 use crate::change::Version;
@@ -177,14 +179,11 @@ impl Replica {
         live: &mut Option<Replica>,
         source: &mut dyn Source,
     ) -> Result<(), HealError> {
-        let encoding = source.encoding().map_err(HealError::reading)?;
-        let mut fresh = Replica::create(shared, encoding).map_err(HealError::Copy)?;
-        let filled =
-            fresh.store.fill(source).map_err(HealError::reading).and_then(|_| match live {
-                Some(old) => fresh.inherit(&mut old.store, source).map_err(HealError::writing),
-                None => Ok(()),
-            });
-        filled.inspect_err(|_| fresh.remove_files())?;
+        let mut fresh = Replica::filled(shared, source)?;
+        if let Some(old) = live {
+            let inherited = fresh.inherit(&mut old.store, source).map_err(HealError::writing);
+            inherited.inspect_err(|_| fresh.remove_files())?;
+        }
         fresh.replace(live).map_err(HealError::Copy)
     }
 
@@ -214,11 +213,55 @@ impl Replica {
         Replica::open(shared, Some(number), Encoding::default())?.replace(live)
     }
 
-    /// Makes a full copy of `source` the current one. The caller serves it, and removes the former copy.
-    pub fn copy_of(shared: &Arc<Shared>, source: &mut dyn Source) -> Result<Replica> {
-        let mut fresh = Replica::create(shared, source.encoding()?)?;
-        fresh.store.fill(source).inspect_err(|_| fresh.remove_files())?;
-        fresh.into_current()
+    /// Builds and serves a writer's new copy of `source`, and removes the former disk copy. The caller must already have
+    /// held what only that copy has. If the disk is full, the new copy is in memory.
+    pub fn rebuild(shared: &Arc<Shared>, source: &mut dyn Source) -> Result<Replica> {
+        let former = current_copy(&shared.options)?;
+        let filled = Replica::filled(shared, source).map_err(HealError::into_error);
+        let fresh = match filled.and_then(Replica::into_current) {
+            Err(error) if error.code() == codes::DISK_FULL => {
+                tracing::warn!(database = %shared.options.name, %error, "keeping the copy in memory until the next start");
+                Replica::in_memory(shared, source)?
+            }
+            fresh => fresh?,
+        };
+        fresh.supersede(former)
+    }
+
+    /// The same, but a damaged source is read again into memory, and the error is returned beside that copy.
+    /// A copy with wrong rows must not outlive the process.
+    pub fn rebuild_as_found(
+        shared: &Arc<Shared>,
+        source: &mut dyn Source,
+    ) -> Result<(Replica, Option<Error>)> {
+        match Replica::rebuild(shared, source) {
+            Err(error) if error.code() == codes::SOURCE_DAMAGED => {
+                let (fresh, damage) = Replica::in_memory_as_found(shared, source)?;
+                Ok((fresh.supersede(current_copy(&shared.options)?)?, damage))
+            }
+            fresh => Ok((fresh?, None)),
+        }
+    }
+
+    fn supersede(mut self, former: Option<(u64, PathBuf)>) -> Result<Replica> {
+        self.serve()?;
+        // A `copy_file` is only ever replaced in place, because other programs have it open.
+        if let Some((_, path)) = former.filter(|(number, _)| *number != FIXED) {
+            remove_database(self.shared.options.disk.as_ref(), &path);
+        }
+        Ok(self)
+    }
+
+    /// A full copy of `source` that is not yet the current one.
+    fn filled(shared: &Arc<Shared>, source: &mut dyn Source) -> Result<Replica, HealError> {
+        let encoding = source.encoding().map_err(HealError::reading)?;
+        let mut fresh = Replica::create(shared, encoding).map_err(HealError::Copy)?;
+        fresh
+            .store
+            .fill(source)
+            .map_err(HealError::reading)
+            .inspect_err(|_| fresh.remove_files())?;
+        Ok(fresh)
     }
 
     /// An empty copy where the options want it.

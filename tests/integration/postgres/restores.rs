@@ -4,7 +4,7 @@
 
 use syncline::change::{RequestId, Value};
 use syncline::engine::{
-    Database, DatabaseOptions, Keep, ReceiptState, RequestOptions, State, WorkingCopy,
+    Database, DatabaseOptions, Keep, ReceiptState, RequestOptions, State, VerifyMode, WorkingCopy,
 };
 
 use crate::support::engine::*;
@@ -150,6 +150,33 @@ fn a_writer_keeps_its_copy_on_disk_after_a_decision() {
         assert_eq!(ids(&writer), kept);
         writer.close();
     }
+}
+
+#[test]
+fn a_writer_that_started_on_changed_rows_has_a_copy_on_disk_after_adopting_them() {
+    let Some(server) = Server::get() else { return };
+    let (url, dir) = (server.database(), tempfile::tempdir().unwrap());
+    let open = |working_copy| {
+        let options = writer_options(&url, dir.path(), "a");
+        Database::open(DatabaseOptions { working_copy, ..options }).unwrap()
+    };
+    let writer = open(WorkingCopy::Memory);
+    ok(&mut writer.session(), &["CREATE TABLE t (id INTEGER PRIMARY KEY)"]);
+    writer.close();
+    let dump = server.dump(name_in(&url));
+    server.sql(name_in(&url), "INSERT INTO t VALUES (1)");
+
+    let writer = open(WorkingCopy::Disk);
+    assert_eq!(writer.status().state, State::SourceDamaged);
+    assert!(writer.verify(VerifyMode::Adopt).unwrap().equal);
+    ok(&mut writer.session(), &["INSERT INTO t VALUES (2)"]);
+    writer.close();
+
+    server.restore(name_in(&url), &dump);
+    let writer = open(WorkingCopy::Disk);
+    writer.resolve(Keep::Node).unwrap();
+    assert_eq!(ids(&writer), [1, 2]);
+    writer.close();
 }
 
 #[test]
