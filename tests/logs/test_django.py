@@ -8,7 +8,9 @@ from pathlib import Path
 from harness import MYSQLS, each, sized, wait_until
 
 MANAGE = Path(__file__).parent / "django_site/manage.py"
-CHANGES_PER_PHASE = sized(15, 200, 2000)
+# A long phase has several waits, so that their time limit does not demand a rate.
+WAITS_PER_PHASE = sized(1, 1, 10)
+CHANGES_PER_WAIT = sized(15, 200, 200)
 
 
 class Site:
@@ -29,9 +31,12 @@ class Site:
         self.workers = [self.launch("work", name) for name in ("east", "west")]
 
     def serve_a_while(self):
-        goal = len(self.changes()) + CHANGES_PER_PHASE
-        wait_until("the workers make progress", lambda: len(self.changes()) >= goal)
+        for _ in range(WAITS_PER_PHASE):
+            self.wait_for_changes(len(self.changes()) + CHANGES_PER_WAIT)
         wait_until("each worker has written", lambda: all(worker.lines() for worker in self.workers))
+
+    def wait_for_changes(self, goal):
+        wait_until("the workers make progress", lambda: len(self.changes()) >= goal)
 
     def stop(self):
         for worker in self.workers:
