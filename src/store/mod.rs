@@ -254,6 +254,13 @@ pub trait ServerStore: Store {
         false
     }
 
+    /// The metadata, the stored digests and the recounted digests, all as of one moment.
+    ///
+    /// The default reads them one after another, which is only right while nothing commits.
+    fn recount_in_snapshot(&mut self) -> Result<(Standing, DatabaseDigest, DatabaseDigest)> {
+        Ok((self.standing()?, self.digests()?, self.recount()?))
+    }
+
     /// Replaces all rows and metadata with those of `source`, in one transaction.
     ///
     /// Fails with `SOURCE_DAMAGED`, nothing changed, if the source's rows do not give the digest that it

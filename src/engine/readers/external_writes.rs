@@ -113,7 +113,7 @@ pub(super) fn recount_backing(shared: &Shared) -> Result<VerifyReport> {
         }
         BackingPlace::Server(place) => {
             let mut server = open_backing_server(shared, place.as_ref())?;
-            Ok(VerifyReport::of((server.standing()?, server.digests()?, server.recount()?)))
+            server.recount_in_snapshot().map(VerifyReport::of)
         }
     }
 }

@@ -137,11 +137,13 @@ pub(crate) fn in_snapshot<T>(
     Ok(done)
 }
 
-pub(crate) fn recount(place: &PostgresPlace) -> Result<DatabaseDigest> {
+/// The metadata, the stored digests and the recounted digests.
+pub(crate) fn recount(place: &PostgresPlace) -> Result<(Standing, DatabaseDigest, DatabaseDigest)> {
     in_snapshot(place, |session| {
         let model = Model::read(session)?;
         let sum = |table: &StoredTable| Ok((table.shape.name.clone(), count(session, table)?));
-        model.tables.iter().map(sum).collect()
+        let counted = model.tables.iter().map(sum).collect::<Result<DatabaseDigest>>()?;
+        Ok((state::standing(session)?, state::digests(session)?, counted))
     })
 }
 

@@ -83,7 +83,7 @@ impl Store for PostgresStore {
     }
 
     fn recount(&mut self) -> Result<DatabaseDigest> {
-        source::recount(&self.place)
+        self.recount_in_snapshot().map(|(_, _, counted)| counted)
     }
 
     fn set_verified(&mut self, version: Version) -> Result<()> {
@@ -153,6 +153,10 @@ impl ServerStore for PostgresStore {
 
     fn is_cut_off(&self) -> bool {
         self.session.as_ref().is_some_and(StoreSession::is_lost)
+    }
+
+    fn recount_in_snapshot(&mut self) -> Result<(Standing, DatabaseDigest, DatabaseDigest)> {
+        source::recount(&self.place)
     }
 
     fn replace(&mut self, source: &mut dyn Source) -> Result<Position> {

@@ -76,6 +76,27 @@ fn nothing_is_adopted_where_nothing_was_changed() {
 }
 
 #[test]
+fn verify_finds_no_difference_beside_writes() {
+    let Some(server) = Server::get() else { return };
+    let (url, dir) = (server.database(), tempfile::tempdir().unwrap());
+    let writer = Database::open(writer_options(&url, dir.path(), "a")).unwrap();
+    ok(&mut writer.session(), &["CREATE TABLE t (id INTEGER PRIMARY KEY)"]);
+    std::thread::scope(|scope| {
+        let checks = scope.spawn(|| {
+            for _ in 0..10 {
+                let report = writer.verify(VerifyMode::Report).unwrap();
+                assert!(report.equal, "{:?}", report.findings);
+            }
+        });
+        while !checks.is_finished() {
+            ok(&mut writer.session(), &["INSERT INTO t VALUES (NULL)"]);
+        }
+    });
+    assert_eq!(writer.status().state, State::Ok);
+    writer.close();
+}
+
+#[test]
 fn rows_of_adopted_tables_are_adopted_without_a_touch() {
     let Some(server) = Server::get() else { return };
     let (url, dir) = (server.database(), tempfile::tempdir().unwrap());
