@@ -8,7 +8,7 @@ from pathlib import Path
 from harness import MYSQLS, each, sized, wait_until
 
 MANAGE = Path(__file__).parent / "django_site/manage.py"
-# A long phase has several waits, so that their time limit does not demand a rate.
+# A long phase has several waits, because a busy machine needs longer than the time limit of one.
 WAITS_PER_PHASE = sized(1, 1, 10)
 CHANGES_PER_WAIT = sized(15, 200, 200)
 

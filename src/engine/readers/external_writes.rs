@@ -63,6 +63,15 @@ pub(crate) fn verify(database: &Database, mode: VerifyMode) -> Result<VerifyRepo
                 return Ok(report);
             }
             _ if report.equal || mode == VerifyMode::Report => return Ok(report),
+            VerifyMode::Repair if !is_copy_right => match database.mend_copy(mode) {
+                // The replica's log lacks the old rows, but the server may have them.
+                Err(error)
+                    if error.code() == codes::REPAIR_IMPOSSIBLE && has_sound_server(shared)? =>
+                {
+                    on_writer(BackedLeader::reload)?
+                }
+                repaired => repaired?,
+            },
             _ if !is_copy_right => database.mend_copy(mode)?,
             _ if options.backing.file().is_some() => return Err(backing_differs(&report.findings)),
             VerifyMode::Repair => on_writer(BackedLeader::overwrite_server)?,
@@ -100,6 +109,14 @@ fn recount_both(database: &Database) -> Result<(VerifyReport, bool)> {
     }
     shared.record_recount(report.difference());
     Ok((report, is_copy_right))
+}
+
+/// Whether this node writes to a server whose rows match their digests.
+fn has_sound_server(shared: &Shared) -> Result<bool> {
+    let writes_to_server = shared.role() == Role::Writer
+        && !shared.membership.has_own_disk()
+        && shared.options.backing.file().is_none();
+    Ok(writes_to_server && recount_backing(shared)?.equal)
 }
 
 /// Recounts the backing database over a connection of its own.
@@ -227,6 +244,9 @@ impl BackedLeader {
     pub fn reload(&mut self) -> Result<()> {
         self.ensure_leader()?;
         self.ensure_recovered()?;
+        self.flush()?;
+        // A restored server matches its digests too, but lacks commits that only this replica has.
+        self.durable().confirm().map_err(|error| self.explain_fence(error))?;
         let shared = self.shared.clone();
         let Backing::Server(server) = &mut self.backing else { return Ok(()) };
         held_store::take_over(&shared, &mut self.replica.store)?;

@@ -214,12 +214,12 @@ impl Replica {
     }
 
     /// Builds and serves a writer's new copy of `source`, and removes the former disk copy. The caller must already have
-    /// held what only that copy has. If the disk is full, the new copy is in memory.
+    /// held what only that copy has. If the disk is full or fails, the new copy is in memory.
     pub fn rebuild(shared: &Arc<Shared>, source: &mut dyn Source) -> Result<Replica> {
         let former = current_copy(&shared.options)?;
         let filled = Replica::filled(shared, source).map_err(HealError::into_error);
         let fresh = match filled.and_then(Replica::into_current) {
-            Err(error) if error.code() == codes::DISK_FULL => {
+            Err(error) if error.code() == codes::DISK_FULL || error.kind() == Kind::Storage => {
                 tracing::warn!(database = %shared.options.name, %error, "keeping the copy in memory until the next start");
                 Replica::in_memory(shared, source)?
             }

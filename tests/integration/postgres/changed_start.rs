@@ -174,6 +174,60 @@ fn a_writer_on_disk_starts_with_its_own_copy() {
     [a, b].iter().for_each(Database::close);
 }
 
+fn edit_disk_copy(options: &DatabaseOptions, sql: &str) {
+    let mut files = std::fs::read_dir(&options.data_dir).unwrap().map(|it| it.unwrap().path());
+    let copy = files.find(|path| path.extension().is_some_and(|it| it == "db")).unwrap();
+    rusqlite::Connection::open(copy).unwrap().execute_batch(sql).unwrap();
+}
+
+/// A writer whose disk copy was filled from the server, so that its log cannot restore the edited rows.
+fn writer_with_edited_copy(options: DatabaseOptions) -> Database {
+    let a = Database::open(options.clone()).unwrap();
+    ok(&mut a.session(), &SCHEMA);
+    ok(&mut a.session(), &ROWS);
+    a.close();
+    let options = DatabaseOptions { working_copy: WorkingCopy::Disk, ..options };
+    Database::open(options.clone()).unwrap().close();
+    edit_disk_copy(&options, "UPDATE t SET price = 77");
+    Database::open(options).unwrap()
+}
+
+#[test]
+fn an_edited_copy_is_repaired_only_from_a_sound_server() {
+    let Some(server) = Server::get() else { return };
+    let (url, dir) = (server.database(), tempfile::tempdir().unwrap());
+    let a = writer_with_edited_copy(writer_options(&url, dir.path(), "a"));
+    let stored = as_stored(server, &url);
+    server.sql(name_in(&url), "INSERT INTO untouched VALUES (2)");
+    assert_eq!(a.verify(VerifyMode::Repair).unwrap_err().code(), "REPAIR_IMPOSSIBLE");
+
+    server.sql(name_in(&url), "DELETE FROM untouched WHERE id = 2");
+    assert!(a.verify(VerifyMode::Repair).unwrap().equal);
+    assert_eq!(as_stored(server, &url), stored);
+    assert_eq!(a.status().state, State::Ok);
+    ok(&mut a.session(), &["UPDATE t SET price = 4 WHERE id = 1"]);
+    all_equal(server, &url, &a, &[], &TABLES);
+    a.close();
+}
+
+#[test]
+fn an_edited_copy_is_not_rebuilt_from_a_restored_server() {
+    let Some(server) = Server::get() else { return };
+    for mode in [VerifyMode::Adopt, VerifyMode::Repair] {
+        let (url, dir) = (server.database(), tempfile::tempdir().unwrap());
+        // No renewal of the lease may notice the restore first.
+        let (lease, mark_every) = (Duration::from_secs(3600), Duration::from_secs(600));
+        let options = writer_options(&url, dir.path(), "a");
+        let a = writer_with_edited_copy(DatabaseOptions { lease, mark_every, ..options });
+        let dump = server.dump(name_in(&url));
+        ok(&mut a.session(), &["INSERT INTO untouched VALUES (2)"]);
+        server.restore(name_in(&url), &dump);
+        assert_eq!(a.verify(mode).unwrap_err().code(), "RESTORED");
+        assert_eq!(count(&mut a.session(), "untouched"), 2);
+        a.close();
+    }
+}
+
 /// Of this copy and the server, the server counts: also if it is this copy that is wrong.
 #[test]
 fn a_wrong_copy_is_never_adopted() {
@@ -186,12 +240,7 @@ fn a_wrong_copy_is_never_adopted() {
         ok(&mut a.session(), &SCHEMA);
         ok(&mut a.session(), &ROWS);
         a.close();
-        let copy = std::fs::read_dir(dir.path().join("a")).unwrap().flatten().map(|e| e.path());
-        let copy =
-            copy.into_iter().find(|path| path.extension().is_some_and(|e| e == "db")).unwrap();
-        let rot = rusqlite::Connection::open(copy).unwrap();
-        rot.execute_batch("UPDATE t SET price = 77").unwrap();
-        drop(rot);
+        edit_disk_copy(&options, "UPDATE t SET price = 77");
         let b = disk_reader(&url, dir.path(), "b");
         if others_wrote {
             server.sql(name_in(&url), OTHERS);
