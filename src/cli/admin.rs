@@ -8,6 +8,7 @@ use super::output::{note, print_line, printable};
 use super::runtime::block_on;
 use crate::client::{Client, NodeStatus};
 use crate::codes;
+use crate::protocol::heal::recount::OWN_COPY_CHANGED;
 
 /// Long, because these commands recount or rebuild a whole database.
 pub const TIMEOUT: Duration = Duration::from_secs(3600);
@@ -116,9 +117,13 @@ pub fn verify(arguments: &VerifyArgs) -> Outcome {
         if status.database(&database).is_some_and(|db| db.writers.is_some() || db.role != "writer")
         {
             note("  hint: `--repair` undoes these differences");
-            return Ok(Exit::No);
+        } else if answer.findings.iter().any(|finding| finding == OWN_COPY_CHANGED) {
+            note(
+                "  hint: `--repair` undoes these differences; `--adopt` replaces the copy with the rows of the backing database",
+            );
+        } else {
+            note("  hint: `--adopt` commits these differences; `--repair` undoes them");
         }
-        note("  hint: `--adopt` commits these differences; `--repair` undoes them");
         Ok(Exit::No)
     })
 }

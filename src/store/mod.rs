@@ -124,6 +124,11 @@ pub trait Source: Send {
     /// The digests as they are kept up to date by every commit.
     fn digests(&mut self) -> Result<DatabaseDigest>;
 
+    /// The schema that the commits give, if the source records it apart from its tables. The default has none.
+    fn recorded_schema(&mut self) -> Result<Option<Vec<Object>>> {
+        Ok(None)
+    }
+
     /// The commits after `version`, at most about `bytes` of them, but at least one if there is one.
     fn after(&mut self, version: Version, bytes: usize) -> Result<Vec<Commit>>;
 

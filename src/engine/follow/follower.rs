@@ -19,6 +19,7 @@ use crate::error::{Error, Kind, Result};
 use crate::protocol::heal::recount::VerifyReport;
 use crate::protocol::heal::schedule::{FullCheckTimer, RebuildBackoff};
 use crate::store::Source;
+use crate::store::sqlite::LoggedSchema;
 
 /// The pause before a failed poll is retried.
 const RETRY: Duration = Duration::from_millis(500);
@@ -330,7 +331,15 @@ impl Follower {
         };
         let (mine, theirs) = (replica.store.standing()?, source.standing()?);
         if mine.position == theirs.position && mine.lineage == theirs.lineage {
-            return Ok(replica);
+            // No digest covers indexes and triggers, and a trigger that another program has added must not fire.
+            let found = replica.store.objects().cloned().collect();
+            let schema =
+                source.recorded_schema()?.map(|committed| LoggedSchema { committed, found });
+            let Some(why) = schema.and_then(|schema| schema.findings().pop()) else {
+                return Ok(replica);
+            };
+            tracing::warn!(database = %self.shared.options.name, why, "copying everything");
+            self.shared.count_mismatch();
         }
         held_store::hold_all_of(&self.shared, &mut replica.store, source)?;
         Replica::rebuild(&self.shared, source)

@@ -22,7 +22,7 @@ use crate::engine::database::Database;
 use crate::engine::database::verify::VerifyMode;
 use crate::engine::options::{BackingPlace, Role};
 use crate::engine::replica::files::{current_copy, open_synced};
-use crate::engine::replica::{Replica, held_store};
+use crate::engine::replica::{Replica, explain_corrupt_copy, held_store};
 use crate::engine::state::Shared;
 use crate::engine::state::commit_kind::CommitKind;
 use crate::engine::state::health::State;
@@ -31,12 +31,16 @@ use crate::engine::write::leader::Leader;
 use crate::engine::write::unacknowledged::Unacknowledged;
 use crate::error::{Error, Kind, Result};
 use crate::net::run_blocking;
-use crate::protocol::heal::recount::VerifyReport;
+use crate::protocol::heal::recount::{OWN_COPY_CHANGED, VerifyReport};
 use crate::store::Source;
 use crate::store::sqlite::ReadConnection;
 
 /// Recounts the replica and, at a writer, the backing database. Mends the one that is wrong, as `mode` says.
 pub(crate) fn verify(database: &Database, mode: VerifyMode) -> Result<VerifyReport> {
+    recount_and_mend(database, mode).map_err(|error| explain_corrupt_copy(database.shared(), error))
+}
+
+fn recount_and_mend(database: &Database, mode: VerifyMode) -> Result<VerifyReport> {
     if mode == VerifyMode::Adopt {
         database.ensure_may_adopt()?;
     }
@@ -63,15 +67,17 @@ pub(crate) fn verify(database: &Database, mode: VerifyMode) -> Result<VerifyRepo
                 return Ok(report);
             }
             _ if report.equal || mode == VerifyMode::Report => return Ok(report),
-            VerifyMode::Repair if !is_copy_right => match database.mend_copy(mode) {
-                // The replica's log lacks the old rows, but the server may have them.
-                Err(error)
-                    if error.code() == codes::REPAIR_IMPOSSIBLE && has_sound_server(shared)? =>
-                {
-                    on_writer(BackedLeader::reload)?
+            VerifyMode::Repair if !is_copy_right && writes_to_server(shared) => {
+                let is_server_right = recount_backing(shared)?.equal;
+                match database.mend_copy(mode) {
+                    // The replica's log lacks the old rows, but the server has them.
+                    Err(error) if error.code() == codes::REPAIR_IMPOSSIBLE && is_server_right => {
+                        on_writer(BackedLeader::reload)?
+                    }
+                    Ok(()) if !is_server_right => on_writer(BackedLeader::overwrite_server)?,
+                    repaired => repaired?,
                 }
-                repaired => repaired?,
-            },
+            }
             _ if !is_copy_right => database.mend_copy(mode)?,
             _ if options.backing.file().is_some() => return Err(backing_differs(&report.findings)),
             VerifyMode::Repair => on_writer(BackedLeader::overwrite_server)?,
@@ -89,20 +95,24 @@ fn recount_both(database: &Database) -> Result<(VerifyReport, bool)> {
     let (is_copy_right, served) = (report.equal, shared.serving.file()?);
     let is_itself =
         options.backing.file() == Some(&served.path) && served.disk.vfs() == options.disk.vfs();
-    if is_copy_right
+    if !is_copy_right && writes_to_server(shared) {
+        report.findings.push(OWN_COPY_CHANGED.to_owned());
+    }
+    // An adoption takes the server's rows, so their differences are shown even if the replica is wrong too.
+    if (is_copy_right || writes_to_server(shared))
         && !is_itself
         && !shared.membership.has_own_disk()
         && shared.role() == Role::Writer
         && shared.state() == State::Ok
     {
         let VerifyReport { position, equal, findings } = recount_backing(shared)?;
-        if equal && options.backing.file().is_none() {
+        if equal && is_copy_right && options.backing.file().is_none() {
             let queue = database.write_queue()?;
             queue
                 .task(move |leader| BackedLeader::of(leader).server_is_verified(position.version))
                 .wait()?;
         }
-        report.equal = equal;
+        report.equal &= equal;
         report
             .findings
             .extend(findings.iter().map(|line| format!("in the backing database, {line}")));
@@ -111,12 +121,10 @@ fn recount_both(database: &Database) -> Result<(VerifyReport, bool)> {
     Ok((report, is_copy_right))
 }
 
-/// Whether this node writes to a server whose rows match their digests.
-fn has_sound_server(shared: &Shared) -> Result<bool> {
-    let writes_to_server = shared.role() == Role::Writer
+fn writes_to_server(shared: &Shared) -> bool {
+    shared.role() == Role::Writer
         && !shared.membership.has_own_disk()
-        && shared.options.backing.file().is_none();
-    Ok(writes_to_server && recount_backing(shared)?.equal)
+        && shared.options.backing.file().is_none()
 }
 
 /// Recounts the backing database over a connection of its own.
@@ -202,7 +210,9 @@ impl BackedLeader {
         self.ensure_leader()?;
         self.ensure_recovered()?;
         self.flush()?;
-        let is_right = self.damaged.is_none() && self.replica.rows_match_digest()?;
+        let is_right = self.damaged.is_none()
+            && self.replica.store.drift_findings().is_empty()
+            && self.replica.rows_match_digest()?;
         if let Some(damage) = self.restate_server()? {
             // From here on the server is ahead: this copy must not write before it is there, too.
             match is_right {

@@ -15,8 +15,8 @@ use super::upstream::new_follower;
 use crate::codes;
 use crate::engine::database::WriterRole;
 use crate::engine::options::{BackingPlace, OnRestore};
-use crate::engine::replica::Replica;
 use crate::engine::replica::files::current_copy;
+use crate::engine::replica::{Replica, explain_corrupt_copy};
 use crate::engine::state::Shared;
 use crate::engine::state::health::State;
 use crate::engine::write::recounter::Recounter;
@@ -32,7 +32,8 @@ pub(crate) fn open_writer(shared: &Arc<Shared>) -> Result<WriterRole> {
         BackingPlace::File(path) => {
             over_file(shared, path, mark.as_ref()).map_err(|error| unreadable(path, error))
         }
-        BackingPlace::Server(place) => over_server(shared, place.as_ref(), mark.as_ref()),
+        BackingPlace::Server(place) => over_server(shared, place.as_ref(), mark.as_ref())
+            .map_err(|error| explain_corrupt_copy(shared, error)),
     }
 }
 

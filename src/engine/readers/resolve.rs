@@ -19,7 +19,7 @@ use crate::codes;
 use crate::engine::database::{Database, Keep};
 use crate::engine::options::BackingPlace;
 use crate::engine::replica::files::{beside, open_synced, remove_database};
-use crate::engine::replica::{Replica, held_store};
+use crate::engine::replica::{Replica, explain_corrupt_copy, held_store};
 use crate::engine::state::health::State;
 use crate::error::{Error, Result};
 use crate::store::ServerStore;
@@ -30,7 +30,8 @@ pub(crate) fn resolve(database: &Database, keep: Keep) -> Result<Position> {
     let queue = database
         .write_queue()
         .map_err(|error| error.hint("run `syncline resolve` at the writer"))?;
-    queue.task(move |leader| BackedLeader::of(leader).resolve(keep)).wait()
+    let resolved = queue.task(move |leader| BackedLeader::of(leader).resolve(keep)).wait();
+    resolved.map_err(|error| explain_corrupt_copy(database.shared(), error))
 }
 
 fn not_in_place(error: std::io::Error) -> Error {

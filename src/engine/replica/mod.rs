@@ -23,8 +23,9 @@ use std::time::Duration;
 
 use crate::change::{Timestamp, Version};
 use crate::codes;
-use crate::engine::options::{FormatUpgrade, WorkingCopy};
+use crate::engine::options::{FormatUpgrade, Role, WorkingCopy};
 use crate::engine::sql::stream::Settings;
+use crate::engine::state::corruption::is_sqlite_corruption;
 use crate::engine::state::freshness::age_of;
 use crate::engine::state::{Shared, lock};
 use crate::error::{Error, Result};
@@ -71,6 +72,25 @@ fn replaced() -> Error {
         .hint("restart the node; stop it before you put a backup in place")
 }
 
+/// Adds the way out to SQLite's bare error, if the node has a disk copy that its backing database can replace.
+/// The node does not replace that copy by itself, because the copy may have held entries.
+pub(crate) fn explain_corrupt_copy(shared: &Shared, error: Error) -> Error {
+    let backing_file = shared.options.backing.file();
+    let is_replaceable = !shared.membership.has_own_disk()
+        && (shared.role() == Role::Reader || backing_file.is_none());
+    if !is_sqlite_corruption(&error) || !is_replaceable {
+        return error;
+    }
+    match current_copy(&shared.options) {
+        Ok(Some((_, path))) if backing_file != Some(path.as_path()) => error.hint(format!(
+            "stop the node, and run `PRAGMA integrity_check` on its copy {}; if that copy is corrupt, move it and its \
+             -wal and -shm files aside, and the next start loads a new copy, without the old copy's held entries",
+            path.display()
+        )),
+        _ => error,
+    }
+}
+
 impl Replica {
     pub fn new(shared: &Arc<Shared>, mut store: SqliteStore, location: Location) -> Replica {
         store.release_held_when_applied();
@@ -102,6 +122,7 @@ impl Replica {
         current_copy(&shared.options)?
             .map(|(number, _)| Replica::serve_copy(shared, number))
             .transpose()
+            .map_err(|error| explain_corrupt_copy(shared, error))
     }
 
     /// Opens or creates the copy with this number, and serves it.

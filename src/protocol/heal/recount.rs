@@ -3,6 +3,9 @@
 use crate::change::{DatabaseDigest, Position};
 use crate::store::Standing;
 
+/// Follows the findings in the copy of a writer over a server. An adoption discards those differences.
+pub(crate) const OWN_COPY_CHANGED: &str = "the writer's own copy was changed";
+
 /// What `verify` found.
 #[derive(Debug, Clone)]
 pub struct VerifyReport {

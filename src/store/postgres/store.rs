@@ -11,7 +11,7 @@ use super::{
     side_effects, source, state, survey,
 };
 use crate::change::{
-    Chain, Commit, DatabaseDigest, Epoch, Lineage, Position, Tag, Timestamp, Version,
+    Chain, Commit, DatabaseDigest, Epoch, Lineage, Object, Position, Tag, Timestamp, Version,
 };
 use crate::codes;
 use crate::error::Result;
@@ -25,6 +25,10 @@ use crate::store::{
 };
 
 impl Source for PostgresStore {
+    fn recorded_schema(&mut self) -> Result<Option<Vec<Object>>> {
+        state::objects(self.session()?).map(Some)
+    }
+
     fn standing(&mut self) -> Result<Standing> {
         state::standing(self.session()?)
     }

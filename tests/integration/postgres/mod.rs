@@ -3,6 +3,7 @@
 mod adopting;
 mod altering;
 mod backing;
+mod changed_copy;
 mod changed_rows;
 mod changed_start;
 mod decimals;
