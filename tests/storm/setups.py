@@ -19,7 +19,8 @@ FEATURES = {
     "concurrent": "!mirror !previous",
     "backup": "",
     "bucket": "backup !previous",
-    "queue": "!relay !writers !placed",
+    # A follower of 0.3.0 can turn to the queue's destination, and then never confirms again.
+    "queue": "!relay !writers !placed !leader|!previous",
     "copy_file": "!placed !readers",
     "secure": "",
     "websocket": "",
@@ -82,7 +83,7 @@ class Setup:
     def has(self, condition):
         """For example, "backup leader|quorum !placed" means a backup, one of two presets, and no placed database."""
         return all(
-            term[1:] not in self if term.startswith("!") else any(word in self for word in term.split("|"))
+            any(word[1:] not in self if word.startswith("!") else word in self for word in term.split("|"))
             for term in condition.split()
         )
 
