@@ -10,8 +10,8 @@ use crate::background::Background;
 use crate::change::Version;
 use crate::codes;
 use crate::engine::options::FullMode;
+use crate::engine::replica::Replica;
 use crate::engine::replica::catch_up::{CatchUp, HealError};
-use crate::engine::replica::{Replica, held_store};
 use crate::engine::state::Shared;
 use crate::engine::state::health::{Health, State};
 use crate::engine::state::task::no_thread;
@@ -19,7 +19,6 @@ use crate::error::{Error, Kind, Result};
 use crate::protocol::heal::recount::VerifyReport;
 use crate::protocol::heal::schedule::{FullCheckTimer, RebuildBackoff};
 use crate::store::Source;
-use crate::store::sqlite::LoggedSchema;
 
 /// The pause before a failed poll is retried.
 const RETRY: Duration = Duration::from_millis(500);
@@ -316,11 +315,11 @@ impl Follower {
     }
 
     /// Polls a last time, and gives a writer a replica that equals `source`, which must stand still.
+    /// After a failure, the node can go on following.
     pub fn hand_over(&mut self, source: &mut dyn Source) -> Result<Replica> {
         let polled = self.poll();
-        self.ended = true;
         self.upstream.disconnect();
-        let Some(mut replica) = self.replica.take() else {
+        let Some(replica) = &mut self.replica else {
             polled?;
             let Health { state: State::SourceDamaged, note } = self.shared.health() else {
                 return Err(no_copy());
@@ -329,20 +328,9 @@ impl Follower {
                 "rows were changed outside Syncline, or are corrupt: undo those changes, or restore a backup",
             ));
         };
-        let (mine, theirs) = (replica.store.standing()?, source.standing()?);
-        if mine.position == theirs.position && mine.lineage == theirs.lineage {
-            // No digest covers indexes and triggers, and a trigger that another program has added must not fire.
-            let found = replica.store.objects().cloned().collect();
-            let schema =
-                source.recorded_schema()?.map(|committed| LoggedSchema { committed, found });
-            let Some(why) = schema.and_then(|schema| schema.findings().pop()) else {
-                return Ok(replica);
-            };
-            tracing::warn!(database = %self.shared.options.name, why, "copying everything");
-            self.shared.count_mismatch();
-        }
-        held_store::hold_all_of(&self.shared, &mut replica.store, source)?;
-        Replica::rebuild(&self.shared, source)
+        replica.prepare_to_write(source)?;
+        self.ended = true;
+        self.replica.take().ok_or_else(no_copy)
     }
 }
 

@@ -24,7 +24,7 @@ use crate::engine::state::health::State;
 use crate::error::{Error, Result};
 use crate::store::ServerStore;
 use crate::store::disk::link_target;
-use crate::store::sqlite::{SqliteSource, SqliteStore};
+use crate::store::sqlite::{ReadConnection, SqliteSource, SqliteStore};
 
 pub(crate) fn resolve(database: &Database, keep: Keep) -> Result<Position> {
     let queue = database
@@ -44,6 +44,18 @@ fn no_node_copy() -> Error {
         "this node has no writer's copy from before the restore",
     )
     .hint("keep the backing database; readers hold what they undo, and `syncline held replay` brings it back")
+}
+
+/// A server would record another program's indexes and triggers as committed, and no digest would show them.
+fn ensure_schema_is_unchanged(copy: &mut SqliteStore) -> Result<()> {
+    let logged = ReadConnection::open(copy.disk(), copy.path())?.logged_schema()?;
+    copy.check_drift(logged)?;
+    if copy.drift_findings().is_empty() {
+        return Ok(());
+    }
+    let (path, findings) = (copy.path().display(), copy.drift_findings().join("; "));
+    Err(Error::diverged(codes::SOURCE_DAMAGED, format!("this node's copy {path} was changed: {findings}"))
+        .hint("undo the change with the program that made it, or use `--keep backing` and replay the held entries"))
 }
 
 impl BackedLeader {
@@ -108,6 +120,7 @@ impl BackedLeader {
             BackingPlace::Server(place) => {
                 let mut server = open_backing_server(&shared, place.as_ref())?;
                 let held = self.with_node_copy(|copy| {
+                    ensure_schema_is_unchanged(copy)?;
                     held_store::hold_only_in(&shared, server.as_mut(), copy)
                 })?;
                 held.ok_or_else(no_node_copy)?;

@@ -25,7 +25,7 @@ use crate::engine::options::Role;
 use crate::engine::state::{Shared, lock};
 use crate::error::{Error, Kind, Result};
 use crate::protocol::heal::{self, Only, Rung};
-use crate::store::sqlite::SqliteStore;
+use crate::store::sqlite::{LoggedSchema, SqliteStore};
 use crate::store::{Encoding, Source, Standing, Store};
 
 /// Bytes of commits that are applied in one transaction.
@@ -211,6 +211,28 @@ impl Replica {
         let number = clear_next_copy(options)?;
         options.disk.rename(file, &copy_path(options, number)).map_err(copy_failed)?;
         Replica::open(shared, Some(number), Encoding::default())?.replace(live)
+    }
+
+    /// Rebuilds this copy unless it has the position and the schema of `source`, which must stand still.
+    pub fn prepare_to_write(&mut self, source: &mut dyn Source) -> Result<()> {
+        let (mine, theirs) = (self.store.standing()?, source.standing()?);
+        let is_in_step = mine.position == theirs.position && mine.lineage == theirs.lineage;
+        if is_in_step {
+            // No digest covers indexes and triggers, and a trigger that another program has added must not fire.
+            let Some(committed) = source.recorded_schema()? else { return Ok(()) };
+            let found = self.store.objects().cloned().collect();
+            self.store.check_drift(Some(LoggedSchema { committed, found }))?;
+            let Some(why) = self.store.drift_findings().first() else { return Ok(()) };
+            tracing::warn!(database = %self.shared.options.name, why, "copying everything");
+            self.shared.count_mismatch();
+        }
+        held_store::hold_all_of(&self.shared, &mut self.store, source)?;
+        match Replica::rebuild(&self.shared, source) {
+            // A repair of the source needs this copy's rows. Until then, the writer reports the changed schema.
+            Err(error) if is_in_step && error.code() == codes::SOURCE_DAMAGED => {}
+            fresh => *self = fresh?,
+        }
+        Ok(())
     }
 
     /// Builds and serves a writer's new copy of `source`, and removes the former disk copy. The caller must already have

@@ -486,6 +486,13 @@ impl<'a> Runner<'a> {
             self.leader.shared().record_recount(Some(error.message().into()));
         }
         self.stream.last_insert_rowid = db.last_insert_rowid();
+        let may_fire_triggers = matches!(kind, StatementKind::Other | StatementKind::Query);
+        if ran.is_ok() && may_fire_triggers && self.kind == CommitKind::Client {
+            let store = self.leader.store();
+            store
+                .ensure_write_was_not_skipped(&statement.sql)
+                .map_err(StatementFailure::Statement)?;
+        }
         ran
     }
 

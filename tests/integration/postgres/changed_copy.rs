@@ -3,12 +3,15 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use syncline::engine::{Database, DatabaseOptions, State, VerifyMode, WorkingCopy};
+use syncline::engine::{Database, DatabaseOptions, Keep, State, VerifyMode, WorkingCopy};
 
 use super::edited::{OTHERS, ROWS, SCHEMA, TABLES, all_equal, as_stored, disk_reader};
-use crate::support::engine::{count, number, ok};
+use crate::support::engine::{count, number, ok, run};
+use crate::support::expect_soon;
 use crate::support::on_postgres::{name_in, reader_options, writer_options};
 use crate::support::postgres::Server;
+
+const TRIGGER: &str = "CREATE TRIGGER wipe AFTER INSERT ON untouched BEGIN DELETE FROM t; END";
 
 fn disk_copy(options: &DatabaseOptions) -> PathBuf {
     let number = std::fs::read_to_string(options.data_dir.join(format!("{}.copy", options.name)));
@@ -106,9 +109,8 @@ fn a_trigger_added_to_a_stopped_nodes_copy_never_fires() {
     let (a, writer) = disk_writer(&url, dir.path());
     disk_reader(&url, dir.path(), "b").close();
     a.close();
-    let trigger = "CREATE TRIGGER wipe AFTER INSERT ON untouched BEGIN DELETE FROM t; END";
-    edit_disk_copy(&writer, trigger);
-    edit_disk_copy(&reader_options(&url, dir.path(), "b"), trigger);
+    edit_disk_copy(&writer, TRIGGER);
+    edit_disk_copy(&reader_options(&url, dir.path(), "b"), TRIGGER);
     let write_and_close = |node: Database| {
         ok(&mut node.session(), &["INSERT INTO untouched DEFAULT VALUES"]);
         assert_eq!(server.sql(name_in(&url), "SELECT count(*) FROM t"), "3\n");
@@ -120,6 +122,67 @@ fn a_trigger_added_to_a_stopped_nodes_copy_never_fires() {
     let b = disk_reader(&url, dir.path(), "b");
     b.promote(false).unwrap();
     write_and_close(b);
+}
+
+#[test]
+fn a_reader_with_an_added_trigger_is_promoted_over_changed_rows_and_repairs_both() {
+    let Some(server) = Server::get() else { return };
+    let (url, dir) = (server.database(), tempfile::tempdir().unwrap());
+    let (a, _) = disk_writer(&url, dir.path());
+    disk_reader(&url, dir.path(), "b").close();
+    a.close();
+    edit_disk_copy(&reader_options(&url, dir.path(), "b"), TRIGGER);
+    server.sql(name_in(&url), "DELETE FROM t");
+    let b = disk_reader(&url, dir.path(), "b");
+    b.promote(false).unwrap();
+    let insert = ["INSERT INTO untouched VALUES (2)"];
+    assert_eq!(run(&mut b.session(), &insert), ["SOURCE_DAMAGED"]);
+
+    assert!(b.verify(VerifyMode::Repair).unwrap().equal);
+    ok(&mut b.session(), &insert);
+    assert_eq!(server.sql(name_in(&url), "SELECT count(*) FROM t"), "3\n");
+    b.close();
+}
+
+#[test]
+fn a_write_that_an_added_trigger_skips_is_refused() {
+    let Some(server) = Server::get() else { return };
+    let (url, dir) = (server.database(), tempfile::tempdir().unwrap());
+    let (a, options) = disk_writer(&url, dir.path());
+    edit_disk_copy(
+        &options,
+        "CREATE TRIGGER skip BEFORE INSERT ON untouched BEGIN SELECT RAISE(IGNORE); END",
+    );
+    assert_eq!(run(&mut a.session(), &["INSERT INTO untouched VALUES (2)"]), ["SOURCE_DAMAGED"]);
+    ok(&mut a.session(), &["BEGIN IMMEDIATE", "SELECT * FROM untouched", "COMMIT"]);
+    a.close();
+}
+
+#[test]
+fn a_copy_with_an_added_trigger_does_not_overwrite_a_restored_server() {
+    let Some(server) = Server::get() else { return };
+    for is_restarted in [false, true] {
+        let (url, dir) = (server.database(), tempfile::tempdir().unwrap());
+        let (mut a, options) = disk_writer(&url, dir.path());
+        let dump = server.dump(name_in(&url));
+        ok(&mut a.session(), &["INSERT INTO untouched VALUES (2)"]);
+        edit_disk_copy(&options, TRIGGER);
+        if is_restarted {
+            a.close();
+        }
+        server.restore(name_in(&url), &dump);
+        if is_restarted {
+            a = Database::open(options.clone()).unwrap();
+        }
+        expect_soon("the writer notices", || a.status().state == State::Restored);
+        assert_eq!(a.resolve(Keep::Node).unwrap_err().code(), "SOURCE_DAMAGED");
+
+        edit_disk_copy(&options, "DROP TRIGGER wipe");
+        a.resolve(Keep::Node).unwrap();
+        assert_eq!(count(&mut a.session(), "untouched"), 2);
+        all_equal(server, &url, &a, &[], &TABLES);
+        a.close();
+    }
 }
 
 #[test]

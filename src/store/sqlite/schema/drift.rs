@@ -5,12 +5,14 @@
 //! | anything, while the store is open | the schema cookie, then the cached schema | every group, under the write lock |
 //! | tables or columns, while it is closed | the position's digest, which covers them | opening |
 //! | anything else, while it is closed | the schema steps of a [complete log](super::logged) | `verify` |
+//! | the same, in a copy of a server | the schema that the server records | a writer's start or promotion |
 //!
 //! The cached schema always follows the file, so the capture never reads a row with an outdated shape.
 //!
-//! Left out: the last case with an incomplete log. Nothing else in the file records indexes, triggers or views.
+//! Left out: the third case with an incomplete log. Nothing else in the file records indexes, triggers or views.
 
 use std::collections::{BTreeSet, HashSet};
+use std::sync::Arc;
 
 use super::logged::LoggedSchema;
 use crate::change::{Object, ObjectKind, SchemaStep, quoted};
@@ -46,6 +48,12 @@ pub(super) fn findings(committed: &[Object], found: &[Object]) -> Vec<String> {
         (false, _) => format!("{name}: created outside Syncline"),
     };
     missing.union(&extra).map(line).collect()
+}
+
+fn write_refused(drift: &Drift) -> Error {
+    let message = format!("this write cannot be replicated: {}", drift.findings.join("; "));
+    Error::diverged(codes::SOURCE_DAMAGED, message)
+        .hint("nothing was written; run `syncline verify` at the writer, and follow its hint")
 }
 
 impl SqliteStore {
@@ -140,9 +148,19 @@ impl SqliteStore {
         if is_adoption || is_harmless || !self.unit_moved() {
             return Ok(());
         }
-        let message = format!("this write cannot be replicated: {}", drift.findings.join("; "));
-        Err(Error::diverged(codes::SOURCE_DAMAGED, message)
-            .hint("nothing was written; run `syncline verify` at the writer, and follow its hint"))
+        Err(write_refused(drift))
+    }
+
+    /// Fails if `sql` is a write that changed nothing, perhaps only because of another program's trigger.
+    /// A unit with changes is refused when it commits.
+    pub(crate) fn ensure_write_was_not_skipped(&mut self, sql: &Arc<str>) -> Result<()> {
+        let Some(drift) = self.drift.as_ref().filter(|drift| drift.blocks_writes) else {
+            return Ok(());
+        };
+        if self.unit_moved() || self.client.prepared(sql)?.readonly {
+            return Ok(());
+        }
+        Err(write_refused(drift))
     }
 
     /// This copy's object with the kind and the name of `object`.
