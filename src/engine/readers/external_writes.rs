@@ -59,7 +59,7 @@ fn recount_and_mend(database: &Database, mode: VerifyMode) -> Result<VerifyRepor
         }
         report.findings
     } else {
-        let (report, is_copy_right) = recount_both(database)?;
+        let Recounts { report, is_copy_right, is_backing_right } = recount_both(database)?;
         match mode {
             VerifyMode::Adopt if report.equal => {
                 // The rows may agree only because of an earlier adoption that no follower has confirmed.
@@ -68,14 +68,13 @@ fn recount_and_mend(database: &Database, mode: VerifyMode) -> Result<VerifyRepor
             }
             _ if report.equal || mode == VerifyMode::Report => return Ok(report),
             VerifyMode::Repair if !is_copy_right && writes_to_server(shared) => {
-                let is_server_right = recount_backing(shared)?.equal;
-                match database.mend_copy(mode) {
+                match (database.mend_copy(mode), is_backing_right) {
                     // The replica's log lacks the old rows, but the server has them.
-                    Err(error) if error.code() == codes::REPAIR_IMPOSSIBLE && is_server_right => {
+                    (Err(error), Some(true)) if error.code() == codes::REPAIR_IMPOSSIBLE => {
                         on_writer(BackedLeader::reload)?
                     }
-                    Ok(()) if !is_server_right => on_writer(BackedLeader::overwrite_server)?,
-                    repaired => repaired?,
+                    (Ok(()), Some(false)) => on_writer(BackedLeader::overwrite_server)?,
+                    (repaired, _) => repaired?,
                 }
             }
             _ if !is_copy_right => database.mend_copy(mode)?,
@@ -85,11 +84,18 @@ fn recount_and_mend(database: &Database, mode: VerifyMode) -> Result<VerifyRepor
         }
         report.findings
     };
-    Ok(VerifyReport { findings, ..recount_both(database)?.0 })
+    Ok(VerifyReport { findings, ..recount_both(database)?.report })
 }
 
-/// The report on both, and whether the replica itself is right.
-fn recount_both(database: &Database) -> Result<(VerifyReport, bool)> {
+struct Recounts {
+    /// The findings in the replica and in the backing database.
+    report: VerifyReport,
+    is_copy_right: bool,
+    /// `None` if the backing database was not recounted.
+    is_backing_right: Option<bool>,
+}
+
+fn recount_both(database: &Database) -> Result<Recounts> {
     let (shared, options) = (database.shared(), database.options());
     let mut report = database.recount_copy()?;
     let (is_copy_right, served) = (report.equal, shared.serving.file()?);
@@ -98,6 +104,7 @@ fn recount_both(database: &Database) -> Result<(VerifyReport, bool)> {
     if !is_copy_right && writes_to_server(shared) {
         report.findings.push(OWN_COPY_CHANGED.to_owned());
     }
+    let mut is_backing_right = None;
     // An adoption takes the server's rows, so their differences are shown even if the replica is wrong too.
     if (is_copy_right || writes_to_server(shared))
         && !is_itself
@@ -105,7 +112,14 @@ fn recount_both(database: &Database) -> Result<(VerifyReport, bool)> {
         && shared.role() == Role::Writer
         && shared.state() == State::Ok
     {
-        let VerifyReport { position, equal, findings } = recount_backing(shared)?;
+        let VerifyReport { position, equal, findings } =
+            recount_backing(shared).inspect_err(|_| {
+                // The status must show a wrong replica even while the server is unreachable.
+                if !is_copy_right {
+                    shared.record_recount(report.difference());
+                }
+            })?;
+        is_backing_right = Some(equal);
         if equal && is_copy_right && options.backing.file().is_none() {
             let queue = database.write_queue()?;
             queue
@@ -118,7 +132,7 @@ fn recount_both(database: &Database) -> Result<(VerifyReport, bool)> {
             .extend(findings.iter().map(|line| format!("in the backing database, {line}")));
     }
     shared.record_recount(report.difference());
-    Ok((report, is_copy_right))
+    Ok(Recounts { report, is_copy_right, is_backing_right })
 }
 
 fn writes_to_server(shared: &Shared) -> bool {
@@ -276,6 +290,7 @@ impl BackedLeader {
         };
         self.serve()?;
         self.set_damage(None);
-        Ok(())
+        // Another writer may have taken over during the load.
+        self.durable().confirm().map_err(|error| self.explain_fence(error))
     }
 }

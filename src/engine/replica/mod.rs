@@ -83,8 +83,8 @@ pub(crate) fn explain_corrupt_copy(shared: &Shared, error: Error) -> Error {
     }
     match current_copy(&shared.options) {
         Ok(Some((_, path))) if backing_file != Some(path.as_path()) => error.hint(format!(
-            "stop the node, and run `PRAGMA integrity_check` on its copy {}; if that copy is corrupt, move it and its \
-             -wal and -shm files aside, and the next start loads a new copy, but keep the files, because they may have held entries",
+            "stop the node, and run `PRAGMA integrity_check` on its copy {}. If the copy is corrupt, move it and its \
+             -wal and -shm files aside, so that the next start loads a new copy. Keep those files: they may contain held entries",
             path.display()
         )),
         _ => error,

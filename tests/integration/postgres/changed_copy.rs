@@ -62,6 +62,18 @@ fn an_edited_copy_is_repaired_only_from_a_sound_server() {
 }
 
 #[test]
+fn an_unreachable_server_does_not_hide_an_edited_copy() {
+    let Some(server) = Server::get() else { return };
+    let (url, dir) = (server.database(), tempfile::tempdir().unwrap());
+    let a = writer_with_edited_copy(writer_options(&url, dir.path(), "a"));
+    server.sql("postgres", &format!("ALTER DATABASE {} ALLOW_CONNECTIONS false", name_in(&url)));
+    assert_eq!(a.status().state, State::Ok);
+    a.verify(VerifyMode::Report).unwrap_err();
+    assert_eq!(a.status().state, State::SourceDamaged);
+    a.close();
+}
+
+#[test]
 fn an_edited_copy_is_not_rebuilt_from_a_restored_server() {
     let Some(server) = Server::get() else { return };
     for mode in [VerifyMode::Adopt, VerifyMode::Repair] {
