@@ -24,7 +24,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::support::thin_line::{BYTES_A_SECOND, Noticed};
-use crate::support::{PATIENCE, Random, scenario_size, sized};
+use crate::support::{PATIENCE, Random, is_long, scenario_size, sized};
 use application::{REFUSED_ORDER, create_probe};
 use centre::{Centre, md5};
 use processes::{Gateway, Site, create_site_token};
@@ -33,12 +33,26 @@ use rows::{Row, select_migrated};
 const STEP: Duration = Duration::from_secs(1);
 /// Each site has each of its faults once in this many steps.
 const STEPS_PER_CYCLE: usize = 36;
+/// These bytes take at least three connections to cross the line.
+const FEWEST_RANDOM_BYTES: usize = 450_000;
 
 #[test]
 #[ignore = "it waits for slow lines: ./test --ci"]
 fn many_sites_on_bad_lines_end_equal_in_postgres() {
     if let Some(centre) = Centre::postgres() {
-        run(centre, scenario_size(20, 20, 200));
+        run(centre, Size::of_tier(20));
+    }
+}
+
+/// This many processes keep two cores busy, so twenty cycles would take hours.
+#[test]
+#[ignore = "its size is the point: ./test --long"]
+fn two_hundred_sites_on_bad_lines_end_equal_in_postgres() {
+    if !is_long() {
+        return eprintln!("skipped: 200 sites: ./test --long");
+    }
+    if let Some(centre) = Centre::postgres() {
+        run(centre, Size { sites: 200, cycles: 1, random_bytes: FEWEST_RANDOM_BYTES });
     }
 }
 
@@ -46,7 +60,7 @@ fn many_sites_on_bad_lines_end_equal_in_postgres() {
 #[ignore = "it waits for slow lines: ./test --ci"]
 fn many_sites_on_bad_lines_end_equal_in_mariadb() {
     if let Some(centre) = Centre::mariadb() {
-        run(centre, scenario_size(4, 4, 20));
+        run(centre, Size::of_tier(scenario_size(4, 4, 20)));
     }
 }
 
@@ -54,10 +68,24 @@ fn many_sites_on_bad_lines_end_equal_in_mariadb() {
 #[ignore = "it waits for slow lines: ./test --ci"]
 fn many_sites_on_bad_lines_end_equal_in_sqlite() {
     let folder = tempfile::tempdir().unwrap();
-    run(Centre::sqlite(&folder.path().join("centre.db")), scenario_size(4, 4, 20));
+    run(Centre::sqlite(&folder.path().join("centre.db")), Size::of_tier(scenario_size(4, 4, 20)));
 }
 
-fn run(centre: Centre, sites: usize) {
+struct Size {
+    sites: usize,
+    cycles: usize,
+    /// How much of the large row cannot be compressed.
+    random_bytes: usize,
+}
+
+impl Size {
+    fn of_tier(sites: usize) -> Size {
+        let random_bytes = sized(FEWEST_RANDOM_BYTES, 2_000_000, 50_000_000);
+        Size { sites, cycles: sized(1, 3, 20), random_bytes }
+    }
+}
+
+fn run(centre: Centre, Size { sites, cycles, random_bytes }: Size) {
     let mut world = World::start(centre, sites);
     world.wait_for("the tables", PATIENCE, World::missing_tables);
     world.centre.customize();
@@ -71,11 +99,9 @@ fn run(centre: Centre, sites: usize) {
     world.centre.review_rows();
     let reviewed = world.centre.reviewed_rows();
 
-    // The random part takes at least three connections to cross the line.
-    let random_bytes = sized(450_000, 2_000_000, 50_000_000);
     let file = large_file(random_bytes, &mut world.random);
     world.sites[0].application.write_file(&file);
-    for cycle in 0..sized(1, 3, 20) {
+    for cycle in 0..cycles {
         world.run_cycle(cycle == 0);
     }
 
