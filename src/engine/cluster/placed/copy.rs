@@ -114,8 +114,8 @@ pub(super) struct LocalCopy {
     /// It is no longer needed, but has held entries.
     pub is_kept: bool,
     pub has_failed: bool,
-    /// The last attempt to open it found a corrupt file.
-    pub is_corrupt: bool,
+    /// Since when every attempt to open it has found a corrupt file.
+    pub corrupt_since: Option<Instant>,
     /// All nodes of the database have lost its files.
     is_lost: bool,
     /// A single node has lost the files. In a cluster, the reports show that.
@@ -159,7 +159,7 @@ impl LocalCopy {
             obstacle: None,
             is_kept: false,
             has_failed: false,
-            is_corrupt: false,
+            corrupt_since: None,
             is_lost: false,
             is_lost_alone: false,
             retry_at: None,
@@ -190,8 +190,17 @@ impl LocalCopy {
     }
 
     /// No other copy has this one's held entries, so those need an operator.
-    fn awaits_replacement(&self) -> bool {
-        self.is_corrupt && self.held == 0
+    pub fn awaits_replacement(&self) -> bool {
+        self.corrupt_since.is_some() && self.held == 0
+    }
+
+    /// Another node's report can be a lease old, and whatever damaged this copy may have damaged that node's copy too.
+    /// After a lease, every report is newer than the damage.
+    fn may_set_aside(&self, around: &Surroundings<'_>) -> bool {
+        self.awaits_replacement()
+            && self.corrupt_since.is_some_and(|since| since.elapsed() >= around.lease)
+            && !around.placement.is_dropped()
+            && has_sound_copy_elsewhere(&around.input)
     }
 
     /// Forgets the files that a step has set aside.
@@ -306,7 +315,7 @@ impl LocalCopy {
         if placement.is_dropped() && self.open.is_some() {
             return Some(Step::Close { is_finished: false });
         }
-        if self.awaits_replacement() && !placement.is_dropped() && has_sound_copy_elsewhere(input) {
+        if self.may_set_aside(around) {
             return Some(Step::SetAside);
         }
         if self.has_failed && !self.may_retry() {
@@ -473,4 +482,47 @@ fn has_sound_copy_elsewhere(input: &ElectionInput<'_>) -> bool {
 fn has_new_level(record: &EpochRecord) -> bool {
     let (Some(level), Some(last)) = (&record.acknowledge, &record.complete) else { return false };
     *level != last.acknowledge && last.members.len() > 1
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::change::member::Contact;
+    use crate::engine::cluster::manager::report::{CopyReports, Neighbour};
+
+    /// Whether a copy that was just found corrupt is set aside while the other copy reports this activity.
+    fn is_set_aside(other: Activity, lease: Duration) -> bool {
+        let node = |name: &str, activity| {
+            let report = CopyReport { term: 1, activity, ..CopyReport::default() };
+            Neighbour {
+                contact: Contact { name: name.into(), ..Contact::default() },
+                answers: true,
+                copies: CopyReports::default().insert("shop".into(), report),
+                ..Neighbour::default()
+            }
+        };
+        let nodes = [node("a", Activity::Failed), node("b", other)];
+        let placement = Placement { nodes: vec!["a".into(), "b".into()], ..Placement::default() };
+        let record = EpochRecord { placement: Some(placement.clone()), ..EpochRecord::default() };
+        let mut copy = LocalCopy::found(Found::default());
+        copy.corrupt_since = Some(Instant::now());
+        let step = copy.next_step(&Surroundings {
+            input: ElectionInput { database: "shop", record: &record, nodes: &nodes },
+            placement: &placement,
+            lease,
+            close_after: lease,
+            is_alone: false,
+            has_backup: false,
+            restores_lost: false,
+            may_begin_work: false,
+        });
+        matches!(step, Some(Step::SetAside))
+    }
+
+    #[test]
+    fn a_report_that_may_be_older_than_the_corruption_does_not_count() {
+        assert!(!is_set_aside(Activity::Follower, Duration::from_secs(3600)));
+        assert!(is_set_aside(Activity::Follower, Duration::ZERO));
+        assert!(!is_set_aside(Activity::Closed, Duration::ZERO));
+    }
 }

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use tokio::task::{JoinSet, spawn_blocking};
 
@@ -47,6 +47,8 @@ struct Tender {
     active: BTreeSet<String>,
     /// The copies that have work, and wait for others to finish theirs.
     waiting: BTreeSet<String>,
+    /// The corrupt copies that wait to be replaced. The next tick looks at them again.
+    corrupt: BTreeSet<String>,
 }
 
 impl Placed {
@@ -68,6 +70,7 @@ impl Placed {
             tokio::select! {
                 _ = tick.tick() => {
                     due.clone_from(&tender.active);
+                    due.append(&mut tender.corrupt);
                     due.extend(self.request_backup_checks());
                     tender.close_after = self.close_after(&tender.active);
                     if ticks % LEASES_PER_SWEEP == 0 {
@@ -197,6 +200,9 @@ impl Placed {
         if copy.open.is_none() {
             tender.active.remove(&key);
         }
+        if copy.awaits_replacement() {
+            tender.corrupt.insert(key.clone());
+        }
 
         let Some(step) = step else { return };
         let is_awaited = matches!(step, Step::Store(_) | Step::Open(_))
@@ -240,7 +246,7 @@ impl Placed {
             Step::Open(_) if !folder.has_record() => {
                 self.with_copy(key, |copy| {
                     copy.stored = None;
-                    copy.is_corrupt = false;
+                    copy.corrupt_since = None;
                 });
                 Ok(())
             }
@@ -250,7 +256,10 @@ impl Placed {
                 let demand = Demand { is_wanted: true, is_opening: true };
                 let opened = self.hosted.open(self.options.database_options(&placement), demand);
                 let is_corrupt = opened.as_ref().is_err_and(is_sqlite_corruption);
-                self.with_copy(key, |copy| copy.is_corrupt = is_corrupt);
+                self.with_copy(key, |copy| {
+                    copy.corrupt_since =
+                        is_corrupt.then(|| copy.corrupt_since.unwrap_or_else(Instant::now));
+                });
                 let hosted = opened?;
                 self.with_copy(key, |copy| copy.opened(hosted));
                 Ok(())
@@ -311,7 +320,7 @@ impl Placed {
 
     fn set_aside(&self, key: &str, folder: &Folder) -> Result<()> {
         // After a failure, the next attempt waits, and begins with opening the copy again.
-        self.with_copy(key, |copy| copy.is_corrupt = false);
+        self.with_copy(key, |copy| copy.corrupt_since = None);
         let kept = folder.set_aside()?;
         self.with_copy(key, LocalCopy::start_empty);
         tracing::warn!(database = key, folder = %kept.display(), "set a corrupt copy aside; loading a new one");

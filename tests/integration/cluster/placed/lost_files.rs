@@ -28,10 +28,12 @@ fn keep_only_record(node: &Node, name: &str) {
     }
 }
 
-fn wait_closed(nodes: &[Node], name: &str) {
+fn wait_closed(nodes: &[Node], names: &[&str]) {
     wait_until("all copies have closed", || {
-        let mut folders = nodes.iter().flat_map(|node| folders_of(node, name));
-        folders.all(|folder| !folder.join("unfinished").exists())
+        names.iter().all(|name| {
+            let mut folders = nodes.iter().flat_map(|node| folders_of(node, name));
+            folders.all(|folder| !folder.join("unfinished").exists())
+        })
     });
 }
 
@@ -42,7 +44,7 @@ fn with_idle(config: &str, names: &[&str], nodes: &[usize]) -> Voters {
         voters.create(0, name, nodes);
         voters.write_to(0, name, "INSERT INTO t VALUES (1)");
     }
-    names.iter().for_each(|name| wait_closed(&voters.group.nodes, name));
+    wait_closed(&voters.group.nodes, names);
     voters
 }
 
@@ -63,7 +65,7 @@ fn a_single_node_refuses_a_database_without_files_until_it_may_restore_it() {
     node.wait_ready();
     admin(node.admin, "PUT", "/v1/databases/shop", &json!({})).unwrap();
     run_on(node.listen, "shop", "CREATE TABLE t AS SELECT 7 AS n", &[]).unwrap();
-    wait_closed(std::slice::from_ref(&node), "shop");
+    wait_closed(std::slice::from_ref(&node), &["shop"]);
     node.stop();
     keep_only_record(&node, "shop");
     let leftover = node.folder().join("databases/.deleted-moved@00000000000000ff");
@@ -143,7 +145,7 @@ fn recover_shows_first_that_the_backup_has_more_than_an_idle_copy() {
     voters.kill(0);
     voters.rows_of(1, "read");
     voters.write_to(1, "written", "INSERT INTO t VALUES (2)");
-    wait_closed(&voters.group.nodes[1..], "written");
+    wait_closed(&voters.group.nodes[1..], &["written"]);
     for i in 1..3 {
         voters.kill(i);
         fs::remove_dir_all(voters.group.nodes[i].folder().join("databases")).unwrap();
