@@ -344,7 +344,7 @@ impl Leader for BackedLeader {
         self.ensure_leader()?;
         self.ensure_recovered()?;
         self.ensure_files_in_place()?;
-        self.durable().confirm().map_err(|error| self.explain_fence(error))
+        self.ensure_not_fenced()
     }
 
     fn is_confirmed(&mut self) -> bool {

@@ -81,7 +81,7 @@ impl BackedLeader {
     fn follow_backing(&mut self) -> Result<()> {
         let mut reached = CatchUp::Behind;
         loop {
-            self.durable().confirm().map_err(|error| self.explain_fence(error))?;
+            self.ensure_not_fenced()?;
             let Some(backing) = self.backing.beside() else { return Ok(()) };
             match reached {
                 CatchUp::InStep => break,

@@ -270,7 +270,7 @@ impl BackedLeader {
         self.ensure_recovered()?;
         self.flush()?;
         // A restored server matches its digests too, but lacks commits that only this replica has.
-        self.durable().confirm().map_err(|error| self.explain_fence(error))?;
+        self.ensure_not_fenced()?;
         let shared = self.shared.clone();
         let Backing::Server(server) = &mut self.backing else { return Ok(()) };
         held_store::take_over(&shared, &mut self.replica.store)?;
@@ -291,6 +291,6 @@ impl BackedLeader {
         self.serve()?;
         self.set_damage(None);
         // Another writer may have taken over during the load.
-        self.durable().confirm().map_err(|error| self.explain_fence(error))
+        self.ensure_not_fenced()
     }
 }

@@ -216,6 +216,11 @@ impl BackedLeader {
         self.durable().confirm().is_err_and(|error| error.code() == codes::FENCED)
     }
 
+    /// Fails if another writer has taken over the backing store, or if the store was restored.
+    pub fn ensure_not_fenced(&mut self) -> Result<()> {
+        self.durable().confirm().map_err(|error| self.explain_fence(error))
+    }
+
     /// Passes an error on. If it is the store's `FENCED`, acts on its cause first.
     pub fn explain_fence(&mut self, error: Error) -> Error {
         if error.code() == codes::FENCED { self.fenced() } else { error }
