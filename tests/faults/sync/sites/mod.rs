@@ -106,7 +106,8 @@ fn run(centre: Centre, Size { sites, cycles, random_bytes }: Size) {
     }
 
     let transfer = Duration::from_secs(random_bytes as u64) / BYTES_A_SECOND;
-    world.wait_for("the large row", PATIENCE + 2 * transfer, World::missing_file);
+    // The large row competes with the other sites' rows, so their arrival counts as progress.
+    world.wait_for("the large row", PATIENCE + 2 * transfer, World::missing_until_file_arrives);
     world.wait_for("equal rows", PATIENCE, World::differences);
     world.wait_for("the list of held rows", PATIENCE, World::wrongly_listed);
     let files = world.centre.sql("SELECT concat_ws(' ', site, id, md5(body)) FROM files");
@@ -281,10 +282,9 @@ impl World {
         tables.filter(|table| !self.centre.has_column(table, "site")).map(String::from).collect()
     }
 
-    fn missing_file(&mut self) -> Vec<String> {
-        self.take_sample();
+    fn missing_until_file_arrives(&mut self) -> Vec<String> {
         if self.centre.sql("SELECT site FROM files").is_empty() {
-            vec!["files 1".into()]
+            [vec!["files 1".into()], self.differences()].concat()
         } else {
             Vec::new()
         }
