@@ -81,7 +81,7 @@ fn method(results: &Results) -> Result<String> {
 
 Most figures are the median of {samples}. All nodes, baselines and load generators share the cores and the disk,
 and connect over loopback. A native ratio can move by a tenth or more between runs, and further between machines.
-The delay does not reach etcd and Litestream, so their rows are native only.
+The delay does not reach etcd and Litestream, so this page compares with them only natively.
 
 [Running the benchmarks](README.md) describes each workload, and how to repeat the run with `bench/run`.
 ",

@@ -133,9 +133,10 @@ pub const SECTIONS: &[Section] = &[
     Section {
         title: "Three nodes",
         introduction: "Syncline runs as a [cluster](../docs/cluster.md) with `concurrent` transactions. PostgreSQL has one synchronous\n\
-            standby, and its clients always connect to the primary. etcd has three members.",
+            standby, and its clients always connect to the primary. etcd has three members.\n\
+            PostgreSQL is measured again for each row, so the two TPC-B rows with 16 clients also show how much its rate varies.",
         choices: &[
-            both("inserts, 1 client", "transactions: `quorum`, inserts, 1 client"),
+            both("inserts, 1 client", "transactions: `quorum`, inserts, 1 client").in_readme(),
             native("inserts, 64 clients", "cluster: inserts, 64 clients")
                 .beside("etcd")
                 .in_readme(),
