@@ -318,11 +318,11 @@ fn withdraw(database: &Database, leader: OwnDiskLeader) -> Result<()> {
 
 pub(super) fn loss_possible(nodes: &[String]) -> Error {
     let message = format!(
-        "acknowledged writes may be only on members that are down or have lost their disks: {}",
+        "acknowledged writes may be only on members that are down, have lost their disks, or had a corrupt copy: {}",
         nodes.join(", ")
     );
     Error::diverged(codes::LOSS_POSSIBLE, message).hint(
-        "start one of them; if their disks are gone, `syncline cluster recover URL --accept-loss` \
+        "start one of them; if their copies are gone, `syncline cluster recover URL --accept-loss` \
          shows what may be lost, and asks before it continues",
     )
 }

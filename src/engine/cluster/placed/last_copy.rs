@@ -26,7 +26,7 @@ use crate::error::Result;
 use crate::protocol::order::grant::{EpochRecord, Grant};
 use crate::protocol::order::placement::Placement;
 
-/// While the nodes stay the same, all databases are looked at only once in so many leases.
+/// While the nodes stay the same, idle databases are looked at only once in so many leases.
 const LEASES_PER_SWEEP: u32 = 30;
 
 /// Names one epoch at one data directory, so that it proves nothing for a later epoch or a copied folder.
@@ -59,12 +59,18 @@ impl Placed {
         for turn in (0..LEASES_PER_SWEEP).cycle() {
             tokio::time::sleep(self.lease()).await;
             let now = Some((self.manager.nodes(), self.sites()));
-            if !self.manager.has_majority() || (seen == now && turn > 0) {
+            if !self.manager.has_majority() {
                 continue;
             }
+            let records =
+                if seen == now && turn > 0 { self.open_records() } else { self.live_records() };
             seen = now;
+            if records.is_empty() {
+                continue;
+            }
             let this = self.clone();
-            for swap in spawn_blocking(move || this.inheritances()).await.unwrap_or_default() {
+            let swaps = spawn_blocking(move || this.inheritances(records)).await;
+            for swap in swaps.unwrap_or_default() {
                 let database = swap.key.clone();
                 match self.manager.submit_and_learn(swap).await {
                     Ok(_) => {
@@ -76,8 +82,22 @@ impl Placed {
         }
     }
 
+    fn live_records(&self) -> Vec<(String, PlacedRecord)> {
+        self.manager.directory().live().map(|(key, it)| (key.clone(), it.clone())).collect()
+    }
+
+    /// The live databases that are open at this node. Clients may be waiting for them.
+    fn open_records(&self) -> Vec<(String, PlacedRecord)> {
+        let open = self.hosted.placed();
+        let directory = self.manager.directory();
+        open.iter()
+            .filter_map(|it| Some((it.key().to_owned(), directory.placed.get(it.key())?.clone())))
+            .filter(|(_, placed)| !placed.placement().is_dropped())
+            .collect()
+    }
+
     /// The swaps with which this node inherits the epochs of lost leaders. Blocks on storage.
-    fn inheritances(&self) -> Vec<Swap> {
+    fn inheritances(&self, records: Vec<(String, PlacedRecord)>) -> Vec<Swap> {
         let sites = self.sites();
         let nodes = self.manager.presence.nodes();
         let may_return = |name: &str| {
@@ -98,9 +118,7 @@ impl Placed {
             let record = EpochRecord { complete, ..EpochRecord::clone(&placed.record) };
             Some(Swap::new(&key, placed.revision, &record))
         };
-        let live: Vec<_> =
-            self.manager.directory().live().map(|(key, it)| (key.clone(), it.clone())).collect();
-        live.into_iter().filter_map(inherit).collect()
+        records.into_iter().filter_map(inherit).collect()
     }
 
     /// Places a database on other nodes instead of those that do not answer, so that `heir` can get followers.

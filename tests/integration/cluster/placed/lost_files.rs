@@ -12,7 +12,7 @@ use crate::support::process::Node;
 use crate::support::program::exit_and_text;
 use crate::support::tenants::{admin, folders_of, has_rows_of};
 use crate::support::voters::Voters;
-use crate::support::{retry, wait_until};
+use crate::support::{expect_soon, retry, wait_until};
 
 fn files_of(node: &Node, name: &str) -> impl Iterator<Item = PathBuf> {
     fs::read_dir(&folders_of(node, name)[0]).unwrap().map(|entry| entry.unwrap().path())
@@ -209,6 +209,19 @@ fn a_copy_that_does_not_open_is_set_aside_only_if_another_is_sound() {
     let status = voters.wait_problem(0, "not a database");
     assert!(status.problems.iter().all(|it| !it.hint.is_empty()), "{status:?}");
     assert!(last.iter().all(|path| fs::read(path).unwrap() == GARBAGE));
+}
+
+#[test]
+fn the_last_copy_of_an_idle_database_takes_over_when_a_client_asks() {
+    let voters = with_idle("", &["shop"], &[0, 1, 2]);
+    let nodes = &voters.group.nodes;
+    for node in &nodes[..2] {
+        fs::remove_dir_all(&folders_of(node, "shop")[0]).unwrap();
+    }
+    expect_soon("the database serves again", || {
+        run_on(nodes[2].listen, "shop", "UPDATE t SET n = n", &[]).is_ok()
+    });
+    assert_eq!(voters.rows_of(0, "shop"), [1]);
 }
 
 #[test]
