@@ -121,7 +121,7 @@ codes! {
         "the write breaks a constraint in PostgreSQL",
         "change the request";
     BACKING_DIFFERS, retry: No,
-        "this copy is right, and the backing database differs from it",
+        "this copy and the backing database differ",
         "with PostgreSQL, run `syncline verify`; with a file, start this node with working_copy = \"disk\", then `syncline verify --repair` or `--adopt`";
     BACKING_DIVERGED, retry: No,
         "the backing database no longer has the rows of this copy",

@@ -273,8 +273,7 @@ fn next_step(database: &DatabaseStatus) -> Option<&'static str> {
             "`syncline verify` at the writer shows what differs, and `--repair` restores the previous rows"
         }
         "source-damaged" => {
-            "`syncline verify` at the writer shows what differs; `--adopt` accepts the changed rows, and \
-             `--repair` restores the previous ones"
+            "`syncline verify` at the writer shows what differs, and what `--adopt` and `--repair` would do"
         }
         "fenced" => {
             "start it again as a reader; if its configuration has the role writer, set role = \"reader\" first"

@@ -49,5 +49,12 @@ impl Database {
         };
         verdict.needs_decision |= matches!(state, State::Restored | State::Fenced);
         verdict.add(state.as_str(), grade, note, "");
+        // A database has only one state, and an outage must not hide that reads may be wrong.
+        if state != State::SourceDamaged
+            && let Some(damage) = shared.known_damage()
+        {
+            let hint = "solve the other problem first, and then run `syncline verify` at this node";
+            verdict.add(State::SourceDamaged.as_str(), Grade::Degraded, damage, hint);
+        }
     }
 }

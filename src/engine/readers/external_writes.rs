@@ -104,13 +104,16 @@ fn recount_both(database: &Database) -> Result<Recounts> {
     if !is_copy_right && writes_to_server(shared) {
         report.findings.push(OWN_COPY_CHANGED.to_owned());
     }
+    // An outage is no reason to skip the backing database: the report would vouch for rows that it has not seen.
+    let has_given_up_backing =
+        matches!(shared.state(), State::Restored | State::Fenced | State::Failed);
     let mut is_backing_right = None;
     // An adoption takes the server's rows, so their differences are shown even if the replica is wrong too.
     if (is_copy_right || writes_to_server(shared))
         && !is_itself
         && !shared.membership.has_own_disk()
         && shared.role() == Role::Writer
-        && shared.state() == State::Ok
+        && !has_given_up_backing
     {
         let VerifyReport { position, equal, findings } =
             recount_backing(shared).inspect_err(|_| {

@@ -74,6 +74,37 @@ fn an_unreachable_server_does_not_hide_an_edited_copy() {
 }
 
 #[test]
+fn verify_fails_during_an_outage_and_keeps_the_finding() {
+    let Some(server) = Server::own() else { return };
+    for is_copy_edited in [false, true] {
+        let (url, dir) = (server.database(), tempfile::tempdir().unwrap());
+        let (a, options) = disk_writer(&url, dir.path());
+        if is_copy_edited {
+            edit_disk_copy(&options, "DELETE FROM untouched");
+        } else {
+            server.sql(name_in(&url), "DELETE FROM untouched");
+        }
+        assert!(!a.verify(VerifyMode::Report).unwrap().equal);
+        let rows = count(&mut a.session(), "untouched");
+
+        server.order("stop");
+        expect_soon("the writer notices", || a.status().state == State::Stale);
+        for mode in [VerifyMode::Report, VerifyMode::Adopt, VerifyMode::Repair] {
+            assert_eq!(a.verify(mode).unwrap_err().code(), "BACKING_UNAVAILABLE");
+        }
+        assert_eq!(count(&mut a.session(), "untouched"), rows);
+        let codes = Vec::from_iter(a.verdict().findings.into_iter().map(|it| it.code));
+        assert_eq!(codes, ["stale", "source-damaged"]);
+
+        server.order("start");
+        expect_soon("the outage has ended", || a.status().state == State::SourceDamaged);
+        assert!(a.verify(VerifyMode::Repair).unwrap().equal);
+        all_equal(&server, &url, &a, &[], &TABLES);
+        a.close();
+    }
+}
+
+#[test]
 fn an_edited_copy_is_not_rebuilt_from_a_restored_server() {
     let Some(server) = Server::get() else { return };
     for mode in [VerifyMode::Adopt, VerifyMode::Repair] {
