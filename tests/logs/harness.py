@@ -44,7 +44,10 @@ def each(*cases):
 
 
 def catches(*plants, on=None, symptom="differs"):
-    """With each of these bugs planted, the first case that has the argument `on` must fail with the symptom."""
+    """With each of these bugs planted, the first case that has the argument `on` must fail.
+
+    The symptom is a regular expression for the failure's message.
+    """
 
     def mark(test):
         test.plants = [*(Plant(name, on, symptom) for name in plants), *getattr(test, "plants", [])]

@@ -3,6 +3,7 @@
 import argparse
 import importlib
 import os
+import re
 import signal
 import sys
 import textwrap
@@ -65,7 +66,7 @@ def judge(scene, case):
     except Skipped as reason:
         return "skip", str(reason)
     except Exception as error:
-        if case.plant and isinstance(error, AssertionError) and case.plant.symptom in str(error):
+        if case.plant and isinstance(error, AssertionError) and re.search(case.plant.symptom, str(error)):
             return "ok", textwrap.shorten(str(error), 100)
         return "FAIL", describe_failure(scene, error)
     if case.plant:

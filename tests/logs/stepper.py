@@ -64,7 +64,7 @@ class Stepper(Process):
         else:
             self.accept()
         line = self.channel.readline()
-        assert line, f"sync exited with {self.wait()}"
+        assert line, f"sync exited with {self.wait()}: {self.read('stderr')[-1000:]}"
         point, details = json.loads(line)
         if point == "read":
             self.snapshot = details

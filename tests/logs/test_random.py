@@ -206,7 +206,8 @@ def test_every_round_equals_its_snapshot(scene, source, target):
 
 @only_in("long")
 @each("postgres", "mariadb")
-@catches("log-ceiling", "log-floor", "log-ddl", "log-behind-cursor", "log-witness", on="postgres")
+@catches("log-ceiling", "log-floor", "log-behind-cursor", "log-witness", on="postgres")
+@catches("log-ddl", on="postgres", symptom=r"differs|column \S+ does not exist")
 @catches("log-versions", "log-leaves", "log-attached", "log-identity", on="postgres")
 @catches("log-ceiling", "log-floor", "log-purged", on="mariadb")
 @catches("log-altered", "log-cascade", "log-xa", "log-statement", "log-compressed", on="mariadb")
