@@ -403,6 +403,10 @@ fn writers_end_as_the_witness_of_their_stream() {
         (None, false) => (0..sized(5, 100, 100)).chain(RARE_SEEDS).collect(),
     };
     let (merged, held): (Vec<_>, Vec<_>) = seeds.into_iter().map(simulate).unzip();
+    // The share of held transactions says something about the generator only over several seeds.
+    if merged.len() == 1 {
+        return;
+    }
     let [merged, held] = [merged, held].map(|counts| counts.iter().sum::<u64>());
     assert!(held > 0 && merged > 2 * held, "{held} of {merged} transactions are held");
 }
