@@ -1,6 +1,6 @@
 //! Judges a recount: do the stored rows give the digests that the history claims?
 
-use crate::change::{DatabaseDigest, Position};
+use crate::change::{DatabaseDigest, Fingerprint, Position};
 use crate::store::Standing;
 
 /// Follows the findings in the copy of a writer over a server. An adoption discards those differences.
@@ -47,6 +47,10 @@ fn findings(claimed: &DatabaseDigest, found: &DatabaseDigest) -> Vec<String> {
     for (name, table) in claimed.tables() {
         match found.get(name) {
             Some(there) if there == table => {}
+            // A backing server does not count the rows of such a table.
+            Some(there) if there.fingerprint == Fingerprint::default() => lines.push(format!(
+                "table {name}: it was dropped, or its columns or key were changed; a repair recreates the table without added columns"
+            )),
             Some(there) => lines.push(format!(
                 "table {name}: row count {} and digest {}, but the log expects {} and {}",
                 there.rows, there.digest, table.rows, table.digest

@@ -69,6 +69,8 @@ pub(crate) struct WriteTx {
     hasher: RowHasher,
     /// The transaction has changed the schema.
     pub schema_changed: bool,
+    /// Tables that a replacement of all contents has emptied, and that no step has created again yet.
+    pub emptied: HashMap<String, Arc<StoredTable>>,
     /// The last row of the log, which its end writes.
     pub logged: Option<Vec<Parameter>>,
 }
@@ -376,6 +378,7 @@ impl WriteTx {
             moved: HashMap::new(),
             hasher: RowHasher::default(),
             schema_changed: false,
+            emptied: HashMap::new(),
             logged: None,
         }
     }

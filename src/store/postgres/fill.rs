@@ -3,14 +3,23 @@
 //! Rows are added up as they come. If the sum is not what the source claims, the *source* is damaged, and everything
 //! stays as it was. Its log comes along, so that readers of this copy can continue incrementally.
 //!
+//! A table whose columns and key stay the same is emptied instead of dropped, so that it keeps the indexes, views and
+//! privileges that others have added.
+//!
 //! Adopted tables are never replaced: what depends on them, defaults and foreign keys, is not in any copy.
 //!
 //! The stored responses to clients' writes are copied too. Held commits stay as they are.
 
+use tokio_postgres::error::SqlState;
+
 use super::apply::{WriteTx, write_setting};
-use super::{PostgresStore, adopt, log, requests, state};
+use super::parameter::text;
+use super::tables::{self, StoredTable};
+use super::{PostgresStore, adopt, log, requests, side_effects, state};
 use crate::change::{Commit, DeclaredTable, Position, SchemaStep, Version};
-use crate::error::Result;
+use crate::codes;
+use crate::error::{Error, Result};
+use crate::net::postgres;
 use crate::store::history::source_damaged;
 use crate::store::sqlite::Catalogue;
 use crate::store::{SnapshotItem, Source};
@@ -23,6 +32,17 @@ const EMPTY: [&str; 5] = [
     "DELETE FROM _syncline_sequence",
     "DELETE FROM _syncline_setting WHERE name <> '_syncline_request'",
 ];
+
+/// Returns a row if others have added something to a table that could refuse or change the rows that fill it.
+const INTERFERES: &str = "SELECT 1 FROM pg_trigger WHERE tgrelid = to_regclass($1) AND NOT tgisinternal \
+    UNION ALL SELECT 1 FROM pg_rewrite WHERE ev_class = to_regclass($1) \
+    UNION ALL SELECT 1 FROM pg_constraint WHERE to_regclass($1) IN (conrelid, confrelid) \
+        AND conname !~ '^_syncline_' AND contype <> 'n' \
+    UNION ALL SELECT 1 FROM pg_inherits WHERE inhparent = to_regclass($1) \
+    UNION ALL SELECT 1 FROM pg_attribute JOIN pg_index ON indrelid = attrelid AND indisprimary \
+        WHERE attrelid = to_regclass($1) AND attnum > 0 AND attnotnull AND attnum <> ALL (indkey) \
+    UNION ALL SELECT 1 FROM pg_index JOIN pg_class c ON c.oid = indexrelid \
+        WHERE indrelid = to_regclass($1) AND indisunique AND c.relname !~ '^_syncline_'";
 
 /// Bytes of log that are read at once.
 const LOG_BYTES: usize = 4 << 20;
@@ -41,6 +61,10 @@ impl PostgresStore {
         self.clear(work)?;
         let standing = source.snapshot(&mut |item| self.take_item(work, item))?;
         self.flush_rows(work)?;
+        work.pipeline.finish(self.session()?)?;
+        for table in std::mem::take(&mut work.emptied).values() {
+            self.drop_replaced(table)?;
+        }
         self.update_digests(work);
         if self.ledger.total() != standing.position.digest {
             return Err(source_damaged(&standing, self.ledger.digest(), &source.digests()?));
@@ -58,14 +82,46 @@ impl PostgresStore {
 
     fn clear(&mut self, work: &mut WriteTx) -> Result<()> {
         work.schema_changed = true;
+        let reported = tables::reported(self.session()?)?;
         for (name, table) in std::mem::take(&mut self.tables) {
-            self.session()?.batch(&format!("DROP TABLE IF EXISTS {}", table.name))?;
             self.ledger.remove(&name);
+            let session = self.session()?;
+            if table.is_as(reported.get(&name))
+                && session.query(INTERFERES, &[text(&table.name)])?.is_empty()
+            {
+                session.batch(&format!("TRUNCATE ONLY {}", table.name))?;
+                work.emptied.insert(name, table);
+            } else {
+                self.drop_replaced(&table)?;
+            }
         }
         self.catalogue = Catalogue::of([])?;
         self.session()?.forget_prepared();
         let all = EMPTY.into_iter().chain(requests::FORGET_ALL);
         self.requests(work, all.map(|sql| (sql, Vec::new())))
+    }
+
+    /// Drops a table of the replaced contents, and logs what is lost with it.
+    pub(super) fn drop_replaced(&mut self, table: &StoredTable) -> Result<()> {
+        let session = self.session()?;
+        let additions = side_effects::additions(session, table)?.join("; ");
+        session.batch(&format!("DROP TABLE IF EXISTS {}", table.name)).map_err(|error| {
+            if postgres::state(&error) != Some(&SqlState::DEPENDENT_OBJECTS_STILL_EXIST) {
+                return error;
+            }
+            let name = &table.shape.name;
+            let message = format!("the table {name} must be dropped or recreated, but PostgreSQL has objects that depend on it: {additions}");
+            Error::invalid(codes::BACKING_REFUSED, message)
+                .hint("nothing was changed; remove the views, foreign keys and inheritance that refer to the table, and try again")
+        })?;
+        if !additions.is_empty() {
+            tracing::warn!(
+                table = table.name,
+                additions,
+                "dropping a table with objects that were added in PostgreSQL"
+            );
+        }
+        Ok(())
     }
 
     fn take_item(&mut self, work: &mut WriteTx, item: SnapshotItem<'_>) -> Result<()> {

@@ -44,7 +44,7 @@ const ADDITIONS: &str = "SELECT pg_describe_object(d.classid, d.objid, 0) FROM p
     WHERE c.oid = to_regclass($1) AND NOT granted = ANY (acldefault('r', c.relowner)) AND NOT EXISTS \
         (SELECT FROM pg_default_acl WHERE defaclobjtype = 'r' \
          AND defaclnamespace IN (0, c.relnamespace) AND granted = ANY (defaclacl)) \
-    ORDER BY 1 LIMIT 1";
+    ORDER BY 1";
 
 /// What a difference does to one table.
 #[derive(Default)]
@@ -147,12 +147,16 @@ fn check_drop(
         return Err(refused(name, why));
     }
     if changes.creates
-        && let Some(addition) = session.query(ADDITIONS, &[text(&table.name)])?.first()
+        && let Some(what) = additions(session, table)?.first()
     {
-        let what: String = addition.get(0);
         return Err(refused(name, format!("recreating {name} in PostgreSQL would lose {what}")));
     }
     Ok(())
+}
+
+/// Describes the indexes, privileges and other objects that would be lost with the table.
+pub(super) fn additions(session: &mut StoreSession, table: &StoredTable) -> Result<Vec<String>> {
+    Ok(session.query(ADDITIONS, &[text(&table.name)])?.iter().map(|row| row.get(0)).collect())
 }
 
 fn refused(table: &str, why: String) -> Error {

@@ -79,6 +79,21 @@ impl PostgresStore {
 
     fn create_table(&mut self, work: &mut WriteTx, object: &Object) -> Result<()> {
         let table = self.retable(&object.name)?;
+        match work.emptied.remove(&object.name) {
+            Some(old) if old.columns == table.columns && old.key == table.key => {}
+            Some(old) => {
+                self.drop_replaced(&old)?;
+                self.define(&table)?;
+            }
+            None => self.define(&table)?,
+        }
+        let empty = TableDigest::empty(table.shape.fingerprint());
+        self.ledger.set(&object.name, empty);
+        self.requests(work, [state::write_sequence(&object.name, None)])?;
+        self.follow_keys(&object.name, ObjectKind::Index)
+    }
+
+    fn define(&mut self, table: &StoredTable) -> Result<()> {
         let mut columns = Vec::new();
         for (i, (column, kind)) in table.columns.iter().enumerate() {
             let required = if table.key.contains(&i) { " NOT NULL" } else { "" };
@@ -91,11 +106,7 @@ impl PostgresStore {
             "CREATE TABLE {} ({columns}, CONSTRAINT {constraint} PRIMARY KEY ({key}))",
             table.name
         );
-        self.session()?.batch(&sql)?;
-        let empty = TableDigest::empty(table.shape.fingerprint());
-        self.ledger.set(&object.name, empty);
-        self.requests(work, [state::write_sequence(&object.name, None)])?;
-        self.follow_keys(&object.name, ObjectKind::Index)
+        self.session()?.batch(&sql)
     }
 
     fn drop_table(&mut self, work: &mut WriteTx, object: &Object) -> Result<()> {

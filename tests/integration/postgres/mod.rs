@@ -1,5 +1,6 @@
 //! PostgreSQL as the backing database.
 
+mod additions;
 mod adopting;
 mod altering;
 mod backing;
