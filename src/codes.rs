@@ -1095,6 +1095,9 @@ codes! {
     SQLITE_CONSTRAINT, retry: No,
         "the write breaks a constraint",
         "change the request";
+    SQLITE_CORRUPT, retry: No,
+        "a page or an index of the node's file is corrupt, or a virtual table is inconsistent",
+        "`syncline verify` at that node checks the file, and names the next step";
     SQLITE_ERROR, retry: No,
         "SQLite refuses the statement",
         "change the request";

@@ -269,11 +269,14 @@ fn next_step(database: &DatabaseStatus) -> Option<&'static str> {
     let has_many_writers = database.writers.is_some() || database.writers_digest.is_some();
     Some(match database.state.as_str() {
         "restored" => "`syncline resolve --keep node` or `--keep backing` chooses the side to keep",
+        "source-damaged" if database.role != "writer" => {
+            "run `syncline verify` at this node and at the writer, to see which copy is damaged"
+        }
         "source-damaged" if has_many_writers => {
             "`syncline verify` at the writer shows what differs, and `--repair` restores the previous rows"
         }
         "source-damaged" => {
-            "`syncline verify` at the writer shows what differs, and what `--adopt` and `--repair` would do"
+            "`syncline verify` at the writer shows what is wrong, and the next step"
         }
         "fenced" => {
             "start it again as a reader; if its configuration has the role writer, set role = \"reader\" first"

@@ -13,7 +13,7 @@ use super::follow::thread::FollowerThread;
 use super::options::{DatabaseOptions, Role, Ship};
 use super::relay;
 use super::replica::files::io_failed;
-use super::replica::{Replica, copy_file};
+use super::replica::{Replica, copy_file, explain_corrupt_copy};
 use super::state::health::State;
 use super::state::lock;
 use super::state::task::closing;
@@ -236,9 +236,42 @@ impl Database {
         Ok(position)
     }
 
-    /// Recounts every stored row and compares. Blocks on storage, long.
+    /// Checks the file's pages and indexes, and recounts every stored row. Blocks on storage, long.
     pub fn verify(&self, mode: VerifyMode) -> Result<VerifyReport> {
-        mirror::verify(self, mode).unwrap_or_else(|| readers::verify(self, mode))
+        let explain = |error| explain_corrupt_copy(self.shared(), error);
+        let mut repaired = None;
+        if let Some(corruption) = self.check_file()? {
+            let corruption = corruption.hint(self.corruption_hint());
+            repaired = Some(corruption.message().to_owned());
+            match (mode, self.role()) {
+                (VerifyMode::Repair, Role::Reader) => self.mend_copy(mode).map_err(explain)?,
+                (VerifyMode::Repair, Role::Writer) => {
+                    mirror::rebuild(self).ok_or_else(|| explain(corruption))??
+                }
+                (_, Role::Reader) => return Err(corruption),
+                (_, Role::Writer) => return Err(explain(corruption)),
+            }
+        }
+        let verified = mirror::verify(self, mode).unwrap_or_else(|| readers::verify(self, mode));
+        let mut report = verified.map_err(explain)?;
+        report.findings.extend(repaired);
+        Ok(report)
+    }
+
+    fn corruption_hint(&self) -> &'static str {
+        let shared = self.shared();
+        if self.role() == Role::Reader || shared.write_rules.has_source() {
+            "`syncline verify --repair` at this node rebuilds its copy"
+        } else if shared.membership.is_managed() {
+            "the cluster replaces this copy from a sound one; if this node goes on leading, stop it until another node leads"
+        } else if shared.membership.has_own_disk() {
+            "promote a follower that passes `syncline verify`, and then run `syncline verify --repair` at this node. \
+             If the promotion fails, stop this node while you repeat it. \
+             Without such a follower, see \"A disk copy is corrupt\" in the runbook"
+        } else {
+            "if the message names an index, delete any duplicates in its table, run REINDEX, and verify again. \
+             Otherwise see \"A disk copy is corrupt\" in the runbook"
+        }
     }
 
     fn follow(&self, replica: Option<Replica>) -> Result<()> {

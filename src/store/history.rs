@@ -141,9 +141,9 @@ pub(crate) fn source_damaged(
     .hint("run `syncline verify` on the writer: rows were changed outside Syncline, or are corrupt")
 }
 
-/// The error for rows that violate the schema, which only an external write can produce.
+/// The error for rows that violate the schema, which only an external write or a corrupt index can produce.
 pub(crate) fn rows_invalid(what: &str) -> Error {
-    let message = format!("rows in the backing database are not as the schema demands: {what}");
+    let message = format!("the stored rows violate the schema: {what}");
     Error::invalid(codes::ROWS_INVALID, message)
         .hint("nothing was done: correct those rows in the backing database first")
 }

@@ -6,6 +6,7 @@ pub mod aws;
 pub mod broken_node;
 pub mod brokers;
 pub mod client;
+pub mod corruption;
 pub mod cutter;
 pub mod engine;
 pub mod files;

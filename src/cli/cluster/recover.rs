@@ -136,7 +136,7 @@ fn show(plan: &RecoveryPlan, arguments: &RecoverArgs) -> Result<(), Failure> {
     if plan.stranded.iter().any(|it| it.node.is_none() && !it.files_lost) {
         note(
             "  hint: if no copy of a placed database can come back, run `syncline database drop`, then \
-             `cluster remove` for its lost nodes, then `database create --from-backup`",
+             `cluster remove` for any node that is gone for good, then `database create --from-backup`",
         );
     }
     if !arguments.forget_missing && !plan.missing.is_empty() {

@@ -753,7 +753,7 @@ fn hint_without_members(
     let has_no_copy = database.members.iter().all(|member| member.state == "down");
     if may_advise_loss && has_no_copy && situation.record.placement.is_some() {
         "start one; if all their disks are gone, run `syncline database drop`, then `cluster remove` \
-         for the lost nodes, then `database create --from-backup`"
+         for any node that is gone for good, then `database create --from-backup`"
     } else {
         "start one; if their disks are gone, `syncline promote --accept-loss` continues with the \
          most up-to-date copy, without the writes that it lacks"

@@ -24,6 +24,23 @@ pub enum VerifyMode {
 }
 
 impl Database {
+    /// Checks the pages and indexes, which no digest covers. Returns the corruption, if there is any.
+    pub(in crate::engine) fn check_file(&self) -> Result<Option<Error>> {
+        let shared = self.shared();
+        match shared.find_corruption() {
+            // The rows can still be counted if the file needs an extension that this node lacks, or was replaced.
+            Err(error)
+                if error.kind() == Kind::Invalid
+                    || (error.code() == codes::RESTORED && !shared.damage.has_earlier()) =>
+            {
+                tracing::warn!(database = %shared.options.name, %error, "could not check the indexes");
+                Ok(None)
+            }
+            checked => checked,
+        }
+    }
+
+    /// Call [`Self::check_file`] first, because this forgets corruption that was found earlier.
     pub(crate) fn recount_copy(&self) -> Result<VerifyReport> {
         self.check_rows_and_schema().inspect_err(|error| {
             if error.kind() == Kind::Corrupt {
@@ -36,13 +53,7 @@ impl Database {
         let mut report = VerifyReport::of(self.with_reader(|reader| reader.recount())?);
         let logged = self.with_reader(|reader| reader.logged_schema())?;
         report.add(self.with_replica(move |replica| replica.check_drift(logged))?);
-        // A recount reads no index, so it cannot refute the corruption that a statement has met.
-        let is_suspect = self.shared().known_damage().is_some();
-        let fault = if is_suspect { self.shared().file_fault()? } else { None };
-        match fault {
-            Some(fault) => report.add(vec![format!("the file is corrupt: {fault}")]),
-            None => self.shared().damage.forget_earlier(),
-        }
+        self.shared().damage.forget_earlier();
         if report.equal {
             let version = report.position.version;
             self.with_replica(move |replica| replica.set_verified(version))?;

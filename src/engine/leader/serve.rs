@@ -284,9 +284,12 @@ impl Database {
         let shared = self.shared();
         let open = || Ok(Box::new(self.preset().order.snapshot_for_peer(self)?) as _);
         let pace = self.transfer_pace();
-        let response =
-            shared.membership.transfers.answer(request, &shared.options.folder(), pace, &open)?;
-        Ok(encode(&Bytes::from(response)))
+        let transfers = &shared.membership.transfers;
+        let response = transfers.answer(request, &shared.options.folder(), pace, &open);
+        if response.is_err() {
+            transfers.failures().iter().for_each(|error| shared.note_if_corrupt(error));
+        }
+        Ok(encode(&Bytes::from(response?)))
     }
 }
 

@@ -37,6 +37,6 @@ pub(super) mod status;
 mod thread;
 
 pub(super) use deposed::watch_former_source;
-pub(super) use operations::{check_options, keep_source, verify, wait_for_first_round};
+pub(super) use operations::{check_options, keep_source, rebuild, verify, wait_for_first_round};
 pub(super) use preset::BySource;
 pub(super) use provenance::forget_source;

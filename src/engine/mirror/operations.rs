@@ -104,6 +104,13 @@ pub(crate) fn keep_source(database: &Database) -> Result<()> {
     run_blocking(state.ask(Command::KeepSource)).map(drop)
 }
 
+/// Builds a new copy from the source. None unless this node mirrors a source now.
+pub(crate) fn rebuild(database: &Database) -> Option<Result<()>> {
+    let state = MirrorState::if_leading(database.shared())?;
+    let admitted = database.shared().write_rules.admit(CommitKind::Repair);
+    Some(admitted.and_then(|()| run_blocking(state.ask(Command::Fill)).map(drop)))
+}
+
 /// Recounts the source and the copy. None unless this node mirrors a source now.
 pub(crate) fn verify(database: &Database, mode: VerifyMode) -> Option<Result<VerifyReport>> {
     let state = MirrorState::if_leading(database.shared())?;

@@ -93,7 +93,7 @@ impl Maintenance {
             State::Restored if options.on_restore == OnRestore::Adopt => {
                 return self.between_groups(|leader| leader.resolve(Keep::Backing).map(drop));
             }
-            State::Restored | State::Fenced | State::Failed => return Ok(()),
+            state if state.has_given_up_backing() => return Ok(()),
             State::SourceDamaged => self.recheck_damaged_rows(),
             _ => {}
         }

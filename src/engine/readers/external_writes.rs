@@ -22,7 +22,7 @@ use crate::engine::database::Database;
 use crate::engine::database::verify::VerifyMode;
 use crate::engine::options::{BackingPlace, Role};
 use crate::engine::replica::files::{current_copy, open_synced};
-use crate::engine::replica::{Replica, explain_corrupt_copy, held_store};
+use crate::engine::replica::{Replica, held_store};
 use crate::engine::state::Shared;
 use crate::engine::state::commit_kind::CommitKind;
 use crate::engine::state::health::State;
@@ -37,10 +37,6 @@ use crate::store::sqlite::ReadConnection;
 
 /// Recounts the replica and, at a writer, the backing database. Mends the one that is wrong, as `mode` says.
 pub(crate) fn verify(database: &Database, mode: VerifyMode) -> Result<VerifyReport> {
-    recount_and_mend(database, mode).map_err(|error| explain_corrupt_copy(database.shared(), error))
-}
-
-fn recount_and_mend(database: &Database, mode: VerifyMode) -> Result<VerifyReport> {
     if mode == VerifyMode::Adopt {
         database.ensure_may_adopt()?;
     }
@@ -104,16 +100,14 @@ fn recount_both(database: &Database) -> Result<Recounts> {
     if !is_copy_right && writes_to_server(shared) {
         report.findings.push(OWN_COPY_CHANGED.to_owned());
     }
-    // An outage is no reason to skip the backing database: the report would vouch for rows that it has not seen.
-    let has_given_up_backing =
-        matches!(shared.state(), State::Restored | State::Fenced | State::Failed);
     let mut is_backing_right = None;
     // An adoption takes the server's rows, so their differences are shown even if the replica is wrong too.
     if (is_copy_right || writes_to_server(shared))
         && !is_itself
         && !shared.membership.has_own_disk()
         && shared.role() == Role::Writer
-        && !has_given_up_backing
+        // Skipping the backing database during an outage would vouch for rows that nobody has read.
+        && !shared.state().has_given_up_backing()
     {
         let VerifyReport { position, equal, findings } =
             recount_backing(shared).inspect_err(|_| {

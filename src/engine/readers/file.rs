@@ -34,7 +34,7 @@ pub(crate) fn check_file_system(options: &DatabaseOptions) -> Result<()> {
 
 /// What SQLite cannot read stays so, however often it is tried: names the file, and the way back.
 pub(super) fn unreadable(path: &Path, error: Error) -> Error {
-    if !["SQLITE_NOTADB", "SQLITE_CORRUPT"].contains(&error.code()) {
+    if !["SQLITE_NOTADB", codes::SQLITE_CORRUPT].contains(&error.code()) {
         return error;
     }
     let message =

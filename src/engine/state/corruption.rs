@@ -1,9 +1,10 @@
-//! Turns the corruption that a statement has met into known damage, if the file really has it.
+//! Checks the served file for corruption, for `verify` or after a statement's error, and records it as known damage.
 //!
-//! The error alone proves nothing: a client can provoke it, for example with a full-text index that does not fit its
+//! An error alone proves nothing: a client can provoke it, for example with a full-text index that does not fit its
 //! content table. Damage moves the leadership and rebuilds a copy, so only faults of pages and indexes count.
 
 use super::Shared;
+use crate::codes;
 use crate::error::{Error, Kind, Result};
 use crate::store::sqlite::ReadConnection;
 
@@ -11,7 +12,8 @@ use crate::store::sqlite::ReadConnection;
 const FILE_FAULTS: [&str; 3] = ["*** in database ", "wrong # of entries in index ", "row "];
 
 pub(crate) fn is_sqlite_corruption(error: &Error) -> bool {
-    error.kind() == Kind::Corrupt && ["SQLITE_CORRUPT", "SQLITE_NOTADB"].contains(&error.code())
+    error.kind() == Kind::Corrupt
+        && [codes::SQLITE_CORRUPT, "SQLITE_NOTADB"].contains(&error.code())
 }
 
 impl Shared {
@@ -21,19 +23,27 @@ impl Shared {
             return;
         }
         let Ok(_checking) = self.damage.checking.try_lock() else { return };
-        let generation = || self.serving.file().ok().map(|file| file.generation);
-        let checked = generation();
-        // A rebuild may replace the file during the check.
-        if let Ok(Some(fault)) = self.file_fault()
-            && generation() == checked
-        {
-            tracing::error!(database = %self.options.name, fault, "a statement has met a corrupt file");
-            self.damage.record_corruption(error);
+        if let Err(error) = self.find_corruption() {
+            tracing::warn!(database = %self.options.name, %error, "could not check the file");
         }
     }
 
-    /// The first fault in the pages or indexes of the served file. Blocks on storage.
-    pub fn file_fault(&self) -> Result<Option<String>> {
+    /// Reads every page and index, and records and returns the corruption, if there is any. Blocks on storage.
+    pub fn find_corruption(&self) -> Result<Option<Error>> {
+        let generation = || self.serving.file().ok().map(|file| file.generation);
+        let checked = generation();
+        // A rebuild may replace the file during the check.
+        let Some(fault) = self.file_fault()?.filter(|_| generation() == checked) else {
+            return Ok(None);
+        };
+        tracing::error!(database = %self.options.name, fault, "the file is corrupt");
+        let error = Error::corrupt(codes::SQLITE_CORRUPT, format!("the file is corrupt: {fault}"));
+        self.damage.record_corruption(&error);
+        Ok(Some(error))
+    }
+
+    /// The first fault in the pages or indexes of the served file.
+    fn file_fault(&self) -> Result<Option<String>> {
         let mut fault = None;
         let checked = self.serving.open(ReadConnection::open).and_then(|(_, reader)| {
             reader.db.query("PRAGMA main.integrity_check", &[], |row| {

@@ -137,6 +137,10 @@ impl Damage {
         self.save();
     }
 
+    pub fn has_earlier(&self) -> bool {
+        lock(&self.findings).earlier.is_some()
+    }
+
     /// Call it when `verify` has checked the copy, or the copy was replaced.
     pub fn forget_earlier(self: &Arc<Self>) {
         lock(&self.findings).earlier = None;

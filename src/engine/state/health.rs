@@ -51,6 +51,11 @@ impl State {
         }
     }
 
+    /// Whether a writer in this state has stopped using its backing database. An outage does not count.
+    pub(crate) fn has_given_up_backing(self) -> bool {
+        matches!(self, State::Restored | State::Fenced | State::Failed)
+    }
+
     /// A stable word for status and metrics.
     pub fn as_str(self) -> &'static str {
         match self {

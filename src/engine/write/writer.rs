@@ -22,6 +22,7 @@ use super::job::{WriteJob, WriterMessage};
 use super::leader::Leader;
 use super::locks;
 use super::schedule::{Arrivals, Scheduler};
+use crate::engine::state::corruption::is_sqlite_corruption;
 use crate::engine::state::task::Task;
 use crate::engine::state::{Shared, lock};
 use crate::protocol::acknowledge::Level;
@@ -375,8 +376,13 @@ impl Writer {
             } else if let Err(error) = locks::sweep(leader) {
                 tracing::warn!(%error, "could not delete expired locks");
             } else if let Err(error) = leader.replica().refresh_statistics() {
-                let error = leader.failed(error);
                 tracing::warn!(%error, "could not refresh the statistics");
+                // No client's write is in doubt, and a node that stopped here would stop after every start.
+                if is_sqlite_corruption(&error) {
+                    leader.shared().note_if_corrupt(&error);
+                } else {
+                    leader.failed(error);
+                }
             }
         }
     }

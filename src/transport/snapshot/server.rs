@@ -89,6 +89,14 @@ impl TransferServer {
         Ok(out.0)
     }
 
+    /// The original errors of the sessions that have failed. Their receivers only get `TRANSFER_FAILED`.
+    pub fn failures(&self) -> Vec<Error> {
+        let sessions = lock(&self.sessions);
+        let open = sessions.iter().filter_map(|handle| handle.session.upgrade());
+        open.filter_map(|session| session.outcome.get()?.as_ref().err().map(Error::duplicate))
+            .collect()
+    }
+
     fn start(
         &self,
         receiver: u64,

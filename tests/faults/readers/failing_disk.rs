@@ -12,6 +12,7 @@ use std::path::PathBuf;
 use serde_json::{Value as Json, json};
 
 use crate::support::process::{Node, execute};
+use crate::support::program::exit_and_text;
 use crate::support::{SHIM, scenario_size};
 
 const WRITER: &str = "role = \"writer\"\nbacking = \"sqlite:main.db\"";
@@ -29,9 +30,13 @@ struct Place {
 
 impl Place {
     fn new() -> Place {
+        Place::configured(WRITER)
+    }
+
+    fn configured(config: &str) -> Place {
         let dir = tempfile::tempdir().unwrap();
         let counts = dir.path().join("counts");
-        let mut writer = Node::new(dir.path(), "w", WRITER);
+        let mut writer = Node::new(dir.path(), "w", config);
         writer.start();
         writer.wait_ready();
         execute(writer.listen, "CREATE TABLE t (n INTEGER PRIMARY KEY)", &[]).unwrap();
@@ -187,4 +192,20 @@ fn a_full_disk_refuses_writes_and_recovers() {
     assert_eq!(acknowledged.last(), Some(&(ROWS - 1)), "writing resumes when space returns");
     place.writer.kill();
     place.restart_finds(&acknowledged, "a full disk");
+}
+
+#[test]
+fn verify_reads_the_backing_database_while_the_disk_is_full() {
+    let mut place = Place::configured(&format!("{WRITER}\nworking_copy = 'memory'"));
+    let full = place.dir.path().join("full");
+    place.start_failing(&[("SHIM_FULL_FILE", full.to_str().unwrap().to_owned())]);
+    place.writer.wait_ready();
+    place.insert(1).unwrap();
+    std::fs::write(&full, "").unwrap();
+    assert!(place.insert(2).unwrap_err().contains("DISK_FULL"));
+
+    let outside = rusqlite::Connection::open(place.writer.folder().join("main.db")).unwrap();
+    outside.execute_batch("DELETE FROM t").unwrap();
+    let (exit, printed) = exit_and_text(&["verify", &format!("http://{}", place.writer.admin)]);
+    assert!(exit == 1 && printed.contains("in the backing database"), "{exit}: {printed}");
 }

@@ -2,6 +2,7 @@
 
 mod commands;
 mod copy_file;
+mod corruption;
 mod first_copy;
 mod health;
 mod operators;

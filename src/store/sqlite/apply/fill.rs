@@ -29,7 +29,9 @@ impl SqliteStore {
         let filled = self.fill_by(source, &mut Err);
         filled.map_err(|error| match error.code() {
             codes::ROWS_INVALID => {
-                Error::corrupt(codes::SOURCE_DAMAGED, error.message()).hint(error.hint_text())
+                let hint = "run `syncline verify` at the writer: its rows were changed outside \
+                            Syncline, or an index is corrupt";
+                Error::corrupt(codes::SOURCE_DAMAGED, error.message()).hint(hint)
             }
             _ => error,
         })?;

@@ -147,7 +147,9 @@ impl SqliteStore {
         }
         let hook_error = self.capture.take_failure().or(key_error);
         let ran = match ran {
-            Err(error) if error.code() == "SQLITE_CORRUPT" && error.kind() == Kind::Corrupt => {
+            Err(error)
+                if error.code() == codes::SQLITE_CORRUPT && error.kind() == Kind::Corrupt =>
+            {
                 return Err(StatementFailure::Transaction(self.confirm_damage(error)));
             }
             ran => ran,

@@ -1,13 +1,13 @@
 //! Databases whose nodes are still there, but whose files are gone or corrupt.
 
 use std::fs;
-use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
 use serde_json::{Value as Json, json};
 
 use super::{BRIEF, assert_refused};
 use crate::support::client::run_on;
+use crate::support::corruption::overwrite_root;
 use crate::support::process::Node;
 use crate::support::program::exit_and_text;
 use crate::support::tenants::{admin, folders_of, has_rows_of};
@@ -166,14 +166,7 @@ fn corruption_that_a_statement_meets_is_repaired() {
     let node = &voters.group.nodes[0];
     for (name, sql) in statements {
         let path = database_file(node, name);
-        let outside = rusqlite::Connection::open(&path).unwrap();
-        outside.execute_batch("PRAGMA wal_checkpoint(TRUNCATE)").unwrap();
-        let root = "SELECT (rootpage - 1) * page_size FROM sqlite_schema, pragma_page_size WHERE name = 't'";
-        let offset: i64 = outside.query_row(root, [], |row| row.get(0)).unwrap();
-        drop(outside);
-        let file = fs::File::options().write(true).open(&path).unwrap();
-        file.write_all_at(&[0xff; 64], offset as u64).unwrap();
-
+        overwrite_root(&path, "t");
         let kept = path.with_file_name(format!("{name}.before-repair"));
         wait_until("the copy is replaced", || {
             let _ = run_on(node.listen, name, sql, &[]);

@@ -1,0 +1,144 @@
+//! A node outside a cluster whose file has a corrupt page or index.
+
+use std::path::{Path, PathBuf};
+
+use crate::support::corruption::{misspell, overwrite_root};
+use crate::support::group::Group;
+use crate::support::process::{Node, request};
+use crate::support::program::exit_and_text;
+use crate::support::wait_until;
+
+const SCHEMA: [&str; 3] = [
+    "CREATE TABLE t (n INTEGER PRIMARY KEY, word TEXT)",
+    "CREATE UNIQUE INDEX words ON t (word)",
+    "INSERT INTO t VALUES (7, 'hello')",
+];
+const LOOK_UP: &str = "SELECT n FROM t WHERE word = 'hello'";
+const DAMAGES: [fn(&Path); 3] = [
+    |path| misspell(path, "words", "hello"),
+    |path| overwrite_root(path, "words"),
+    |path| overwrite_root(path, "t"),
+];
+
+fn single_node(config: impl FnOnce(&Path) -> String) -> Group {
+    let dir = tempfile::tempdir().unwrap();
+    let mut group = Group { nodes: vec![Node::new(dir.path(), "n0", &config(dir.path()))], dir };
+    group.nodes[0].start();
+    group
+}
+
+fn fill(group: &Group) {
+    SCHEMA.iter().for_each(|sql| group.write(0, sql));
+    group.wait_equal();
+}
+
+fn copy_of(node: &Node) -> PathBuf {
+    let folder = node.folder();
+    let number = std::fs::read_to_string(folder.join("main.copy")).unwrap_or_default();
+    let rebuilt = folder.join(format!("main.copy-{number}.db"));
+    if rebuilt.exists() { rebuilt } else { folder.join("main.db") }
+}
+
+/// Damages the first node's copy while the node is stopped, so that no cache hides the damage.
+fn restart_damaged(group: &mut Group, damage: fn(&Path)) {
+    group.nodes[0].stop();
+    damage(&copy_of(&group.nodes[0]));
+    group.nodes[0].start();
+    group.numbers(0, "SELECT 1");
+}
+
+#[track_caller]
+fn assert_verify(group: &Group, flags: &[&str], code: i32, text: &str) {
+    let url = format!("http://{}", group.nodes[0].admin);
+    let (exit, printed) = exit_and_text(&[&["verify", &url], flags].concat());
+    assert!(exit == code && printed.contains(text), "{exit}: {printed}");
+}
+
+fn state(group: &Group) -> serde_json::Value {
+    let (_, body) = request(group.nodes[0].admin, "GET", "/v1/status", "").unwrap();
+    body.parse::<serde_json::Value>().unwrap()["databases"][0]["state"].take()
+}
+
+#[track_caller]
+fn assert_sound(group: &Group) {
+    assert_verify(group, &[], 0, "every row agrees");
+    assert_eq!(group.numbers(0, LOOK_UP), [7]);
+    wait_until("the finding has ended", || state(group) == "ok");
+}
+
+#[test]
+fn the_hints_lead_from_a_corrupt_leader_to_sound_copies() {
+    for damage in DAMAGES {
+        let mut group = Group::start(1);
+        fill(&group);
+        restart_damaged(&mut group, damage);
+        group.wait_all_count(0);
+        for flags in [&[][..], &["--adopt"], &["--repair"]] {
+            assert_verify(&group, flags, 1, "promote a follower");
+        }
+        group.wait_status(0, "it keeps the finding", |status| status["state"] == "source-damaged");
+
+        group.promote(1);
+        group.wait_all_count(1);
+        assert_verify(&group, &["--repair"], 0, "the file is corrupt");
+        assert_sound(&group);
+    }
+}
+
+#[test]
+fn a_single_node_repairs_an_index_with_reindex() {
+    let mut group = single_node(|_| String::new());
+    fill(&group);
+    restart_damaged(&mut group, |path| misspell(path, "words", "hello"));
+    assert_verify(&group, &[], 1, "REINDEX");
+    group.write(0, "REINDEX");
+    assert_sound(&group);
+}
+
+#[test]
+fn a_mirror_rebuilds_a_corrupt_copy() {
+    for damage in DAMAGES {
+        let group = single_node(|dir| {
+            let path = dir.join("app.db");
+            let sql = format!("PRAGMA journal_mode = WAL; {}", SCHEMA.join(";"));
+            rusqlite::Connection::open(&path).unwrap().execute_batch(&sql).unwrap();
+            format!("preset = 'mirror'\nmirror.source = 'sqlite:{}'\n", path.display())
+        });
+        assert_eq!(group.numbers(0, LOOK_UP), [7]);
+        damage(&copy_of(&group.nodes[0]));
+        assert_verify(&group, &[], 1, "--repair");
+        assert_verify(&group, &["--repair"], 0, "the file is corrupt");
+        assert_sound(&group);
+    }
+}
+
+#[test]
+fn a_node_reports_the_corruption_that_its_snapshot_meets() {
+    let mut group = single_node(|_| String::new());
+    fill(&group);
+    restart_damaged(&mut group, |path| overwrite_root(path, "t"));
+    group.add_follower(group.nodes[0].listen);
+    group.wait_status(1, "the snapshot fails", |it| it.to_string().contains("SQLITE_CORRUPT"));
+    // Waiting would let the periodic recount find the page too.
+    assert_eq!(state(&group), "source-damaged");
+}
+
+#[test]
+fn a_leader_goes_on_when_its_statistics_meet_corruption() {
+    let mut group = Group::start(1);
+    fill(&group);
+    group.write(
+        0,
+        "WITH RECURSIVE s (n) AS (SELECT 8 UNION ALL SELECT n + 1 FROM s WHERE n < 2000) \
+         INSERT INTO t SELECT n, n FROM s",
+    );
+    restart_damaged(&mut group, |path| {
+        let outside = rusqlite::Connection::open(path).unwrap();
+        outside.execute_batch("DROP TABLE IF EXISTS sqlite_stat1").unwrap();
+        drop(outside);
+        overwrite_root(path, "words");
+    });
+    wait_until("the statistics fail", || group.nodes[0].logged().contains("could not refresh"));
+    group.wait_status(0, "it reports the damage", |status| status["state"] == "source-damaged");
+    group.write(0, "CREATE TABLE other (n)");
+}
