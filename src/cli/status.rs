@@ -276,7 +276,7 @@ fn next_step(database: &DatabaseStatus) -> Option<&'static str> {
             "`syncline verify` at the writer shows what differs, and `--repair` restores the previous rows"
         }
         "source-damaged" => {
-            "`syncline verify` at the writer shows what is wrong, and the next step"
+            "`syncline verify` at the writer shows what is wrong, and whether `--adopt` or `--repair` can help"
         }
         "fenced" => {
             "start it again as a reader; if its configuration has the role writer, set role = \"reader\" first"
@@ -431,6 +431,9 @@ mod tests {
     #[test]
     fn many_writers_are_not_advised_to_adopt() {
         let mut status = parsed("source-damaged");
+        status.databases[0].role = "reader".into();
+        assert!(render(&status).contains("at this node and at the writer"));
+        status.databases[0].role = "writer".into();
         assert!(render(&status).contains("--adopt"));
         status.databases[0].writers_digest = Some("ab".repeat(16));
         assert!(render(&status).contains("--repair") && !render(&status).contains("--adopt"));
