@@ -106,7 +106,7 @@ pub fn verify(arguments: &VerifyArgs) -> Outcome {
                 "{database}: the copy does not equal its source at {position}"
             ))?;
             // Each inexact object is a finding, which no repair removes.
-            if answer.findings.len() > mirror.inexact.len() {
+            if !arguments.repair && answer.findings.len() > mirror.inexact.len() {
                 note("  hint: `--repair` rebuilds the copy from the application's file");
             }
             return Ok(Exit::No);

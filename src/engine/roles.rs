@@ -13,7 +13,8 @@ use super::follow::thread::FollowerThread;
 use super::options::{DatabaseOptions, Role, Ship};
 use super::relay;
 use super::replica::files::io_failed;
-use super::replica::{Replica, copy_file, explain_corrupt_copy};
+use super::replica::{Replica, copy_file, explain_corrupt_copy, replace_copy_hint};
+use super::state::corruption::FileCheck;
 use super::state::health::State;
 use super::state::lock;
 use super::state::task::closing;
@@ -238,30 +239,32 @@ impl Database {
 
     /// Checks the file's pages and indexes, and recounts every stored row. Blocks on storage, long.
     pub fn verify(&self, mode: VerifyMode) -> Result<VerifyReport> {
+        if mode == VerifyMode::Adopt {
+            self.ensure_may_adopt()?;
+        }
         let explain = |error| explain_corrupt_copy(self.shared(), error);
-        let mut repaired = None;
-        if let Some(corruption) = self.check_file()? {
-            let corruption = corruption.hint(self.corruption_hint());
-            repaired = Some(corruption.message().to_owned());
-            match (mode, self.role()) {
-                (VerifyMode::Repair, Role::Reader) => self.mend_copy(mode).map_err(explain)?,
-                (VerifyMode::Repair, Role::Writer) => {
-                    mirror::rebuild(self).ok_or_else(|| explain(corruption))??
-                }
-                (_, Role::Reader) => return Err(corruption),
-                (_, Role::Writer) => return Err(explain(corruption)),
-            }
+        let FileCheck { corruption, unchecked: mut findings } = self.check_file()?;
+        if let Some(corruption) = corruption {
+            findings.push(format!("rebuilt the copy after this finding: {}", corruption.message()));
+            let rebuilt = match (mode, self.role()) {
+                (VerifyMode::Repair, Role::Reader) => Some(self.mend_copy(mode).map_err(explain)),
+                (VerifyMode::Repair, Role::Writer) => mirror::rebuild(self),
+                _ => None,
+            };
+            rebuilt.unwrap_or_else(|| Err(corruption.hint(self.corruption_hint())))?;
         }
         let verified = mirror::verify(self, mode).unwrap_or_else(|| readers::verify(self, mode));
         let mut report = verified.map_err(explain)?;
-        report.findings.extend(repaired);
+        report.findings.extend(findings);
         Ok(report)
     }
 
-    fn corruption_hint(&self) -> &'static str {
+    fn corruption_hint(&self) -> String {
         let shared = self.shared();
-        if self.role() == Role::Reader || shared.write_rules.has_source() {
+        let hint = if self.role() == Role::Reader || shared.write_rules.has_source() {
             "`syncline verify --repair` at this node rebuilds its copy"
+        } else if let Some(hint) = replace_copy_hint(shared) {
+            return hint;
         } else if shared.membership.is_managed() {
             "the cluster replaces this copy from a sound one; if this node goes on leading, stop it until another node leads"
         } else if shared.membership.has_own_disk() {
@@ -269,9 +272,10 @@ impl Database {
              If the promotion fails, stop this node while you repeat it. \
              Without such a follower, see \"A disk copy is corrupt\" in the runbook"
         } else {
-            "if the message names an index, delete any duplicates in its table, run REINDEX, and verify again. \
+            "if the message names an index, delete any duplicates in its table, run REINDEX with its name, and verify again. \
              Otherwise see \"A disk copy is corrupt\" in the runbook"
-        }
+        };
+        hint.to_owned()
     }
 
     fn follow(&self, replica: Option<Replica>) -> Result<()> {

@@ -17,6 +17,13 @@ pub fn misspell(path: &Path, object: &str, text: &str) {
     });
 }
 
+/// Adds a page that is neither used nor free, which only a check of the whole file finds.
+pub fn add_orphan_page(path: &Path) {
+    let sql = "CREATE TABLE orphan (x); PRAGMA writable_schema = ON;
+               DELETE FROM sqlite_schema WHERE name = 'orphan'";
+    rusqlite::Connection::open(path).unwrap().execute_batch(sql).unwrap();
+}
+
 fn change_root(path: &Path, object: &str, change: impl FnOnce(&mut [u8])) {
     let outside = rusqlite::Connection::open(path).unwrap();
     let checkpoint = "PRAGMA wal_checkpoint(TRUNCATE)";

@@ -9,6 +9,7 @@ use crate::codes;
 use crate::engine::options::Role;
 use crate::engine::replica::catch_up::HealError;
 use crate::engine::state::commit_kind::CommitKind;
+use crate::engine::state::corruption::FileCheck;
 use crate::error::{Error, Kind, Result};
 use crate::protocol::heal::recount::VerifyReport;
 
@@ -24,17 +25,15 @@ pub enum VerifyMode {
 }
 
 impl Database {
-    /// Checks the pages and indexes, which no digest covers. Returns the corruption, if there is any.
-    pub(in crate::engine) fn check_file(&self) -> Result<Option<Error>> {
+    /// Checks the pages and indexes, which no digest covers.
+    pub(in crate::engine) fn check_file(&self) -> Result<FileCheck> {
         let shared = self.shared();
         match shared.find_corruption() {
-            // The rows can still be counted if the file needs an extension that this node lacks, or was replaced.
-            Err(error)
-                if error.kind() == Kind::Invalid
-                    || (error.code() == codes::RESTORED && !shared.damage.has_earlier()) =>
-            {
-                tracing::warn!(database = %shared.options.name, %error, "could not check the indexes");
-                Ok(None)
+            // The connections that are already open can still count the rows of a file that was replaced.
+            Err(error) if error.code() == codes::RESTORED && !shared.damage.has_earlier() => {
+                let unchecked =
+                    vec![format!("could not check the pages and indexes: {}", error.message())];
+                Ok(FileCheck { corruption: None, unchecked })
             }
             checked => checked,
         }

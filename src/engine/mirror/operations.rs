@@ -107,8 +107,12 @@ pub(crate) fn keep_source(database: &Database) -> Result<()> {
 /// Builds a new copy from the source. None unless this node mirrors a source now.
 pub(crate) fn rebuild(database: &Database) -> Option<Result<()>> {
     let state = MirrorState::if_leading(database.shared())?;
-    let admitted = database.shared().write_rules.admit(CommitKind::Repair);
-    Some(admitted.and_then(|()| run_blocking(state.ask(Command::Fill)).map(drop)))
+    Some(fill(database, state))
+}
+
+fn fill(database: &Database, state: &MirrorState) -> Result<()> {
+    database.shared().write_rules.admit(CommitKind::Repair)?;
+    run_blocking(state.ask(Command::Fill)).map(drop)
 }
 
 /// Recounts the source and the copy. None unless this node mirrors a source now.
@@ -122,14 +126,9 @@ fn verify_and_mend(
     state: &MirrorState,
     mode: VerifyMode,
 ) -> Result<VerifyReport> {
-    match mode {
-        VerifyMode::Report => {}
-        VerifyMode::Adopt => database.shared().write_rules.admit(CommitKind::Adopt)?,
-        VerifyMode::Repair => database.shared().write_rules.admit(CommitKind::Repair)?,
-    }
     let mut report = recount_both(database, state)?;
     if !report.equal && mode == VerifyMode::Repair {
-        run_blocking(state.ask(Command::Fill))?;
+        fill(database, state)?;
         report = VerifyReport { findings: report.findings, ..recount_both(database, state)? };
     }
     for (name, reason) in &lock(&state.view).inexact {

@@ -37,9 +37,6 @@ use crate::store::sqlite::ReadConnection;
 
 /// Recounts the replica and, at a writer, the backing database. Mends the one that is wrong, as `mode` says.
 pub(crate) fn verify(database: &Database, mode: VerifyMode) -> Result<VerifyReport> {
-    if mode == VerifyMode::Adopt {
-        database.ensure_may_adopt()?;
-    }
     let (shared, options) = (database.shared(), database.options());
     let on_writer = |work: fn(&mut BackedLeader) -> Result<()>| {
         database.write_queue()?.task(move |leader| work(BackedLeader::of(leader))).wait()

@@ -72,23 +72,28 @@ fn replaced() -> Error {
         .hint("restart the node; stop it before you put a backup in place")
 }
 
-/// Adds the way out to SQLite's bare error, if the node has a disk copy that its backing database can replace.
-/// The node does not replace that copy by itself, because the copy may have held entries.
+/// Adds [`replace_copy_hint`] to SQLite's bare report of corruption.
 pub(crate) fn explain_corrupt_copy(shared: &Shared, error: Error) -> Error {
+    if is_sqlite_corruption(&error)
+        && let Some(hint) = replace_copy_hint(shared)
+    {
+        return error.hint(hint);
+    }
+    error
+}
+
+/// How to replace the node's disk copy, if its backing database can supply a new one. The node does not replace that
+/// copy by itself, because the copy may have held entries.
+pub(crate) fn replace_copy_hint(shared: &Shared) -> Option<String> {
     let backing_file = shared.options.backing.file();
+    let (_, path) = current_copy(&shared.options).ok()??;
     let is_replaceable = !shared.membership.has_own_disk()
-        && (shared.role() == Role::Reader || backing_file.is_none());
-    if !is_sqlite_corruption(&error) || !is_replaceable {
-        return error;
-    }
-    match current_copy(&shared.options) {
-        Ok(Some((_, path))) if backing_file != Some(path.as_path()) => error.hint(format!(
-            "stop the node, and run `PRAGMA integrity_check` on its copy {}. If the copy is corrupt, move it and its \
-             -wal and -shm files aside, so that the next start loads a new copy. Keep those files: they may contain held entries",
-            path.display()
-        )),
-        _ => error,
-    }
+        && backing_file.is_none_or(|file| shared.role() == Role::Reader && file != path);
+    is_replaceable.then(|| format!(
+        "stop the node, and run `PRAGMA integrity_check` on its copy {}. If the copy is corrupt, move it and its \
+         -wal and -shm files aside, so that the next start loads a new copy. Keep those files: they may contain held entries",
+        path.display()
+    ))
 }
 
 impl Replica {

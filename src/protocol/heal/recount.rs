@@ -13,7 +13,7 @@ pub struct VerifyReport {
     pub position: Position,
     /// Whether every table agreed.
     pub equal: bool,
-    /// One line for each table that did not.
+    /// One line for each table that did not, and for each part that was repaired or could not be checked.
     pub findings: Vec<String>,
 }
 
@@ -49,7 +49,7 @@ fn findings(claimed: &DatabaseDigest, found: &DatabaseDigest) -> Vec<String> {
             Some(there) if there == table => {}
             // A backing server does not count the rows of such a table.
             Some(there) if there.fingerprint == Fingerprint::default() => lines.push(format!(
-                "table {name}: it was dropped, or its columns or key were changed; a repair recreates the table without added columns"
+                "table {name}: it was dropped, or its columns or key were changed; a repair cannot keep added columns"
             )),
             Some(there) => lines.push(format!(
                 "table {name}: row count {} and digest {}, but the log expects {} and {}",

@@ -1,8 +1,9 @@
 //! Opens and configures connections.
 
-use std::ffi::CString;
+use std::ffi::{CString, c_char, c_int, c_void};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
+use std::ptr;
 use std::sync::Arc;
 
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
@@ -269,4 +270,31 @@ pub(crate) fn set_encoding(db: Db, encoding: Encoding) -> Result<()> {
         Some((_, name)) => db.execute_batch(&format!("PRAGMA encoding = '{name}'")),
         None => Ok(()),
     }
+}
+
+/// Makes all texts equal under each collation that the connection lacks. This suits only reads that compare nothing.
+pub(super) fn accept_unknown_collations(db: Db) {
+    // SAFETY: the callback takes no context.
+    unsafe { ffi::sqlite3_collation_needed(db.0, ptr::null_mut(), Some(declare_collation)) };
+}
+
+unsafe extern "C" fn declare_collation(
+    _: *mut c_void,
+    db: *mut ffi::sqlite3,
+    encoding: c_int,
+    name: *const c_char,
+) {
+    extern "C" fn compare(
+        _: *mut c_void,
+        _: c_int,
+        _: *const c_void,
+        _: c_int,
+        _: *const c_void,
+    ) -> c_int {
+        0
+    }
+    // SAFETY: SQLite passes its own connection and a NUL-terminated name.
+    unsafe {
+        ffi::sqlite3_create_collation_v2(db, name, encoding, ptr::null_mut(), Some(compare), None)
+    };
 }

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::support::corruption::{misspell, overwrite_root};
+use crate::support::corruption::{add_orphan_page, misspell, overwrite_root};
 use crate::support::group::Group;
 use crate::support::process::{Node, request};
 use crate::support::program::exit_and_text;
@@ -80,7 +80,12 @@ fn the_hints_lead_from_a_corrupt_leader_to_sound_copies() {
 
         group.promote(1);
         group.wait_all_count(1);
-        assert_verify(&group, &["--repair"], 0, "the file is corrupt");
+        assert_verify(
+            &group,
+            &["--repair"],
+            0,
+            "rebuilt the copy after this finding: the file is corrupt",
+        );
         assert_sound(&group);
     }
 }
@@ -95,6 +100,43 @@ fn a_single_node_repairs_an_index_with_reindex() {
     assert_sound(&group);
 }
 
+/// A writer over `app.db`, in whose schema `unknown` has replaced `known`.
+fn writer_with_unknown(known: &str, unknown: &str) -> Group {
+    single_node(|dir| {
+        let path = dir.join("app.db");
+        let sql = format!(
+            "CREATE TABLE [a b] (x); CREATE INDEX i ON [a b] (x DESC);
+             CREATE VIRTUAL TABLE search USING fts5(x, tokenize = porter);
+             PRAGMA writable_schema = ON;
+             UPDATE sqlite_schema SET sql = replace(sql, '{known}', '{unknown}')"
+        );
+        rusqlite::Connection::open(&path).unwrap().execute_batch(&sql).unwrap();
+        format!("backing = 'sqlite:{}'\n", path.display())
+    })
+}
+
+#[test]
+fn a_table_that_cannot_be_checked_is_named_and_hides_no_other_corruption() {
+    let skipped = "could not check the indexes of table a b";
+    for (known, unknown, printed) in [
+        ("x DESC", "x COLLATE custom", skipped),
+        ("x DESC", "custom(x)", skipped),
+        ("porter", "custom", "every row agrees"),
+    ] {
+        for damage in [DAMAGES[0], add_orphan_page] {
+            let mut group = writer_with_unknown(known, unknown);
+            fill(&group);
+            assert_verify(&group, &[], 0, printed);
+
+            group.nodes[0].stop();
+            damage(&group.dir.path().join("app.db"));
+            group.nodes[0].start();
+            group.numbers(0, "SELECT 1");
+            assert_verify(&group, &[], 1, "the file is corrupt");
+        }
+    }
+}
+
 #[test]
 fn a_mirror_rebuilds_a_corrupt_copy() {
     for damage in DAMAGES {
@@ -107,7 +149,12 @@ fn a_mirror_rebuilds_a_corrupt_copy() {
         assert_eq!(group.numbers(0, LOOK_UP), [7]);
         damage(&copy_of(&group.nodes[0]));
         assert_verify(&group, &[], 1, "--repair");
-        assert_verify(&group, &["--repair"], 0, "the file is corrupt");
+        assert_verify(
+            &group,
+            &["--repair"],
+            0,
+            "rebuilt the copy after this finding: the file is corrupt",
+        );
         assert_sound(&group);
     }
 }

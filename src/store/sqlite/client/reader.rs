@@ -14,7 +14,8 @@ use crate::error::{Error, Result};
 use crate::store::Standing;
 use crate::store::disk::Disk;
 use crate::store::sqlite::connection::{
-    VALUE_LIMIT, open_readonly, pace_until, set_length_limit, set_up_for_clients,
+    VALUE_LIMIT, accept_unknown_collations, open_readonly, pace_until, set_length_limit,
+    set_up_for_clients,
 };
 use crate::store::sqlite::meta::held::{self, HeldCommit};
 use crate::store::sqlite::meta::{log, state};
@@ -46,6 +47,15 @@ impl ReadConnection {
         set_length_limit(db, VALUE_LIMIT);
         let deadline = Deadline::install(db);
         Ok(ReadConnection { client, db, connection, deadline, context })
+    }
+
+    /// Lets `quick_check` run on a file with unknown collations or tokenizers. The connection is unfit for queries.
+    pub fn open_for_page_check(disk: &Arc<dyn Disk>, path: &Path) -> Result<ReadConnection> {
+        let reader = ReadConnection::open(disk, path)?;
+        accept_unknown_collations(reader.db);
+        // SAFETY: the connection is open, and null means that no module is kept.
+        unsafe { rusqlite::ffi::sqlite3_drop_modules(reader.db.0, std::ptr::null_mut()) };
+        Ok(reader)
     }
 
     /// Paces statements, and interrupts them once `stop` is set. This replaces the deadline.

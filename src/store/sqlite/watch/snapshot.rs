@@ -1,6 +1,6 @@
 //! A connection to the source, and the pages of its read transaction.
 
-use std::ffi::{c_char, c_int, c_void};
+use std::ffi::c_int;
 use std::path::Path;
 use std::ptr;
 use std::sync::Arc;
@@ -20,6 +20,7 @@ use crate::error::{Error, Result};
 use crate::sqlite_format::{FileHeader, damaged};
 use crate::store::disk::beside;
 use crate::store::sqlite::codes::from_rusqlite;
+use crate::store::sqlite::connection::accept_unknown_collations;
 use crate::store::sqlite::raw::{Db, RawStatement};
 use crate::store::sqlite::schema::sequences::{SequenceStatements, Sequences};
 
@@ -67,8 +68,8 @@ impl SourceConnection {
         let db = Db::of(&connection);
         db.configure(ffi::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
         db.configure(ffi::SQLITE_DBCONFIG_DEFENSIVE, true)?;
-        // SAFETY: the callback takes no context.
-        unsafe { ffi::sqlite3_collation_needed(db.0, ptr::null_mut(), Some(declare_collation)) };
+        // SQLite reads a table WITHOUT ROWID only if it knows the collations of its key.
+        accept_unknown_collations(db);
         // Each commit of the application empties the cache.
         let first_read = db.execute_batch("PRAGMA query_only = ON; PRAGMA cache_size = 64");
         if first_read.is_err() {
@@ -199,27 +200,4 @@ fn change_lock(db: Db, method: fn(&ffi::sqlite3_io_methods) -> LockMethod, level
         code == ffi::SQLITE_OK
             && method(&*(*file).pMethods).is_some_and(|call| call(file, level) == ffi::SQLITE_OK)
     }
-}
-
-/// SQLite reads a table WITHOUT ROWID only if it knows the collations of its key. A whole table is read without
-/// comparing anything, so any function will do.
-unsafe extern "C" fn declare_collation(
-    _: *mut c_void,
-    db: *mut ffi::sqlite3,
-    encoding: c_int,
-    name: *const c_char,
-) {
-    extern "C" fn compare(
-        _: *mut c_void,
-        _: c_int,
-        _: *const c_void,
-        _: c_int,
-        _: *const c_void,
-    ) -> c_int {
-        0
-    }
-    // SAFETY: SQLite passes its own connection and a NUL-terminated name.
-    unsafe {
-        ffi::sqlite3_create_collation_v2(db, name, encoding, ptr::null_mut(), Some(compare), None)
-    };
 }
