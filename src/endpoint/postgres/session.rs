@@ -25,8 +25,7 @@ use super::tuples::{TupleFields, Tuples};
 use crate::endpoint::Traffic;
 use crate::endpoint::sqlite::Access;
 use crate::error::Result;
-use crate::net;
-use crate::net::postgres::{DriverResult, PostgresPlace, PostgresSession};
+use crate::net::postgres::{DriverResult, PostgresPlace, PostgresSession, cancel_statement};
 use crate::net::rate::RateLimit;
 
 /// The longest wait for the next row. TCP keepalive detects a dead server much earlier.
@@ -35,6 +34,8 @@ const READ_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(120);
 /// Bytes of an abandoned result to drain before cancelling it.
 const DRAIN_BYTES: usize = 1 << 20;
+/// More than the socket buffers hold. If this much follows a cancel request, the request has missed the session.
+const MAX_BYTES_AFTER_CANCEL: usize = 128 << 20;
 const UNDO: &str = "ROLLBACK TO reading; RELEASE reading";
 /// Bytes that are sent at once.
 const CHUNK: usize = 1 << 16;
@@ -399,20 +400,20 @@ impl SyncSession {
         tuples.finish()
     }
 
-    /// Cancels the running COPY and drains it.
-    ///
-    /// A cancel request uses another connection and may arrive late, hitting the next statement. So a short result is
-    /// just drained, and if a long one completes anyway, a `pg_sleep` absorbs the request.
+    /// Ends the running COPY. A short result is only drained, because cancelling needs another connection.
     fn stop(&mut self, stream: &mut Pin<&mut CopyOutStream>) {
         if self.drain(stream, DRAIN_BYTES).is_some() {
             return;
         }
-        let asked = self.place.cancel(&self.inner.client);
-        let asked = asked.ok().and_then(|asked| net::wait(self.place.limit(), asked));
-        if !matches!(asked, Some(Ok(()))) {
+        if !cancel_statement(&self.place, &self.inner.client) {
             self.inner.abandon();
-        } else if self.drain(stream, usize::MAX) == Some(true) {
-            let _ = self.batch("SELECT pg_sleep(1)");
+            return;
+        }
+        match self.drain(stream, MAX_BYTES_AFTER_CANCEL) {
+            None => self.inner.abandon(),
+            // The result was complete. A pooler may confirm the request before forwarding it, so a sleep absorbs it.
+            Some(true) => drop(self.batch("SELECT pg_sleep(1)")),
+            Some(false) => {}
         }
     }
 

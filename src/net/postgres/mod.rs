@@ -2,11 +2,13 @@
 //!
 //! Left out: session settings and transactions, which differ between a store and an endpoint.
 
+mod cancel;
 mod place;
 mod reason;
 mod session;
 mod tls;
 
+pub(crate) use cancel::cancel_statement;
 pub use place::PostgresPlace;
 pub(crate) use reason::{DriverResult, FailureCause, error_text, is_statement_error, state};
 pub(crate) use session::{PostgresSession, SessionErrors};

@@ -59,10 +59,9 @@ impl fmt::Debug for PostgresPlace {
 impl fmt::Display for PostgresPlace {
     /// Hosts and database; never user or password.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ports = self.config.get_ports();
         for (i, host) in self.config.get_hosts().iter().enumerate() {
             let comma = if i > 0 { "," } else { "" };
-            let port = ports.get(i).or(ports.first()).unwrap_or(&5432);
+            let port = self.port(i);
             match host {
                 Host::Tcp(name) => write!(f, "{comma}{name}:{port}")?,
                 #[cfg(unix)]
@@ -135,7 +134,7 @@ impl PostgresPlace {
     }
 
     /// The place with the newest login.
-    fn current(&self) -> PostgresPlace {
+    pub(super) fn current(&self) -> PostgresPlace {
         match &*self.renewed.get() {
             Some(renewed) => renewed.clone().within(self.limit),
             None => self.clone(),
@@ -161,6 +160,12 @@ impl PostgresPlace {
         self.limit
     }
 
+    /// The port of the URL's host with this index.
+    pub(crate) fn port(&self, index: usize) -> u16 {
+        let ports = self.config.get_ports();
+        *ports.get(index).or(ports.first()).unwrap_or(&5432)
+    }
+
     /// The URL's parameters, for a connection that the driver does not make.
     pub(crate) fn config(&self) -> &Config {
         &self.config
@@ -178,17 +183,6 @@ impl PostgresPlace {
         let place = self.current();
         let tls = connector(place.check, place.roots.as_deref())?;
         Ok(async move { place.config.connect(tls).await })
-    }
-
-    /// Asks the server to stop what this client's session is doing.
-    pub(crate) fn cancel(
-        &self,
-        client: &Client,
-    ) -> Result<impl Future<Output = DriverResult<()>> + Send + use<>> {
-        let place = self.current();
-        let token = client.cancel_token();
-        let tls = connector(place.check, place.roots.as_deref())?;
-        Ok(async move { token.cancel_query(tls).await })
     }
 
     /// Prefixes a connection error with the address.

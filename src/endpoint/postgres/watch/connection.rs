@@ -83,8 +83,7 @@ impl Connection {
         index: usize,
     ) -> Box<dyn Iterator<Item = Result<Connection>> + '_> {
         let config = place.config();
-        let ports = config.get_ports();
-        let port = *ports.get(index).or(ports.first()).unwrap_or(&5432);
+        let port = place.port(index);
         let name = match &config.get_hosts()[index] {
             Host::Tcp(name) => name.as_str(),
             Host::Unix(folder) => {

@@ -1,5 +1,6 @@
 //! PostgreSQL as an endpoint.
 
+mod cancelling;
 mod filters;
 mod reading;
 mod side;
