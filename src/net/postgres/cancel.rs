@@ -18,7 +18,7 @@ use tokio_postgres::tls::MakeTlsConnect;
 use tokio_postgres::{CancelToken, Client};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-use super::place::PostgresPlace;
+use super::place::{PostgresPlace, socket_path};
 use crate::net;
 
 /// Returns whether the request has been processed. If not, the session must not be used again.
@@ -27,7 +27,7 @@ use crate::net;
 /// ignores a request with a key that it does not know.
 pub(crate) fn cancel_statement(place: &PostgresPlace, client: &Client) -> bool {
     let place = place.current();
-    let Ok(tls) = place.tls_config().map(MakeRustlsConnect::new) else { return false };
+    let Ok(tls) = place.connector() else { return false };
     let request = CancelRequest { place: &place, token: client.cancel_token(), tls };
     let hosts = (0..place.config().get_hosts().len()).map(|index| request.send_to_host(index));
     // The limit applies once to connecting, and once to the request.
@@ -56,7 +56,7 @@ impl CancelRequest<'_> {
         let name = match &config.get_hosts()[index] {
             Host::Tcp(name) => name.as_str(),
             Host::Unix(folder) => {
-                let path = folder.join(format!(".s.PGSQL.{port}"));
+                let path = socket_path(folder, port);
                 return vec![self.send("", UnixStream::connect(path)).await];
             }
         };

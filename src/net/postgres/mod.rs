@@ -10,6 +10,7 @@ mod tls;
 
 pub(crate) use cancel::cancel_statement;
 pub use place::PostgresPlace;
+pub(crate) use place::socket_path;
 pub(crate) use reason::{DriverResult, FailureCause, error_text, is_statement_error, state};
 pub(crate) use session::{PostgresSession, SessionErrors};
 pub(crate) use tls::untrusted;

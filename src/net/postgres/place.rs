@@ -16,7 +16,7 @@
 //! Left out: client certificates, service files, and `sslmode=allow`.
 
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use tokio_postgres::config::{Host, SslMode};
@@ -25,7 +25,7 @@ use tokio_postgres::{Client, Config, Socket};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::reason::DriverResult;
-use super::tls::{connector, untrusted};
+use super::tls::untrusted;
 use crate::codes;
 use crate::error::{Error, Result};
 use crate::net::url;
@@ -176,12 +176,17 @@ impl PostgresPlace {
         client_config(self.check, self.roots.as_deref()).map_err(untrusted)
     }
 
+    /// The same settings, for the driver.
+    pub(super) fn connector(&self) -> Result<MakeRustlsConnect> {
+        self.tls_config().map(MakeRustlsConnect::new)
+    }
+
     /// Connects to the first host that accepts. Fails early if the root certificates cannot be loaded.
     pub(crate) fn connect(
         &self,
     ) -> Result<impl Future<Output = DriverResult<(Client, DriverConnection)>> + Send + '_> {
         let place = self.current();
-        let tls = connector(place.check, place.roots.as_deref())?;
+        let tls = place.connector()?;
         Ok(async move { place.config.connect(tls).await })
     }
 
@@ -190,6 +195,11 @@ impl PostgresPlace {
         let message = format!("{self}: {}", error.message());
         Error::new(error.kind(), error.code(), message).hint(error.hint_text()).source(error)
     }
+}
+
+/// The Unix socket of the server that has this socket folder and port.
+pub(crate) fn socket_path(folder: &Path, port: u16) -> PathBuf {
+    folder.join(format!(".s.PGSQL.{port}"))
 }
 
 fn split(url: &str) -> Option<(&str, &str)> {

@@ -15,7 +15,7 @@ use tokio_postgres::config::{Host, SslMode};
 use crate::codes;
 use crate::endpoint::postgres::failure::lost;
 use crate::error::{Error, Kind, Result};
-use crate::net::postgres::{PostgresPlace, untrusted};
+use crate::net::postgres::{PostgresPlace, socket_path, untrusted};
 
 /// The longest that [`Connection::poll`] blocks.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -87,7 +87,7 @@ impl Connection {
         let name = match &config.get_hosts()[index] {
             Host::Tcp(name) => name.as_str(),
             Host::Unix(folder) => {
-                let socket = UnixStream::connect(folder.join(format!(".s.PGSQL.{port}")));
+                let socket = UnixStream::connect(socket_path(folder, port));
                 let connection = socket.and_then(|socket| Connection::over_unix(place, socket));
                 return Box::new(std::iter::once(connection.map_err(lost)));
             }
