@@ -5,7 +5,7 @@ use tokio_postgres::error::SqlState;
 use crate::codes;
 use crate::error::{Error, Kind};
 use crate::net::postgres::{
-    FailureCause, PostgresPlace, SessionErrors, error_text, state, untrusted,
+    ConnectError, FailureCause, PostgresPlace, SessionErrors, error_text, state, untrusted,
 };
 
 pub(super) const ERRORS: SessionErrors = SessionErrors {
@@ -124,17 +124,22 @@ fn is_refusal(cause: &tokio_postgres::Error) -> bool {
         || db.message().starts_with("invalid memory alloc request size")
 }
 
-pub(super) fn not_reached(place: &PostgresPlace, cause: Option<tokio_postgres::Error>) -> Error {
+fn not_reached(place: &PostgresPlace, cause: ConnectError) -> Error {
     let unreachable = |what: String| {
         Error::unavailable(codes::ENDPOINT_UNREACHABLE, what)
             .hint("check host and port in the URL, and that the server listens there")
     };
     match cause {
-        None => unreachable(format!("{place} does not answer within {:?}", place.limit())),
-        Some(cause) if FailureCause::of(&cause) == FailureCause::Unreachable => {
+        ConnectError::TimedOut => {
+            unreachable(format!("{place} does not answer within {:?}", place.limit()))
+        }
+        ConnectError::NoAddress(cause) => {
+            unreachable(format!("{place} cannot be reached: {cause}"))
+        }
+        ConnectError::Driver(cause) if FailureCause::of(&cause) == FailureCause::Unreachable => {
             unreachable(format!("{place} cannot be reached: {}", error_text(&cause))).source(cause)
         }
-        Some(cause) => place.not_reached(failed(cause)),
+        ConnectError::Driver(cause) => place.not_reached(failed(cause)),
     }
 }
 

@@ -405,7 +405,7 @@ impl SyncSession {
         if self.drain(stream, DRAIN_BYTES).is_some() {
             return;
         }
-        if !cancel_statement(&self.place, &self.inner.client) {
+        if !cancel_statement(&self.place, &self.inner) {
             self.inner.abandon();
             return;
         }

@@ -2,15 +2,18 @@
 //!
 //! Left out: session settings and transactions, which differ between a store and an endpoint.
 
+mod address;
 mod cancel;
+mod connect;
 mod place;
 mod reason;
 mod session;
 mod tls;
 
+pub(crate) use address::{ServerAddress, socket_path};
 pub(crate) use cancel::cancel_statement;
+pub(crate) use connect::ConnectError;
 pub use place::PostgresPlace;
-pub(crate) use place::socket_path;
 pub(crate) use reason::{DriverResult, FailureCause, error_text, is_statement_error, state};
 pub(crate) use session::{PostgresSession, SessionErrors};
 pub(crate) use tls::untrusted;

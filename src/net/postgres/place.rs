@@ -16,15 +16,13 @@
 //! Left out: client certificates, service files, and `sslmode=allow`.
 
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
+use tokio_postgres::Config;
 use tokio_postgres::config::{Host, SslMode};
-use tokio_postgres::tls::MakeTlsConnect;
-use tokio_postgres::{Client, Config, Socket};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-use super::reason::DriverResult;
 use super::tls::untrusted;
 use crate::codes;
 use crate::error::{Error, Result};
@@ -34,10 +32,6 @@ use crate::reloading::{self, Reloading, SecretFile};
 
 /// The default timeout.
 const LIMIT: Duration = Duration::from_secs(10);
-
-/// What drives a client's requests, once it is spawned.
-pub(crate) type DriverConnection =
-    tokio_postgres::Connection<Socket, <MakeRustlsConnect as MakeTlsConnect<Socket>>::Stream>;
 
 /// A database on a PostgreSQL server, and how long to wait for it.
 #[derive(Clone)]
@@ -161,17 +155,17 @@ impl PostgresPlace {
     }
 
     /// The port of the URL's host with this index.
-    pub(crate) fn port(&self, index: usize) -> u16 {
+    pub(super) fn port(&self, index: usize) -> u16 {
         let ports = self.config.get_ports();
         *ports.get(index).or(ports.first()).unwrap_or(&5432)
     }
 
-    /// The URL's parameters, for a connection that the driver does not make.
+    /// The URL's parameters.
     pub(crate) fn config(&self) -> &Config {
         &self.config
     }
 
-    /// The TLS settings for such a connection.
+    /// The TLS settings for a connection that the driver does not make.
     pub(crate) fn tls_config(&self) -> Result<rustls::ClientConfig> {
         client_config(self.check, self.roots.as_deref()).map_err(untrusted)
     }
@@ -181,25 +175,11 @@ impl PostgresPlace {
         self.tls_config().map(MakeRustlsConnect::new)
     }
 
-    /// Connects to the first host that accepts. Fails early if the root certificates cannot be loaded.
-    pub(crate) fn connect(
-        &self,
-    ) -> Result<impl Future<Output = DriverResult<(Client, DriverConnection)>> + Send + '_> {
-        let place = self.current();
-        let tls = place.connector()?;
-        Ok(async move { place.config.connect(tls).await })
-    }
-
     /// Prefixes a connection error with the address.
     pub(crate) fn not_reached(&self, error: Error) -> Error {
         let message = format!("{self}: {}", error.message());
         Error::new(error.kind(), error.code(), message).hint(error.hint_text()).source(error)
     }
-}
-
-/// The Unix socket of the server that has this socket folder and port.
-pub(crate) fn socket_path(folder: &Path, port: u16) -> PathBuf {
-    folder.join(format!(".s.PGSQL.{port}"))
 }
 
 fn split(url: &str) -> Option<(&str, &str)> {

@@ -13,6 +13,8 @@ use futures_util::Stream;
 use tokio::task::JoinHandle;
 use tokio_postgres::{AsyncMessage, Client};
 
+use super::address::ServerAddress;
+use super::connect::{ConnectError, Connected, connect};
 use super::place::PostgresPlace;
 use super::reason::{DriverResult, is_statement_error};
 use crate::error::{Error, Result};
@@ -20,8 +22,7 @@ use crate::net;
 
 /// The caller's errors: a store and an endpoint report the same failure with different codes and hints.
 pub(crate) struct SessionErrors {
-    /// Connecting failed; without a cause, it timed out.
-    pub connect: fn(&PostgresPlace, Option<tokio_postgres::Error>) -> Error,
+    pub connect: fn(&PostgresPlace, ConnectError) -> Error,
     /// Must keep the cause as the error's source.
     pub call: fn(tokio_postgres::Error) -> Error,
     pub timeout: fn(Duration) -> Error,
@@ -30,6 +31,7 @@ pub(crate) struct SessionErrors {
 
 pub(crate) struct PostgresSession {
     pub client: Arc<Client>,
+    pub(super) address: ServerAddress,
     driver: JoinHandle<()>,
     errors: &'static SessionErrors,
     abandoned: AtomicBool,
@@ -51,9 +53,9 @@ impl PostgresSession {
         errors: &'static SessionErrors,
         notifications: Option<mpsc::Sender<String>>,
     ) -> Result<PostgresSession> {
-        let (client, mut connection) = net::wait(place.limit(), place.connect()?)
-            .ok_or_else(|| (errors.connect)(place, None))?
-            .map_err(|cause| (errors.connect)(place, Some(cause)))?;
+        let place = &place.current();
+        let Connected { client, mut connection, address } =
+            connect(place, &place.connector()?).map_err(|cause| (errors.connect)(place, cause))?;
         let driver = net::spawn(async move {
             // A connection error ends this task, which fails every pending call.
             let mut next = std::future::poll_fn(|cx| connection.poll_message(cx));
@@ -63,7 +65,13 @@ impl PostgresSession {
                 }
             }
         });
-        Ok(PostgresSession { client: Arc::new(client), driver, errors, abandoned: false.into() })
+        Ok(PostgresSession {
+            client: Arc::new(client),
+            address,
+            driver,
+            errors,
+            abandoned: false.into(),
+        })
     }
 
     pub fn abandon(&self) {

@@ -6,11 +6,17 @@ use tokio_postgres::error::SqlState;
 
 use crate::codes;
 use crate::error::{Error, Kind};
-use crate::net::postgres::{FailureCause, SessionErrors, error_text, state, untrusted};
+use crate::net::postgres::{
+    ConnectError, FailureCause, SessionErrors, error_text, state, untrusted,
+};
 
 pub(super) const ERRORS: SessionErrors = SessionErrors {
     connect: |place, cause| {
-        place.not_reached(cause.map_or_else(|| timed_out(place.limit()), error))
+        place.not_reached(match cause {
+            ConnectError::TimedOut => timed_out(place.limit()),
+            ConnectError::NoAddress(cause) => unavailable(cause),
+            ConnectError::Driver(cause) => error(cause),
+        })
     },
     call: error,
     timeout: timed_out,

@@ -238,6 +238,19 @@ fn caught_up(standby: &Server, url: &str, rows: i64) {
     });
 }
 
+#[test]
+fn a_server_that_does_not_answer_leaves_time_for_the_next_one() {
+    let Some(server) = Server::get() else { return };
+    let (url, dir) = (server.database(), tempfile::tempdir().unwrap());
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let hosts = format!("{},{}", silent.local_addr().unwrap(), server.address());
+    let both = url.replace(&server.address().to_string(), &hosts);
+    let a = Database::open(writer_options(&both, dir.path(), "a")).unwrap();
+    ok(&mut a.session(), &["CREATE TABLE t (id INTEGER PRIMARY KEY)", "INSERT INTO t VALUES (1)"]);
+    assert_eq!(server.sql(name_in(&url), "SELECT id FROM t"), "1\n");
+    a.close();
+}
+
 /// A URL that names several servers reaches the one that takes writes.
 #[test]
 fn of_several_servers_the_primary_is_found() {

@@ -1,7 +1,7 @@
 //! A blocking connection in PostgreSQL's wire protocol. The driver cannot open one in replication mode.
 
 use std::io::{self, ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::net::{SocketAddr, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,12 +10,13 @@ use bytes::{Buf, BytesMut};
 use postgres_protocol::message::frontend;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, StreamOwned};
-use tokio_postgres::config::{Host, SslMode};
+use tokio_postgres::config::SslMode;
 
 use crate::codes;
 use crate::endpoint::postgres::failure::lost;
 use crate::error::{Error, Kind, Result};
-use crate::net::postgres::{PostgresPlace, socket_path, untrusted};
+use crate::net;
+use crate::net::postgres::{PostgresPlace, ServerAddress, socket_path, untrusted};
 
 /// The longest that [`Connection::poll`] blocks.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -82,22 +83,14 @@ impl Connection {
         place: &PostgresPlace,
         index: usize,
     ) -> Box<dyn Iterator<Item = Result<Connection>> + '_> {
-        let config = place.config();
-        let port = place.port(index);
-        let name = match &config.get_hosts()[index] {
-            Host::Tcp(name) => name.as_str(),
-            Host::Unix(folder) => {
-                let socket = UnixStream::connect(socket_path(folder, port));
-                let connection = socket.and_then(|socket| Connection::over_unix(place, socket));
-                return Box::new(std::iter::once(connection.map_err(lost)));
-            }
+        let connect = |address| match address {
+            ServerAddress::Tcp { name, address } => Connection::over_tcp(place, &name, address),
+            ServerAddress::Unix { folder, port } => UnixStream::connect(socket_path(&folder, port))
+                .and_then(|socket| Connection::over_unix(place, socket))
+                .map_err(lost),
         };
-        let addresses = match config.get_hostaddrs().get(index) {
-            Some(ip) => Ok(vec![SocketAddr::new(*ip, port)].into_iter()),
-            None => (name, port).to_socket_addrs(),
-        };
-        match addresses {
-            Ok(all) => Box::new(all.map(move |address| Connection::over_tcp(place, name, address))),
+        match net::run_blocking(ServerAddress::resolve(place, index)) {
+            Ok(addresses) => Box::new(addresses.into_iter().map(connect)),
             Err(error) => Box::new(std::iter::once(Err(lost(error)))),
         }
     }

@@ -153,3 +153,17 @@ fn a_cancel_request_reaches_the_server_by_every_kind_of_address() {
         assert!(matches!(rows, Ok(1)), "{location}: {rows:?}");
     }
 }
+
+#[test]
+fn a_cancel_request_does_not_go_to_the_other_hosts_of_the_url() {
+    let Some(mut side) = side(LARGE_TABLE) else { return };
+    let plan = side.plan("t");
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let server = side.server.address().to_string();
+    let url = side.url.replace(&server, &format!("{},{server}", silent.local_addr().unwrap()));
+    let mut endpoint = abandon_read(&url, &plan);
+    assert_eq!(count_first_row(&mut endpoint, &plan).unwrap(), 1);
+    silent.set_nonblocking(true).unwrap();
+    let connections = silent.incoming().map_while(Result::ok).count();
+    assert_eq!(connections, 1, "only the attempt to log in");
+}
