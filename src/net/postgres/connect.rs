@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::time::timeout;
-use tokio_postgres::config::LoadBalanceHosts;
+use tokio_postgres::config::{LoadBalanceHosts, TargetSessionAttrs};
 use tokio_postgres::tls::MakeTlsConnect;
 use tokio_postgres::{Client, Connection, Socket};
 use tokio_postgres_rustls::MakeRustlsConnect;
@@ -37,7 +37,10 @@ pub(super) fn connect(
     tls: &MakeRustlsConnect,
 ) -> Result<Connected, ConnectError> {
     let hosts = ordered(place, (0..place.config().get_hosts().len()).collect());
-    let attempts = first_success(hosts, place.limit(), |index, share| async move {
+    // If a standby could overtake a slow primary, the session would read outdated rows.
+    let may_overtake = place.config().get_target_session_attrs() == TargetSessionAttrs::ReadWrite;
+    let shared_time = may_overtake.then_some(place.limit());
+    let attempts = first_success(hosts, shared_time, |index, share| async move {
         let addresses =
             ServerAddress::resolve(place, index).await.map_err(ConnectError::NoAddress)?;
         first_success(ordered(place, addresses), share, |address, _| log_in(place, tls, address))
@@ -66,20 +69,20 @@ fn ordered<C>(place: &PostgresPlace, mut candidates: Vec<C>) -> Vec<C> {
 
 /// Tries the candidates in order, and returns the first success or the last error.
 ///
-/// Each attempt gets an equal share of `time` before the next one starts. A slow attempt then continues, because its
-/// server may be the only one that works.
+/// The next attempt starts when one fails. With `shared_time`, it also starts when an attempt has used its equal share of
+/// that time. The slow attempt then continues, because its server may be the only one that works.
 async fn first_success<C, T, F: Future<Output = Result<T, ConnectError>>>(
     candidates: Vec<C>,
-    time: Duration,
-    attempt: impl Fn(C, Duration) -> F,
+    shared_time: Option<Duration>,
+    attempt: impl Fn(C, Option<Duration>) -> F,
 ) -> Result<T, ConnectError> {
-    let share = time / candidates.len().max(1) as u32;
+    let share = shared_time.map(|time| time / candidates.len().max(1) as u32);
     let mut waiting = candidates.into_iter();
     let mut running = FuturesUnordered::new();
     let mut last_error = ConnectError::NoAddress(io::Error::other("the host has no address"));
     loop {
         running.extend(waiting.next().map(|candidate| attempt(candidate, share)));
-        match timeout(share, running.next()).await {
+        match timeout(share.unwrap_or(Duration::MAX), running.next()).await {
             Ok(Some(Ok(success))) => return Ok(success),
             Ok(Some(Err(error))) => last_error = error,
             Ok(None) => return Err(last_error),
@@ -105,7 +108,8 @@ mod tests {
             failed.notify_one();
             Err(ConnectError::TimedOut)
         };
-        let winner = first_success(vec!["slow", "broken"], Duration::from_millis(10), attempt);
+        let winner =
+            first_success(vec!["slow", "broken"], Some(Duration::from_millis(10)), attempt);
         assert_eq!(timeout(Duration::from_secs(60), winner).await.unwrap().unwrap(), "slow");
     }
 

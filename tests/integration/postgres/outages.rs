@@ -238,14 +238,18 @@ fn caught_up(standby: &Server, url: &str, rows: i64) {
     });
 }
 
+/// Otherwise the silent server could be a slow primary, and the next one a standby that lags.
 #[test]
-fn a_server_that_does_not_answer_leaves_time_for_the_next_one() {
+fn a_silent_server_is_skipped_only_if_the_url_asks_for_the_primary() {
     let Some(server) = Server::get() else { return };
     let (url, dir) = (server.database(), tempfile::tempdir().unwrap());
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let hosts = format!("{},{}", silent.local_addr().unwrap(), server.address());
     let both = url.replace(&server.address().to_string(), &hosts);
-    let a = Database::open(writer_options(&both, dir.path(), "a")).unwrap();
+    let error = Database::open(writer_options(&both, dir.path(), "a")).err().unwrap();
+    assert_eq!(error.code(), "BACKING_UNAVAILABLE");
+    let writable = format!("{both}?target_session_attrs=read-write");
+    let a = Database::open(writer_options(&writable, dir.path(), "a")).unwrap();
     ok(&mut a.session(), &["CREATE TABLE t (id INTEGER PRIMARY KEY)", "INSERT INTO t VALUES (1)"]);
     assert_eq!(server.sql(name_in(&url), "SELECT id FROM t"), "1\n");
     a.close();

@@ -161,7 +161,7 @@ fn a_cancel_request_does_not_go_to_the_other_hosts_of_the_url() {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let server = side.server.address().to_string();
     let url = side.url.replace(&server, &format!("{},{server}", silent.local_addr().unwrap()));
-    let mut endpoint = abandon_read(&url, &plan);
+    let mut endpoint = abandon_read(&format!("{url}?target_session_attrs=read-write"), &plan);
     assert_eq!(count_first_row(&mut endpoint, &plan).unwrap(), 1);
     silent.set_nonblocking(true).unwrap();
     let connections = silent.incoming().map_while(Result::ok).count();
