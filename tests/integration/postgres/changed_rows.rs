@@ -342,19 +342,19 @@ fn a_cut_while_adopting_leaves_nothing_half_done() {
     let most = 1 << 20;
     let (heard, done, left) = cut.adopt(most);
     assert!(heard && done);
-    let (mut not_done, mut is_done) = (0, most - left);
-    while is_done - not_done > 1 {
-        let middle = (not_done + is_done) / 2;
-        match cut.adopt(middle).1 {
-            true => is_done = middle,
-            false => not_done = middle,
-        }
-    }
-    let around = is_done.saturating_sub(5)..is_done + 5;
-    // Background queries shift the count, so that one sweep can miss the COMMIT.
+    // Background queries shift the count, so that one search can miss the COMMIT.
     let mut outcomes = Vec::new();
     let has_both = (0..5).any(|_| {
-        outcomes.extend(around.clone().map(|messages| cut.adopt(messages)));
+        let (mut not_done, mut is_done) = (0, most - left);
+        while is_done - not_done > 1 {
+            let middle = (not_done + is_done) / 2;
+            match cut.adopt(middle).1 {
+                true => is_done = middle,
+                false => not_done = middle,
+            }
+        }
+        let around = is_done.saturating_sub(5)..is_done + 5;
+        outcomes.extend(around.map(|messages| cut.adopt(messages)));
         outcomes.iter().any(|(heard, done, _)| *heard && *done)
             && outcomes.iter().any(|(_, done, _)| !done)
     });
