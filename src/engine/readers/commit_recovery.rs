@@ -11,6 +11,9 @@
 //! If the server cannot be reached, the clients hear that the outcome is unknown and the replica undoes the group.
 //! Before the next group it catches up with whatever was committed.
 //!
+//! A failover is a likely reason for a lost answer, and the new server may lack earlier commits. The next epoch would hide
+//! that restore from the fence, so the writer looks for one first.
+//!
 //! Left out: flushing again what was acknowledged from memory. It carries the old epoch: it is held.
 
 use super::backed_leader::BackedLeader;
@@ -19,7 +22,8 @@ use crate::change::Position;
 use crate::codes;
 use crate::engine::replica::catch_up::{CatchUp, HealError};
 use crate::engine::replica::{Replica, held_store};
-use crate::error::{Error, Kind, Result};
+use crate::error::{Error, Result};
+use crate::protocol::heal::restore::restore_evidence;
 use crate::protocol::order::fence::was_committed;
 
 fn not_done(cause: &Error) -> Error {
@@ -34,16 +38,14 @@ impl BackedLeader {
     /// Finds out whether the commit that ends at `attempted` took effect.
     ///
     /// Fails with a retriable error if nothing of it was done, and with `OUTCOME_UNKNOWN` if the server
-    /// cannot be reached.
+    /// cannot be reached, was restored, or has another writer.
     pub fn recover_commit(&mut self, attempted: Position, cause: Error) -> Result<()> {
         let before = self.durable().position();
         self.needs_recovery = true;
         tracing::warn!(database = %self.shared.options.name, error = %cause, "the answer to a COMMIT was lost");
-        match self.take_next_epoch() {
-            Err(error) if matches!(error.kind(), Kind::Unavailable | Kind::Retry) => {
-                return Err(cause);
-            }
-            taken => taken?,
+        if let Err(error) = self.take_next_epoch() {
+            tracing::warn!(database = %self.shared.options.name, %error, "the outcome of the COMMIT remains unknown");
+            return Err(cause);
         }
         match was_committed(before.chain, attempted.chain, self.durable().position().chain) {
             Some(true) => Ok(()),
@@ -101,19 +103,33 @@ impl BackedLeader {
         Ok(())
     }
 
-    /// Fails with `FENCED` if another writer took an epoch meanwhile. An unknown epoch that this node holds is from an
-    /// earlier attempt whose answer was lost too.
+    /// Fails with `RESTORED` if the server has lost commits, and with `FENCED` if another writer took an epoch meanwhile.
+    /// An unknown epoch that this node holds is from an earlier attempt whose answer was lost too.
     fn take_next_epoch(&mut self) -> Result<()> {
         let shared = self.shared.clone();
         let known = self.durable().lineage().clone();
+        let seen = self.durable().position();
         let there = self.durable().standing()?;
+        let chain = self.durable().chain_at(seen.version)?;
+        if let Some(why) = restore_evidence(seen, &known, &there, chain) {
+            return Err(self.stop_for_restore(&why));
+        }
         let ours = there.holder.is_some_and(|holder| holder.directory == shared.directory);
         if there.lineage != known && !ours {
             return Err(self.fenced());
         }
         match take_epoch(&shared, self.durable(), false) {
             Err(error) if error.code() == codes::HOLDER_ALIVE => Err(self.fenced()),
+            Ok(_) if self.durable().position().version < seen.version => {
+                Err(self.stop_for_restore("it lost commits while this writer reconnected"))
+            }
             taken => taken.map(drop),
         }
+    }
+
+    /// Ends the recovery, because catching up would undo acknowledged commits in the replica.
+    fn stop_for_restore(&mut self, why: &str) -> Error {
+        self.needs_recovery = false;
+        self.restored(why)
     }
 }

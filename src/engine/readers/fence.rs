@@ -11,10 +11,13 @@
 //! [`wal_base`](super::wal_base) says how an overwritten file is recognized, and when it is not.
 
 use std::path::Path;
+use std::sync::atomic::Ordering;
 
 use super::backed_leader::BackedLeader;
 use super::file::set_aside_path;
+use super::mark::{self, Mark};
 use super::wal_base::FileState;
+use crate::change::Epoch;
 use crate::codes;
 use crate::engine::options::{DatabaseOptions, Role};
 use crate::engine::replica::files::{beside, copy_failed, open_synced, remove_database};
@@ -132,9 +135,24 @@ impl BackedLeader {
         if let Err(error) = self.rescue() {
             note.push_str(&format!("; this node's own copy could not be set aside: {error}"));
         }
+        if let Err(error) = self.mark_lost_commits() {
+            note.push_str(&format!("; a restart may not notice the restore: {error}"));
+        }
         self.shared.set_health(State::Restored, note.clone());
         Error::new(Kind::Diverged, codes::RESTORED, note)
             .hint("decide with `syncline resolve --keep node` or `--keep backing`; reads continue")
+    }
+
+    /// Makes the next start notice a server's restore too. A failover often loses only commits that are newer than the
+    /// last periodic mark.
+    fn mark_lost_commits(&self) -> Result<()> {
+        if self.file().is_some() || self.found_restored {
+            return Ok(());
+        }
+        let (options, copy) = (&self.shared.options, &self.replica.store);
+        let mut mark = Mark::of(options.disk.as_ref(), copy.position(), copy.lineage());
+        mark.intact_since = Epoch(self.shared.intact_since.load(Ordering::Relaxed));
+        mark::write(options.disk.as_ref(), &mark::path(options), &mark)
     }
 
     pub fn ensure_same_file(&mut self) -> Result<()> {

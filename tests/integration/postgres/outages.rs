@@ -224,6 +224,52 @@ fn a_standby_without_the_last_commits_is_a_restore() {
     }
 }
 
+/// Ends the session during the COMMIT of every insert into `t`.
+const BREAK_COMMITS: &str = "CREATE FUNCTION end_session() RETURNS trigger LANGUAGE plpgsql AS \
+    'BEGIN PERFORM pg_terminate_backend(pg_backend_pid()), pg_sleep(60); RETURN NULL; END'; \
+    CREATE CONSTRAINT TRIGGER end_session AFTER INSERT ON t INITIALLY DEFERRED \
+    FOR EACH ROW EXECUTE FUNCTION end_session()";
+
+#[test]
+fn a_failover_during_a_commit_does_not_hide_lost_commits() {
+    for (keep, is_away_at_first, rows, held) in
+        [(Keep::Node, false, "1\n2\n5\n", 0), (Keep::Backing, true, "1\n5\n", 1)]
+    {
+        let Some(primary) = Server::own() else { return };
+        let mut nodes = Nodes::over(&primary);
+        // The writer must notice the loss without a reader's report, and remember it without a periodic mark.
+        nodes.reader.close();
+        let restart = |nodes: &mut Nodes| {
+            nodes.writer.close();
+            let seldom = Duration::from_secs(600);
+            let options = writer_options(&nodes.through, nodes.dir.path(), "a");
+            let options = DatabaseOptions { lease: seldom, mark_every: seldom, ..options };
+            nodes.writer = Database::open(options).unwrap();
+        };
+        restart(&mut nodes);
+        nodes.insist(1);
+        let standby = primary.standby();
+        caught_up(&standby, &nodes.url, 1);
+        // The writer's open connection still leads to the old primary.
+        fail_over(&nodes.cutter, &standby);
+        nodes.insist(2);
+        primary.sql(name_in(&nodes.url), BREAK_COMMITS);
+        nodes.cutter.close(is_away_at_first);
+        assert_eq!(nodes.insert(3), ["OUTCOME_UNKNOWN"]);
+        nodes.cutter.close(false);
+        assert_eq!(nodes.insert(4), ["RESTORED"]);
+        assert_eq!(count(&mut nodes.writer.session(), "t"), 2);
+
+        restart(&mut nodes);
+        assert_eq!(nodes.writer.status().state, State::Restored);
+        nodes.writer.resolve(keep).unwrap();
+        nodes.insist(5);
+        assert_eq!(standby.sql(name_in(&nodes.url), "SELECT id FROM t ORDER BY id"), rows);
+        assert_eq!(nodes.writer.status().held, held);
+        nodes.writer.close();
+    }
+}
+
 /// The standby has been in recovery until now; from here on the address is its own.
 fn fail_over(cutter: &Cutter, standby: &Server) {
     standby.sql("postgres", "SELECT pg_promote()");
@@ -328,12 +374,12 @@ fn stopped_at(server: &Server, messages: u64) -> Option<i64> {
         Some((second, there, write.join().unwrap()))
     });
     let (second, there, answer) = stopped?;
-    // The client that lost the row hears nothing that claims otherwise.
-    let refused = ["FENCED", "BACKING_UNAVAILABLE", "OUTCOME_UNKNOWN"];
-    assert!(
-        answer.is_empty() && there == 1 || refused.contains(&&*answer[0]),
-        "message {messages}: {answer:?}, {there}"
-    );
+    let is_true = match answer.first().map(String::as_str) {
+        None => there == 1,
+        Some("FENCED" | "BACKING_UNAVAILABLE") => there == 0,
+        Some(code) => code == "OUTCOME_UNKNOWN",
+    };
+    assert!(is_true, "message {messages}: {answer:?}, {there}");
     expect_soon("it knows", || nodes.insert(4) == ["FENCED"]);
     let rows = server.sql(name_in(&nodes.url), "SELECT count(*) FROM t");
     assert_eq!(rows.trim(), (2 + there).to_string(), "message {messages}");
