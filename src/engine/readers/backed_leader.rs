@@ -306,6 +306,17 @@ impl BackedLeader {
         }
     }
 
+    /// Saves a copy in memory whose last commits could not be sent to the server. The next start holds those commits.
+    fn save_unflushed(&mut self) {
+        if self.file().is_none()
+            && self.shared.options.working_copy == WorkingCopy::Memory
+            && !self.shared.state().has_given_up_backing()
+            && let Err(error) = self.rescue()
+        {
+            tracing::error!(%error, "commits that were acknowledged from memory are lost");
+        }
+    }
+
     fn clear_outage(&self) {
         self.shared.source.unreachable.store(false, Ordering::Relaxed);
         if matches!(self.shared.state(), State::DiskFull | State::Stale) {
@@ -432,6 +443,7 @@ impl Leader for BackedLeader {
             return Ok(());
         }
         self.ensure_writable()?;
+        self.recover_before_flush()?;
         match self.backing {
             // A commit that is synced takes all before it along.
             Backing::Itself => self.renew()?,
@@ -511,7 +523,7 @@ impl Leader for BackedLeader {
         if !matches!(state, State::Ok | State::DiskFull | State::Stale | State::SourceDamaged) {
             return Ok(());
         }
-        self.flush()?;
+        self.flush().inspect_err(|_| self.save_unflushed())?;
         self.release_epoch()?;
         self.checkpoint_fully()
     }

@@ -22,6 +22,7 @@ use crate::change::Position;
 use crate::codes;
 use crate::engine::replica::catch_up::{CatchUp, HealError};
 use crate::engine::replica::{Replica, held_store};
+use crate::engine::write::leader::Leader;
 use crate::error::{Error, Result};
 use crate::protocol::heal::restore::restore_evidence;
 use crate::protocol::order::fence::was_committed;
@@ -63,6 +64,26 @@ impl BackedLeader {
             self.take_next_epoch()?;
         }
         self.catch_up()
+    }
+
+    /// Recovers if the lost COMMIT has moved the server's position, which another flush would mistake for a restore.
+    /// Otherwise the flush can simply be repeated, and no commit needs to be held.
+    pub fn recover_before_flush(&mut self) -> Result<()> {
+        if !self.needs_recovery {
+            return Ok(());
+        }
+        let acknowledged = self.replica.store.position().version;
+        match self.durable().confirm() {
+            Err(error) if error.code() == codes::FENCED => self.ensure_recovered()?,
+            confirmed => confirmed.map_err(|error| self.failed(error))?,
+        }
+        if self.replica.store.position().version < acknowledged {
+            let message =
+                "commits that were acknowledged from memory did not reach the backing database";
+            return Err(Error::retry(codes::BACKING_UNAVAILABLE, message)
+                .hint("`syncline held list` shows them"));
+        }
+        Ok(())
     }
 
     /// Brings this copy to where the backing database is.

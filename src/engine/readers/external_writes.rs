@@ -174,6 +174,7 @@ fn repair_impossible() -> Error {
 impl BackedLeader {
     /// Notes on the server that its rows agreed: readers that found them wrong look again.
     fn server_is_verified(&mut self, version: Version) -> Result<()> {
+        self.ensure_recovered()?;
         self.durable().set_verified(version).map_err(|error| self.explain_fence(error))
     }
 

@@ -2,7 +2,8 @@
 //! database has lost.
 //!
 //! - A reader's *disk copy* is unused once the node writes to the backing file, or keeps its copy in memory.
-//! - The *saved copy* of a writer that noticed a restore is unused once a node has accepted that restore.
+//! - The *saved copy* of a writer that noticed a restore is unused once a node has accepted that restore. A writer
+//!   also saves its copy if it cannot flush when it stops.
 
 use std::path::PathBuf;
 

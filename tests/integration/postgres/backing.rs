@@ -223,7 +223,7 @@ struct Thin {
     cutter: Cutter,
     writer: Database,
     reader: Database,
-    _dir: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
 impl Thin {
@@ -245,7 +245,7 @@ impl Thin {
         for table in ["t", "beside"] {
             ok(&mut writer.session(), &[&format!("CREATE TABLE {table} (id INTEGER PRIMARY KEY)")]);
         }
-        Thin { server, url, cutter, writer, reader, _dir: dir }
+        Thin { server, url, cutter, writer, reader, dir }
     }
 
     fn insert(&self, id: u64) -> Option<String> {
@@ -258,6 +258,12 @@ impl Thin {
         expect_soon("it goes on", || {
             run(&mut self.writer.session(), &["INSERT INTO beside DEFAULT VALUES"]).is_empty()
         });
+    }
+
+    /// The reader can see a flush before the writer has the answer. `verify` waits for the writer's thread.
+    fn wait_for_flush(&self) {
+        assert_equal(&self.writer, &self.reader);
+        assert!(self.writer.verify(VerifyMode::Report).unwrap().equal);
     }
 
     /// The writer finds its connection gone, and can make no other yet.
@@ -385,6 +391,51 @@ fn a_flush_that_was_lost_is_held() {
     assert!(lost > 0, "some flush must be lost before its COMMIT");
     assert_eq!(thin.writer.status().held as i64, lost);
     thin.close();
+}
+
+#[test]
+fn a_flush_whose_answer_was_lost_is_not_taken_for_a_restore() {
+    let Some(server) = Server::get() else { return };
+    let thin = Thin::with(server, Level::Memory);
+    let was_answer_lost = (0..300).any(|id| {
+        thin.goes_on();
+        thin.wait_for_flush();
+        let cuts = thin.cutter.cuts();
+        thin.cutter.close(true);
+        thin.cutter.cut_after(id % 60);
+        assert_eq!(thin.insert(id), None, "acknowledged from memory");
+        let sql = format!("SELECT count(*) FROM t WHERE id = {id}");
+        let has_arrived = || server.sql(name_in(&thin.url), &sql).trim() == "1";
+        expect_soon("the flush ends", || thin.cutter.cuts() > cuts || has_arrived());
+        thin.cutter.let_pass();
+        let was_answer_lost = thin.cutter.cuts() > cuts && has_arrived();
+        if was_answer_lost {
+            expect_soon("the next flush fails", || thin.writer.status().state == State::Stale);
+        }
+        thin.cutter.close(false);
+        expect_soon("the writer recovers", || thin.writer.status().state == State::Ok);
+        was_answer_lost
+    });
+    assert!(was_answer_lost);
+    thin.goes_on();
+    thin.close();
+}
+
+#[test]
+fn a_writer_that_stops_during_an_outage_keeps_what_it_acknowledged_from_memory() {
+    let Some(server) = Server::get() else { return };
+    let thin = Thin::with(server, Level::Memory);
+    thin.wait_for_flush();
+    thin.cutter.close(true);
+    thin.cutter.cut_after(0);
+    assert_eq!(thin.insert(1), None, "acknowledged from memory");
+    thin.writer.close();
+    thin.reader.close();
+    for _ in 0..2 {
+        let writer = Database::open(writer_options(&thin.url, thin.dir.path(), "a")).unwrap();
+        assert_eq!((writer.status().state, writer.status().held), (State::Ok, 1));
+        writer.close();
+    }
 }
 
 /// A dump is put back while the writer runs: it stops, and either way on leads to equal copies.
