@@ -1,6 +1,7 @@
 //! Bugs planted on purpose, so that the checkers can show that they catch them.
 //!
-//! Built only with `--features planted`, which every test build has, and chosen by the environment variable `SYNCLINE_PLANT`.
+//! Built only with the feature `planted`, which debug builds in Syncline's checkout have (see `build.rs`), and chosen by the
+//! environment variable `SYNCLINE_PLANT`.
 //! The same builds have points at which `tests/logs` can pause `sync --log`.
 
 use std::fmt::Display;

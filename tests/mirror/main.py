@@ -64,7 +64,7 @@ def describe_nodes(scene):
 def judge(program, case):
     """Returns the verdict, and what to say about it."""
     if case.plant and not has_plants(program):
-        return "skip", "the program is no test build"
+        return "skip", "the program is no debug build"
     with Scene(program, case.version, case.plant, case.parent) as scene:
         try:
             remark = case.test(scene)

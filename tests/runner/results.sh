@@ -103,12 +103,12 @@ run_step() {
 # run_list WORD…: runs steps in order. `after:STEP` waits for a step of another list, and `nice:N` lowers the priority of
 # the rest of this list.
 run_list() {
-    local word shell=$BASHPID
+    local word arguments shell=$BASHPID
     for word in "$@"; do
         case $word in
         after:*) until grep -qw "${word#after:}" "$results/timings"; do sleep 1; done ;;
         nice:*) renice -n "${word#nice:}" -p $shell >/dev/null ;;
-        *) run_step "$word" ;;
+        *) mapfile -t arguments < <(arguments_for "$word") && run_step "$word" "${arguments[@]}" ;;
         esac
     done
 }

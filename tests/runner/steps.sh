@@ -1,7 +1,6 @@
 # Part of ./test: one function for each step.
 
-# The program as users build it. target/debug/syncline is that of the test build, which has the planted bugs.
-# --ci uses the test build for every step, because that saves one build of the library, and the test build is optimized.
+# A second name for target/debug/syncline, which the builds of some steps replace.
 PROGRAM=target/tested/syncline
 
 # These tests run clusters, whose leaders change when a busy machine misses a lease.
@@ -17,13 +16,9 @@ OPTIMIZED=()
 
 build_program() {
     [ ! -e "$results/program" ] || return 0
-    if [ $tier = ci ]; then
-        build_all_tests || return
-    else
-        run "the program" cargo build --locked --quiet || return
-    fi
+    run "the program" cargo build --locked --quiet "${OPTIMIZED[@]}" || return
     mkdir -p target/tested
-    cp -f target/debug/syncline $PROGRAM && touch "$results/program"
+    ln -f target/debug/syncline $PROGRAM && touch "$results/program"
 }
 
 # build_tests [ARGUMENTS OF CARGO…]: links the test programs as $results/syncline, integration and faults. Steps call
@@ -37,70 +32,91 @@ build_tests() {
     done < <(sed -n '/ src\/main.rs /d; s/^ *Executable .* (\(.*\))$/\1/p' "$results/build.log")
 }
 
-build_all_tests() { [ -e "$results/faults" ] || build_tests --lib --test integration --test faults; }
+# Builds those test programs that the chosen steps run. One call of cargo compiles them side by side.
+build_chosen_tests() {
+    local targets=()
+    if will_run planted || will_run unit; then targets+=(--lib); fi
+    if will_run planted || will_run integration; then targets+=(--test=integration); fi
+    if will_run planted || will_run faults; then targets+=(--test=faults); fi
+    [ ${#targets[@]} = 0 ] || build_tests "${targets[@]}"
+}
 
 step_build() {
     run "preload shim" tests/shim/build
-    # In this order, so that the test build's program stays in target/debug.
-    [ $tier = quick ] || build_program || return
-    build_all_tests
+    build_chosen_tests && build_program
 }
+
+# The filters of --changed as a step's arguments. The steps of the Rust test programs ask for their filters themselves.
+arguments_for() { [[ $1 =~ ^(unit|integration|faults)$ ]] || filters_of "$1"; }
 
 names_in() { "$results/$1" --list "${@:2}" | sed -n 's/: test$//p'; }
 
-# run_tests NAME PROGRAM [FILTER…]. The slowest tests are marked as ignored, and run in the larger tiers or by name.
-# The caller's array `selection` has further arguments that choose tests.
+# The tests of a program that this run has chosen. A filter that matches nothing is stale, and would hide tests.
+chosen_names() {
+    local filter filters
+    mapfile -t filters < <(filters_of "$1")
+    for filter in "${filters[@]}"; do
+        if [ -z "$(names_in "$1" "$filter")" ]; then count 0 1 1 "no test of $1 matches $filter: see tests/runner/affected"; fi
+    done
+    names_in "$1" "${filters[@]}"
+}
+
+# run_tests NAME PROGRAM [FILTER…]. Without a filter, it runs the tests that the function names_for_NAME prints.
+# The slowest tests are marked as ignored, and run in the larger tiers or by name.
 run_tests() {
-    local name=$1 program=$2 target=--test=$2 ignored
+    local name=$1 program=$2 target=--test=$2 names ignored
     shift 2
     [ "$program" != syncline ] || target=--lib
     [ -e "$results/$program" ] || build_tests "$target" || return
-    if [ $# = 0 ] && [ $tier = quick ]; then
-        ignored=$(names_in "$program" --ignored "${selection[@]}" | grep -c .) &&
-            skip "the $ignored slowest tests of $name: ./test --ci"
-    else
+    if [ $# -gt 0 ]; then
         set -- --include-ignored "$@"
+    else
+        mapfile -t names < <("names_for_$name")
+        # With no name at all, the program would run every test.
+        if [ ${#names[@]} = 0 ]; then
+            [ -n "$affected" ] || count 0 1 1 "$name has no tests"
+            return
+        fi
+        set -- --exact "${names[@]}"
+        if [ "$tier" != quick ]; then
+            set -- --include-ignored "$@"
+        elif ignored=$(names_in "$program" --ignored "$@" | grep -c .); then
+            skip "the $ignored slowest tests of $name: ./test --ci"
+        fi
     fi
-    run_rust "$name" "$results/$program" "${selection[@]}" "$@"
+    run_rust "$name" "$results/$program" "$@"
 }
 
-cluster_tests() { names_in integration | grep -E "$CLUSTER_TESTS"; }
+# unless_in STEP PATTERN: drops the names that STEP will run.
+unless_in() { if will_run "$1"; then grep -vE "$2"; else cat; fi; }
+
+names_for_unit() { chosen_names syncline; }
+names_for_integration() { chosen_names integration | unless_in clusters "$CLUSTER_TESTS"; }
+names_for_clusters() { chosen_names integration | grep -E "$CLUSTER_TESTS"; }
+names_for_faults() { chosen_names faults | unless_in slow_link $SLOW_LINK_TEST; }
+names_for_slow_link() { chosen_names faults | grep $SLOW_LINK_TEST; }
 
 step_unit() {
-    local selection=()
-    [ $tier != long ] || build_tests "${OPTIMIZED[@]}" --lib || return
+    [ "$tier" != long ] || build_tests "${OPTIMIZED[@]}" --lib || return
     run_tests unit syncline "$@"
 }
 
-step_integration() {
-    local selection=()
-    ! will_run clusters || mapfile -t selection < <(echo --exact && cluster_tests | sed 's/^/--skip=/')
-    run_tests integration integration "$@"
-}
-
-step_clusters() {
-    local selection
-    [ $# = 0 ] || { echo "To choose cluster tests by name, use the step integration." && exit 2; }
-    [ -e "$results/integration" ] || build_tests --test=integration || return
-    mapfile -t selection < <(echo --exact && cluster_tests)
-    RUST_TEST_THREADS=$cores run_tests clusters integration
-}
-
 step_faults() {
-    local selection=()
-    ! will_run slow_link || selection=("--skip=$SLOW_LINK_TEST")
-    [ $tier != long ] || build_tests "${OPTIMIZED[@]}" --test=faults || return
+    [ "$tier" != long ] || build_tests "${OPTIMIZED[@]}" --test=faults || return
     TMPDIR=$disk RUST_TEST_THREADS=$cores run_tests faults faults "$@"
 }
 
-step_slow_link() {
-    local selection=("$SLOW_LINK_TEST")
-    run_tests slow_link faults "$@"
+step_integration() { run_tests integration integration "$@"; }
+step_slow_link() { run_tests slow_link faults "$@"; }
+
+step_clusters() {
+    [ $# = 0 ] || { echo "To choose cluster tests by name, use the step integration." && exit 2; }
+    RUST_TEST_THREADS=$cores run_tests clusters integration
 }
 
 step_planted() {
     build_program || return
-    build_all_tests || return
+    [ -e "$results/faults" ] || build_chosen_tests || return
     run_lines planted tests/planted $PROGRAM "$results" "$@"
 }
 
@@ -113,23 +129,51 @@ step_format() {
     run "format of the hiqlite baseline" cargo fmt --check --manifest-path bench/hiqlite/Cargo.toml
 }
 
-lint_scripts() {
-    local tools=$PWD/target/clients/driver/bin folders=(tests/storm packaging/pgo)
-    if [ -x "$tools/ruff" ]; then
-        run "format of ${folders[*]}" "$tools/ruff" format --check --no-cache "${folders[@]}"
-        run "lint of ${folders[*]}" "$tools/ruff" check --no-cache "${folders[@]}"
-        run "types of packaging/pgo" "$tools/mypy" --strict --cache-dir /dev/null packaging/pgo
+lint_shell() {
+    if has shellcheck; then
+        run "lint of the test runner" shellcheck --severity=warning --external-sources --check-sourced \
+            test .ci/* tests/runner/{affected,optimize-library}
     else
-        skip "lint of ${folders[*]}: ruff is not installed: ./test --install"
+        skip "lint of the test runner: shellcheck is not installed: ./test --install"
     fi
 }
 
-step_lint() {
+lint_python() {
+    local tools=$PWD/target/clients/driver own_rules=(tests/storm packaging/pgo)
+    local package_rules=(--config pyproject.toml . ../../bench/{python,mirror,logs} ../../tests/{applications,mirror,logs})
+    if [ ! -e "$tools/installed" ]; then
+        skip "lint of the Python files: ruff is not installed: ./test --install"
+        return
+    fi
+    run "format of ${own_rules[*]}" "$tools/bin/ruff" format --check --no-cache "${own_rules[@]}"
+    run "lint of ${own_rules[*]}" "$tools/bin/ruff" check --no-cache "${own_rules[@]}"
+    run "types of packaging/pgo" "$tools/bin/mypy" --strict --cache-dir /dev/null packaging/pgo
+    (
+        cd clients/python || exit
+        run "format of the other Python files" "$tools/bin/ruff" format --check --no-cache "${package_rules[@]}"
+        run "lint of the other Python files" "$tools/bin/ruff" check --no-cache "${package_rules[@]}"
+        run "types of the Python package" "$tools/bin/mypy" --cache-dir "$tools/mypy-cache"
+    )
+}
+
+libraries() { cargo tree --locked --quiet --prefix none --format '{p} {f}' "$@" | sed 's/ (\*)$//' | sort -u; }
+
+# If a dev-dependency turned on a feature of one of the program's libraries, cargo would build Syncline twice.
+tests_share_the_programs_libraries() {
+    local program tests
+    program=$(libraries --edges no-dev) && tests=$(libraries --workspace) || return
+    ! comm -23 <(echo "$program") <(echo "$tests") | sed 's/^/the tests need more features of /' | grep .
+}
+
+lint_rust() {
     will_run format || step_format
-    lint_scripts
+    run "one build for the program and the tests" tests_share_the_programs_libraries
     if cargo clippy --version >/dev/null 2>&1; then
         run "clippy" cargo clippy --locked --quiet --workspace --all-targets -- -D warnings
-        run "clippy without the planted bugs" cargo clippy --locked --quiet -- -D warnings
+        if [[ $tier =~ all|long ]]; then
+            SYNCLINE_PLANT_IN_DEBUG_BUILDS=false run "clippy without the planted bugs" \
+                cargo clippy --locked --quiet -- -D warnings
+        fi
     else
         skip "clippy: it is not installed"
     fi
@@ -140,6 +184,16 @@ step_lint() {
     else
         skip "licences and sources: cargo-deny is not installed"
     fi
+}
+
+# The arguments are languages.
+step_lint() {
+    local language
+    [ $# -gt 0 ] || set -- shell python rust
+    for language in "$@"; do
+        declare -F "lint_$language" >/dev/null || { echo "The linters are for shell, python and rust." && exit 2; }
+        "lint_$language"
+    done
 }
 
 step_doc() { run_rust doc cargo test --locked --doc -- "$@"; }
@@ -156,25 +210,22 @@ step_recount() {
     fi
 }
 
-# The mirror's planted bugs need the program of the test build. After the long `faults`, that one is optimized.
 step_mirror() {
     if [ ! -e target/clients/mirror/installed ] || ! has python3; then
         skip "the mirror: Python or the applications' SQLite libraries are not installed: ./test --install"
         return
     fi
-    [ -e "$results/faults" ] || build_tests "${OPTIMIZED[@]}" --test=faults || return
-    TMPDIR=$disk run_lines mirror tests/mirror/run target/debug/syncline "$@"
+    build_program && TMPDIR=$disk run_lines mirror tests/mirror/run $PROGRAM "$@"
 }
 
-# Only the program of the test build can be stepped through its rounds.
 step_logs() {
     if [ "$(uname)" != Linux ] || ! python3 -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then
         skip "sync --log: its tests need Linux and Python 3.11"
         return
     fi
-    [ -e "$results/faults" ] || build_tests "${OPTIMIZED[@]}" --test=faults || return
-    run_lines logs tests/logs/run target/debug/syncline "$@"
-    [ $tier != long ] || SYNCLINE_NEWEST=1 run_lines "logs on the newest servers" tests/logs/run target/debug/syncline "$@"
+    build_program || return
+    run_lines logs tests/logs/run $PROGRAM "$@"
+    [ $tier != long ] || SYNCLINE_NEWEST=1 run_lines "logs on the newest servers" tests/logs/run $PROGRAM "$@"
 }
 
 # Arguments go to tests/storm/run, and replace the setups of the tier.
@@ -219,7 +270,8 @@ step_training() {
 }
 
 step_clients() {
-    local clients=(javascript python rust go) client place
+    local clients=(javascript python go) client place
+    [[ ! $tier =~ all|long ]] || clients+=(rust)
     [ $# = 0 ] || clients=("$@")
     build_program || return
     for client in "${clients[@]}"; do
@@ -231,8 +283,8 @@ step_clients() {
         *) place=target/clients ;;
         esac
         if [ ! -e $place ]; then
-            skip "stock $client clients: not installed: ./test --install"
-        elif [ $client = python ] && ! [ -e target/clients/driver/installed -a -e target/clients/django-5.2/installed ]; then
+            skip "stock $client clients: not installed: ./test --all --install clients $client"
+        elif [ $client = python ] && ! [[ -e target/clients/driver/installed && -e target/clients/django-5.2/installed ]]; then
             skip "stock $client clients: what their pages need is not installed: ./test --install"
         elif [ $client = javascript ] && ! node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)'; then
             skip "stock $client clients: they need Node.js 20"

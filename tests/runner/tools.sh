@@ -24,6 +24,7 @@ install_packages() {
     has_mariadb || missing+=(mariadb-server)
     has_nginx || missing+=(nginx)
     has pgrep || missing+=(procps)
+    has shellcheck || missing+=(shellcheck)
     has jq || missing+=(jq)
     has curl || missing+=(curl)
     has sqlite3 || missing+=(sqlite3)
@@ -59,7 +60,7 @@ step_install() {
         tests/logs/install
         ! will_run applications || tests/applications/install
     fi
-    tests/clients/install rust
+    if [[ $tier =~ all|long ]]; then tests/clients/install rust; fi
     if has go; then tests/clients/install go; fi
     tests/brokers/install
     if [ $tier = long ]; then

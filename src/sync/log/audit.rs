@@ -1,4 +1,4 @@
-//! Shows each round to `tests/logs`, which compares B with that round's snapshot. Only test builds have this module.
+//! Shows each round to `tests/logs`, which compares B with that round's snapshot. Only debug builds have this module.
 
 use serde_json::{Map, Value as Json, json};
 

@@ -9,3 +9,4 @@ mod layers;
 mod limits;
 mod packages;
 mod reference;
+mod runner;
