@@ -13,6 +13,7 @@ use crate::codes;
 use crate::config::server_place;
 use crate::endpoint::open::drop_slot;
 use crate::error::Error;
+use crate::quoting;
 use crate::store::adoption::{Adoptable, Adoption, LeftOut, Traces};
 
 pub fn adopt(arguments: &AdoptArgs) -> Outcome {
@@ -82,7 +83,8 @@ fn confirm(yes: bool, what: &str) -> Result<(), Failure> {
 
 fn left_out(names: &[&str]) -> Failure {
     let message = format!("nothing was changed: {} cannot be adopted", names.join(", "));
-    let flags: Vec<String> = names.iter().map(|name| format!("--exclude {name}")).collect();
+    let flags: Vec<String> =
+        names.iter().map(|name| quoting::command("--exclude {}", &[name])).collect();
     let hint = format!("to leave what cannot be adopted as it is, add {}", flags.join(" "));
     Failure::new(Exit::Decision, codes::TABLES_LEFT_OUT, &message, &hint)
 }

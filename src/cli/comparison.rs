@@ -15,6 +15,7 @@ use crate::endpoint::site::{Site, SiteView};
 use crate::endpoint::sqlite::Access;
 use crate::endpoint::{Endpoint, SkippedKind, Traffic};
 use crate::error::{Error, Result};
+use crate::quoting;
 use crate::sync::{Event, NotCompared, Selection};
 
 /// Which tables, and what of them.
@@ -51,10 +52,10 @@ impl SelectionArgs {
             pairs.collect::<Result<Vec<_>>>()
         };
         Ok(Selection {
-            tables: self.tables.clone(),
-            exclude: self.exclude.clone(),
+            tables: quoting::items(&self.tables),
+            exclude: quoting::items(&self.exclude),
             filters: split(&self.filters, ':', "--where 'TABLE:SQL'")?,
-            columns: self.columns.clone(),
+            columns: quoting::items(&self.columns),
             versions: split(versions, '=', "--version-column TABLE=COLUMN")?,
         })
     }

@@ -24,6 +24,7 @@ use crate::engine::{
 };
 use crate::net::http::Target;
 use crate::queue::{self, Topic, TopicKind};
+use crate::quoting;
 use crate::transport::link::Link;
 
 const RETRY: Duration = Duration::from_millis(200);
@@ -92,7 +93,10 @@ fn start(arguments: &ForwardArgs) -> Outcome {
     let database = in_url.unwrap_or(&arguments.database).to_owned();
     // Here the URL takes precedence. Changing that would make existing forwarders publish another database.
     if let Some(ignored) = arguments.explicit_database.0.as_ref().filter(|it| **it != database) {
-        tracing::warn!("ignoring --database {ignored}, because the URL names {database}");
+        tracing::warn!(
+            "ignoring {}, because the URL names {database}",
+            quoting::command("--database {}", &[&ignored])
+        );
     }
     let ca = target.as_ref().and_then(|it| it.ca.clone());
     let nodes: Vec<&str> = [from, &arguments.to].into_iter().filter(|url| is_node(url)).collect();

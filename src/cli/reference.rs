@@ -44,6 +44,8 @@ To choose a database, write `http://HOST:PORT/NAME` or add `--database NAME`. If
 option overrides the URL, and the command prints a note. Only `forward` prefers the URL. `status` checks the
 whole node unless you pass `--database`. On a node with a single database, most commands need neither.
 
+In a list of tables or columns, put an item that contains a comma in double quotes: `--types 'id=TEXT,\"net, EUR=REAL\"'`.
+
 No argument takes a token: set `SYNCLINE_TOKEN`, or name a file with `SYNCLINE_TOKEN_FILE`. If `SYNCLINE_DIR` names
 [the folder of `init`](../init.md#run-commands), commands find the token, the CA certificate and the admin addresses.
 `adopt` and `release` take a PostgreSQL URL, or find it in `SYNCLINE_BACKING`.

@@ -17,6 +17,7 @@ use crate::endpoint::registry::{Operation, SiteList};
 use crate::endpoint::site::Site;
 use crate::endpoint::sqlite::Access;
 use crate::error::Result;
+use crate::quoting;
 
 #[derive(Debug, Args)]
 pub struct SitesArgs {
@@ -161,8 +162,8 @@ impl ListedSite {
                 lines.push(format!("the sync with {selection} last finished a round {time}"));
             }
             lines.push(format!(
-                "if you have changed or removed one of these syncs, run `syncline sites B --site {} --forget`",
-                record.site
+                "if you have changed or removed one of these syncs, run `{}`",
+                quoting::command("syncline sites B --site {} --forget", &[&record.site])
             ));
         }
         for table in record.tables() {

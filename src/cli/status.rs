@@ -18,6 +18,7 @@ use crate::client::{
 use crate::codes;
 use crate::endpoint::http::Login;
 use crate::engine::{BackupStatus, Finding};
+use crate::quoting;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -233,10 +234,8 @@ fn placed(PlacedCopies { copies, open, unwell, holding }: &PlacedCopies) -> Stri
     let mut out = format!("copies of placed databases: {copies}, of which {open} open; {health}\n");
     for copy in holding {
         let name = printable(&copy.name);
-        out += &format!(
-            "{name}: {} held; see `syncline held list URL --database {name}`\n",
-            copy.held
-        );
+        let list = quoting::command("syncline held list URL --database {}", &[&copy.name]);
+        out += &format!("{name}: {} held; see `{list}`\n", copy.held);
     }
     out
 }

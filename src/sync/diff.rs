@@ -13,6 +13,7 @@ use crate::change::{Digest, Value};
 use crate::endpoint::chunk::Difference;
 use crate::endpoint::{Endpoint, Engine, Key, Range, Row, Table, canon};
 use crate::error::Result;
+use crate::quoting;
 
 use super::compare::{Ends, Found, LOOKED_UP, Totals, both, compare, rows_of_both};
 use super::event::{Event, Events};
@@ -134,7 +135,8 @@ fn diff_once(
     }
     for name in &pairs.unknown_excludes {
         events(Event::Note(&format!(
-            "--exclude {name} has no effect: neither side has that table"
+            "{} has no effect: neither side has that table",
+            quoting::command("--exclude {}", &[&quoting::list([name])])
         )));
     }
     estimate(ends, &pairs, events);

@@ -9,6 +9,7 @@ use crate::endpoint::agree::{Agreement, Wishes, agree};
 use crate::endpoint::table::{is_meant, paired_names};
 use crate::endpoint::{Endpoint, Engine, Plan, Skipped, SkippedKind, Table};
 use crate::error::{Error, Result};
+use crate::quoting;
 
 /// The tables, columns and rows to work on.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -257,7 +258,10 @@ impl Selection {
         let is_table = |entry: &&String| !entry.contains('.');
         match self.columns.iter().find(is_table) {
             Some(entry) => {
-                let what = format!("--columns {entry} names no column");
+                let what = format!(
+                    "{} names no column",
+                    quoting::command("--columns {}", &[&quoting::list([entry])])
+                );
                 Err(Error::invalid(codes::ARGUMENT_INVALID, what)
                     .hint("write --columns TABLE.COLUMN"))
             }

@@ -27,6 +27,7 @@ use crate::endpoint::registry::{ClaimReply, Operation, bounded};
 use crate::endpoint::site::Site;
 use crate::endpoint::sqlite::Access;
 use crate::error::{Error, Kind, Result};
+use crate::quoting;
 use crate::reloading::Reloading;
 
 const LEASE: Duration = Duration::from_secs(120);
@@ -313,8 +314,13 @@ fn busy(site: &Site) -> Error {
     let message = format!("another copy of this database may still be syncing as {site}");
     Error::retry(codes::SITE_BUSY, message).hint(format!(
         "if this is a clone, give it its own --site. After a power loss, wait for two minutes plus --every, or \
-         run `syncline sites B --site {site} --release`"
-    ))
+         run `{}`",
+release_command(site)
+))
+}
+
+fn release_command(site: &Site) -> String {
+    quoting::command("syncline sites B --site {} --release", &[site])
 }
 
 fn taken(site: &Site, owner: &str, own: &str) -> Error {
@@ -324,7 +330,7 @@ fn taken(site: &Site, owner: &str, own: &str) -> Error {
         format!("{site} belongs to another source, {owner}")
     };
     Error::new(Kind::Conflict, codes::SITE_TAKEN, message).hint(format!(
-        "if this is a clone, give it its own --site. If the site has moved here, stop the old sync and run \
-         `syncline sites B --site {site} --release`"
+        "if this is a clone, give it its own --site. If the site has moved here, stop the old sync and run `{}`",
+release_command(site)
     ))
 }

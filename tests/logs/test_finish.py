@@ -139,7 +139,7 @@ def test_an_unreadable_sequence_is_not_skipped(scene):
     assert_refused(
         scene,
         [a.url_as("tables_only"), b, "--create"],
-        "GRANT SELECT ON SEQUENCE orders_id_seq",
+        'GRANT SELECT ON SEQUENCE "orders_id_seq"',
     )
 
 

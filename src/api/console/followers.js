@@ -15,10 +15,10 @@ export function followerState({ counts, confirmed, silent_ms }, awayMs) {
 
 /** The verdict on a leader or follower; none where the database's state says it all. */
 export function replicationVerdict(database, awayMs) {
-  const { name, state, replication } = database;
+  const { state, replication } = database;
   if (replication.needs_decision) {
     return { level: "bad", title: "Another node has a conflicting history", text: "Both histories are kept until an operator chooses one.",
-      todo: `syncline resolve URL --database ${name} --keep node|peer` };
+      todo: "Decide which side is right: syncline resolve URL --database DB --keep node (or --keep peer)" };
   }
   if (database.queue?.problem && ["ok", "stale"].includes(state)) {
     const text = replication.role === "leader" ? "Writes continue, and are published later." : "Reads are answered from the local copy.";
@@ -37,7 +37,7 @@ export function replicationVerdict(database, awayMs) {
   if (replication.role === "leader") return state === "ok" ? ofLeader(database, awayMs) : null;
   if (state === "stale" || (state === "ok" && !replication.source)) {
     return { level: "warn", title: "This follower reaches no leader", text: "Reads are answered from the local copy; writes are refused.",
-      todo: replication.needed !== null ? "syncline cluster status URL" : `Start the leader, or promote a follower: syncline promote URL --database ${name}` };
+      todo: replication.needed !== null ? "syncline cluster status URL" : "Start the leader, or promote a follower: syncline promote URL --database DB" };
   }
   const text = `This node follows ${replication.source} (${replication.ship}). The leader is ${replication.leader ?? "unknown"}.`;
   return state === "ok" ? { level: "good", title: "In step", text } : null;

@@ -46,7 +46,7 @@ const STATES = {
   stale: ["warn", "The backing database is unreachable", "Reads are answered from the local copy; writes are refused.",
     "See whether the backing database runs and can be reached from here. The node resumes automatically."],
   restored: ["bad", "The backing database was restored", "It lacks commits that this node knows of. Writing has stopped; reads continue.",
-    "Decide which side is right: syncline resolve URL --database DB --keep node|backing"],
+    "Decide which side is right: syncline resolve URL --database DB --keep node (or --keep backing)"],
   fenced: ["bad", "Another writer has taken over", "This node writes no more. What it had acknowledged from memory is held.",
     "Stop this process, or start it as a reader. Then look at what is held."],
   "disk-full": ["bad", "No space left", "A writer refuses writes, a reader gets staler; reads continue. Nothing acknowledged was lost.",
@@ -94,7 +94,12 @@ export function verdict(database, now, comparison) {
     text: findingInWords(worst), todo: worst.hint.replaceAll("`", "") });
   if (worst?.code in TITLES && !database.health.needs_decision) return told();
   const found = inWords(database, now, comparison);
-  return worst && found.level === "good" ? told() : found;
+  return worst && found.level === "good" ? told() : { ...found, todo: withDatabase(found.todo, database.name) };
+}
+
+/** Puts a database's name into a command. It has only letters, digits and `_-.`, but may begin like an option. */
+function withDatabase(todo, name) {
+  return todo?.replace("--database DB", `--database${name.startsWith("-") ? "=" : " "}${name}`);
 }
 
 function findingInWords({ code, grade, what }) {
@@ -112,7 +117,7 @@ function inWords(database, now, comparison) {
   const replicated = database.replication && replicationVerdict(database, AWAY_MS);
   if (known && !replicated) {
     const [level, title, text, todo] = known;
-    return { level, title, text, todo: todo.replace("DB", database.name) };
+    return { level, title, text, todo };
   }
   const found = replicated ?? (database.role === "writer" ? ofWriter(database, now) : ofReader(database, comparison));
   return database.held > 0 && found.level === "good" ? withHeld(found, database.held) : found;
@@ -150,10 +155,10 @@ function ofWriter({ readers }, now) {
   return { level: "good", title: "In step", text };
 }
 
-function ofReader({ name, mismatches }, comparison) {
+function ofReader({ mismatches }, comparison) {
   if (comparison?.code === "WRITER_UNAVAILABLE") {
     return { level: "warn", title: "The writer does not answer", text: "Reads continue, writes are refused.",
-      todo: `See whether its process runs. If it does not come back, a reader can take its place: syncline promote URL --database ${name}` };
+      todo: "See whether its process runs. If it does not come back, a reader can take its place: syncline promote URL --database DB" };
   }
   if (mismatches > 0) {
     return { level: "good", title: "In step",

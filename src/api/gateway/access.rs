@@ -15,6 +15,7 @@ use crate::endpoint::site::Site;
 use crate::endpoint::sqlite::Access;
 use crate::endpoint::wire::Call;
 use crate::error::Result;
+use crate::quoting;
 
 /// Checks a session. Protocol 3 has no sites, so `site` is `None` there, and a site's token is refused.
 pub(super) fn authorize(who: &Principal, access: Access, site: Option<&Site>) -> Result<()> {
@@ -26,13 +27,14 @@ pub(super) fn authorize(who: &Principal, access: Access, site: Option<&Site>) ->
         return Ok(());
     };
     if !site.is_some_and(|site| site.is_same(bound)) {
+        let option = quoting::command("--site {}", &[&bound]);
         let hint = match (site, access) {
-            (Some(_), _) => format!("use --site {bound}"),
+            (Some(_), _) => format!("use {option}"),
             (None, Access::Write) => {
-                format!("use --site {bound}, which needs a release after 0.3.0")
+                format!("use {option}, which needs a release after 0.3.0")
             }
             (None, Access::Read) => format!(
-                "a site's token works only for B, with --site {bound}; to use this gateway as A, \
+                "a site's token works only for B, with {option}; to use this gateway as A, \
                  use a token with *:replicate and no site"
             ),
         };
@@ -109,9 +111,10 @@ fn require(who: &Principal, wanted: Scopes) -> Result<()> {
         return Ok(());
     }
     let site = who.site().map(Site::to_string).unwrap_or_default();
-    Err(who.denied(wanted, Some("*")).hint(format!(
-        "use a token that has it: `syncline token create NAME --scope '*:{wanted}' --site {site}`"
-    )))
+    let scope = format!("*:{wanted}");
+    let create =
+        quoting::command("syncline token create NAME --scope {} --site {}", &[&scope, &site]);
+    Err(who.denied(wanted, Some("*")).hint(format!("use a token that has it: `{create}`")))
 }
 
 /// A condition can call functions and read other sites' rows in a subquery.

@@ -21,6 +21,7 @@ use crate::cli::output::{note, print_line, printable, size};
 use crate::cli::target;
 use crate::codes;
 use crate::error::{Error, Kind, Result};
+use crate::quoting;
 use crate::store::Source;
 use crate::store::disk::directory_of;
 use crate::store::sqlite::SqliteStore;
@@ -122,7 +123,7 @@ fn into_node(arguments: &RestoreArgs, url: &str) -> Outcome {
     if arguments
         .copy_name
         .as_ref()
-        .is_some_and(|name| name.is_empty() || arguments.tables.len() != 1)
+        .is_some_and(|name| name.is_empty() || quoting::items(&arguments.tables).len() != 1)
     {
         let message = "--as needs a name, and exactly one table in --tables";
         let hint = "run the command once for each table, with the same --position";
@@ -189,7 +190,7 @@ fn compare(
     }
 
     progress("comparing", 0, 0)?;
-    let tables = &arguments.tables;
+    let tables = &quoting::items(&arguments.tables);
     let mut preview = match &arguments.copy_name {
         Some(name) => Preview::of_copy(now, moment, &tables[0], name, scratch)?,
         None => Preview::in_place(now, moment, tables, later.as_mut(), scratch, progress)?,

@@ -10,6 +10,7 @@ use crate::cli::exit::{Exit, Failure, Outcome};
 use crate::cli::output::{note, print_line};
 use crate::codes;
 use crate::engine::Cluster;
+use crate::quoting;
 
 #[derive(Debug, Args)]
 pub struct ResetArgs {
@@ -26,6 +27,7 @@ fn listed<'a>(names: impl Iterator<Item = &'a String>) -> String {
 }
 
 pub fn run(ResetArgs { config, without }: &ResetArgs) -> Outcome {
+    let without = &quoting::items(without);
     let config = configure::load(config.as_deref(), Vec::new())?;
     let members = Vec::from_iter(config.cluster.iter().flat_map(|it| it.members.keys().cloned()));
     let node = &config.node;

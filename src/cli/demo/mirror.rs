@@ -12,6 +12,7 @@ use super::flights::{self, sqlite_failed};
 use super::leader::{render, step};
 use super::nodes::{DATABASE_FILE, Nodes, REPLICA_FILE, new_folder};
 use crate::client::DatabaseStatus;
+use crate::quoting;
 
 const MIRROR: usize = 0;
 const LONGEST_PAUSE: Duration = Duration::from_secs(4);
@@ -93,11 +94,11 @@ impl MirrorDemo {
     }
 
     fn invite(&self) -> Result<(), Failure> {
-        let folder = self.folder.display();
+        let quoted_folder = quoting::command("{}", &[&quoting::path(&self.folder)]);
         let admin = &self.nodes.all[MIRROR].admin_url;
         let text = format!(
-            "sqlite3 -cmd '.timeout 1000' {folder}/{DATABASE_FILE} \"INSERT INTO airlines VALUES ('ZZ', 'Mine')\"\n\
-             sqlite3 -readonly {folder}/{REPLICA_FILE} 'SELECT * FROM airlines'\n\
+            "sqlite3 -cmd '.timeout 1000' {quoted_folder}/{DATABASE_FILE} \"INSERT INTO airlines VALUES ('ZZ', 'Mine')\"\n\
+             sqlite3 -readonly {quoted_folder}/{REPLICA_FILE} 'SELECT * FROM airlines'\n\
              syncline status {admin}\n{admin}/ in a browser"
         );
         step("4. Try it; Ctrl-C stops all nodes and cleans up", &text)

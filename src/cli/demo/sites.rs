@@ -16,6 +16,7 @@ use super::super::shell::table;
 use super::flights::sqlite_failed;
 use super::leader::{failed, step};
 use super::nodes::{check_ports, new_folder};
+use crate::quoting;
 
 const SITES: [&str; 3] = ["north", "south", "west"];
 const CENTRE: &str = "centre";
@@ -153,10 +154,10 @@ impl SitesDemo {
 
     fn invite(&self) -> Result<(), Failure> {
         let text = format!(
-            "cd {}\nsqlite3 north.db 'DELETE FROM orders WHERE id = 1'\n\
+            "{}\nsqlite3 north.db 'DELETE FROM orders WHERE id = 1'\n\
              SYNCLINE_TOKEN_FILE=north.token syncline {}\n\
              sqlite3 {CENTRE}.db 'SELECT * FROM orders WHERE id = 1'",
-            self.folder.path().display(),
+            quoting::command("cd {}", &[&quoting::path(self.folder.path())]),
             self.sync_arguments("north")
         );
         step("5. Try it; Ctrl-C stops the gateway and cleans up", &text)

@@ -4,6 +4,7 @@ use serde_json::json;
 
 use super::explanation::Explanation;
 use crate::config::Database;
+use crate::quoting;
 
 type Policy<'a> = (&'a Database, Explanation);
 
@@ -23,10 +24,11 @@ fn steps(before: &Database, after: &Database) -> String {
         _ if before.mirrored && !after.mirrored => "stop the application, wait until `syncline diff` finds no difference, and restart the node; clients write over HTTP from then on",
         _ if after.mirror.is_some() && !before.mirrored && !before.managed => "restart the node; once it leads, the file's rows replace the database's, so `syncline export` to that file first",
         ((true, true), _) if before.acknowledge != after.acknowledge => {
-            return format!(
-                "`syncline cluster set URL --database {} --acknowledge '{}'` changes the level while the cluster runs; or restart one node at a time",
-                after.name, after.acknowledge
+            let set = quoting::command(
+                "syncline cluster set URL --database {} --acknowledge {}",
+                &[&after.name, &after.acknowledge],
             );
+            return format!("`{set}` changes the level while the cluster runs; or restart one node at a time");
         }
         ((true, true), _) => "restart one node at a time; each hands its databases over first",
         ((true, false), _) => "stop the clients and all nodes, then start the most up-to-date node once \

@@ -9,6 +9,7 @@ use crate::cli::arguments::DatabaseArgs;
 use crate::client::held::ReplayOptions;
 use crate::codes;
 use crate::error::{Error, Result};
+use crate::quoting;
 
 #[derive(Debug, Args)]
 pub struct HeldArgs {
@@ -107,10 +108,12 @@ impl HeldReplayArgs {
 }
 
 fn assignment(text: &str) -> Result<(String, String), &'static str> {
-    match text.split_once('=') {
-        Some((column, value)) if column.contains('.') => Ok((column.into(), value.into())),
-        _ => Err("write TABLE.COLUMN=VALUE, such as orders.gift=0"),
+    let pieces: Vec<&str> = text.split('=').collect();
+    let (column, count) = quoting::first_item(&pieces, '=');
+    if count == pieces.len() || !column.contains('.') {
+        return Err("write TABLE.COLUMN=VALUE, such as orders.gift=0");
     }
+    Ok((column, pieces[count..].join("=")))
 }
 
 #[derive(Debug, Args)]

@@ -7,6 +7,7 @@ use clap::{ArgGroup, Args};
 use super::super::target::TargetArgs;
 use super::kinds::Decimal;
 use crate::config::units;
+use crate::quoting;
 
 #[derive(Debug, Args)]
 #[group(skip)]
@@ -56,8 +57,8 @@ pub struct CsvArgs {
     #[arg(long, value_name = "CHAR", value_parser = decimal, conflicts_with = "sqlite")]
     pub decimal: Option<Decimal>,
     /// Types of columns, in place of those that the values suggest: zip=TEXT,price=REAL.
-    #[arg(long, value_name = "COLUMN=TYPE,…", value_delimiter = ',', value_parser = column_type, conflicts_with = "sqlite")]
-    pub types: Vec<(String, String)>,
+    #[arg(long, value_name = "COLUMN=TYPE,…", value_parser = column_types, conflicts_with = "sqlite")]
+    pub types: Vec<ColumnTypes>,
     /// The columns' names in the file's order, in place of those on its first line.
     #[arg(long, value_name = "A,B,…", value_delimiter = ',', conflicts_with = "sqlite")]
     pub columns: Vec<String>,
@@ -65,6 +66,9 @@ pub struct CsvArgs {
     #[arg(long, value_name = "COLUMN", value_delimiter = ',', conflicts_with = "sqlite")]
     pub primary_key: Vec<String>,
 }
+
+/// The value of one `--types`: columns, each with its type.
+type ColumnTypes = Vec<(String, String)>;
 
 fn batch(text: &str) -> Result<usize, String> {
     let size = units::size(text).filter(|n| (1024..=(1 << 30)).contains(n));
@@ -87,8 +91,21 @@ fn decimal(text: &str) -> Result<Decimal, String> {
     }
 }
 
+/// The option that gives `column` this type.
+pub fn types_option(column: &str, declared: &str) -> String {
+    quoting::command("--types {}", &[&quoting::list([format!("{column}={declared}")])])
+}
+
+fn column_types(text: &str) -> Result<ColumnTypes, String> {
+    let pieces: Vec<&str> = text.split(',').collect();
+    quoting::items(&pieces).iter().map(|item| column_type(item)).collect()
+}
+
 fn column_type(text: &str) -> Result<(String, String), String> {
-    let wrong = || "write COLUMN=TYPE, such as zip=TEXT".to_string();
+    let wrong = || {
+        r#"write COLUMN=TYPE, such as zip=TEXT, or '"net, EUR=REAL"' for a name with a comma"#
+            .to_string()
+    };
     let (column, declared) = text.rsplit_once('=').ok_or_else(wrong)?;
     let plain = |c: char| c.is_ascii_alphanumeric() || c == ' ' || c == '_' || c == '(' || c == ')';
     match !column.is_empty() && !declared.is_empty() && declared.chars().all(plain) {

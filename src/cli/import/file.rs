@@ -36,6 +36,7 @@ use crate::change::{ValueRef, quoted, rowid_name};
 use crate::codes;
 use crate::endpoint::sqlite::{LossySql, mirrored_original, open_to_read};
 use crate::functions;
+use crate::quoting;
 use crate::sqlite_format::sql::{ModuleCall, ModuleKind, stored_columns, tokens};
 
 /// Rows of a larger file are not counted beforehand, nor is it copied: that would read all of it.
@@ -520,22 +521,27 @@ fn refuse_virtual_tables(refused: Vec<(&str, String)>) -> Result<(), Failure> {
         Exit::Usage,
         codes::IMPORT_VIRTUAL_TABLE,
         &format!("these virtual tables cannot be imported: {}", reasons.join(", ")),
-        &format!("import the rest with --exclude {}", names.join(",")),
+        &format!("import the rest with {}", exclude_option(&names)),
     ))
+}
+
+fn exclude_option(names: &[&str]) -> String {
+    quoting::command("--exclude {}", &[&quoting::list(names)])
 }
 
 /// Refuses objects that cannot be imported.
 fn check(entry: &SourceObject) -> Result<(), Failure> {
     let SourceObject { name, .. } = entry;
+    let exclude = exclude_option(&[name]);
     if !entry.is_readable {
         return Err(Failure::new(
             Exit::Usage,
             codes::IMPORT_UNREADABLE,
             &format!("the definition of {name} has a name or a string that is not UTF-8"),
-            &format!("correct it in the file, or leave it out with --exclude {name}"),
+            &format!("correct it in the file, or leave it out with {exclude}"),
         ));
     }
-    check_name(name, &format!("rename it, or leave it out with --exclude {name}"))
+    check_name(name, &format!("rename it, or leave it out with {exclude}"))
 }
 
 /// Refuses tables and indexes with a collation that only the application has.
@@ -558,7 +564,7 @@ fn check_collations(entries: &[SourceObject]) -> Result<(), Failure> {
         Exit::Usage,
         codes::IMPORT_UNREADABLE,
         &format!("these use a collation that a node lacks: {}", names.join(", ")),
-        &format!("import the rest with --exclude {}", names.join(",")),
+        &format!("import the rest with {}", exclude_option(&names)),
     ))
 }
 
@@ -592,7 +598,7 @@ fn check_functions(entries: &[SourceObject]) -> Result<Vec<String>, Failure> {
             "triggers call functions that a node lacks, so their tables would refuse writes: {}",
             calls.join(", ")
         ),
-        &format!("import with --exclude {}, and do their work in the application", names.join(",")),
+        &format!("import with {}, and do their work in the application", exclude_option(&names)),
     ))
 }
 
@@ -619,7 +625,8 @@ fn reachable(table: &SourceTable) -> Result<(), Failure> {
             codes::ROWID_SHADOWED,
             &format!("the columns of {name} hide the rowid, by which its rows are told apart"),
             &format!(
-                "give it a primary key, rename one of rowid, _rowid_ and oid, or use --exclude {name}"
+                "give it a primary key, rename one of rowid, _rowid_ and oid, or use {}",
+                exclude_option(&[name])
             ),
         )),
     }
@@ -706,7 +713,9 @@ fn not_text(table: &SourceTable, column: usize, at: u64) -> Failure {
         codes::IMPORT_MALFORMED,
         &format!("row {at} of {table} has a text in {column} that is not UTF-8"),
         &format!(
-            "correct it in the file, such as with UPDATE {table} SET {column} = CAST({column} AS BLOB)"
+            "correct it in the file, such as with UPDATE {0} SET {1} = CAST({1} AS BLOB)",
+            quoted(table),
+            quoted(column)
         ),
     )
 }

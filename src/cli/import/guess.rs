@@ -4,6 +4,7 @@
 //! wrong. So the import reports that value and the option that would parse it.
 
 use super::super::output::printable;
+use super::arguments::types_option;
 use super::kinds::{Decimal, Fit, ImportType, fit};
 
 /// How much of a value is shown.
@@ -76,8 +77,8 @@ impl Guess {
     fn code_or_number(&self, column: &str) -> Option<String> {
         let (first, line) = self.doubtful.as_ref()?;
         Some(format!(
-            "{column}: its values stay text, since {first:?} on line {line} may be a code; --types {column}=REAL reads \
-             them as numbers"
+            "{column}: its values stay text, since {first:?} on line {line} may be a code; {} reads them as numbers",
+            types_option(column, "REAL")
         ))
     }
 
@@ -87,7 +88,8 @@ impl Guess {
         (!self.codes && self.numbers > self.others).then(|| {
             format!(
                 "{column}: its numbers stay text, since {first:?} on line {line} is not a number; --null \
-                 reads such a value as NULL, and --types {column}=REAL keeps it among numbers"
+                 reads such a value as NULL, and {} keeps it among numbers",
+types_option(column, "REAL")
             )
         })
     }

@@ -51,6 +51,7 @@ use super::output::note;
 use super::runtime::{block_on, stop_on_signals};
 use crate::client::Client;
 use crate::codes;
+use crate::quoting;
 use items::{ImportCheckpoint, Packed, Packer, changed};
 use progress::ImportProgress;
 use target::{ImportTarget, Sent, check};
@@ -145,7 +146,7 @@ async fn file_job(
     let whole = path.canonicalize().unwrap_or_else(|_| path.to_owned());
     let target = ImportTarget::new(client, format!("file {}", whole.display()));
     let versions = [target.pragma("user_version").await?, target.pragma("application_id").await?];
-    let mut file = file::SqliteFile::open(path, &arguments.exclude, versions)?;
+    let mut file = file::SqliteFile::open(path, &quoting::items(&arguments.exclude), versions)?;
     if target.has_many_writers().await? {
         file.prepare_for_many_writers()?;
     }

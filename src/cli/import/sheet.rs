@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::super::exit::{Exit, Failure};
 use super::super::output::printable;
-use super::arguments::CsvArgs;
+use super::arguments::{CsvArgs, types_option};
 use super::dialect::{
     check_encoding, check_text, delimiter_of, layout_of, named_delimiter, skip_lines,
 };
@@ -22,6 +22,7 @@ use super::records::{CsvLayout, CsvParser, Malformed};
 use super::target::TargetColumn;
 use crate::change::{ValueRef, quoted};
 use crate::codes;
+use crate::quoting;
 
 /// The sample size; smaller in tests.
 const SAMPLE: u64 = if cfg!(test) { 64 << 10 } else { 8 << 20 };
@@ -108,8 +109,8 @@ impl CsvSource {
         if !reading.no_header {
             records.next().map_err(malformed)?;
         }
-        let (nulls, types) = (reading.null.clone(), reading.types.clone());
-        let key = reading.primary_key.clone();
+        let (nulls, types) = (reading.null.clone(), reading.types.concat());
+        let key = quoting::items(&reading.primary_key);
         let decimal = reading.decimal;
         let sheet = CsvSource { records, columns, guesses, decimal, nulls, types, key, meter };
         sheet.check_names()?;
@@ -273,8 +274,9 @@ impl ColumnConverter {
             "line {line}: the column {column} is {kind} and would change the digits of {shown:?}"
         );
         let hint = format!(
-            "drop the table and import with --types {column}=TEXT, or pass --types {column}={kind} to \
-             accept the change"
+            "drop the table and import with {}, or pass {} to accept the change",
+            types_option(column, "TEXT"),
+            types_option(column, kind)
         );
         Failure::new(Exit::No, codes::IMPORT_VALUE_ALTERED, &message, &hint)
     }
@@ -325,7 +327,7 @@ fn plain(raw: Box<dyn Read + Send>, meter: &ReadProgress) -> io::Result<Box<dyn 
 fn layout(sample: &[u8], delimiter: u8, cut: bool, reading: &CsvArgs) -> CsvLayout {
     let layout = layout_of(sample, delimiter, cut);
     let closing = layout.closing
-        && match reading.columns.len() {
+        && match quoting::items(&reading.columns).len() {
             0 => !reading.no_header,
             named => {
                 let first = CsvParser::new(sample, delimiter)
@@ -383,7 +385,7 @@ fn first_names(
     record: &super::records::CsvRecord,
     reading: &CsvArgs,
 ) -> Result<Vec<String>, Failure> {
-    let names: Vec<String> = match (&reading.columns[..], reading.no_header) {
+    let names: Vec<String> = match (&quoting::items(&reading.columns)[..], reading.no_header) {
         ([], false) => record.fields().map(|(name, _)| name.trim().to_owned()).collect(),
         ([], true) => (1..=record.len()).map(|n| format!("c{n}")).collect(),
         (given, _) => given.to_vec(),

@@ -12,6 +12,7 @@ use crate::cli::output::{print, print_line, short};
 use crate::error::Result;
 use crate::net::cluster_folder::{CA_KEY, NODE_CERTIFICATE, NodeList, NodeName};
 use crate::net::http::Target;
+use crate::quoting;
 
 pub struct Report {
     pub list: NodeList,
@@ -81,8 +82,8 @@ impl Report {
         let mut admin = self.list.nodes[first].admin.clone();
         let mut commands = Vec::new();
         if let Some(namespace) = &self.list.kubernetes {
-            let kubectl = format!("kubectl -n {namespace}");
-            commands.push(format!("kubectl apply -k {}", quoted(folder)));
+            let kubectl = quoting::command("kubectl -n {}", &[namespace]);
+            commands.push(quoting::command("kubectl apply -k {}", &[&quoting::path(folder)]));
             if arguments.add {
                 let replicas = self.list.nodes.len();
                 commands
@@ -96,43 +97,44 @@ impl Report {
             commands.extend(self.start_commands(folder));
         }
         let absolute = std::path::absolute(folder).unwrap_or_else(|_| folder.clone());
-        commands.push(format!("export SYNCLINE_DIR={}", quoted(&absolute)));
-        let status = if self.list.nodes.len() == 1 { "status" } else { "cluster status" };
-        commands.push(format!("syncline {status} {}", quoted(Path::new(&admin))));
+        commands.push(quoting::command("export SYNCLINE_DIR={}", &[&absolute.display()]));
+        commands.push(match self.list.nodes.len() {
+            1 => quoting::command("syncline status {}", &[&admin]),
+            _ => quoting::command("syncline cluster status {}", &[&admin]),
+        });
         commands
     }
 
     fn start_commands(&self, folder: &Path) -> Vec<String> {
         if self.list.compose {
-            return vec![format!(
-                "docker compose -f {} up -d",
-                quoted(&folder.join(compose::FILE))
-            )];
+            let file = quoting::path(folder.join(compose::FILE));
+            return vec![quoting::command("docker compose -f {} up -d", &[&file])];
         }
         let mut commands = Vec::new();
         for name in &self.nodes {
-            let own = quoted(&folder.join(name.as_str()));
+            let own = quoting::path(folder.join(name.as_str()));
             match Target::read(&self.list.nodes[name].url) {
                 Ok(url) if !url.is_loopback() => {
                     let host = &url.host;
                     let remote =
                         if host.contains(':') { format!("[{host}]") } else { host.clone() };
+                    // scp takes what precedes a colon for a host, unless it has a slash.
+                    let is_ambiguous =
+                        own.split('/').next().is_some_and(|first| first.contains(':'));
+                    let local = if is_ambiguous { format!("./{own}") } else { own };
                     commands
-                        .push(format!("scp -rp {own} {}", quoted(format!("{remote}:").as_ref())));
-                    commands.push(format!("syncline serve -c {name}   # on {host}"));
+                        .push(quoting::command("scp -rp {} {}", &[&local, &format!("{remote}:")]));
+                    commands.push(
+                        quoting::command("syncline serve -c {}", &[name])
+                            + &format!("   # on {host}"),
+                    );
                 }
-                _ => commands.push(format!("syncline serve -c {own}   # in a terminal of its own")),
+                _ => commands.push(quoting::command(
+                    "syncline serve -c {}   # in a terminal of its own",
+                    &[&own],
+                )),
             }
         }
         commands
     }
-}
-
-/// One word for a shell.
-fn quoted(path: &Path) -> String {
-    let text = path.display().to_string();
-    if text.chars().all(|c| c.is_ascii_alphanumeric() || "/.:_-".contains(c)) {
-        return text;
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
 }

@@ -37,6 +37,7 @@ pub(crate) use omissions::{left_out_for_site, left_out_of_added_columns};
 pub(crate) use references::{parent_of, refers_to_key, resolve_references};
 pub(crate) use structure::{shared_column, structure_of, widen};
 use tokens::DdlToken;
+pub(crate) use tokens::table_name;
 
 use super::{Engine, Table};
 

@@ -7,6 +7,7 @@ use std::error::Error as StdError;
 
 use mysql_async::{DriverError, Error as Driver, IoError, ServerError};
 
+use super::declared::quoted;
 use crate::codes;
 use crate::error::{Error, Kind};
 
@@ -136,18 +137,34 @@ fn is_of_row(code: u16, class: &str) -> bool {
         )
 }
 
+/// The server's messages put names in single quotes, and escape nothing.
+fn in_quotes(text: &str) -> Option<&str> {
+    text.strip_prefix('\'')?.strip_suffix('\'')
+}
+
+/// The `'user'@'host'` of a message, as GRANT takes it.
+fn account(text: &str) -> Option<String> {
+    let (user, host) = in_quotes(text)?.rsplit_once("'@'")?;
+    let name =
+        |name: &str| if name.contains(['\'', '\\']) { quoted(name) } else { format!("'{name}'") };
+    Some(format!("{}@{}", name(user), name(host)))
+}
+
 /// The statement that would give the right that was missing.
 fn grant(server: &ServerError) -> String {
     let statement = || {
         let (right, rest) = server.message.split_once(" command denied to user ")?;
         let (user, what) = rest.split_once(" for ")?;
-        let table = what.rsplit_once("table ")?.1;
-        Some(format!("GRANT {right} ON {} TO {user}", table.replace('\'', "`")))
+        let table =
+            what.strip_prefix("table ").or_else(|| Some(what.split_once("' in table ")?.1))?;
+        // MariaDB writes a table as SQL does, in backticks.
+        let table = in_quotes(table).map_or_else(|| table.to_owned(), quoted);
+        Some(format!("GRANT {right} ON {table} TO {}", account(user)?))
     };
     let of_database = || {
         let (_, rest) = server.message.split_once("denied for user ")?;
         let (user, database) = rest.split_once(" to database ")?;
-        Some(format!("GRANT SELECT ON {}.* TO {user}", database.replace('\'', "`")))
+        Some(format!("GRANT SELECT ON {}.* TO {}", quoted(in_quotes(database)?), account(user)?))
     };
     match statement().or_else(of_database) {
         Some(grant) => format!("an administrator can allow it: {grant}"),
@@ -198,6 +215,14 @@ mod tests {
                 "GRANT UPDATE ON `t` TO 'r'@'h'",
             ),
             ("Access denied for user 'r'@'%' to database 'd'", "GRANT SELECT ON `d`.* TO 'r'@'%'"),
+            (
+                "SELECT command denied to user 'o'k'@'h' for table 'it's a `table x'",
+                "GRANT SELECT ON `it's a ``table x` TO `o'k`@'h'",
+            ),
+            (
+                "SELECT command denied to user 'r'@'h' for table `d`.`it's a table x`",
+                "GRANT SELECT ON `d`.`it's a table x` TO 'r'@'h'",
+            ),
         ] {
             let error = error(1142, "42000", said);
             assert!(error.hint_text().ends_with(wanted), "{}", error.hint_text());

@@ -8,6 +8,7 @@ use super::Site;
 use crate::codes;
 use crate::endpoint::{Batch, Endpoint, Plan, Table};
 use crate::error::{Error, Result};
+use crate::quoting;
 
 /// The only state entries outside its own prefix that a site may read. They do not name any site.
 pub(super) const PREFIX: &str = "site-table/";
@@ -72,12 +73,12 @@ pub(super) fn refuse_other_writer(
         // The mark no longer counts once the table has been recreated without that column.
         let is_shared = |table: &Table| table.name == *name && table.column(column).is_some();
         if central.tables()?.iter().any(is_shared) {
+            let option = quoting::command("--site {}", &[&format!("{column}=VALUE")]);
             let message = format!(
-                "{name} in B holds the rows of sites, and a sync without --site {column}=VALUE would \
-                 overwrite or delete them"
+                "{name} in B holds the rows of sites, and a sync without {option} would overwrite or delete them"
             );
             return Err(Error::invalid(codes::SITE_REQUIRED, message).hint(format!(
-                "pass --site {column}=VALUE with this site's value, or leave the table out with --exclude"
+                "pass {option} with this site's value, or leave the table out with --exclude"
             )));
         }
     }

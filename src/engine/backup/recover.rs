@@ -37,6 +37,7 @@ use crate::engine::state::backup_view::Host;
 use crate::engine::state::lock;
 use crate::error::{Error, Kind, Result};
 use crate::protocol::order::placement::RestorePoint;
+use crate::quoting;
 use crate::store::Store;
 use crate::store::sqlite::SqliteStore;
 use crate::transport::message::PeerRequest;
@@ -256,24 +257,28 @@ fn with_next_step(
     if error.kind() != Kind::Corrupt {
         return error;
     }
-    let key = key_file.map(|it| format!(" --key-file '{}'", it.display())).unwrap_or_default();
+    let location = quoting::path(location);
+    let quoted_backup = match key_file {
+        Some(key) => quoting::command("{} --key-file {}", &[&location, &key.display()]),
+        None => quoting::command("{}", &[&location]),
+    };
     let hint = match survey.catalog(None).ok().and_then(|it| it.version_before(&error)) {
         Some(version) if is_mirror => format!(
-            "if the application's file is lost, `syncline restore '{location}'{key} --position {version} \
+            "if the application's file is lost, `syncline restore {quoted_backup} --position {version} \
              --to FILE` writes it without any later commits; with the file in place, {start_empty}"
         ),
         None if is_mirror => format!(
             "put an intact copy of that object back, or {start_empty}; if the application's file is lost, \
              first use `syncline restore --to FILE` with an earlier range or branch that `syncline backup \
-             list '{location}'{key}` shows"
+             list {quoted_backup}` shows"
         ),
         Some(version) => format!(
             "to continue without any commits after version {version}, {start_empty}, and run \
-             `syncline restore '{location}'{key} --position {version} --into URL`"
+             `syncline restore {quoted_backup} --position {version} --into URL`"
         ),
         None => format!(
             "put an intact copy of that object back; otherwise {start_empty}, and use `syncline restore \
-             --into` if `syncline backup list '{location}'{key}` shows an earlier range or branch"
+             --into` if `syncline backup list {quoted_backup}` shows an earlier range or branch"
         ),
     };
     error.hint(hint)

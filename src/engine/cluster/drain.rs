@@ -11,6 +11,7 @@ use super::node::Cluster;
 use super::status::{ClusterProblem, ClusterStatus};
 use crate::codes;
 use crate::error::{Error, Result};
+use crate::quoting;
 
 impl Cluster {
     /// Moves the placed copies of a node to others, and its vote to a learner. With `undo`, it takes copies again.
@@ -49,8 +50,8 @@ impl Cluster {
         let drained = directory.settings().drained;
         let takers = count_takers(nodes, &drained);
         for node in &drained {
-            let hint =
-                format!("add a node, or end the drain: `syncline cluster drain URL {node} --undo`");
+            let undo = quoting::command("syncline cluster drain URL {} --undo", &[node]);
+            let hint = format!("add a node, or end the drain: `{undo}`");
             for placement in directory.live().map(|(_, it)| it.placement()) {
                 if placement.copies > takers && placement.has(node) {
                     status.note(Some(&placement.name), &stuck_message(node), &hint);

@@ -24,6 +24,7 @@ use crate::net::http::Target;
 use crate::protocol::acknowledge::Level;
 use crate::protocol::order::grant::{EpochRecord, Grant, Mandate};
 use crate::protocol::order::placement::{Placement, is_key, name_in};
+use crate::quoting;
 use crate::transport::message::{Carrier, refused};
 use crate::wire_error::WireError;
 
@@ -327,8 +328,9 @@ impl Cluster {
         let placed = directory.live().filter(|(_, it)| it.record.needs_copy_at(name)).count();
         if placed > 0 {
             let message = format!("{name} has copies of {placed} placed databases");
+            let drain = quoting::command("syncline cluster drain URL {}", &[&name]);
             return Err(Error::invalid(codes::TOO_FEW_MEMBERS, message)
-                .hint(format!("move them away first: `syncline cluster drain URL {name}`")));
+                .hint(format!("move them away first: `{drain}`")));
         }
         // A dropped database has no leader, so a drain leaves its copies where they are.
         for dropped in directory.dropped().filter(|it| it.record.needs_copy_at(name)) {

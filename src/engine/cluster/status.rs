@@ -19,6 +19,7 @@ use crate::net::http_client::websocket::is_token_refused;
 use crate::protocol::acknowledge::Level;
 use crate::protocol::order::grant::EpochRecord;
 use crate::protocol::order::placement::name_in;
+use crate::quoting;
 
 /// What `GET /v1/cluster` answers.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -391,9 +392,8 @@ impl Cluster {
                     let hint = "set auth.node_token here to a token that the other nodes know, with the scope replicate";
                     status.note(None, &format!("{name} refuses this node{why}"), hint);
                 } else if status.manager.is_some() {
-                    let hint = format!(
-                        "start it; if it is gone for good: `syncline cluster remove URL {name}`"
-                    );
+                    let remove = quoting::command("syncline cluster remove URL {}", &[&name]);
+                    let hint = format!("start it; if it is gone for good: `{remove}`");
                     status.note(None, &format!("{name} is down{why}"), &hint);
                 } else {
                     status.note(

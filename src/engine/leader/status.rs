@@ -6,6 +6,7 @@ use crate::change::member::{ListedFollower, Roster};
 use crate::engine::database::Database;
 use crate::engine::options::{Role, Ship};
 use crate::engine::state::lock;
+use crate::quoting;
 
 /// A node's place among nodes with disks of their own.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -109,7 +110,8 @@ fn replaced(roster: &Roster) -> Option<String> {
         .enumerate()
         .find(|(i, old)| contacts().skip(i + 1).any(|new| new.url == old.url))?;
     Some(format!(
-        "follower {} has a new data directory, and its old one is still listed: `syncline cluster remove URL {}` takes that off",
-        old.name, old.id
+        "follower {} has a new data directory, and its old one is still listed: `{}` takes that off",
+        old.name,
+        quoting::command("syncline cluster remove URL {}", &[&old.id])
     ))
 }

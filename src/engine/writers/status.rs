@@ -13,6 +13,7 @@ use crate::engine::state::lock;
 use crate::protocol::merge::agreement::{Comparison, OtherWriter};
 use crate::protocol::merge::message::RuleSupport;
 use crate::protocol::merge::progress::WriterProgress;
+use crate::quoting;
 
 /// Stamps that lie further in the future are reported.
 const FAR_AHEAD: Duration = Duration::from_secs(60);
@@ -195,11 +196,15 @@ impl Database {
         for WriterStatus { writer, heard, .. } in
             status.others.iter().filter(|it| it.state == "expired")
         {
+            let remove = quoting::command(
+                "syncline cluster remove URL {} --database {}",
+                &[writer, &shared.options.name],
+            );
             verdict.add(
                 "writer-expired",
                 Grade::Degraded,
                 format!("the writer {writer} has expired: it was last heard {}, and may have writes that the others lack", when_heard(heard)),
-                &format!("reconnect it to the queue; if it is gone for good, run `syncline cluster remove URL {writer} --database {}`", shared.options.name),
+                &format!("reconnect it to the queue; if it is gone for good, run `{remove}`"),
             );
         }
         let view = lock(&merge_state.view);

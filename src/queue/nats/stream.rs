@@ -7,6 +7,7 @@ use async_nats::jetstream::{Context, ErrorCode};
 use crate::error::{Error, Result};
 use crate::queue::address::BrokerAddress;
 use crate::queue::seam::{Topic, TopicKind, unavailable};
+use crate::quoting;
 
 /// The refusals that three replicas can cause: a single server, a smaller cluster, an account without that tier.
 const TOO_MANY_REPLICAS: [ErrorCode; 4] = [
@@ -83,9 +84,8 @@ pub(super) fn warnings(config: &Config, address: &BrokerAddress, topic: &Topic) 
     }
     let replicas = config.num_replicas;
     if replicas < 3 {
-        found.push(format!(
-            "has replicas = {replicas}: use a cluster and `nats stream edit {name} --replicas 3`"
-        ));
+        let edit = quoting::command("nats stream edit {} --replicas 3", &[name]);
+        found.push(format!("has replicas = {replicas}: use a cluster and `{edit}`"));
     }
     if config.retention != RetentionPolicy::Limits {
         found.push(
@@ -95,9 +95,8 @@ pub(super) fn warnings(config: &Config, address: &BrokerAddress, topic: &Topic) 
     // A `max_age` of zero keeps messages for ever.
     let wanted = topic.retention().as_secs();
     if !config.max_age.is_zero() && config.max_age.as_secs() < wanted {
-        found.push(format!(
-            "has a max_age below log.keep_for: `nats stream edit {name} --max-age {wanted}s`"
-        ));
+        let edit = quoting::command("nats stream edit {} --max-age {}s", &[name, &wanted]);
+        found.push(format!("has a max_age below log.keep_for: `{edit}`"));
     }
     if address.parameter("sync_interval") != Some("always") {
         found.push(

@@ -15,6 +15,7 @@ use super::tables::StoredTable;
 use crate::change::{BodyReader, Change, Decoder, ObjectKind, Op, SchemaStep};
 use crate::codes;
 use crate::error::{Error, Kind, Result};
+use crate::quoting;
 use crate::store::sqlite::NextPart;
 
 /// What reacts to changes of a table's rows: its description, whether it reacts to INSERT, DELETE and UPDATE, and the
@@ -160,7 +161,9 @@ pub(super) fn additions(session: &mut StoreSession, table: &StoredTable) -> Resu
 }
 
 fn refused(table: &str, why: String) -> Error {
+    let copy = format!("{table}_before");
+    let options = quoting::command("--tables {} --as {}", &[&quoting::list([table]), &copy]);
     Error::new(Kind::Conflict, codes::RESTORE_REFUSED, why).hint(format!(
-        "nothing was restored; restore a copy with `--tables {table} --as {table}_before`, and repair the rows with SQL"
+        "nothing was restored; restore a copy with `{options}`, and repair the rows with SQL"
     ))
 }

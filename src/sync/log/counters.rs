@@ -7,7 +7,7 @@ use std::collections::HashMap;
 
 use serde::Serialize;
 
-use crate::endpoint::ddl::numbering_advice;
+use crate::endpoint::ddl::{numbering_advice, table_name};
 use crate::endpoint::{Counter, Endpoint, Engine, Type};
 use crate::error::Result;
 use crate::sync::pair::Pair;
@@ -175,6 +175,8 @@ fn without_successor(source: &Counter) -> String {
     format!("B has no {what}; if your application needs one, create it to start at {start}")
 }
 
+/// Only PostgreSQL lists a counter that the user may not read.
 fn missing_right(side: &str, rights: &str, sequence: &str) -> String {
+    let sequence = table_name(sequence, Engine::Postgres);
     format!("in {side}, run GRANT {rights} ON SEQUENCE {sequence} TO the user in the URL")
 }

@@ -19,6 +19,7 @@ use crate::codes;
 use crate::endpoint::watch::{Checkpoint, NamedSlot};
 use crate::endpoint::{Endpoint, Plan};
 use crate::error::{Error, Result};
+use crate::quoting;
 use crate::sync::apply::{WriteContext, as_text};
 use crate::sync::compare::Ends;
 use crate::sync::keep::{StateEntries, StateStore, parse};
@@ -76,8 +77,8 @@ impl SavedState {
             let what =
                 format!("the slot {name} exists, and this sync has no record of creating it");
             return Err(Error::invalid(codes::LOG_UNAVAILABLE, what).hint(format!(
-                "choose another name; or, if no other program or sync needs the slot, drop it with \
-                 `syncline release URL --slot {name}`"
+                "choose another name; or, if no other program or sync needs the slot, drop it with `{}`",
+quoting::command("syncline release URL --slot {}", &[&name])
             )));
         }
         self.takeover.push((entry, Some(String::new())));

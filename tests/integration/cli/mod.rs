@@ -6,6 +6,7 @@ mod container;
 mod database;
 mod escapes;
 mod help;
+mod hints;
 mod import;
 mod import_virtual;
 mod import_writers;

@@ -145,7 +145,7 @@ fn explain_says_what_a_change_of_policy_changes_and_how_to_make_it() {
     expect(
         &["explain", "-c", &disk, "--from", &quorum],
         0,
-        &["no automatic failover", "--acknowledge 'disk'"],
+        &["no automatic failover", "--acknowledge disk`"],
     );
     expect(&["explain", "-c", &disk, "--from", &disk, "--json"], 0, &["\"ends\":[]"]);
 }

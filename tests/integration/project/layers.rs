@@ -18,7 +18,7 @@ use crate::support::repository;
 const LAYERS: &[&[&str]] = &[
     // `planted` holds the bugs on purpose; every checker's target may ask it.
     &["error", "planted"],
-    &["codes", "quantity", "backoff"],
+    &["codes", "quantity", "quoting", "backoff"],
     &["buffers", "background", "pacing", "reloading", "wire_error"],
     &["runtime"],
     &["change"],
@@ -79,7 +79,7 @@ fn code_only(text: &str) -> String {
 }
 
 /// Where a raw string that begins here ends.
-fn raw_string_end(rest: &str) -> Option<usize> {
+pub(super) fn raw_string_end(rest: &str) -> Option<usize> {
     let after = rest.strip_prefix('r')?;
     let hashes = after.chars().take_while(|c| *c == '#').count();
     let body = after[hashes..].strip_prefix('"')?;
@@ -89,7 +89,7 @@ fn raw_string_end(rest: &str) -> Option<usize> {
 }
 
 /// Where the string that begins here ends.
-fn string_end(rest: &str) -> usize {
+pub(super) fn string_end(rest: &str) -> usize {
     let mut escaped = false;
     for (i, c) in rest.char_indices().skip(1) {
         match c {
@@ -157,7 +157,7 @@ fn names_after(rest: &str) -> Vec<String> {
 }
 
 /// Every `.rs` file under `folder`.
-fn sources(folder: &Path) -> Vec<PathBuf> {
+pub(super) fn sources(folder: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
     for entry in fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();

@@ -13,6 +13,7 @@ use crate::endpoint::open::{drop_slot, open_target, open_watch};
 use crate::endpoint::sqlite::Access;
 use crate::endpoint::watch::WatchOptions;
 use crate::error::{Error, Result};
+use crate::quoting;
 use crate::sync::SyncOptions;
 use crate::sync::event::Events;
 use crate::sync::log::monitor::Monitor;
@@ -158,8 +159,8 @@ impl<'a> Connection<'a> {
             return None;
         }
         Some(format!(
-            "the slot {name} keeps A's log for the next run; if there will be none, drop the slot with \
-             `syncline release URL --slot {name}`"
+            "the slot {name} keeps A's log for the next run; if there will be none, drop the slot with `{}`",
+            quoting::command("syncline release URL --slot {}", &[&name])
         ))
     }
 

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::report::NodeTraits;
 use crate::change::member::Contact;
+use crate::quoting;
 
 /// Where a node looks for its cluster.
 #[derive(Clone)]
@@ -188,10 +189,11 @@ impl Census {
         let hint = if self.known.remembered.is_empty() {
             "a new cluster forms when all of its members run".into()
         } else {
-            let names = Vec::from_iter(awaited.keys().copied()).join(",");
+            let names = quoting::list(awaited.keys());
+            let reset = quoting::command("syncline cluster reset --without {}", &[&names]);
             format!(
                 "start every node, reset or empty. To give up lost nodes and the writes that only they have, \
-                 stop one survivor, run `syncline cluster reset --without {names}` there, and start it"
+                 stop one survivor, run `{reset}` there, and start it"
             )
         };
         Waiting { why: reasons.join("; "), hint }

@@ -23,6 +23,7 @@ use crate::protocol::merge::message::{Evidence, Operation};
 use crate::protocol::merge::migration::add_evidence_for_steps;
 use crate::protocol::merge::replay::{Plan, Planner, Supplied};
 use crate::protocol::merge::state::{self, REJECTED, Rejected};
+use crate::quoting;
 use crate::store::sqlite::SqliteStore;
 
 /// A step begins no further entry after this time, so that clients' writes get their turn.
@@ -233,12 +234,15 @@ fn refusal_for<T>(hazard: &Hazard, plan: &Plan, consent: Consent) -> Attempt<T> 
     let mut hint = hint.to_owned();
     if hazard.kind == HazardKind::LacksValue {
         let columns = plan.hazards.iter().filter_map(|it| it.column.as_ref());
-        let options: Vec<_> = columns.map(|column| format!("--set {column}=VALUE")).collect();
-        let command = |which| format!("`syncline held replay URL {which} {}`", options.join(" "));
+        let option = |column: &String| {
+            quoting::command("--set {}", &[&format!("{}=VALUE", quoting::item(column, '='))])
+        };
+        let quoted_options = columns.map(option).collect::<Vec<_>>().join(" ");
         if consent.is_single {
-            hint += &format!(": {}, or for all entries", command("ID"));
+            hint +=
+                &format!(": `syncline held replay URL ID {quoted_options}`, or for all entries");
         }
-        hint += &format!(": {}", command("--all"));
+        hint += &format!(": `syncline held replay URL --all {quoted_options}`");
     }
     let error =
         Error::new(Kind::Conflict, codes::REPLAY_CONFLICT, hazard.message.as_str()).hint(hint);

@@ -7,6 +7,7 @@ use super::selection::{RevertPlan, TableSelection};
 use crate::change::{BodyReader, Change, Decoder, SchemaStep, ValueRef, quoted};
 use crate::codes;
 use crate::error::{Error, Kind, Result};
+use crate::quoting;
 use crate::store::sqlite::SqliteStore;
 use crate::store::sqlite::client::authorizer::check_name;
 use crate::store::sqlite::schema::sequences::{self, Sequences};
@@ -67,9 +68,9 @@ impl SqliteStore {
             if rows.iter().any(is_new) {
                 let (child, parent) = key;
                 let message = format!("rows of {child} would refer to rows that {parent} lacks");
-                return Err(Error::new(Kind::Conflict, codes::RESTORE_REFUSED, message).hint(
-                    format!("nothing was restored; restore both with --tables {child},{parent}"),
-                ));
+                let option = quoting::command("--tables {}", &[&quoting::list([&child, &parent])]);
+                return Err(Error::new(Kind::Conflict, codes::RESTORE_REFUSED, message)
+                    .hint(format!("nothing was restored; restore both with {option}")));
             }
         }
         self.ensure_still_working(selection, &worked)?;

@@ -10,6 +10,7 @@ use crate::change::layout::is_system_table;
 use crate::change::{Digest, Object, ObjectKind};
 use crate::codes;
 use crate::error::{Error, Kind, Result};
+use crate::quoting;
 use crate::store::sqlite::{SqliteStore, is_virtual_sql};
 
 /// Tables and views, each with its indexes and triggers.
@@ -162,9 +163,10 @@ pub(super) fn no_such_table(name: &str) -> Error {
 
 fn shared_index(index: &str, other: &str, names: &[String]) -> Error {
     let message = format!("the index {index} also covers {other}, which has changed since then");
-    let names = names.join(",");
+    let tables = quoting::list(names.iter().map(String::as_str).chain([index]));
+    let option = quoting::command("--tables {}", &[&tables]);
     Error::new(Kind::Conflict, codes::RESTORE_REFUSED, message).hint(format!(
-        "nothing was restored; restore that table too, or use --tables {names},{index} and rebuild the index"
+        "nothing was restored; restore that table too, or use {option} and rebuild the index"
     ))
 }
 
