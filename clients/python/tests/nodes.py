@@ -100,6 +100,10 @@ class Node:
         except OSError:
             return None
 
+    def post(self, path, body):
+        request = urllib.request.Request(self.url + path, body.encode(), {"Content-Type": "application/json"})
+        _without_proxy.open(request, timeout=PATIENCE).close()
+
     def leader(self):
         cluster = json.loads(self.admin("/v1/cluster") or "{}")
         return cluster["databases"][0]["leader"] if cluster.get("databases") else None

@@ -82,6 +82,19 @@ def test_a_rollback_is_whole_if_it_ends_the_transaction(plain, rng):
         assert (classify(sql).kind is Kind.ROLLBACK) != plain.in_transaction, sql
 
 
+def test_two_spellings_name_the_same_savepoint_if_they_do_in_sqlite(plain, rng):
+    names = ["ab", "AB", "[aB]", "'a''b'", '"a\'b"', "[a'b]", "`a``b`", "[a`b]", "b", "é", "É"]
+    for first in names:
+        for second in names:
+            savepoint = spaced(rng, "SAVEPOINT", first)
+            rollback = spaced(rng, "ROLLBACK", "TO", rng.choice(["", "SAVEPOINT"]), second)
+            plain.execute(savepoint)
+            is_same = classify(savepoint).savepoint == classify(rollback).savepoint
+            with contextlib.nullcontext() if is_same else pytest.raises(sqlite3.OperationalError):
+                plain.execute(rollback)
+            plain.rollback()
+
+
 def test_session_functions_are_those_that_sqlite_calls(plain, rng):
     plain.create_function("changes", 0, lambda: 1)
     plain.create_function("a$changes", 0, lambda: 0)

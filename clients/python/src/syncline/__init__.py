@@ -10,6 +10,7 @@ A statement passes through these modules, from the top down:
 
     connection, cursor   the DB-API, with `row` and `adapters`
     executor             the transaction rules of `sqlite3`, with `statement` and `encode`
+    ledger               whose writes a shared transaction holds or has lost, with `callers`
     session              the state at the node, and what is repeated when it is lost, with `receipts`
     nodes                the addresses and failover, with `silence` and `decode`
     transport            HTTP

@@ -11,9 +11,11 @@ from types import TracebackType
 from typing import Any, Literal, NoReturn
 
 from . import errors, options
+from .callers import attributed
 from .cursor import Cursor, Parameters, RowFactory
 from .errors import NotSupportedError, ProgrammingError
 from .executor import Executor
+from .ledger import Ledger
 from .process import process_lock
 from .session import Session
 from .waiting import BlockingWaiter, Call, Waiter, run_blocking
@@ -64,7 +66,7 @@ class BaseConnection(abc.ABC):
     def in_transaction(self) -> bool:
         """As the node last reported it. A transaction that was lost counts as open until the application ends it."""
         self._check_open()
-        return self._executor.in_transaction
+        return self._executor.in_transaction or self._executor.has_lost_transaction()
 
     @property
     def total_changes(self) -> int:
@@ -134,6 +136,10 @@ class BaseConnection(abc.ABC):
             with contextlib.suppress(Exception):
                 self._discard()
 
+    @property
+    def _may_be_shared(self) -> bool:
+        return self._executor.may_be_shared
+
     @abc.abstractmethod
     def _reset_locks(self) -> None:
         """Creates the locks that serialize calls, for a new connection or after fork()."""
@@ -158,6 +164,7 @@ class BaseConnection(abc.ABC):
             if os.getpid() != self._process:
                 self._session.disconnect()
                 self._reset_locks()
+                self._executor.ledger = Ledger()
                 self._process = os.getpid()
 
     def _set_isolation_level(self, level: str | None) -> None:
@@ -201,19 +208,24 @@ class Connection(BaseConnection):
             cursor.row_factory = self.row_factory
         return cursor
 
+    @attributed
     def execute(self, sql: str, parameters: Parameters = (), /) -> Cursor:
         return self.cursor().execute(sql, parameters)
 
+    @attributed
     def executemany(self, sql: str, parameters: Iterable[Parameters], /) -> Cursor:
         return self.cursor().executemany(sql, parameters)
 
+    @attributed
     def executescript(self, script: str, /) -> Cursor:
         return self.cursor().executescript(script)
 
+    @attributed
     def commit(self) -> None:
         self._check_usable()
         self._run(self._executor.commit())
 
+    @attributed
     def rollback(self) -> None:
         self._check_usable()
         self._run(self._executor.rollback())
@@ -228,6 +240,7 @@ class Connection(BaseConnection):
 
     def __enter__(self) -> Connection:
         self._check_usable()
+        self._executor.origin().caller.has_own_work = True
         return self
 
     def __exit__(
@@ -244,8 +257,15 @@ class Connection(BaseConnection):
         return False
 
     def _run(self, call: Call) -> None:
+        if self._lock.acquire(blocking=False):
+            self._lock.release()
+        else:
+            self._executor.ledger.has_seen_overlap = True
         with self._lock:
-            run_blocking(call)
+            try:
+                run_blocking(call)
+            finally:
+                self._executor.end_call(is_delivered=True)
 
     def _reset_locks(self) -> None:
         self._lock = threading.RLock()

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from . import adapters, encode
+from .callers import attributed
 from .decode import Result
 from .errors import ProgrammingError
 from .statement import Kind, classify
@@ -35,6 +36,10 @@ class BaseCursor:
         self.lastrowid: int | None = None
         self._rows: Iterator[tuple[Any, ...]] = iter(())
         self._is_closed = False
+
+    @property
+    def _may_be_shared(self) -> bool:
+        return self.connection._may_be_shared
 
     async def _execute(self, sql: str, parameters: Parameters) -> None:
         self._reset()
@@ -114,17 +119,20 @@ class Cursor(BaseCursor):
 
     connection: Connection
 
+    @attributed
     def execute(self, sql: str, parameters: Parameters = (), /) -> Cursor:
         self._check_usable()
         self.connection._run(self._execute(sql, parameters))
         return self
 
+    @attributed
     def executemany(self, sql: str, parameters: Iterable[Parameters], /) -> Cursor:
         """Sends all rows in one request, or in several if they exceed the node's limits."""
         self._check_usable()
         self.connection._run(self._execute_many(sql, parameters))
         return self
 
+    @attributed
     def executescript(self, script: str, /) -> Cursor:
         """Commits the open transaction, then runs the statements up to the first that fails."""
         self._check_usable()

@@ -4,10 +4,12 @@ import contextlib
 from collections.abc import Iterable, Iterator
 
 from . import encode
+from .callers import SOLE_USER, Caller, Origin, current_origin
 from .decode import Answer, Result
 from .errors import Error, IntegrityError, ProgrammingError, make_error
+from .ledger import Ledger
 from .nodes import CURSOR
-from .session import Repeat, Request, Session, Transaction, pipeline
+from .session import Repeat, Request, Session, Transaction, pipeline, proves_rollback, rolled_back_by_another
 from .statement import Kind, Statement, classify, settings_in
 
 # A batch stays within a node's default limits: 8 MiB for the request, and 10 MiB for the results of its steps.
@@ -26,8 +28,11 @@ class Executor:
         self.session = session
         self.last_insert_rowid = 0
         self.total_changes = 0
-        self.cancelled_commit_error: Error | None = None
-        """Why a cancelled commit failed. commit() raises it until a rollback or the next transaction."""
+        self.may_be_shared = True
+        """False if a framework lends the connection to one user at a time, in whichever tasks or threads."""
+        self.ledger = Ledger()
+        # The caller to whom the running call raises the error that ends its transaction.
+        self._failing: Caller | None = None
         # Facts about the open transaction:
         self.began_early = False
         """Whether the SQLAlchemy dialect began it, and `sqlite3` would still have none."""
@@ -39,8 +44,131 @@ class Executor:
     def in_transaction(self) -> bool:
         return self.session.transaction is not Transaction.NONE
 
+    def origin(self) -> Origin:
+        return current_origin() if self.may_be_shared else SOLE_USER
+
+    def has_lost_transaction(self) -> bool:
+        return self.ledger.has_lost_transaction(self.origin().caller)
+
+    def end_call(self, is_delivered: bool) -> None:
+        """An error settles a loss only if it reaches the caller, which a cancellation can prevent until now."""
+        if self._failing is not None and is_delivered:
+            # The caller may have stopped waiting for another task or thread, as after a timeout around shield().
+            may_be_missed = self.may_be_shared and not self._failing.runs_here
+            self.ledger.record_failure(self._failing, may_be_missed)
+        self._failing = None
+
     async def execute(self, statement: Statement, arguments: str, begin: str | None) -> Result:
         """`begin` opens a transaction before a statement that changes rows. None means autocommit."""
+        origin = self.origin()
+        if statement.kind is Kind.ROLLBACK:
+            return await self._roll_back_for(origin.caller, statement, arguments)
+        if statement.kind is Kind.COMMIT:
+            await self._refuse_commit_after_loss(origin.caller)
+        else:
+            self._admit(origin.caller, statement)
+        with self._watching_transaction(origin.caller):
+            result = await self._execute(statement, arguments, begin)
+            self._record(origin, statement)
+        return result
+
+    async def commit(self) -> None:
+        if self.in_transaction:
+            await self.execute(classify("COMMIT"), "", None)
+        else:
+            await self._refuse_commit_after_loss(self.origin().caller)
+
+    async def rollback(self) -> None:
+        if self.in_transaction:
+            await self.execute(classify("ROLLBACK"), "", None)
+        else:
+            self.ledger.record_rollback(self.origin().caller)
+
+    async def abort(self) -> None:
+        """Rolls back on the driver's own account, which settles nobody's loss."""
+        if self.in_transaction:
+            await self._execute(classify("ROLLBACK"), "", None)
+
+    async def _roll_back_for(self, caller: Caller, statement: Statement, arguments: str) -> Result:
+        self._notice_lost_session()
+        is_over = (
+            self.ledger.is_left_behind(caller) if self.in_transaction else self.ledger.has_lost_transaction(caller)
+        )
+        try:
+            if not is_over:
+                await self._execute(statement, arguments, None)
+        finally:
+            if self.session.transaction is not Transaction.OPEN:
+                self.ledger.record_end(rolled_back_by_another())
+            if is_over or self.session.transaction is not Transaction.OPEN:
+                self.ledger.record_rollback(caller)
+        return Result()
+
+    async def _refuse_commit_after_loss(self, caller: Caller) -> None:
+        """Also rolls back what is left of the caller's transaction, as the error says."""
+        self._notice_lost_session()
+        error = self.ledger.commit_error(caller)
+        if error is None:
+            self.ledger.record_call(caller)
+            return
+        if self.ledger.has_lost_transaction(caller) and not self.ledger.is_left_behind(caller):
+            await self.abort()
+            self.ledger.record_end(rolled_back_by_another())
+        self._failing = caller
+        raise error
+
+    def _admit(self, caller: Caller, statement: Statement) -> None:
+        """Raises if the statement would continue a transaction that the caller has lost."""
+        kind = statement.kind
+        only_controls = kind in (Kind.BEGIN, Kind.SAVEPOINT, Kind.RELEASE, Kind.ROLLBACK_TO)
+        caller.has_own_work |= not only_controls
+        self._notice_lost_session()
+        self.ledger.record_call(caller)
+        if not (statement.writes or only_controls):
+            return
+        error = self.ledger.report(caller)
+        if error is None and kind is Kind.RELEASE:
+            # It may commit.
+            error = self.ledger.commit_error(caller)
+        if error is not None:
+            raise error
+
+    def _notice_lost_session(self) -> None:
+        """close() and an interrupted call lose the session without a word to the ledger."""
+        if self.session.transaction is Transaction.LOST:
+            self.ledger.record_end(self.session.loss())
+
+    @contextlib.contextmanager
+    def _watching_transaction(self, caller: Caller) -> Iterator[None]:
+        """Tells the ledger if an error ends the transaction."""
+        had_transaction = self.in_transaction
+        try:
+            yield
+        except Error:
+            if self.session.transaction is Transaction.LOST:
+                self.ledger.record_end(self.session.loss())
+                self.ledger.report(caller)
+            elif not self.in_transaction:
+                self.ledger.record_end(rolled_back_by_another())
+                self._failing = caller if had_transaction else None
+            raise
+
+    def _record(self, origin: Origin, statement: Statement) -> None:
+        """Enters a statement that has succeeded in the ledger."""
+        if statement.kind is Kind.COMMIT or (statement.kind is Kind.RELEASE and not self.in_transaction):
+            self.ledger.record_end(None)
+        elif not self.in_transaction:
+            self.ledger.record_end(rolled_back_by_another())
+        elif statement.writes:
+            self.ledger.record_write(origin)
+        elif statement.kind is Kind.SAVEPOINT:
+            self.ledger.record_savepoint(statement.savepoint)
+        elif statement.kind is Kind.RELEASE:
+            self.ledger.record_release(statement.savepoint)
+        elif statement.kind is Kind.ROLLBACK_TO:
+            self.ledger.record_rollback_to(statement.savepoint, origin.caller, rolled_back_by_another())
+
+    async def _execute(self, statement: Statement, arguments: str, begin: str | None) -> Result:
         kind = statement.kind
         if kind is Kind.EMPTY:
             return Result()
@@ -49,7 +177,7 @@ class Executor:
             self._is_migration = False
             self._began_with_savepoint = kind is Kind.SAVEPOINT
         if kind in (Kind.DML, Kind.BEGIN, Kind.SAVEPOINT):
-            self._expect_transaction()
+            self.began_early = False
         if kind is Kind.QUERY:
             result = await self._query(statement, arguments)
         elif self.in_transaction:
@@ -61,17 +189,6 @@ class Executor:
         if "syncline_lock" in statement.session_functions:
             self.session.holds_lock = result.rows != [("",)]
         return result
-
-    async def commit(self) -> None:
-        if self.in_transaction:
-            await self.execute(classify("COMMIT"), "", None)
-        elif self.cancelled_commit_error is not None:
-            raise self.cancelled_commit_error
-
-    async def rollback(self) -> None:
-        self.cancelled_commit_error = None
-        if self.in_transaction:
-            await self.execute(classify("ROLLBACK"), "", None)
 
     async def resume_foreign_keys(self) -> None:
         """Turns foreign keys on after a migration. Like the PRAGMA, this has no effect in a transaction.
@@ -91,33 +208,49 @@ class Executor:
         """A script may hold several transactions. One key cannot cover those, so it is never repeated."""
         functions = classify(script).session_functions
         await self.commit()
-        self._expect_transaction()
+        origin = self.origin()
+        origin.caller.has_own_work = True
+        self.began_early = False
         self._may_have_written = True
         self._is_migration = True
         self._began_with_savepoint = True
-        await self._run_and_read_settings(encode.sequence(script), script, Repeat.NEVER, functions & {"syncline_lock"})
+        try:
+            sequence = encode.sequence(script)
+            await self._run_and_read_settings(sequence, script, Repeat.NEVER, functions & {"syncline_lock"})
+        finally:
+            if self.in_transaction:
+                self.ledger.record_write(origin)
         self.session.holds_lock |= "syncline_lock" in functions
 
     async def execute_many(self, statement: Statement, rows: Iterable[str], begin: str | None) -> int:
         """Runs the statement with each row's arguments, and returns the number of changed rows."""
+        origin = self.origin()
+        self._admit(origin.caller, statement)
+        changes_before = self.total_changes
+        with self._watching_transaction(origin.caller):
+            try:
+                changed = await self._execute_many(statement, rows, begin)
+            finally:
+                # The rows before a failure stay.
+                if self.in_transaction and self.total_changes != changes_before:
+                    self.ledger.record_write(origin)
+            self._record(origin, statement)
+        return changed
+
+    async def _execute_many(self, statement: Statement, rows: Iterable[str], begin: str | None) -> int:
         if not self.in_transaction:
             self._is_migration = False
             self._began_with_savepoint = False
         self._may_have_written = True
-        self._expect_transaction()
+        self.began_early = False
         changed = 0
         is_empty = True
         for batch in _batches(rows, _MAX_BATCH_BYTES - len(statement.sql)):
             is_empty = False
             changed += await self._execute_batch(statement, batch, begin)
         if is_empty and begin is not None and not self.in_transaction:
-            await self.execute(classify(begin), "", None)
+            await self._execute(classify(begin), "", None)
         return changed
-
-    def _expect_transaction(self) -> None:
-        """From here on, the application expects a transaction, and commit() refers to that one."""
-        self.began_early = False
-        self.cancelled_commit_error = None
 
     async def _query(self, statement: Statement, arguments: str) -> Result:
         request = _cursor_request(statement.sql, arguments)
@@ -164,7 +297,7 @@ class Executor:
         answer = await self.session.run(request)
         # sqlite3 prepares a statement before it begins, so wrong SQL leaves no transaction open.
         if answer.error is not None and answer.error.code in _UNPREPARED_CODES:
-            await self.rollback()
+            await self.abort()
         result = _last_result(answer)
         self._count(statement, result, was_repeated=False)
         return result
@@ -215,14 +348,21 @@ class Executor:
         ]
         try:
             answer = await self.session.commit(pipeline([encode.batch(steps)], Repeat.UNDER_KEY, self._is_migration))
-        except Error:
+        except Error as error:
+            self._record_failed_commit(error)
             # A RELEASE may have been that of an inner savepoint, after which the application expects a transaction.
             if statement.kind is Kind.RELEASE and not self.in_transaction:
                 self.session.transaction = Transaction.LOST
             raise
         if answer.error is not None:
+            self._record_failed_commit(answer.error)
             raise answer.error
         return Result()
+
+    def _record_failed_commit(self, error: Error) -> None:
+        """If the writes may have been stored, every writer needs this very error."""
+        if self.session.transaction is not Transaction.OPEN and not proves_rollback(error):
+            self.ledger.record_end(error)
 
     async def _pragma(self, statement: Statement, arguments: str) -> Result:
         """A PRAGMA reads, or sets a value, so repeating it does no harm."""
@@ -312,7 +452,7 @@ class Executor:
         if commits or (first_row == 1 and is_unprepared):
             # A COMMIT that breaks a deferred foreign key leaves its transaction open.
             with contextlib.suppress(Error):
-                await self.rollback()
+                await self.abort()
         self._forget_deferral()
         if commits and answer.results[-1] is None and isinstance(answer.error, IntegrityError):
             # OR ROLLBACK or a deferred key has undone the whole batch. In autocommit it may undo only its own row.

@@ -400,6 +400,17 @@ def transaction_lost(cause: Error | None = None) -> Error:
     return make_error("TRANSACTION_ROLLED_BACK", message, "call rollback(), and run the transaction again")
 
 
+def rolled_back_by_another() -> Error:
+    message = "the transaction was rolled back by a call of another task or thread that shares this connection"
+    hint = "call rollback(), and run the transaction again; give each task or thread its own connection"
+    return make_error("TRANSACTION_ROLLED_BACK", message, hint)
+
+
+def proves_rollback(error: Error) -> bool:
+    """A conflict or OR ROLLBACK undoes the transaction. After other errors, a COMMIT may have happened."""
+    return (error.code or "").startswith(("SQLITE_", "TRANSACTION_"))
+
+
 def outcome_unknown(cause: Error) -> Error:
     message = f"the outcome of the write is unknown: it may or may not have happened ({cause})"
     return make_error("OUTCOME_UNKNOWN", message, "look for its rows before you repeat it")

@@ -66,6 +66,7 @@ class Kind(enum.Enum):
     COMMIT = enum.auto()
     ROLLBACK = enum.auto()
     """Of the whole transaction."""
+    ROLLBACK_TO = enum.auto()
     EMPTY = enum.auto()
     OTHER = enum.auto()
 
@@ -94,6 +95,10 @@ class Statement:
     """With their prefix, such as `:name`."""
     session_functions: frozenset[str]
     """The functions it calls that read or change the session's state."""
+    writes: bool
+    """Whether it may change the database."""
+    savepoint: str
+    """The savepoint that it names, without quotes and in lower case."""
 
 
 def classify(sql: str) -> Statement:
@@ -129,7 +134,9 @@ def _classify(sql: str) -> Statement:
         if f"syncline_{option}" in functions:
             raise NotSupportedError(f"this driver does not support syncline_{option}(); set the option {option!r}")
     names = tuple(token for token in dict.fromkeys(tokens) if len(token) > 1 and token[0] in "?$:@#")
-    return Statement(sql, kind, word, word in ("insert", "replace"), names, functions)
+    writes = kind in (Kind.DML, Kind.SCHEMA, Kind.OTHER) or (kind is Kind.PRAGMA and _sets_header_field(tokens))
+    savepoint = _last_name(tokens) if kind in (Kind.SAVEPOINT, Kind.RELEASE, Kind.ROLLBACK_TO) else ""
+    return Statement(sql, kind, word, word in ("insert", "replace"), names, functions, writes, savepoint)
 
 
 _classify_cached = functools.lru_cache(maxsize=512)(_classify)
@@ -150,6 +157,23 @@ def _kind(word: str, tokens: list[str]) -> Kind:
     # REPLACE is also a function, so INTO stands for both INSERT and REPLACE.
     if word == "with" and {"into", "update", "delete"}.isdisjoint(map(str.lower, tokens)):
         return Kind.QUERY
-    if word == "rollback" and "to" not in map(str.lower, tokens):
-        return Kind.ROLLBACK
+    if word == "rollback":
+        return Kind.ROLLBACK_TO if "to" in map(str.lower, tokens) else Kind.ROLLBACK
     return _KINDS.get(word, Kind.OTHER)
+
+
+def _sets_header_field(tokens: list[str]) -> bool:
+    names = (name.strip("'\"`[]").lower() for name, following in pairwise(tokens) if following in ("=", "("))
+    return any(name in ("user_version", "application_id") for name in names)
+
+
+def _last_name(tokens: list[str]) -> str:
+    *others, name = (token for token in tokens if token != ";")
+    quote = name[0]
+    if quote in "'\"`[":
+        name = name[1:-1]
+        # A doubled quote splits a name into several tokens.
+        while quote != "[" and others and others[-1][0] == quote:
+            name = others.pop()[1:] + name
+    # SQLite ignores the case of ASCII letters only.
+    return name.encode(errors="replace").lower().decode()

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 from .. import options
+from ..callers import attributed
 from ..cursor import Parameters
 from ..errors import ProgrammingError
 from .cursor import Cursor
@@ -26,19 +27,24 @@ class Connection(ScheduledConnection):
             cursor.row_factory = self.row_factory
         return cursor
 
+    @attributed
     async def execute(self, sql: str, parameters: Parameters = (), /) -> Cursor:
         return await self.cursor().execute(sql, parameters)
 
+    @attributed
     async def executemany(self, sql: str, parameters: Iterable[Parameters], /) -> Cursor:
         return await self.cursor().executemany(sql, parameters)
 
+    @attributed
     async def executescript(self, script: str, /) -> Cursor:
         return await self.cursor().executescript(script)
 
+    @attributed
     async def commit(self) -> None:
         self._check_usable()
         await self._schedule(self._executor.commit())
 
+    @attributed
     async def rollback(self) -> None:
         await self._schedule_rollback()
 
@@ -52,6 +58,7 @@ class Connection(ScheduledConnection):
         if self._block_owners and task not in self._block_owners:
             raise ProgrammingError("another task has a transaction on this connection; give each task a connection")
         self._block_owners += (task,)
+        self._executor.origin().caller.has_own_work = True
         return self
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:

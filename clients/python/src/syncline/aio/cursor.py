@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Iterable
 from typing import TYPE_CHECKING, Any
 
+from ..callers import attributed
 from ..cursor import BaseCursor, Parameters
 
 if TYPE_CHECKING:
@@ -16,16 +17,19 @@ class Cursor(BaseCursor, AsyncIterator[Any]):
 
     connection: Connection
 
+    @attributed
     async def execute(self, sql: str, parameters: Parameters = (), /) -> Cursor:
         self._check_usable()
         await self.connection._schedule(self._execute(sql, parameters))
         return self
 
+    @attributed
     async def executemany(self, sql: str, parameters: Iterable[Parameters], /) -> Cursor:
         self._check_usable()
         await self.connection._schedule(self._execute_many(sql, parameters))
         return self
 
+    @attributed
     async def executescript(self, script: str, /) -> Cursor:
         self._check_usable()
         # With a call of its own, this transaction is not reported as rolled back if the script is cancelled.

@@ -8,7 +8,7 @@ runs in a task of its own, and when the caller is cancelled:
 2. The request in progress finishes in the background. The call sends no further request.
 3. A transaction that is still open is rolled back, because the application cannot know what it contains.
 4. If that transaction began before the call, statements fail until the application calls rollback(). Otherwise, the
-   rest of the transaction could commit without its beginning.
+   rest of the transaction could commit without its beginning. The ledger keeps the loss for its other writers.
 
 Later statements wait for these steps. rollback() and close() do not, so that they cannot delay a timeout.
 """
@@ -16,11 +16,12 @@ Later statements wait for these steps. rollback() and close() do not, so that th
 import asyncio
 import contextlib
 import os
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
+from ..callers import Caller
 from ..connection import BaseConnection
 from ..errors import Error
-from ..session import Transaction
+from ..session import Transaction, proves_rollback
 from ..waiting import Call, Waiter
 from .waiting import AsyncioWaiter
 
@@ -30,10 +31,16 @@ _tasks: set[asyncio.Task[None]] = set()
 
 @dataclass
 class _Cancellation:
-    expects_transaction: bool
-    """Whether the application had a transaction before the call, and has not called rollback() since."""
+    caller: Caller
+    had_transaction: bool
+    rollback_callers: set[Caller] = field(default_factory=set)
+    """Those that have called rollback() since."""
     has_rolled_back: bool = False
     error: Error | None = None
+
+    @property
+    def expects_transaction(self) -> bool:
+        return self.had_transaction and not self.rollback_callers
 
 
 class ScheduledConnection(BaseConnection):
@@ -43,10 +50,15 @@ class ScheduledConnection(BaseConnection):
 
     @property
     def in_transaction(self) -> bool:
+        cancellation = self._cancellation
+        if cancellation is None:
+            return super().in_transaction
         self._check_open()
-        if self._cancellation is not None:
-            return self._cancellation.expects_transaction
-        return self._executor.in_transaction
+        caller = self._executor.origin().caller
+        if caller in cancellation.rollback_callers:
+            return False
+        has_writes = cancellation.had_transaction and self._executor.ledger.has_open_writes(caller)
+        return cancellation.expects_transaction or has_writes or self._executor.has_lost_transaction()
 
     def _reset_locks(self) -> None:
         self._turn = asyncio.Lock()
@@ -63,6 +75,7 @@ class ScheduledConnection(BaseConnection):
 
     async def _schedule(self, call: Call) -> None:
         self._adopt_running_loop()
+        self._executor.ledger.has_seen_overlap |= self._turn.locked() and self._cancellation is None
         try:
             await self._turn.acquire()
         except BaseException:
@@ -75,10 +88,11 @@ class ScheduledConnection(BaseConnection):
             await asyncio.wait([task])
         except asyncio.CancelledError:
             self._session.is_cancelled = True
-            self._cancellation = _Cancellation(had_transaction)
+            self._cancellation = _Cancellation(self._executor.origin().caller, had_transaction)
             # The callback runs even if the event loop shuts down before the clean-up has started.
             _spawn(self._clean_up(task, self._cancellation)).add_done_callback(self._end_cancellation)
             raise
+        self._executor.end_call(is_delivered=True)
         self._turn.release()
         try:
             task.result()
@@ -90,15 +104,14 @@ class ScheduledConnection(BaseConnection):
         try:
             await task
         except Exception as error:
-            # A conflict or OR ROLLBACK ends the transaction. After other errors, a COMMIT may have happened.
             if isinstance(error, Error):
                 cancellation.error = error
-                cancellation.has_rolled_back = (error.code or "").startswith(("SQLITE_", "TRANSACTION_"))
+                cancellation.has_rolled_back = proves_rollback(error)
         self._session.is_cancelled = False
         if self._executor.in_transaction:
             cancellation.has_rolled_back = True
             with contextlib.suppress(Error):
-                await self._executor.rollback()
+                await self._executor.abort()
 
     def _end_cancellation(self, _: object) -> None:
         cancellation = self._cancellation
@@ -108,8 +121,14 @@ class ScheduledConnection(BaseConnection):
             cancellation.has_rolled_back = True
         is_lost = cancellation.expects_transaction and cancellation.has_rolled_back
         self._session.transaction = Transaction.LOST if is_lost else Transaction.NONE
-        if cancellation.expects_transaction and not is_lost:
-            self._executor.cancelled_commit_error = cancellation.error
+        self._executor.end_call(is_delivered=False)
+        ledger = self._executor.ledger
+        # A transaction that the call began holds only the cancelled write.
+        ledger.record_end(self._session.loss() if cancellation.had_transaction else None)
+        if cancellation.had_transaction and not cancellation.has_rolled_back and cancellation.error is not None:
+            ledger.record_cancelled_commit(cancellation.caller, cancellation.error)
+        for caller in cancellation.rollback_callers:
+            ledger.record_rollback(caller)
         self._session.is_cancelled = False
         self._cancellation = None
         self._turn.release()
@@ -117,7 +136,7 @@ class ScheduledConnection(BaseConnection):
     async def _schedule_rollback(self) -> None:
         self._check_usable()
         if self._cancellation is not None:
-            self._cancellation.expects_transaction = False
+            self._cancellation.rollback_callers.add(self._executor.origin().caller)
         else:
             await self._schedule(self._executor.rollback())
 

@@ -80,6 +80,8 @@ class DatabaseWrapper(LostTransactions, sqlite.DatabaseWrapper):
     @async_unsafe
     def get_new_connection(self, conn_params: dict[str, Any]) -> syncline.Connection:
         connection = syncline.connect(**conn_params)
+        # Django keeps one transaction state for the connection, in whichever task or thread it runs.
+        connection._executor.may_be_shared = False
         # Django needs foreign keys, but turning them on explicitly would let DROP TABLE cascade.
         session = connection._session
         session.requires_foreign_keys = True

@@ -11,6 +11,7 @@ from sqlalchemy.dialects.sqlite.base import SQLiteExecutionContext
 from sqlalchemy.util import await_only
 
 from ..aio.scheduling import ScheduledConnection
+from ..callers import attributed
 from ..connection import Connection
 from ..cursor import Cursor
 from ..waiting import Call
@@ -26,6 +27,7 @@ class AsyncEngineConnection(ScheduledConnection, EngineConnection):
     def cursor(self, factory: Callable[[Connection], Cursor] = _Cursor) -> Cursor:
         return super().cursor(factory)
 
+    @attributed
     def rollback(self) -> None:
         await_only(self._schedule_rollback())
 

@@ -3,7 +3,7 @@
 from typing import Any
 from urllib.parse import urlencode
 
-from sqlalchemy import URL, AsyncAdaptedQueuePool, Connection, Pool, QueuePool
+from sqlalchemy import URL, AsyncAdaptedQueuePool, Connection, Engine, NullPool, Pool, QueuePool
 from sqlalchemy.dialects.sqlite.pysqlite import SQLiteDialect_pysqlite
 from sqlalchemy.exc import ArgumentError
 
@@ -20,6 +20,7 @@ class SynclineDialect(SQLiteDialect_pysqlite):
     supports_statement_cache = True
     statement_compiler = LockingCompiler
     _connection_class = EngineConnection
+    _pool_shares_connections = True
 
     @classmethod
     def get_async_dialect_cls(cls, url: URL) -> type["SynclineDialect"]:
@@ -32,6 +33,12 @@ class SynclineDialect(SQLiteDialect_pysqlite):
     @classmethod
     def get_pool_class(cls, url: URL) -> type[Pool]:
         return AsyncAdaptedQueuePool if cls.is_async else QueuePool
+
+    @classmethod
+    def engine_created(cls, engine: Engine) -> None:
+        """Unlike StaticPool, the usual pools lend a connection to one user at a time."""
+        assert isinstance(engine.dialect, SynclineDialect)
+        engine.dialect._pool_shares_connections = not isinstance(engine.pool, (QueuePool, NullPool))
 
     def create_connect_args(self, url: URL) -> tuple[list[str], dict[str, Any]]:
         """SQLAlchemy's URL has room for one host, so `?nodes=b:8080,c:8080` names the others."""
@@ -64,12 +71,13 @@ class SynclineDialect(SQLiteDialect_pysqlite):
         """Makes an engine read its own writes. Unlike `sqlite3`, the node needs no REGEXP or floor() from Python."""
         last_writes: dict[str, LastWrite] = {}
 
-        def share_last_write(connection: Any) -> None:
+        def set_up(connection: Any) -> None:
+            connection._executor.may_be_shared = self._pool_shares_connections
             # A `do_connect` listener can choose another database for each connection.
             database = connection._options.addresses[0].path
             connection._session.last_write = last_writes.setdefault(database, LastWrite(is_shared=True))
 
-        return share_last_write
+        return set_up
 
     def _get_server_version_info(self, connection: Connection) -> tuple[int, ...]:
         version = connection.exec_driver_sql("SELECT sqlite_version()").scalar_one()
