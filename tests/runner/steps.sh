@@ -139,7 +139,7 @@ lint_shell() {
 }
 
 lint_python() {
-    local tools=$PWD/target/clients/driver own_rules=(tests/storm packaging/pgo)
+    local tools=$PWD/target/clients/driver own_rules=(tests/storm packaging/pgo bench/builds)
     local package_rules=(--config pyproject.toml . ../../bench/{python,mirror,logs} ../../tests/{applications,mirror,logs})
     if [ ! -e "$tools/installed" ]; then
         skip "lint of the Python files: ruff is not installed: ./test --install"
@@ -147,7 +147,7 @@ lint_python() {
     fi
     run "format of ${own_rules[*]}" "$tools/bin/ruff" format --check --no-cache "${own_rules[@]}"
     run "lint of ${own_rules[*]}" "$tools/bin/ruff" check --no-cache "${own_rules[@]}"
-    run "types of packaging/pgo" "$tools/bin/mypy" --strict --cache-dir /dev/null packaging/pgo
+    run "types of the build scripts" "$tools/bin/mypy" --strict --cache-dir /dev/null packaging/pgo bench/builds
     (
         cd clients/python || exit
         run "format of the other Python files" "$tools/bin/ruff" format --check --no-cache "${package_rules[@]}"
