@@ -845,6 +845,9 @@ codes! {
     PARENT_MISSING, retry: Yes,
         "the row refers to one that does not exist",
         "the row that it refers to must be there first";
+    PATH_AMBIGUOUS, retry: No,
+        "a file or folder that would be created is named like a connection string, an unexpanded variable or `~`",
+        "write the URL, the variable's value or the full path; if you do mean that name, put `./` in front of it";
     PEER_MESSAGE_INVALID, retry: No,
         "a message of another node cannot be read",
         "check that the address is that of a Syncline node of the same version";

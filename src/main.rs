@@ -10,6 +10,10 @@ use syncline::cli::{self, Cli, Failure};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    let cli = Cli::parse();
-    cli::run(cli.command).unwrap_or_else(Failure::report).into()
+    let outcome = match Cli::try_parse() {
+        Ok(cli) => cli::run(cli.command),
+        Err(error) if error.use_stderr() => Err(error.into()),
+        Err(help) => help.exit(),
+    };
+    outcome.unwrap_or_else(Failure::report).into()
 }

@@ -93,7 +93,7 @@ pub enum LogFormat {
 /// A node's address.
 #[derive(Debug, Args)]
 pub struct NodeArgs {
-    #[arg(env = "SYNCLINE_URL", help = URL_HELP)]
+    #[arg(env = "SYNCLINE_URL", hide_env_values = true, help = URL_HELP)]
     pub url: String,
 }
 

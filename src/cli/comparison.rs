@@ -1,16 +1,16 @@
 //! Arguments, formatting and progress output that `diff` and `sync` share.
 
 use std::io::{IsTerminal, Write};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use serde_json::json;
 
 use super::exit::{Exit, Failure};
-use super::output::{note, print_line, printable};
+use super::output::{error_json, note, print_line, printable};
 use crate::codes;
 use crate::config::units;
-use crate::endpoint::open::{none_yet, open, open_target};
+use crate::endpoint::open::{file_of, none_yet, open, open_target};
 use crate::endpoint::site::{Site, SiteView};
 use crate::endpoint::sqlite::Access;
 use crate::endpoint::{Endpoint, SkippedKind, Traffic};
@@ -162,7 +162,7 @@ pub fn open_missing(
         .a
         .map_or_else(|| open(a, Access::Read), Ok)
         .map_err(|error| error_of_side("A", &error))?;
-    let b = match kept.b.map_or_else(|| open_target(b, b_access, site), Ok) {
+    let b = match kept.b.map_or_else(|| open_b(b, b_access, site), Ok) {
         Err(error) if is_new && error.code() == codes::ENDPOINT_NOT_FOUND => {
             none_yet(b).ok_or(error).map(|empty| match site {
                 Some(site) => Box::new(SiteView::owning(empty, site)),
@@ -174,6 +174,16 @@ pub fn open_missing(
     let b = b.map_err(|error| error_of_side("B", &error))?;
     refuse_same(&*a, &*b)?;
     Ok((a, b))
+}
+
+/// Opens B, and tells the user if that has created a file.
+pub fn open_b(address: &str, access: Access, site: Option<&Site>) -> Result<Box<dyn Endpoint>> {
+    let missing = file_of(address).map(Path::new).filter(|file| !file.exists());
+    let b = open_target(address, access, site)?;
+    if let Some(file) = missing.and_then(|file| file.canonicalize().ok()) {
+        note(format_args!("created the SQLite file {}", file.display()));
+    }
+    Ok(b)
 }
 
 pub fn refuse_same(a: &dyn Endpoint, b: &dyn Endpoint) -> Result<()> {
@@ -200,9 +210,7 @@ pub fn is_error_of_a(error: &Error) -> bool {
 pub fn refused(error: Error, json: bool) -> Failure {
     if json {
         // Standard error carries the same message.
-        drop(print_line(
-            json!({"type": "error", "code": error.code(), "message": error.message(), "hint": error.hint_text()}),
-        ));
+        drop(print_line(error_json("error", &error)));
     }
     let was_asked_to = error.code() == codes::INTERRUPTED;
     match Failure::from(error) {

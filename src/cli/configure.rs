@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use super::arguments::{ConfigAction, ConfigArgs};
 use super::exit::{Exit, Failure, Outcome};
+use super::new_path;
 use super::output::{note, print, print_line};
 use crate::backup::{Place, check_key_file};
 use crate::codes;
@@ -17,7 +18,7 @@ pub(super) use crate::net::host_name;
 pub fn run(arguments: &ConfigArgs) -> Outcome {
     match &arguments.action {
         ConfigAction::Check { config } => {
-            let config = load(config.as_deref(), Vec::new())?;
+            let config = load_to_start(config.as_deref(), Vec::new())?;
             check_backups(&config).map_err(Failure::at_start)?;
             print_line(format_args!("ok: {}", summary(&config)))?;
             for warning in warnings(&config) {
@@ -105,9 +106,17 @@ pub fn load(file: Option<&Path>, flags: Vec<Flag>) -> Result<Config, Failure> {
     load_by(locate(file).as_deref(), flags, Config::load)
 }
 
+/// Like [`load`], and also checks the paths that the node would create.
+pub(super) fn load_to_start(file: Option<&Path>, flags: Vec<Flag>) -> Result<Config, Failure> {
+    let config = load(file, flags)?;
+    new_path::check_config(&config)?;
+    Ok(config)
+}
+
 /// The configuration of one mirror, from flags and the environment alone. Its default data directory is `FILE-syncline`.
 pub(super) fn load_for_file(mut flags: Vec<Flag>) -> Result<Config, Failure> {
     let config = load_by(None, flags.clone(), Config::load)?;
+    new_path::check_config(&config)?;
     if config.written.is_explicit(keys::DATA_DIR) {
         return Ok(config);
     }
@@ -146,7 +155,9 @@ fn has_relative_to(text: &str) -> bool {
 }
 
 pub fn load_gateway(file: Option<&Path>, flags: Vec<Flag>) -> Result<Config, Failure> {
-    load_by(file, flags, Config::load_gateway)
+    let config = load_by(file, flags, Config::load_gateway)?;
+    new_path::check_config(&config)?;
+    Ok(config)
 }
 
 fn load_by(

@@ -120,6 +120,13 @@ impl From<Problems> for Failure {
     }
 }
 
+/// Clap quotes arguments, so its errors must be redacted like all others.
+impl From<clap::Error> for Failure {
+    fn from(error: clap::Error) -> Failure {
+        Failure { exit: Exit::Usage, text: error.to_string().trim_end().to_owned() }
+    }
+}
+
 impl From<std::io::Error> for Failure {
     fn from(error: std::io::Error) -> Failure {
         Failure::new(Exit::No, codes::IO, &error.to_string(), "")

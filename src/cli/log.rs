@@ -5,7 +5,7 @@
 //! text, because the format is unknown then.
 //!
 //! `SYNCLINE_LOG` takes a tracing filter and defaults to `info`. Libraries that would log tokens or rows are capped at
-//! `info`.
+//! `info`. Passwords and tokens in messages and fields are redacted.
 
 use std::fmt;
 use std::io::IsTerminal;
@@ -14,6 +14,7 @@ use std::panic::PanicHookInfo;
 use serde::Serialize;
 use serde_json::{Map, Value};
 use tracing::field::{Field, Visit};
+use tracing::subscriber::NoSubscriber;
 use tracing::{Event, Level, Metadata, Subscriber};
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::{FilterExt, filter_fn};
@@ -27,8 +28,9 @@ use tracing_subscriber::{EnvFilter, Layer, Registry};
 
 use super::arguments::LogFormat;
 use super::exit::Outcome;
-use super::output::{escape_controls, note};
+use super::output::{escape_controls, note, note_redacted};
 use crate::api::{export_ended, export_layer};
+use crate::net::redact;
 
 /// Libraries that log payloads.
 const PAYLOAD_LOGGERS: [&str; 6] =
@@ -64,6 +66,18 @@ pub(super) fn begin(format: LogFormat) {
     tracing_subscriber::registry().with(layers).init();
 }
 
+/// Logs each warning, or prints it if the command has no log.
+pub(super) fn warn(warnings: impl IntoIterator<Item = String>) {
+    let has_log = tracing::dispatcher::get_default(|log| !log.is::<NoSubscriber>());
+    for warning in warnings {
+        if has_log {
+            tracing::warn!("{warning}");
+        } else {
+            note(format_args!("warning: {warning}"));
+        }
+    }
+}
+
 /// The usual fields. The library escapes control characters only in the message, and errors quote names.
 struct EscapedFields;
 
@@ -75,7 +89,7 @@ impl<'writer> FormatFields<'writer> for EscapedFields {
     ) -> fmt::Result {
         let mut text = String::new();
         DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
-        writer.write_str(&escape_controls(&text))
+        writer.write_str(&escape_controls(&redact(&text)))
     }
 }
 
@@ -92,8 +106,8 @@ pub(super) fn ended(format: LogFormat, outcome: Outcome) -> Outcome {
         (LogFormat::Json, Err(failure)) => {
             let message = failure.text.strip_prefix("error: ").unwrap_or(&failure.text);
             let fields = Map::from_iter([("exit".to_owned(), Value::from(failure.exit as u8))]);
-            let line = LogLine::new(&Level::ERROR, "syncline::cli", message.into(), fields);
-            note(line.text());
+            let line = LogLine::new(&Level::ERROR, "syncline::cli", message, fields);
+            note_redacted(&line.text());
             Ok(failure.exit)
         }
         (_, outcome) => outcome,
@@ -126,7 +140,13 @@ struct LogLine<'a> {
 }
 
 impl<'a> LogLine<'a> {
-    fn new(level: &Level, target: &'a str, message: String, fields: Map<String, Value>) -> Self {
+    fn new(level: &Level, target: &'a str, message: &str, mut fields: Map<String, Value>) -> Self {
+        let message = redact(message).into_owned();
+        for value in fields.values_mut() {
+            if let Value::String(text) = value {
+                *text = redact(text).into_owned();
+            }
+        }
         let mut timestamp = String::new();
         // Writing to a string cannot fail.
         let _ = SystemTime.format_time(&mut Writer::new(&mut timestamp));
@@ -159,7 +179,7 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> FormatEvent<S, JsonFields> for Json
             Some(Value::String(message)) => message,
             other => other.unwrap_or_default().to_string(),
         };
-        let mut line = LogLine::new(about.level(), target, message, fields.0);
+        let mut line = LogLine::new(about.level(), target, &message, fields.0);
         for span in context.event_scope().into_iter().flatten() {
             if let Some(said) = span.extensions().get::<FormattedFields<JsonFields>>()
                 && let Ok(Value::Object(said)) = serde_json::from_str(said)
@@ -216,7 +236,7 @@ mod tests {
     #[test]
     fn a_line_is_one_object_whatever_is_said() {
         let fields = Map::from_iter([("sql".to_owned(), Value::from("a\nb\u{0}\"c"))]);
-        let text = LogLine::new(&Level::WARN, "x", "two\nlines".into(), fields).text();
+        let text = LogLine::new(&Level::WARN, "x", "two\nlines", fields).text();
         assert!(!text.contains('\n'), "{text}");
         let read: Value = serde_json::from_str(&text).unwrap();
         assert_eq!((&read["level"], &read["message"]), (&"WARN".into(), &"two\nlines".into()));

@@ -33,6 +33,7 @@ mod init;
 mod lock;
 mod log;
 mod mirror;
+mod new_path;
 mod output;
 mod queues;
 mod reference;

@@ -2,7 +2,7 @@
 //!
 //! Names and values from a database or another node may contain terminal control sequences. So all output is escaped
 //! here, except [data](print_data) that goes to a file or a pipe, and [screens](draw). A closed pipe (`| head`) is not an
-//! error.
+//! error. Messages may quote a connection string, so everything on standard error is also redacted.
 
 use std::borrow::Cow;
 use std::io::{ErrorKind, IsTerminal, Write};
@@ -12,6 +12,7 @@ use serde_json::{Value as Json, json};
 use crate::change::{Timestamp, Value};
 use crate::codes;
 use crate::error::{Error, Result};
+use crate::net::redact;
 
 /// Writes to standard output, ignoring a closed pipe.
 pub fn print(text: &str) -> Result<()> {
@@ -50,9 +51,20 @@ pub fn print_line(line: impl std::fmt::Display) -> Result<()> {
     print(&format!("{line}\n"))
 }
 
-/// Writes a line to standard error, ignoring failures.
+/// Writes a line to standard error, without passwords and tokens. Ignores failures.
 pub fn note(line: impl std::fmt::Display) {
-    let _ = writeln!(std::io::stderr(), "{}", escape_controls(&line.to_string()));
+    note_redacted(&redact(&line.to_string()));
+}
+
+/// For JSON whose strings are redacted already. Redacting the whole line could remove its quotes.
+pub(super) fn note_redacted(line: &str) {
+    let _ = writeln!(std::io::stderr(), "{}", escape_controls(line));
+}
+
+/// An error as a line of `--json`.
+pub(super) fn error_json(kind: &str, error: &Error) -> Json {
+    let (message, hint) = (redact(error.message()), redact(error.hint_text()));
+    json!({"type": kind, "code": error.code(), "message": message, "hint": hint})
 }
 
 /// Escapes control characters other than line ends and tabs. A JSON text keeps its meaning.

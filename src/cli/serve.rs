@@ -55,7 +55,7 @@ pub fn run(arguments: &ServeArgs) -> Outcome {
 fn start(arguments: &ServeArgs) -> Outcome {
     // The files hold the data, so only the node's user may read them.
     rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
-    let config = configure::load(arguments.config.as_deref(), flags(arguments))?;
+    let config = configure::load_to_start(arguments.config.as_deref(), flags(arguments))?;
     configure::check_backups(&config).map_err(Failure::at_start)?;
     // SAFETY: no database has been opened yet.
     unsafe { container::choose_temporary_directory(&config) };

@@ -9,6 +9,7 @@ use serde::Deserialize;
 
 use super::comparison::SelectionArgs;
 use super::exit::{Exit, Failure, Outcome};
+use super::new_path;
 use super::sync::{
     DEFAULT_EVERY, LogCommand, SyncCommand, delete_limit, serve_metrics, without_secrets,
 };
@@ -85,14 +86,22 @@ fn invalid(file: &Path, what: impl std::fmt::Display) -> Error {
 
 fn read(file: &Path) -> Result<Vec<ResolvedSync>> {
     let text = std::fs::read_to_string(file).map_err(|e| invalid(file, e))?;
-    let raw: SyncFile = toml::from_str(&text).map_err(|e| invalid(file, e))?;
+    let raw: SyncFile = toml::from_str(&text).map_err(|error| {
+        // The error's own text quotes the line, which may hold a password.
+        let before = error.span().map(|span| &text.as_bytes()[..span.start]);
+        let line = before.map(|text| text.split(|byte| *byte == b'\n').count());
+        let place = line.map(|line| format!("line {line}: ")).unwrap_or_default();
+        invalid(file, format!("{place}{}", error.message()))
+    })?;
     if raw.sync.is_empty() {
         return Err(invalid(file, "there is no [[sync]] in it"));
     }
     let syncs: Vec<_> =
         raw.sync.into_iter().map(|sync| resolve(file, sync)).collect::<Result<_>>()?;
     let mut slots = HashSet::new();
-    for sync in &syncs {
+    for (number, sync) in (1..).zip(&syncs) {
+        let name = format!("{}: [[sync]] {number}: ", file.display());
+        new_path::check_sync(&name, &sync.b.get(), sync.options.state_file.as_deref())?;
         if let Some(WatchOptions { slot: Some(slot), .. }) = &sync.watch
             && !slots.insert((without_secrets(&sync.a.get()), slot))
         {

@@ -27,7 +27,7 @@ pub const URL_HELP: &str =
 /// A node, and the database to which its client sends requests.
 #[derive(Debug, Args)]
 pub struct TargetArgs {
-    #[arg(env = "SYNCLINE_URL", help = URL_HELP)]
+    #[arg(env = "SYNCLINE_URL", hide_env_values = true, help = URL_HELP)]
     pub url: String,
     #[arg(long, value_name = "DB", help = DATABASE_HELP)]
     pub(super) database: Option<String>,

@@ -10,6 +10,7 @@ use serde_json::json;
 
 use super::configure;
 use super::exit::{Exit, Failure, Outcome};
+use super::new_path;
 use super::output::{note, print, print_line, short};
 use crate::api::{Entry, Grants, TokenFile, check_name, hash_of};
 use crate::change::{Clock, SystemClock, Timestamp, hex};
@@ -225,6 +226,9 @@ fn bad_name(name: &str) -> Failure {
 
 fn create(entry: Entry, place: &TokenFileArgs) -> Outcome {
     let paths = place.paths()?;
+    if place.file.is_some() || place.config.is_some() {
+        new_path::check("the tokens file", &paths[0])?;
+    }
     let token = random()?;
     let entry = Entry { hash: hash_of(&token), ..entry };
     add_to_all(&paths, &entry)?;

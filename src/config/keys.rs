@@ -105,7 +105,7 @@ declare_keys! {
         [.peer_listen PEER_LISTEN] key("node.peer_listen", Address, Some("127.0.0.1:8081"), "A further address for `follow`, `push_to` and `cluster.members` of other nodes, which serves nothing else. The node listens there only if this is set, under the preset `leader` or in a cluster."),
         [.advertise ADVERTISE] key("node.advertise", Url, None, "How others reach `listen`; published in the lease and in `base_url`. Default: this node's address in `cluster.members`, or else `http://` (with TLS by files `https://`) and `listen`."),
         [.hosts] key("node.hosts", List, Some(""), "Further names this node answers to in `Host`. Its own address and loopback are always among them."),
-        [.audit_log] key("node.audit_log", Path, None, "A file that also records administrative, schema \
+        [.audit_log AUDIT_LOG] key("node.audit_log", Path, None, "A file that also records administrative, schema \
             and token operations and failed logins, as JSON lines that only its owner can read. These \
             events always appear in the node's log."),
         [.host_queues] key("node.host_queues", Bool, Some("true"), "Whether other nodes may name this one as their `queue`. They need the scope `replicate` on their database."),

@@ -17,6 +17,7 @@ mod checks;
 mod cluster;
 pub mod keys;
 mod mirror;
+pub(crate) mod new_path;
 mod raw;
 mod resolved;
 mod sections;

@@ -123,6 +123,8 @@ pub struct RawConfig {
     databases: Vec<String>,
     /// The files that `KEY_file` names, by `KEY`.
     secret_files: BTreeMap<String, SecretFile>,
+    /// The original text of the paths that were joined to the configuration's folder, by key.
+    unanchored: BTreeMap<String, String>,
 }
 
 impl RawConfig {
@@ -200,6 +202,13 @@ impl RawConfig {
         }
     }
 
+    /// The text of an explicit setting as the user wrote it, its value, and its origin.
+    pub(super) fn as_written(&self, key: &str) -> Option<(&str, &str, &Origin)> {
+        let origin = &self.get(key).filter(|it| it.origin != Origin::Default)?.origin;
+        let value = self.text(key)?;
+        Some((self.unanchored.get(key).map_or(value, String::as_str), value, origin))
+    }
+
     /// Sets `key` unless it is already set.
     pub fn set_default(&mut self, key: String, value: String) {
         let setting = Setting { raw: Raw::Text(value), origin: Origin::Default };
@@ -219,6 +228,7 @@ impl RawConfig {
         {
             self.databases.push(name.into());
         }
+        self.unanchored.remove(&key);
         self.settings.insert(key, setting);
     }
 
@@ -247,12 +257,13 @@ impl RawConfig {
         let folder = file.parent().unwrap_or(&file);
         for (key, setting) in &mut self.settings {
             let Raw::Text(path) = &mut setting.raw else { continue };
-            if key.ends_with(".mirror.source") {
-                if let Some(source) = source_path(path) {
-                    *path = format!("sqlite:{}", folder.join(source).display());
-                }
-            } else if is_path(key, path) {
-                *path = folder.join(&path).display().to_string();
+            let anchored = if key.ends_with(".mirror.source") {
+                source_path(path).map(|source| format!("sqlite:{}", folder.join(source).display()))
+            } else {
+                is_path(key, path).then(|| folder.join(&*path).display().to_string())
+            };
+            if let Some(anchored) = anchored {
+                self.unanchored.insert(key.clone(), std::mem::replace(path, anchored));
             }
         }
     }

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use super::keys::{FOREIGN_KEYS, KEYS, Key, Kind, MERGE, TEMPLATE_FOREIGN_KEYS, expand};
 use super::raw::{Raw, RawConfig, Setting};
 use super::typed::split_list;
-use crate::net::discreet;
+use crate::net::{discreet, redact};
 
 impl RawConfig {
     /// Renders the settings as loadable TOML, with the origin of each value. Secrets are hidden.
@@ -47,7 +47,9 @@ fn render(lines: &[(String, String, Setting)]) -> String {
 /// Renders a value in its TOML type (the environment and flags supply only strings), without secrets.
 fn shown(key: &Key, raw: &Raw) -> String {
     match (key.kind, raw) {
-        (Kind::Backing, Raw::Text(path)) if path.starts_with("sqlite:") => format!("{path:?}"),
+        (Kind::Backing, Raw::Text(path)) if path.starts_with("sqlite:") => {
+            format!("{:?}", redact(path))
+        }
         (Kind::Backing | Kind::Url | Kind::Queue, Raw::Text(url)) => format!("{:?}", discreet(url)),
         (Kind::Rules, Raw::Table(rules)) => {
             toml::Value::from(rules.iter().cloned().collect::<std::collections::BTreeMap<_, _>>())
@@ -56,6 +58,7 @@ fn shown(key: &Key, raw: &Raw) -> String {
         _ if key.secret => "\"(hidden)\"".into(),
         (Kind::Bool | Kind::Count, Raw::Text(text)) => text.clone(),
         (Kind::List, Raw::Text(text)) => format!("{:?}", split_list(text)),
+        (_, Raw::Text(text)) => format!("{:?}", redact(text)),
         _ => raw.to_string(),
     }
 }

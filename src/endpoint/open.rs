@@ -15,9 +15,10 @@ use crate::error::{Error, Result};
 
 /// Opens `sqlite:PATH`, a bare path, `postgres://…`, `mysql://…` or `http(s)://…`.
 pub fn open(address: &str, access: Access) -> Result<Box<dyn Endpoint>> {
-    let scheme = address.split_once(':').map_or("", |(scheme, _)| scheme);
-    match scheme {
-        "sqlite" => file(address["sqlite:".len()..].trim_start_matches("//"), access),
+    if let Some(path) = file_of(address) {
+        return Ok(Box::new(SqliteEndpoint::open(Path::new(path), access)?));
+    }
+    match address.split_once(':').map_or("", |(scheme, _)| scheme) {
         #[cfg(feature = "postgres")]
         "postgres" | "postgresql" => {
             Ok(Box::new(super::postgres::PostgresEndpoint::open(address, access)?))
@@ -30,8 +31,16 @@ pub fn open(address: &str, access: Access) -> Result<Box<dyn Endpoint>> {
         "mysql" | "mariadb" => Err(left_out("mysql")),
         // The token comes from the environment, never from an argument.
         "http" | "https" => Ok(Box::new(remote(address, access, None)?)),
-        other if address.contains("://") => Err(unknown(other)),
-        _ => file(address, access),
+        other => Err(unknown(other)),
+    }
+}
+
+/// The SQLite file that an address names. `None` for a server.
+pub(crate) fn file_of(address: &str) -> Option<&str> {
+    match address.split_once(':') {
+        Some(("sqlite", path)) => Some(path.trim_start_matches("//")),
+        Some(("postgres" | "postgresql" | "mysql" | "mariadb" | "http" | "https", _)) => None,
+        _ => Some(address).filter(|it| !it.contains("://")),
     }
 }
 
@@ -98,10 +107,6 @@ fn remote(address: &str, access: Access, site: Option<&Site>) -> Result<HttpEndp
         None => address.to_owned(),
     };
     HttpEndpoint::open_site(&url, access, &credentials.login, site)
-}
-
-fn file(path: &str, access: Access) -> Result<Box<dyn Endpoint>> {
-    Ok(Box::new(SqliteEndpoint::open(Path::new(path), access)?))
 }
 
 /// An empty stand-in for a SQLite file that does not exist yet. `None` for any other address.

@@ -30,6 +30,7 @@ mod peers;
 #[cfg(feature = "postgres")]
 pub mod postgres;
 pub(crate) mod rate;
+mod redact;
 pub(crate) mod stop;
 mod trust;
 mod url;
@@ -40,8 +41,9 @@ mod wait;
 pub(crate) use client_certificate::present_certificate;
 pub(crate) use host::host_name;
 pub use peers::Peers;
-pub(crate) use trust::Validity;
+pub(crate) use redact::redact;
 pub use trust::nobody;
+pub(crate) use trust::{Validity, pem_problem};
 pub(crate) use url::decoded;
 pub use url::discreet;
 pub use wait::{beside, block_on, spawn, wait};

@@ -80,6 +80,11 @@ impl MysqlPlace {
                 Some(("sslrootcert", value)) => {
                     roots = Some(PathBuf::from(url::decoded(value).map_err(invalid_url)?))
                 }
+                _ if parameters.contains('@') => {
+                    return Err(invalid_url(
+                        "it has an unknown parameter, or a ? in a password that is not written %3F",
+                    ));
+                }
                 _ => {
                     let name = parameter.split('=').next().unwrap_or_default();
                     return Err(invalid_url(format_args!("it has a parameter {name:?}")));

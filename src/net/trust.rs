@@ -7,7 +7,7 @@ use std::time::SystemTime;
 
 use rustls::crypto::ring;
 use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::pem::{self, PemObject};
 use rustls::{ClientConfig, RootCertStore};
 use x509_cert::Certificate;
 use x509_cert::der::Decode;
@@ -38,7 +38,7 @@ pub(super) fn roots(file: Option<&Path>) -> Result<(RootCertStore, Validity), St
         Some(file) => {
             let certificates = CertificateDer::pem_file_iter(file)
                 .and_then(Iterator::collect::<Result<Vec<_>, _>>)
-                .map_err(|e| format!("{}: {e}", file.display()))?;
+                .map_err(|e| format!("{}: {}", file.display(), pem_problem(e)))?;
             validity = Validity::of(&certificates);
             for certificate in certificates {
                 roots.add(certificate).map_err(|e| e.to_string())?;
@@ -93,4 +93,12 @@ pub(super) fn trusting(roots: RootCertStore) -> Result<ClientConfig, String> {
         .with_safe_default_protocol_versions();
     let builder = builder.map_err(|e| e.to_string())?;
     Ok(builder.with_root_certificates(roots).with_no_client_auth())
+}
+
+/// Why a PEM file cannot be read. The library's errors quote a line, which is the whole key if its line ends are lost.
+pub(crate) fn pem_problem(error: pem::Error) -> String {
+    match error {
+        pem::Error::Io(_) | pem::Error::NoItemsFound => error.to_string(),
+        _ => "it is not valid PEM; check its BEGIN and END lines, and its line ends".into(),
+    }
 }

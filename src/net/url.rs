@@ -4,6 +4,8 @@ use std::net::IpAddr;
 
 use percent_encoding::percent_decode_str;
 
+use super::redact::redact_values;
+
 /// `%2F` and its like, decoded; or what is wrong with it.
 pub(crate) fn decoded(text: &str) -> Result<String, &'static str> {
     // The library would pass a broken escape on as it is, into a password or a path.
@@ -23,11 +25,17 @@ const SHOWN: [&str; 2] = ["sslmode", "sslrootcert"];
 /// Redacts passwords and tokens from every part of a URL.
 pub fn discreet(url: &str) -> String {
     let (place, parameters) = url.split_once('?').unwrap_or((url, ""));
+    // The text may be a connection string of another form.
+    let place = redact_values(place);
     let (scheme, place) = place.split_at(place.find("//").map_or(0, |at| at + 2));
+    // A ? in a password that is not written %3F.
+    if let Some((before, _)) = parameters.split_once('@')
+        && !(place.contains('@') && before.contains('='))
+    {
+        return format!("{scheme}(hidden)");
+    }
     let place = match place.rsplit_once('@') {
         Some((user, host)) => format!("{}@{host}", discreet_user(scheme, user)),
-        // A ? in a password that is not written %3F.
-        None if parameters.contains('@') => return format!("{scheme}(hidden)"),
         None => place.to_owned(),
     };
     let is_shown = |p: &str| p.split_once('=').is_some_and(|(name, _)| SHOWN.contains(&name));

@@ -16,7 +16,7 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::codes;
 use crate::error::{Error, Result};
-use crate::net::Validity;
+use crate::net::{Validity, pem_problem};
 use crate::reloading::{self, Reloading, WatchedFiles};
 
 /// Terminates TLS; clones share the certificate.
@@ -58,9 +58,10 @@ fn load(chain: &Path, key: &Path) -> Result<ServerCertificate> {
         reloading::read(file).map_err(|e| unusable(file, &e).hint(reloading::next_step(&e, HINT)))
     };
     let chain_of = CertificateDer::pem_slice_iter(&read(chain)?).collect::<Result<Vec<_>, _>>();
-    let certificates = chain_of.map_err(|e| unusable(chain, &e))?;
+    let certificates = chain_of.map_err(|e| unusable(chain, &pem_problem(e)))?;
     let validity = Validity::of(&certificates);
-    let private = PrivateKeyDer::from_pem_slice(&read(key)?).map_err(|e| unusable(key, &e))?;
+    let private =
+        PrivateKeyDer::from_pem_slice(&read(key)?).map_err(|e| unusable(key, &pem_problem(e)))?;
     let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
         .map_err(|e| unusable(chain, &e))?

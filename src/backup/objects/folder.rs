@@ -51,11 +51,16 @@ impl Objects for Folder {
 
     fn put(&self, name: &str, content: &mut dyn Read, _size_hint: u64) -> Result<()> {
         let path = self.0.join(name);
+        let is_new = !self.0.exists();
         write_new(&path, content).map_err(|error| {
             error
                 .downcast::<Error>()
                 .unwrap_or_else(|it| unavailable(path.display(), "written", it))
-        })
+        })?;
+        if is_new && let Ok(folder) = self.0.canonicalize() {
+            tracing::info!("created the local folder {} for the backup", folder.display());
+        }
+        Ok(())
     }
 
     fn delete(&self, name: &str) -> Result<()> {

@@ -19,7 +19,7 @@ use crate::quantity;
 #[derive(Debug, Args)]
 pub struct ExportArgs {
     /// Any node: http(s)://HOST:PORT, or with /DATABASE. SYNCLINE_TOKEN holds a token with the scope `replicate`.
-    #[arg(env = "SYNCLINE_URL")]
+    #[arg(env = "SYNCLINE_URL", hide_env_values = true)]
     pub url: String,
     #[arg(long, value_name = "DB", help = DATABASE_HELP)]
     pub(super) database: Option<String>,
@@ -38,7 +38,7 @@ pub struct BackupArgs {
     pub action: Option<BackupAction>,
     /// Any node's client address, or several with commas. Add /DATABASE to choose a database. SYNCLINE_TOKEN
     /// holds a token with the scope `replicate`. In place of a URL, you can name a SQLite file.
-    #[arg(env = "SYNCLINE_URL", required = true)]
+    #[arg(env = "SYNCLINE_URL", hide_env_values = true, required = true)]
     pub url: Option<String>,
     #[arg(long, value_name = "DB", help = DATABASE_HELP)]
     pub(super) database: Option<String>,

@@ -6,11 +6,13 @@ use crate::backup::Scratch;
 use crate::backup::origin::Origin;
 use crate::backup::restore::ensure_free;
 use crate::cli::exit::Outcome;
+use crate::cli::new_path;
 use crate::store::disk::directory_of;
 use crate::store::sqlite::SqliteStore;
 
 pub(super) fn run(arguments: &ExportArgs) -> Outcome {
     let node = remote_node(&arguments.url, arguments.database.as_deref())?;
+    new_path::check("--to", &arguments.to)?;
     ensure_free(&arguments.to)?;
     let scratch = Scratch::below(directory_of(&arguments.to))?;
     let path = scratch.file("export.db");

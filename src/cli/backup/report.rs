@@ -12,7 +12,7 @@ use crate::backup::restore::{CommitSummary, publish};
 use crate::change::layout::is_system_table;
 use crate::cli::comparison::{Progress, counted, number};
 use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::{note, print_data, print_line, printable};
+use crate::cli::output::{error_json, note, print_data, print_line, printable};
 use crate::cli::runtime::stop_on_signals;
 use crate::codes;
 use crate::error::{Error, Result};
@@ -145,10 +145,7 @@ fn print_summary(summary: &str, inexact: &Inexact) -> Result<()> {
 
 pub(super) fn print_problem(problem: &Error, json: bool) -> Result<()> {
     if json {
-        return print_line(json!({
-            "type": "problem", "code": problem.code(),
-            "message": problem.message(), "hint": problem.hint_text(),
-        }));
+        return print_line(error_json("problem", problem));
     }
     print_line(format_args!(
         "{} ({})\n  hint: {}",

@@ -18,7 +18,7 @@ use crate::change::{Position, Version};
 use crate::cli::confirm;
 use crate::cli::exit::{Exit, Failure, Outcome};
 use crate::cli::output::{note, print_line, printable, size};
-use crate::cli::target;
+use crate::cli::{new_path, target};
 use crate::codes;
 use crate::error::{Error, Kind, Result};
 use crate::quoting;
@@ -101,6 +101,7 @@ fn note_early_end(found: &mut Found<'_>, moment: Moment) {
 }
 
 fn to_file(arguments: &RestoreArgs, target: &Path) -> Outcome {
+    new_path::check("--to", target)?;
     if target.is_dir()
         && !Path::new(&arguments.place.place).is_file()
         && let Some(parent) = Parent::find(&arguments.place)?

@@ -11,8 +11,8 @@ use crate::backup::incomplete::incomplete;
 use crate::backup::{Archive, BackupJob, Place, RemoteNode, Shipper};
 use crate::change::SystemClock;
 use crate::cli::exit::{Exit, Failure, Outcome};
-use crate::cli::log;
 use crate::cli::output::print_line;
+use crate::cli::{log, new_path};
 use crate::codes;
 
 pub(super) fn run(arguments: &BackupArgs) -> Outcome {
@@ -52,6 +52,7 @@ fn node(arguments: &BackupArgs) -> Result<RemoteNode, Failure> {
 
 fn job(arguments: &BackupArgs) -> Result<BackupJob, Failure> {
     let to = arguments.to.as_ref().expect("it is required without a subcommand");
+    new_path::check_backup("--to", to)?;
     Ok(BackupJob {
         origin: Arc::new(node(arguments)?),
         archive: Archive::open(&Place::parse(to)?, arguments.key_file.as_deref())?,

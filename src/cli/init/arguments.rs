@@ -12,7 +12,7 @@ pub struct InitArgs {
     #[arg(required_unless_present_any = ["renew", "compose", "kubernetes"])]
     pub nodes: Vec<(String, String)>,
     /// The folder to write.
-    #[arg(long, value_name = "DIR", env = "SYNCLINE_DIR")]
+    #[arg(long, value_name = "DIR", env = "SYNCLINE_DIR", hide_env_values = true)]
     pub out: PathBuf,
     /// Adds the nodes to an existing folder. They join its cluster when they start.
     #[arg(long, conflicts_with_all = ["hosts", "compose", "kubernetes"])]

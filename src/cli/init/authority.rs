@@ -90,7 +90,9 @@ pub fn new_key() -> Result<KeyPair> {
 }
 
 pub fn read_key(folder: &ClusterFolder, file: &std::path::Path) -> Result<KeyPair> {
-    KeyPair::from_pem(&folder.read(file)?).map_err(|error| unusable(&folder.path.join(file), error))
+    // The library's error may quote a line of the key.
+    KeyPair::from_pem(&folder.read(file)?)
+        .map_err(|_| unusable(&folder.path.join(file), "it is not a supported private key in PEM"))
 }
 
 /// The name follows from the key, so that a browser can trust the authorities of several clusters.

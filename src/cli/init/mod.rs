@@ -17,6 +17,7 @@ mod report;
 use std::time::SystemTime;
 
 use super::exit::{Exit, Failure, Outcome};
+use super::new_path;
 use super::token;
 use crate::api::{Entry, Grants, hash_of};
 use crate::error::Result;
@@ -50,6 +51,7 @@ pub fn run(arguments: &InitArgs) -> Outcome {
 }
 
 fn create(arguments: &InitArgs, validity: Validity) -> Result<Report, Failure> {
+    new_path::check("--out", &arguments.out)?;
     let mut list = plan::new_list(arguments)?;
     let nodes = plan::add_nodes(&mut list, arguments)?;
     let admin_token = token::random()?;

@@ -59,7 +59,7 @@ impl RunArgs {
 
     pub(super) fn load(&self) -> Result<Config, Failure> {
         let config = match &self.config {
-            Some(file) => configure::load(Some(file), self.flags())?,
+            Some(file) => configure::load_to_start(Some(file), self.flags())?,
             None => configure::load_for_file(self.flags())?,
         };
         if config.cluster.is_some() {

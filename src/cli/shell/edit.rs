@@ -133,7 +133,8 @@ impl Editor {
 /// Returns the history file's path and creates its folder.
 fn place() -> Option<PathBuf> {
     let set = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
-    let state = set("XDG_STATE_HOME").map(PathBuf::from);
+    // The XDG specification ignores a relative path, such as one with an unexpanded `~`.
+    let state = set("XDG_STATE_HOME").map(PathBuf::from).filter(|it| it.is_absolute());
     let state = state.or_else(|| Some(PathBuf::from(set("HOME")?).join(".local/state")))?;
     let folder = state.join("syncline");
     std::fs::create_dir_all(&folder).ok()?;

@@ -18,7 +18,7 @@ use crate::config::units;
 use crate::endpoint::site::Site;
 use crate::endpoint::sqlite::Access;
 use crate::error::{Error, Kind};
-use crate::net::discreet;
+use crate::net::{discreet, redact};
 use crate::reloading::Reloading;
 use crate::sync::compare::Ends;
 use crate::sync::finished::undo_finish;
@@ -264,7 +264,8 @@ fn words(difference: &str) -> &str {
 
 /// Removes the credentials from a URL, including those among its parameters.
 pub fn without_secrets(address: &str) -> String {
-    let address = if address.contains("://") { discreet(address) } else { address.to_owned() };
+    let address =
+        if address.contains("://") { discreet(address) } else { redact(address).into_owned() };
     match (address.split_once("://"), address.rsplit_once('@')) {
         (Some((scheme, _)), Some((_, rest))) => format!("{scheme}://{rest}"),
         _ => address,

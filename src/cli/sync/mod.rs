@@ -14,7 +14,7 @@ use super::comparison::{SelectionArgs, duration, refused};
 use super::exit::Outcome;
 use super::output::note;
 use super::runtime::stop_on_signals;
-use super::{sync_file, target};
+use super::{new_path, sync_file, target};
 use crate::config::{Address, units};
 use crate::endpoint::watch::WatchOptions;
 use crate::error::Error;
@@ -197,6 +197,7 @@ pub fn run(arguments: &SyncArgs) -> Outcome {
     let b = arguments.b.as_deref().unwrap_or_default();
     let (a, b) = target::sides(a, b, arguments.database.as_deref()).map_err(refuse)?;
     let options = arguments.options().map_err(refuse)?;
+    new_path::check_sync("", &b, arguments.state.as_deref()).map_err(refuse)?;
     let job = SyncCommand {
         a: Reloading::new(a),
         b: Reloading::new(b),

@@ -58,6 +58,7 @@ use crate::change::quoted;
 use crate::codes;
 use crate::error::{Error, Result};
 use crate::functions;
+use crate::net::redact;
 use failure::failed;
 
 /// A SQLite file.
@@ -111,11 +112,12 @@ impl SqliteEndpoint {
     /// Opens a file. One that is to be written may be new.
     pub fn open(path: &Path, access: Access) -> Result<SqliteEndpoint> {
         let cannot = |why: String| {
-            Error::invalid(
-                codes::ENDPOINT_NOT_FOUND,
-                format!("{} cannot be opened: {why}", path.display()),
+            // The path may be a connection string, and a site reports this error to its centre.
+            let path = path.to_string_lossy();
+            let message = format!("{} cannot be opened: {}", redact(&path), redact(&why));
+            Error::invalid(codes::ENDPOINT_NOT_FOUND, message).hint(
+                "name an existing SQLite file, or write a server's URL, such as postgres://USER@HOST/DATABASE",
             )
-            .hint("name an existing SQLite file: sqlite:PATH, or the path alone")
         };
         if access == Access::Read && !path.is_file() {
             return Err(cannot("there is no such file".into()));

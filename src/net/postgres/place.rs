@@ -98,7 +98,9 @@ impl PostgresPlace {
             return Err(invalid_url("it must name a host and a database"));
         }
         let is_split = |host: &Host| matches!(host, Host::Tcp(name) if name.contains('@'));
-        if config.get_hosts().iter().any(is_split) {
+        // After `me:p@ss/word@host/db`, errors would name `ss` as the host.
+        let has_second_host = base.splitn(3, '@').nth(2).is_some_and(|rest| rest.contains('/'));
+        if has_second_host || config.get_hosts().iter().any(is_split) {
             return Err(invalid_url("an @ in a user's name or password is written %40"));
         }
         let (ssl, check) = encryption(mode, config.get_hosts().iter().all(is_here))?;

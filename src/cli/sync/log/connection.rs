@@ -5,11 +5,11 @@
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
-use crate::cli::comparison::{error_of_side, is_error_of_a, refuse_same};
+use crate::cli::comparison::{error_of_side, is_error_of_a, open_b, refuse_same};
 use crate::cli::sync::command::SyncCommand;
 use crate::codes;
 use crate::endpoint::Endpoint;
-use crate::endpoint::open::{drop_slot, open_target, open_watch};
+use crate::endpoint::open::{drop_slot, open_watch};
 use crate::endpoint::sqlite::Access;
 use crate::endpoint::watch::WatchOptions;
 use crate::error::{Error, Result};
@@ -101,7 +101,7 @@ impl<'a> Connection<'a> {
     }
 
     fn open_target(&self) -> Result<Box<dyn Endpoint>> {
-        open_target(&self.sync.b.get(), Access::Write, self.sync.site.as_ref())
+        open_b(&self.sync.b.get(), Access::Write, self.sync.site.as_ref())
             .map_err(|error| error_of_side("B", &error))
     }
 
