@@ -170,6 +170,8 @@ struct LibraryPage;
 #[path = "../tests/support"]
 mod support {
     pub mod mariadb;
+    #[cfg(feature = "postgres")]
+    pub mod pooler;
     mod ports;
     pub mod postgres;
     pub mod random;

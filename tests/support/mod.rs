@@ -26,6 +26,7 @@ pub mod on_postgres;
 pub mod pair;
 pub mod peers;
 pub mod pipeline;
+#[cfg(feature = "postgres")]
 pub mod pooler;
 pub mod ports;
 pub mod postgres;

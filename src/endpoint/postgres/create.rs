@@ -152,12 +152,17 @@ pub(super) fn create_statements(tables: &[Table]) -> Result<Vec<String>> {
     Ok(statements)
 }
 
+/// Precedes DDL, whose names have no schema. By default, they would mean a temporary table that another client has left on
+/// a pooled connection. Without any other schema, `pg_temp` would become the place for new tables.
+pub(super) const TEMPORARY_TABLES_LAST: &str = "SELECT \
+    set_config('search_path', current_setting('search_path') || ', pg_temp', true) WHERE current_schema() IS NOT NULL";
+
 /// Runs DDL in one request, and therefore in one transaction.
 pub(super) fn run(session: &mut SyncSession, statements: &[String]) -> Result<()> {
     // Concurrent sites take turns. They may wait long for that, because they hold no table lock yet.
     let sql = format!(
         "SET LOCAL lock_timeout = '60s'; SELECT pg_advisory_xact_lock(hashtext('syncline create')); \
-         SET LOCAL lock_timeout = {}; {}",
+         SET LOCAL lock_timeout = {}; {TEMPORARY_TABLES_LAST}; {}",
         LOCK_TIMEOUT.as_millis(),
         statements.join(";\n")
     );

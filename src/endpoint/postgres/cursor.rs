@@ -17,20 +17,16 @@ const MAX_FETCH_BYTES: u64 = 4 << 20;
 
 type RowSink<'a> = dyn FnMut(TupleFields<'_>) -> Result<()> + 'a;
 
-/// Passes the rows of a query to `each`, in fetches of about half a second's worth.
+/// Passes the rows of a query to `each`, in fetches of about half a second's worth. A transaction must be open.
 pub(super) fn read(
     session: &mut SyncSession,
     select: &str,
     bytes_per_second: u64,
     each: &mut RowSink<'_>,
 ) -> Result<()> {
-    let needs_transaction = !session.is_in_transaction();
-    if needs_transaction {
-        session.begin_snapshot()?;
-    }
     let fetch_bytes = (bytes_per_second / 2).min(MAX_FETCH_BYTES) as usize;
     let read = fetch_all(session, select, fetch_bytes, each);
-    let closed = if needs_transaction { session.rollback() } else { session.batch("CLOSE ALL") };
+    let closed = session.batch("CLOSE _syncline_paced");
     read.and(closed)
 }
 
@@ -40,10 +36,10 @@ fn fetch_all(
     fetch_bytes: usize,
     each: &mut RowSink<'_>,
 ) -> Result<()> {
-    session.rows(&format!("DECLARE paced NO SCROLL CURSOR FOR ({select})"))?;
+    session.rows(&format!("DECLARE _syncline_paced NO SCROLL CURSOR FOR ({select})"))?;
     let mut wanted = FIRST_ROWS;
     loop {
-        let (rows, bytes) = session.fetch(&format!("FETCH {wanted} FROM paced"))?;
+        let (rows, bytes) = session.fetch(&format!("FETCH {wanted} FROM _syncline_paced"))?;
         for row in &rows {
             each(TupleFields(&in_copy_format(row)))?;
         }

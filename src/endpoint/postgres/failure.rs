@@ -57,7 +57,8 @@ pub(super) fn failed(cause: tokio_postgres::Error) -> Error {
         ),
         FailureCause::Forbidden => forbidden(text, "GRANT the user in the URL what it lacks"),
         FailureCause::ReadOnly => Error::unavailable(codes::ENDPOINT_READ_ONLY, text)
-            .hint("the server is a standby or set to read only: name the primary in the URL"),
+            .hint("the server is a standby or set to read only: name the primary in the URL; behind a pooler, \
+                   another client may have left default_transaction_read_only on"),
         FailureCause::DiskFull => Error::unavailable(codes::DISK_FULL, text)
             .hint("free space on the server's disk, and run the same command again"),
         FailureCause::Locked => Error::retry(codes::ENDPOINT_BUSY, text)
@@ -70,6 +71,11 @@ pub(super) fn failed(cause: tokio_postgres::Error) -> Error {
             codes::ENDPOINT_TIMEOUT,
             format!("the server cancelled a statement: {text}"),
         ),
+        // PgBouncer gives this code to all of its own errors.
+        FailureCause::Unable if cause.code() == Some(&SqlState::PROTOCOL_VIOLATION) => {
+            Error::unavailable(codes::ENDPOINT_UNABLE, format!("the server or its pooler refused: {text}"))
+                .hint("see the pooler's log; a pooler must allow transactions, and may refuse `options` in the URL")
+        }
         FailureCause::Unable => Error::unavailable(
             codes::ENDPOINT_UNABLE,
             format!("the server cannot run the statement now: {text}"),

@@ -70,6 +70,7 @@ use crate::endpoint::identity::DatabaseIdentity;
 use crate::error::{Error, Result};
 use crate::net::postgres::PostgresPlace;
 use apply::BatchWriter;
+use create::TEMPORARY_TABLES_LAST;
 use locks::{WRITE_RETRY_LIMIT, retry_while_locked};
 use read::TableReader;
 use relation::Relation;
@@ -420,7 +421,7 @@ impl Endpoint for PostgresEndpoint {
         if details.indexes.iter().any(|other| other.columns == index.columns) {
             return Ok(());
         }
-        let sql = index.statement(table, Engine::Postgres);
+        let sql = format!("{TEMPORARY_TABLES_LAST}; {}", index.statement(table, Engine::Postgres));
         retry_while_locked(WRITE_RETRY_LIMIT, || session.long_batch(&sql))
     }
 

@@ -6,17 +6,34 @@
 //!
 //! A read that the caller abandons is cancelled and rolled back to a savepoint, which keeps the snapshot.
 //!
-//! Left out: prepared statements. Every plan is made for the values that it is for, and a pooler may stand
-//! between.
+//! # Poolers
+//!
+//! A pooler may give each transaction another server connection, which other clients use in between. So nothing outlives
+//! a transaction, with or without a pooler:
+//!
+//! - Every statement runs in a transaction, which begins with SET LOCAL for all of our settings.
+//! - The driver prepares each COPY under a name. That statement is closed before the transaction ends.
+//! - A cancel request is sent and awaited while the transaction still holds the server connection.
+//! - Nothing is sent after COMMIT or ROLLBACK until that is answered. PgBouncer loses count of pipelined requests at a
+//!   COPY, and would release the connection too early.
+//!
+//! Only a watch keeps state in its sessions, and it refuses such a pooler first.
+//!
+//! # What is left out
+//!
+//! Reusing prepared statements: every plan is made for the values that it is for. Undoing a
+//! `default_transaction_read_only` or `session_replication_role` that another client has left: the first could be the
+//! database's own, and the second needs a superuser.
 
 use std::pin::{Pin, pin};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::{maybe_done, try_join_all};
+use futures_util::future::{join_all, join3, maybe_done};
 use futures_util::{FutureExt, SinkExt};
+use tokio_postgres::error::SqlState;
 use tokio_postgres::types::{ToSql, Type};
-use tokio_postgres::{CopyOutStream, Row, SimpleQueryMessage};
+use tokio_postgres::{Client, CopyOutStream, Row, SimpleQueryMessage, Statement};
 
 use super::cursor;
 use super::failure::{ERRORS, lost};
@@ -25,7 +42,9 @@ use super::tuples::{TupleFields, Tuples};
 use crate::endpoint::Traffic;
 use crate::endpoint::sqlite::Access;
 use crate::error::Result;
-use crate::net::postgres::{DriverResult, PostgresPlace, PostgresSession, cancel_statement};
+use crate::net::postgres::{
+    DriverResult, PostgresPlace, PostgresSession, cancel_statement, is_session_shared, state,
+};
 use crate::net::rate::RateLimit;
 
 /// The longest wait for the next row. TCP keepalive detects a dead server much earlier.
@@ -39,11 +58,26 @@ const MAX_BYTES_AFTER_CANCEL: usize = 128 << 20;
 const UNDO: &str = "ROLLBACK TO reading; RELEASE reading";
 /// Bytes that are sent at once.
 const CHUNK: usize = 1 << 16;
+/// JIT would take longer than the catalogue queries do.
+const SETTINGS: &str = "SET LOCAL statement_timeout = 0; SET LOCAL row_security = off; \
+    SET LOCAL client_encoding = 'UTF8'; SET LOCAL standard_conforming_strings = on; \
+    SET LOCAL datestyle = 'ISO, YMD'; SET LOCAL timezone = 'UTC'; SET LOCAL intervalstyle = 'postgres'; \
+    SET LOCAL extra_float_digits = 3; SET LOCAL bytea_output = 'hex'; SET LOCAL jit = off; \
+    SET LOCAL client_min_messages = warning;";
+/// The settings that decide which tables we see. Their values are the user's choice.
+const USER_SETTINGS: [&str; 2] = ["role", "search_path"];
+const READ_COMMITTED: &str = "READ COMMITTED";
+const READ_COMMITTED_READ_ONLY: &str = "READ COMMITTED READ ONLY";
 
 pub(super) struct SyncSession {
     inner: PostgresSession,
     place: PostgresPlace,
+    access: Access,
     open: Option<TransactionKind>,
+    /// Statements that undo what another client of a pool has done to [`USER_SETTINGS`].
+    resets: String,
+    /// The server ends a transaction that is idle for this long. Zero means never.
+    pub idle_timeout: Duration,
     traffic: Traffic,
     /// Whether the state table existed when it was last looked for.
     pub has_seen_state: bool,
@@ -53,8 +87,8 @@ pub(super) struct SyncSession {
 
 #[derive(Clone, Copy, PartialEq)]
 enum TransactionKind {
-    /// Survives a failed read.
-    Snapshot,
+    /// Only reads, and survives a failed read.
+    Read,
     /// A batch: any error ends it.
     Batch,
 }
@@ -95,30 +129,45 @@ impl SyncSession {
         let mut session = SyncSession {
             inner,
             place,
+            access,
             open: None,
+            resets: String::new(),
+            idle_timeout: Duration::ZERO,
             rate: RateLimit::default(),
             traffic,
             has_seen_state: false,
         };
-        session.set_up(access)?;
+        session.resets = session.choose_resets()?;
         Ok(session)
     }
 
-    fn set_up(&mut self, access: Access) -> Result<()> {
-        // Never override a database's own read-only setting. JIT would take longer than the catalogue queries do.
-        let read_only = match access {
-            Access::Read => "SET default_transaction_read_only = on; ",
-            Access::Write => "",
+    /// Resets each of [`USER_SETTINGS`] to its value at login, unless a SET was meant for us. A pooler may pass on the
+    /// URL's options that way, and a proxy or a login trigger may set up a session that is ours alone.
+    fn choose_resets(&mut self) -> Result<String> {
+        let options = self.place.config().get_options().unwrap_or_default();
+        let names = USER_SETTINGS.iter().filter(|name| !options.contains(&format!("{name}=")));
+        let resets: String = names.map(|name| format!("SET LOCAL {name} TO DEFAULT;")).collect();
+        let show = "SELECT format('role %I and search_path %L', current_user, current_setting('search_path'))";
+        let shown = self.texts(&format!("{show}; {resets} {show}"))?;
+        let [Some(found), Some(default)] = &shown[..] else {
+            return Err(lost("it gave no answer"));
         };
-        self.batch(&format!(
-            "{read_only}SET statement_timeout = 0; \
-             SET idle_in_transaction_session_timeout = 0; SET lock_timeout = {}; \
-             SET client_encoding = 'UTF8'; SET standard_conforming_strings = on; \
-             SET datestyle = 'ISO, YMD'; SET timezone = 'UTC'; SET intervalstyle = 'postgres'; \
-             SET extra_float_digits = 3; SET bytea_output = 'hex'; SET row_security = off; \
-             SET jit = off; SET client_min_messages = warning; SET default_transaction_deferrable = off",
-            LOCK_TIMEOUT.as_millis()
-        ))
+        if found != default {
+            if !self.is_shared()? {
+                return Ok(String::new());
+            }
+            tracing::warn!(
+                "{}: a connection of the pooler has {found}; using the defaults, {default}",
+                self.place
+            );
+        }
+        Ok(resets)
+    }
+
+    /// Whether a pooler lets other clients use the server's session between our transactions.
+    pub fn is_shared(&self) -> Result<bool> {
+        assert!(self.open.is_none(), "a transaction would keep its server connection");
+        is_session_shared(&self.place, &self.inner)
     }
 
     pub fn is_lost(&self) -> bool {
@@ -134,8 +183,48 @@ impl SyncSession {
         self.traffic
     }
 
-    fn wait<T>(&self, call: impl Future<Output = DriverResult<T>>) -> Result<T> {
-        self.inner.wait(STATEMENT_TIMEOUT + self.place.limit(), call)
+    fn timeout(&self) -> Duration {
+        STATEMENT_TIMEOUT + self.place.limit()
+    }
+
+    /// BEGIN, and our settings. It takes no snapshot, so LOCK can still come first.
+    fn begin_sql(&self, isolation: &str) -> String {
+        format!(
+            "BEGIN ISOLATION LEVEL {isolation}; {SETTINGS} SET LOCAL lock_timeout = {}; \
+             SET LOCAL idle_in_transaction_session_timeout = {}; {}",
+            LOCK_TIMEOUT.as_millis(),
+            self.idle_timeout.as_millis(),
+            self.resets
+        )
+    }
+
+    /// Waits for a request in the open transaction. If there is none, the request gets its own, in the same round trip.
+    /// The request must be sent completely by its first poll.
+    fn request<T>(
+        &mut self,
+        limit: Duration,
+        request: impl AsyncFnOnce(&Client) -> DriverResult<T>,
+    ) -> Result<T> {
+        if self.open.is_some() {
+            return self.inner.wait(limit, request(&self.inner.client));
+        }
+        // Never READ WRITE, which would override a database's own read-only setting.
+        let begin = self.begin_sql(match self.access {
+            Access::Read => READ_COMMITTED_READ_ONLY,
+            Access::Write => READ_COMMITTED,
+        });
+        self.count_bytes(begin.len());
+        let client: &Client = &self.inner.client;
+        self.inner.wait(limit, async {
+            // After an error, COMMIT rolls back.
+            let (begun, answer, committed) = join3(
+                client.batch_execute(&begin),
+                request(client),
+                client.batch_execute("COMMIT"),
+            )
+            .await;
+            begun.and(answer).and_then(|answer| committed.map(|()| answer))
+        })
     }
 
     fn count_bytes(&mut self, bytes: usize) {
@@ -150,13 +239,13 @@ impl SyncSession {
 
     pub fn batch(&mut self, sql: &str) -> Result<()> {
         self.count_request(sql);
-        self.wait(self.inner.client.batch_execute(sql))
+        self.request(self.timeout(), async |client| client.batch_execute(sql).await)
     }
 
-    /// Like `batch`, but inside a transaction it does not wait for the result. A failure aborts the transaction, so the
-    /// next statement fails too.
+    /// Like `batch`, but does not wait for the result. A failure aborts the transaction, so the next statement fails too.
     fn send_ahead(&mut self, sql: &str) -> Result<()> {
-        if self.open.is_none() || self.is_lost() {
+        assert!(self.open.is_some(), "only a transaction reports the failure");
+        if self.is_lost() {
             return self.batch(sql);
         }
         self.traffic.bytes += sql.len() as u64;
@@ -168,13 +257,14 @@ impl SyncSession {
     /// Like `batch`, for a statement that reads a whole table.
     pub fn long_batch(&mut self, sql: &str) -> Result<()> {
         self.count_request(sql);
-        self.inner.wait(READ_TIMEOUT, self.inner.client.batch_execute(sql))
+        self.request(READ_TIMEOUT, async |client| client.batch_execute(sql).await)
     }
 
     /// Runs several statements, and returns the first column of the rows that they select.
     pub fn texts(&mut self, sql: &str) -> Result<Vec<Option<String>>> {
         self.count_request(sql);
-        let messages = self.wait(self.inner.client.simple_query(sql))?;
+        let messages =
+            self.request(self.timeout(), async |client| client.simple_query(sql).await)?;
         let values = messages.iter().filter_map(|message| match message {
             SimpleQueryMessage::Row(row) => Some(row.get(0).map(str::to_owned)),
             _ => None,
@@ -194,13 +284,15 @@ impl SyncSession {
     /// Runs one statement over columns of texts and gives how many rows it changed.
     pub fn execute(&mut self, sql: &str, columns: &[Vec<Option<String>>]) -> Result<u64> {
         let parameters = self.bind_columns(sql, columns);
-        self.wait(self.inner.client.execute_typed(sql, &parameters))
+        self.request(self.timeout(), async |client| client.execute_typed(sql, &parameters).await)
     }
 
-    /// Like `execute`, but returns the rows.
+    /// Like `execute`, but returns the rows. Their columns must have built-in types: the driver would look up any other
+    /// with a prepared statement, and keep that.
     pub fn rows_over(&mut self, sql: &str, columns: &[Vec<Option<String>>]) -> Result<Vec<Row>> {
         let parameters = self.bind_columns(sql, columns);
-        let rows = self.wait(self.inner.client.query_typed(sql, &parameters))?;
+        let rows = self
+            .request(self.timeout(), async |client| client.query_typed(sql, &parameters).await)?;
         self.rate.pace(rows.iter().map(Row::raw_size_bytes).sum());
         Ok(rows)
     }
@@ -209,7 +301,7 @@ impl SyncSession {
     pub fn fetch(&mut self, sql: &str) -> Result<(Vec<Row>, usize)> {
         const ROW_OVERHEAD: usize = 7;
         self.count_request(sql);
-        let rows = self.inner.wait(READ_TIMEOUT, self.inner.client.query_typed(sql, &[]))?;
+        let rows = self.request(READ_TIMEOUT, async |client| client.query_typed(sql, &[]).await)?;
         let bytes = rows.iter().map(|row| row.raw_size_bytes() + ROW_OVERHEAD).sum();
         self.count_bytes(bytes);
         Ok((rows, bytes))
@@ -226,25 +318,37 @@ impl SyncSession {
         columns.iter().map(|column| (column as _, Type::TEXT_ARRAY)).collect()
     }
 
-    /// Begins a transaction that only reads, and sees one state; one that was open is ended.
-    pub fn begin_snapshot(&mut self) -> Result<()> {
+    /// Ends any open transaction, begins another, and runs `then` in it.
+    fn begin(&mut self, kind: TransactionKind, isolation: &str, then: &str) -> Result<()> {
         self.rollback()?;
-        self.batch("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")?;
-        self.open = Some(TransactionKind::Snapshot);
-        Ok(())
+        self.open = Some(kind);
+        let sql = self.begin_sql(isolation) + then;
+        self.batch(&sql).inspect_err(|_| drop(self.rollback()))
+    }
+
+    /// Begins a transaction that only reads, and sees one state.
+    pub fn begin_snapshot(&mut self) -> Result<()> {
+        self.begin(TransactionKind::Read, "REPEATABLE READ READ ONLY", "")
     }
 
     /// Begins a write transaction, and runs these LOCK statements.
     pub fn begin_batch(&mut self, locks: &str) -> Result<()> {
-        self.rollback()?;
         // Under a rate limit, the COPY of a large row can take any time. Our own timeouts still apply.
         let limit = if self.rate.get().is_some() { 0 } else { STATEMENT_TIMEOUT.as_millis() };
-        self.open = Some(TransactionKind::Batch);
-        let begun = self.batch(&format!(
-            "BEGIN ISOLATION LEVEL REPEATABLE READ; SET LOCAL statement_timeout = {limit}; \
-             SET CONSTRAINTS ALL DEFERRED; {locks}"
-        ));
-        begun.inspect_err(|_| drop(self.rollback()))
+        let then =
+            format!("SET LOCAL statement_timeout = {limit}; SET CONSTRAINTS ALL DEFERRED; {locks}");
+        self.begin(TransactionKind::Batch, "REPEATABLE READ", &then)
+    }
+
+    /// Runs `work` in the open transaction, or else in one of its own that only reads.
+    fn in_transaction<T>(&mut self, work: impl FnOnce(&mut SyncSession) -> Result<T>) -> Result<T> {
+        if self.open.is_some() {
+            return work(self);
+        }
+        self.begin(TransactionKind::Read, READ_COMMITTED_READ_ONLY, "")?;
+        let done = work(self);
+        let ended = self.rollback();
+        done.and_then(|done| ended.map(|()| done))
     }
 
     /// Commits, with these statements before.
@@ -260,24 +364,46 @@ impl SyncSession {
     }
 
     pub fn rollback(&mut self) -> Result<()> {
-        match self.open.take() {
-            Some(_) => self.batch("ROLLBACK"),
-            None => Ok(()),
-        }
+        let ended = if self.open.is_some() { self.batch("ROLLBACK") } else { Ok(()) };
+        self.open = None;
+        ended
     }
 
     /// Runs `work` with sequential scans disabled.
     ///
     /// The statistics of a table that is being filled are stale, so the planner would scan it for every batch.
     pub fn by_index<T>(&mut self, work: impl FnOnce(&mut SyncSession) -> Result<T>) -> Result<T> {
-        self.send_ahead("SET enable_seqscan = off")?;
-        let done = work(self);
-        // What has failed in a batch is rolled back with it.
-        match &done {
-            Err(_) if self.is_lost() || self.open == Some(TransactionKind::Batch) => {}
-            _ => self.send_ahead("SET enable_seqscan = on")?,
+        self.in_transaction(|session| {
+            session.send_ahead("SET LOCAL enable_seqscan = off")?;
+            let done = work(session);
+            // What has failed in a batch is rolled back with it.
+            match &done {
+                Err(_) if session.is_lost() || session.open == Some(TransactionKind::Batch) => {}
+                _ => session.send_ahead("SET LOCAL enable_seqscan = on")?,
+            }
+            done
+        })
+    }
+
+    /// Prepares COPY statements. The caller must drop them before the transaction ends, which closes them.
+    ///
+    /// The driver numbers its statements from `s0` in every process, so another client may have left one of the same name
+    /// on a pooled connection. Each attempt takes new numbers.
+    fn prepare(&mut self, copies: &[String]) -> Result<Vec<Statement>> {
+        loop {
+            self.send_ahead("SAVEPOINT naming")?;
+            // Every answer is awaited, because the driver closes only the statements that it has returned.
+            let prepared: Result<Vec<Statement>> = self.request(self.timeout(), async |client| {
+                join_all(copies.iter().map(|copy| client.prepare(copy))).await.into_iter().collect()
+            });
+            match prepared {
+                Ok(statements) => return self.send_ahead("RELEASE naming").map(|()| statements),
+                Err(error) if state(&error) == Some(&SqlState::DUPLICATE_PSTATEMENT) => {
+                    self.batch("ROLLBACK TO naming; RELEASE naming")?;
+                }
+                Err(error) => return Err(error),
+            }
         }
-        done
     }
 
     pub fn copy_out(
@@ -287,11 +413,11 @@ impl SyncSession {
     ) -> Result<()> {
         self.count_request(select);
         match self.open {
-            Some(TransactionKind::Snapshot) => {
+            Some(TransactionKind::Read) => {
                 self.send_ahead("SAVEPOINT reading")?;
                 self.in_savepoint("RELEASE reading", |session| session.stream_out(select, each))
             }
-            _ => self.stream_out(select, each),
+            _ => self.in_transaction(|session| session.stream_out(select, each)),
         }
     }
 
@@ -305,6 +431,14 @@ impl SyncSession {
         if selects.is_empty() {
             return Ok(());
         }
+        self.in_transaction(|session| session.stream_out_all(selects, each))
+    }
+
+    fn stream_out_all(
+        &mut self,
+        selects: &[String],
+        each: &mut dyn FnMut(usize, TupleFields<'_>) -> Result<()>,
+    ) -> Result<()> {
         if self.rate.get().is_some() {
             for (at, select) in selects.iter().enumerate() {
                 self.stream_out(select, &mut |fields| each(at, fields))?;
@@ -314,7 +448,7 @@ impl SyncSession {
         let copies: Vec<String> = selects.iter().map(|select| copy_statement(select)).collect();
         self.count_request(&copies.concat());
         let client = self.inner.client.clone();
-        let statements = self.wait(try_join_all(copies.iter().map(|copy| client.prepare(copy))))?;
+        let statements = self.prepare(&copies)?;
         // All requests are queued first. Responses must then be read in the same order, or the connection would stall.
         let mut requests = Vec::new();
         for statement in &statements {
@@ -349,19 +483,15 @@ impl SyncSession {
         select: &str,
         each: &mut dyn FnMut(TupleFields<'_>) -> Result<()>,
     ) -> Result<()> {
-        let alone = self.open.is_none();
-        if alone {
-            self.begin_snapshot()?;
-        }
         self.count_request(select);
-        // The read is read-only even inside a batch.
-        self.batch("SAVEPOINT reading; SET LOCAL transaction_read_only = on")?;
-        let read = self.in_savepoint(UNDO, |session| {
-            session.rows(&format!("EXPLAIN {probe}"))?;
-            session.stream_out(select, each)
-        });
-        let ended = if alone && !self.is_lost() { self.rollback() } else { Ok(()) };
-        read.and(ended)
+        self.in_transaction(|session| {
+            // The read is read-only even inside a batch.
+            session.batch("SAVEPOINT reading; SET LOCAL transaction_read_only = on")?;
+            session.in_savepoint(UNDO, |session| {
+                session.rows(&format!("EXPLAIN {probe}"))?;
+                session.stream_out(select, each)
+            })
+        })
     }
 
     /// Runs `work` and then `end`; rolls back to the savepoint on failure.
@@ -387,7 +517,7 @@ impl SyncSession {
         if let Some(rate) = self.rate.get() {
             return cursor::read(self, select, rate, each);
         }
-        let copy = copy_statement(select);
+        let copy = self.prepare(&[copy_statement(select)])?.remove(0);
         let mut stream = pin!(self.inner.wait(READ_TIMEOUT, self.inner.client.copy_out(&copy))?);
         let mut tuples = Tuples::default();
         while let Some(message) = self.inner.next(READ_TIMEOUT, stream.as_mut())? {
@@ -438,8 +568,10 @@ impl SyncSession {
         text: impl Fn(&mut Vec<u8>, R) -> Result<()>,
     ) -> Result<u64> {
         self.count_request(copy);
+        let copy = self.prepare(&[copy.to_owned()])?.remove(0);
         // If the sink is dropped unfinished, the server discards all of its rows.
-        let mut sink = pin!(self.wait(self.inner.client.copy_in::<_, Bytes>(copy))?);
+        let mut sink =
+            pin!(self.inner.wait(self.timeout(), self.inner.client.copy_in::<_, Bytes>(&copy))?);
         let mut feed = |chunk: Vec<u8>| -> Result<()> {
             let mut chunk = Bytes::from(chunk);
             while !chunk.is_empty() {
@@ -457,7 +589,7 @@ impl SyncSession {
             }
         }
         feed(chunk)?;
-        self.wait(sink.finish())
+        self.inner.wait(self.timeout(), sink.finish())
     }
 }
 

@@ -1,11 +1,12 @@
-//! The suite, against a real server.
+//! The suite, against a real server: directly, and through a pooler.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::PostgresEndpoint;
 use crate::endpoint::Endpoint;
 use crate::endpoint::conformance::{World, suite};
 use crate::endpoint::sqlite::Access;
+use crate::support::pooler::Pooler;
 use crate::support::postgres::Server;
 
 /// A database on the server.
@@ -13,13 +14,33 @@ struct Postgres {
     url: String,
     endpoint: PostgresEndpoint,
     server: &'static Server,
+    pooler: Option<Pooler>,
 }
 
 fn world() -> Option<Postgres> {
     let server = Server::get()?;
     let url = server.database();
     let endpoint = PostgresEndpoint::open(&url, Access::Write).unwrap();
-    Some(Postgres { url, endpoint, server })
+    Some(Postgres { url, endpoint, server, pooler: None })
+}
+
+fn pooled_world() -> Option<Postgres> {
+    let server = Server::get()?;
+    let direct = server.database();
+    let name = direct.rsplit('/').next().unwrap();
+    let pooler = Pooler::filled(server.address(), name, true)?;
+    let url = pooler.url(name);
+    let endpoint = PostgresEndpoint::open(&url, Access::Write).unwrap();
+    Some(Postgres { url, endpoint, server, pooler: Some(pooler) })
+}
+
+impl Drop for Postgres {
+    fn drop(&mut self) {
+        if let Some(pooler) = self.pooler.as_ref().filter(|_| !std::thread::panicking()) {
+            self.endpoint.end().unwrap();
+            assert_eq!(pooler.leftovers(self.name()), BTreeSet::new());
+        }
+    }
 }
 
 impl Postgres {
@@ -53,3 +74,9 @@ impl World for Postgres {
 }
 
 suite!(world);
+
+mod pooled {
+    use super::*;
+
+    suite!(pooled_world);
+}

@@ -33,7 +33,7 @@ pub(crate) struct PostgresSession {
     pub client: Arc<Client>,
     pub(super) address: ServerAddress,
     driver: JoinHandle<()>,
-    errors: &'static SessionErrors,
+    pub(super) errors: &'static SessionErrors,
     abandoned: AtomicBool,
 }
 

@@ -2,9 +2,9 @@
 //!
 //! Calls block, and a session that timed out is not used again ([`PostgresSession`]). The store opens another.
 //!
-//! A pooler in transaction mode would lose our settings and mix up prepared statements of the same name. So each
-//! session sets a unique marker, each transaction checks it first, and statements are prepared only inside
-//! transactions.
+//! A pooler in transaction mode would pass our settings on to other clients, and mix up prepared statements of the same
+//! name. So it is refused before anything is set. In case it goes undetected, or its mode changes later, each session sets
+//! a unique marker, each transaction checks it first, and statements are prepared only inside transactions.
 //!
 //! Left out: a pool. A store has one session, and opens another for what reads for long.
 
@@ -24,7 +24,9 @@ use super::parameter::Parameter;
 use crate::codes;
 use crate::error::{Error, Result};
 use crate::net;
-use crate::net::postgres::{DriverResult, PostgresPlace, PostgresSession, is_statement_error};
+use crate::net::postgres::{
+    DriverResult, PostgresPlace, PostgresSession, is_session_shared, is_statement_error,
+};
 
 /// A failed call, or an unexpected result.
 pub(crate) struct CallError {
@@ -95,6 +97,9 @@ impl StoreSession {
         notifications: Option<mpsc::Sender<String>>,
     ) -> Result<StoreSession> {
         let inner = PostgresSession::open(place, &failure::ERRORS, notifications)?;
+        if is_session_shared(place, &inner)? {
+            return Err(failure::pooled());
+        }
         let (limit, prepared) = (place.limit(), HashMap::new());
         let mark = format!("syncline.session_{:016x}", getrandom::u64().map_err(unavailable)?);
         let mut session = StoreSession { inner, limit, prepared, version: 0, mark };

@@ -75,7 +75,7 @@ pub(crate) fn read_only() -> Error {
 }
 
 /// The error behind a pooler in transaction mode.
-fn pooled() -> Error {
+pub(super) fn pooled() -> Error {
     Error::unavailable(
         codes::BACKING_POOLED,
         "a connection pooler gives each transaction another session of PostgreSQL",

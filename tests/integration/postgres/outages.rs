@@ -1,8 +1,8 @@
 //! What becomes of a writer and its readers when PostgreSQL stops, takes no writes, fails over, or is
 //! reached through something that holds messages back or hands sessions around.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -423,61 +423,39 @@ fn a_pooler_of_sessions_changes_nothing() {
     b.close();
 }
 
-/// One that gives each transaction any session is named, by a write or already at the start: what was set on a session,
-/// time limits above all, would hold for another client.
+/// One that gives each transaction any session is refused before anything is set: time limits above all would hold for
+/// another client.
 #[test]
 fn a_pooler_of_transactions_is_refused() {
     let Some(server) = Server::get() else { return };
-    let Some(pooler) = Pooler::start(server.address(), "transaction") else { return };
     let (url, dir) = (server.database(), tempfile::tempdir().unwrap());
     let direct = Database::open(writer_options(&url, dir.path(), "a")).unwrap();
     ok(&mut direct.session(), &["CREATE TABLE t (id INTEGER PRIMARY KEY)"]);
     direct.close();
-    let through = through(&url, server.address(), pooler.address);
-    let (enough, database) = (AtomicBool::new(false), name_in(&url));
-    let answers = std::thread::scope(|scope| {
-        // Others use the pooler, too, so that a transaction does not always find the session before.
-        for _ in 0..3 {
-            scope.spawn(|| {
-                while !enough.load(Ordering::Relaxed) {
-                    server.sql_by(pooler.address, database, "SELECT pg_sleep(0.01)");
-                }
-            });
-        }
-        let answers = write_over(&through, dir.path());
-        enough.store(true, Ordering::Relaxed);
-        answers
-    });
-    let (written, refused) = answers.into_iter().partition::<Vec<_>, _>(Vec::is_empty);
-    let refused = refused.concat();
-    let known = ["BACKING_POOLED", "BACKING_UNAVAILABLE"];
-    assert!(refused.iter().all(|code| known.contains(&code.as_str())), "{refused:?}");
-    let named = refused.iter().filter(|code| *code == "BACKING_POOLED").count();
-    assert!(named > 0, "it must be told what is wrong");
-    let rows = server.sql(name_in(&url), "SELECT count(*) FROM t");
-    assert_eq!(rows.trim(), written.len().to_string(), "what was acknowledged, and nothing else");
+    let database = name_in(&url);
+    for (is_round_robin, other_clients) in [(true, 0), (false, 0), (true, 3), (false, 3)] {
+        let Some(pooler) = Pooler::filled(server.address(), database, is_round_robin) else {
+            return;
+        };
+        let enough = AtomicBool::new(false);
+        let refusal = std::thread::scope(|scope| {
+            for _ in 0..other_clients {
+                scope.spawn(|| {
+                    while !enough.load(Ordering::Relaxed) {
+                        server.sql_by(pooler.address, database, "SELECT pg_sleep(0.01)");
+                    }
+                });
+            }
+            let opened = Database::open(writer_options(&pooler.url(database), dir.path(), "a"));
+            enough.store(true, Ordering::Relaxed);
+            opened.err()
+        });
+        assert_eq!(refusal.expect("it is refused").code(), "BACKING_POOLED");
+        assert_eq!(pooler.leftovers(database), BTreeSet::new());
+    }
     let direct = Database::open(writer_options(&url, dir.path(), "a")).unwrap();
     assert!(direct.verify(VerifyMode::Report).unwrap().equal);
     direct.close();
-}
-
-/// What writers are answered, one after the other, until one hears of the pooler.
-fn write_over(url: &str, dir: &Path) -> Vec<Vec<String>> {
-    let (mut answers, mut id) = (Vec::new(), 0);
-    let pooled = ["BACKING_POOLED".to_owned()];
-    while answers.len() < 1000 && !answers.iter().any(|codes| *codes == pooled) {
-        match Database::open(writer_options(url, dir, "a")) {
-            Err(error) => answers.push(vec![error.code().to_owned()]),
-            Ok(a) => {
-                for _ in 0..10 {
-                    id += 1;
-                    answers.push(run(&mut a.session(), &[&format!("INSERT INTO t VALUES ({id})")]));
-                }
-                a.close();
-            }
-        }
-    }
-    answers
 }
 
 #[test]

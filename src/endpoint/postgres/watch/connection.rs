@@ -23,6 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The rest of a longer message is discarded. A row can have a gigabyte, and its key usually comes first.
 const MAX_MESSAGE_BYTES: usize = 8 << 20;
 const READ_BYTES: usize = 64 << 10;
+const NO_POOLER: &str = "connect to the server directly, not through a pooler";
 
 trait Socket: Read + Write + Send {}
 
@@ -251,7 +252,8 @@ fn server_error(body: &[u8]) -> Error {
             refusal.hint("create a publication and name it with --publication, which needs no plugin")
         }
         "42501" => refusal.hint("give the user in the URL the attribute REPLICATION"),
-        "42601" => refusal.hint("connect to the server directly, not through a pooler"),
+        "08P01" if text.contains("startup parameter") => refusal.hint(NO_POOLER),
+        "42601" => refusal.hint(NO_POOLER),
         "42704" => failure.hint(
             "if the slot is older than the publication, drop it with `syncline release URL --slot NAME`",
         ),

@@ -13,13 +13,12 @@ use super::slot::{ReplicationSlot, random_id};
 use super::stream::{Marker, SlotStream};
 use super::versions::CopiedVersions;
 use super::visibility::Visibility;
-use super::{login, writers};
+use super::writers;
 use crate::codes;
 use crate::endpoint::postgres::locks::retry_while_locked;
 use crate::endpoint::postgres::session::{SyncSession, quote};
 use crate::endpoint::watch::{Cause, Checkpoint};
 use crate::error::{Error, Result};
-use crate::net::postgres::PostgresPlace;
 
 pub(super) const WITNESS_ENTRY: &str = "marker";
 pub(super) const FLOOR_ENTRY: &str = "lsn";
@@ -54,15 +53,13 @@ impl SlotLog {
     pub fn open(
         mut session: SyncSession,
         slot: ReplicationSlot,
-        place: &PostgresPlace,
-        server: &Server,
+        mut connection: Connection,
     ) -> Result<SlotLog> {
         // The server sends only flushed WAL, so a marker must be flushed. It need not wait for a standby.
         session.batch(&format!(
-            "SET synchronous_commit = local; SET default_transaction_isolation = 'read committed'; \
+            "SET synchronous_commit = local; \
              PREPARE mark(text) AS SELECT {IS_SYNCHRONOUS}, pg_logical_emit_message(true, '{MARKER_PREFIX}', $1)"
         ))?;
-        let mut connection = login::connect(place, server)?;
         Ok(SlotLog {
             session,
             slot,

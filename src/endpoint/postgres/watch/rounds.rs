@@ -11,7 +11,7 @@ use super::slot::ReplicationSlot;
 use super::tables::{Coverage, FollowedTables, partition_keys};
 use super::versions::{Alteration, Alterations, CopiedVersions};
 use super::visibility::Visibility;
-use super::writers;
+use super::{login, writers};
 use crate::codes;
 use crate::endpoint::Endpoint;
 use crate::endpoint::postgres::session::SyncSession;
@@ -71,16 +71,17 @@ impl PostgresWatch {
         if side.row(&format!("SELECT {INSTANCE}"))?.get::<_, &str>(0) != server.instance {
             return Err(other_server());
         }
+        let connection = login::connect(&source.place, &server)?;
+        // Only now is it clear that the sessions are ours, so that they may keep state.
         let millis = server.stall_timeout.as_millis();
         for session in [&mut source.session, &mut side] {
-            session.batch(&format!(
-                "SET idle_in_transaction_session_timeout = {millis}; SET tcp_user_timeout = {millis}; \
-                 SET idle_session_timeout = 0"
-            ))?;
+            session.idle_timeout = server.stall_timeout;
+            session
+                .batch(&format!("SET tcp_user_timeout = {millis}; SET idle_session_timeout = 0"))?;
             catalog::prepare(session, server.version, options.publication.as_deref())?;
         }
         Ok(PostgresWatch {
-            log: SlotLog::open(side, slot, &source.place, &server)?,
+            log: SlotLog::open(side, slot, connection)?,
             source,
             server,
             options: options.clone(),

@@ -42,6 +42,12 @@ pub(super) struct Server {
 impl Server {
     /// Reads the settings. Fails with a list of everything that is missing.
     pub fn check(session: &mut SyncSession, options: &WatchOptions) -> Result<Server> {
+        if session.is_shared()? {
+            let message = "PostgreSQL's log cannot be followed through a connection pooler \
+                that gives each transaction another session";
+            return Err(Error::invalid(codes::LOG_UNAVAILABLE, message)
+                .hint("name the server itself in the URL, or poll with `sync --follow`"));
+        }
         let version: i32 =
             session.row("SELECT current_setting('server_version_num')::int / 10000")?.get(0);
         if version < MIN_VERSION {

@@ -143,8 +143,8 @@ fn a_cancel_request_reaches_the_server_by_every_kind_of_address() {
         let tls = format!("sslmode=verify-full&sslrootcert={}", certificate.display());
         locations.push(format!("localhost:{port}/{database}?{tls}"));
     }
-    let pooler = Pooler::start(side.server.address(), "session");
-    if let Some(pooler) = &pooler {
+    let poolers = ["session", "transaction"].map(|mode| Pooler::start(side.server.address(), mode));
+    for pooler in poolers.iter().flatten() {
         locations.push(format!("{}/{database}", pooler.address));
     }
     for location in locations {

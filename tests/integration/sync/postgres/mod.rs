@@ -2,6 +2,7 @@
 
 mod cancelling;
 mod filters;
+mod pooled;
 mod reading;
 mod side;
 mod writing;

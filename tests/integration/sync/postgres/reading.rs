@@ -12,7 +12,9 @@ use syncline::endpoint::{
 };
 use syncline::error::{Error, Kind};
 
-use super::side::{Side, all, int, key, name_in, row, side, table_of, text, values};
+use super::side::{
+    OpenTransaction, Side, all, int, key, name_in, row, side, table_of, text, values,
+};
 use crate::support::{ran_in_own_process, scenario_size};
 
 /// A SQLite database that holds the same as the side, in a table that the endpoint for SQLite proposed.
@@ -215,14 +217,13 @@ fn the_horizon_tells_when_no_late_commit_can_come() {
         Horizon::Transactions { xmin, xmax } => (xmin, xmax),
         other => panic!("{other:?}"),
     };
-    let mut late = PostgresEndpoint::open(&side.url, Access::Write).unwrap();
-    late.create(&["BEGIN; INSERT INTO t VALUES (1, 10)".into()]).unwrap();
+    let late = OpenTransaction::begin(&side.url, "INSERT INTO t VALUES (1, 10)");
     side.sql("INSERT INTO t VALUES (2, 11)");
     let (first_xmin, first_xmax) = horizon(&mut side);
     assert!(first_xmin < first_xmax, "one is open, and one has ended since");
     assert_eq!(side.endpoint.newest(&plan).unwrap(), Some(canon::encode_key([int(11).as_ref()])));
     assert_eq!(all(&mut side.endpoint, &plan).len(), 1);
-    late.create(&["COMMIT".into()]).unwrap();
+    late.commit();
     assert_eq!(all(&mut side.endpoint, &plan).len(), 1, "the snapshot stays");
     // Transactions of other databases on the server count, too: those of other tests.
     let began = Instant::now();

@@ -52,6 +52,27 @@ impl Side {
     }
 }
 
+/// A transaction of another client.
+pub struct OpenTransaction {
+    client: tokio_postgres::Client,
+    runtime: tokio::runtime::Runtime,
+}
+
+impl OpenTransaction {
+    pub fn begin(url: &str, sql: &str) -> OpenTransaction {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let (client, connection) =
+            runtime.block_on(tokio_postgres::connect(url, tokio_postgres::NoTls)).unwrap();
+        runtime.spawn(connection);
+        runtime.block_on(client.batch_execute(&format!("BEGIN; {sql}"))).unwrap();
+        OpenTransaction { client, runtime }
+    }
+
+    pub fn commit(self) {
+        self.runtime.block_on(self.client.batch_execute("COMMIT")).unwrap();
+    }
+}
+
 pub fn table_of(endpoint: &mut dyn Endpoint, name: &str) -> Table {
     let tables = endpoint.tables().unwrap();
     tables.into_iter().find(|table| table.name == name).expect("the table is described")

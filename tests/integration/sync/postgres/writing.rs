@@ -8,7 +8,9 @@ use syncline::endpoint::sqlite::Access;
 use syncline::endpoint::{Applied, Batch, Endpoint, Horizon, Key, Plan, Range};
 use syncline::error::Kind;
 
-use super::side::{Side, all, int, key, name_in, plan_of, row, side, table_of, text};
+use super::side::{
+    OpenTransaction, Side, all, int, key, name_in, plan_of, row, side, table_of, text,
+};
 use crate::support::postgres::Server;
 
 #[test]
@@ -337,12 +339,11 @@ fn a_lock_is_waited_for_and_then_tried_again() {
         return;
     };
     let plan = side.plan("t");
-    let mut other = PostgresEndpoint::open(&side.url, Access::Write).unwrap();
-    other.create(&["BEGIN; UPDATE t SET v = 'theirs'".into()]).unwrap();
+    let other = OpenTransaction::begin(&side.url, "UPDATE t SET v = 'theirs'");
     let put = [row(&plan, &[int(1), text("ours")])];
     let error = side.apply(&plan, &put, &[]).unwrap_err();
     assert_eq!((error.kind(), error.code()), (Kind::Retry, "ENDPOINT_BUSY"), "{error}");
-    other.create(&["COMMIT".into()]).unwrap();
+    other.commit();
     assert_eq!(side.apply(&plan, &put, &[]).unwrap().updated, 1);
     assert_eq!(side.sql("SELECT v FROM t"), "ours");
 }
