@@ -39,20 +39,27 @@ def wait_until(what, condition, patience=PATIENCE):
         pause = min(pause * 1.5, 0.2)
 
 
+def lock_port(port):
+    """Returns the open file that reserves the port, or None if the port is taken."""
+    PORT_LOCKS.mkdir(exist_ok=True)
+    lock = (PORT_LOCKS / str(port)).open("w")
+    try:
+        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        with socket.socket() as probe:
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            probe.bind(("127.0.0.1", port))
+    except OSError:
+        lock.close()
+        return None
+    return lock
+
+
 def reserve_port():
     """Returns a free port, and the open file that reserves it."""
-    PORT_LOCKS.mkdir(exist_ok=True)
     while True:
         port = 10_000 + next(PORT_OFFSETS) % 20_000
-        lock = (PORT_LOCKS / str(port)).open("w")
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            with socket.socket() as probe:
-                probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-                probe.bind(("127.0.0.1", port))
+        if lock := lock_port(port):
             return port, lock
-        except OSError:
-            lock.close()
 
 
 def toml_lines(table, prefix=""):

@@ -336,6 +336,8 @@ step_upgrade() {
             # That build has replaced target/debug/syncline, and cargo puts ours back.
             SYNCLINE_PREVIOUS=$previous run_rust "upgrade from $version" \
                 cargo test --locked --test integration -- --include-ignored rolling_upgrade
+            SYNCLINE_PREVIOUS=$previous run_lines "sync --log from $version" \
+                tests/logs/run target/debug/syncline releases::a_rolling_upgrade
         else
             count 0 1 1 "building $version"
         fi

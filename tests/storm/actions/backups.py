@@ -81,7 +81,7 @@ def back_up_once(world):
     world.afterwards.append(lambda: checkpoint.check_file(world, DATABASE, "a single backup", *restored))
 
 
-@action("backup !writers !previous", alone=True)
+@action("backup !writers", alone=True)
 def shut_down(world):
     """If every node exits with 0, the backup has every write that was acknowledged before the shutdown."""
     location = eventually("the database is listed", lambda: world.backup_of(DATABASE))
@@ -117,7 +117,7 @@ def lose_everything(world):
         oracle.advance(checkpoint.snapshot_position(node, database))
 
 
-@action("backup !previous", alone=True)
+@action("backup", alone=True)
 def empty_backup(world):
     world.backups.rename(world.folder / world.unique("deleted"))
     with traffic(world):
@@ -141,7 +141,7 @@ def sicken_store(world):
             shut_down(world)
 
 
-@action("backup !writers !previous", alone=True)
+@action("backup !writers", alone=True)
 def wrong_clock(world):
     """The leader's clock jumps by ten minutes, and back. A restore to an earlier time is right, or refused."""
     shim = subprocess.check_output([REPOSITORY / "tests/shim/build", world.folder], text=True).strip()
@@ -171,14 +171,14 @@ def wrong_clock(world):
             raise
 
 
-@action("backup !previous")
+@action("backup")
 def expire_backup(world):
     location = world.backup_of(DATABASE)
     world.operate("backup expire", location, "--keep-for", "1s", "--yes")
     world.afterwards.append(lambda: world.insist("backup verify", location, "--max-age", "1h"))
 
 
-@action("backup !previous", alone=True)
+@action("backup", alone=True)
 def break_backup(world):
     """The backup location is unusable for a while."""
     location = eventually("the database is listed", lambda: world.backup_of(DATABASE))
@@ -194,7 +194,7 @@ def break_backup(world):
     link.replace(location)
 
 
-@action("backup !previous", alone=True)
+@action("backup", alone=True)
 def relocate_backup(world):
     """The operator configures a new backup location during a quiet period."""
     if "placed" in world.setup:

@@ -71,7 +71,7 @@ def replay_conflict(world):
     eventually("the replayed row arrives", lambda: (name, "changed") in loser.state(DATABASE)["settings"])
 
 
-@action("writers !previous", alone=True)
+@action("writers", alone=True)
 def replay_blindly(world):
     """The operator replays every held transaction without reading it, and ignores errors."""
     winner, loser = world.random.sample(world.members, 2)
@@ -121,7 +121,7 @@ def hold_replayable(world):
     return entries
 
 
-@action("writers !previous", alone=True)
+@action("writers", alone=True)
 def replay_in_bulk(world):
     """A bulk replay runs beside clients, and does what its dry run has predicted."""
     entries = hold_replayable(world)
@@ -134,7 +134,7 @@ def replay_in_bulk(world):
         raise Violation("answer", f"of {list(entries)}, the dry run named {predicted}, and {replayed} were replayed")
 
 
-@action("writers !previous", alone=True)
+@action("writers", alone=True)
 def race_decisions(world):
     """A resolver and somebody else decide about one entry, at two writers that cannot see each other."""
     entries = hold_replayable(world)

@@ -85,7 +85,7 @@ def mend(world, node, request):
     return True
 
 
-@action("!mirror !previous", commits="Adopt")
+@action("!mirror", commits="Adopt")
 def adopt_edit(world):
     request = edit_file(world, world.leader)
     try:

@@ -88,10 +88,7 @@ def lose_majority(world):
     runbook.await_hint(world, survivor, "stop all nodes and run `syncline cluster reset` on each")
     for node in world.members:
         reset(world, node)
-        # Version 0.3.0 forms a cluster from its configured members alone.
-        if "fourth_node" in world.setup:
-            node.program = world.program
-    late = None if "previous" in world.setup else world.random.choice([survivor, lost[0]])
+    late = world.random.choice([survivor, lost[0]])
     early = world.others(late)
     for node in world.random.sample(early, len(early)):
         time.sleep(world.random.uniform(0, LEASE))
@@ -101,10 +98,7 @@ def lose_majority(world):
         reset(world, survivor, *hint[1].split())
         survivor.start()
         eventually("a write succeeds", lambda: write(world, survivor, "without the lost node"))
-    if late:
-        time.sleep(2 * LEASE)
-        late.start()
-    # Version 0.3.0 does not know `cluster recover`.
-    asked = next(node for node in (survivor, *lost) if node.program == world.program)
+    time.sleep(2 * LEASE)
+    late.start()
     # This fails while a database is missing, or waits for the operator to accept a loss.
-    world.insist("cluster recover", asked.admin.url)
+    world.insist("cluster recover", survivor.admin.url)

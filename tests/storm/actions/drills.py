@@ -61,7 +61,7 @@ def safe_drill(world):
         staging.stop()
 
 
-@action("backup readers|leader|quorum|relay !placed !previous", alone=True)
+@action("backup readers|leader|quorum|relay !placed", alone=True)
 def drill(world):
     """A staging node starts with the backup section of production. It is refused only if it can reach production."""
     staging = staging_node(world, to=world.location(world.backup_of(DATABASE)), restore="if-empty")
@@ -77,7 +77,7 @@ def drill(world):
         raise Violation("crash", f"{staging.name} exited: {staging.log.read_text()[-400:]}")
 
 
-@action("backup readers|leader|quorum|relay !placed !previous", alone=True)
+@action("backup readers|leader|quorum|relay !placed", alone=True)
 def run_clone(world):
     """A node runs on a copy of the leader's file, with the same backup. After a restart, their epochs may be equal."""
     clone = staging_node(world, to=world.location(world.backup_of(DATABASE)))

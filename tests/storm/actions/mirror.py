@@ -24,9 +24,6 @@ def restart_application(world):
 @action("mirror", alone=True)
 def nightly_job(world):
     """A job opens the idle file, and deletes the expired sessions."""
-    # The mirror of version 0.3.0 stops at such a delete.
-    if world.application.node.program != world.program:
-        return
     rows = ", ".join(f"('{world.unique('session')}', 0)" for _ in range(1000))
     world.application.write("fill", [f"INSERT INTO settings VALUES {rows}"])
     checkpoint(world)

@@ -43,12 +43,10 @@ def resume_feed(world):
     with suppress(Failed):
         move(world)
     for node in world.members:
-        # A new copy of version 0.3.0 does not ask the others for earlier commits.
-        if node.program == world.program:
-            eventually(f"the feed resumes at {node.name}", partial(node.client.lines, path))
+        eventually(f"the feed resumes at {node.name}", partial(node.client.lines, path))
 
 
-@action("placed !previous")
+@action("placed")
 def drop_by_mistake(world):
     node = world.any_member()
 
@@ -79,7 +77,7 @@ def idle(world):
         retry(lambda: world.placement(DATABASE)["state"] == "closed", 5 * CLOSE_AFTER)
 
 
-@action("locks !previous", commits="LockExpiry", alone=True)
+@action("locks", commits="LockExpiry", alone=True)
 def abandon_lock(world):
     """The holder of a lock dies. Another machine asks for the lock now and then, as cron would."""
     name = world.unique("lock")
@@ -95,7 +93,7 @@ def abandon_lock(world):
     eventually("the lock expires", take_over)
 
 
-@action("placed !previous", alone=True)
+@action("placed", alone=True)
 def postpone_repair(world):
     """`verify` finds damage, and the operator repairs it only after a quiet period."""
     request = eventually("the file is edited", lambda: edit_file(world, world.leader))

@@ -1,0 +1,156 @@
+"""`sync --log` continues from the state that a released version has saved.
+
+`tests/fixtures/vVERSION/log-ENGINE/` has B's file, and MariaDB's binary log. No fixture can hold a slot of PostgreSQL,
+so `./test upgrade` covers resuming from one. `tests/README.md` says how to write a fixture.
+"""
+
+import json
+import os
+import shutil
+import socket
+from pathlib import Path
+
+from databases import ServerDatabase, SqliteDatabase
+from harness import SERVERS, each, wait_equal, wait_until
+from node import lock_port
+from scene import Scene
+from servers import USER, new_server
+from test_command import of_type, wait_status
+
+FIXTURES = Path(__file__).resolve().parents[1] / "fixtures"
+PREVIOUS = os.environ.get("SYNCLINE_PREVIOUS")
+
+# The state is stored under the addresses of A and B, so a fixture always runs on the same ports.
+PORTS = {"postgres": (31_080, 31_081), "mariadb": (31_082, 31_083)}
+
+TABLE = "CREATE TABLE t (id integer PRIMARY KEY, n integer)"
+TABLE_OF_B = "CREATE TABLE t (id integer PRIMARY KEY, n integer CHECK (n > 0))"
+LOADED = "INSERT INTO t VALUES (1, 1), (2, 2)"
+FOLLOWED = "INSERT INTO t VALUES (3, 3), (4, -4)"
+MISSED = "UPDATE t SET n = 10 WHERE id = 1; DELETE FROM t WHERE id = 2"
+
+
+def flags(a):
+    """No walk is due, however old the state is."""
+    return ["--walk", "10000d", *(["--slot", "released"] if a.engine == "postgres" else [])]
+
+
+def run_previous(scene, a, b, url):
+    """Leaves B with a held row, and without A's last changes."""
+    a.sql(LOADED)
+    sync = scene.launch([PREVIOUS or scene.program, "sync", a, url, "--log", "--json", *flags(a)])
+    wait_status(sync, state="following")
+    a.sql(FOLLOWED)
+    wait_status(sync, state="following", held=1)
+    assert sync.stop() == 0
+    a.sql(MISSED)
+    assert b.rows("t") == [(1, 1), (2, 2), (3, 3)]
+
+
+def go_on(scene, a, b, url):
+    """Returns the causes of the comparisons that the current version has needed."""
+    sync = scene.follow(a, url, *flags(a))
+    wait_status(sync, state="following", held=1)
+    wait_until("the missed changes arrive", lambda: b.rows("t") == [(1, 10), (3, 3)])
+    a.sql("UPDATE t SET n = 4 WHERE id = 4")
+    wait_equal(a, b)
+    wait_status(sync, state="following", held=0, repaired=0)
+    assert sync.stop() == 0
+    return {line["cause"] for line in of_type(sync, "comparing")}
+
+
+@each(*SERVERS)
+def test_a_rolling_upgrade_needs_no_comparison(scene, engine):
+    """Without SYNCLINE_PREVIOUS, this is a restart."""
+    usage = scene.launch([PREVIOUS or scene.program, "sync", "--help"])
+    usage.wait()
+    if "--slot" not in usage.output():
+        return "that release has no sync --log"
+    a, b = scene.database(engine, TABLE), scene.database("sqlite", TABLE_OF_B)
+    run_previous(scene, a, b, b)
+    assert not go_on(scene, a, b, b)
+    return None
+
+
+def fixed_source(scene, engine):
+    server = scene.own(new_server(engine, []))
+    server.port = server.id = PORTS[engine][0]
+    scene.own(wait_until("the port is free", lambda: lock_port(server.port)))
+    server.create()
+    server.create_database("shop")
+    a = ServerDatabase(server, "shop")
+    a.sql(TABLE)
+    return a
+
+
+def fixed_gateway(scene, program, engine):
+    """A gateway gives B's file an address that does not depend on its folder."""
+    port = PORTS[engine][1]
+    scene.own(wait_until("the port is free", lambda: lock_port(port)))
+    gateway = scene.launch([program, "gateway", "b.db", "--listen", f"127.0.0.1:{port}"])
+    wait_until("the gateway listens", lambda: socket.create_connection(("127.0.0.1", port))).close()
+    return gateway, f"http://127.0.0.1:{port}"
+
+
+def state(b):
+    return dict(b.sql("SELECT * FROM _syncline_sync"))
+
+
+def write_fixture(scene, engine, fixture):
+    a, b = fixed_source(scene, engine), SqliteDatabase(scene.folder / "b.db")
+    b.sql(TABLE_OF_B)
+    gateway, url = fixed_gateway(scene, PREVIOUS, engine)
+    run_previous(scene, a, b, url)
+    gateway.stop()
+    a.server.stop()
+    fixture.mkdir(parents=True)
+    shutil.copyfile(b.path, fixture / "b.db")
+    for log in a.server.data.glob("log.0*"):
+        shutil.copyfile(log, fixture / log.name)
+    (fixture / "expected.json").write_text(json.dumps(state(b), indent=2, sort_keys=True) + "\n")
+
+
+def replace_binary_log(server, fixture):
+    server.stop()
+    for file in server.data.glob("log.*"):
+        file.unlink()
+    logs = sorted(fixture.glob("log.0*"))
+    for log in logs:
+        shutil.copyfile(log, server.data / log.name)
+    (server.data / "log.index").write_text("".join(f"./{log.name}\n" for log in logs))
+    if USER:
+        for file in server.data.glob("log.*"):
+            shutil.chown(file, USER)
+    server.start()
+
+
+def cases():
+    found = {(path.parent.name, path.name.removeprefix("log-")) for path in FIXTURES.glob("v*/log-*")}
+    if version := os.environ.get("SYNCLINE_WRITE_FIXTURE"):
+        found |= {(f"v{version}", engine) for engine in PORTS}
+    return sorted(found)
+
+
+@each(*cases())
+def test_the_saved_state_opens_and_goes_on(scene, version, engine):
+    fixture = FIXTURES / version / f"log-{engine}"
+    if not fixture.exists():
+        with Scene(scene.program, scene.shared) as earlier:
+            write_fixture(earlier, engine, fixture)
+
+    a, b = fixed_source(scene, engine), SqliteDatabase(scene.folder / "b.db")
+    a.sql(LOADED, FOLLOWED, MISSED)
+    shutil.copyfile(fixture / "b.db", b.path)
+    _, url = fixed_gateway(scene, scene.program, engine)
+    if engine == "mariadb":
+        replace_binary_log(a.server, fixture)
+        assert not go_on(scene, a, b, url)
+    else:
+        # The sync takes an existing slot only if its state records the name.
+        a.sql("SELECT pg_create_logical_replication_slot('released', 'test_decoding')")
+        # A state that was not understood would give `first_load` or `target_changed`.
+        assert go_on(scene, a, b, url) in ({"log_lost"}, {"other_history"})
+
+    recorded = json.loads((fixture / "expected.json").read_text())
+    tables = {name for name in recorded if name.endswith("/table/t")}
+    assert tables and tables == {name for name in state(b) if name.endswith("/table/t")}, "a second state was begun"
