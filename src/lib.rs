@@ -96,12 +96,13 @@
 //! pacing                              background work yields to clients
 //!  codes   quantity   backoff         error codes; durations as text; pauses between retries
 //! quoting                             shell commands that messages propose
+//! spelling                            misspelled names
 //!     error   wire_error              errors, sorted by what the caller does next; errors between nodes
 //! ```
 //!
 //! From the top: [`cli`], [`client`], [`config`], [`api`], [`engine`], [`backup`], [`protocol`], [`transport`], [`sync`], [`store`],
 //! [`endpoint`], [`queue`], [`net`], [`functions`], [`sqlite_format`], [`change`], [`buffers`], [`background`], [`reloading`], [`error`], [`codes`].
-//! [`pacing`], [`runtime`], [`quantity`], [`quoting`], [`backoff`] and [`wire_error`] are small. Begin with [`change`], whose types all others use, then
+//! [`pacing`], [`runtime`], [`quantity`], [`quoting`], [`backoff`], [`spelling`] and [`wire_error`] are small. Begin with [`change`], whose types all others use, then
 //! [`engine`]. `docs/internals/walkthrough.md` follows a write and a merge through the code.
 
 // Links to private items help those who read the source, or build with `--document-private-items`.
@@ -130,6 +131,7 @@ pub mod queue;
 mod quoting;
 mod reloading;
 mod runtime;
+mod spelling;
 mod sqlite_format;
 pub mod store;
 pub mod sync;

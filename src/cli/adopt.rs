@@ -6,7 +6,7 @@ use serde_json::{Value as Json, json};
 
 use super::arguments::{AdoptArgs, ReleaseArgs};
 use super::exit::{Exit, Failure, Outcome};
-use super::output::{print, print_line};
+use super::output::{note, print, print_line};
 use super::shell::table;
 use crate::change::{Clock, SystemClock};
 use crate::codes;
@@ -19,6 +19,12 @@ use crate::store::adoption::{Adoptable, Adoption, LeftOut, Traces};
 pub fn adopt(arguments: &AdoptArgs) -> Outcome {
     let place = server_place(&arguments.url)?;
     let plan = place.survey(&arguments.exclude).map_err(no)?;
+    for name in &arguments.exclude {
+        if !plan.left_out.iter().any(|left| left.table == *name) {
+            let option = quoting::command("--exclude {}", &[name]);
+            note(format_args!("warning: {option} has no effect: there is no such table"));
+        }
+    }
     print(&if arguments.json { adoption_lines(&plan) } else { adoption_text(&plan) })?;
     let unnamed: Vec<&str> = plan.unnamed().map(|left| left.table.as_str()).collect();
     if !unnamed.is_empty() {

@@ -1,6 +1,7 @@
 //! `config check` and `config show`; and where every command gets its configuration from.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use super::arguments::{ConfigAction, ConfigArgs};
@@ -19,9 +20,9 @@ pub fn run(arguments: &ConfigArgs) -> Outcome {
     match &arguments.action {
         ConfigAction::Check { config } => {
             let config = load_to_start(config.as_deref(), Vec::new())?;
-            check_backups(&config).map_err(Failure::at_start)?;
+            let unchecked = check_backups_if_readable(&config).map_err(Failure::at_start)?;
             print_line(format_args!("ok: {}", summary(&config)))?;
-            for warning in warnings(&config) {
+            for warning in unchecked.into_iter().chain(warnings(&config)) {
                 note(format_args!("warning: {warning}"));
             }
         }
@@ -34,6 +35,27 @@ pub fn run(arguments: &ConfigArgs) -> Outcome {
 
 /// Checks what loading cannot see: the backups' key files, and the variables that affect their locations.
 pub(super) fn check_backups(config: &Config) -> crate::error::Result<()> {
+    check_backups_with(config, check_key_file)
+}
+
+/// Returns a warning for each key file that it cannot open: `config check` may run as another user, or on another machine.
+fn check_backups_if_readable(config: &Config) -> crate::error::Result<BTreeSet<String>> {
+    let mut warnings = BTreeSet::new();
+    check_backups_with(config, |file| {
+        let Err(error) = File::open(file) else { return check_key_file(file) };
+        warnings.insert(format!(
+            "the key file {} cannot be read here, and the node does not start without it: {error}",
+            file.display()
+        ));
+        Ok(())
+    })?;
+    Ok(warnings)
+}
+
+fn check_backups_with(
+    config: &Config,
+    mut check_key: impl FnMut(&Path) -> crate::error::Result<()>,
+) -> crate::error::Result<()> {
     let backups = config.databases.iter().flat_map(|it| &it.backup).chain(&config.template.backup);
     let sources = config.databases.iter().flat_map(|it| &it.restore_from);
     let written = backups.map(|backup| (&backup.to, &backup.key_file));
@@ -41,7 +63,7 @@ pub(super) fn check_backups(config: &Config) -> crate::error::Result<()> {
     for (location, key_file) in written.chain(read) {
         Place::parse(location)?.check_settings()?;
         if let Some(file) = key_file {
-            check_key_file(file)?;
+            check_key(file)?;
         }
     }
     Ok(())

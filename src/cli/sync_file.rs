@@ -10,6 +10,7 @@ use serde::Deserialize;
 use super::comparison::SelectionArgs;
 use super::exit::{Exit, Failure, Outcome};
 use super::new_path;
+use super::output::note;
 use super::sync::{
     DEFAULT_EVERY, LogCommand, SyncCommand, delete_limit, serve_metrics, without_secrets,
 };
@@ -136,10 +137,13 @@ fn resolve(file: &Path, raw: RawSync) -> Result<ResolvedSync> {
     let every = raw.every.or_else(|| raw.log.then(|| DEFAULT_EVERY.to_owned()));
     let defaults = SyncOptions::default();
     let address = |name: &str, text: String, from: Option<String>| match from {
-        Some(_) if !text.is_empty() => {
-            Err(invalid(file, format!("a [[sync]] has both {name} and {name}_file; remove one")))
+        Some(path) => {
+            if !text.is_empty() {
+                let file = file.display();
+                note(format_args!("warning: {file}: {name} has no effect beside {name}_file"));
+            }
+            secret(file, &path)
         }
-        Some(path) => secret(file, &path),
         None if text.is_empty() => {
             Err(invalid(file, format!("a [[sync]] needs {name} or {name}_file")))
         }

@@ -7,6 +7,7 @@ use super::sections::{ClusterSection, Database, Node, Template};
 use super::typed::SettingReader;
 use crate::api::HttpLimits;
 use crate::engine;
+use crate::spelling::distance;
 
 /// What a key's value must look like.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -342,22 +343,6 @@ fn last_word(path: &str) -> &str {
 /// `a`, `a.b` and `a.b.c` of `a.b.c`.
 fn prefixes(path: &str) -> impl Iterator<Item = &str> {
     path.match_indices('.').map(|(at, _)| &path[..at]).chain([path])
-}
-
-/// The Levenshtein distance.
-fn distance(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, x) in a.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, y) in b.iter().enumerate() {
-            let exchange = diagonal + usize::from(x != *y);
-            diagonal = row[j + 1];
-            row[j + 1] = exchange.min(diagonal + 1).min(row[j] + 1);
-        }
-    }
-    row[b.len()]
 }
 
 #[cfg(test)]

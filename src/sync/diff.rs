@@ -13,7 +13,6 @@ use crate::change::{Digest, Value};
 use crate::endpoint::chunk::Difference;
 use crate::endpoint::{Endpoint, Engine, Key, Range, Row, Table, canon};
 use crate::error::Result;
-use crate::quoting;
 
 use super::compare::{Ends, Found, LOOKED_UP, Totals, both, compare, rows_of_both};
 use super::event::{Event, Events};
@@ -133,11 +132,8 @@ fn diff_once(
         site::check(ends.1, &pairs, &mut |_, error| Err(error))?;
         site::ignore_central_schema(ends.1, &options.selection, &mut pairs)?;
     }
-    for name in &pairs.unknown_excludes {
-        events(Event::Note(&format!(
-            "{} has no effect: neither side has that table",
-            quoting::command("--exclude {}", &[&quoting::list([name])])
-        )));
+    for warning in options.selection.warnings(&pairs) {
+        events(Event::Note(&warning));
     }
     estimate(ends, &pairs, events);
     if is_long(ends, pairs.pairs.iter()) {

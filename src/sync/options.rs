@@ -103,7 +103,7 @@ pub struct SyncOptions {
     pub compare_all: bool,
     /// Pause a table that exceeds `max_delete` or whose schema does not fit B, and sync the other tables.
     pub pause_tables: bool,
-    /// Accept an excluded table that neither side has. By default, the name is refused as a likely misspelling.
+    /// Accept an unknown name among the excluded tables even if it looks like a misspelling of a table that is synced.
     pub allow_unknown_excludes: bool,
     /// Do not count B's rows of a table that has not changed in A. The round can then miss rows that B has lost.
     pub skip_idle_counts: bool,

@@ -162,18 +162,11 @@ impl Selection {
         (self.tables.is_empty() || self.tables.iter().any(is_it)) && !self.exclude.iter().any(is_it)
     }
 
-    fn wishes(&self, table: &str, names: &[&str]) -> Result<Wishes> {
+    fn wishes(&self, table: &str, names: &[&str]) -> Wishes {
         let of_table = |list: &[(String, String)]| -> Vec<String> {
             let entries = list.iter().filter(|(name, _)| is_meant(name, table, names));
             entries.map(|(_, value)| value.clone()).collect()
         };
-        let mut versions = of_table(&self.versions);
-        versions.dedup();
-        if versions.len() > 1 {
-            let what = format!("{table} has several version columns: {}", versions.join(", "));
-            return Err(Error::invalid(codes::ARGUMENT_INVALID, what)
-                .hint("give --version-column once for each table"));
-        }
         // The line breaks end any comments in the conditions.
         let and = |all, next| format!("({all}\n) AND ({next}\n)");
         let columns = self.columns.iter().filter_map(|column| {
@@ -181,11 +174,35 @@ impl Selection {
             is_meant(of, table, names).then(|| name.to_owned())
         });
         let columns: Vec<String> = columns.collect();
-        Ok(Wishes {
+        Wishes {
             columns: (!columns.is_empty()).then_some(columns),
             filter: of_table(&self.filters).into_iter().reduce(and),
-            version: versions.pop(),
-        })
+            version: of_table(&self.versions).into_iter().next(),
+        }
+    }
+
+    /// A warning for each entry that has no effect.
+    pub(super) fn warnings(&self, pairs: &Pairs) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for name in &pairs.unknown_excludes {
+            let option = quoting::command("--exclude {}", &[&quoting::list([name])]);
+            warnings.push(format!("{option} has no effect: neither side has that table"));
+        }
+        for table in self.columns.iter().filter(|entry| !entry.contains('.')) {
+            let option = quoting::command("--columns {}", &[&quoting::list([table])]);
+            warnings.push(format!("{option} has no effect: write TABLE.COLUMN"));
+        }
+        let tables = names(pairs.pairs.iter().map(|pair| &pair.a));
+        for table in &tables {
+            let mut versions = self.versions.iter().filter(|it| is_meant(&it.0, table, &tables));
+            let Some((_, first)) = versions.next() else { continue };
+            for (_, other) in versions.filter(|it| !it.1.eq_ignore_ascii_case(first)) {
+                let option =
+                    quoting::command("--version-column {}", &[&format!("{table}={other}")]);
+                warnings.push(format!("{option} has no effect: {first} was given first"));
+            }
+        }
+        warnings
     }
 
     fn unknown_excludes(&self, known: &[&Table], skipped: &[NotCompared]) -> Vec<String> {
@@ -255,18 +272,7 @@ impl Selection {
                     .hint(format!("the tables there are: {names}")));
             }
         }
-        let is_table = |entry: &&String| !entry.contains('.');
-        match self.columns.iter().find(is_table) {
-            Some(entry) => {
-                let what = format!(
-                    "{} names no column",
-                    quoting::command("--columns {}", &[&quoting::list([entry])])
-                );
-                Err(Error::invalid(codes::ARGUMENT_INVALID, what)
-                    .hint("write --columns TABLE.COLUMN"))
-            }
-            None => Ok(()),
-        }
+        Ok(())
     }
 
     /// Pairs the tables of two endpoints by name, and then those whose names differ in case only.
@@ -316,7 +322,7 @@ impl Selection {
                 pairs.only_a.push(table.clone());
                 continue;
             };
-            let wishes = self.wishes(&table.name, &all_of_a)?;
+            let wishes = self.wishes(&table.name, &all_of_a);
             let mut agreement = match agree((engines.0, table), (engines.1, other), &wishes) {
                 Ok(agreement) => agreement,
                 Err(cause) => {

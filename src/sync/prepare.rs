@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use crate::codes;
 use crate::endpoint::{Endpoint, Table};
 use crate::error::{Error, Kind, Result};
+use crate::spelling::is_near_miss;
 
 use super::compare::Ends;
 use super::create;
@@ -12,7 +13,7 @@ use super::diff::estimate;
 use super::event::{Event, Events};
 use super::keep::StateStore;
 use super::options::SyncOptions;
-use super::pair::Pairs;
+use super::pair::{Mismatch, Pair, Pairs};
 use super::pause::Pauses;
 use super::site;
 use super::unequal_keys;
@@ -85,12 +86,8 @@ fn pair_tables(
         let selection = create::without_missing_versions(ends, &options.selection)?;
         (pairs, mismatches) = selection.pair_leniently(ends.0, ends.1)?;
     }
-    if let Some(name) = pairs.unknown_excludes.first()
-        && !options.allow_unknown_excludes
-    {
-        let what = format!("--exclude names the table {name}, which neither side has");
-        return Err(Error::invalid(codes::NO_SUCH_TABLE, what)
-            .hint("correct the name, or remove it from --exclude"));
+    if !options.allow_unknown_excludes {
+        refuse_misspelled_excludes(&pairs, &mismatches)?;
     }
     let mut mismatched = Vec::new();
     for mismatch in mismatches {
@@ -106,6 +103,24 @@ fn pair_tables(
         }
     }
     Ok((pairs, mismatched))
+}
+
+/// A sync must not write a table that the user has tried to exclude. Other unknown names only get a warning, because one
+/// script may serve databases with different tables.
+fn refuse_misspelled_excludes(pairs: &Pairs, mismatches: &[Mismatch]) -> Result<()> {
+    let mut written: Vec<&str> = pairs.pairs.iter().map(Pair::name).collect();
+    written.extend(pairs.only_a.iter().map(|table| table.name.as_str()));
+    written.extend(mismatches.iter().map(|mismatch| mismatch.name.as_str()));
+    for name in &pairs.unknown_excludes {
+        if let Some(table) = written.iter().find(|table| is_near_miss(name, table)) {
+            let what = format!(
+                "--exclude names the table {name}, which neither side has, and {table} would be written"
+            );
+            return Err(Error::invalid(codes::NO_SUCH_TABLE, what)
+                .hint("correct the name, or remove it from --exclude"));
+        }
+    }
+    Ok(())
 }
 
 /// Whether B has refused a table, as opposed to failing as a whole.
@@ -193,6 +208,7 @@ fn refuse_still_missing(pairs: &Pairs, pauses: &mut Pauses) -> Result<()> {
 
 /// Reports B's warnings, and those about the options.
 fn warn(mut warnings: Vec<String>, pairs: &Pairs, options: &SyncOptions, events: &mut Events<'_>) {
+    warnings.extend(options.selection.warnings(pairs));
     for pair in pairs.pairs.iter().filter(|pair| pair.plan(0).version.is_none()) {
         warnings.extend(unequal_keys::warning(pair));
         let name = pair.name();

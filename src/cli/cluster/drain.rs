@@ -34,10 +34,8 @@ pub struct DrainArgs {
 pub async fn run(arguments: &DrainArgs) -> Outcome {
     let DrainArgs { target, name, undo, no_wait, json } = arguments;
     let client = target.client(TIMEOUT)?;
-    if client.endpoint().database.is_some() && !undo {
-        let message = "a drain moves all placed databases off a node";
-        let hint = "to drain the node, leave the database out of the URL; to move one database, use `syncline database move`";
-        return Err(Failure::new(Exit::Usage, codes::CLUSTER_MANAGED, message, hint));
+    if let Some(database) = client.endpoint().database.as_deref().filter(|_| !undo) {
+        check_named(&client, database).await?;
     }
     client.change_cluster(json!({"action": "drain", "node": name, "undo": undo})).await?;
 
@@ -120,4 +118,16 @@ fn progress(cluster: &ClusterStatus, name: &str, left: usize) -> String {
         Some(problem) => format!("{line}; {}", problem.what),
         None => line,
     }
+}
+
+/// A script may use one URL for all commands. But somebody who names a placed database may want to move only that one.
+async fn check_named(client: &Client, database: &str) -> Result<(), Failure> {
+    let message = "a drain moves all placed databases off a node";
+    let cluster = client.cluster().await?;
+    if cluster.databases.iter().any(|it| it.name == database && !it.placed) {
+        note(format_args!("warning: {database} in the URL has no effect: {message}"));
+        return Ok(());
+    }
+    let hint = "to drain the node, leave the database out of the URL; to move one database, use `syncline database move`";
+    Err(Failure::new(Exit::Usage, codes::CLUSTER_MANAGED, message, hint))
 }

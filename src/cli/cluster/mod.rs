@@ -180,10 +180,13 @@ async fn remove(target: &DatabaseArgs, name: &str, accept_loss: bool) -> Outcome
     let is_behind_queue = databases
         .iter()
         .any(|it| by_hand::has_writer(it, name) || by_hand::has_destination(it, name));
-    if is_behind_queue || cluster_at(&client, target).await?.is_none() {
+    let cluster = if is_behind_queue { None } else { cluster_at(&client, target).await? };
+    let Some(ClusterReport { status: cluster, .. }) = cluster else {
         return by_hand::remove(target, name, accept_loss).await;
-    }
-    if named(&client, target).is_some() {
+    };
+    let is_only_database =
+        |database: &str| matches!(&cluster.databases[..], [only] if only.name == database);
+    if named(&client, target).is_some_and(|database| !is_only_database(database)) {
         let hint = "to remove the whole node, name no database in the URL or with --database; to take one database off \
                     the node, use `syncline database move`, or remove it from the node's configuration";
         return Err(Failure::new(

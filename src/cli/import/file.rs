@@ -37,6 +37,7 @@ use crate::codes;
 use crate::endpoint::sqlite::{LossySql, mirrored_original, open_to_read};
 use crate::functions;
 use crate::quoting;
+use crate::spelling::is_near_miss;
 use crate::sqlite_format::sql::{ModuleCall, ModuleKind, stored_columns, tokens};
 
 /// Rows of a larger file are not counted beforehand, nor is it copied: that would read all of it.
@@ -55,6 +56,8 @@ pub struct SqliteFile {
     /// The other indexes, views and triggers, and the settings of virtual tables.
     others: Vec<String>,
     versions: Vec<String>,
+    /// The excluded names that the file does not have.
+    pub unknown_excludes: Vec<String>,
     /// Views and triggers that need a table that is left out, and are left out with it.
     pub broken: Vec<String>,
     /// Triggers and indexes on shadow tables, which are left out.
@@ -125,7 +128,7 @@ impl SqliteFile {
         let (connection, mut entries, locks) =
             snapshot(file, small).map_err(|e| unreadable(path, &e.to_string()))?;
         functions::install(&connection).map_err(|e| failed(&e))?;
-        check_excluded(exclude, &entries)?;
+        let unknown_excludes = unknown_names(exclude, &entries);
         let left_out = |name: &str| exclude.iter().any(|e| e.eq_ignore_ascii_case(name));
         // A node's own file, or a backup's snapshot.
         let is_of_a_node = entries.iter().any(|entry| entry.name == "_syncline_state");
@@ -141,6 +144,7 @@ impl SqliteFile {
         let of_shadows =
             entries.extract_if(.., |it| shadows.contains(&it.table.to_ascii_lowercase()));
         let on_shadows = of_shadows.filter(|it| it.kind != "table").map(|it| it.name).collect();
+        refuse_misspelled(&unknown_excludes, &entries)?;
         entries.iter().try_for_each(check)?;
         check_collations(&entries)?;
         let broken = match exclude.is_empty() {
@@ -151,6 +155,7 @@ impl SqliteFile {
         let virtual_tables = plan_virtual_tables(&connection, &entries)?;
         let unreadable_views = check_functions(&entries)?;
         let mut file = SqliteFile {
+            unknown_excludes,
             broken,
             on_shadows,
             unreadable_views,
@@ -568,11 +573,24 @@ fn check_collations(entries: &[SourceObject]) -> Result<(), Failure> {
     ))
 }
 
-/// Refuses a misspelled name, because the rows that it should leave out would be imported.
-fn check_excluded(exclude: &[String], entries: &[SourceObject]) -> Result<(), Failure> {
-    for name in exclude.iter().filter(|name| !name.is_empty() && !name.starts_with("sqlite_")) {
-        if !entries.iter().any(|entry| entry.name.eq_ignore_ascii_case(name)) {
-            let message = format!("--exclude names {name}, which the file does not have");
+fn unknown_names(exclude: &[String], entries: &[SourceObject]) -> Vec<String> {
+    let is_known = |name: &str| {
+        name.is_empty()
+            || name.starts_with("sqlite_")
+            || entries.iter().any(|entry| entry.name.eq_ignore_ascii_case(name))
+    };
+    exclude.iter().filter(|name| !is_known(name)).cloned().collect()
+}
+
+/// Refuses a misspelled name, because the table that it should leave out would be imported.
+fn refuse_misspelled(unknown: &[String], imported: &[SourceObject]) -> Result<(), Failure> {
+    for name in unknown {
+        let is_meant = |it: &&SourceObject| it.kind == "table" && is_near_miss(name, &it.name);
+        if let Some(table) = imported.iter().find(is_meant) {
+            let message = format!(
+                "--exclude names {name}, which the file does not have, and {} would be imported",
+                table.name
+            );
             let hint = "correct the name, or remove it from --exclude";
             return Err(Failure::new(Exit::Usage, codes::EXCLUDE_UNKNOWN, &message, hint));
         }

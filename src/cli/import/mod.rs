@@ -158,6 +158,7 @@ async fn file_job(
         ));
     }
     for (what, names) in [
+        ("--exclude has no effect for names that the file does not have", &file.unknown_excludes),
         ("also left out, because they use excluded tables", &file.broken),
         (
             "left out, because a node allows no triggers or indexes on shadow tables",

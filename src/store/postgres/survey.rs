@@ -28,6 +28,7 @@ use crate::change::{Object, ObjectKind, RowHasher, TableDigest, ValueRef, decima
 use crate::codes;
 use crate::error::{Error, Result};
 use crate::net::postgres::PostgresPlace;
+use crate::spelling::is_near_miss;
 use crate::store::adoption::{Adoptable, AdoptedColumn, Adoption, LeftOut};
 use crate::store::sqlite::Catalogue;
 
@@ -93,7 +94,7 @@ pub(crate) fn survey(place: &PostgresPlace, exclude: &[String]) -> Result<Adopti
         let schema = session.current_schema()?;
         let mut adoption = Adoption { tables: Vec::new(), left_out: Vec::new() };
         let found = session.query(TABLES, &[])?;
-        check_exclude(exclude, &found)?;
+        refuse_misspelled(exclude, &schema, &found)?;
         for row in &found {
             let (name, excluded): (String, bool) = (row.get(1), exclude.contains(&row.get(1)));
             let twin = has_twin(&name, &found, exclude);
@@ -113,16 +114,20 @@ pub(crate) fn adopted_already(place: &PostgresPlace) -> Error {
         .hint("start a writer on it; `syncline release` removes what Syncline has put there")
 }
 
-fn check_exclude(exclude: &[String], found: &[Row]) -> Result<()> {
-    let is_there = |name: &&String| found.iter().any(|row| row.get::<_, &str>(1) == name.as_str());
-    match exclude.iter().find(|name| !is_there(name)) {
-        None => Ok(()),
-        Some(name) => Err(Error::invalid(
-            codes::EXCLUDE_UNKNOWN,
-            format!("there is no table {name:?} to exclude in the first schema of the search_path"),
-        )
-        .hint("names are as PostgreSQL has them, without quotes and without the schema")),
+/// Refuses a misspelled name, because the table that it should leave out would be adopted.
+fn refuse_misspelled(exclude: &[String], schema: &str, found: &[Row]) -> Result<()> {
+    let tables: Vec<String> = found.iter().map(|row| row.get(1)).collect();
+    for name in exclude.iter().filter(|name| !tables.contains(name)) {
+        let unqualified = name.strip_prefix(&format!("{schema}.")).unwrap_or(name);
+        let is_meant = |it: &&String| !exclude.contains(it) && is_near_miss(unqualified, it);
+        if let Some(table) = tables.iter().find(is_meant) {
+            let what =
+                format!("there is no table {name:?} to exclude, and {table} is not excluded");
+            return Err(Error::invalid(codes::EXCLUDE_UNKNOWN, what)
+                .hint("names are as PostgreSQL has them, without quotes and without the schema"));
+        }
     }
+    Ok(())
 }
 
 /// Whether SQLite would take another table for this one.

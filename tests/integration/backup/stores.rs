@@ -264,9 +264,11 @@ fn config_check_opens_the_key_file() {
     for key in ["to", "restore_from"] {
         let check =
             |file: &str| setup.check_config(&format!("[backup]\n{key} = 'b'\nkey_file = '{file}'"));
-        for (exit, said) in [check("missing"), check("short")] {
-            assert!(exit == 2 && said.contains("BACKUP_KEY"), "{said}");
-        }
+        let (exit, said) = check("short");
+        assert!(exit == 2 && said.contains("BACKUP_KEY"), "{said}");
+        // The check may run where the secrets are not.
+        let (exit, said) = check("missing");
+        assert!(exit == 0 && said.contains("missing cannot be read here"), "{said}");
         assert_eq!(check("good").0, 0);
     }
 }

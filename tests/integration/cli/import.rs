@@ -942,6 +942,11 @@ fn an_option_that_cannot_apply_is_refused_or_reported() {
     Connection::open(&source).unwrap().execute_batch("CREATE TABLE secrets (a)").unwrap();
     let output = import(&node, &["--sqlite", &source, "--exclude", "secret"]);
     assert!(said(&output).contains("EXCLUDE_UNKNOWN"), "{}", said(&output));
+    let said_of_both = imported(&node, &["--sqlite", &source, "--exclude", "secret,secrets"]);
+    assert!(said_of_both.contains("does not have: secret\n"), "{said_of_both}");
+    let said_of_other = imported(&node, &["--sqlite", &source, "--exclude", "audit_log"]);
+    assert!(said_of_other.contains("does not have: audit_log"), "{said_of_other}");
+    assert_eq!(count(&node, "secrets"), 0);
 
     let csv = format!("--csv={}", file(dir.path(), "zips.csv", "zip\n1234\n"));
     let output = import(&node, &[&csv, "--table=t", "--types=zip=INTEGER", "--types=zip=TEXT"]);

@@ -257,7 +257,10 @@ fn what_sqlite_could_not_hold_is_left_out_by_choice_only() {
     }
     assert!(text.contains("TABLES_LEFT_OUT"), "{text}");
     let mut arguments = vec!["adopt", &url, "--yes", "--json", "--exclude", "empty"];
-    assert!(exits(2, &["adopt", &url, "--exclude", "nothing"]).contains("EXCLUDE_UNKNOWN"));
+    for name in ["emtpy", "Empty", "public.empty"] {
+        assert!(exits(2, &["adopt", &url, "--exclude", name]).contains("EXCLUDE_UNKNOWN"));
+    }
+    assert!(exits(4, &["adopt", &url, "--exclude", "nothing"]).contains("nothing has no effect"));
     for (table, _, _) in &LEFT_OUT[1..] {
         arguments.extend(["--exclude", table]);
     }

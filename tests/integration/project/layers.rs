@@ -18,7 +18,7 @@ use crate::support::repository;
 const LAYERS: &[&[&str]] = &[
     // `planted` holds the bugs on purpose; every checker's target may ask it.
     &["error", "planted"],
-    &["codes", "quantity", "quoting", "backoff"],
+    &["codes", "quantity", "quoting", "backoff", "spelling"],
     &["buffers", "background", "pacing", "reloading", "wire_error"],
     &["runtime"],
     &["change"],

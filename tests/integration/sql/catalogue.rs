@@ -86,6 +86,32 @@ fn every_spelling_answers_as_plain_sqlite_does() {
     pair.close();
 }
 
+#[test]
+fn the_released_views_answer_as_plain_sqlite_does() {
+    let pair = Pair::new(WorkingCopy::Memory);
+    let plain = rusqlite::Connection::open_in_memory().unwrap();
+    plain.execute_batch("CREATE TABLE t(id INTEGER PRIMARY KEY, v)").unwrap();
+    plain.execute_batch(&SCHEMA.join(";")).unwrap();
+    ok(&mut pair.writer.session(), SCHEMA);
+    assert_equal(&pair.writer, &pair.reader);
+    for (view, original, query) in [
+        ("syncline_schema", "sqlite_schema", "SELECT * FROM @ LIMIT 0"),
+        ("syncline_schema", "sqlite_schema", "SELECT type, name, tbl_name, sql FROM @ ORDER BY 2"),
+        ("temp.syncline_schema", "sqlite_schema", "SELECT count(*) AS n FROM @"),
+        ("syncline_temp_schema", "sqlite_temp_schema", "SELECT * FROM @"),
+        ("syncline_table_list", "pragma_table_list", "SELECT * FROM @ ORDER BY 1, 2"),
+        ("syncline_database_list", "pragma_database_list", "SELECT * FROM @ WHERE seq = 0"),
+    ] {
+        let expected = plain_result(&plain, &query.replace('@', original));
+        let sql = query.replace('@', view);
+        assert_eq!(result(&mut pair.reader.session(), &sql), expected, "{sql}");
+        let mut writing = pair.writer.session();
+        ok(&mut writing, &["BEGIN IMMEDIATE"]);
+        assert_eq!(result(&mut writing, &sql), expected, "at the writer: {sql}");
+    }
+    pair.close();
+}
+
 /// SQLite prepares a cached statement again by itself after a schema change.
 #[test]
 fn a_cached_query_stays_filtered_after_a_schema_change() {

@@ -228,3 +228,22 @@ fn a_long_busy_timeout_outlasts_the_nodes_default_up_to_a_limit() {
     assert!(codes(wait(waiting)).is_empty());
     pair.close();
 }
+
+#[test]
+fn a_pragma_that_sets_nothing_can_be_explained() {
+    let pair = Pair::new(WorkingCopy::Memory);
+    for begin in ["SELECT 1", "BEGIN IMMEDIATE"] {
+        let mut session = pair.writer.session();
+        ok(&mut session, &[begin]);
+        for pragma in ["table_info(t)", "foreign_keys", "optimize", "user_version = 7"] {
+            let (columns, _) = result(&mut session, &format!("EXPLAIN PRAGMA {pragma}"));
+            assert_eq!(columns[..2], ["addr", "opcode"], "{pragma}");
+        }
+        assert_eq!(number(&mut session, "PRAGMA user_version"), 0);
+        for pragma in ["defer_foreign_keys = ON", "defer_foreign_keys = ''", "query_only = ON"] {
+            let sql = format!("EXPLAIN QUERY PLAN PRAGMA {pragma}");
+            assert_eq!(run(&mut session, &[&sql]), ["BLOCKED"], "{pragma}");
+        }
+    }
+    pair.close();
+}

@@ -133,7 +133,7 @@ fn a_table_that_vanishes_during_a_round_is_reported_and_kept() {
     assert_eq!(round(&place, &options), ["sales MISSING_TABLE"]);
     options.selection.tables = vec!["sales".into(), "users".into()];
     assert_eq!(round(&place, &options), ["sales MISSING_TABLE"]);
-    options.selection.exclude = vec!["sales".into()];
+    options.selection.exclude = vec!["sales".into(), "audit_log".into()];
     assert!(round(&place, &options).is_empty());
     assert_eq!(in_b(&place, "sales"), 200);
 }

@@ -1,7 +1,10 @@
 //! `sync` keeps the rows and columns of B that belong to another source, to B itself, or lie outside its options.
 
+use std::process::Stdio;
+
 use super::gateway::Gateway;
-use crate::support::files::{Place, Run, TABLE};
+use crate::support::files::{Place, Run, Running, TABLE};
+use crate::support::wait_until;
 
 const SALES: &str = "CREATE TABLE sales (id INTEGER PRIMARY KEY, site INT NOT NULL, item TEXT)";
 
@@ -205,25 +208,74 @@ fn all_conditions_of_a_table_apply() {
 fn an_option_that_cannot_apply_is_refused_or_reported() {
     let place = Place::with(TABLE);
     place.sql("b.db", "INSERT INTO t VALUES (1, 1, 'x')");
-    std::fs::write(place.file("c.toml"), "[[sync]]\na = 'a.db'\nb = 'b.db'\nb_file = 'url'")
-        .unwrap();
     let rules =
         "[databases.main]\npreset = 'writers'\nmerge.columns = { 't.n' = 'sum', 'T.N' = 'max' }";
     std::fs::write(place.file("node.toml"), rules).unwrap();
     for (arguments, exit, message) in [
-        ("sync a.db b.db --exclude tt", 2, "NO_SUCH_TABLE"),
-        ("sync a.db b.db --exclude tt --follow", 2, "NO_SUCH_TABLE"),
         ("diff a.db b.db --exclude tt", 1, "--exclude tt has no effect"),
-        ("sync a.db b.db --columns t", 2, "names no column"),
-        ("sync a.db b.db --version-column t=id --version-column t=version", 2, "several version"),
         ("sync a.db b.db --max-delete 0 --max-delete 9", 2, "multiple times"),
         ("sync a.db b.db --max-delete 0 --yes --dry-run", 0, "has no effect"),
         ("config check -c node.toml", 2, "one column two rules"),
-        ("sync -c c.toml", 2, "both b and b_file"),
         ("sync -c c.toml --site site=north", 2, "cannot be used with"),
     ] {
         let said = place.run(&arguments.split(' ').collect::<Vec<_>>()).exits(exit).err();
         assert!(said.contains(message), "{arguments}: {said}");
         assert_eq!(place.rows("b.db", "SELECT * FROM t").len(), 1, "{arguments}");
     }
+}
+
+/// Scripts of earlier releases have such options, and their rows arrived.
+#[test]
+fn an_option_without_effect_does_not_keep_the_rows_from_arriving() {
+    for (options, warning) in [
+        ("--exclude audit_log", "--exclude audit_log has no effect"),
+        ("--exclude u", "--exclude u has no effect"),
+        ("--columns t", "--columns t has no effect"),
+        ("--version-column t=version --version-column T=id", "t=id has no effect"),
+    ] {
+        let place = Place::with(TABLE);
+        place.sql("a.db", "INSERT INTO t VALUES (1, 1, 'x')");
+        let said = place.sync(&options.split(' ').collect::<Vec<_>>()).exits(0).err();
+        assert_eq!(said.matches(warning).count(), 1, "{options}: {said}");
+        assert_eq!(place.rows("b.db", "SELECT * FROM t"), place.rows("a.db", "SELECT * FROM t"));
+    }
+}
+
+#[test]
+fn a_file_of_syncs_takes_unknown_excludes_and_an_address_beside_its_file() {
+    let place = Place::with(&format!("PRAGMA journal_mode = wal; {TABLE}"));
+    place.sql("a.db", "INSERT INTO t VALUES (1, 1, 'x')");
+    let config = "[[sync]]\na = 'a.db'\nb = 'other.db'\nb_file = 'url'\nexclude = ['audit_log']";
+    std::fs::write(place.file("c.toml"), config).unwrap();
+    std::fs::write(place.file("url"), "b.db").unwrap();
+    let log = std::fs::File::create(place.file("log")).unwrap();
+    let mut command = place.command(&["sync", "-c", "c.toml"]);
+    let _running = Running(command.stdout(Stdio::null()).stderr(log).spawn().unwrap());
+    wait_until("the row arrives", || place.rows("b.db", "SELECT * FROM t").len() == 1);
+    let said = std::fs::read_to_string(place.file("log")).unwrap();
+    for warning in ["b has no effect beside b_file", "--exclude audit_log has no effect"] {
+        assert!(said.contains(warning), "{said}");
+    }
+}
+
+#[test]
+fn a_misspelled_exclude_is_refused_only_if_its_table_would_be_written() {
+    let place = Place::with(&format!("{TABLE}; CREATE TABLE settings (id INTEGER PRIMARY KEY)"));
+    place.sql("a.db", "INSERT INTO settings VALUES (1); CREATE TABLE log_2024 (id)");
+    place.sql("b.db", "CREATE TABLE drafts (id)");
+    let misspelled = ["setting", "Setings", "setitngs", "public.settings", " settings", "log2024"];
+    for name in misspelled {
+        let said = place.sync(&["--create", "--exclude", name]).exits(2).err();
+        assert!(said.contains("would be written (NO_SUCH_TABLE)"), "{name}: {said}");
+    }
+    place.sync(&["--follow", "--exclude", "setting"]).exits(2);
+    for (arguments, exit) in [
+        ("diff a.db b.db --exclude setting", 1),
+        ("sync a.db b.db --exclude setting --tables t", 0),
+        ("sync a.db b.db --exclude setting,settings,log_2023,draft --create", 0),
+    ] {
+        let said = place.run(&arguments.split(' ').collect::<Vec<_>>()).exits(exit).err();
+        assert!(said.contains("--exclude setting has no effect"), "{arguments}: {said}");
+    }
+    assert!(place.rows("b.db", "SELECT * FROM settings").is_empty());
 }

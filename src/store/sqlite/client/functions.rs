@@ -11,10 +11,27 @@ use crate::error::Result;
 use crate::store::sqlite::codes::from_rusqlite;
 use crate::store::sqlite::raw::Db;
 
-pub(super) const VIEW_NAMES: [&str; 2] = ["syncline_tables", "syncline_held"];
+pub(super) const VIEW_NAMES: [&str; 6] = [
+    "syncline_schema",
+    "syncline_temp_schema",
+    "syncline_table_list",
+    "syncline_database_list",
+    "syncline_tables",
+    "syncline_held",
+];
 
-/// Views of the copy's state.
+/// Views of the catalogue and of the copy's state.
+///
+/// The first four are released names for what SQLite's own now show: the catalogue filter also applies inside a view.
 pub(crate) const VIEWS: &str = r"
+CREATE TEMP VIEW syncline_schema AS
+    SELECT type, name, tbl_name, rootpage, sql FROM main.sqlite_schema;
+CREATE TEMP VIEW syncline_temp_schema AS
+    SELECT * FROM syncline_schema WHERE 0;
+CREATE TEMP VIEW syncline_table_list AS
+    SELECT * FROM pragma_table_list;
+CREATE TEMP VIEW syncline_database_list AS
+    SELECT 0 AS seq, 'main' AS name, '' AS file;
 CREATE TEMP VIEW syncline_tables AS
     SELECT name, rows, lower(hex(digest)) AS digest FROM main._syncline_state
     WHERE rows IS NOT NULL AND name <> '_syncline_position' AND name NOT IN {system};

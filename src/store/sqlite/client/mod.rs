@@ -406,7 +406,7 @@ fn prepare(db: Db, authorizer: &Authorizer, sql: &str) -> Result<Prepared> {
     if is_setting && text::split(sql).len() > 1 {
         return Err(many_statements());
     }
-    if text::explains_pragma(sql) {
+    if text::explained_pragma(sql).is_some_and(|pragma| !pragmas::sets_nothing(&pragma)) {
         let message = "EXPLAIN would apply the PRAGMA to a connection that sessions share";
         return Err(Error::new(Kind::Forbidden, codes::BLOCKED, message)
             .hint("send the PRAGMA without EXPLAIN"));

@@ -3,6 +3,8 @@
 //! Sessions share connections, and SQLite applies a setting as soon as it prepares the PRAGMA. So the engine answers
 //! settings itself (`engine::sql::pragmas`), and the authorizer keeps them from reaching a connection.
 
+use super::text::StatementKind;
+
 /// How a PRAGMA is treated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PragmaRule {
@@ -79,6 +81,15 @@ impl PragmaRule {
             "lock_proxy_file" | "temp_store_directory" => Refused("it names the node's files"),
             _ => return None,
         })
+    }
+}
+
+/// Whether preparing this PRAGMA is known to leave the connection's settings alone.
+pub(super) fn sets_nothing(pragma: &StatementKind) -> bool {
+    let StatementKind::Pragma { name, value } = pragma else { return false };
+    match PragmaRule::of(name) {
+        Some(PragmaRule::Run) => name != "defer_foreign_keys",
+        _ => value.is_none(),
     }
 }
 

@@ -447,11 +447,12 @@ fn parse_pragma(sql: &str) -> Option<StatementKind> {
     Some(StatementKind::Pragma { name, value: (!value.is_empty()).then_some(value) })
 }
 
-/// Whether it is `EXPLAIN PRAGMA …` or `EXPLAIN QUERY PLAN PRAGMA …`.
-pub(crate) fn explains_pragma(sql: &str) -> bool {
+/// The PRAGMA in `EXPLAIN PRAGMA …` or `EXPLAIN QUERY PLAN PRAGMA …`.
+pub(crate) fn explained_pragma(sql: &str) -> Option<StatementKind> {
     let mut words = tokens(sql).filter(|it| it.text != ";" && !it.is("QUERY") && !it.is("PLAN"));
-    words.next().is_some_and(|it| it.is("EXPLAIN"))
-        && words.next().is_some_and(|it| it.is("PRAGMA"))
+    words.next().filter(|it| it.is("EXPLAIN"))?;
+    let pragma = words.next().filter(|it| it.is("PRAGMA"))?;
+    Some(StatementKind::of(&sql[pragma.start..]))
 }
 
 /// Whether a name begins with `prefix`, ignoring case.

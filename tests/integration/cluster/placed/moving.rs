@@ -7,7 +7,7 @@ use super::BRIEF;
 use crate::support::client::run_on;
 use crate::support::sickness::Sickness;
 use crate::support::tenants::{admin, folders_of, index_of};
-use crate::support::voters::Voters;
+use crate::support::voters::{QUORUM, Voters};
 use crate::support::{retry, wait_until};
 
 fn names(count: usize) -> Vec<String> {
@@ -134,6 +134,24 @@ fn a_creation_does_without_a_node_whose_disk_hangs() {
         let pinned = voters.manage(0, "PUT", "third", json!({"to": [format!("n{sick}")]}));
         pinned.is_err_and(|refusal| refusal.contains("stalled"))
     });
+}
+
+#[test]
+fn a_database_in_the_url_is_refused_where_it_could_mean_less_than_the_node() {
+    let voters = Voters::for_tenants(3, QUORUM);
+    voters.create(0, "shop", &[0]);
+    for command in [
+        "remove URL/main n2",
+        "remove URL n2 --database main",
+        "remove URL/shop n2",
+        "drain URL/shop n2",
+    ] {
+        let (exit, printed) = voters.cli(0, &format!("cluster {command}"));
+        assert!(exit == 2 && printed.contains("CLUSTER_MANAGED"), "{command}: {printed}");
+    }
+    // No drain moves a configured database, so its name cannot mean that.
+    let drained = voters.operate(0, "cluster drain URL/main n2 --no-wait");
+    assert!(drained.contains("main in the URL has no effect"), "{drained}");
 }
 
 #[test]

@@ -1,0 +1,48 @@
+//! Tells a misspelled name from a different one.
+
+/// In shorter names, one letter is too much of the name to be taken for a slip.
+const MIN_LETTERS: usize = 4;
+
+/// Whether somebody who wrote `written` probably meant the table `name`.
+///
+/// That is so if one letter is wrong, missing, surplus or misplaced, or if the name comes with quotes, spaces or the
+/// default schema. Names with different digits, such as `log_2023` and `log_2024`, are members of a series.
+pub(crate) fn is_near_miss(written: &str, name: &str) -> bool {
+    let (written, name) = (bare(written), bare(name));
+    let digits = |text: &str| text.chars().filter(char::is_ascii_digit).collect::<String>();
+    let letters = |text: &str| {
+        let mut letters: Vec<char> = text.chars().collect();
+        letters.sort_unstable();
+        letters
+    };
+    let is_slip = match distance(&written, &name) {
+        0 => return true,
+        1 => true,
+        2 => letters(&written) == letters(&name),
+        _ => false,
+    };
+    let length = written.chars().count().max(name.chars().count());
+    is_slip && length >= MIN_LETTERS && digits(&written) == digits(&name)
+}
+
+fn bare(name: &str) -> String {
+    let name = name.trim().to_lowercase().replace(['"', '\'', '`', '[', ']'], "");
+    let unqualified = ["public.", "main."].iter().find_map(|schema| name.strip_prefix(schema));
+    unqualified.unwrap_or(&name).to_owned()
+}
+
+/// The Levenshtein distance.
+pub(crate) fn distance(a: &str, b: &str) -> usize {
+    let b: Vec<char> = b.chars().collect();
+    let mut row: Vec<usize> = (0..=b.len()).collect();
+    for (i, x) in a.chars().enumerate() {
+        let mut diagonal = row[0];
+        row[0] = i + 1;
+        for (j, y) in b.iter().enumerate() {
+            let exchange = diagonal + usize::from(x != *y);
+            diagonal = row[j + 1];
+            row[j + 1] = exchange.min(diagonal + 1).min(row[j] + 1);
+        }
+    }
+    row[b.len()]
+}
