@@ -10,8 +10,8 @@ use serde_json::json;
 
 use super::sample::{self, FIRST, LATER, SECOND};
 use super::{
-    assert_never_copied, assert_verified, copy_data, expected, fixture_to_write, fixtures,
-    pass_for_the_original, release_0_2_0, save, upgrade_node, version,
+    assert_never_copied, assert_verified, assert_views_list, copy_data, expected, fixture_to_write,
+    fixtures, pass_for_the_original, release_0_2_0, save, upgrade_node, version,
 };
 use crate::support::ports::Ports;
 use crate::support::process::{Node, execute};
@@ -71,6 +71,7 @@ fn opens_and_goes_on(fixture: &Path) {
     for node in &nodes {
         sample::wait_for(node, "main", &[FIRST, SECOND, LATER]);
         assert_verified(node);
+        assert_views_list(node, "docs");
         // A mirror that had loaded the file again would have the same rows, but another history.
         assert_eq!(version(node), stored_version + upgrade_commits + 1);
         assert_never_copied(node);

@@ -5,6 +5,7 @@
 
 mod backups;
 mod deployment;
+mod fleet;
 mod gateways;
 mod held;
 mod mirror;
@@ -12,8 +13,10 @@ mod own_disks;
 mod placed;
 mod readers;
 mod rolling_upgrade;
+mod run;
 mod sample;
 mod shared_backup;
+mod sites;
 
 use std::ffi::OsString;
 use std::fs;
@@ -23,8 +26,9 @@ use std::process::Command;
 
 use serde_json::{Value as Json, json};
 
-use crate::support::process::{Node, request};
-use crate::support::program::{exit_and_text, previous_version};
+use crate::support::files::Run;
+use crate::support::process::{Node, execute, request};
+use crate::support::program::{PROGRAM, exit_and_text, previous_version};
 use crate::support::repository;
 
 /// The previous program if it is release 0.2.0, which lacks format 2, mirrors and placed databases.
@@ -144,6 +148,67 @@ fn operate(name: &str, node: &Node, rest: &[&str]) -> Result<String, String> {
 fn listed(name: &str, node: &Node) -> Vec<Json> {
     let lines = operate(name, node, &["--json"]).unwrap();
     lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+/// Later versions may add fields, so only the recorded ones count.
+#[track_caller]
+fn assert_recorded(found: &[Json], recorded: &Json) {
+    let recorded = recorded.as_array().unwrap();
+    assert!(!recorded.is_empty() && found.len() == recorded.len(), "{found:?}");
+    for (found, recorded) in found.iter().zip(recorded) {
+        for (field, value) in recorded.as_object().unwrap() {
+            assert_eq!(found[field], *value, "{field} of {found}");
+        }
+    }
+}
+
+/// The released views list the user's table, and nothing of Syncline's own.
+fn assert_views_list(node: &Node, table: &str) {
+    for view in ["syncline_schema", "syncline_table_list"] {
+        let names = execute(node.listen, &format!("SELECT name FROM {view}"), &[]).unwrap();
+        let names = names["rows"].to_string();
+        assert!(names.contains(table) && !names.contains("syncline"), "{view}: {names}");
+    }
+}
+
+/// A temporary folder in which one version runs commands.
+struct Folder {
+    dir: tempfile::TempDir,
+    program: OsString,
+}
+
+impl Folder {
+    fn for_previous() -> Folder {
+        let program = previous_version().expect("a released program writes a fixture");
+        Folder { dir: tempfile::tempdir().unwrap(), program }
+    }
+
+    /// A copy of the fixture, for the current version.
+    fn copy_of(fixture: &Path) -> Folder {
+        eprintln!("{}", fixture.display());
+        let dir = tempfile::tempdir().unwrap();
+        copy_data(fixture, dir.path());
+        pass_for_the_original(dir.path());
+        Folder { dir, program: PROGRAM.into() }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    fn open(&self, file: &str) -> rusqlite::Connection {
+        rusqlite::Connection::open(self.path(file)).unwrap()
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut command = Command::new(&self.program);
+        command.args(line.split(' ')).current_dir(&self.dir);
+        command
+    }
+
+    fn run(&self, line: &str) -> Run {
+        Run(self.command(line).output().unwrap())
+    }
 }
 
 fn assert_verified(node: &Node) {

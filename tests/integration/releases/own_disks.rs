@@ -10,12 +10,12 @@ use serde_json::{Value as Json, json};
 use super::deployment::{A, B, C, Deployment};
 use super::held::assert_stored_entry_is_shown_and_replayed;
 use super::{
-    assert_verified, copy_data, expected, fixture_to_write, fixtures, listed, operate,
-    pass_for_the_original, save,
+    assert_verified, assert_views_list, copy_data, expected, fixture_to_write, fixtures, listed,
+    operate, pass_for_the_original, save,
 };
 use crate::support::ports::Ports;
 use crate::support::process::execute;
-use crate::support::{client, retry};
+use crate::support::{client, retry, wait_until};
 
 /// Large enough to be compressed in the log. It updates one row many times, so that the files stay small.
 const LARGE_COMMIT: &str = "INSERT INTO items (id, data) SELECT 10, zeroblob(2000 + value) FROM generate_series(1, 20) \
@@ -85,6 +85,7 @@ fn opens_and_goes_on(mut deployment: Deployment, fixture: &Path) {
     for node in [A, B, C] {
         deployment.assert_never_copied(node);
         assert_verified(&deployment.nodes[node]);
+        assert_views_list(&deployment.nodes[node], "items");
     }
     if deployment.preset == "relay" {
         assert_eq!(deployment.status(C)["queue"]["resends"], 0, "the stored records were enough");
@@ -181,7 +182,11 @@ fn leave_what_no_configuration_says(deployment: &mut Deployment) {
                     &format!("INSERT INTO items (id, name) VALUES (2{node}, 'twice')"),
                 );
             }
+            // The transactions of `b` reach the stream first, so that `c` loses.
+            deployment.nodes[C].stop();
             deployment.nodes[A].start();
+            wait_until("b is confirmed", || deployment.status(B)["writers"]["unconfirmed"] == 0);
+            deployment.nodes[C].start();
         }
         _ => {}
     }

@@ -14,7 +14,8 @@ use std::time::Duration;
 use serde_json::{Value as Json, json};
 
 use super::{
-    assert_verified, copy_data, expected, fixture_to_write, fixtures, listed, operate, save,
+    assert_recorded, assert_verified, copy_data, expected, fixture_to_write, fixtures, listed,
+    operate, save,
 };
 use crate::support::process::{Node, execute, request};
 use crate::support::program::previous_version;
@@ -155,12 +156,7 @@ fn write_fixture(fixture: &Path) {
     copy_pages(&file, &backup);
     run(&writer, "INSERT INTO keyless VALUES ('undone by the restore', 1)");
     in_step(&writer, &reader);
-    writer.stop();
-    fs::rename(&backup, &file).unwrap();
-    writer.start();
-    let restored = || matches!(request(writer.admin, "GET", "/v1/status", ""), Ok((200, _)));
-    wait_until("the writer has found the restore", restored);
-    operate("resolve", &writer, &["--database", "main", "--keep", "backing"]).unwrap();
+    restore(&mut writer, &backup);
     run(&writer, "INSERT INTO notes (text) VALUES ('after the restore')");
     wait_until("the reader holds what it undid", || !listed("held list", &reader).is_empty());
     let position = in_step(&writer, &reader);
@@ -169,6 +165,93 @@ fn write_fixture(fixture: &Path) {
     reader.stop();
     writer.stop();
     save(fixture, &[writer, reader], &expected);
+}
+
+/// Puts an earlier copy in the place of the writer's file, and accepts it.
+fn restore(writer: &mut Node, backup: &Path) {
+    writer.stop();
+    fs::rename(backup, writer.folder().join("main.db")).unwrap();
+    writer.start();
+    let restored = || matches!(request(writer.admin, "GET", "/v1/status", ""), Ok((200, _)));
+    wait_until("the writer has found the restore", restored);
+    operate("resolve", writer, &["--database", "main", "--keep", "backing"]).unwrap();
+}
+
+/// A copy on disk holds undone commits in its own table, and a copy in memory in the held store.
+#[test]
+fn held_entries_of_both_kinds_open_and_go_on() {
+    if let Some(fixture) = fixture_to_write("held") {
+        write_held_fixture(&fixture);
+    }
+    for fixture in fixtures("held") {
+        eprintln!("{}", fixture.display());
+        let dir = tempfile::tempdir().unwrap();
+        copy_data(&fixture, dir.path());
+        let (writer, on_disk) = writer_and_reader(dir.path(), WRITER, None);
+        let in_memory = reader_in_memory(dir.path(), &writer, None);
+        let expected = expected(&fixture);
+        for (turn, (kind, node)) in [("table", &on_disk), ("store", &in_memory)].iter().enumerate()
+        {
+            in_step(&writer, node);
+            let entries = shown_entries(node);
+            assert_recorded(&entries, &expected[kind]);
+            operate("held replay", node, &[&entries[turn]["id"].to_string()]).unwrap();
+            operate("held discard", node, &[&entries[1 - turn]["id"].to_string()]).unwrap();
+            assert!(listed("held list", node).is_empty());
+        }
+        let sql = "SELECT group_concat(id || text || quote(data) ORDER BY id), (SELECT n FROM late) FROM notes";
+        let row = run(&writer, sql)["rows"][0].take();
+        assert_eq!(row[0]["value"], "1changedNULL,3größer ✓X'00FF',4after the restoreNULL");
+        assert_eq!(row[1]["value"], "7");
+    }
+}
+
+fn reader_in_memory(dir: &Path, writer: &Node, program: Option<OsString>) -> Node {
+    let mut node = Node::new(dir, "memory", &reader(writer).replace("\"disk\"", "\"memory\""));
+    node.program = program;
+    node.start();
+    node.wait_ready();
+    node
+}
+
+/// Each held entry with its changes.
+fn shown_entries(node: &Node) -> Vec<Json> {
+    let show = |entry: &Json| {
+        let line = operate("held show", node, &[&entry["id"].to_string(), "--json"]).unwrap();
+        serde_json::from_str(&line).unwrap()
+    };
+    listed("held list", node).iter().map(show).collect()
+}
+
+fn write_held_fixture(fixture: &Path) {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut writer, on_disk) = writer_and_reader(dir.path(), WRITER, previous_version());
+    let in_memory = reader_in_memory(dir.path(), &writer, previous_version());
+    let table = "CREATE TABLE notes (id INTEGER PRIMARY KEY, text, data)";
+    run_together(&writer, &[table, "INSERT INTO notes (id, text) VALUES (1, 'a'), (2, 'b')"]);
+    let backup = dir.path().join("backup.db");
+    copy_pages(&writer.folder().join("main.db"), &backup);
+    let rows = [
+        "UPDATE notes SET text = 'changed' WHERE id = 1",
+        "DELETE FROM notes WHERE id = 2",
+        "INSERT INTO notes VALUES (3, 'größer ✓', x'00ff')",
+    ];
+    run_together(&writer, &rows);
+    run_together(&writer, &["CREATE TABLE late (n)", "INSERT INTO late VALUES (7)"]);
+    for node in [&on_disk, &in_memory] {
+        in_step(&writer, node);
+    }
+    restore(&mut writer, &backup);
+    run(&writer, "INSERT INTO notes (id, text) VALUES (4, 'after the restore')");
+    for node in [&on_disk, &in_memory] {
+        wait_until("the reader holds what it undid", || listed("held list", node).len() == 2);
+        in_step(&writer, node);
+    }
+    assert!(in_memory.folder().join("main.held.db").exists());
+    let expected = json!({"table": shown_entries(&on_disk), "store": shown_entries(&in_memory)});
+    let mut nodes = [on_disk, in_memory, writer];
+    nodes.iter_mut().for_each(Node::stop);
+    save(fixture, &nodes, &expected);
 }
 
 /// As SQLite's own backup does it: the only safe way while a writer runs.
