@@ -108,7 +108,7 @@ fn a_list_of_tables_can_name_one_that_has_a_comma() {
 fn the_commands_of_init_find_a_folder_with_any_name() {
     let operator = Operator::new();
     let text = operator
-        .succeeds("syncline init --node a=https://127.0.0.1:8080 --out='-my $(touch ran) `x`'");
+        .succeeds("syncline init --node a=https://127.0.0.1:8080 --out='-my/./a $(touch ran) `x`'");
     let folder = between(&text, "syncline serve -c ", "\n");
     operator.succeeds(&format!("syncline config check -c {folder}"));
     let variable = between(&text, "  export ", "\n");
