@@ -455,6 +455,25 @@ async def test_the_loss_of_tasks_that_have_ended_goes_to_the_task_that_started_t
     await client.close()
 
 
+async def test_a_new_task_that_writes_under_wait_for_learns_of_anothers_rollback(node):
+    async def save():
+        await asyncio.wait_for(in_own_coroutine(client, "execute", (INSERT, (1,))), 60)
+        written.set()
+        await given_up.wait()
+        with rolled_back():
+            await client.commit()
+
+    async def give_up():
+        await written.wait()
+        await asyncio.wait_for(in_own_coroutine(client, "execute", (INSERT, (2,))), 60)
+        await client.rollback()
+        given_up.set()
+
+    written, given_up = asyncio.Event(), asyncio.Event()
+    async with sharing(node.url, "task") as (client, _):
+        await asyncio.gather(save(), give_up())
+
+
 async def test_new_tasks_that_write_through_functions_all_get_the_error(node):
     async def save():
         await asyncio.shield(in_own_coroutine(client, "execute", (INSERT, (1,))))

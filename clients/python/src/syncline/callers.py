@@ -59,7 +59,7 @@ class Caller:
             lineage = [inherited, *inherited.caller._running_ancestors()]
             self._ancestors = [(weakref.ref(caller), time) for caller, time in lineage if not caller.has_ended]
         # Only a task can be cancelled while it runs.
-        if runner is _current_task():
+        if hasattr(runner, "get_coro"):
             runner.add_done_callback(self._note_cancellation)
 
     @property
@@ -125,13 +125,32 @@ _running_call: ContextVar[Origin | None] = ContextVar("syncline_running_call", d
 def current_origin() -> Origin:
     origin = _running_call.get()
     if origin is None:
-        runner = _current_runner()
-        caller = _callers.get(runner)
-        if caller is None:
-            caller = _callers[runner] = Caller(runner, _last_call.get())
-        origin = Origin(caller, next(_clock))
+        origin = Origin(_caller_of(_current_runner()), next(_clock))
         _last_call.set(origin)
     return origin
+
+
+def _caller_of(runner: Any) -> Caller:
+    caller = _callers.get(runner)
+    if caller is None:
+        waiting = _task_in_wait_for(runner)
+        inherited = _last_call.get() if waiting is None else Origin(_caller_of(waiting), next(_clock))
+        caller = _callers[runner] = Caller(runner, inherited)
+    return caller
+
+
+def _task_in_wait_for(task: Any) -> Any:
+    """The task that has started this one with `wait_for`, which starts no task since Python 3.12.
+
+    The older versions no longer change, so their internals are safe to read.
+    """
+    if sys.version_info >= (3, 12):
+        return None
+    for callback, _ in getattr(task, "_callbacks", None) or ():
+        if getattr(getattr(callback, "func", None), "__name__", None) == "_release_waiter":
+            for wake_up, _ in callback.args[0]._callbacks or ():
+                return getattr(wake_up, "__self__", None)
+    return None
 
 
 def attributed(method: Method) -> Method:
