@@ -5,8 +5,8 @@ const MIN_LETTERS: usize = 4;
 
 /// Whether somebody who wrote `written` probably meant the table `name`.
 ///
-/// That is so if one letter is wrong, missing, surplus or misplaced, or if the name comes with quotes, spaces or the
-/// default schema. Names with different digits, such as `log_2023` and `log_2024`, are members of a series.
+/// That is so if one letter is wrong, missing, surplus or misplaced, if one name is the plural of the other, or if the name
+/// comes with quotes, spaces or the default schema. Names with different digits, such as `log_2023` and `log_2024`, are members of a series.
 pub(crate) fn is_near_miss(written: &str, name: &str) -> bool {
     let (written, name) = (bare(written), bare(name));
     let digits = |text: &str| text.chars().filter(char::is_ascii_digit).collect::<String>();
@@ -17,12 +17,19 @@ pub(crate) fn is_near_miss(written: &str, name: &str) -> bool {
     };
     let is_slip = match distance(&written, &name) {
         0 => return true,
+        _ if is_plural_of(&written, &name) || is_plural_of(&name, &written) => true,
         1 => true,
         2 => letters(&written) == letters(&name),
         _ => false,
     };
     let length = written.chars().count().max(name.chars().count());
     is_slip && length >= MIN_LETTERS && digits(&written) == digits(&name)
+}
+
+/// The English plurals that differ from their singular by more than one letter.
+fn is_plural_of(plural: &str, singular: &str) -> bool {
+    plural.strip_suffix("es") == Some(singular)
+        || plural.strip_suffix("ies").is_some_and(|stem| singular.strip_suffix('y') == Some(stem))
 }
 
 fn bare(name: &str) -> String {

@@ -17,11 +17,11 @@ use tracing::field::{Field, Visit};
 use tracing::subscriber::NoSubscriber;
 use tracing::{Event, Level, Metadata, Subscriber};
 use tracing_subscriber::field::RecordFields;
-use tracing_subscriber::filter::{FilterExt, filter_fn};
+use tracing_subscriber::filter::{FilterExt, Targets, filter_fn};
 use tracing_subscriber::fmt::format::{DefaultFields, JsonFields, Writer};
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields, FormattedFields};
-use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, Registry};
@@ -64,6 +64,25 @@ pub(super) fn begin(format: LogFormat) {
     };
     let layers: Vec<_> = [Some(lines), export_layer()].into_iter().flatten().collect();
     tracing_subscriber::registry().with(layers).init();
+}
+
+/// For a command that has no log: prints the warnings that its endpoints log.
+pub(super) fn print_warnings() {
+    let sources = ["syncline::cli", "syncline::endpoint"].map(|target| (target, Level::WARN));
+    let warnings = PrintedWarnings.with_filter(Targets::new().with_targets(sources));
+    // A program that calls `cli::run` may have a log of its own.
+    let _ = tracing_subscriber::registry().with(warnings).try_init();
+}
+
+struct PrintedWarnings;
+
+impl Layer<Registry> for PrintedWarnings {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, Registry>) {
+        let mut text = String::new();
+        // Writing to a string cannot fail.
+        let _ = DefaultFields::new().format_fields(Writer::new(&mut text), event);
+        note(format_args!("warning: {text}"));
+    }
 }
 
 /// Logs each warning, or prints it if the command has no log.

@@ -62,6 +62,9 @@ pub use reference::reference;
 pub fn run(command: Command) -> Outcome {
     // For libraries that use the process-wide TLS provider.
     let _ = rustls::crypto::ring::default_provider().install_default();
+    if matches!(command, Command::Diff(_) | Command::Sync(_) | Command::Sites(_)) {
+        log::print_warnings();
+    }
     match command {
         Command::Demo(arguments) => demo::run(&arguments),
         Command::Init(arguments) => init::run(&arguments),

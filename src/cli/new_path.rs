@@ -22,9 +22,17 @@ pub(super) fn check_config(config: &Config) -> Result<()> {
 
 /// Checks the two files that a sync may create: B, and its state. Messages begin with `prefix`.
 pub(super) fn check_sync(prefix: &str, b: &str, state: Option<&Path>) -> Result<()> {
-    // SQLite itself reads `file:` as a URI of a local file.
-    if let Some(file) = file_of(b).filter(|file| !file.starts_with("file:/")) {
+    if let Some(file) = file_of(b).map(without_uri) {
         check(&format!("{prefix}B"), Path::new(file))?;
+        if file == ":memory:" {
+            log::warn([format!("{prefix}B is in memory, so this sync stores nothing")]);
+        }
     }
     state.map_or(Ok(()), |file| check(&format!("{prefix}the state file"), file))
+}
+
+/// SQLite itself reads `file:PATH?OPTIONS` as a URI of a local file.
+fn without_uri(file: &str) -> &str {
+    let Some(uri) = file.strip_prefix("file:") else { return file };
+    uri.split_once('?').map_or(uri, |(path, _)| path)
 }

@@ -38,6 +38,8 @@ static ADDRESS: LazyLock<Regex> = LazyLock::new(|| {
         r"(^|[\s;])(password|pwd|data source|accountkey)\s*=",
         r"^\s*[a-z_ ]+=.*[\s;](host|hostaddr|port|dbname|user|sslmode|server|database|uid|user id)\s*=",
         r"^\s*(host|hostaddr|dbname|service|server|driver|dsn|provider)\s*=.*[\s;][a-z_ ]+=",
+        // The options of a URL.
+        r"\?\w+=",
         // Go's driver for MySQL.
         r"(^|@)(tcp|unix)\(",
     ])

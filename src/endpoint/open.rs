@@ -16,6 +16,11 @@ use crate::error::{Error, Result};
 /// Opens `sqlite:PATH`, a bare path, `postgres://…`, `mysql://…` or `http(s)://…`.
 pub fn open(address: &str, access: Access) -> Result<Box<dyn Endpoint>> {
     if let Some(path) = file_of(address) {
+        // For an empty name, SQLite would open a temporary database, and delete it at the end.
+        if path.is_empty() && access == Access::Write {
+            return Err(Error::invalid(codes::ARGUMENT_INVALID, "the database's address is empty")
+                .hint("name a SQLite file or a server's URL; if a variable should give it, check that the variable is set"));
+        }
         return Ok(Box::new(SqliteEndpoint::open(Path::new(path), access)?));
     }
     match address.split_once(':').map_or("", |(scheme, _)| scheme) {

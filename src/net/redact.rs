@@ -17,7 +17,7 @@ const HIDDEN: &str = "(hidden)";
 const PLACEHOLDERS: [&str; 3] = ["USER", "PASSWORD", "TOKEN"];
 
 /// In each pattern, the first group is the secret. A match without that group is an exception.
-const LOGINS: [&str; 5] = [
+const LOGINS: [&str; 6] = [
     // `scheme://user:PASSWORD@host`. The password may contain any of `@/?#`.
     r"://[^\s:/]*:(\S+)@",
     // The same with spaces in the password, which must not be a port that prose follows.
@@ -28,17 +28,30 @@ const LOGINS: [&str; 5] = [
     r"\bsqlite:[^\s:@]*@|[\w-]:([^\s/'][^\s']*)@",
     // Go's `user:PASSWORD@tcp(host)/db`, which escapes nothing.
     r"\w:(\S(?:[^:\n]|:\S)*)@(?:tcp|unix)\(",
+    // Oracle's `user/PASSWORD@host:port`.
+    r"(?:^|[\s':])\w+/([^\s/@]+)@[\w.-]+:\d",
 ];
 
 /// A parameter's value: quoted, in braces, or up to a space or a URL's next parameter.
 const VALUE: &str = r#"('.*'\S*|\\?".*"\S*|\{.*\}\S*|(?:\\ |\S)+?)(?:&\w+=|\s|$)"#;
 
-/// What precedes a [`VALUE`] that is secret.
-const PARAMETERS: [&str; 3] = [
-    r"(?:password|passwd|pwd|token|secret|(?:secret|api|access|account)[_-]?key|signature)=",
-    r"[?&;](?:pass|jwt|sig|auth)=",
+/// A value that is no string of SQL. Hints quote schemas, which may compare a column named `token` with a string.
+const UNQUOTED_VALUE: &str = r#"(\\?".*"\S*|\{.*\}\S*|(?:\\ |[^\s'])(?:\\ |\S)*?)(?:&\w+=|\s|$)"#;
+
+/// What precedes a secret value, and the form of that value.
+const PARAMETERS: [(&str, &str); 4] = [
+    // After a parenthesis, it is SQL.
+    (
+        r"(?:^|[^(\w])\w*(?:pass?wo?r?d|pwd|token|secret|(?:secret|api|access|account)[_-]?key|signature)=",
+        UNQUOTED_VALUE,
+    ),
+    (r#"(?:^|['"`?&;-])(?:password|pwd)="#, VALUE),
+    (r"[?&;](?:pass|jwt|sig|auth)=", VALUE),
     // Without another keyword, spaces around the `=` mean SQL.
-    r"\b(?:host|hostaddr|dbname|server|data source) *=.*?\b(?:password|pwd) *= *",
+    (
+        r"\b(?:host|hostaddr|port|user|dbname|server|data source) *=.*?\b(?:password|pwd) *= *",
+        VALUE,
+    ),
 ];
 
 /// Secrets that need no `@`, and that do not end as a [`VALUE`] does.
@@ -55,7 +68,7 @@ const OTHERS: [&str; 5] = [
 
 static LOGIN_RULES: LazyLock<Vec<Regex>> = LazyLock::new(|| LOGINS.map(compile).into());
 static VALUE_RULES: LazyLock<Vec<Regex>> = LazyLock::new(|| {
-    let parameters = PARAMETERS.map(|name| compile(&format!("{name}{VALUE}")));
+    let parameters = PARAMETERS.map(|(name, value)| compile(&format!("{name}{value}")));
     parameters.into_iter().chain(OTHERS.map(compile)).collect()
 });
 

@@ -66,6 +66,8 @@ fn a_name_that_was_meant_as_something_else_is_refused() {
         "postgres//app:hunter2@db1/shop",
         "sqlite:postgres://app:hunter2@db1/shop",
         "sqlite3:b.db",
+        "sqlite:b.db?mode=rwc",
+        "file:$B?mode=rwc",
         "db1:5432/shop",
         "app@db1:shop",
         "$B",
@@ -81,6 +83,20 @@ fn a_name_that_was_meant_as_something_else_is_refused() {
     ] {
         folder.assert_refused(&["sync", "a.db", name, "--create"]);
     }
+}
+
+/// An unset variable gives an empty argument, for which SQLite opens a temporary database.
+#[test]
+fn a_sync_into_no_file_does_not_succeed_silently() {
+    let folder = Folder::new();
+    for b in ["", "sqlite:"] {
+        let (exit, said) = folder.run(&["sync", "a.db", b, "--create"]);
+        assert!(exit == 2 && said.contains("address is empty"), "{b:?}: {said}");
+    }
+    let (exit, said) = folder.run(&["sync", "a.db", ":memory:", "--create"]);
+    assert!(exit == 0 && said.contains("warning: B is in memory"), "{said}");
+    assert_eq!(folder.run(&["sync", "a.db", "file:b.db?mode=rwc", "--create"]).0, 0);
+    assert!(folder.path.join("b.db").exists());
 }
 
 #[test]

@@ -39,6 +39,10 @@ const FORMS: &[&str] = &[
     "http://app:c0ffee@c0ffee?c0ffee@HOST",
     "https://c0ffee@HOST",
     "libsql://HOST?authToken=c0ffee",
+    "postgres://HOST/shop?user=app&pasword=c0ffee",
+    "app/c0ffee@HOST/shop",
+    "password='c0ffee c0ffee'",
+    "user=app password='c0ffee c0ffee'",
 ];
 
 struct Terminal {
@@ -184,6 +188,7 @@ fn text_without_a_secret_is_printed_as_it_is() {
         "sqlite:me@home.db",
         "users:mail='me@example.org'",
         "UPDATE users SET password = new.password",
+        "CREATE TABLE t (token CHECK(token=lower(token)), password CHECK(1 OR password=''), b DEFAULT '')",
         "kafka://db1?cert=a.pem&key=b.pem",
     ] {
         let said = terminal.run(&["diff", "a", "b", text], &[]);

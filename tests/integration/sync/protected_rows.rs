@@ -261,9 +261,13 @@ fn a_file_of_syncs_takes_unknown_excludes_and_an_address_beside_its_file() {
 #[test]
 fn a_misspelled_exclude_is_refused_only_if_its_table_would_be_written() {
     let place = Place::with(&format!("{TABLE}; CREATE TABLE settings (id INTEGER PRIMARY KEY)"));
-    place.sql("a.db", "INSERT INTO settings VALUES (1); CREATE TABLE log_2024 (id)");
+    place.sql(
+        "a.db",
+        "INSERT INTO settings VALUES (1); CREATE TABLE log_2024 (id); CREATE TABLE city (id)",
+    );
     place.sql("b.db", "CREATE TABLE drafts (id)");
-    let misspelled = ["setting", "Setings", "setitngs", "public.settings", " settings", "log2024"];
+    let misspelled =
+        ["setting", "Setings", "setitngs", "public.settings", " settings", "log2024", "cities"];
     for name in misspelled {
         let said = place.sync(&["--create", "--exclude", name]).exits(2).err();
         assert!(said.contains("would be written (NO_SUCH_TABLE)"), "{name}: {said}");

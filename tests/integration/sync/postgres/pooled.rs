@@ -205,6 +205,20 @@ fn what_a_pooler_cannot_do_names_the_pooler() {
     assert!(refusal.expect("PgBouncer refuses it").hint_text().contains("pooler"));
 }
 
+/// The setting may have been meant for every client, so the user must learn that other tables are read.
+#[test]
+fn a_search_path_that_is_ignored_gets_a_warning() {
+    let Some(a) = Pooled::new(SHOP, "SET search_path = other") else { return };
+    let directory = tempfile::tempdir().unwrap();
+    let file = file_in(&directory);
+    for line in [&["sync", "--create"][..], &["diff"]] {
+        let output = a.through(line[0], |url| command(line).args([url, &file]).output().unwrap());
+        let said = String::from_utf8(output.stderr).unwrap();
+        assert!(output.status.success(), "{said}");
+        assert!(said.contains("warning: ") && said.contains("search_path 'other'"), "{said}");
+    }
+}
+
 /// A proxy may set up each session for its client. That is no leftover.
 #[test]
 fn the_search_path_of_a_session_of_our_own_is_kept() {
