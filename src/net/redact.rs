@@ -39,13 +39,14 @@ const VALUE: &str = r#"('.*'\S*|\\?".*"\S*|\{.*\}\S*|(?:\\ |\S)+?)(?:&\w+=|\s|$)
 const UNQUOTED_VALUE: &str = r#"(\\?".*"\S*|\{.*\}\S*|(?:\\ |[^\s'])(?:\\ |\S)*?)(?:&\w+=|\s|$)"#;
 
 /// What precedes a secret value, and the form of that value.
-const PARAMETERS: [(&str, &str); 4] = [
+const PARAMETERS: [(&str, &str); 5] = [
     // After a parenthesis, it is SQL.
     (
         r"(?:^|[^(\w])\w*(?:pass?wo?r?d|pwd|token|secret|(?:secret|api|access|account)[_-]?key|signature)=",
         UNQUOTED_VALUE,
     ),
-    (r#"(?:^|['"`?&;-])(?:password|pwd)="#, VALUE),
+    (r"(?:password|pwd)=", r"('(?:\\.|[^'\\])+')"),
+    (r"[?&;-](?:password|pwd)=", VALUE),
     (r"[?&;](?:pass|jwt|sig|auth)=", VALUE),
     // Without another keyword, spaces around the `=` mean SQL.
     (
