@@ -53,6 +53,7 @@ fn after_a_power_cut_everywhere_the_cluster_comes_back_and_retried_writes_happen
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_leader_and_one_follower_of_five_go_on_without_the_manager() {
     let mut voters =
         Voters::configured(&["[databases.main]\npreset = \"leader\"\n"; 5]).started().with_table();
@@ -82,6 +83,7 @@ fn a_leader_and_one_follower_of_five_go_on_without_the_manager() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_follower_that_alone_misses_the_leader_does_not_replace_it_and_knows_that_it_is_stale() {
     let voters = Voters::configured(&[QUORUM; NODES]).with_faults().started().with_table();
     let leader = voters.healthy();
@@ -147,6 +149,7 @@ fn a_leader_with_a_full_disk_is_replaced_and_the_write_that_it_shipped_happens_o
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_leader_whose_disk_stalls_is_replaced() {
     replace_leader_whose_disk_fails("SHIM_STALL_FILE");
 }

@@ -64,6 +64,7 @@ impl Trial {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn writes_go_on_or_the_verdict_says_why_not() {
     const FAULTS: [Option<Sickness>; 4] = [
         Some(Sickness::SyncsAndWritesHang),

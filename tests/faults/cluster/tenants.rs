@@ -273,6 +273,7 @@ fn fail_one(voters: &mut Voters, clients: &Clients, node: usize, round: usize) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn many_databases_lose_nothing_and_no_dropped_one_returns() {
     let count = sized(12, 40, 300);
     let mut voters = Voters::configured(&[SETTINGS; NODES]).with_faults().started_empty();

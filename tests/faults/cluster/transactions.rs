@@ -111,6 +111,7 @@ fn check(history: &[Transaction], order: &[u64]) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn interactive_transactions_stay_strictly_serializable_under_failovers_and_power_loss() {
     let configuration = format!("lease = \"1s\"\n{QUORUM}");
     let mut voters = Voters::configured(&[&configuration[..]; NODES]).with_faults().started();

@@ -120,11 +120,13 @@ fn the_bank_keeps_its_money(preset: &'static str, kills: usize) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn under_quorum() {
     the_bank_keeps_its_money("quorum", scenario_size(1, 4, 50));
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn under_leader() {
     the_bank_keeps_its_money("leader", scenario_size(1, 3, 50));
 }

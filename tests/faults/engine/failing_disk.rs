@@ -147,6 +147,7 @@ fn a_failed_sync_stops_the_database_and_loses_nothing() {
 
 /// The same where the copy that serves is in memory.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_failed_sync_of_the_backing_file_stops_a_copy_in_memory() {
     every_failure_stops_it(FaultOn::Sync, WorkingCopy::Memory);
 }

@@ -139,11 +139,13 @@ fn insert_until_failure(
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_failed_sync_stops_the_process_and_loses_nothing() {
     every_nth_failure_stops_the_process("SHIM_FAIL_AT", 0);
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_failed_write_stops_the_process_and_loses_nothing() {
     every_nth_failure_stops_the_process("SHIM_FAIL_WRITE_AT", 1);
 }

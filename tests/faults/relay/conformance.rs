@@ -62,6 +62,7 @@ fn suite(name: &'static str, kill_count: usize) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_database_on_a_node() {
     suite("node", 4);
 }

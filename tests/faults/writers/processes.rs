@@ -120,6 +120,7 @@ fn wait_until_caught_up(node: &Peer) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn three_writers_converge_through_cuts_kills_wrong_clocks_and_restores() {
     let (site, mut broker, mut chance) =
         (Site::new(), TestBroker::start("node").unwrap(), Random::fresh());

@@ -95,6 +95,7 @@ fn writers_that_a_lost_tail_has_given_two_orders_end_with_one() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_writer_that_was_removed_and_whose_place_has_expired_comes_back() {
     let mut writers = Writers::start();
     writers.add(|options| options.reader_expiry = Duration::from_secs(1));

@@ -77,6 +77,7 @@ fn staging(site: &Site, place: &Path) -> Peer {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn staging_takes_no_backup_over_and_the_operator_keeps_one_branch() {
     let site = Site::new();
     let place = site.path("place");
@@ -316,6 +317,7 @@ fn try_promote(node: &Peer) -> bool {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn an_emptied_location_is_refilled_after_an_upload_and_at_a_clean_stop() {
     let site = Site::new();
     let place = site.path("place");

@@ -120,6 +120,7 @@ fn a_stop_fails_if_the_backup_lacks_a_drop() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_cluster_gets_its_tenants_back_and_none_starts_empty() {
     let dir = tempfile::tempdir().unwrap();
     let place = dir.path().join("backups");
@@ -260,6 +261,7 @@ fn a_backup_without_a_list_names_its_tenants_and_restores_none() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_listed_drop_outranks_the_copy_of_a_node_that_missed_it() {
     let dir = tempfile::tempdir().unwrap();
     let place = dir.path().join("backups");
@@ -287,6 +289,7 @@ fn a_listed_drop_outranks_the_copy_of_a_node_that_missed_it() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn missing_databases_leave_the_list_one_by_one() {
     let dir = tempfile::tempdir().unwrap();
     let place = dir.path().join("backups");

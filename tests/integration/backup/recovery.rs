@@ -95,6 +95,7 @@ fn a_follower_that_returns_with_more_than_the_backup_stops_and_asks() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_cluster_starts_from_the_backup_only_when_all_members_answer_and_are_empty() {
     let folder = tempfile::tempdir().unwrap();
     let place = folder.path().join("place");
@@ -167,6 +168,7 @@ fn backed_up_node(site: &Site, settings: &str) -> Peer {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_cluster_restores_even_if_only_one_member_has_the_setting() {
     // At most one of the two is first in line by its name.
     for restoring in 0..2 {

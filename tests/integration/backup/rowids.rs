@@ -128,6 +128,7 @@ fn the_switch_mends_copies_that_differ_already_and_the_feed_shows_nothing_of_it(
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn the_switch_waits_for_a_follower_that_is_away() {
     let site = Site::new();
     let [mut leader, _b, mut away] = site.three();

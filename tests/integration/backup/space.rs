@@ -96,6 +96,7 @@ fn assert_space_comes_back(writer: &Peer, copy: &Peer) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn vacuum_shrinks_leader_and_follower_and_keeps_every_rowid() {
     let site = Site::new();
     let leader = site.leader(SHORT_LOG);
@@ -106,6 +107,7 @@ fn vacuum_shrinks_leader_and_follower_and_keeps_every_rowid() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn vacuum_of_a_backing_file_is_not_taken_for_a_restore() {
     let site = Site::new();
     let mut writer = site.start("a", &format!("{SHORT_LOG}\nworking_copy = 'memory'"));

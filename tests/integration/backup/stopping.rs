@@ -109,6 +109,7 @@ fn a_node_retries_a_failing_location_while_it_stops() {
 
 #[cfg(feature = "cloud")]
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_node_gives_up_on_a_bucket_that_hangs_and_names_the_missing_versions() {
     use crate::support::s3::{Answer, S3, login};
 
@@ -237,6 +238,7 @@ fn closing_a_database_of_the_library_completes_its_backup() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_leader_that_hands_over_in_a_cluster_leaves_complete_backups() {
     let folder = tempfile::tempdir().unwrap();
     let settings = format!(
@@ -258,6 +260,7 @@ fn a_leader_that_hands_over_in_a_cluster_leaves_complete_backups() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_leader_that_hands_over_in_a_cluster_reports_each_incomplete_backup() {
     let blocked = tempfile::NamedTempFile::new().unwrap();
     let settings = format!("{QUORUM}[backup]\nto = {:?}\n", blocked.path());
@@ -285,6 +288,7 @@ fn follow_stores_the_last_round_of_a_mirror() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn follow_says_what_it_could_not_store_and_what_it_cannot_know() {
     let site = Site::new();
     let mut node = site.start("a", "");

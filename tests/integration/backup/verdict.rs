@@ -87,6 +87,7 @@ fn a_backup_ages_although_the_clock_was_set_back() {
 
 #[cfg(feature = "cloud")]
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_backup_without_a_restore_point_is_a_finding_despite_a_long_interval() {
     use crate::support::s3::{Answer, S3, login};
 

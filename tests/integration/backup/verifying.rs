@@ -42,6 +42,7 @@ fn a_damaged_snapshot_is_reported_and_an_earlier_one_replaces_it() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_gap_that_the_writer_left_is_no_damage() {
     let site = Site::new();
     let place = site.path("place");

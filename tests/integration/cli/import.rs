@@ -419,6 +419,7 @@ fn a_transaction_whose_answer_is_lost_counts_once() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_transaction_that_no_follower_confirms_is_unknown_and_counts_once() {
     let site = Site::new();
     let mut leader = site.leader("");

@@ -335,6 +335,7 @@ fn the_leader_demo_replaces_its_leader_and_ends_with_equal_copies() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn the_quorum_demo_survives_two_kills_and_prints_the_longest_pause() {
     let ports = Ports::reserve(DEMO_PORTS);
     let out = ok(&["demo", "quorum", "--port", &ports.port(0).to_string(), "--for", "1s"]);

@@ -130,6 +130,7 @@ fn line_with(path: &str, command: &clap::Command, target: &clap::Arg, value: &st
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn no_argument_of_any_command_is_repeated_with_its_password() {
     let terminal = Terminal::new();
     // Either form of secret must be hidden. No server has this scheme, so no command waits for one.
@@ -160,6 +161,7 @@ fn no_help_shows_the_value_of_a_variable() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn no_form_of_an_address_shows_its_password() {
     let terminal = Terminal::new();
     for form in FORMS {

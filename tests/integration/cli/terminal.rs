@@ -559,6 +559,7 @@ fn a_watched_node_may_go_and_come_back() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_node_is_watched_through_a_pipe() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = node(dir.path(), "w");

@@ -14,6 +14,7 @@ fn grown() -> Voters {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_reset_waits_for_the_added_node_that_has_the_last_write() {
     let mut voters = grown();
     // A copied directory is reset at its next start, and must remember as much.
@@ -34,6 +35,7 @@ fn a_reset_waits_for_the_added_node_that_has_the_last_write() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_survivor_gives_up_a_node_that_only_other_configurations_name() {
     let mut voters = grown();
     voters.operate(0, "cluster remove URL n2");
@@ -51,6 +53,7 @@ fn a_survivor_gives_up_a_node_that_only_other_configurations_name() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn empty_members_form_no_cluster_without_a_survivor_that_calls_them() {
     let mut voters = grown();
     voters.insert(3, 1);
@@ -70,6 +73,7 @@ fn empty_members_form_no_cluster_without_a_survivor_that_calls_them() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn an_added_node_returns_on_a_new_disk_although_its_join_address_is_retired() {
     let mut voters = grown();
     voters.operate(1, "cluster remove URL n0");

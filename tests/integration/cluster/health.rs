@@ -43,6 +43,7 @@ fn a_replaced_leader_is_neither_fresh_nor_ready_to_write() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_leader_whose_disk_hangs_between_writes_says_so_and_is_replaced() {
     let voters = three_with_short_lease();
     let old = voters.healthy();
@@ -76,6 +77,7 @@ fn the_others_do_not_wait_for_a_candidate_whose_disk_hangs() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_write_that_needs_several_leases_on_its_link_is_acknowledged() {
     let voters = three(QUORUM);
     let leader = voters.healthy();
@@ -107,6 +109,7 @@ fn the_feed_waits_for_a_commit_that_is_on_its_way() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn nodes_with_full_disks_restart_and_take_deletes() {
     let voters = Voters::configured(&[&*format!("lease = '1s'\n{QUORUM}"); 3]);
     let disks: Option<Vec<_>> =

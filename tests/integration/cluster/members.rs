@@ -72,6 +72,7 @@ fn a_pair_that_was_joined_by_hand_becomes_a_cluster_without_a_copy() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn wiped_and_restored_directories_are_new_members() {
     let mut voters = Voters::configured(&[QUORUM; 3]).started().with_table();
     let leader = voters.healthy();
@@ -115,6 +116,7 @@ fn with_more_than_w_disks_gone_the_database_stops_and_asks() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_node_joins_and_the_leader_is_removed_and_added_again() {
     let mut voters = Voters::configured(&[QUORUM; 3]).started().with_table();
     voters.group.nodes.push(Node::new(voters.group.dir.path(), "n3", ""));
@@ -212,6 +214,7 @@ fn without_most_of_its_voters_a_cluster_is_formed_anew_around_the_last_copy() {
 
 /// The other voters answer but cannot sync, so the change stays in the manager's log, and could commit at any time.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_submitted_change_is_unknown_and_only_an_unsubmitted_one_is_unavailable() {
     const CHANGE: &str = "cluster set URL --acknowledge all";
     let mut voters = Voters::steady(&[QUORUM; 3]).with_faults().started();

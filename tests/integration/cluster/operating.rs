@@ -87,6 +87,7 @@ fn hand_overs_and_changes_of_level_only_make_clients_wait() {
 
 /// `SYNCLINE_PREVIOUS` names the program that the cluster begins with. Without it, this is a rolling restart.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_rolling_upgrade_hands_each_leader_over() {
     let mut voters = Voters::configured(&[PATIENT; 3]);
     voters.group.nodes.iter_mut().for_each(|node| node.program = previous_version());

@@ -320,6 +320,7 @@ fn tokens_and_certificates_change_by_signal_and_no_write_fails() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn tokens_and_certificates_change_as_in_kubernetes_and_no_write_fails() {
     rotate_everything(Mode::Tokens, Delivery::Kubernetes);
 }

@@ -81,6 +81,7 @@ fn a_lock_outlives_its_leader_under_each_preset() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn an_operator_ends_a_transaction_whose_decider_is_gone() {
     let mut trio = Trio::start("leader", "").with(&[TABLE]);
     let insert = json!([{"sql": "INSERT INTO t VALUES (1, 0)"}]);

@@ -474,6 +474,7 @@ fn among_many_writers_a_hot_transaction_that_pauses_loses_no_update() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn all_repeated_reads_together_keep_the_writer_no_longer_than_one_statement() {
     let limits = Limits { statement: Duration::from_millis(500), ..Limits::default() };
     let node = Node::with(TransactionMode::Serial, limits);

@@ -173,6 +173,7 @@ fn among_fifty(pair: &Pair, round: usize, offender: Program) -> Vec<String> {
 
 /// Fifty writers and one whose statement fails, for every way in which a statement can.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_statement_that_fails_fails_alone() {
     for working_copy in [WorkingCopy::Disk, WorkingCopy::Memory] {
         let pair = Pair::new(|o| DatabaseOptions { working_copy, limits: limits(), ..o });

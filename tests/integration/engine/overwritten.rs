@@ -371,6 +371,7 @@ fn a_mark_of_release_0_3_still_shows_an_overwritten_file() {
 
 /// After any history, a writer has either all acknowledged rows, or exactly those of the backup and says so.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn random_checkpoints_neither_hide_a_restore_nor_look_like_one() {
     for seed in 0..sized(8, 100, 1000) {
         let mut random = Random::new(seed as u64);

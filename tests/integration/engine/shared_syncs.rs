@@ -166,6 +166,7 @@ fn a_transaction_that_has_seen_a_write_fails_with_it() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn the_position_that_a_transaction_reads_includes_the_rows_that_it_sees() {
     let disk = MemoryDisk::new();
     let database = open(&disk);

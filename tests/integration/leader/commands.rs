@@ -70,6 +70,7 @@ fn status_shows_both_roles_before_and_after_a_hand_over() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn dead_followers_degrade_the_leader_and_can_be_removed() {
     let dir = tempfile::tempdir().unwrap();
     let [a, mut b, mut c] = three_nodes(dir.path(), "on_timeout = 'degrade'");

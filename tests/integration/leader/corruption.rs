@@ -67,6 +67,7 @@ fn assert_sound(group: &Group) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn the_hints_lead_from_a_corrupt_leader_to_sound_copies() {
     for damage in DAMAGES {
         let mut group = Group::start(1);

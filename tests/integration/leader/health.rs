@@ -66,6 +66,7 @@ fn a_repeated_write_that_changes_nothing_still_needs_a_follower() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_schema_step_that_a_follower_needs_long_for_is_acknowledged() {
     let site = Site::new();
     let mut a = site.node("a", "preset = 'leader'");
@@ -156,6 +157,7 @@ fn a_first_leader_that_wrote_on_a_new_disk_asks_for_a_decision() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_leader_whose_disk_hung_during_a_promotion_follows_afterwards() {
     let site = Site::new();
     let [mut a, b, c] = site.three();
@@ -262,6 +264,7 @@ fn a_follower_that_promised_the_term_to_a_loser_follows_the_winner() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_write_that_was_forwarded_to_a_frozen_leader_is_answered() {
     let site = Site::new();
     let [a, b, _c] = site.three();

@@ -122,6 +122,7 @@ fn an_intact_follower_does_not_answer_for_a_damaged_leader() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_stalled_disk_refuses_a_command_instead_of_hanging_it() {
     let site = Site::new();
     let mut a = site.node("a", "preset = 'leader'\nacknowledge = 'disk'");

@@ -90,6 +90,7 @@ fn a_ring_finds_its_way_to_the_leader() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_write_without_followers_is_unknown_or_degraded() {
     for degrades in [false, true] {
         let site = Site::new();
@@ -215,6 +216,7 @@ fn a_copy_in_memory_and_a_wiped_node_confirm_nothing() {
 
 /// The whole directory is put back, or only the database file, or nothing is left at all.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn followers_do_not_forget_what_a_restored_leader_has_lost() {
     for restored in [&["main.db", "main.member", "main.anchor"][..], &["main.db"], &[]] {
         let site = Site::new();
@@ -281,6 +283,7 @@ fn a_leader_that_has_lost_its_file_copies_its_follower() {
 
 /// Both copies then stand at the same epoch and version, with different rows.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn two_separate_promotions_wait_for_a_decision() {
     for keep in ["peer", "node"] {
         let site = Site::new();

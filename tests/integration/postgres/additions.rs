@@ -41,6 +41,7 @@ fn a_repair_keeps_indexes_views_and_privileges() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_repair_recreates_a_table_that_would_refuse_or_change_its_rows() {
     let Some(server) = Server::get() else { return };
     for sql in [
@@ -63,6 +64,7 @@ fn an_altered_table_is_not_reported_as_empty() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_repair_names_the_object_that_prevents_it_and_changes_nothing() {
     let Some(server) = Server::get() else { return };
     for (sql, remedy) in [

@@ -47,6 +47,7 @@ const SCHEMA: [&str; 10] = [
 
 /// Each was refused at the COMMIT, or left the server's table behind, depending on what else the table had.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn ordinary_alterations_are_followed() {
     let Some(server) = Server::get() else { return };
     let pair = Pair::over(server);

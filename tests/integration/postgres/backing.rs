@@ -362,6 +362,7 @@ fn an_undetermined_outcome_is_called_unknown() {
 /// What was acknowledged from memory, and whose flush did not arrive, is undone and held: as rows, without the triggers
 /// of the original write.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_flush_that_was_lost_is_held() {
     let Some(server) = Server::get() else { return };
     let thin = Thin::with(server, Level::Memory);
@@ -394,6 +395,7 @@ fn a_flush_that_was_lost_is_held() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_flush_whose_answer_was_lost_is_not_taken_for_a_restore() {
     let Some(server) = Server::get() else { return };
     let thin = Thin::with(server, Level::Memory);

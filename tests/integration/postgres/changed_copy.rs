@@ -74,6 +74,7 @@ fn an_unreachable_server_does_not_hide_an_edited_copy() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn verify_fails_during_an_outage_and_keeps_the_finding() {
     let Some(server) = Server::own() else { return };
     for is_copy_edited in [false, true] {
@@ -202,6 +203,7 @@ fn a_write_that_an_added_trigger_skips_is_refused() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_copy_with_an_added_trigger_does_not_overwrite_a_restored_server() {
     let Some(server) = Server::get() else { return };
     for is_restarted in [false, true] {

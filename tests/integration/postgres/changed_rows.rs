@@ -15,6 +15,7 @@ use crate::support::postgres::Server;
 const BOTH: [WorkingCopy; 2] = [WorkingCopy::Memory, WorkingCopy::Disk];
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn what_others_wrote_is_adopted_and_followed() {
     let Some(server) = Server::get() else { return };
     for working_copy in BOTH {
@@ -177,6 +178,7 @@ fn rows_that_change_again_meanwhile_are_not_adopted() {
 
 /// Rows that PostgreSQL takes and the nodes do not, each with the error that says so, and what mends it.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn rows_that_no_copy_can_take_are_refused() {
     let Some(server) = Server::get() else { return };
     let (url, dir) = (server.database(), tempfile::tempdir().unwrap());

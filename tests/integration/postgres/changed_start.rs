@@ -12,6 +12,7 @@ use crate::support::postgres::Server;
 
 /// A writer that has no copy of the old rows serves what is there, and writes nothing.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_writer_in_memory_starts_over_changed_rows() {
     let Some(server) = Server::get() else { return };
     let (url, dir) = (server.database(), tempfile::tempdir().unwrap());
@@ -84,6 +85,7 @@ fn readers_see_at_once_that_the_rows_are_right() {
 
 /// It keeps its epoch meanwhile, and goes on by itself, or when it is asked, once the rows are back.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn rows_that_are_put_back_end_it() {
     let Some(server) = Server::get() else { return };
     for check_every in [Duration::from_millis(300), Duration::from_secs(3600)] {
@@ -123,6 +125,7 @@ fn rows_that_are_put_back_end_it() {
 
 /// The server goes away and comes back: rows that were wrong before still are.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn an_outage_does_not_make_the_rows_right() {
     let Some(server) = Server::own() else { return };
     let (url, dir) = (server.database(), tempfile::tempdir().unwrap());

@@ -93,6 +93,7 @@ fn a_server_that_stops_is_waited_for() {
 /// `status` and `/ready` said that all was well for seconds, until the next renewal of the lease or the next look:
 /// the connections that the server closed tell at once.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_server_that_goes_away_is_missed_at_once() {
     let Some(server) = Server::own() else { return };
     let (url, dir) = (server.database(), tempfile::tempdir().unwrap());
@@ -188,6 +189,7 @@ fn a_standby_that_has_all_takes_over_silently() {
 
 /// The standby lacks the last acknowledged commits, which counts as a restore. No node continues by guessing.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_standby_without_the_last_commits_is_a_restore() {
     for keep in [Keep::Backing, Keep::Node] {
         let Some(primary) = Server::own() else { return };
@@ -231,6 +233,7 @@ const BREAK_COMMITS: &str = "CREATE FUNCTION end_session() RETURNS trigger LANGU
     FOR EACH ROW EXECUTE FUNCTION end_session()";
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_failover_during_a_commit_does_not_hide_lost_commits() {
     for (keep, is_away_at_first, rows, held) in
         [(Keep::Node, false, "1\n2\n5\n", 0), (Keep::Backing, true, "1\n5\n", 1)]
@@ -286,6 +289,7 @@ fn caught_up(standby: &Server, url: &str, rows: i64) {
 
 /// Otherwise the silent server could be a slow primary, and the next one a standby that lags.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_silent_server_is_skipped_only_if_the_url_asks_for_the_primary() {
     let Some(server) = Server::get() else { return };
     let (url, dir) = (server.database(), tempfile::tempdir().unwrap());

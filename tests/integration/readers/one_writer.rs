@@ -92,6 +92,7 @@ fn start_when_the_lease_is_over(node: &mut Node) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_writer_that_was_stopped_past_its_lease_writes_nothing_after_the_takeover() {
     for take_over in [false, true] {
         let dir = tempfile::tempdir().unwrap();

@@ -78,6 +78,7 @@ fn nodes_with_one_token_fail_over_without_naming_each_other() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_writer_takes_rows_only_from_an_address_that_it_trusts() {
     let mut writers = Writers::start();
     let end = writers.queue.end();

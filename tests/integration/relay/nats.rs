@@ -101,6 +101,7 @@ fn writers_at_hub_and_leaf(site: &Site, urls: [&str; 2], parameters: &str) -> [P
 
 /// Each server keeps a stream that hears both sites. In a cut, both writers confirmed an insert of the same key.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn writers_confirm_only_if_they_read_one_stream() {
     const CONFIRM: &str = "syncline-acknowledge: all\r\nsyncline-timeout: 3s";
     let Some(hub) = hub() else { return };

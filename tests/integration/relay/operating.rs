@@ -215,6 +215,7 @@ fn replace_in_config(node: &Peer, old: &str, new: &str) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn promote_says_what_to_do_when_the_queue_was_lost_with_the_leader() {
     let site = Site::new();
     let mut east = site.node("east", "preset = 'relay'");

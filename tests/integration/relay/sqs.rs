@@ -73,6 +73,7 @@ fn rarer_heartbeats_cost_less_and_leave_a_destination_well() {
 /// The forwarders get nothing of this process's environment, and every address that they could ask is the local one.
 #[cfg(feature = "aws")]
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn credentials_come_from_profiles_and_roles_and_are_renewed() {
     let (site, aws) = (Site::new(), Aws::start());
     let east = site.start("east", "");

@@ -37,6 +37,7 @@ fn directories_of_a_relay_open_and_go_on() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn directories_of_many_writers_open_and_go_on() {
     all_versions_open("writers", 31_030);
 }

@@ -29,6 +29,7 @@ fn placed_databases_of_a_single_node_open_and_go_on() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn placed_databases_take_writes_during_a_rolling_upgrade() {
     if release_0_2_0().is_some() {
         return; // That release has no placed databases.

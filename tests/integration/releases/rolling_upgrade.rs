@@ -59,6 +59,7 @@ fn under_relay() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn under_writers() {
     upgrade("writers");
 }

@@ -29,6 +29,7 @@ fn uses(node: &Peer, index: &str) -> bool {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn copies_analyze_tables_that_have_grown_and_indexes_that_are_new() {
     let site = Site::new();
     let leader = site.leader("lease = '3s'");

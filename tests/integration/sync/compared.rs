@@ -24,6 +24,7 @@ fn the_note_on_a_table_without_a_key_ends_its_line() {
 
 /// Sides with few keys in common share no chunk boundary, so the comparison cuts their range by other means.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_few_rows_are_compared_with_very_many() {
     let place = Place::with("CREATE TABLE t (id INTEGER PRIMARY KEY, v)");
     for (few, many) in [("a.db", "b.db"), ("b.db", "a.db")] {

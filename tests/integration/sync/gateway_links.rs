@@ -49,6 +49,7 @@ fn seconds_ahead(a: &str, b: &str, server: SocketAddr) -> (f64, f64) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn the_rate_limit_holds_in_both_directions_of_a_gateway() {
     let directory = tempfile::tempdir().unwrap();
     let [middle, copy] = ["b.db", "c.db"].map(|name| directory.path().join(name));
@@ -107,6 +108,7 @@ fn the_rate_limit_covers_a_comparison_with_mariadb() {
 
 /// If the signal were ignored, the retries would end with `GATEWAY_LOST`.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn sigterm_ends_the_wait_for_a_silent_gateway() {
     let directory = tempfile::tempdir().unwrap();
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();

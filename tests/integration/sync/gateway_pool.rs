@@ -62,6 +62,7 @@ fn pooled_mariadb_connections_see_migrations_and_are_replaced() {
 
 /// Each site's query sleeps, so an unbounded pool would open a connection for every site, and keep it.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn sites_and_snapshots_together_use_at_most_twenty_connections() {
     let Some(server) = postgres::Server::own() else { return };
     let url = server.database();

@@ -107,6 +107,7 @@ fn hundred_tables() -> (Place, Vec<String>) {
 
 /// Each table used to cost several requests in every round. A site needs two more requests to report its round.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn an_idle_round_over_many_tables_takes_few_round_trips() {
     let (place, names) = hundred_tables();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
@@ -138,6 +139,7 @@ fn an_idle_round_over_many_tables_takes_few_round_trips() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_direct_connection_sends_the_queries_of_all_tables_together() {
     let Some(server) = Server::get() else { return };
     let (place, names) = hundred_tables();
@@ -272,6 +274,7 @@ fn the_walk_takes_its_share_of_the_time() {
 
 /// The walk would find these deletes in steps that are each below the limit.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_wrong_source_overwrites_nothing() {
     for change in [
         "DELETE FROM t WHERE id < 6000; UPDATE t SET version = 90000, content = 'wrong' WHERE id = 7000",

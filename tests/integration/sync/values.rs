@@ -131,6 +131,7 @@ fn assert_it_arrives(a: &str, b: &str, run: impl Fn(&str), changes: &[&str]) {
 
 /// What SQLite takes for lower, for it is spelled shorter or in another zone, is as new, or newer.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn moments_that_are_spelled_in_other_ways_arrive() {
     let Some(server) = Server::get() else { return };
     for (kind, newest, changes) in [
@@ -184,6 +185,7 @@ fn what_is_no_version_does_not_stop_those_that_are() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn infinity_is_no_version_and_a_key_like_others() {
     let Some(server) = Server::get() else { return };
     for (kind, one, next) in [

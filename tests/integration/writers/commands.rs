@@ -83,6 +83,7 @@ fn a_long_list_is_grouped_and_shortened_and_a_group_is_discarded_at_once() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_bulk_replay_reports_what_remains_and_a_single_one_warns() {
     let rename = (B, "UPDATE customers SET name = 'older', mail = 'w' WHERE id = 2");
     let take_mail = (A, "UPDATE customers SET mail = 'w' WHERE id = 1");

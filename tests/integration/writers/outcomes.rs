@@ -32,6 +32,7 @@ const CASES: [(&str, &str, &str, &str, u64); 12] = [
 ];
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn each_conflict_ends_as_the_table_of_outcomes_says() {
     let writers = Writers::start();
     for (of_a, of_b, query, rows, held) in CASES {
@@ -273,6 +274,7 @@ fn changed_rows_cannot_be_adopted_and_a_repair_keeps_the_writers_together() {
 
 /// Neither the log nor the stream has the old rows, and one write has not left the writer. The test follows the hint.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_writer_that_cannot_repair_its_rows_is_rebuilt_from_another_without_loss() {
     const D: usize = 3;
     let mut writers = Writers::start();

@@ -95,11 +95,13 @@ fn check(cases: &[Case]) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_transaction_applies_whole_or_is_held() {
     check(&WHOLE_OR_HELD);
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_write_reaches_only_the_row_that_its_writer_saw() {
     check(&ONLY_THE_ROW_SEEN);
 }

@@ -105,6 +105,7 @@ fn ordinary_schemas_are_merged_and_copied() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn generated_keys_lie_in_their_writers_blocks() {
     let writers = Writers::start();
     writers[A].sql("CREATE TRIGGER t AFTER INSERT ON customers BEGIN INSERT INTO orders (customer) VALUES (new.id); END");

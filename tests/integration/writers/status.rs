@@ -72,6 +72,7 @@ fn a_rule_without_a_column_is_a_finding() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn two_writers_of_one_name_say_so() {
     let mut writers = Writers::start();
     writers.add(|options| options.replication.writers.as_mut().unwrap().name = Some("b".into()));
@@ -86,6 +87,7 @@ fn two_writers_of_one_name_say_so() {
 
 /// A writer that was cut off for long may have writes that nobody else has, so the writers are not "all equal".
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn an_expired_writer_is_named_until_it_returns_or_is_removed() {
     let dir = tempfile::tempdir().unwrap();
     let (hub, [mut returning, mut gone]) = processes(dir.path(), ["b", "c"]);

@@ -10,6 +10,7 @@ use crate::support::retry;
 use crate::support::voters::{QUORUM, Voters};
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn move_returns_when_the_copies_have_arrived() {
     let cluster = cluster_of(4);
     let nodes = &cluster.group.nodes;
@@ -34,6 +35,7 @@ fn move_returns_when_the_copies_have_arrived() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn leaders_go_where_they_are_preferred_or_promoted() {
     let cluster = cluster_of(3);
     let node = &cluster.group.nodes[0];
@@ -62,6 +64,7 @@ fn leaders_go_where_they_are_preferred_or_promoted() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn drain_returns_when_the_node_has_no_placed_copy() {
     let zones = ["a", "b", "c", "c"].map(|zone| format!("zone = \"{zone}\"\n[cluster]"));
     let cluster = Voters::steady(&[QUORUM; 4]);

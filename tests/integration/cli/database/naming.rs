@@ -98,6 +98,7 @@ fn these_tests_cover_every_command() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn each_spelling_selects_the_database() {
     for spelling in SPELLINGS {
         let single = two_databases();

@@ -143,6 +143,7 @@ fn a_lost_answer_is_retried_or_reported_as_unknown() {
 
 /// The node that takes the SQL, and leads some databases, dies after a commit and before its answer.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_run_goes_on_through_a_failover() {
     let mut cluster = Voters::configured(&[QUORUM; 3]).started();
     let names = create_tenants(&cluster.group.nodes[0], 9);

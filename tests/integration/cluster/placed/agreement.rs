@@ -7,6 +7,7 @@ use crate::support::voters::Voters;
 use crate::support::{retry, wait_until};
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_drop_is_kept_for_as_long_as_its_node_has_promised() {
     let short = "[template]\nkeep_dropped = '1s'\n";
     let mut voters = Voters::for_tenants(3, short);

@@ -136,6 +136,7 @@ fn damage_is_reported_after_a_restart_until_it_is_repaired() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_database_closes_only_after_its_locks_have_expired() {
     let dir = tempfile::tempdir().unwrap();
     let node = single_with_tenant(dir.path(), "");
@@ -176,6 +177,7 @@ fn a_read_stores_nothing_in_the_backup_and_the_next_write_does() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_closed_database_reports_a_new_location_until_it_is_backed_up_there() {
     let dir = tempfile::tempdir().unwrap();
     let old = dir.path().join("old-backups");

@@ -8,6 +8,7 @@ use crate::support::voters::Voters;
 use crate::support::{retry, wait_until};
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_node_that_was_away_never_serves_the_rows_of_a_dropped_database() {
     let mut voters = Voters::configured(&[""; 4]).with_faults().started_empty();
     voters.create(0, "shop", &[0, 1, 2]);
@@ -32,6 +33,7 @@ fn a_node_that_was_away_never_serves_the_rows_of_a_dropped_database() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_leader_that_was_paused_never_serves_the_rows_of_a_dropped_database() {
     let voters = Voters::for_tenants(4, "lease = '1s'\n");
     let read =
@@ -66,6 +68,7 @@ fn a_leader_that_was_paused_never_serves_the_rows_of_a_dropped_database() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_name_is_not_free_while_the_only_copy_may_still_serve_it() {
     let mut voters = Voters::for_tenants(4, "lease = '1s'\n[template]\nkeep_dropped = '1s'\n");
     for name in ["early", "shop", "gone"] {
@@ -144,6 +147,7 @@ fn of_two_creations_of_one_name_one_succeeds() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_node_does_not_leave_silently_with_the_only_copy_of_a_dropped_database() {
     let mut voters = Voters::for_tenants(4, "");
     voters.create(0, "shop", &[3]);

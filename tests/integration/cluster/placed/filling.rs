@@ -40,6 +40,7 @@ fn a_late_fill_does_not_reach_the_next_database_of_its_name() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_creation_that_was_cut_off_is_reported() {
     let (mut voters, creation) = begin_slow_creation();
     voters.kill(0);

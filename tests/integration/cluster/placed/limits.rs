@@ -41,6 +41,7 @@ fn names_and_numbers_past_the_limits_are_refused_and_leave_nothing() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn beyond_keep_open_the_databases_asked_for_longest_ago_close() {
     let voters =
         Voters::steady(&["[template]\nclose_after = '1h'\nkeep_open = 2\n"; 3]).started_empty();
@@ -54,6 +55,7 @@ fn beyond_keep_open_the_databases_asked_for_longest_ago_close() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn they_change_neither_the_default_database_nor_readiness_nor_the_number_of_series() {
     let mut voters =
         Voters::configured(&[&format!("{QUORUM}{BRIEF}")[..]; 3]).started().with_table();

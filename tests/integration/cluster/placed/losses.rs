@@ -58,6 +58,7 @@ fn a_cluster_forms_without_a_lost_node_and_names_what_only_that_node_had() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_last_copy_continues_by_itself_only_if_it_has_every_write() {
     let mut voters = Voters::for_tenants(5, BRIEF);
     voters.create(0, "led", &[0, 3, 4]);

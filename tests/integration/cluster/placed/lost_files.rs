@@ -87,6 +87,7 @@ fn a_single_node_refuses_a_database_without_files_until_it_may_restore_it() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_database_without_files_is_named_before_and_after_a_reset() {
     let dir = tempfile::tempdir().unwrap();
     let config = format!("[backup]\nto = {:?}\n", dir.path());
@@ -138,6 +139,7 @@ fn a_running_cluster_restores_a_database_without_files() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn recover_shows_first_that_the_backup_has_more_than_an_idle_copy() {
     let dir = tempfile::tempdir().unwrap();
     let config = format!("[backup]\nto = {:?}\n", dir.path());
@@ -160,6 +162,7 @@ fn recover_shows_first_that_the_backup_has_more_than_an_idle_copy() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn corruption_that_a_statement_meets_is_repaired() {
     let statements = [("read", "SELECT n FROM t"), ("written", "UPDATE t SET n = 1")];
     let voters = with_idle("", &statements.map(|(name, _)| name), &[0, 1, 2]);
@@ -178,6 +181,7 @@ fn corruption_that_a_statement_meets_is_repaired() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_copy_that_does_not_open_is_set_aside_only_if_another_is_sound() {
     const GARBAGE: [u8; 5000] = [b'x'; 5000];
     let voters = with_idle("", &["all", "most"], &[0, 1, 2]);

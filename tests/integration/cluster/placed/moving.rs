@@ -48,6 +48,7 @@ fn six_nodes_have_five_voters_and_spread_each_database_over_the_zones() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_new_node_gets_its_share_and_a_dead_one_is_replaced() {
     let rest = format!("replace_after = '6s'\n{BRIEF}");
     let mut voters = Voters::for_tenants(3, &rest);
@@ -76,6 +77,7 @@ fn a_new_node_gets_its_share_and_a_dead_one_is_replaced() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_copy_that_has_moved_away_is_kept_while_it_holds_something() {
     let voters = Voters::configured(&[BRIEF; 4]).with_faults().started_empty();
     voters.create(0, "shop", &[0, 1, 2]);
@@ -119,6 +121,7 @@ fn a_creation_does_without_a_node_that_has_just_failed() {
 
 /// The node goes on answering and has the fewest copies, so every new database would be placed on it.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_creation_does_without_a_node_whose_disk_hangs() {
     let voters = Voters::configured(&[BRIEF; 4]).with_faults().started_empty();
     // The manager's own leader would hold up every change until it is replaced.

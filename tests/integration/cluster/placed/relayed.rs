@@ -67,6 +67,7 @@ fn transactions_receipts_large_results_locks_feeds_and_diffs() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_transaction_spans_databases_that_share_no_node() {
     let voters = Voters::steady(&["[template]\nclose_after = '1s'\n"; 5]).started_empty();
     voters.create(0, "a", &[0, 1]);
@@ -84,6 +85,7 @@ fn a_transaction_spans_databases_that_share_no_node() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_leader_that_freezes_costs_an_unknown_outcome_and_the_retry_happens_once() {
     let voters = with_outsider("lease = '2s'\n");
     let (outsider, key) = (voters.group.nodes[3].listen, ["Idempotency-Key: client, 1"]);

@@ -10,6 +10,7 @@ use crate::support::tenants::{admin, has_rows_of};
 use crate::support::voters::Voters;
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn an_idle_database_closes_and_opens_without_its_last_leader() {
     let mut voters = Voters::for_tenants(3, BRIEF);
     voters.create(0, "shop", &[0, 1, 2]);
@@ -24,6 +25,7 @@ fn an_idle_database_closes_and_opens_without_its_last_leader() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_cluster_that_is_formed_anew_finds_every_database_and_no_dropped_one() {
     let mut voters = Voters::for_tenants(4, "");
     voters.create(0, "kept", &[1, 2, 3]);
@@ -95,6 +97,7 @@ fn a_node_with_a_new_disk_gets_its_copies_back() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_copy_from_another_cluster_is_neither_served_nor_deleted() {
     let dir = tempfile::tempdir().unwrap();
     let mut single = Node::new(dir.path(), "n0", "");
@@ -129,6 +132,7 @@ fn a_copy_from_another_cluster_is_neither_served_nor_deleted() {
 
 /// It has missed more changes than one message of the manager holds, and a full message would time out on this link.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_node_learns_of_many_new_databases_over_a_thin_link() {
     let mut voters = Voters::configured(&[BRIEF; 3]).with_faults().started_empty();
     voters.create(0, "first", &[0, 1]);

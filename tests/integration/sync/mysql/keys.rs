@@ -140,6 +140,7 @@ fn every_kind_of_key_comes_in_the_order_of_its_bytes() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn keys_of_several_columns_come_in_order() {
     let sql = "CREATE TABLE pairs (t varchar(9), n bigint unsigned, d date, v int, PRIMARY KEY (t, n, d)) DEFAULT CHARSET utf8mb4;
         CREATE TABLE plain (a int, b int, c varchar(9) COLLATE utf8mb4_nopad_bin, PRIMARY KEY (a, b, c));

@@ -76,6 +76,7 @@ fn file_in(directory: &tempfile::TempDir) -> String {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn commands_read_through_a_pooler_and_leave_nothing() {
     for litter in ["", LITTER] {
         let Some(a) = Pooled::new(SHOP, litter) else { return };
@@ -98,6 +99,7 @@ fn commands_read_through_a_pooler_and_leave_nothing() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn commands_write_through_a_pooler_and_leave_nothing() {
     for (litter, site) in [("", ""), (LITTER, ""), (LITTER, " --site site=north")] {
         let Some(b) = Pooled::new("", litter) else { return };

@@ -346,6 +346,7 @@ fn a_lost_session_loses_its_snapshot_and_nothing_else() {
 
 /// A request to stop that comes late must not stop the next question.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_session_survives_an_abandoned_short_answer() {
     let Some(mut side) = side(
         "CREATE TABLE t (id int PRIMARY KEY, v text); \

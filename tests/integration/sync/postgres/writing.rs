@@ -332,6 +332,7 @@ fn values_that_would_be_altered_are_refused() {
 
 /// Another session's lock causes a transient error after a bounded wait.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_lock_is_waited_for_and_then_tried_again() {
     let Some(mut side) =
         side("CREATE TABLE t (id int PRIMARY KEY, v text); INSERT INTO t VALUES (1, 'a')")

@@ -52,6 +52,7 @@ fn the_tables_of_other_sites_are_checked_together() {
 /// The first lock stops the round's writes, and the second stops its reads.
 #[cfg(feature = "postgres")]
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_site_reports_a_lock_while_its_round_still_waits() {
     use crate::support::wait_until;
 

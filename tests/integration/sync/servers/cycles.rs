@@ -16,6 +16,7 @@ fn counts(b: &Database) -> String {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_cycle_loads_without_orphans_directly_and_through_a_gateway() {
     for (b, is_direct) in [
         (Database::mariadb("SELECT 1"), true),

@@ -62,6 +62,7 @@ fn a_reader_gives_way_to_a_migration_in_mariadb() {
 
 /// A batch for `orders` needs the parent table, or a row, that the migration holds for longer than `deadlock_timeout`.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_writer_gives_way_to_a_migration_and_then_writes() {
     for first in ["ALTER TABLE customers ADD v int", "UPDATE orders SET n = 1"] {
         let Some(b) = Database::postgres(SHOP) else { return };
@@ -117,6 +118,7 @@ fn sync_and_diff_start_over_after_a_migration() {
 
 /// Isolating each locked row would take hours, and keep a connection of the gateway busy.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_site_reports_a_table_that_stays_locked_and_then_writes() {
     let central = "CREATE TABLE t (site text, id int, PRIMARY KEY (site, id))";
     let Some(b) = Database::postgres(central) else { return };

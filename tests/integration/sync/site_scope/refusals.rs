@@ -68,6 +68,7 @@ fn keys_that_relate_different_sites_are_refused() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn only_the_stored_spelling_names_a_site() {
     let uuid = "6ba7b810-9dad-11d1-80b4-00c04fd430c8";
     let cases: [(&[Engine], &str, &str, &str); 6] = [

@@ -434,6 +434,7 @@ fn files() -> (tempfile::TempDir, [String; 2]) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn between_sqlite_and_postgresql() {
     let Some(server) = postgres::Server::get() else { return };
     let ((_dir, [one, other]), [x, y]) = (files(), [server.database(), server.database()]);

@@ -258,6 +258,7 @@ impl Application {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn random_decisions_do_what_they_report() {
     let mut random = Random::fresh();
     let mut application = Application::start();

@@ -246,6 +246,7 @@ fn what_builds_on_a_held_transaction_is_held() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn schema_steps_conflict_with_writes() {
     let mut application = Application::start();
     application.prepare(&[SignUp("ann")]);
