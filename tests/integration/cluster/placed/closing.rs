@@ -48,6 +48,12 @@ fn files_below(folder: &Path) -> BTreeSet<PathBuf> {
     paths.flat_map(|path| if path.is_dir() { files_below(&path) } else { [path].into() }).collect()
 }
 
+/// `None` unless the file is a segment of commits, named `EPOCH-TAG-AFTER-LAST-LATEST.zst`.
+fn last_version_in(file: &Path) -> Option<u64> {
+    let (_, name) = file.to_str()?.rsplit_once("/commits/")?;
+    name.split('-').nth(3)?.parse().ok()
+}
+
 fn location(node: &Node) -> String {
     let entry =
         retry("it is listed", || admin(node.admin, "GET", "/v1/databases/shop", &Json::Null));
@@ -159,8 +165,12 @@ fn a_read_stores_nothing_in_the_backup_and_the_next_write_does() {
     let before = files_below(location.as_ref());
     run_on(node.listen, "shop", "SELECT n FROM t", &[]).unwrap();
     wait_closed(&node);
-    // The maintenance may delete a redundant object.
-    assert_eq!(files_below(location.as_ref()).difference(&before).next(), None);
+    // The maintenance may merge segments that were stored before, and delete redundant objects.
+    let stored = before.iter().filter_map(|file| last_version_in(file)).max();
+    for file in files_below(location.as_ref()).difference(&before) {
+        let is_merged = last_version_in(file).is_some_and(|last| Some(last) <= stored);
+        assert!(is_merged, "{file:?} is new, after {before:?}");
+    }
 
     restart_with(&mut node, |config| config);
     assert!(has_metric(&node, "syncline_backup_up{database=\"*\"} 1"));
