@@ -1,4 +1,4 @@
-# One writer and two readers over one PostgreSQL; docs/postgres.md says how to start it.
+# One writer and two readers over one PostgreSQL; docs/setups/postgres-backing.md says how to start it.
 #
 # The nodes ask for no token (`auth.mode = none`, `tls.mode = external`), so their ports are published on the loopback
 # address only. Before you publish them elsewhere, put a proxy in front that terminates TLS and authenticates clients.

@@ -1301,7 +1301,7 @@ codes! {
         "is the node running, and is this its address? `syncline serve` prints it";
     UPGRADE_DROPPED, retry: No,
         "a WebSocket handshake arrived without its Upgrade header",
-        "let the proxy in between pass on Upgrade and Connection, over HTTP/1.1: docs/proxy.md";
+        "let the proxy in between pass on Upgrade and Connection, over HTTP/1.1: docs/operate/deploy.md";
     URL_INVALID, retry: No,
         "this is not the address of a gateway or of a node's database",
         "write http://HOST:PORT or https://HOST[:PORT], and ?ca=FILE for certificates of your own";

@@ -163,7 +163,7 @@ pub(crate) use planted::planted;
 
 /// Runs the example of the manual's page on the library.
 #[cfg(doctest)]
-#[doc = include_str!("../docs/library.md")]
+#[doc = include_str!("../docs/develop/library.md")]
 struct LibraryPage;
 
 /// What the unit tests share with those of `tests/`.

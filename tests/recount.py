@@ -5,7 +5,7 @@
     recount.py --postgres URL  the same, of a PostgreSQL backing database, by plain SELECTs through psql
     recount.py --check VECTORS the golden vectors, recounted: exit 0 if all agree
 
-Written from docs/formats.md alone. The file is opened read-only and read in one transaction.
+Written from docs/internals/formats.md alone. The file is opened read-only and read in one transaction.
 Needs Python 3 with SQLite 3.37 or later, and the `xxhash` package.
 """
 

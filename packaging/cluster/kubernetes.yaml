@@ -1,4 +1,4 @@
-# A cluster of three nodes with TLS and tokens; docs/init.md says how to start it. Replace the image with the one that you
+# A cluster of three nodes with TLS and tokens; docs/operate/deploy.md says how to start it. Replace the image with the one that you
 # have pushed. The Secret `syncline` comes from `syncline init --kubernetes`, and has each pod's configuration.
 apiVersion: apps/v1
 kind: StatefulSet

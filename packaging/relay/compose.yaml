@@ -1,4 +1,4 @@
-# Two datacenters joined by NATS; docs/relay.md says how to start it. `docker compose stop nats` cuts the link.
+# Two datacenters joined by NATS; docs/setups/datacenters.md says how to start it. `docker compose stop nats` cuts the link.
 #
 # The nodes ask for no token, so their ports are published on the loopback address only.
 

@@ -9,7 +9,7 @@
 //! `key` is the rowid of a table that has no usable key, and nothing otherwise. A sum does not depend
 //! on the order of the rows, and a commit keeps it up to date by taking away the rows before and
 //! adding the rows after. A sum, never XOR: two equal terms must not cancel, or a copy that holds a row
-//! three times would pass for one that holds it once. `docs/formats.md` draws the bytes.
+//! three times would pass for one that holds it once. `docs/internals/formats.md` draws the bytes.
 //!
 //! Trailing NULLs are dropped so that ADD COLUMN without a default, which rewrites no row, changes no
 //! row's hash either; only the fingerprint, hence the database's digest, moves.

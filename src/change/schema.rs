@@ -3,7 +3,7 @@
 //! A shape is what `PRAGMA table_xinfo` and `PRAGMA table_list` report, and its fingerprint a hash of
 //! that: two copies with equal fingerprints read the same columns in the same order, whatever text
 //! made them. Which columns address a row ([`KeyKind`]) is found from the shape and from the index
-//! list; `docs/formats.md` gives the rule.
+//! list; `docs/internals/formats.md` gives the rule.
 //!
 //! A schema step is one difference of `sqlite_schema` between the beginning and the end of a
 //! statement. It holds both texts, so that it can be undone.

@@ -1,4 +1,4 @@
-"""Reads the commits in a copy's log, as docs/formats.md describes them.
+"""Reads the commits in a copy's log, as docs/internals/formats.md describes them.
 
 The change feed would be simpler to read, but it leaves out hidden rowids, sequences and settings.
 """

@@ -10,9 +10,9 @@ use super::files::Running;
 use super::program::PROGRAM;
 use super::{repository, retry};
 
-/// The commands below a heading of `docs/init.md`.
+/// The commands below a heading of `docs/operate/deploy.md`.
 pub fn commands_of(heading: &str) -> Vec<String> {
-    let page = fs::read_to_string(repository("docs/init.md")).unwrap();
+    let page = fs::read_to_string(repository("docs/operate/deploy.md")).unwrap();
     let (_, section) = page.split_once(&format!("\n## {heading}\n")).expect(heading);
     commands_in(section.split("\n## ").next().unwrap())
 }

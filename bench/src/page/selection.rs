@@ -88,7 +88,7 @@ pub const SECTIONS: &[Section] = &[
     Section {
         title: "One node",
         introduction: "An insert is a durable transaction of one row. TPC-B takes seven requests, and `pgbench -N` five. A *slow*\n\
-            client waits 1 ms before each request. By default, [transactions](../docs/transactions.md) are `serial` and hold the write\n\
+            client waits 1 ms before each request. By default, [transactions](../docs/develop/transactions.md) are `serial` and hold the write\n\
             lock between requests, so use `concurrent` for slow clients. Syncline is serializable, while PostgreSQL runs at READ COMMITTED.",
         choices: &[
             both("inserts, 1 client", "transactions: one node, inserts, 1 client").in_readme(),
@@ -132,7 +132,7 @@ pub const SECTIONS: &[Section] = &[
     },
     Section {
         title: "Three nodes",
-        introduction: "Syncline runs as a [cluster](../docs/cluster.md) with `concurrent` transactions. PostgreSQL has one synchronous\n\
+        introduction: "Syncline runs as a [cluster](../docs/setups/cluster.md) with `concurrent` transactions. PostgreSQL has one synchronous\n\
             standby, and its clients always connect to the primary. etcd has three members.\n\
             PostgreSQL is measured again for each row, so the two TPC-B rows with 16 clients also show how much its rate varies.",
         choices: &[
@@ -159,7 +159,7 @@ pub const SECTIONS: &[Section] = &[
     },
     Section {
         title: "Backups and mirrors",
-        introduction: "Backups go to a local folder. The [mirror](../docs/mirror.md) replicates the SQLite file of a Python application\n\
+        introduction: "Backups go to a local folder. The [mirror](../docs/setups/sqlite-file.md) replicates the SQLite file of a Python application\n\
             every 10 ms, and Litestream is set to the same interval.",
         choices: &[
             both("inserts with a continuous backup, 64 clients", "backup: inserts, 64 clients").beside("without a backup"),
@@ -179,7 +179,7 @@ pub const SECTIONS: &[Section] = &[
     },
     Section {
         title: "Import, diff and sync",
-        introduction: "The time of `sync` includes verifying the copy. [`sync --log`](../docs/follow.md) copies from PostgreSQL to\n\
+        introduction: "The time of `sync` includes verifying the copy. [`sync --log`](../docs/copy/follow-a-log.md) copies from PostgreSQL to\n\
             PostgreSQL here, beside the built-in logical replication. Syncline waits for the copy's disk, while a default\n\
             subscription does not. [results.csv](results.csv) also has a subscription that waits, and MariaDB.",
         choices: &[

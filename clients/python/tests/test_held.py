@@ -1,4 +1,4 @@
-"""Held transactions at two writers, and the resolver of docs/conflicts.md."""
+"""Held transactions at two writers, and the resolver of docs/setups/conflicts.md."""
 
 import asyncio
 import contextlib
@@ -17,7 +17,7 @@ from proxy import Fault, Proxy
 
 import syncline
 
-GUIDE = Path(__file__).parents[3] / "docs/conflicts.md"
+GUIDE = Path(__file__).parents[3] / "docs/setups/conflicts.md"
 SAM = "INSERT INTO users VALUES (2, 'sam', NULL);"
 SECOND_SAM = "INSERT INTO users VALUES (3, 'sam', '555');"
 ORDER = "INSERT INTO orders VALUES (1, 3, 'desk', 0);"

@@ -1,4 +1,4 @@
-//! A database in a cluster. `docs/cluster.md` backs these sentences.
+//! A database in a cluster. `docs/setups/cluster.md` backs these sentences.
 
 use super::explanation::{Explanation, FailureCost, cost, unsynced};
 use super::leader;

@@ -1,4 +1,4 @@
-//! The preset `leader`. `docs/leader.md` backs these sentences.
+//! The preset `leader`. `docs/setups/standby.md` backs these sentences.
 
 use super::super::configure::role_name;
 use super::explanation::{Explanation, FailureCost, PolicyAnswer, cost, unsynced};

@@ -1,4 +1,4 @@
-//! The preset `mirror`. `docs/mirror.md` backs these sentences.
+//! The preset `mirror`. `docs/setups/sqlite-file.md` backs these sentences.
 
 use super::super::configure::role_name;
 use super::explanation::{Explanation, FailureCost, PolicyAnswer, cost};

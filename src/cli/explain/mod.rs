@@ -1,6 +1,6 @@
 //! `explain`: what a policy promises, and what each failure costs.
 //!
-//! Operators rely on these sentences, so each must be backed by `docs/guarantees.md` and must not overstate it.
+//! Operators rely on these sentences, so each must be backed by `docs/reference/guarantees.md` and must not overstate it.
 
 mod change;
 mod cluster;

@@ -1,4 +1,4 @@
-//! What a queue adds to a policy. `docs/relay.md` backs these sentences.
+//! What a queue adds to a policy. `docs/setups/datacenters.md` backs these sentences.
 
 use super::explanation::{Explanation, cost};
 use crate::config::Database;

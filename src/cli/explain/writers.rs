@@ -1,4 +1,4 @@
-//! The preset `writers`. `docs/writers.md` backs these sentences.
+//! The preset `writers`. `docs/setups/multi-master.md` backs these sentences.
 
 use super::explanation::{Explanation, FailureCost, cost, unsynced};
 use crate::config::Database;

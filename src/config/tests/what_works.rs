@@ -1,4 +1,4 @@
-//! Compares every cell of `docs/what-works.md` with the presets' admission, and with what `config check` accepts.
+//! Compares every cell of `docs/reference/guarantees.md` with the presets' admission, and with what `config check` accepts.
 
 use std::fs;
 
@@ -29,7 +29,7 @@ fn read(path: &str) -> String {
 
 /// Calls `works` with the label and the preset of each cell below `heading`, and returns the rows' labels.
 fn check_table(heading: &str, works: impl Fn(&str, &str) -> bool) -> Vec<String> {
-    let page = read("docs/what-works.md");
+    let page = read("docs/reference/guarantees.md");
     let section = page.split("\n## ").find(|section| section.starts_with(heading)).unwrap();
     let rows: Vec<Vec<&str>> = section
         .lines()

@@ -4,7 +4,7 @@ use crate::codes;
 use crate::error::Error;
 
 /// Why a leader commits. Each preset admits or refuses every kind by name, so a new kind does not compile until you
-/// have considered all presets. It also needs a row in `docs/what-works.md`.
+/// have considered all presets. It also needs a row in `docs/reference/guarantees.md`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CommitKind {
     /// A client's SQL, including imports and migrations.

@@ -286,10 +286,10 @@ fn everything_else_has_the_golden_bytes() {
     assert_eq!(hex(&body.0.0), text(&commit(&vectors(), "everything else")["body"]));
 }
 
-/// Every 128-bit number that `docs/formats.md` shows is one of the vectors'.
+/// Every 128-bit number that `docs/internals/formats.md` shows is one of the vectors'.
 #[test]
 fn documented_hashes_are_golden() {
-    let documented = include_str!("../../../docs/formats.md");
+    let documented = include_str!("../../../docs/internals/formats.md");
     let vectors = include_str!("../../vectors/format-1.json");
     let is_hash = |word: &&str| word.len() == 32 && word.bytes().all(|b| b.is_ascii_hexdigit());
     let hashes: Vec<_> =

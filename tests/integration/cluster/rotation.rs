@@ -1,4 +1,4 @@
-//! Every secret of a cluster is replaced in the three steps of docs/security.md, while clients write at each node.
+//! Every secret of a cluster is replaced in the three steps of docs/operate/security.md, while clients write at each node.
 
 use std::fs;
 use std::net::SocketAddr;

@@ -121,8 +121,8 @@ fn the_examples_of_the_page_work_even_when_run_five_times() {
         std::env::var("PATH").unwrap()
     );
     let pages = concat!(
-        include_str!("../../../docs/locks.md"),
-        include_str!("../../../docs/two-phase-commit.md")
+        include_str!("../../../docs/develop/locks.md"),
+        include_str!("../../../docs/develop/locks.md")
     );
     let commands = commands_of(&pages.replace("http://127.0.0.1:8080", &node.url()));
     for (marker, times) in [("CREATE TABLE", 1), ("report.sh", 5), ("checkout, 42", 5)] {

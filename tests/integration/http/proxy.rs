@@ -1,4 +1,4 @@
-//! Nodes behind nginx: as docs/proxy.md configures it, and with its defaults.
+//! Nodes behind nginx: as docs/operate/deploy.md configures it, and with its defaults.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read};
@@ -17,7 +17,7 @@ use crate::support::{repository, retry, wait_until};
 
 /// The manual's one block in this language, with each of `changes` made.
 fn from_manual(language: &str, changes: &[(&str, String)]) -> String {
-    let page = fs::read_to_string(repository("docs/proxy.md")).unwrap();
+    let page = fs::read_to_string(repository("docs/operate/deploy.md")).unwrap();
     let (_, rest) = page.split_once(&format!("```{language}\n")).unwrap();
     let mut block = rest.split_once("```").unwrap().0.to_owned();
     for (written, here) in changes {

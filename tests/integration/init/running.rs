@@ -89,7 +89,7 @@ fn the_page_on_tenants_works_on_a_cluster_from_init() {
     operator.follow(&format!("syncline cluster status {a}"));
 
     // The cluster takes the place of the page's single node.
-    let commands = commands_in(&fs::read_to_string(repository("docs/databases.md")).unwrap());
+    let commands = commands_in(&fs::read_to_string(repository("docs/setups/tenants.md")).unwrap());
     for line in commands.iter().filter(|line| !line.starts_with("syncline serve")) {
         operator.follow(
             &line.replace("http://127.0.0.1:8079", &b).replace("http://127.0.0.1:8080", &c),

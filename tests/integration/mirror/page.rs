@@ -1,4 +1,4 @@
-//! Types the commands of `docs/mirror.md`. `tests/manual` also compares all their output, but needs namespaces.
+//! Types the commands of `docs/setups/sqlite-file.md`. `tests/manual` also compares all their output, but needs namespaces.
 
 use std::fs;
 
@@ -22,7 +22,7 @@ impl Walkthrough {
         }
         let ports = Ports::reserve(4);
         let mut page =
-            fs::read_to_string(repository("docs/mirror.md")).unwrap().replace("\\\n", "");
+            fs::read_to_string(repository("docs/setups/sqlite-file.md")).unwrap().replace("\\\n", "");
         for (index, port) in (0..).zip([8080, 8079, 8180, 8179]) {
             page = page.replace(&format!("127.0.0.1:{port}"), &ports.address(index).to_string());
         }

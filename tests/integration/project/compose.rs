@@ -73,9 +73,9 @@ fn instruction(word: &str) -> String {
     all[0].1.clone()
 }
 
-/// The URL as docs/postgres.md writes it into the secret, with a password.
+/// The URL as docs/setups/postgres-backing.md writes it into the secret, with a password.
 fn backing_url() -> String {
-    let docs = file("docs/postgres.md");
+    let docs = file("docs/setups/postgres-backing.md");
     let line = docs.lines().find(|line| line.ends_with("> secrets/backing-url"));
     let url = line.and_then(|line| line.split('"').nth(1)).expect("the docs say what is in it");
     url.replace("$password", "5ecre7")
@@ -177,7 +177,7 @@ fn every_name_leads_somewhere() {
         let is_known = |volume: &&str| volumes.contains(&volume.split(':').next().unwrap());
         assert!(list(service, "volumes").iter().all(is_known), "{name}");
     }
-    let docs = file("docs/postgres.md");
+    let docs = file("docs/setups/postgres-backing.md");
     for (secret, from) in entries(&compose, "secrets") {
         let path = from.as_mapping_get("file").and_then(|path| path.as_str()).expect(secret);
         assert_eq!(path, format!("./secrets/{secret}"));
@@ -286,7 +286,7 @@ fn the_image_is_built_from_what_is_there() {
 
 #[test]
 fn the_manual_runs_the_image_so_that_its_published_port_is_served() {
-    let manual = file("docs/operating.md");
+    let manual = file("docs/operate/deploy.md");
     let (_, command) = manual.split_once("docker run ").unwrap();
     let (command, _) = command.split_once("```").unwrap();
     let given = command.split("-e ").skip(1).map(|rest| rest.split_whitespace().next().unwrap());

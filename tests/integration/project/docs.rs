@@ -250,7 +250,7 @@ fn only_the_pages_on_upgrading_mention_older_releases() {
             }
         }
     }
-    assert!(mentions.is_empty(), "move these to docs/upgrade.md:\n{}", mentions.join("\n"));
+    assert!(mentions.is_empty(), "move these to docs/operate/upgrade.md:\n{}", mentions.join("\n"));
 }
 
 fn version_numbers(line: &str) -> impl Iterator<Item = &str> {

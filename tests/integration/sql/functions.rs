@@ -149,7 +149,7 @@ fn a_transaction_that_is_resumed_keeps_the_uuids_that_it_has_shown() {
 fn the_page_lists_every_function_that_is_added_to_sqlite() {
     let site = Site::new();
     let node = site.start("a", "");
-    let page = include_str!("../../../docs/sql.md");
+    let page = include_str!("../../../docs/reference/sql.md");
     let words: BTreeSet<&str> = page.split(|c: char| !c.is_alphanumeric() && c != '_').collect();
     let plain = rusqlite::Connection::open_in_memory().unwrap();
     let is_sqlites = |name: &str| {

@@ -1,4 +1,4 @@
-"""Settings, `manage.py`, and the examples of docs/clients/django.md."""
+"""Settings, `manage.py`, and the examples of docs/develop/python.md."""
 
 import os
 import re
@@ -12,7 +12,7 @@ import support
 from django.core.exceptions import ImproperlyConfigured
 from django.db import DatabaseError, connection
 
-PAGE = Path(__file__).parents[4] / "docs/clients/django.md"
+PAGE = Path(__file__).parents[4] / "docs/develop/python.md"
 
 SETTINGS = """
 INSTALLED_APPS = ["django.contrib.contenttypes", "django.contrib.auth"]
