@@ -5,6 +5,8 @@ WORKDIR /build
 COPY Cargo.toml Cargo.lock build.rs ./
 COPY src src
 COPY data data
+COPY docs/runbook.md docs/
+COPY packaging/prometheus/syncline.rules.yml packaging/prometheus/
 # Cargo reads the manifests of all members of the workspace.
 COPY bench/Cargo.toml bench/
 COPY tests/merge/Cargo.toml tests/merge/

@@ -12,7 +12,9 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn main() -> ExitCode {
     let outcome = match Cli::try_parse() {
         Ok(cli) => cli::run(cli.command),
-        Err(error) if error.use_stderr() => Err(error.into()),
+        Err(error) if error.use_stderr() => {
+            cli::help_on_topic(std::env::args_os()).unwrap_or_else(|| Err(error.into()))
+        }
         Err(help) => help.exit(),
     };
     outcome.unwrap_or_else(Failure::report).into()

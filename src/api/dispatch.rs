@@ -336,7 +336,7 @@ fn upgrade_dropped() -> Error {
         codes::UPGRADE_DROPPED,
         "a WebSocket handshake arrived without its Upgrade header",
     )
-    .hint("let the proxy in between pass on Upgrade and Connection, over HTTP/1.1: docs/operate/deploy.md")
+    .hint("let the proxy in between pass on Upgrade and Connection, over HTTP/1.1; see `syncline help UPGRADE_DROPPED`")
 }
 
 /// A client asks whether a version of the protocol is spoken.

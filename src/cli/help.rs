@@ -32,6 +32,7 @@ pub fn template(program: &clap::Command) -> String {
         }
     }
     let _ = writeln!(out, "\n{header}Options:{header:#}\n{{options}}{{after-help}}");
-    out.push_str("\n`syncline help COMMAND` describes a command.");
+    out.push_str("\n`syncline help COMMAND` describes a command. `syncline help CODE` explains an error code, such as\n\
+         FENCED, and `syncline help ALERT` an alert, such as SynclineNodeDown.");
     out
 }

@@ -51,12 +51,15 @@ mod sync;
 mod sync_file;
 mod target;
 mod token;
+mod topic;
 mod wait;
 mod watch;
 
 pub use command::{Cli, Command};
 pub use exit::{Exit, Failure, Outcome};
 pub use reference::reference;
+#[doc(hidden)]
+pub use topic::{alerts_reference, help_on_topic};
 
 /// Runs a command to its end.
 pub fn run(command: Command) -> Outcome {

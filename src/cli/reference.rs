@@ -47,7 +47,7 @@ whole node unless you pass `--database`. On a node with a single database, most 
 In a list of tables or columns, put an item that contains a comma in double quotes: `--types 'id=TEXT,\"net, EUR=REAL\"'`.
 
 No argument takes a token: set `SYNCLINE_TOKEN`, or name a file with `SYNCLINE_TOKEN_FILE`. If `SYNCLINE_DIR` names
-[the folder of `init`](../init.md#run-commands), commands find the token, the CA certificate and the admin addresses.
+[the folder of `init`](../operate/deploy.md#run-commands), commands find the token, the CA certificate and the admin addresses.
 `adopt` and `release` take a PostgreSQL URL, or find it in `SYNCLINE_BACKING`.
 
 | exit code | meaning |
@@ -58,6 +58,8 @@ No argument takes a token: set `SYNCLINE_TOKEN`, or name a file with `SYNCLINE_T
 | 3 | the outcome is unknown: check before you try again |
 | 4 | a person must decide: fenced, diverged, restored |
 | 5 | the storage failed; a restart is safe |
+
+`syncline help CODE` prints the entry for an [error code](errors.md), and `syncline help ALERT` for an [alert](alerts.md).
 
 With `--json` a command prints one object per line, `{\"type\": …}`.
 ";

@@ -227,18 +227,18 @@ declare_keys! {
             "Whether interactive write transactions run one at a time, or side by side as after `BEGIN CONCURRENT`. Concurrent ones may need a retry."),
         [.foreign_keys FOREIGN_KEYS] key("databases.*.foreign_keys", Bool, Some("true"),
             "Whether a new session enforces foreign keys, until its own `PRAGMA foreign_keys`. SQLite's default is `false`. \
-            If you write `true` yourself, [`DROP TABLE` may cascade](../sql.md#dropping-or-rebuilding-a-table) outside a transaction. The same on every node."),
+            If you write `true` yourself, [`DROP TABLE` may cascade](sql.md#dropping-or-rebuilding-a-table) outside a transaction. The same on every node."),
         [.flush_every] key("databases.*.flush_every", Duration, Some("100ms"), "Under `memory`: how long a commit may wait for its sync."),
         [.on_restore] key("databases.*.on_restore", Choice(&["stop", "adopt"]), Some("stop"), "What to do when the backing \
             database was restored to an older state: stop writing until you run `syncline resolve`, or \
             accept the restored data."),
         [.format_upgrade] key("databases.*.format_upgrade", Choice(&["auto", "now", "never"]), Some("auto"), "When to switch to format 2, \
             which replicates hidden rowids and compresses the log: when it helps and every copy has \
-            reported that it supports the format, immediately, or never. See [upgrading](../upgrade.md)."),
+            reported that it supports the format, immediately, or never. See [upgrading](../operate/upgrade.md)."),
         [.lease] key("databases.*.lease", Duration, Some("10s"), "How long the writer's lease lasts without renewal."),
         [.read_connections] key("databases.*.read_connections", Count, Some("4"), "Read connections, each with a thread."),
         [.max_size] key("databases.*.max_size", Size, None, "How large the tables and indexes may grow. Past it, a write that needs \
-            more space fails with [`DATABASE_FULL`](databases.md#size). The same on every node. Default: no limit."),
+            more space fails with [`DATABASE_FULL`](tenants.md#size). The same on every node. Default: no limit."),
         [MERGE_DEFAULT] key("databases.*.merge.default", Choice(&["last-writer", "versions"]), Some("last-writer"), "Under `writers`: the rule of columns that have none of their own."),
         [MERGE_COLUMNS] key("databases.*.merge.columns", Rules, None, "Under `writers`: `last-writer`, `versions`, `sum`, `max`, `min`, or SQL over `older` and `newer`."),
         [MERGE_TOGETHER] key("databases.*.merge.together", List, None, "Under `writers`: columns that win or lose as one, as `TABLE.COLUMN,COLUMN`. `TABLE.*` is the whole row."),

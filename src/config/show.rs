@@ -130,7 +130,7 @@ FILE` prints the resolved values, with their origins and secrets hidden.
 - The environment overrides the file: `SYNCLINE__NODE__LISTEN` is `node.listen`,
   `SYNCLINE__DATABASES__MAIN__HEAL__CHECK_EVERY` is `databases.main.heal.check_every`. Flags of the
   command line override both.
-- A secret can also be given as `KEY_file`, the path of a file that holds it. That file is [read again](../security.md#renewing-secrets) when it changes.
+- A secret can also be given as `KEY_file`, the path of a file that holds it. That file is [read again](../operate/security.md#renewing-secrets) when it changes.
 - Relative paths are relative to the working directory, or with `node.relative_to = "file"` to the file; `backing` is relative to `node.data_dir`.
 - An address that other machines can reach is refused without authentication and TLS, unless
   `auth.mode = "none"` and `tls.mode = "external"` are set explicitly.
@@ -166,7 +166,7 @@ check_every = "40s"
 full_every = "5m"
 ```
 
-Each database answers five questions (see [concepts](../concepts/order.md)): `order`, `acknowledge`,
+Each database answers five questions (see [how it works](../start/how-it-works.md)): `order`, `acknowledge`,
 `ship` with `topology`, `merge`, and the section `heal`. A `preset` names the combinations that
 people want.
 "#;

@@ -270,10 +270,10 @@ impl Database {
         } else if shared.membership.has_own_disk() {
             "promote a follower that passes `syncline verify`, and then run `syncline verify --repair` at this node. \
              If the promotion fails, stop this node while you repeat it. \
-             Without such a follower, see \"A disk copy is corrupt\" in the runbook"
+             Without such a follower, see `syncline help SQLITE_CORRUPT`"
         } else {
             "if the message names an index, delete any duplicates in its table, run REINDEX with its name, and verify again. \
-             Otherwise see \"A disk copy is corrupt\" in the runbook"
+             Otherwise see `syncline help SQLITE_CORRUPT`"
         };
         hint.to_owned()
     }

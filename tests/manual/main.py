@@ -82,6 +82,7 @@ def check_in_isolation(program: Path, page: Path, show: bool) -> bool:
 
 def all_pages() -> list[Path]:
     pages = [REPOSITORY / "README.md", *sorted(REPOSITORY.glob("docs/**/*.md"))]
+    pages += sorted(REPOSITORY.glob("tests/manual/scenarios/*.md"))
     return [page for page in pages if "```console\n" in page.read_text()]
 
 

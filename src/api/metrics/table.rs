@@ -178,7 +178,7 @@ const LABELS: &[(&str, &str)] = &[
     ("rung", "`incremental`, `rewind`, `diff`, `full`"),
     (
         "cause",
-        "at a mirror `start`, `reopen`, `wal-lost`, `recount`, `retry`; a sync has [its own](follow.md#comparisons)",
+        "at a mirror `start`, `reopen`, `wal-lost`, `recount`, `retry`; a sync has [its own](sync.md#comparisons)",
     ),
     ("sync", "the number of the `[[sync]]` section, counted from 1; `1` without a file"),
     ("file", "`cert` for `tls.cert`, and `ca` for `tls.ca`, where they are set"),
@@ -225,7 +225,7 @@ pub(super) fn escaped(value: &str) -> String {
 pub fn metrics_reference() -> String {
     let mut page = String::from(
         "# Metrics\n\n*Generated from the code; a test keeps it current.*\n\n\
-         `GET /metrics` of `admin_listen` answers in Prometheus' text format. [Operating](../operating.md#monitor) says\n\
+         `GET /metrics` of `admin_listen` answers in Prometheus' text format. [Monitor](../operate/monitor.md) says\n\
          which of them to watch, and [`packaging/`](../../packaging) has a dashboard and alert rules. Counters begin at 0\n\
          with the process. No label can grow without end: each has the values below, which makes some 150 series for a node\n\
          with one database, and 20 more for each kind of request that it has answered.\n\n\

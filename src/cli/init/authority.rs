@@ -65,7 +65,7 @@ impl Authority {
         if validity.expires > self.expires {
             let message = "the CA certificate expires before the certificates would";
             return Err(Error::invalid(codes::INIT_CERTIFICATE, message)
-                .hint("give fewer --days, and replace the certificate authority: docs/operate/deploy.md"));
+                .hint("give fewer --days, or replace the certificate authority; see `syncline help INIT_CERTIFICATE`"));
         }
         let mut params = CertificateParams::new(hosts).map_err(failed)?;
         params.distinguished_name = common_name(node.as_str());

@@ -20,10 +20,11 @@ fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// README, CONTRIBUTING and everything below `docs/`.
+/// The pages at the top of the repository, everything below `docs/`, and the scenarios.
 fn pages() -> Vec<(PathBuf, String)> {
-    let mut files = vec![root().join("README.md"), root().join("CONTRIBUTING.md")];
-    let mut folders = vec![root().join("docs")];
+    let top = ["README.md", "ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md"];
+    let mut files = Vec::from(top.map(|name| root().join(name)));
+    let mut folders = vec![root().join("docs"), root().join("tests/manual/scenarios")];
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder).unwrap() {
             let path = entry.unwrap().path();
@@ -188,34 +189,83 @@ fn without(mut text: &str, open: &str, close: &str) -> String {
     kept + text
 }
 
-#[test]
-fn the_index_lists_every_page() {
-    let index = fs::read_to_string(root().join("docs/README.md")).unwrap();
-    let missing: Vec<_> = manual()
-        .map(|(name, _)| name)
-        .filter(|name| name != "README.md" && !index.contains(&format!("]({name})")))
-        .collect();
-    assert!(missing.is_empty(), "docs/README.md does not link to {missing:?}");
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Guide,
+    Reference,
+    Generated,
+    Internals,
+    /// What is left at a path to which a released alert or hint points.
+    Stub,
 }
 
-/// The main path is all that precedes "What can go wrong", including tables, commands and output.
+fn kind_of(name: &str, text: &str) -> Kind {
+    match name.split('/').next().unwrap() {
+        _ if text.starts_with("# Moved\n") => Kind::Stub,
+        _ if text.contains("\n*Generated from ") => Kind::Generated,
+        "internals" => Kind::Internals,
+        "reference" | "upgrades" => Kind::Reference,
+        _ => Kind::Guide,
+    }
+}
+
 #[test]
-fn the_main_path_of_a_guide_takes_at_most_ten_minutes_to_read() {
-    const WORDS_PER_MINUTE: usize = 200;
-    const FOR_LOOK_UP: [&str; 5] =
-        ["reference/", "internals/", "formats.md", "glossary.md", "runbook.md"];
-    let mut too_long = Vec::new();
-    for (name, text) in manual() {
-        let is_guide = !FOR_LOOK_UP.iter().any(|prefix| name.starts_with(prefix));
-        let visible = without(&text, "<!--", "-->");
-        let main_path = visible.split("\n## What can go wrong").next().unwrap_or_default();
-        let words =
-            main_path.split_whitespace().filter(|word| word.contains(char::is_alphabetic)).count();
-        if is_guide && words > 10 * WORDS_PER_MINUTE {
-            too_long.push((name, words));
+fn the_index_lists_the_manual_and_contributing_lists_the_internals() {
+    let index = fs::read_to_string(root().join("docs/README.md")).unwrap();
+    let contributing = fs::read_to_string(root().join("CONTRIBUTING.md")).unwrap();
+    for (name, text) in manual().filter(|(name, _)| name != "README.md") {
+        let kind = kind_of(&name, &text);
+        let belongs_there = !matches!(kind, Kind::Stub | Kind::Internals);
+        assert_eq!(index.contains(&format!("]({name})")), belongs_there, "{name} in the index");
+        if kind == Kind::Internals {
+            assert!(contributing.contains(&format!("](docs/{name})")), "{name} in CONTRIBUTING.md");
         }
     }
-    assert!(too_long.is_empty(), "too many words: {too_long:?}");
+}
+
+#[test]
+fn the_links_of_released_alerts_still_lead_somewhere() {
+    let links = fs::read_to_string(root().join("tests/releases/alert-links")).unwrap();
+    assert!(links.lines().count() > 30);
+    for link in links.lines() {
+        let (page, anchor) = link.split_once('#').unwrap();
+        let page = fs::read_to_string(root().join(page)).unwrap_or_default();
+        assert!(anchors(&page).contains(anchor), "nothing at {link}");
+    }
+}
+
+/// Counts as `wc -w` does, so commands, output and hidden set-up count too.
+fn word_count(text: &str) -> usize {
+    text.split_whitespace().count()
+}
+
+#[test]
+fn a_whole_guide_takes_at_most_ten_minutes_to_read() {
+    const WORDS_PER_MINUTE: usize = 200;
+    for (name, text) in manual() {
+        // Nobody reads the runbook from top to bottom.
+        if kind_of(&name, &text) == Kind::Guide && name != "runbook.md" {
+            let words = word_count(&text);
+            assert!(words <= 10 * WORDS_PER_MINUTE, "{name} has {words} words");
+        }
+    }
+}
+
+#[test]
+fn the_manual_stays_short() {
+    let in_pages = |kinds: &[Kind]| -> usize {
+        let chosen = manual().filter(|(name, text)| kinds.contains(&kind_of(name, text)));
+        chosen.map(|(_, text)| word_count(&text)).sum()
+    };
+    let in_file = |name| word_count(&fs::read_to_string(root().join(name)).unwrap());
+    let written = in_pages(&[Kind::Guide, Kind::Reference, Kind::Stub]) + in_file("README.md");
+    for (what, words, limit) in [
+        ("the guides", in_pages(&[Kind::Guide]), 40_000),
+        ("the hand-written pages", written, 90_000),
+        ("the changelog", in_file("CHANGELOG.md"), 3_500),
+    ] {
+        assert!(words <= limit, "{what}: {words} words, at most {limit}");
+    }
 }
 
 #[test]
@@ -231,15 +281,16 @@ fn only_the_pages_on_upgrading_mention_older_releases() {
 
     // The generated pages describe the setting and the error that exist for upgrades.
     let exempt = [
-        "upgrade.md",
-        "compatibility.md",
-        "formats.md",
+        "README.md",
+        "operate/upgrade.md",
+        "upgrades/",
+        "internals/formats.md",
         "reference/config.md",
         "reference/errors.md",
     ];
     let mut mentions = Vec::new();
     for (name, text) in manual() {
-        if exempt.contains(&name.as_str()) {
+        if exempt.iter().any(|start| name.starts_with(start)) {
             continue;
         }
         for line in without(&text, "```", "```").lines() {
@@ -250,7 +301,7 @@ fn only_the_pages_on_upgrading_mention_older_releases() {
             }
         }
     }
-    assert!(mentions.is_empty(), "move these to docs/operate/upgrade.md:\n{}", mentions.join("\n"));
+    assert!(mentions.is_empty(), "move these to docs/upgrades:\n{}", mentions.join("\n"));
 }
 
 fn version_numbers(line: &str) -> impl Iterator<Item = &str> {

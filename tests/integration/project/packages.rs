@@ -139,29 +139,66 @@ fn texts(list: &toml::Value) -> Vec<&str> {
     list.as_array().unwrap().iter().map(|text| text.as_str().unwrap()).collect()
 }
 
-/// The files that a source names: one, or all of a folder that end in a certain way.
+/// The files that a source names: one, or all of a folder that end in a certain way. `**/` includes subfolders.
 fn named(source: &str) -> Vec<PathBuf> {
-    let Some((folder, ending)) = source.split_once('*') else { return vec![source.into()] };
-    let files = fs::read_dir(root().join(folder)).unwrap().map(|entry| entry.unwrap().file_name());
-    let names = files.map(|name| name.into_string().unwrap());
-    names.filter(|name| name.ends_with(ending)).map(|name| Path::new(folder).join(name)).collect()
+    let Some((folder, pattern)) = source.split_once('*') else { return vec![source.into()] };
+    let ending = pattern.rsplit('*').next().unwrap();
+    let mut files = Vec::new();
+    for entry in fs::read_dir(root().join(folder)).unwrap() {
+        let path = format!("{folder}{}", entry.unwrap().file_name().display());
+        if !root().join(&path).is_dir() {
+            files.extend(path.ends_with(ending).then(|| path.into()));
+        } else if pattern.starts_with("*/") {
+            files.extend(named(&format!("{path}/*{pattern}")));
+        }
+    }
+    files
 }
 
 /// The package's files, by the place where they are installed: where they are here, and their permissions.
 fn installed() -> BTreeMap<PathBuf, (PathBuf, String)> {
     let mut installed = BTreeMap::new();
     for asset in debian()["assets"].as_array().unwrap() {
-        let [source, place, mode] = texts(asset)[..] else { panic!("{asset}") };
-        let sources = named(source);
-        assert!(!sources.is_empty(), "{source} names nothing");
+        let [pattern, place, mode] = texts(asset)[..] else { panic!("{asset}") };
+        let sources = named(pattern);
+        assert!(!sources.is_empty(), "{pattern} names nothing");
+        // What follows the pattern's last literal folder is kept.
+        let literal = pattern.split('*').next().unwrap();
+        let folder = literal.rsplit_once('/').map_or("", |(folder, _)| folder);
         for source in sources {
-            let name = if place.ends_with('/') { source.file_name() } else { None };
+            let name = place.ends_with('/').then(|| source.strip_prefix(folder).unwrap());
             let place = name.map_or(place.into(), |name| Path::new(place).join(name));
             let before = installed.insert(Path::new("/").join(place), (source, mode.to_owned()));
             assert!(before.is_none(), "{before:?} is overwritten");
         }
     }
     installed
+}
+
+#[test]
+fn the_package_has_the_manual_in_its_folders() {
+    let installed = installed();
+    let pages = named("docs/**/*.md");
+    assert!(pages.contains(&"docs/start/tutorial.md".into()), "{pages:?}");
+    for page in pages {
+        let place = Path::new("/usr/share/doc/syncline").join(&page);
+        assert!(installed.contains_key(&place), "{} is not installed", page.display());
+    }
+}
+
+/// A file that is compiled in, but not shipped, breaks only the builds of the crate and of the image.
+#[test]
+fn the_crate_and_the_image_get_the_files_that_help_prints() {
+    let manifest: toml::Table = file("Cargo.toml").parse().unwrap();
+    let sources = file("src/cli/topic/alerts.rs") + &file("src/cli/topic/runbook.rs");
+    let included = sources.split("include_str!(\"../../../").skip(1);
+    let paths: Vec<_> = included.map(|rest| rest.split('"').next().unwrap()).collect();
+    assert_eq!(paths.len(), 2);
+    for path in paths {
+        assert!(texts(&manifest["package"]["include"]).contains(&&*format!("/{path}")), "{path}");
+        assert!(file(".dockerignore").contains(&format!("\n!{path}\n")), "{path}");
+        assert!(file("Dockerfile").contains(&format!("\nCOPY {path} ")), "{path}");
+    }
 }
 
 #[test]

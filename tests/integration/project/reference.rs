@@ -185,3 +185,8 @@ fn bash_completes_commands_options_and_values() {
 fn the_error_page_is_current() {
     current("docs/reference/errors.md", &syncline::codes::reference());
 }
+
+#[test]
+fn the_alerts_page_is_current() {
+    current("docs/reference/alerts.md", &syncline::cli::alerts_reference());
+}
