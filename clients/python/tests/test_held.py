@@ -1,4 +1,4 @@
-"""Held transactions at two writers, and the resolver of docs/setups/conflicts.md."""
+"""Held transactions at two writers, and examples/python/resolver.py."""
 
 import asyncio
 import contextlib
@@ -17,14 +17,10 @@ from proxy import Fault, Proxy
 
 import syncline
 
-GUIDE = Path(__file__).parents[3] / "docs/setups/conflicts.md"
+EXAMPLES = Path(__file__).parents[3] / "examples/python"
 SAM = "INSERT INTO users VALUES (2, 'sam', NULL);"
 SECOND_SAM = "INSERT INTO users VALUES (3, 'sam', '555');"
 ORDER = "INSERT INTO orders VALUES (1, 3, 'desk', 0);"
-
-
-def guide_file(name):
-    return re.search(rf"```\w+\n\S+ {name}\n(.*?)```", GUIDE.read_text(), re.S)[1]
 
 
 class Writer(Node):
@@ -85,7 +81,7 @@ def sites(tmp_path):
     with Writer(tmp_path, "berlin") as berlin, Writer(tmp_path, "paris") as paris:
         for writer in (berlin, paris):
             writer.configure(f'[databases.main]\npreset = "writers"\nqueue = "{berlin.url}"\n').start()
-        berlin.run(guide_file("schema.sql"))
+        berlin.run((EXAMPLES / "resolver.sql").read_text())
         yield Sites(berlin, paris)
 
 
@@ -96,7 +92,7 @@ def fails_with(code):
     assert raised.value.code == code, raised.value
 
 
-def test_the_guides_resolver_runs_at_both_sites_and_leaves_what_it_does_not_know(sites):
+def test_the_example_resolver_runs_at_both_sites_and_leaves_what_it_does_not_know(sites):
     people = range(10, 18)
     at_berlin = "".join(f"INSERT INTO users VALUES ({n}, 'p{n}', NULL);" for n in people)
     at_paris = "".join(
@@ -105,7 +101,7 @@ def test_the_guides_resolver_runs_at_both_sites_and_leaves_what_it_does_not_know
     )
     *known, unknown = sites.write_apart(at_berlin, at_paris + "UPDATE users SET email = 'new' WHERE id = 117;")
 
-    program = guide_file("resolver.py").replace("watch()", "watch(timeout=0)")
+    program = (EXAMPLES / "resolver.py").read_text().replace("watch()", "watch(timeout=0)")
     with contextlib.ExitStack() as stack:
         resolvers = []
         for writer in (sites.berlin, sites.paris):
