@@ -9,6 +9,7 @@ use crate::Result;
 /// The README's table begins with this text, and ends at the next empty line.
 pub const EXCERPT_START: &str = "| [measured](bench/RESULTS.md)";
 const COLUMNS: &str = "| Syncline | baseline | ratio |\n| --- | --: | --- | --: |";
+const README_COLUMNS: &str = "| Syncline | PostgreSQL |\n| --- | --: | --: |";
 const LOWEST_SHOWN: usize = 3;
 
 const INTRODUCTION: &str = "\
@@ -102,14 +103,21 @@ pub fn readme(readme: &str, results: &Results, tables: &[Table]) -> Result<Strin
     let (before, rest) = readme.split_once(EXCERPT_START).ok_or("the README has no table")?;
     let (_, after) = rest.split_once("\n\n").ok_or("nothing follows the README's table")?;
     let cores = fact(results, "cores", Fsync::Native)?;
-    let mut text = format!("{before}{EXCERPT_START} on {cores} cores {COLUMNS}\n");
-    for Table { section, lines } in tables {
-        for line in lines.iter().filter(|line| line.is_in_readme) {
-            let title = format!("{}: {}", section.title.to_lowercase(), line.title);
-            writeln!(text, "{}", row(&title, line.native))?;
-        }
+    let mut text = format!("{before}{EXCERPT_START} on {cores} cores {README_COLUMNS}\n");
+    for line in tables.iter().flat_map(|table| &table.lines) {
+        let Some(title) = line.readme_title else { continue };
+        let Record { ours, baseline, .. } = line.native;
+        writeln!(text, "| {title} | {} | {} |", figure(ours), figure(baseline))?;
     }
-    let lowest = *results.ranked().first().ok_or("no row has a ratio")?;
-    let title = format!("the lowest ratio ({})", full_name(lowest));
-    Ok(format!("{text}{}\n\n{after}", row(&title, lowest)))
+    Ok(format!("{text}\n{after}"))
+}
+
+/// A cell's rate without the baseline's name, or its median without the other quantiles.
+fn figure(cell: &str) -> String {
+    let words: Vec<&str> = cell.split_whitespace().collect();
+    match words[..] {
+        ["p50", median, .., unit] => format!("{median} {unit}"),
+        [rate, ..] => rate.to_owned(),
+        [] => String::new(),
+    }
 }

@@ -18,7 +18,8 @@ pub struct Choice {
     /// The baseline's short name, which the row's baseline must contain.
     pub baseline: &'static str,
     has_delayed: bool,
-    is_in_readme: bool,
+    /// The line's title in the README, in words that a newcomer knows. That table compares with PostgreSQL only.
+    readme_title: Option<&'static str>,
 }
 
 /// A line of a table, and of the chart.
@@ -27,7 +28,7 @@ pub struct Line<'a> {
     pub baseline: &'static str,
     pub native: &'a Record,
     pub delayed: Option<&'a Record>,
-    pub is_in_readme: bool,
+    pub readme_title: Option<&'static str>,
 }
 
 /// A section with its figures.
@@ -37,7 +38,7 @@ pub struct Table<'a> {
 }
 
 const fn both(title: &'static str, pattern: &'static str) -> Choice {
-    Choice { title, pattern, baseline: "PostgreSQL", has_delayed: true, is_in_readme: false }
+    Choice { title, pattern, baseline: "PostgreSQL", has_delayed: true, readme_title: None }
 }
 
 const fn native(title: &'static str, pattern: &'static str) -> Choice {
@@ -49,8 +50,8 @@ impl Choice {
         Choice { baseline, ..self }
     }
 
-    const fn in_readme(self) -> Choice {
-        Choice { is_in_readme: true, ..self }
+    const fn in_readme(self, title: &'static str) -> Choice {
+        Choice { readme_title: Some(title), ..self }
     }
 
     fn line<'a>(&self, results: &'a Results) -> Result<Line<'a>> {
@@ -62,7 +63,7 @@ impl Choice {
             baseline: self.baseline,
             native,
             delayed: self.has_delayed.then(delayed).transpose()?,
-            is_in_readme: self.is_in_readme,
+            readme_title: self.readme_title,
         })
     }
 }
@@ -91,9 +92,12 @@ pub const SECTIONS: &[Section] = &[
             client waits 1 ms before each request. By default, [transactions](../docs/develop/transactions.md) are `serial` and hold the write\n\
             lock between requests, so use `concurrent` for slow clients. Syncline is serializable, while PostgreSQL runs at READ COMMITTED.",
         choices: &[
-            both("inserts, 1 client", "transactions: one node, inserts, 1 client").in_readme(),
-            both("inserts, 64 clients", "http: inserts, 64 at once"),
-            native("point reads, 16 clients", "transactions: one node, point reads, 16 clients"),
+            both("inserts, 1 client", "transactions: one node, inserts, 1 client")
+                .in_readme("durable inserts, 1 client"),
+            both("inserts, 64 clients", "http: inserts, 64 at once")
+                .in_readme("durable inserts, 64 clients"),
+            native("point reads, 16 clients", "transactions: one node, point reads, 16 clients")
+                .in_readme("reads by key, 16 clients"),
             both(
                 "TPC-B, 1 client, `concurrent`",
                 "transactions: one node, TPC-B, 1 client, concurrent",
@@ -101,13 +105,11 @@ pub const SECTIONS: &[Section] = &[
             both(
                 "TPC-B, 16 clients, `concurrent`",
                 "transactions: one node, TPC-B, 16 clients, concurrent",
-            )
-            .in_readme(),
+            ),
             both(
                 "TPC-B, 16 clients, `serial` (the default)",
                 "transactions: one node, TPC-B, 16 clients, serial",
-            )
-            .in_readme(),
+            ),
             both(
                 "`pgbench -N`, 16 slow clients, `concurrent`",
                 "transactions: one node, `pgbench -N` with 1 ms before each request, 16 clients, concurrent",
@@ -115,7 +117,8 @@ pub const SECTIONS: &[Section] = &[
             both(
                 "`pgbench -N`, 64 slow clients, `serial` (the default)",
                 "transactions: one node, `pgbench -N` with 1 ms before each request, 64 clients, serial",
-            ),
+            )
+            .in_readme("transactions of five requests, 64 slow clients"),
             native(
                 "a Django view that reads, 1 client",
                 "python: a Django view that reads, 1 client",
@@ -136,10 +139,9 @@ pub const SECTIONS: &[Section] = &[
             standby, and its clients always connect to the primary. etcd has three members.\n\
             PostgreSQL is measured again for each row, so the two TPC-B rows with 16 clients also show how much its rate varies.",
         choices: &[
-            both("inserts, 1 client", "transactions: `quorum`, inserts, 1 client").in_readme(),
-            native("inserts, 64 clients", "cluster: inserts, 64 clients")
-                .beside("etcd")
-                .in_readme(),
+            both("inserts, 1 client", "transactions: `quorum`, inserts, 1 client")
+                .in_readme("replicated inserts, 1 client"),
+            native("inserts, 64 clients", "cluster: inserts, 64 clients").beside("etcd"),
             native("point reads, 16 clients", "transactions: `quorum`, point reads, 16 clients"),
             both("TPC-B, 1 client", "transactions: `quorum`, TPC-B, 1 client, concurrent"),
             both("TPC-B, 16 clients", "transactions: `quorum`, TPC-B, 16 clients, concurrent"),
@@ -154,7 +156,9 @@ pub const SECTIONS: &[Section] = &[
             both(
                 "failover, from killing the leader to the next write",
                 "cluster: from SIGKILL of the leader to an acknowledged write",
-            ).beside(""),
+            )
+            .beside("")
+            .in_readme("pause in writes when the leader dies"),
         ],
     },
     Section {

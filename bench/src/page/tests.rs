@@ -23,6 +23,10 @@ fn texts(rows: &str) -> Result<[String; 3]> {
     Ok(generate(&Results::from_rows(rows)?, &readme)?.map(|(_, text)| text))
 }
 
+fn read(path: &str) -> String {
+    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)).unwrap()
+}
+
 #[test]
 fn the_csv_file_keeps_every_cell() {
     let results = Results::from_rows(&rows()).unwrap();
@@ -60,16 +64,35 @@ fn missing_and_ambiguous_rows_are_all_named() {
 
 #[test]
 fn the_lowest_ratio_is_shown_although_it_is_not_selected() {
-    let [page, _, readme] = texts(&(rows() + "| obscure, + 3 ms | 1/s | 99/s | 0.01 | |")).unwrap();
+    let [page, _, _] = texts(&(rows() + "| obscure, + 3 ms | 1/s | 99/s | 0.01 | |")).unwrap();
     assert!(page.contains("| obscure, + 3 ms for each fsync | 1/s | 99/s | 0.01 |"), "{page}");
-    assert!(readme.ends_with("| 1/s | 99/s | 0.01 |\n\nafter\n"), "{readme}");
+}
+
+#[test]
+fn the_readme_shows_plain_rates_and_medians() {
+    let rows =
+        rows().replace("write, native | 4/s | 40/s  | 0.10", "write, native | p50 7 max 9 ms | |");
+    let [_, _, readme] = texts(&rows).unwrap();
+    assert!(readme.contains("\n| durable inserts, 1 client | 4/s | 40/s |\n"), "{readme}");
+    assert!(readme.ends_with(" the leader dies | 7 ms |  |\n\nafter\n"), "{readme}");
     assert!(readme.starts_with("before\n\n|") && !readme.contains("stale"), "{readme}");
 }
 
 #[test]
+fn the_readme_compares_with_postgresql_and_shows_a_loss() {
+    let results = Results::from_csv(read(CSV).as_bytes()).unwrap();
+    let tables = selection::tables(&results).unwrap();
+    let lines = tables.iter().flat_map(|table| &table.lines);
+    let shown: Vec<_> = lines.filter(|line| line.readme_title.is_some()).collect();
+    for line in &shown {
+        let is_alone = line.native.baseline.is_empty();
+        assert!(is_alone || line.baseline == "PostgreSQL", "{}", line.title);
+    }
+    assert!(shown.iter().any(|line| line.native.ratio.is_some_and(|ratio| ratio < 1.0)));
+}
+
+#[test]
 fn the_published_files_agree_with_the_results() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let read = |path| fs::read_to_string(root.join(path)).unwrap();
     let results = Results::from_csv(read(CSV).as_bytes()).unwrap();
     for (path, text) in generate(&results, &read(README)).unwrap() {
         assert_eq!(read(path), text, "run `cargo run -p syncline-bench --example bench page`");

@@ -9,11 +9,9 @@ use clap::{CommandFactory, Parser};
 use syncline::cli::Cli;
 use syncline::config::{Config, Sources};
 
-use crate::support::files::Running;
 use crate::support::markdown::anchors;
 use crate::support::ports::Ports;
-use crate::support::process::execute;
-use crate::support::program::{command, exit_and_text};
+use crate::support::program::{PROGRAM, exit_and_text};
 use crate::support::wait_until;
 
 fn root() -> &'static Path {
@@ -320,44 +318,59 @@ fn the_help_lists_each_command_once_in_a_group() {
     }
 }
 
-/// `tests/clients/run` runs the README's JavaScript.
+/// Runs the block as a whole, because `tests/manual` would wait for each node between the lines.
 #[test]
-fn the_node_and_the_follower_of_the_readme_replicate() {
-    let ports = Ports::reserve(4);
-    let mut readme = fs::read_to_string(root().join("README.md")).unwrap();
-    for (index, port) in (0..).zip([8080, 8079, 8180, 8179]) {
-        readme = readme.replace(&format!("127.0.0.1:{port}"), &ports.address(index).to_string());
-    }
-    let folder = tempfile::tempdir().unwrap();
-    let mut nodes = Vec::new();
-    for line in command_lines(&readme) {
-        if !line.starts_with("syncline serve") {
-            continue;
-        }
-        let mut node = command(&[]);
-        node.args(invocation(&line).unwrap()).current_dir(folder.path());
-        // In place of the default ports. The follower's flags outrank these.
-        node.env("SYNCLINE__NODE__LISTEN", ports.address(0).to_string());
-        node.env("SYNCLINE__NODE__ADMIN_LISTEN", ports.address(1).to_string());
-        nodes.push(Running(node.spawn().unwrap()));
-    }
-    assert_eq!(nodes.len(), 2);
+fn the_example_of_the_readme_works_when_it_is_pasted() {
+    use std::os::unix::process::CommandExt;
+    use std::process::{Child, Command};
 
-    let follower = ports.address(2);
-    let create = "CREATE TABLE IF NOT EXISTS notes AS SELECT 'first' AS text";
-    wait_until("the follower forwards a write", || execute(follower, create, &[]).is_ok());
-    for node in [ports.address(0), follower] {
-        wait_until("the node shows the row", || {
-            let answer = execute(node, "SELECT text FROM notes", &[]);
-            answer.is_ok_and(|answer| answer["rows"][0][0]["value"] == "first")
-        });
+    use rustix::process::{Pid, Signal, kill_process_group};
+
+    /// Ends the shell and its nodes, also if the test fails.
+    struct Shell(Child);
+    impl Drop for Shell {
+        fn drop(&mut self) {
+            let _ = kill_process_group(Pid::from_child(&self.0), Signal::KILL);
+            let _ = self.0.wait();
+        }
     }
+
+    let readme = fs::read_to_string(root().join("README.md")).unwrap();
+    let example = blocks(&readme, "sh").into_iter().find(|block| block.contains("syncline serve"));
+    let mut script = format!("{}\nwait", example.unwrap());
+    let ports = Ports::reserve(4);
+    for (index, port) in (0..).zip([8080, 8079, 8180, 8179]) {
+        script =
+            script.replace(&format!("127.0.0.1:{port} "), &format!("{} ", ports.address(index)));
+    }
+
+    let folder = tempfile::tempdir().unwrap();
+    let output = folder.path().join("output");
+    let programs = Path::new(PROGRAM).parent().unwrap().display();
+    let mut bash = Command::new("bash");
+    bash.args(["-ec", script.as_str()]).env_clear().env("TMPDIR", folder.path());
+    bash.env("PATH", format!("{programs}:{}", std::env::var("PATH").unwrap()));
+    // In place of the default ports. The follower's flags outrank these.
+    bash.env("SYNCLINE__NODE__LISTEN", ports.address(0).to_string());
+    bash.env("SYNCLINE__NODE__ADMIN_LISTEN", ports.address(1).to_string());
+    bash.stdout(fs::File::create(&output).unwrap()).process_group(0);
+    let mut shell = Shell(bash.spawn().unwrap());
+
+    wait_until("the example and its nodes end", || shell.0.try_wait().unwrap().is_some());
+    let printed = fs::read_to_string(output).unwrap();
+    assert!(shell.0.wait().unwrap().success() && printed.contains("\nAda\n"), "{printed}");
 }
 
 #[test]
-fn the_readme_names_the_two_commands_and_when_not_to_use_it() {
+fn the_readme_names_the_three_commands_and_when_not_to_use_it() {
     let readme = fs::read_to_string(root().join("README.md")).unwrap();
-    for part in ["cargo run -- demo", "./test", "When Syncline is the wrong tool", "Apache-2.0"] {
+    for part in [
+        "cargo run -- demo quorum --for",
+        "cargo install",
+        "./test",
+        "When Syncline is the wrong tool",
+        "Apache-2.0",
+    ] {
         assert!(readme.contains(part), "README.md misses {part:?}");
     }
 }

@@ -22,19 +22,21 @@ fn documented_limits() -> Vec<Limit> {
     let page = fs::read_to_string(repository("docs/reference/limits.md")).unwrap();
     let mut limits = Vec::new();
     for line in page.lines().filter(|line| line.starts_with('|')).skip(2) {
-        let [_, value, setting, consequence] = cells(line)[..] else {
-            panic!("expected four cells: {line}");
+        let [_, value, consequence] = cells(line)[..] else {
+            panic!("expected three cells: {line}");
         };
+        // A default is followed by its setting, as in "8 MiB (`limits.request`)".
+        let (value, setting) = value.split_once(" (`").unwrap_or((value, ""));
         limits.push(Limit {
             value: value.into(),
-            setting: setting.trim_matches('`').into(),
+            setting: setting.trim_end_matches(['`', ')']).into(),
             consequence: consequence.into(),
         });
     }
     limits
 }
 
-/// The default of each configuration key, by its full name.
+/// The default of each configuration key, by its full name. The reference is generated from the key table.
 fn defaults() -> BTreeMap<String, String> {
     let reference = syncline::config::reference();
     let mut defaults = BTreeMap::new();
@@ -83,7 +85,7 @@ fn each_error_code_in_the_table_exists() {
             let is_code = quoted.chars().all(|c| c.is_ascii_uppercase() || c == '_');
             // SQLite's own codes are passed through, and the reference does not list them all.
             if is_code && !quoted.starts_with("SQLITE_") {
-                assert!(reference.contains(&format!("| `{quoted}` |")), "{quoted} is not a code");
+                assert!(reference.contains(&format!("\n| `{quoted}` ")), "{quoted} is not a code");
             }
         }
     }
