@@ -127,6 +127,7 @@ step_format() {
     fi
     run "format" cargo fmt --check --all
     run "format of the hiqlite baseline" cargo fmt --check --manifest-path bench/hiqlite/Cargo.toml
+    run "format of the Rust examples" cargo fmt --check --manifest-path examples/rust/Cargo.toml
 }
 
 lint_shell() {
@@ -141,6 +142,7 @@ lint_shell() {
 lint_python() {
     local tools=$PWD/target/clients/driver own_rules=(tests/storm packaging/pgo bench/builds)
     local package_rules=(--config pyproject.toml . ../../bench/{python,mirror,logs} ../../tests/{applications,mirror,logs})
+    package_rules+=(../../examples/python)
     if [ ! -e "$tools/installed" ]; then
         skip "lint of the Python files: ruff is not installed: ./test --install"
         return
@@ -153,6 +155,9 @@ lint_python() {
         run "format of the other Python files" "$tools/bin/ruff" format --check --no-cache "${package_rules[@]}"
         run "lint of the other Python files" "$tools/bin/ruff" check --no-cache "${package_rules[@]}"
         run "types of the Python package" "$tools/bin/mypy" --cache-dir "$tools/mypy-cache"
+        # Django's models have no annotations.
+        run "types of the Python examples" "$tools/bin/mypy" --cache-dir "$tools/mypy-cache" \
+            --allow-subclassing-any ../../examples/python
     )
 }
 

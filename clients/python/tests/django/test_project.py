@@ -1,7 +1,8 @@
-"""Settings, `manage.py`, and the examples of docs/develop/python.md."""
+"""Settings, `manage.py`, and Django's examples in examples/python and docs/develop/python.md."""
 
 import os
 import re
+import runpy
 import subprocess
 import sys
 from contextlib import ExitStack
@@ -12,7 +13,10 @@ import support
 from django.core.exceptions import ImproperlyConfigured
 from django.db import DatabaseError, connection
 
-PAGE = Path(__file__).parents[4] / "docs/develop/python.md"
+ROOT = Path(__file__).parents[4]
+PAGE = ROOT / "docs/develop/python.md"
+EXAMPLE = ROOT / "examples/python/django_orm.py"
+EXAMPLE_SETTINGS = ROOT / "examples/python/django_settings.py"
 
 SETTINGS = """
 INSTALLED_APPS = ["django.contrib.contenttypes", "django.contrib.auth"]
@@ -33,15 +37,16 @@ class Flushed(TransactionTestCase):
 """
 
 
-def blocks(language):
-    return re.findall(rf"```{language}\n(.*?)```", PAGE.read_text(), re.S)
+def documented_node() -> str:
+    """The page's configuration of a node for tests."""
+    [configuration] = re.findall(r"```toml\n(.*?)```", PAGE.read_text(), re.S)
+    return configuration
 
 
 def documented_database(urls, test_url):
-    """The page's settings, with other addresses."""
-    namespace = {}
-    exec(blocks("python")[1], namespace)
-    return {**namespace["DATABASES"]["default"], "NAME": ",".join(urls), "TEST": {"NAME": test_url}}
+    """The example's settings, which the page shows, with other addresses."""
+    database = runpy.run_path(str(EXAMPLE_SETTINGS))["DATABASES"]["default"]
+    return {**database, "NAME": ",".join(urls), "TEST": {"NAME": test_url}}
 
 
 class Project(support.TestCase):
@@ -79,8 +84,8 @@ class Project(support.TestCase):
         guarded = f'[auth]\nmode = "tokens"\ntokens_file = "{self.folder}/tokens"\n[databases.main]\n'
         node = self.enterContext(nodes.single(self.folder, guarded))
 
-        done = self.python("-c", blocks("python")[0], SYNCLINE_URL=node.url, SYNCLINE_TOKEN=token)
-        self.assertEqual(done.stdout, blocks("text")[0])
+        done = self.python(EXAMPLE, SYNCLINE_URL=node.url, SYNCLINE_TOKEN=token)
+        self.assertEqual(done.stdout, EXAMPLE.with_suffix(".out").read_text())
         with self.assertRaises(DatabaseError):
             self.connect(NAME=node.url, PASSWORD="slt_wrong").cursor().execute("SELECT 1")
         self.connect(NAME=node.url, OPTIONS={"token": token}).cursor().execute("SELECT 1")
@@ -93,7 +98,7 @@ class Project(support.TestCase):
 
     def test_manage_test_on_the_documented_node(self):
         support.sql("CREATE TABLE precious (id INTEGER PRIMARY KEY)")
-        node = self.enterContext(nodes.single(self.folder, blocks("toml")[0]))
+        node = self.enterContext(nodes.single(self.folder, documented_node()))
         database = documented_database([self.real], f"{node.url}/test_main")
         objects = self.connect(NAME=node.url).introspection
 
