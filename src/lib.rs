@@ -4,6 +4,7 @@
 //! # Where to start
 //!
 //! These items are meant for applications. Most other public items exist for the `syncline` program and its tests.
+//! To change Syncline itself, start with `ARCHITECTURE.md` in its repository.
 //!
 //! | To | Use |
 //! | --- | --- |
@@ -12,9 +13,9 @@
 //! | get their results | [`Outcome`](engine::Outcome), [`StepOutcome`](engine::StepOutcome), [`Value`](change::Value) |
 //! | read on the calling thread | [`ReadHandle`](engine::ReadHandle) |
 //! | read your own write at a replica | [`Database::reached`](engine::Database::reached), [`Position`](change::Position) |
-//! | capture changes | [`Database::changes_after`](engine::Database::changes_after), [`Commit`](change::Commit) |
-//! | take a distributed lock | [`Database::acquire_lock`](engine::Database::acquire_lock) |
-//! | change several databases atomically | [`Coordinator`](engine::Coordinator) |
+//! | capture changes | [`Database::snapshot`](engine::Database::snapshot), then [`watch`](engine::Database::watch) and [`changes_after`](engine::Database::changes_after); [`Commit`](change::Commit) |
+//! | take a distributed lock | [`Database::acquire_lock`](engine::Database::acquire_lock), [`release_lock`](engine::Database::release_lock) and [`Session::set_fence`](engine::Session::set_fence) at the leader; [`Client::acquire_lock`](client::Client::acquire_lock) at any node |
+//! | change several databases atomically | [`Coordinator`](engine::Coordinator), with a [`TransactionPart`](engine::TransactionPart) for each database |
 //! | serve clients and followers over HTTP | [`Server`](api::Server) |
 //! | connect to a running node | [`Client`](client::Client) |
 //! | compare or synchronize two databases | [`open`](endpoint::open::open), [`diff`](sync::diff()), [`sync_once`](sync::sync_once) |
@@ -57,53 +58,6 @@
 //!     Ok(())
 //! }
 //! ```
-//!
-//! # For contributors
-//!
-//! The rest of this page is a map of the source, including its private modules.
-//!
-//! ## The presets
-//!
-//! | Preset | What it is | Module |
-//! | --- | --- | --- |
-//! | `readers` | one writer and its readers over a shared backing database | `engine::readers` |
-//! | `leader` | a leader and followers with disks of their own | `engine::leader` |
-//! | `quorum` | a cluster that replaces a failed leader | `engine::cluster` |
-//! | `relay` | datacenters joined by a queue | `engine::relay` |
-//! | `writers` | many writers with conflict resolution | `engine::writers` |
-//! | `mirror` | replicas of a SQLite file that an unchanged application writes | `engine::mirror` |
-//!
-//! Each preset decides how writes are ordered ([`order`]), when they are acknowledged ([`acknowledge`]), how they reach
-//! other nodes ([`transport`]), how conflicts are resolved ([`merge`]), and how a replica is repaired ([`heal`]).
-//!
-//! ## The layers
-//!
-//! A module imports only modules below it (`tests/integration/project/layers.rs` checks that):
-//!
-//! ```text
-//!            main                     the program: a table of contents
-//!             cli                     serve, shell, status, explain, demo, …
-//!      client    config               HTTP to a node; a file, as written and as meant
-//!             api                     HTTP: SQL for clients, feed, status, administration
-//!           engine                    one node's databases, with a folder for each preset
-//!           backup                    snapshots and commits in a folder or a bucket; restores
-//!  protocol   transport   sync        the presets' decisions, pure; messages between nodes; diff and sync
-//!   store   endpoint   queue          rows, log and position; any database, for diff and sync; message brokers
-//! net   functions   sqlite_format     reaching a server: HTTP, TLS, PostgreSQL, MySQL, AWS; SQL functions; SQLite's pages
-//!           change                    values, commits, positions, digests: pure
-//! runtime                             keeps the async runtime responsive
-//! buffers  background  reloading      memory that all large things share; threads; secrets whose files change
-//! pacing                              background work yields to clients
-//!  codes   quantity   backoff         error codes; durations as text; pauses between retries
-//! quoting                             shell commands that messages propose
-//! spelling                            misspelled names
-//!     error   wire_error              errors, sorted by what the caller does next; errors between nodes
-//! ```
-//!
-//! From the top: [`cli`], [`client`], [`config`], [`api`], [`engine`], [`backup`], [`protocol`], [`transport`], [`sync`], [`store`],
-//! [`endpoint`], [`queue`], [`net`], [`functions`], [`sqlite_format`], [`change`], [`buffers`], [`background`], [`reloading`], [`error`], [`codes`].
-//! [`pacing`], [`runtime`], [`quantity`], [`quoting`], [`backoff`], [`spelling`] and [`wire_error`] are small. Begin with [`change`], whose types all others use, then
-//! [`engine`]. `docs/internals/walkthrough.md` follows a write and a merge through the code.
 
 // Links to private items help those who read the source, or build with `--document-private-items`.
 #![allow(rustdoc::private_intra_doc_links)]

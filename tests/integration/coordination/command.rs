@@ -106,7 +106,7 @@ fn is_unfinished(command: &str) -> bool {
     in_here_document || in_quotes
 }
 
-/// `tests/manual` runs these pages once. They also promise that the job and the checkout are safe to repeat.
+/// `tests/manual` runs the page once. It also promises that the job and the checkout are safe to repeat.
 #[test]
 fn the_examples_of_the_page_work_even_when_run_five_times() {
     if ["curl", "jq"].iter().any(|tool| Command::new(tool).arg("--version").output().is_err()) {
@@ -120,11 +120,8 @@ fn the_examples_of_the_page_work_even_when_run_five_times() {
         Path::new(PROGRAM).parent().unwrap().display(),
         std::env::var("PATH").unwrap()
     );
-    let pages = concat!(
-        include_str!("../../../docs/develop/locks.md"),
-        include_str!("../../../docs/develop/locks.md")
-    );
-    let commands = commands_of(&pages.replace("http://127.0.0.1:8080", &node.url()));
+    let page = include_str!("../../../docs/develop/locks.md");
+    let commands = commands_of(&page.replace("http://127.0.0.1:8080", &node.url()));
     for (marker, times) in [("CREATE TABLE", 1), ("report.sh", 5), ("checkout, 42", 5)] {
         for command in commands.iter().filter(|command| command.contains(marker)) {
             for _ in 0..times {

@@ -14,6 +14,7 @@ mod reader;
 mod reports;
 mod restore;
 mod rights;
+mod route_tables;
 mod server;
 mod slow_functions;
 mod socket;

@@ -1,4 +1,4 @@
-//! The layers that `src/lib.rs` and `src/engine/mod.rs` draw: a module names only modules below it.
+//! The layers that `ARCHITECTURE.md` and `src/engine/mod.rs` draw: a module names only modules below it.
 //!
 //! Without this test, two layers begin to import each other at the first hurried change,
 //! and from then on neither can be read, tested or replaced alone.
@@ -246,18 +246,25 @@ fn a_planted_violation_is_seen() {
     assert_eq!(violations("net", 1, "\n\nuse crate::store;"), ["line 3: net names store"]);
 }
 
-/// A reader opens `src/lib.rs` first. A folder that its map does not name is hard to find.
+/// A contributor opens `ARCHITECTURE.md` first. Its drawing must show every module, in the row that is enforced.
 #[test]
-fn the_map_names_every_module() {
-    let map = fs::read_to_string(src().join("lib.rs")).unwrap();
-    let comment: String = map.lines().filter(|line| line.starts_with("//!")).collect();
-    for entry in fs::read_dir(src()).unwrap() {
-        let path = entry.unwrap().path();
-        let name = path.file_stem().unwrap().to_string_lossy().to_string();
-        if ["lib", "main", "planted"].contains(&name.as_str()) {
-            continue;
-        }
-        assert!(comment.contains(&format!("[`{name}`]")), "the map in lib.rs misses {name}");
+fn the_map_draws_the_layers() {
+    let page = fs::read_to_string(repository("ARCHITECTURE.md")).unwrap();
+    let (_, rest) = page.split_once("```text\n").unwrap();
+    let (drawing, _) = rest.split_once("```").unwrap();
+    let drawn: Vec<Vec<&str>> =
+        drawing.lines().rev().map(|line| line.split_whitespace().collect()).collect();
+    assert_eq!(drawn, LAYERS);
+}
+
+#[test]
+fn the_map_names_paths_that_exist() {
+    let page = fs::read_to_string(repository("ARCHITECTURE.md")).unwrap();
+    let is_path = |text: &&str| text.starts_with("src/") || text.starts_with("tests/");
+    let paths: Vec<_> = page.split('`').filter(is_path).collect();
+    assert!(!paths.is_empty());
+    for path in paths {
+        assert!(repository(path).exists(), "ARCHITECTURE.md names {path}");
     }
 }
 
