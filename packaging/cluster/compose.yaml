@@ -1,4 +1,4 @@
-# A cluster of three nodes with TLS and tokens, on an image built from this clone (docs/operate/deploy.md):
+# A cluster of three nodes with TLS and tokens, on an image built from this clone (docs/operate/deploy.md#compose):
 #
 #   syncline init --compose --out prod
 #   export SYNCLINE_DIR=$PWD/prod

@@ -1,5 +1,6 @@
-# A cluster of three nodes with TLS and tokens; docs/operate/deploy.md says how to start it. Replace the image with the one that you
-# have pushed. The Secret `syncline` comes from `syncline init --kubernetes`, and has each pod's configuration.
+# A cluster of three nodes with TLS and tokens; docs/operate/deploy.md#kubernetes says how to start it.
+# Replace the image with the one that you have pushed. The Secret `syncline` comes from `syncline init --kubernetes`, and
+# has each pod's configuration.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {name: syncline}

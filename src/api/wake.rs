@@ -132,7 +132,7 @@ mod tests {
     /// Load balancers were told to ask for the very time between two heartbeats: healthy readers came and went.
     #[test]
     fn idle_readers_are_fresher_than_the_manual_asks_for() {
-        let manual = include_str!("../../docs/operate/deploy.md");
+        let manual = include_str!("../../docs/operate/monitor.md");
         let asked: Vec<_> = manual.split("max_stale=").skip(1).collect();
         assert!(asked.len() >= 3);
         for text in asked {

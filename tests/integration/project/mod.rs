@@ -4,6 +4,7 @@
 mod codes;
 mod compose;
 mod docs;
+mod health;
 mod help;
 mod hints;
 mod kubernetes;
