@@ -22,7 +22,7 @@ pub(super) fn check_config(config: &Config) -> Result<()> {
 
 /// Checks the two files that a sync may create: B, and its state. Messages begin with `prefix`.
 pub(super) fn check_sync(prefix: &str, b: &str, state: Option<&Path>) -> Result<()> {
-    if let Some(file) = file_of(b).map(without_uri) {
+    if let Some(file) = local_file(b) {
         check(&format!("{prefix}B"), Path::new(file))?;
         if file == ":memory:" {
             log::warn([format!("{prefix}B is in memory, so this sync stores nothing")]);
@@ -31,8 +31,9 @@ pub(super) fn check_sync(prefix: &str, b: &str, state: Option<&Path>) -> Result<
     state.map_or(Ok(()), |file| check(&format!("{prefix}the state file"), file))
 }
 
-/// SQLite itself reads `file:PATH?OPTIONS` as a URI of a local file.
-fn without_uri(file: &str) -> &str {
-    let Some(uri) = file.strip_prefix("file:") else { return file };
-    uri.split_once('?').map_or(uri, |(path, _)| path)
+/// The SQLite file that an address names, if any. SQLite itself reads `file:PATH?OPTIONS` as a URI of a local file.
+pub(super) fn local_file(address: &str) -> Option<&str> {
+    let file = file_of(address)?;
+    let Some(uri) = file.strip_prefix("file:") else { return Some(file) };
+    Some(uri.split_once('?').map_or(uri, |(path, _)| path))
 }

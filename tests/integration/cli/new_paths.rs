@@ -130,6 +130,8 @@ fn an_ordinary_name_is_created_and_the_user_is_told() {
         assert!(said.contains(&created), "{name}: {said}");
     }
     assert!(!folder.run(&["sync", "a.db", "a=b.db"]).1.contains("created"));
+    let (_, said) = folder.run(&["sync", "a.db", "file:uri.db?mode=rwc", "--create"]);
+    assert!(said.contains("created the SQLite file") && said.contains("/uri.db\n"), "{said}");
 }
 
 #[test]
