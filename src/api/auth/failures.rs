@@ -94,7 +94,7 @@ mod tests {
         }
         let again = network(Ipv6Addr::from_bits(0x2001 << 112 | 99).into());
         assert_eq!(failures.count(again, now), RateLimit::StillLimited);
-        for high in 0..crate::support::tier::scenario_size(5_000, 100_000, 100_000_u128) {
+        for high in 0..crate::support::tier::sized(5_000, 100_000, 100_000_u128) {
             failures.count(Ipv6Addr::from_bits(high << 64).into(), now);
         }
         assert_eq!(failures.0.lock().unwrap().len(), MAX_KEYS);
