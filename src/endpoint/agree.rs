@@ -16,7 +16,7 @@
 //! ```
 //!
 //! What a column holds decides, not its name: SQLite keeps timestamps in a DATE, doubles in a DECIMAL, and the text of
-//! a document. `docs/copy/diff-and-sync.md` has the table for users.
+//! a document. `docs/reference/sync.md` has the table for users.
 
 use super::table::{Column, Table, Type, is_meant, paired_names};
 use super::{Engine, Plan, PlannedColumn};

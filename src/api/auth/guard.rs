@@ -254,7 +254,7 @@ fn single(headers: &HeaderMap, name: hyper::header::HeaderName) -> Result<Option
 
 fn host_refused(message: &str) -> Error {
     Error::invalid(codes::HOST_REFUSED, message)
-        .hint("use the advertised name, or list this one in the configuration")
+        .hint("use the advertised name, or add this one to node.hosts")
 }
 
 /// Whether a browser sends this content type only after a preflight.

@@ -87,7 +87,7 @@ fn cluster_section(list: &NodeList, membership: Membership<'_>) -> String {
                 list.nodes.iter().map(|(name, node)| format!("\"{name}\" = {:?}", node.url));
             let members = members.collect::<Vec<_>>().join(", ");
             format!(
-                "[cluster]\n# The first nodes. Adding one later changes nothing here.\nmembers = {{ {members} }}\n\n"
+                "[cluster]\n# The first nodes. Update this list only if you form the cluster again.\nmembers = {{ {members} }}\n\n"
             )
         }
         Membership::Joins(url, Inherited { cluster_keys, .. }) => {
