@@ -173,16 +173,14 @@ codes! {
         "PostgreSQL failed",
         "see the server's log";
     BACKING_GONE, area: Backing, retry: No,
-        "the backing file of an existing database is gone",
-        "put it back (a backup will do), or promote a reader that has a copy with --accept-loss";
+        "the backing file of an existing database is missing, or it and its write-ahead log are empty",
+        "put it back (a backup will do), or promote the reader with the highest version with --accept-loss; a reader without a copy begins an empty database";
     BACKING_LOCKED, area: Backing, retry: Yes,
         "another session of PostgreSQL holds a lock that is needed",
         "`SELECT * FROM pg_locks` on the server names it";
     BACKING_LOG_GONE, area: Backing, retry: No,
         "the write-ahead log (-wal) or its index (-shm) was removed or replaced while the database was open",
-        "close programs such as sqlite3 that have the file open, then restart the node; \
-         if it reports a restore, `syncline resolve --keep node` recovers the commits \
-         from the write-ahead log";
+        "close programs such as sqlite3 that have the file open, then restart the node; if it reports a restore, `syncline resolve --keep node` recovers the commits from the write-ahead log; if on_restore is adopt, replay the held entries instead";
     BACKING_NOT_DURABLE, area: Backing, retry: No,
         "a setting of PostgreSQL lets it lose commits that it has confirmed",
         "turn that setting on, for the server and for this user and database";
@@ -310,7 +308,7 @@ codes! {
         "upgrade and start every node, or remove one that is gone";
     COLUMNS_DIFFER, area: Sync, retry: No,
         "a column is missing on one side, or its two types cannot be compared",
-        "change one of the two, or leave the column out with --columns";
+        "add the missing column, which --create does for B; otherwise change one of the two types, or leave the column out with --columns";
     COMMAND_FAILED, area: Commands, retry: No,
         "`run` or `lock` cannot start its command",
         "check the command's path and permissions";
@@ -461,7 +459,7 @@ codes! {
         "the text is not a duration",
         "write a number and a unit: 500ms, 2s, 5m, 1h or 7d";
     ENDPOINT_BUSY, area: Sync, retry: Yes,
-        "another program holds the file",
+        "another program holds the file, or has locked a table",
         "try again when the other program has finished its transaction";
     ENDPOINT_BYTES, area: Sync, retry: No,
         "a row or key in canonical form does not parse",
@@ -476,8 +474,8 @@ codes! {
         "the server failed",
         "see the server's log";
     ENDPOINT_FORBIDDEN, area: Sync, retry: No,
-        "the endpoint does not allow this: it is read-only, or the user lacks a right",
-        "use an endpoint and a user that may do it";
+        "the endpoint does not allow this: it is a node or read-only, or the user may not read or write a table",
+        "name the source first; grant the privilege, or leave the table out with --exclude; load a node with `syncline import`";
     ENDPOINT_LOGIN, area: Sync, retry: No,
         "the login failed, or its password or token cannot be used",
         "check the user and the password, or the token";
@@ -554,7 +552,7 @@ codes! {
         "the data between the gateway and its client was damaged",
         "try again; if the error persists, check for a proxy that alters the data";
     GATEWAY_LOST, area: Sync, retry: Yes,
-        "the connection between the gateway and its client broke",
+        "the link to the gateway was down for too long, or the gateway restarted; the last batch may or may not have been written",
         "run the same command again: it compares first, and does what is still to be done";
     GATEWAY_REFUSED, area: Sync, retry: No,
         "a gateway or another node refused the request, with a code that cannot be passed on",
@@ -593,7 +591,7 @@ codes! {
         "that process was suspended during a commit: resume it or kill it, then try again";
     HOST_REFUSED, area: Security, retry: No,
         "the request's Host names another machine than this node",
-        "use the advertised name, or list this one in the configuration";
+        "use the advertised name, or add this one to node.hosts";
     IDEMPOTENCY_KEY_AMBIGUOUS, area: Transactions, retry: No,
         "one Idempotency-Key came with several requests that may write, or with a whole connection",
         "put the statements into one batch, or send each with its own key";
@@ -676,11 +674,11 @@ codes! {
         "auth.jwt_key_file names a public key in PEM (`openssl pkey -in KEY -pubout`), or with HS256 a secret of at \
          least 32 bytes; auth.jwt_algorithm is EdDSA, ES256, RS256 or HS256";
     KEYS_COLLIDE, area: Sync, retry: No,
-        "two keys of A would be one row in B, whose collation does not tell them apart",
-        "give B's key column a binary collation, or leave the table out with --exclude";
+        "two keys become equal under the other side's type or collation",
+        "correct one of the rows, change B's key column (to a binary collation, for text), or leave the table out with --exclude";
     KEYS_DIFFER, area: Sync, retry: No,
         "a table's keys differ, so an update would become a delete and an insert, and lose the row or reset columns that are not synced",
-        "give B the key of A, or use --site if B collects several sources";
+        "give B the key of A, or use --site if B collects several sources; --yes does not override this";
     KEY_REFUSED, area: Sync, retry: No,
         "the table's key would not tell its rows apart, or names a column twice",
         "make a new table with the key that you want, copy the rows, drop this one, and rename the new one";
@@ -707,8 +705,8 @@ codes! {
         "the node cannot listen on this address",
         "choose another address, or stop the process that has it";
     LIST_UNCONFIRMED, area: Tenants, retry: Yes,
-        "the node cannot confirm that its list of databases is complete",
-        "use another node; `syncline cluster status` says what this one waits for";
+        "the node is cut off, behind or removed, so it cannot confirm that its list of databases is complete",
+        "use another node, or give `database run` the full names; `syncline cluster status` says what this node waits for";
     LOCKS_FULL, area: Transactions, retry: Yes,
         "this database has too many locks",
         "release some, or let them expire";
@@ -777,8 +775,8 @@ codes! {
         "the database is the mirror of an application's file, and takes no writes",
         "write through the application";
     MISSING_TABLE, area: Sync, retry: No,
-        "one side lacks a table",
-        "name tables that A has; --create makes one that B lacks, and --exclude leaves it out";
+        "one side lacks a table; if A no longer has a table that was synced, B keeps its rows",
+        "--create makes a table that B lacks, and --exclude leaves one out; if A dropped it on purpose, drop it in B too unless other sources use it";
     MOMENT_UNAVAILABLE, area: Backups, retry: No,
         "the backup does not have that point in time, a failover has undone it, or a wrong clock makes it ambiguous",
         "`syncline backup list` shows what can be restored";
@@ -853,13 +851,13 @@ codes! {
         "this follower reaches no leader",
         "start the leader, or `syncline promote` a follower";
     NO_NODE_COPY, area: Replication, retry: No,
-        "this node has no writer's copy from before the restore",
+        "this node has no writer's copy from before the restore: it works directly on the file, was restarted without saving its in-memory copy, or was a reader",
         "keep the backing database; readers hold what they undo, and `syncline held replay` brings it back";
     NO_RANDOMNESS, area: Machine, retry: Yes,
         "the system gives the engine no random numbers",
         "wait: it may come back by itself";
     NO_SUCH_COLUMN, area: Sync, retry: No,
-        "the column is not on both sides",
+        "a column in --columns or --version-column is not on both sides",
         "name a column that both have, and that is not generated";
     NO_SUCH_TABLE, area: Sync, retry: No,
         "neither side has this table",
@@ -869,7 +867,7 @@ codes! {
         "the process stops; a restart is safe";
     ORIGIN_REFUSED, area: Security, retry: No,
         "a web page of an origin that is not listed may not use this node",
-        "list the origin in the configuration, or call from a program";
+        "add the origin to node.origins, or call from a program";
     OTHER_SOURCE, area: Sync, retry: No,
         "a row would overwrite a row outside --where, in a table that another source has written",
         "sync each source with --site COLUMN=VALUE";
@@ -1041,7 +1039,7 @@ codes! {
         "convert the script to UTF-8, for example with iconv, and write binary values as x'...'";
     SCRIPT_FOREIGN_KEYS, area: Tenants, retry: No,
         "the script ran with foreign keys off, and was rolled back because rows refer to missing ones",
-        "`PRAGMA foreign_key_check` lists such rows; delete or correct them in the script";
+        "`PRAGMA foreign_key_check` lists such rows; delete or correct them in the script, or skip the check with --no-foreign-key-check";
     SCRIPT_INVALID, area: Tenants, retry: No,
         "the script cannot be read, is empty, or cannot run as one transaction",
         "correct it where the message says";
@@ -1052,13 +1050,13 @@ codes! {
         "sqlite_sequence must have one row for a table, a name and an integer",
         "UPDATE the row that is there, or DELETE it first";
     SESSIONS_FULL, area: Sync, retry: Yes,
-        "this gateway cannot begin another session",
+        "this gateway cannot begin another session: too many clients are in a round, or a request waited ten minutes for a database connection",
         "try again when another diff or sync has ended";
     SESSION_BUSY, area: Sync, retry: Yes,
         "this session is busy with another call",
         "try again when that one has ended";
     SESSION_EXPIRED, area: Sync, retry: Yes,
-        "there is no such session: it idled for too long, or was ended",
+        "there is no such session: it idled for too long or was ended, the gateway restarted, or the node's copy was replaced",
         "run the same command again";
     SESSION_REPLACED, area: Sync, retry: Yes,
         "a newer sync of the same site has replaced this session",
@@ -1121,7 +1119,7 @@ codes! {
         "a mirror's source was replaced while it was open",
         "if it is another database, stop the application and move the old -wal and -shm files away";
     SOURCE_STILL_WRITTEN, area: Sync, retry: Yes,
-        "`sync --finish` found a new write or an open writing transaction in the source",
+        "`sync --finish` found a new write or an open writing transaction in the source; making PostgreSQL read-only does not stop existing sessions",
         "do not switch to B yet; stop every client that writes to A, and run the same command again";
     SOURCE_UNLOCKED, area: Mirrors, retry: Yes,
         "the application has lost its locks on a mirror's source, so the mirror does not open the file",
@@ -1209,7 +1207,7 @@ codes! {
         "a stream with this id is open already",
         "use another id, or close it first";
     STREAM_EXPIRED, area: Requests, retry: No,
-        "this baton names no open stream: it expired or was used",
+        "this baton names no open stream: it expired, was used, or a load balancer sent the request to another node",
         "begin again without a baton; an open transaction was rolled back";
     STREAM_NEEDED, area: Requests, retry: Yes,
         "a rename or rebuild needs the writers' queue, which is unavailable",
@@ -1279,8 +1277,8 @@ codes! {
         "too few members or voters are ready, or would be left",
         "start or add a node first, or lower the level with `syncline cluster set`";
     TOO_MANY_DELETES, area: Sync, retry: No,
-        "more rows would be deleted than --max-delete allows; nothing of this round was written",
-        "check with --dry-run; if the deletions are intended, pass --yes or a larger --max-delete";
+        "more rows would be deleted than --max-delete allows; a single run writes nothing, while --follow and --log pause the table and postpone deletes",
+        "check A with --dry-run or `syncline diff`; if the deletions are intended, run once with --yes and without --follow, or restart --log with --yes, or raise --max-delete";
     TOO_MANY_HELD, area: Sync, retry: No,
         "too many rows of a table could not be written",
         "the cause probably affects the whole table: compare its definitions on both sides";
@@ -1388,10 +1386,10 @@ codes! {
         "too many writes are waiting",
         "send fewer at once, or raise limits.queue";
     WRITER_UNAVAILABLE, area: Replication, retry: Yes,
-        "the writer is unknown, cannot be reached, or does not answer",
+        "the writer is unknown, cannot be reached or does not answer; for `database create --from`, it cannot confirm that the copy has every acknowledged write",
         "see whether its process runs, and can be reached from this node";
     WRITE_HELD, area: Writers, retry: No,
-        "the write lost a conflict with another writer, and is held",
+        "the write, or the decision about a held entry, lost a conflict with another writer; the write or the entry is held",
         "read again and decide; `syncline held` shows, replays or discards it";
     WRONG_SQLITE, area: Machine, retry: No,
         "SQLite was linked without an option that Syncline needs",

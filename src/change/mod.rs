@@ -12,7 +12,7 @@
 //!   position  (epoch, version, chain, digest): where a copy stands
 //! ```
 //!
-//! Everything here is pure: no file, no clock, no socket. `docs/internals/formats.md` draws each format byte
+//! Everything here but `clock` is pure: no file, no socket. `docs/internals/formats.md` draws each format byte
 //! by byte, so that anyone can recount a digest in another language.
 //!
 //! A row's hash, and the digest of a table that holds the row:

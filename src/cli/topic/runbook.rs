@@ -47,7 +47,11 @@ fn prose(markdown: &str) -> String {
     for paragraph in markdown.split("\n\n").map(str::trim).filter(|it| !it.is_empty()) {
         let text = without_links(paragraph.trim_start_matches("### ")).replace("**", "");
         out += "\n";
-        out.extend(items(&text).iter().map(|item| wrapped(item)));
+        for item in items(&text) {
+            let indented_break = format!("\n{}", " ".repeat(marker_width(&item)));
+            out += &wrapped(&item).trim_end().replace('\n', &indented_break);
+            out += "\n";
+        }
     }
     out
 }
@@ -56,13 +60,19 @@ fn prose(markdown: &str) -> String {
 fn items(paragraph: &str) -> Vec<String> {
     let mut items: Vec<String> = Vec::new();
     for line in paragraph.lines().map(str::trim) {
-        let is_numbered = line.split_once(". ").is_some_and(|(it, _)| it.parse::<u8>().is_ok());
         match items.last_mut() {
-            Some(item) if !is_numbered && !line.starts_with("- ") => *item += &format!(" {line}"),
+            Some(item) if marker_width(line) == 0 => *item += &format!(" {line}"),
             _ => items.push(line.to_owned()),
         }
     }
     items
+}
+
+/// The width of the "- " or "1. " that begins an item of a list, or else 0.
+fn marker_width(line: &str) -> usize {
+    let first = line.split(' ').next().unwrap_or_default();
+    let is_number = first.strip_suffix('.').is_some_and(|it| it.parse::<u8>().is_ok());
+    if first == "-" || is_number { first.len() + 1 } else { 0 }
 }
 
 /// Writes `[text](target)` as the text, followed by the page's path.
