@@ -40,13 +40,14 @@ fn entry(topic: &str) -> Option<String> {
     if let Some(code) = codes::ALL.iter().find(|code| normalized(code.name) == wanted) {
         return Some(code_entry(code));
     }
-    alerts::all().find(|alert| normalized(alert.name) == wanted).map(|alert| alert_entry(&alert))
+    let spellings = [format!("syncline{wanted}"), wanted];
+    let alert = alerts::all().find(|alert| spellings.contains(&normalized(alert.name)))?;
+    Some(alert_entry(&alert))
 }
 
-/// Drops what varies as people copy or type a name: case, punctuation, and the prefix of all alerts.
+/// Drops what varies as people copy or type a name: case and punctuation.
 fn normalized(name: &str) -> String {
-    let letters: String = name.to_lowercase().chars().filter(|c| c.is_alphanumeric()).collect();
-    letters.strip_prefix("syncline").unwrap_or(&letters).to_owned()
+    name.to_lowercase().chars().filter(|c| c.is_alphanumeric()).collect()
 }
 
 fn code_entry(code: &Code) -> String {

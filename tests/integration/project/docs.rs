@@ -56,7 +56,10 @@ fn load(
                 environment: Vec::new(),
                 flags: Vec::new(),
                 host: "docs".into(),
-                read: &|_| Err(std::io::ErrorKind::NotFound.into()),
+                read: &|file| match file.extension() {
+                    Some(extension) if extension == "token" => Ok("secret".into()),
+                    _ => Err(std::io::ErrorKind::NotFound.into()),
+                },
             };
             if let Err(problems) = as_what(&sources) {
                 panic!("{}:\n{block}\n{problems}", path.display());
@@ -110,7 +113,8 @@ fn command_lines(page: &str) -> Vec<String> {
     let page = page.replace("\\\n", " ");
     let lines = |language| blocks(&page, language).into_iter().flat_map(str::lines);
     let typed = lines("console").filter_map(|line| line.strip_prefix("$ "));
-    let typed = typed.take_while(|line| !line.contains("export SYNCLINE_URL="));
+    let exports = ["export SYNCLINE_URL=", "export SYNCLINE_ENDPOINT="];
+    let typed = typed.take_while(|line| !exports.iter().any(|export| line.contains(export)));
     lines("sh").chain(typed.filter(|line| !line.contains('$'))).map(str::to_owned).collect()
 }
 
