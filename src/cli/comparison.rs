@@ -10,7 +10,7 @@ use super::exit::{Exit, Failure};
 use super::output::{error_json, note, print_line, printable};
 use crate::codes;
 use crate::config::units;
-use crate::endpoint::open::{none_yet, open, open_target};
+use crate::endpoint::open::{none_yet, open, open_target, path_of};
 use crate::endpoint::site::{Site, SiteView};
 use crate::endpoint::sqlite::Access;
 use crate::endpoint::{Endpoint, SkippedKind, Traffic};
@@ -178,7 +178,7 @@ pub fn open_missing(
 
 /// Opens B, and tells the user if that has created a file.
 pub fn open_b(address: &str, access: Access, site: Option<&Site>) -> Result<Box<dyn Endpoint>> {
-    let missing = super::new_path::local_file(address).map(Path::new).filter(|file| !file.exists());
+    let missing = path_of(address).map(Path::new).filter(|file| !file.exists());
     let b = open_target(address, access, site)?;
     if let Some(file) = missing.and_then(|file| file.canonicalize().ok()) {
         note(format_args!("created the SQLite file {}", file.display()));

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::log;
 use crate::config::{Config, new_path};
-use crate::endpoint::open::file_of;
+use crate::endpoint::open::path_of;
 use crate::error::Result;
 
 /// `what` names the argument.
@@ -22,18 +22,11 @@ pub(super) fn check_config(config: &Config) -> Result<()> {
 
 /// Checks the two files that a sync may create: B, and its state. Messages begin with `prefix`.
 pub(super) fn check_sync(prefix: &str, b: &str, state: Option<&Path>) -> Result<()> {
-    if let Some(file) = local_file(b) {
+    if let Some(file) = path_of(b) {
         check(&format!("{prefix}B"), Path::new(file))?;
         if file == ":memory:" {
             log::warn([format!("{prefix}B is in memory, so this sync stores nothing")]);
         }
     }
     state.map_or(Ok(()), |file| check(&format!("{prefix}the state file"), file))
-}
-
-/// The SQLite file that an address names, if any. SQLite itself reads `file:PATH?OPTIONS` as a URI of a local file.
-pub(super) fn local_file(address: &str) -> Option<&str> {
-    let file = file_of(address)?;
-    let Some(uri) = file.strip_prefix("file:") else { return Some(file) };
-    Some(uri.split_once('?').map_or(uri, |(path, _)| path))
 }

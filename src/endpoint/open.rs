@@ -49,6 +49,13 @@ pub(crate) fn file_of(address: &str) -> Option<&str> {
     }
 }
 
+/// The same as a path. SQLite itself reads `file:PATH?OPTIONS` as a URI of a local file.
+pub(crate) fn path_of(address: &str) -> Option<&str> {
+    let file = file_of(address)?;
+    let Some(uri) = file.strip_prefix("file:") else { return Some(file) };
+    Some(uri.split_once('?').map_or(uri, |(path, _)| path))
+}
+
 /// Opens one site's rows of a central database, directly or through its gateway.
 pub fn open_site(address: &str, access: Access, site: &Site) -> Result<Box<dyn Endpoint>> {
     match address.split_once(':') {
