@@ -252,6 +252,7 @@ async def test_changing_to_autocommit_reports_a_loss(node, style, error):
         ("execute", "PRAGMA user_version = 7"),
         ("execute", "WITH one AS (SELECT 1) INSERT INTO t SELECT * FROM one"),
         ("executemany", INSERT, [(1,), (None,)]),
+        ("execute", "INSERT OR FAIL INTO t VALUES (1), (NULL)"),
         ("executescript", "BEGIN; INSERT INTO t VALUES (1)"),
     ],
 )
@@ -452,6 +453,15 @@ async def test_the_loss_of_tasks_that_have_ended_goes_to_the_task_that_started_t
     with rolled_back():
         await client.commit()
     await client.commit()
+    await client.close()
+
+
+async def test_a_background_task_that_only_rolls_back_does_not_hide_the_loss(node):
+    client = await syncline.aio.connect(node.url)
+    await client.execute(INSERT, (1,))
+    await asyncio.create_task(in_own_coroutine(client, "rollback", ()))
+    with rolled_back():
+        await client.commit()
     await client.close()
 
 

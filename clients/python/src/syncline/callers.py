@@ -58,8 +58,9 @@ class Caller:
         if inherited is not None:
             lineage = [inherited, *inherited.caller._running_ancestors()]
             self._ancestors = [(weakref.ref(caller), time) for caller, time in lineage if not caller.has_ended]
+        self.is_task = hasattr(runner, "get_coro")
         # Only a task can be cancelled while it runs.
-        if hasattr(runner, "get_coro"):
+        if self.is_task:
             runner.add_done_callback(self._note_cancellation)
 
     @property

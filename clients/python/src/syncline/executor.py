@@ -68,7 +68,13 @@ class Executor:
         else:
             self._admit(origin.caller, statement)
         with self._watching_transaction(origin.caller):
-            result = await self._execute(statement, arguments, begin)
+            try:
+                result = await self._execute(statement, arguments, begin)
+            except IntegrityError:
+                # Under the conflict algorithm FAIL, which the schema can choose too, the rows before the failure stay.
+                if statement.writes and self.in_transaction:
+                    self.ledger.record_write(origin)
+                raise
             self._record(origin, statement)
         return result
 

@@ -112,7 +112,14 @@ class Ledger:
         self._losses = repeated | _settled(self._losses, caller)
 
     def record_rollback(self, caller: Caller) -> None:
-        self._losses = _settled(self._losses, caller)
+        """A task may roll back for the task that started it, or after a failure of its own that nobody awaits."""
+        unconfirmed = {
+            writer: _Loss(loss.error, _State.REPEATED)
+            for writer, loss in self._losses_of(caller)
+            if caller.is_task and caller is not writer
+            if loss.state is _State.UNREPORTED and not writer.has_ended
+        }
+        self._losses = unconfirmed | _settled(self._losses, caller)
         self.record_call(caller)
 
     def report(self, caller: Caller) -> Error | None:
