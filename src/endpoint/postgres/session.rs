@@ -22,8 +22,7 @@
 //! # What is left out
 //!
 //! Reusing prepared statements: every plan is made for the values that it is for. Undoing a
-//! `default_transaction_read_only` or `session_replication_role` that another client has left: the first could be the
-//! database's own, and the second needs a superuser.
+//! `default_transaction_read_only` that another client has left, because it could be the database's own.
 
 use std::pin::{Pin, pin};
 use std::time::Duration;
@@ -66,6 +65,10 @@ const SETTINGS: &str = "SET LOCAL statement_timeout = 0; SET LOCAL row_security 
     SET LOCAL client_min_messages = warning;";
 /// The settings that decide which tables we see. Their values are the user's choice.
 const USER_SETTINGS: [&str; 2] = ["role", "search_path"];
+/// `replica` turns off foreign keys and triggers. Only a privileged user may reset it, but only such a user can have set
+/// it. This takes the transaction's snapshot, so it must follow the locks.
+const RESET_REPLICATION_ROLE: &str = "SELECT set_config('session_replication_role', NULL, true) \
+    WHERE current_setting('session_replication_role') = 'replica'";
 const READ_COMMITTED: &str = "READ COMMITTED";
 const READ_COMMITTED_READ_ONLY: &str = "READ COMMITTED READ ONLY";
 
@@ -76,6 +79,8 @@ pub(super) struct SyncSession {
     open: Option<TransactionKind>,
     /// Statements that undo what another client of a pool has done to [`USER_SETTINGS`].
     resets: String,
+    /// Whether the user has chosen `session_replication_role = replica` for our sessions.
+    is_replica: bool,
     /// The server ends a transaction that is idle for this long. Zero means never.
     pub idle_timeout: Duration,
     traffic: Traffic,
@@ -132,13 +137,25 @@ impl SyncSession {
             access,
             open: None,
             resets: String::new(),
+            is_replica: false,
             idle_timeout: Duration::ZERO,
             rate: RateLimit::default(),
             traffic,
             has_seen_state: false,
         };
         session.resets = session.choose_resets()?;
+        session.is_replica = access == Access::Write && session.is_replica_on_purpose()?;
         Ok(session)
+    }
+
+    fn is_replica_on_purpose(&mut self) -> Result<bool> {
+        const NAME: &str = "session_replication_role";
+        let show = format!(
+            "SELECT reset_val FROM pg_settings WHERE name = '{NAME}' AND setting = 'replica'"
+        );
+        let Some(at_login) = self.texts(&show)?.pop().flatten() else { return Ok(false) };
+        let is_in_url = self.place.config().get_options().is_some_and(|it| it.contains(NAME));
+        Ok(at_login == "replica" || is_in_url || !self.is_shared()?)
     }
 
     /// Resets each of [`USER_SETTINGS`] to its value at login, unless a SET was meant for us. A pooler may pass on the
@@ -335,8 +352,10 @@ impl SyncSession {
     pub fn begin_batch(&mut self, locks: &str) -> Result<()> {
         // Under a rate limit, the COPY of a large row can take any time. Our own timeouts still apply.
         let limit = if self.rate.get().is_some() { 0 } else { STATEMENT_TIMEOUT.as_millis() };
-        let then =
-            format!("SET LOCAL statement_timeout = {limit}; SET CONSTRAINTS ALL DEFERRED; {locks}");
+        let reset = if self.is_replica { "" } else { RESET_REPLICATION_ROLE };
+        let then = format!(
+            "SET LOCAL statement_timeout = {limit}; SET CONSTRAINTS ALL DEFERRED; {locks}; {reset}"
+        );
         self.begin(TransactionKind::Batch, "REPEATABLE READ", &then)
     }
 

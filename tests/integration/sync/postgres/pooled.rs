@@ -221,6 +221,26 @@ fn a_search_path_that_is_ignored_gets_a_warning() {
     }
 }
 
+/// With that role, PostgreSQL checks no foreign key and runs no trigger.
+#[test]
+fn a_replication_role_that_another_client_has_left_admits_no_orphan() {
+    let schema = "CREATE TABLE p (id bigint PRIMARY KEY); \
+        CREATE TABLE c (id bigint PRIMARY KEY, p bigint REFERENCES p)";
+    let Some(b) = Pooled::new(schema, "SET session_replication_role = replica") else { return };
+    let directory = tempfile::tempdir().unwrap();
+    let file = file_in(&directory);
+    let rows = "CREATE TABLE p (id INTEGER PRIMARY KEY); \
+        CREATE TABLE c (id INTEGER PRIMARY KEY, p INTEGER); INSERT INTO c VALUES (1, 99)";
+    rusqlite::Connection::open(&file).unwrap().execute_batch(rows).unwrap();
+    b.expect(1, "sync FILE POOLER", &file);
+    assert_eq!(b.sql("SELECT count(*) FROM c"), "0");
+
+    // The database's own setting is the user's choice.
+    b.sql(&format!("ALTER DATABASE {} SET session_replication_role = replica", name_in(&b.direct)));
+    b.expect(0, "sync FILE POOLER", &file);
+    assert_eq!(b.sql("SELECT count(*) FROM c"), "1");
+}
+
 /// A proxy may set up each session for its client. That is no leftover.
 #[test]
 fn the_search_path_of_a_session_of_our_own_is_kept() {
