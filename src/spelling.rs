@@ -7,7 +7,11 @@ const MIN_LETTERS: usize = 4;
 ///
 /// That is so if one letter is wrong, missing, surplus or misplaced, if one name is the plural of the other, or if the name
 /// comes with quotes, spaces or the default schema. Names with different digits, such as `log_2023` and `log_2024`, are members of a series.
+/// A list with the wrong separator is a near miss of each table in it.
 pub(crate) fn is_near_miss(written: &str, name: &str) -> bool {
+    if written.split([' ', ';']).any(|item| bare(item) == bare(name)) {
+        return true;
+    }
     let (written, name) = (bare(written), bare(name));
     let digits = |text: &str| text.chars().filter(char::is_ascii_digit).collect::<String>();
     let letters = |text: &str| {

@@ -24,7 +24,7 @@ pub(super) fn check_config(config: &Config) -> Result<()> {
 pub(super) fn check_sync(prefix: &str, b: &str, state: Option<&Path>) -> Result<()> {
     if let Some(file) = path_of(b) {
         check(&format!("{prefix}B"), Path::new(file))?;
-        if file == ":memory:" {
+        if file == ":memory:" || b.contains("mode=memory") {
             log::warn([format!("{prefix}B is in memory, so this sync stores nothing")]);
         }
     }

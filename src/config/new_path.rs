@@ -58,7 +58,7 @@ static LIKELY_ADDRESS: LazyLock<Regex> = LazyLock::new(|| {
 
 static VARIABLE: LazyLock<Regex> = LazyLock::new(|| {
     any_of(&[
-        r"\$[{(]|\{\{.*\}\}|`.+`",
+        r"(^|/)\$\d(/|$)|\$[{(]|\{\{.*\}\}|`.+`",
         // Inside a word, as in `Outer$Inner`, only a name in capitals counts.
         r"(^|[^a-z0-9])\$[a-z_]|\$(?-i:[A-Z][A-Z0-9_]*)\b",
     ])

@@ -17,7 +17,7 @@ use crate::error::{Error, Result};
 pub fn open(address: &str, access: Access) -> Result<Box<dyn Endpoint>> {
     if let Some(path) = file_of(address) {
         // For an empty name, SQLite would open a temporary database, and delete it at the end.
-        if path.is_empty() && access == Access::Write {
+        if path_of(address) == Some("") && access == Access::Write {
             return Err(Error::invalid(codes::ARGUMENT_INVALID, "the database's address is empty")
                 .hint("name a SQLite file or a server's URL; if a variable should give it, check that the variable is set"));
         }

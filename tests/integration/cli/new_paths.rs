@@ -71,6 +71,7 @@ fn a_name_that_was_meant_as_something_else_is_refused() {
         "db1:5432/shop",
         "app@db1:shop",
         "$B",
+        "$1",
         "$b.db",
         "sqlite:${B}",
         "copy-$(date).db",
@@ -89,12 +90,14 @@ fn a_name_that_was_meant_as_something_else_is_refused() {
 #[test]
 fn a_sync_into_no_file_does_not_succeed_silently() {
     let folder = Folder::new();
-    for b in ["", "sqlite:"] {
+    for b in ["", "sqlite:", "file:", "sqlite:file:?mode=rwc"] {
         let (exit, said) = folder.run(&["sync", "a.db", b, "--create"]);
         assert!(exit == 2 && said.contains("address is empty"), "{b:?}: {said}");
     }
-    let (exit, said) = folder.run(&["sync", "a.db", ":memory:", "--create"]);
-    assert!(exit == 0 && said.contains("warning: B is in memory"), "{said}");
+    for b in [":memory:", "file::memory:", "file:b?mode=memory"] {
+        let (exit, said) = folder.run(&["sync", "a.db", b, "--create"]);
+        assert!(exit == 0 && said.contains("warning: B is in memory"), "{b}: {said}");
+    }
     assert_eq!(folder.run(&["sync", "a.db", "file:b.db?mode=rwc", "--create"]).0, 0);
     assert!(folder.path.join("b.db").exists());
 }

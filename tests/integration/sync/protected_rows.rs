@@ -268,7 +268,7 @@ fn a_misspelled_exclude_is_refused_only_if_its_table_would_be_written() {
     place.sql("b.db", "CREATE TABLE drafts (id)");
     let misspelled =
         ["setting", "Setings", "setitngs", "public.settings", " settings", "log2024", "cities"];
-    for name in misspelled {
+    for name in misspelled.into_iter().chain(["drafts settings", "drafts;settings"]) {
         let said = place.sync(&["--create", "--exclude", name]).exits(2).err();
         assert!(said.contains("would be written (NO_SUCH_TABLE)"), "{name}: {said}");
     }
