@@ -23,7 +23,8 @@ fn writes() -> bool {
 /// Compares a file with what the code gives, or writes it.
 fn current(file: &str, text: &str) {
     let path = root().join(file);
-    if writes() {
+    // Other tests read these files meanwhile, so an unchanged one is not written.
+    if writes() && fs::read_to_string(&path).ok().as_deref() != Some(text) {
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(&path, text).unwrap();
     }
