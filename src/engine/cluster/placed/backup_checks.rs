@@ -21,12 +21,12 @@ impl Placed {
         let mut room = MAX_CHECKS;
         let mut due = Vec::new();
         for (key, copy) in copies.iter_mut() {
-            if copy.open.is_some() || copy.is_busy {
+            if copy.is_open() || copy.is_busy() {
                 room = room.saturating_sub(usize::from(copy.backup.is_requested));
                 continue;
             }
             copy.backup.is_requested = false;
-            if copy.backup.is_due(now, wall) && copy.may_retry() {
+            if copy.backup.is_due(now, wall) && copy.may_retry(now) {
                 due.push((key, &mut copy.backup));
             }
         }

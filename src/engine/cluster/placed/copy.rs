@@ -1,4 +1,4 @@
-//! What is next for one placed copy. It decides, and `tender` acts.
+//! The states of one placed copy. `decision` chooses its next step, and `tender` takes it and reports the outcome here.
 //!
 //! ```text
 //!            a client asks, another node wants it, or there is work
@@ -22,16 +22,17 @@
 //! | a follower that lags, a degraded level, a full disk | found again, from the register and the heartbeats |
 //! | counters, caches, conflict statistics, the followers' positions | dropped, which costs only time |
 
+pub(super) mod decision;
+
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use super::folder::Found;
 use super::idle_backup::IdleBackup;
 use crate::backoff::Backoff;
-use crate::engine::backup::record::{BackupDuty, BackupRecord};
+use crate::engine::backup::record::BackupRecord;
 use crate::engine::cluster::candidacy::copy_lost;
-use crate::engine::cluster::hosted::{Demand, Hosted};
-use crate::engine::cluster::manager::duty::ElectionInput;
+use crate::engine::cluster::hosted::Hosted;
 use crate::engine::cluster::manager::report::{Activity, CopyReport};
 use crate::engine::database::verdict::{Finding, Grade};
 use crate::engine::state::health::State;
@@ -43,16 +44,11 @@ pub(super) const FAILED_COPY_HINT: &str = "the node tries again, and replaces a 
     has a sound one; if no sound copy is left, run `syncline database drop`, and then \
     `syncline database create --from-backup`";
 
-const RECOUNT_EVERY: Duration = Duration::from_secs(24 * 3600);
-
-/// Work that does not advance is put off after so many leases.
-const WORK_LEASES: u32 = 15;
-/// So long after opening, a missing leader is no problem yet.
-const OPENING_LEASES: u32 = 3;
 const FIRST_RETRY: Duration = Duration::from_secs(2);
 const LONGEST_RETRY: Duration = Duration::from_secs(120);
 
 /// Something that waits for storage.
+#[derive(Clone)]
 pub(super) enum Step {
     Store(Box<EpochRecord>),
     Open(Box<Placement>),
@@ -70,101 +66,315 @@ pub(super) enum Step {
     Purge,
 }
 
-/// What the decision rests on.
-pub(super) struct Surroundings<'a> {
-    pub input: ElectionInput<'a>,
-    pub placement: &'a Placement,
-    pub lease: Duration,
-    pub close_after: Duration,
-    pub is_alone: bool,
-    pub has_backup: bool,
-    pub restores_lost: bool,
-    /// Few enough other copies are open for work.
-    pub may_begin_work: bool,
+enum Phase {
+    Closed(ClosedCopy),
+    Open(OpenCopy),
+    /// A step is closing it, and clients no longer get it.
+    Closing,
 }
 
-pub(super) struct OpenCopy {
-    pub hosted: Arc<Hosted>,
+struct ClosedCopy {
+    files: Files,
+    /// Why the last step failed.
+    failure: Option<Error>,
+    /// Since when every attempt to open it has found a corrupt file.
+    corrupt_since: Option<Instant>,
+}
+
+/// What the folder of a closed copy has besides its record.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Files {
+    /// Nothing: the copy is new, or was purged.
+    None,
+    /// Nothing, because they were set aside. It must open to load new ones.
+    ToLoad,
+    /// A copy that may have missed commits. It must open to find out.
+    Unfinished,
+    /// A copy that closed in step with its leader.
+    Finished,
+}
+
+struct OpenCopy {
+    hosted: Arc<Hosted>,
     since: Instant,
-    /// It has been in step, with nothing left to do.
-    is_checked: bool,
+    progress: Progress,
     /// Since when a session or a feed has been seen to hold it.
     held_since: Option<Instant>,
+    /// Why the last step failed. The copy goes on serving.
+    failure: Option<Error>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Progress {
+    AtWork,
+    /// It has been in step, with nothing left to do.
+    Checked,
+}
+
+/// Whether held entries keep a copy that is no longer needed from being deleted.
+enum Retention {
+    None,
+    Kept(Error),
+    /// Its entries have changed, so it may be retired again. The reason is shown until the next step has succeeded.
+    ToReview(Error),
+}
+
+/// Whether all nodes of the database have lost its files.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Loss {
+    None,
+    /// The nodes' reports show it.
+    InCluster,
+    AtSingleNode,
+}
+
+/// What a step has learnt by closing a copy.
+pub(super) struct Closure {
+    pub report: CopyReport,
+    pub held: usize,
+    pub backup: Option<BackupRecord>,
+    pub is_finished: bool,
 }
 
 pub(super) struct LocalCopy {
+    phase: Phase,
+    /// The step that is under way. Only a step changes the phase.
+    step: Option<Step>,
+    retention: Retention,
+    loss: Loss,
     pub stored: Option<EpochRecord>,
-    pub open: Option<OpenCopy>,
     /// What is reported while it is closed.
-    pub closed: CopyReport,
-    /// A step is under way.
-    pub is_busy: bool,
+    closed: CopyReport,
     /// When a client last asked for it.
     pub asked: Option<Instant>,
-    pub is_unfinished: bool,
-    pub has_data: bool,
     /// Its held entries when it last closed.
     pub held: usize,
     /// Its known damage when it last closed.
-    pub damage: Option<String>,
+    damage: Option<String>,
     pub backup: IdleBackup,
     pub recounted: SystemTime,
-    /// Why the last step failed, or why it cannot be deleted.
-    pub obstacle: Option<Error>,
-    /// It is no longer needed, but has held entries.
-    pub is_kept: bool,
-    pub has_failed: bool,
-    /// Since when every attempt to open it has found a corrupt file.
-    pub corrupt_since: Option<Instant>,
-    /// All nodes of the database have lost its files.
-    is_lost: bool,
-    /// A single node has lost the files. In a cluster, the reports show that.
-    is_lost_alone: bool,
     retry_at: Option<Instant>,
     backoff: Backoff,
 }
 
+impl Phase {
+    fn closed(files: Files) -> Phase {
+        Phase::Closed(ClosedCopy { files, failure: None, corrupt_since: None })
+    }
+}
+
+/// The transitions.
 impl LocalCopy {
     pub fn found(found: Found) -> LocalCopy {
-        let Found {
-            stored,
-            id,
-            term,
-            is_unfinished,
-            has_data,
-            is_empty,
-            held,
-            damage,
-            backup,
-            recounted,
-        } = found;
+        let files = match (found.has_data, found.is_unfinished) {
+            (false, false) => Files::None,
+            (false, true) => Files::ToLoad,
+            (true, true) => Files::Unfinished,
+            (true, false) => Files::Finished,
+        };
         LocalCopy {
-            stored,
-            open: None,
+            phase: Phase::closed(files),
+            step: None,
+            retention: Retention::None,
+            loss: Loss::None,
+            stored: found.stored,
             closed: CopyReport {
-                id,
-                term,
-                is_empty,
+                id: found.id,
+                term: found.term,
+                is_empty: found.is_empty,
                 activity: Activity::Closed,
                 ..CopyReport::default()
             },
-            is_busy: false,
             asked: None,
-            is_unfinished,
-            has_data,
-            held,
-            damage,
-            backup: IdleBackup::new(backup),
-            recounted: recounted.unwrap_or_else(SystemTime::now),
-            obstacle: None,
-            is_kept: false,
-            has_failed: false,
-            corrupt_since: None,
-            is_lost: false,
-            is_lost_alone: false,
+            held: found.held,
+            damage: found.damage,
+            backup: IdleBackup::new(found.backup),
+            recounted: found.recounted.unwrap_or_else(SystemTime::now),
             retry_at: None,
             backoff: Backoff::new(FIRST_RETRY, LONGEST_RETRY),
         }
+    }
+
+    pub fn begin_step(&mut self, step: &Step) {
+        assert!(self.step.is_none(), "a copy takes one step at a time");
+        let is_possible = match step {
+            Step::Store(_) | Step::RequestRestore => true,
+            Step::Open(_) | Step::SetAside | Step::Purge => !self.is_open(),
+            Step::Recount | Step::Close { .. } | Step::Retire { .. } => self.is_open(),
+        };
+        assert!(is_possible, "the step does not fit the copy's phase");
+        self.step = Some(step.clone());
+    }
+
+    pub fn end_step(&mut self, failure: Option<Error>) {
+        self.step.take().expect("a step is under way");
+        if failure.is_some() {
+            self.put_off();
+        } else if matches!(self.retention, Retention::ToReview(_)) {
+            self.retention = Retention::None;
+        }
+        match &mut self.phase {
+            Phase::Closed(closed) => closed.failure = failure,
+            Phase::Open(open) => open.failure = failure,
+            Phase::Closing => unreachable!("the step that begins to close a copy also ends that"),
+        }
+    }
+
+    pub fn opened(&mut self, hosted: Arc<Hosted>) {
+        assert!(matches!((&self.step, &self.phase), (Some(Step::Open(_)), Phase::Closed(_))));
+        self.phase = Phase::Open(OpenCopy {
+            hosted,
+            since: Instant::now(),
+            progress: Progress::AtWork,
+            held_since: None,
+            failure: None,
+        });
+    }
+
+    pub fn found_corrupt(&mut self) {
+        assert!(matches!(self.step, Some(Step::Open(_))));
+        self.expect_closed().corrupt_since.get_or_insert_with(Instant::now);
+    }
+
+    /// Only another attempt to open it can show again that it is corrupt.
+    pub fn forget_corruption(&mut self) {
+        assert!(matches!(self.step, Some(Step::Open(_) | Step::SetAside)));
+        self.expect_closed().corrupt_since = None;
+    }
+
+    /// Forgets the files that a step has set aside.
+    pub fn start_empty(&mut self) {
+        assert!(matches!(self.step, Some(Step::SetAside)));
+        let empty = LocalCopy::found(Found { is_unfinished: true, ..Found::default() });
+        *self = LocalCopy { asked: self.asked, step: self.step.take(), ..empty };
+    }
+
+    pub fn purged(&mut self) {
+        assert!(matches!(self.step, Some(Step::Purge)));
+        self.expect_closed().files = Files::None;
+    }
+
+    /// Takes over the open copy's findings, so that no status misses them while it closes.
+    pub fn begin_closing(&mut self) {
+        assert!(matches!(self.step, Some(Step::Close { .. } | Step::Retire { .. })));
+        if let Some(record) = self.running_backup() {
+            self.backup.remember(record);
+        }
+        let Phase::Open(open) = std::mem::replace(&mut self.phase, Phase::Closing) else {
+            unreachable!("only an open copy closes")
+        };
+        self.damage = open.hosted.database.shared().known_damage();
+    }
+
+    pub fn end_closing(&mut self, closure: Closure) {
+        assert!(matches!(self.phase, Phase::Closing));
+        self.closed = closure.report;
+        self.held = closure.held;
+        self.backup.closed(closure.backup, closure.report.term);
+        if closure.is_finished {
+            self.phase = Phase::closed(Files::Finished);
+        } else {
+            self.phase = Phase::closed(Files::Unfinished);
+            self.put_off();
+        }
+    }
+
+    /// It is no longer needed, but must not be deleted.
+    pub fn keep(&mut self, reason: Error) {
+        assert!(matches!(self.step, Some(Step::Retire { .. })));
+        self.retention = Retention::Kept(reason);
+    }
+
+    pub fn review_retention(&mut self) {
+        self.retention = match std::mem::replace(&mut self.retention, Retention::None) {
+            Retention::Kept(reason) | Retention::ToReview(reason) => Retention::ToReview(reason),
+            Retention::None => Retention::None,
+        };
+    }
+
+    /// Puts off the next attempt, for longer each time.
+    fn put_off(&mut self) {
+        self.retry_at = Some(Instant::now() + self.backoff.next_pause());
+    }
+
+    fn expect_closed(&mut self) -> &mut ClosedCopy {
+        let Phase::Closed(closed) = &mut self.phase else { unreachable!("the copy is closed") };
+        closed
+    }
+}
+
+/// What follows from the state.
+impl LocalCopy {
+    fn as_closed(&self) -> Option<&ClosedCopy> {
+        match &self.phase {
+            Phase::Closed(closed) => Some(closed),
+            Phase::Open(_) | Phase::Closing => None,
+        }
+    }
+
+    pub fn hosted(&self) -> Option<&Arc<Hosted>> {
+        match &self.phase {
+            Phase::Open(open) => Some(&open.hosted),
+            Phase::Closed(_) | Phase::Closing => None,
+        }
+    }
+
+    pub fn is_open(&self) -> bool {
+        self.hosted().is_some()
+    }
+
+    pub fn is_busy(&self) -> bool {
+        self.step.is_some()
+    }
+
+    fn has_data(&self) -> bool {
+        self.as_closed().is_none_or(|it| matches!(it.files, Files::Unfinished | Files::Finished))
+    }
+
+    pub fn is_unfinished(&self) -> bool {
+        self.as_closed().is_none_or(|it| matches!(it.files, Files::Unfinished | Files::ToLoad))
+    }
+
+    fn is_kept(&self) -> bool {
+        matches!(self.retention, Retention::Kept(_))
+    }
+
+    fn failure_while_closed(&self) -> Option<&Error> {
+        self.as_closed()?.failure.as_ref()
+    }
+
+    pub fn has_failed(&self) -> bool {
+        self.failure_while_closed().is_some()
+    }
+
+    /// Why the last step failed, or why it cannot be deleted.
+    pub fn obstacle(&self) -> Option<&Error> {
+        let failure = match &self.phase {
+            Phase::Closed(closed) => closed.failure.as_ref(),
+            Phase::Open(open) => open.failure.as_ref(),
+            Phase::Closing => None,
+        };
+        failure.or(match &self.retention {
+            Retention::Kept(reason) | Retention::ToReview(reason) => Some(reason),
+            Retention::None => None,
+        })
+    }
+
+    /// Whether it counts against the copies that may be open for work.
+    pub fn is_at_work(&self) -> bool {
+        let has_work = match &self.phase {
+            Phase::Open(open) => open.progress == Progress::AtWork,
+            Phase::Closed(_) | Phase::Closing => self.is_busy(),
+        };
+        has_work && self.asked.is_none()
+    }
+
+    pub fn may_retry(&self, now: Instant) -> bool {
+        self.retry_at.is_none_or(|at| now >= at)
+    }
+
+    fn corrupt_since(&self) -> Option<Instant> {
+        self.as_closed()?.corrupt_since
     }
 
     pub fn stored_placement(&self) -> Option<&Placement> {
@@ -179,9 +389,9 @@ impl LocalCopy {
     /// What a copy that is not open reports. A purged one is none any more.
     pub fn closed_report(&self) -> Option<CopyReport> {
         let activity = match self.stored_placement().map(|placement| placement.existence) {
-            Some(Existence::Purged) if !self.has_data => return None,
+            Some(Existence::Purged) if !self.has_data() => return None,
             Some(Existence::Dropped(_) | Existence::Purged) => Activity::Dropped,
-            _ if self.has_failed => Activity::Failed,
+            _ if self.has_failed() => Activity::Failed,
             _ => Activity::Closed,
         };
         // The other copies must open to show that they are sound.
@@ -191,26 +401,11 @@ impl LocalCopy {
 
     /// No other copy has this one's held entries, so those need an operator.
     pub fn awaits_replacement(&self) -> bool {
-        self.corrupt_since.is_some() && self.held == 0
-    }
-
-    /// Another node's report can be a lease old, and whatever damaged this copy may have damaged that node's copy too.
-    /// After a lease, every report is newer than the damage.
-    fn may_set_aside(&self, around: &Surroundings<'_>) -> bool {
-        self.awaits_replacement()
-            && self.corrupt_since.is_some_and(|since| since.elapsed() >= around.lease)
-            && !around.placement.is_dropped()
-            && has_sound_copy_elsewhere(&around.input)
-    }
-
-    /// Forgets the files that a step has set aside.
-    pub fn start_empty(&mut self) {
-        let empty = LocalCopy::found(Found { is_unfinished: true, ..Found::default() });
-        *self = LocalCopy { asked: self.asked, is_busy: self.is_busy, ..empty };
+        self.corrupt_since().is_some() && self.held == 0
     }
 
     fn running_backup(&self) -> Option<BackupRecord> {
-        self.open.as_ref()?.hosted.database.backup_record()
+        self.hosted()?.database.backup_record()
     }
 
     /// None unless this node leads the database or led it last, and has a backup location.
@@ -226,9 +421,9 @@ impl LocalCopy {
     /// The findings that outlast closing. For a copy in use, only those that its own verdict does not show yet.
     pub fn lasting_findings(&self, is_in_use: bool) -> Vec<Finding> {
         let mut findings = Vec::new();
-        let damage = match &self.open {
+        let damage = match self.hosted() {
             Some(_) if is_in_use => None,
-            Some(open) => open.hosted.database.shared().known_damage(),
+            Some(hosted) => hosted.database.shared().known_damage(),
             None => self.damage.clone(),
         };
         findings.extend(damage.map(|what| Finding {
@@ -237,13 +432,13 @@ impl LocalCopy {
             what,
             hint: "run `syncline verify --database NAME` at that node".into(),
         }));
-        findings.extend(self.obstacle.as_ref().filter(|_| self.has_failed).map(|error| Finding {
+        findings.extend(self.failure_while_closed().map(|error| Finding {
             code: State::Failed.as_str().into(),
             grade: Grade::Degraded,
             what: format!("this node's copy has failed: {} ({})", error.message(), error.code()),
             hint: FAILED_COPY_HINT.into(),
         }));
-        findings.extend(self.is_lost_alone.then(copy_lost).map(|error| Finding {
+        findings.extend((self.loss == Loss::AtSingleNode).then(copy_lost).map(|error| Finding {
             code: State::Failed.as_str().into(),
             grade: Grade::Degraded,
             what: format!("{} ({})", error.message(), error.code()),
@@ -251,278 +446,11 @@ impl LocalCopy {
         }));
         findings.extend(match self.running_backup() {
             // There is nothing to back up.
-            _ if self.is_lost => None,
+            _ if self.loss != Loss::None => None,
             Some(_) if is_in_use => None,
             Some(running) => running.finding,
             None => self.backup.record().and_then(|record| record.finding.clone()),
         });
         findings
-    }
-
-    fn is_responsible_for_backup(&self, around: &Surroundings<'_>) -> bool {
-        let input = around.input;
-        let has_led = match &input.record.complete {
-            Some(last) => last.leader.name == input.nodes[0].contact.name,
-            None => around.is_alone && self.has_data,
-        };
-        around.has_backup && has_led && around.placement.existence == Existence::Live
-    }
-
-    pub fn opened(&mut self, hosted: Arc<Hosted>) {
-        let since = Instant::now();
-        self.open = Some(OpenCopy { hosted, since, is_checked: false, held_since: None });
-        self.is_unfinished = true;
-        self.has_data = true;
-    }
-
-    /// Takes over the open copy's findings, so that no status misses them while it closes.
-    pub fn begin_closing(&mut self) {
-        if let Some(record) = self.running_backup() {
-            self.backup.remember(record);
-        }
-        self.damage = self.open.take().and_then(|it| it.hosted.database.shared().known_damage());
-    }
-
-    /// Puts off the next attempt, for longer each time.
-    pub fn put_off(&mut self) {
-        self.retry_at = Some(Instant::now() + self.backoff.next_pause());
-    }
-
-    /// Whether it counts against the copies that may be open for work.
-    pub fn is_at_work(&self) -> bool {
-        self.asked.is_none() && self.open.as_ref().map_or(self.is_busy, |open| !open.is_checked)
-    }
-
-    pub fn may_retry(&self) -> bool {
-        self.retry_at.is_none_or(|at| Instant::now() >= at)
-    }
-
-    fn is_recount_due(&self) -> bool {
-        self.has_data && self.recounted.elapsed().is_ok_and(|since| since >= RECOUNT_EVERY)
-    }
-
-    pub fn next_step(&mut self, around: &Surroundings<'_>) -> Option<Step> {
-        assert!(!self.is_busy, "a copy takes one step at a time");
-        let Surroundings { input, placement, .. } = around;
-        if self.asked.is_some_and(|asked| asked.elapsed() >= around.close_after) {
-            self.asked = None;
-        }
-        self.backup.set_responsible(self.is_responsible_for_backup(around), self.open.is_some());
-        self.is_lost = input.is_lost();
-        self.is_lost_alone = self.is_lost && around.is_alone;
-
-        // Closing is what fences a dropped database, so it does not wait for a disk that cannot store the tombstone.
-        if placement.is_dropped() && self.open.is_some() {
-            return Some(Step::Close { is_finished: false });
-        }
-        if self.may_set_aside(around) {
-            return Some(Step::SetAside);
-        }
-        if self.has_failed && !self.may_retry() {
-            return None;
-        }
-        let mut record = EpochRecord { complete: None, trying: None, ..input.record.clone() };
-        record.placement.as_mut().expect("it is placed").had_epoch = input.record.has_begun();
-        if self.stored.as_ref() != Some(&record) && self.may_store() {
-            return Some(Step::Store(Box::new(record)));
-        }
-        match placement.existence {
-            Existence::Purged if self.has_data => Some(Step::Purge),
-            Existence::Purged | Existence::Dropped(_) => None,
-            Existence::Live if self.is_lost && around.restores_lost => Some(Step::RequestRestore),
-            Existence::Live | Existence::Filling if self.open.is_some() => {
-                self.step_while_open(around)
-            }
-            Existence::Live | Existence::Filling => {
-                self.should_open(around).then(|| Step::Open(Box::new((*placement).clone())))
-            }
-        }
-    }
-
-    /// An open copy goes on serving while its record cannot be stored.
-    fn may_store(&self) -> bool {
-        self.open.is_none() || self.obstacle.is_none() || self.may_retry()
-    }
-
-    fn should_open(&self, around: &Surroundings<'_>) -> bool {
-        let input = around.input;
-        if self.asked.is_some() {
-            return true;
-        }
-        let is_needed = input.record.needs_copy_at(&input.nodes[0].contact.name);
-        if input.is_wanted() && is_needed {
-            return true;
-        }
-        if !self.may_retry() || (self.is_kept && !is_needed) {
-            return false;
-        }
-        // The client that has created it is waiting.
-        if input.record.is_new() && !around.is_alone {
-            return is_needed;
-        }
-        around.may_begin_work
-            && (self.is_unfinished
-                || self.backup.is_requested
-                || self.is_recount_due()
-                || self.has_work(around))
-    }
-
-    fn has_work(&self, around: &Surroundings<'_>) -> bool {
-        let input = around.input;
-        let own = &input.nodes[0].contact;
-        // A single node rebuilds its register at each start, and needs no epoch until a client comes.
-        let Some(last) = &input.record.complete else {
-            return !around.is_alone || input.record.is_restoring();
-        };
-        input.record.trying.is_some()
-            || input.record.is_moving()
-            || has_new_level(input.record)
-            || !last.lists(self.closed.id)
-            || self.closed.term < last.promotion.term
-            || input.better_leader().is_some_and(|node| node.contact == *own)
-    }
-
-    fn step_while_open(&mut self, around: &Surroundings<'_>) -> Option<Step> {
-        let Surroundings { input, lease, .. } = *around;
-        let is_recount_due = self.is_recount_due();
-        let open = self.open.as_mut().expect("it is open");
-        let hosted = open.hosted.clone();
-        // What would stop a node with one database closes this copy. Opening it again is that node's restart.
-        if hosted.failure().is_some() {
-            return Some(Step::Close { is_finished: false });
-        }
-        if is_recount_due {
-            return Some(Step::Recount);
-        }
-
-        // Status and metrics hold a handle, too, but only for a moment.
-        if hosted.database.has_other_handles() {
-            if open.held_since.get_or_insert_with(Instant::now).elapsed() >= lease / 2 {
-                self.asked = Some(Instant::now());
-            }
-        } else {
-            open.held_since = None;
-        }
-
-        let own = hosted.report();
-        let last = input.record.complete.as_ref();
-        let is_confirmed = input.is_confirmed();
-        let is_in_step = input.is_up_to_date(own);
-        let is_needed = input.record.needs_copy_at(&input.nodes[0].contact.name);
-        if input.may_delete(own) && !self.is_kept {
-            return Some(Step::Retire { term: own.term });
-        }
-        let is_settled = input.record.trying.is_none()
-            && !input.record.is_moving()
-            && !has_new_level(input.record)
-            && last.is_some_and(|last| last.lists(own.id))
-            && input.better_leader().is_none();
-        if is_in_step && (is_settled || !is_needed) {
-            open.is_checked = true;
-            self.backoff.reset();
-        }
-
-        let age = open.since.elapsed();
-        let is_loading = is_confirmed && own.activity == Activity::Behind && !own.is_disk_low;
-        let is_advancing =
-            is_loading || own.activity == Activity::Candidate || age < lease * WORK_LEASES;
-        let has_work = !open.is_checked && is_advancing;
-        let awaits_backup = match hosted.database.backup_duty() {
-            BackupDuty::Done => {
-                // A copy that stays open for another reason leaves its turn to the next check.
-                self.backup.is_requested &= !open.is_checked;
-                false
-            }
-            BackupDuty::Retry => {
-                self.backup.is_requested &= age < around.close_after;
-                age < around.close_after
-            }
-            BackupDuty::StayOpen => {
-                self.backup.is_requested &= self.asked.is_none();
-                true
-            }
-        };
-        let is_wanted =
-            self.asked.is_some() || has_work || awaits_backup || hosted.has_unfinished_duties();
-        hosted.set_demand(Demand {
-            is_wanted,
-            is_opening: !open.is_checked && age < lease * OPENING_LEASES,
-        });
-        // The others see a report only after a moment, so a copy does not close at once.
-        if is_wanted || input.is_wanted() || age < lease || own.activity == Activity::Candidate {
-            return None;
-        }
-
-        if own.activity == Activity::Leader {
-            return Some(Step::Close { is_finished: open.is_checked });
-        }
-        // The leader closes first, and says where. A follower that stands there has missed nothing.
-        let leader = last.and_then(|last| input.copy_of(&last.leader));
-        if leader.is_some_and(|leader| leader.activity == Activity::Leader) {
-            return None;
-        }
-        let version = hosted.database.position().version;
-        let is_finished = leader
-            .is_some_and(|leader| leader.term == own.term && leader.closed_at == Some(version));
-        Some(Step::Close { is_finished })
-    }
-}
-
-/// Only an open copy counts: a closed one may be corrupt too. Whether it has every write is for the election to decide.
-fn has_sound_copy_elsewhere(input: &ElectionInput<'_>) -> bool {
-    input.nodes[1..]
-        .iter()
-        .filter(|node| node.answers && input.record.needs_copy_at(&node.contact.name))
-        .filter_map(|node| input.copy_at(node))
-        .filter(|copy| !copy.activity.is_inactive() && copy.activity != Activity::Disputed)
-        .any(|copy| copy.term > 0 && !copy.is_empty && !copy.is_damaged)
-}
-
-/// Whether an operator has set a level that the last epoch does not have. One copy cannot go beyond `disk`.
-fn has_new_level(record: &EpochRecord) -> bool {
-    let (Some(level), Some(last)) = (&record.acknowledge, &record.complete) else { return false };
-    *level != last.acknowledge && last.members.len() > 1
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::change::member::Contact;
-    use crate::engine::cluster::manager::report::{CopyReports, Neighbour};
-
-    /// Whether a copy that was just found corrupt is set aside while the other copy reports this activity.
-    fn is_set_aside(other: Activity, lease: Duration) -> bool {
-        let node = |name: &str, activity| {
-            let report = CopyReport { term: 1, activity, ..CopyReport::default() };
-            Neighbour {
-                contact: Contact { name: name.into(), ..Contact::default() },
-                answers: true,
-                copies: CopyReports::default().insert("shop".into(), report),
-                ..Neighbour::default()
-            }
-        };
-        let nodes = [node("a", Activity::Failed), node("b", other)];
-        let placement = Placement { nodes: vec!["a".into(), "b".into()], ..Placement::default() };
-        let record = EpochRecord { placement: Some(placement.clone()), ..EpochRecord::default() };
-        let mut copy = LocalCopy::found(Found::default());
-        copy.corrupt_since = Some(Instant::now());
-        let step = copy.next_step(&Surroundings {
-            input: ElectionInput { database: "shop", record: &record, nodes: &nodes },
-            placement: &placement,
-            lease,
-            close_after: lease,
-            is_alone: false,
-            has_backup: false,
-            restores_lost: false,
-            may_begin_work: false,
-        });
-        matches!(step, Some(Step::SetAside))
-    }
-
-    #[test]
-    fn a_report_that_may_be_older_than_the_corruption_does_not_count() {
-        assert!(!is_set_aside(Activity::Follower, Duration::from_secs(3600)));
-        assert!(is_set_aside(Activity::Follower, Duration::ZERO));
-        assert!(!is_set_aside(Activity::Closed, Duration::ZERO));
     }
 }

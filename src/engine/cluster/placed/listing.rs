@@ -112,9 +112,9 @@ impl Placed {
                 continue;
             }
             local.count += 1;
-            local.open += usize::from(copy.open.is_some());
+            local.open += usize::from(copy.is_open());
             let reports = || nodes.iter().filter_map(|node| node.copies.get(key));
-            let is_in_use = copy.open.is_some()
+            let is_in_use = copy.is_open()
                 && reports().any(|it| it.is_wanted)
                 && !reports().any(|it| it.is_opening);
             for finding in copy.lasting_findings(is_in_use) {
@@ -123,8 +123,8 @@ impl Placed {
             if let Some(record) = copy.backup_record() {
                 local.backups.push((record.finding.is_none(), record.age()));
             }
-            match &copy.open {
-                Some(open) if is_in_use => local.in_use.push(open.hosted.database.clone()),
+            match copy.hosted() {
+                Some(hosted) if is_in_use => local.in_use.push(hosted.database.clone()),
                 _ if copy.held > 0 => local.holding.push((name_in(key).into(), copy.held)),
                 _ => {}
             }

@@ -79,8 +79,8 @@ impl Placed {
         let copy = copies.get_mut(key)?;
         let was_asked = copy.asked.replace(Instant::now()).is_some();
         // A step may be closing it.
-        let is_closing = copy.is_busy && !was_asked;
-        let hosted = copy.open.as_ref().filter(|_| !is_closing).map(|open| open.hosted.clone());
+        let is_closing = copy.is_busy() && !was_asked;
+        let hosted = copy.hosted().filter(|_| !is_closing).cloned();
         drop(copies);
         if !was_asked {
             self.make_due(key);

@@ -24,7 +24,7 @@
 //! | --- | --- |
 //! | `handle` | starts a manager of its own for a single node, when that is first needed |
 //! | `folder` | a copy's files |
-//! | `copy`, `tender` | what is next for one copy; the loop that does it |
+//! | `copy`, `tender` | one copy's states and its next step; the loop that takes it |
 //! | `idle_backup`, `backup_checks` | what is known of a closed database's backup; which ones to check next |
 //! | `locate` | from a client's name to an open copy, here or at another node |
 //! | `operations`, `dropping`, `fill` | create, move and prefer; drop and undrop; starting from other rows |

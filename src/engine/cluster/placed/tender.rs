@@ -8,7 +8,8 @@ use std::time::{Duration, Instant, SystemTime};
 use tokio::task::{JoinSet, spawn_blocking};
 
 use super::Placed;
-use super::copy::{FAILED_COPY_HINT, LocalCopy, Step, Surroundings};
+use super::copy::decision::{Observed, Surroundings};
+use super::copy::{Closure, FAILED_COPY_HINT, LocalCopy, Step};
 use super::folder::{Folder, Found};
 use super::idle_backup::at_closing;
 use crate::background::{StopSignal, expect_databases};
@@ -51,6 +52,17 @@ struct Tender {
     corrupt: BTreeSet<String>,
 }
 
+fn observe(hosted: &Hosted) -> Observed {
+    Observed {
+        report: hosted.report(),
+        version: hosted.database.position().version,
+        backup_duty: hosted.database.backup_duty(),
+        has_failed: hosted.failure().is_some(),
+        has_other_handles: hosted.database.has_other_handles(),
+        has_unfinished_duties: hosted.has_unfinished_duties(),
+    }
+}
+
 impl Placed {
     pub(super) fn make_due(&self, key: &str) {
         lock(&self.due).insert(key.into());
@@ -91,7 +103,7 @@ impl Placed {
         let copies = lock(&self.copies);
         let shares = copies.len().div_ceil(COPIES_PER_SWEEP);
         let due = copies.iter().enumerate().filter(|(index, (_, copy))| {
-            copy.is_unfinished || copy.has_failed || index % shares == sweep % shares
+            copy.is_unfinished() || copy.has_failed() || index % shares == sweep % shares
         });
         due.map(|(_, (key, _))| key.clone()).collect()
     }
@@ -162,7 +174,7 @@ impl Placed {
             copies.insert(key.clone(), LocalCopy::found(Found::default()));
         }
         let copy = copies.get_mut(&key).expect("it is there");
-        if copy.is_busy {
+        if copy.is_busy() {
             return;
         }
 
@@ -171,11 +183,14 @@ impl Placed {
             placed.filter(|it| stored.is_none_or(|stored| it.placement().supersedes(stored)));
         let mut is_work = false;
         let step = match &placed {
-            None => copy.open.as_ref().map(|_| Step::Close { is_finished: false }),
+            None => copy.is_open().then_some(Step::Close { is_finished: false }),
             Some(placed) => {
                 let mut around = Surroundings {
                     input: ElectionInput { database: &key, record: &placed.record, nodes },
                     placement: placed.placement(),
+                    observed: copy.hosted().map(|hosted| observe(hosted)),
+                    now: Instant::now(),
+                    wall: SystemTime::now(),
                     lease: self.lease(),
                     close_after: tender.close_after,
                     is_alone: self.is_alone,
@@ -183,21 +198,26 @@ impl Placed {
                     restores_lost: self.options.restores_lost(),
                     may_begin_work: false,
                 };
-                copy.next_step(&around).or_else(|| {
-                    is_work = copy.open.is_none();
+                let mut decision = copy.decide(&around);
+                if decision.step.is_none() && !copy.is_open() {
+                    is_work = true;
                     around.may_begin_work = true;
-                    is_work.then(|| copy.next_step(&around)).flatten()
-                })
+                    decision = copy.decide(&around);
+                }
+                if let (Some(hosted), Some(demand)) = (copy.hosted(), decision.demand) {
+                    hosted.set_demand(demand);
+                }
+                decision.step
             }
         };
 
         let presence = &self.manager.presence;
-        match (&copy.open, &placed) {
-            (Some(open), _) => drop(open.hosted.publish(presence)),
+        match (copy.hosted(), &placed) {
+            (Some(hosted), _) => drop(hosted.publish(presence)),
             (None, None) => presence.report(&key, Some(copy.unrecorded_report())),
             (None, Some(_)) => presence.report(&key, copy.closed_report()),
         }
-        if copy.open.is_none() {
+        if !copy.is_open() {
             tender.active.remove(&key);
         }
         if copy.awaits_replacement() {
@@ -227,7 +247,7 @@ impl Placed {
             return;
         }
         *room -= usize::from(is_work);
-        copy.is_busy = true;
+        copy.begin_step(&step);
         tender.active.insert(key.clone());
         let this = self.clone();
         tender.steps.spawn_blocking(move || this.take_step(&key, step));
@@ -235,6 +255,7 @@ impl Placed {
 
     /// Blocks on storage.
     fn take_step(&self, key: &str, step: Step) {
+        let mut is_deleted = false;
         let taken = self.folder(key).and_then(|folder| match step {
             Step::Store(record) => {
                 let recounted = self.with_copy(key, |copy| copy.recounted);
@@ -246,7 +267,7 @@ impl Placed {
             Step::Open(_) if !folder.has_record() => {
                 self.with_copy(key, |copy| {
                     copy.stored = None;
-                    copy.corrupt_since = None;
+                    copy.forget_corruption();
                 });
                 Ok(())
             }
@@ -255,14 +276,12 @@ impl Placed {
                 expect_databases(lock(&self.copies).len());
                 let demand = Demand { is_wanted: true, is_opening: true };
                 let opened = self.hosted.open(self.options.database_options(&placement), demand);
-                let is_corrupt = opened.as_ref().is_err_and(is_sqlite_corruption);
-                self.with_copy(key, |copy| {
-                    copy.corrupt_since =
-                        is_corrupt.then(|| copy.corrupt_since.unwrap_or_else(Instant::now));
+                self.with_copy(key, |copy| match &opened {
+                    Ok(hosted) => copy.opened(hosted.clone()),
+                    Err(error) if is_sqlite_corruption(error) => copy.found_corrupt(),
+                    Err(_) => copy.forget_corruption(),
                 });
-                let hosted = opened?;
-                self.with_copy(key, |copy| copy.opened(hosted));
-                Ok(())
+                opened.map(drop)
             }
             Step::SetAside => self.set_aside(key, &folder),
             Step::RequestRestore => {
@@ -274,27 +293,24 @@ impl Placed {
                 Ok(())
             }
             Step::Close { is_finished } => self.close(key, &folder, is_finished).map(drop),
-            Step::Retire { term } => self.retire(key, &folder, term),
+            Step::Retire { term } => self.retire(key, &folder, term).map(|it| is_deleted = it),
             Step::Purge => {
                 folder.delete_data()?;
-                self.with_copy(key, |copy| copy.has_data = false);
+                self.with_copy(key, LocalCopy::purged);
                 tracing::info!(database = key, "deleted the files of a dropped database");
                 Ok(())
             }
         });
 
-        if let Some(copy) = lock(&self.copies).get_mut(key) {
-            copy.is_busy = false;
-            copy.has_failed = taken.is_err() && copy.open.is_none();
-            match taken {
-                Ok(()) if copy.is_kept => {}
-                Ok(()) => copy.obstacle = None,
-                Err(error) => {
-                    tracing::warn!(database = key, %error, "a placed copy has failed; trying again later");
-                    copy.obstacle = Some(error);
-                    copy.put_off();
-                }
-            }
+        if let Err(error) = &taken {
+            tracing::warn!(database = key, %error, "a placed copy has failed; trying again later");
+        }
+        if is_deleted {
+            lock(&self.copies).remove(key);
+            self.manager.presence.report(key, None);
+            tracing::info!(database = key, "deleted a copy that has moved to other nodes");
+        } else {
+            self.with_copy(key, |copy| copy.end_step(taken.err()));
         }
         self.make_due(key);
     }
@@ -313,14 +329,12 @@ impl Placed {
     }
 
     fn open_copy(&self, key: &str) -> Arc<Hosted> {
-        self.with_copy(key, |copy| {
-            copy.open.as_ref().expect("the step is for an open copy").hosted.clone()
-        })
+        self.with_copy(key, |copy| copy.hosted().expect("the step is for an open copy").clone())
     }
 
     fn set_aside(&self, key: &str, folder: &Folder) -> Result<()> {
         // After a failure, the next attempt waits, and begins with opening the copy again.
-        self.with_copy(key, |copy| copy.corrupt_since = None);
+        self.with_copy(key, LocalCopy::forget_corruption);
         let kept = folder.set_aside()?;
         self.with_copy(key, LocalCopy::start_empty);
         tracing::warn!(database = key, folder = %kept.display(), "set a corrupt copy aside; loading a new one");
@@ -356,55 +370,43 @@ impl Placed {
             folder.mark_finished();
         }
         let last = hosted.report();
-        self.with_copy(key, |copy| {
-            copy.closed = CopyReport {
-                id: last.id,
-                term: last.term,
-                promised: last.promised,
-                is_empty: last.is_empty,
-                activity: Activity::Closed,
-                closed_at: Some(hosted.database.position().version),
-                ..CopyReport::default()
-            };
-            copy.held = held;
-            copy.backup.closed(backup, last.term);
-            copy.is_unfinished = !is_finished;
-            if !is_finished {
-                copy.put_off();
-            }
-        });
+        let report = CopyReport {
+            id: last.id,
+            term: last.term,
+            promised: last.promised,
+            is_empty: last.is_empty,
+            activity: Activity::Closed,
+            closed_at: Some(hosted.database.position().version),
+            ..CopyReport::default()
+        };
+        self.with_copy(key, |copy| copy.end_closing(Closure { report, held, backup, is_finished }));
         hosted.failure().map_or(Ok(last), Err)
     }
 
-    fn retire(&self, key: &str, folder: &Folder, term: u64) -> Result<()> {
+    /// Returns whether it has deleted the copy's folder.
+    fn retire(&self, key: &str, folder: &Folder, term: u64) -> Result<bool> {
         let held = self.open_copy(key).database.held_commits()?.len();
         if held > 0 {
             let message = format!("its copy is no longer needed, but has {held} held entries");
             let obstacle = Error::diverged(codes::COPY_KEPT, message).hint(
                 "replay or discard them there with `syncline held --database`; then the copy is deleted",
             );
-            self.with_copy(key, |copy| {
-                copy.is_kept = true;
-                copy.obstacle = Some(obstacle);
-            });
-            return Ok(());
+            self.with_copy(key, |copy| copy.keep(obstacle));
+            return Ok(false);
         }
         // A candidate may have sealed it since the decision, for an epoch that this node has yet to learn of.
         let last = self.close(key, folder, false)?;
         if last.term.max(last.promised) != term {
-            return Ok(());
+            return Ok(false);
         }
         folder.delete()?;
-        lock(&self.copies).remove(key);
-        self.manager.presence.report(key, None);
-        tracing::info!(database = key, "deleted a copy that has moved to other nodes");
-        Ok(())
+        Ok(true)
     }
 
     /// An operator may have dealt with the last entry that kept a copy from being deleted.
     pub(crate) fn held_has_changed(&self, key: &str) {
         if let Some(copy) = lock(&self.copies).get_mut(key) {
-            copy.is_kept = false;
+            copy.review_retention();
         }
         self.make_due(key);
     }
@@ -413,7 +415,7 @@ impl Placed {
     pub(in crate::engine::cluster) fn obstacles(&self) -> BTreeMap<String, WireError> {
         let copies = lock(&self.copies);
         let obstacles = copies.iter().filter_map(|(key, copy)| {
-            let mut obstacle = WireError::from(copy.obstacle.as_ref()?);
+            let mut obstacle = WireError::from(copy.obstacle()?);
             if obstacle.hint.is_empty() {
                 obstacle.hint = FAILED_COPY_HINT.into();
             }
