@@ -15,12 +15,10 @@
 use std::any::Any;
 use std::cmp::Ordering::{Equal, Greater, Less};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
-use std::time::SystemTime;
 
-use super::mark;
-use super::wal_base::BaseTracker;
+use super::backing::Backing;
 use crate::change::{Commit, Position, Version};
 use crate::codes;
 use crate::engine::options::WorkingCopy;
@@ -32,9 +30,8 @@ use crate::engine::write::leader::Leader;
 use crate::engine::write::unacknowledged::Unacknowledged;
 use crate::error::{Error, Kind, Result};
 use crate::protocol::acknowledge::Level;
-use crate::store::disk::{Disk, FileId, wal_of};
-use crate::store::sqlite::{CHECKPOINT_TRIES, Checkpointer, SqliteStore, Sync, WalIndex};
-use crate::store::{ServerStore, Source, Store};
+use crate::store::sqlite::{CHECKPOINT_TRIES, SqliteStore, Sync};
+use crate::store::{Source, Store};
 
 /// How many bytes of commits are flushed in one transaction of the backing database.
 const FLUSH: usize = 8 << 20;
@@ -46,50 +43,11 @@ const PAGE: u64 = 4096;
 pub(super) const VERIFY_ON_DISK: &str =
     "start this node with working_copy = \"disk\", then `syncline verify --repair` or `--adopt`";
 
-/// The backing database, as seen from the working copy.
-pub(super) enum Backing {
-    /// The working copy is the backing file.
-    Itself,
-    /// A SQLite file beside it.
-    File(Box<SqliteStore>),
-    /// A database on a server.
-    Server(Box<dyn ServerStore>),
-}
-
-impl Backing {
-    /// Whether the working copy is all there is.
-    pub fn is_itself(&self) -> bool {
-        matches!(self, Backing::Itself)
-    }
-
-    /// The database beside the working copy.
-    pub fn beside(&mut self) -> Option<&mut dyn Store> {
-        match self {
-            Backing::Itself => None,
-            Backing::File(file) => Some(file.as_mut()),
-            Backing::Server(server) => Some(server.as_mut()),
-        }
-    }
-}
-
 /// The writer of a backing database.
 pub(super) struct BackedLeader {
-    /// Opened with the backing file and kept: opened later, it might write the old log into a restored file.
-    pub checkpointer: Option<Arc<Mutex<Checkpointer>>>,
     pub replica: Replica,
     pub backing: Backing,
     pub shared: Arc<Shared>,
-    /// How the backing file syncs now, where it is the replica.
-    sync: Sync,
-    /// The backing file that was opened: another one at its path is a restore.
-    pub identity: Option<FileId>,
-    /// Its write-ahead log, likewise.
-    pub log: Option<FileId>,
-    /// Resolved once, because every commit checks the log.
-    pub log_path: Option<PathBuf>,
-    /// Read only once, because asking for a file's times slows its next sync down.
-    pub log_created: Option<SystemTime>,
-    pub wal_index: WalIndex,
     /// The node's own copy was set aside when the backing file was replaced.
     pub rescued: bool,
     /// The node's own copy, set aside by an earlier process.
@@ -101,51 +59,22 @@ pub(super) struct BackedLeader {
     pub needs_recovery: bool,
     /// Set, with the reason, if the replica was filled with externally changed rows.
     pub damaged: Option<String>,
-    /// Shows whether the backing file was overwritten.
-    pub wal_base: BaseTracker,
-    /// False during a checkpoint, and if readers held pages back. The main file may have unsynced writes then.
-    pub is_checkpoint_complete: bool,
 }
 
 impl BackedLeader {
     /// Directs reads and writes to `replica`, which equals the backing database.
     pub fn new(replica: Replica, backing: Backing) -> Result<BackedLeader> {
         let mut leader = BackedLeader {
-            checkpointer: None,
             shared: replica.shared.clone(),
             replica,
             backing,
-            sync: Sync::Full,
-            identity: None,
-            log: None,
-            log_path: None,
-            log_created: None,
-            wal_index: WalIndex::default(),
             rescued: false,
             left_behind: None,
             found_restored: false,
             unflushed: false,
             needs_recovery: false,
             damaged: None,
-            wal_base: BaseTracker::default(),
-            is_checkpoint_complete: false,
         };
-        leader.identity = leader.file_identity()?;
-        leader.log_path = leader.file().map(|file| wal_of(file.path()));
-        leader.log = leader.log_identity()?;
-        if let Some(file) = leader.file() {
-            leader.wal_index = file.wal_index()?;
-        }
-        if let Some((path, disk)) = leader.file_place() {
-            leader.log_created = disk.created(&wal_of(&path));
-            leader.checkpointer = Some(Arc::new(Mutex::new(Checkpointer::open(&disk, &path)?)));
-            let shared = leader.shared.clone();
-            leader.wal_base = mark::inherit_base(&shared.options, leader.durable())?;
-            leader.accept_files()?;
-        }
-        if let Backing::File(file) = &leader.backing {
-            file.follow()?;
-        }
         leader.serve()?;
         Ok(leader)
     }
@@ -154,7 +83,9 @@ impl BackedLeader {
     pub fn of_file(shared: &Arc<Shared>, mut file: SqliteStore) -> Result<BackedLeader> {
         match shared.options.working_copy {
             WorkingCopy::Disk => {
-                Self::new(Replica::new(shared, file, Location::External), Backing::Itself)
+                let mut replica = Replica::new(shared, file, Location::External);
+                let backing = Backing::itself(&shared.options, &mut replica.store)?;
+                Self::new(replica, backing)
             }
             WorkingCopy::Memory => {
                 let replica = Replica::in_memory(shared, &mut file).map_err(|error| {
@@ -164,7 +95,7 @@ impl BackedLeader {
                         error
                     }
                 })?;
-                Self::new(replica, Backing::File(Box::new(file)))
+                Self::new(replica, Backing::in_file(&shared.options, file)?)
             }
         }
     }
@@ -176,7 +107,7 @@ impl BackedLeader {
 
     pub fn serve(&mut self) -> Result<()> {
         self.replica.serve_clients()?;
-        if let Backing::Server(server) = &self.backing {
+        if let Some(server) = self.backing.server() {
             self.replica.store.set_refusals(server.refusals());
         }
         self.replica.serve()
@@ -184,41 +115,16 @@ impl BackedLeader {
 
     /// The store that is durable: what stands there has been acknowledged.
     pub fn durable(&mut self) -> &mut dyn Store {
-        match &mut self.backing {
-            Backing::Itself => &mut self.replica.store,
-            Backing::File(file) => file.as_mut(),
-            Backing::Server(server) => server.as_mut(),
-        }
+        self.backing.durable(&mut self.replica.store)
     }
 
     /// The same, if it is a file.
-    pub fn file(&self) -> Option<&SqliteStore> {
-        match &self.backing {
-            Backing::Itself => Some(&self.replica.store),
-            Backing::File(file) => Some(file),
-            Backing::Server(_) => None,
-        }
-    }
-
-    pub fn file_place(&self) -> Option<(PathBuf, Arc<dyn Disk>)> {
-        self.file().map(|file| (file.path().to_owned(), file.disk().clone()))
-    }
-
-    /// The same, to be written.
-    pub fn file_mut(&mut self) -> Option<&mut SqliteStore> {
-        match &mut self.backing {
-            Backing::Itself => Some(&mut self.replica.store),
-            Backing::File(file) => Some(file),
-            Backing::Server(_) => None,
-        }
+    pub fn file(&mut self) -> Option<&mut SqliteStore> {
+        self.backing.file(&mut self.replica.store)
     }
 
     fn set_sync(&mut self, sync: Sync) -> Result<()> {
-        if self.backing.is_itself() && self.sync != sync {
-            self.replica.store.set_sync(sync)?;
-            self.sync = sync;
-        }
-        Ok(())
+        self.backing.set_sync(&mut self.replica.store, sync)
     }
 
     fn commit_both(&mut self, level: Level) -> Result<Position> {
@@ -248,8 +154,8 @@ impl BackedLeader {
     }
 
     /// The checkpointer decides by this size when a checkpoint is due.
-    pub fn publish_wal_size(&self) {
-        let pages = self.file().map_or(0, SqliteStore::log_pages);
+    pub fn publish_wal_size(&mut self) {
+        let pages = self.file().map_or(0, |file| file.log_pages());
         self.shared.counters.wal_bytes.store(pages * PAGE, Ordering::Relaxed);
     }
 
@@ -289,7 +195,7 @@ impl BackedLeader {
             }
             // Other programs may write to a server. A commit that conflicts with their rows is refused, and the writer
             // goes on.
-            Err(error) if error.kind() == Kind::Diverged && self.file().is_none() => {
+            Err(error) if error.kind() == Kind::Diverged && self.backing.files().is_none() => {
                 let message = format!("the backing database refuses this write: {}", error.message());
                 Err(Error::diverged(codes::BACKING_DIFFERS, message).hint(
                     "either a rule of its own refuses the row (the message names it), or another program changed its rows: `syncline verify` says which",
@@ -308,7 +214,7 @@ impl BackedLeader {
 
     /// Saves a copy in memory whose last commits could not be sent to the server. The next start holds those commits.
     fn save_unflushed(&mut self) {
-        if self.file().is_none()
+        if self.backing.files().is_none()
             && self.shared.options.working_copy == WorkingCopy::Memory
             && !self.shared.state().has_given_up_backing()
             && let Err(error) = self.rescue()
@@ -362,8 +268,8 @@ impl Leader for BackedLeader {
         !self.has_unflushed()
             && self.ensure_leader().is_ok()
             && !self.needs_recovery
-            && matches!(self.was_replaced(), Ok(false))
-            && matches!(self.wal_index.is_gone(), Ok(false))
+            && matches!(self.backing.was_replaced(), Ok(false))
+            && matches!(self.backing.wal_index_is_gone(), Ok(false))
             && self.durable().confirm().is_ok()
     }
 
@@ -398,7 +304,7 @@ impl Leader for BackedLeader {
         self.ensure_same_file()?;
         // Readers read the log in the backing file itself.
         let may_compress = copies_are_upgraded(&self.shared);
-        if let Some(file) = self.file_mut() {
+        if let Some(file) = self.file() {
             file.compresses_log = may_compress;
         }
         self.replica.begin().map_err(|error| self.explain_fence(error))
@@ -410,9 +316,10 @@ impl Leader for BackedLeader {
 
     fn commit(&mut self, level: Level) -> Result<Position> {
         let before = self.replica.store.position();
-        let committed = match self.backing {
-            Backing::Itself => self.replica.store.commit(),
-            _ => self.commit_both(level),
+        let committed = if self.backing.is_itself() {
+            self.replica.store.commit()
+        } else {
+            self.commit_both(level)
         };
         let counts = committed.and_then(|position| {
             self.ensure_storage_ok()?;
@@ -444,10 +351,11 @@ impl Leader for BackedLeader {
         }
         self.ensure_writable()?;
         self.recover_before_flush()?;
-        match self.backing {
+        if self.backing.is_itself() {
             // A commit that is synced takes all before it along.
-            Backing::Itself => self.renew()?,
-            _ => self.copy_log()?,
+            self.renew()?;
+        } else {
+            self.copy_log()?;
         }
         self.ensure_storage_ok()?;
         self.ensure_wal_exists()?;
@@ -493,9 +401,10 @@ impl Leader for BackedLeader {
     }
 
     fn adopt(&mut self) -> Result<Unacknowledged> {
-        match self.backing {
-            Backing::Server(_) => self.adopt_from_server(),
-            _ => <dyn Leader>::adopt_stored_rows(self),
+        if self.backing.server().is_some() {
+            self.adopt_from_server()
+        } else {
+            <dyn Leader>::adopt_stored_rows(self)
         }
     }
 
@@ -506,10 +415,10 @@ impl Leader for BackedLeader {
         if !self.backing.is_itself() {
             self.replica.vacuum()?;
         }
-        self.file_mut().map_or(Ok(()), SqliteStore::vacuum)?;
+        self.file().map_or(Ok(()), SqliteStore::vacuum)?;
         for _ in 0..CHECKPOINT_TRIES {
             self.checkpoint_fully()?;
-            if self.file().is_none() || self.is_checkpoint_complete {
+            if !self.backing.has_incomplete_checkpoint() {
                 break;
             }
         }

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use super::backed_leader::{BackedLeader, Backing};
+use super::backed_leader::BackedLeader;
 use super::external_writes::recount_backing;
 use super::mark::{self, Mark};
 use crate::background::{Background, StopSignal};
@@ -105,9 +105,8 @@ impl Maintenance {
                 // The next tick trims the rest.
                 self.trimmed = last;
             }
-            is_incomplete = self.between_groups(|leader| {
-                Ok(leader.file().is_some() && !leader.is_checkpoint_complete)
-            })?;
+            is_incomplete =
+                self.between_groups(|leader| Ok(leader.backing.has_incomplete_checkpoint()))?;
         }
         let wal_bytes = || shared.counters.wal_bytes.load(Ordering::Relaxed);
         if is_incomplete || wal_bytes() >= self.checkpoint_at {
@@ -152,7 +151,7 @@ impl Maintenance {
         let Some(file) = options.backing.file() else { return Ok(()) };
         let checkpointer = self.between_groups(|leader| {
             leader.begin_checkpoint()?;
-            Ok(leader.checkpointer.clone().expect("a backing file has one"))
+            Ok(leader.backing.files().expect("the backing database is a file").checkpointer.clone())
         })?;
         let size = options.disk.len(&wal_of(file)).ok().flatten().unwrap_or(0);
         let shrink = size > SHRINK * options.checkpoint_at;
@@ -180,7 +179,7 @@ impl BackedLeader {
     /// Whether the connection to a server was lost. Renewing the lease opens another, or says that the server is
     /// away.
     fn reconnect_if_lost(&mut self) -> bool {
-        let is_lost = matches!(&self.backing, Backing::Server(server) if server.is_cut_off());
+        let is_lost = self.backing.server().is_some_and(|server| server.is_cut_off());
         if is_lost && let Err(error) = self.renew() {
             tracing::debug!(%error, "the backing database is unreachable");
         }
@@ -193,35 +192,37 @@ impl BackedLeader {
         self.flush()?;
         self.ensure_wal_is_shared()?;
         self.ensure_not_overwritten()?;
-        let shared = self.shared.clone();
-        let options = &shared.options;
-        let path = mark::path(options);
-        let disk = options.disk.as_ref();
-        let durable = self.durable();
-        let mut mark = Mark::of(disk, durable.position(), durable.lineage());
-        mark.intact_since = Epoch(shared.intact_since.load(Ordering::Relaxed));
-        let file = self.file().map(|file| file.path().to_owned());
-        if file.is_some() {
-            mark.remember_files(self.identity, self.log, self.log_created);
-            let base = self.wal_base.base();
-            mark.page = base.page().filter(|_| self.is_checkpoint_complete).map(str::to_owned);
-            mark.base = Some(base.clone());
-        }
-        let same = mark::read(disk, &path)?.as_ref() == Some(&mark);
-        if !same {
+        let mark = self.current_mark();
+        let options = &self.shared.options;
+        let (path, disk) = (mark::path(options), options.disk.as_ref());
+        if mark::read(disk, &path)?.as_ref() != Some(&mark) {
             mark::write(disk, &path, &mark)?;
         }
-        file.map_or(Ok(()), |file| mark::leave_beside(disk, &file, &mark))
+        self.backing.files().map_or(Ok(()), |files| mark::leave_beside(disk, &files.path, &mark))
+    }
+
+    pub fn current_mark(&mut self) -> Mark {
+        let shared = self.shared.clone();
+        let durable = self.durable();
+        let mut mark =
+            Mark::of(shared.options.disk.as_ref(), durable.position(), durable.lineage());
+        mark.intact_since = Epoch(shared.intact_since.load(Ordering::Relaxed));
+        if let Some(files) = self.backing.files() {
+            files.describe_in(&mut mark);
+        }
+        mark
     }
 
     /// From now on a power loss may tear pages of the main file, and the mark says so.
     fn begin_checkpoint(&mut self) -> Result<()> {
         self.ensure_same_file()?;
         // A checkpoint saves the commits of a removed WAL, but must not mix them into a restored main file.
-        if self.log_is_gone()? && self.may_be_overwritten() {
+        if self.backing.log_is_gone()? && self.may_be_overwritten() {
             self.ensure_wal_exists()?;
         }
-        self.is_checkpoint_complete = false;
+        if let Some(files) = self.backing.files_mut() {
+            files.is_checkpoint_complete = false;
+        }
         self.write_mark()
     }
 
@@ -229,7 +230,7 @@ impl BackedLeader {
     /// nothing.
     fn checkpoint(&mut self, shrink: bool) -> Result<()> {
         self.ensure_wal_is_shared()?;
-        let Some(file) = self.file_mut() else { return self.write_mark() };
+        let Some(file) = self.file() else { return self.write_mark() };
         let done = file.checkpoint_rest(shrink);
         self.publish_wal_size();
         let is_complete = done.map_err(|error| self.failed(error))?;
@@ -237,9 +238,12 @@ impl BackedLeader {
     }
 
     fn end_checkpoint(&mut self, is_complete: bool) -> Result<()> {
-        // This saves searching the WAL for the new first page.
-        self.accept_files()?;
-        self.is_checkpoint_complete = is_complete;
+        let committed = self.durable().position().version;
+        if let Some(files) = self.backing.files_mut() {
+            // This saves searching the WAL for the new first page.
+            files.accept(committed)?;
+            files.is_checkpoint_complete = is_complete;
+        }
         self.write_mark()
     }
 

@@ -14,7 +14,7 @@
 //!
 //! Left out: a scratch copy on disk. A node that adopts needs memory for all rows once more.
 
-use super::backed_leader::{BackedLeader, Backing, VERIFY_ON_DISK};
+use super::backed_leader::{BackedLeader, VERIFY_ON_DISK};
 use super::epoch::open_backing_server;
 use crate::change::{Commit, Version};
 use crate::codes;
@@ -184,7 +184,7 @@ impl BackedLeader {
         self.ensure_writable()?;
         self.ensure_recovered()?;
         self.flush()?;
-        let Backing::Server(server) = &mut self.backing else { return Ok(()) };
+        let Some(server) = self.backing.server() else { return Ok(()) };
         server.replace(&mut self.replica.store).map(drop)
     }
 
@@ -239,9 +239,9 @@ impl BackedLeader {
     /// If the server's rows do not give its digest, logs a commit there that states them, and returns the mismatch.
     fn restate_server(&mut self) -> Result<Option<Error>> {
         let shared = self.shared.clone();
-        let Backing::Server(server) = &mut self.backing else { return Ok(None) };
+        let Some(server) = self.backing.server() else { return Ok(None) };
         let (Replica { store: mut there, .. }, Some(damage)) =
-            Replica::in_memory_as_found(&shared, server.as_mut())?
+            Replica::in_memory_as_found(&shared, server)?
         else {
             return Ok(None);
         };
@@ -267,16 +267,16 @@ impl BackedLeader {
         // A restored server matches its digests too, but lacks commits that only this replica has.
         self.ensure_not_fenced()?;
         let shared = self.shared.clone();
-        let Backing::Server(server) = &mut self.backing else { return Ok(()) };
+        let Some(server) = self.backing.server() else { return Ok(()) };
         held_store::take_over(&shared, &mut self.replica.store)?;
         // A writer that started on a damaged server may have been unable to compare its disk copy with that server.
         if let Some((_, path)) = current_copy(&shared.options)?
             && path != self.replica.store.path()
         {
             let mut unused = open_synced(&shared.options, &path)?;
-            held_store::hold_all_of(&shared, &mut unused, server.as_mut())?;
+            held_store::hold_all_of(&shared, &mut unused, server)?;
         }
-        self.replica = match Replica::rebuild(&shared, server.as_mut()) {
+        self.replica = match Replica::rebuild(&shared, server) {
             Err(damage) if damage.code() == codes::SOURCE_DAMAGED => {
                 return Err(Error::diverged(codes::SOURCE_DAMAGED, damage.message())
                     .hint(damage.hint_text()));

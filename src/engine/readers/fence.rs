@@ -16,7 +16,6 @@ use std::sync::atomic::Ordering;
 use super::backed_leader::BackedLeader;
 use super::file::set_aside_path;
 use super::mark::{self, Mark};
-use super::wal_base::FileState;
 use crate::change::Epoch;
 use crate::codes;
 use crate::engine::options::{DatabaseOptions, Role};
@@ -26,48 +25,9 @@ use crate::engine::state::health::State;
 use crate::engine::write::leader::Leader;
 use crate::error::{Error, Kind, Result};
 use crate::protocol::order::fence::was_overtaken;
-use crate::store::disk::FileId;
 use crate::store::{Standing, Store};
 
 impl BackedLeader {
-    fn identity_of(&self, path: Option<&Path>) -> Result<Option<FileId>> {
-        let (Some(file), Some(path)) = (self.file(), path) else { return Ok(None) };
-        file.disk().identity(path).map_err(|error| {
-            let message = format!("the backing file cannot be reached: {error}");
-            Error::unavailable(codes::BACKING_UNAVAILABLE, message)
-        })
-    }
-
-    pub fn file_identity(&self) -> Result<Option<FileId>> {
-        self.identity_of(self.file().map(|file| file.path()))
-    }
-
-    pub fn log_identity(&self) -> Result<Option<FileId>> {
-        self.identity_of(self.log_path.as_deref())
-    }
-
-    /// Whether another file lies at the backing file's path.
-    pub fn was_replaced(&self) -> Result<bool> {
-        Ok(self.file_identity()? != self.identity)
-    }
-
-    /// Whether the backing database is a file, and none lies there any more.
-    pub fn is_gone(&self) -> Result<bool> {
-        Ok(self.file().is_some() && self.file_identity()?.is_none())
-    }
-
-    /// Whether the write-ahead log at that path is still the one that this writer writes.
-    pub fn log_is_ours(&self) -> Result<bool> {
-        Ok(self.log.is_some() && self.log_identity()? == self.log)
-    }
-
-    /// Whether the write-ahead log or its index was removed or replaced. SQLite goes on writing to the unlinked file
-    /// without an error.
-    pub fn log_is_gone(&self) -> Result<bool> {
-        let is_gone = self.log.is_some() && (!self.log_is_ours()? || self.wal_index.is_gone()?);
-        Ok(is_gone && !self.was_replaced()?)
-    }
-
     pub fn ensure_files_in_place(&mut self) -> Result<()> {
         self.ensure_same_file()?;
         self.ensure_wal_is_shared()
@@ -76,23 +36,24 @@ impl BackedLeader {
     /// Stops the writer if other processes can open its WAL but not its index. A checkpoint could then truncate frames
     /// that they rely on.
     pub fn ensure_wal_is_shared(&mut self) -> Result<()> {
-        if self.wal_index.is_gone()? && self.log_is_ours()? {
+        if self.backing.wal_index_is_gone()? && self.backing.log_is_ours()? {
             return self.ensure_wal_exists();
         }
         Ok(())
     }
 
     /// A rough check of the main file, which works even if the write-ahead log is gone.
-    pub fn may_be_overwritten(&self) -> bool {
-        self.file().is_some_and(|file| {
-            !self.wal_base.seems_unchanged(file.disk().as_ref(), file.path(), file.lineage())
+    pub fn may_be_overwritten(&mut self) -> bool {
+        let lineage = self.durable().lineage().clone();
+        self.backing.files().is_some_and(|files| {
+            !files.wal_base.seems_unchanged(files.disk.as_ref(), &files.path, &lineage)
         })
     }
 
     /// Asked after each commit, before it is acknowledged. Another main file at the path is a restore, and said so
     /// by [`ensure_same_file`](Self::ensure_same_file).
     pub fn ensure_wal_exists(&mut self) -> Result<()> {
-        if !self.log_is_gone()? {
+        if !self.backing.log_is_gone()? {
             return Ok(());
         }
         // It is still open here, and what was acknowledged before may be in it alone.
@@ -146,7 +107,7 @@ impl BackedLeader {
     /// Makes the next start notice a server's restore too. A failover often loses only commits that are newer than the
     /// last periodic mark.
     fn mark_lost_commits(&self) -> Result<()> {
-        if self.file().is_some() || self.found_restored {
+        if self.backing.files().is_some() || self.found_restored {
             return Ok(());
         }
         let (options, copy) = (&self.shared.options, &self.replica.store);
@@ -156,41 +117,31 @@ impl BackedLeader {
     }
 
     pub fn ensure_same_file(&mut self) -> Result<()> {
-        if !self.was_replaced()? {
+        if !self.backing.was_replaced()? {
             return Ok(());
         }
-        Err(match self.is_gone()? {
+        Err(match self.backing.is_gone()? {
             true => self.restored("the backing file is gone"),
             false => self.restored("another file was put in the place of the backing file"),
         })
     }
 
-    /// Takes the main file as it is, without a check.
-    pub fn accept_files(&mut self) -> Result<()> {
-        let Some((path, disk)) = self.file_place() else { return Ok(()) };
-        let version = self.durable().position().version;
-        let files = FileState::read(disk.as_ref(), &path);
-        if !self.was_replaced()? {
-            self.wal_base.accept(files?, version);
-        }
-        Ok(())
-    }
-
     /// Only checkpoints may write the main file: after any other write it no longer fits its log.
     pub fn ensure_not_overwritten(&mut self) -> Result<()> {
-        let Some((path, disk)) = self.file_place() else { return Ok(()) };
         let version = self.durable().position().version;
         let lineage = self.durable().lineage().clone();
-        let checked = self.wal_base.check(disk.as_ref(), &path, &lineage);
+        let Some(files) = self.backing.files() else { return Ok(()) };
+        let checked = files.wal_base.check(files.disk.as_ref(), &files.path, &lineage);
         // The check reads by path, so its result means nothing if a file was replaced. The next write, renewal or
         // checkpoint reports the replacement.
-        if self.was_replaced()? || self.log_is_gone()? {
+        if self.backing.was_replaced()? || self.backing.log_is_gone()? {
             return Ok(());
         }
-        if let Ok(files) = checked? {
+        if let Ok(state) = checked? {
+            let files = self.backing.files_mut().expect("they were checked");
             // Another program's checkpoint may have been partial.
-            self.is_checkpoint_complete &= self.wal_base.has_first_page_of(&files);
-            self.wal_base.accept(files, version);
+            files.is_checkpoint_complete &= files.wal_base.has_first_page_of(&state);
+            files.wal_base.accept(state, version);
             return Ok(());
         }
         // A new writer or a restore through SQLite's backup API changes the main file too, but also the position row.
@@ -205,19 +156,22 @@ impl BackedLeader {
     pub fn rescue(&mut self) -> Result<()> {
         if self.rescued
             || self.found_restored
-            || (self.backing.is_itself() && !self.was_replaced()? && !self.log_is_gone()?)
+            || (self.backing.is_itself()
+                && !self.backing.was_replaced()?
+                && !self.backing.log_is_gone()?)
         {
             return Ok(());
         }
         // SQLite copies no database that its own connection is writing.
         self.replica.store.rollback()?;
-        let options = &self.shared.options;
+        let shared = self.shared.clone();
+        let options = &shared.options;
         let (path, disk) = (set_aside_path(options), options.disk.clone());
         // Under its name only when it is whole: half a copy must never be kept.
         let growing = beside(&path, ".growing");
         remove_database(disk.as_ref(), &growing);
         self.replica.store.copy_pages(disk.as_ref(), &growing)?;
-        if self.backing.is_itself() && !self.was_replaced()? && self.may_be_overwritten() {
+        if self.backing.is_itself() && !self.backing.was_replaced()? && self.may_be_overwritten() {
             ensure_not_mixed(options, &growing)?;
         }
         remove_database(disk.as_ref(), &path);
@@ -247,7 +201,10 @@ impl BackedLeader {
     /// Gives up the epoch. This is the last chance to save this node's copy after a restore through SQLite's backup API.
     pub fn release_epoch(&mut self) -> Result<()> {
         self.ensure_wal_is_shared()?;
-        if self.file().is_some() && self.is_fenced() && successor(self.durable())?.is_none() {
+        if self.backing.files().is_some()
+            && self.is_fenced()
+            && successor(self.durable())?.is_none()
+        {
             return Err(self.fenced());
         }
         self.durable().release()

@@ -3,7 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use super::backed_leader::{BackedLeader, Backing};
+use super::backed_leader::BackedLeader;
+use super::backing::Backing;
 use super::checkpointer;
 use super::epoch::{
     may_take_epoch, open_backing_file, open_backing_server, take_epoch, take_epoch_after_restore,
@@ -66,7 +67,7 @@ fn over_server(
     let mut server = open_backing_server(shared, place)?;
     if let Some(why) = take_epoch_unless_restored(shared, server.as_mut(), mark, None)? {
         let (replica, _) = Replica::in_memory_as_found(shared, server.as_mut())?;
-        return await_decision(BackedLeader::new(replica, Backing::Server(server))?, &why);
+        return await_decision(BackedLeader::new(replica, Backing::on_server(server))?, &why);
     }
     let (replica, damage) = match new_follower(shared, None)?.hand_over(server.as_mut()) {
         // A writer that refused to start could neither show the changed rows nor adopt them.
@@ -75,7 +76,7 @@ fn over_server(
         }
         replica => (replica?, None),
     };
-    let mut leader = BackedLeader::new(replica, Backing::Server(server))?;
+    let mut leader = BackedLeader::new(replica, Backing::on_server(server))?;
     leader.set_damage(damage.as_ref());
     start(leader)
 }
@@ -113,7 +114,7 @@ fn await_decision(mut leader: BackedLeader, why: &str) -> Result<WriterRole> {
     unused_copy::move_held_entries(&leader.shared)?;
     leader.found_restored = true;
     leader.left_behind = saved_copy(&leader.shared.options);
-    if leader.left_behind.is_none() && leader.file().is_none() {
+    if leader.left_behind.is_none() && leader.backing.files().is_none() {
         leader.left_behind = current_copy(&leader.shared.options)?.map(|(_, path)| path);
     }
     let note = format!("the backing database was restored while this node was down: {why}");
@@ -126,7 +127,11 @@ pub(super) fn start(mut leader: BackedLeader) -> Result<WriterRole> {
     if shared.state() != State::Restored {
         leader.checkpoint_fully()?;
     }
-    let mirror = leader.file_place().filter(|_| !leader.backing.is_itself()).map(|(path, _)| path);
+    let mirror = leader
+        .backing
+        .files()
+        .filter(|_| !leader.backing.is_itself())
+        .map(|files| files.path.clone());
     let mut writer = WriterRole::start(Box::new(leader))?;
     let recounter = Recounter { shared: shared.clone(), queue: writer.queue.clone(), mirror };
     writer.maintenance =

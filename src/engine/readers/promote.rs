@@ -5,7 +5,8 @@
 
 use std::path::Path;
 
-use super::backed_leader::{BackedLeader, Backing};
+use super::backed_leader::BackedLeader;
+use super::backing::Backing;
 use super::epoch::{open_backing_file, open_backing_server, take_epoch, take_epoch_after_restore};
 use super::file::{CREATE_FOLDER, copy_beside, is_missing, put_in_place};
 use super::mark;
@@ -16,9 +17,11 @@ use crate::codes;
 use crate::engine::database::WriterRole;
 use crate::engine::follow::follower::Follower;
 use crate::engine::options::{BackingPlace, DatabaseOptions, OnRestore, WorkingCopy};
+use crate::engine::replica::Replica;
 use crate::engine::replica::files::beside;
 use crate::engine::state::lock;
 use crate::error::{Error, Result};
+use crate::store::Store;
 use crate::store::disk::link_target;
 
 /// Takes the epoch, and starts a writer on the follower's replica. `held` is the last undone commit that it holds.
@@ -37,27 +40,49 @@ pub(crate) fn promote(
         Some(path) => ensure_file_fits_wal(options, path)?,
         None => {}
     }
-    let mut is_restored = recreation.is_some();
-    let mut judge = |evidence: Option<String>| match evidence {
-        Some(why) if !accept_loss && options.on_restore == OnRestore::Stop => Err(restored(&why)),
-        Some(why) => {
-            tracing::warn!(database = %options.name, why, "promoting although the backing database has lost commits");
-            is_restored = true;
-            Ok(())
-        }
-        None => Ok(()),
-    };
     // This comes first, because opening an empty database for writing initializes it.
-    judge(evidence_of_reader(follower, held)?)?;
-    let mut backing = match &options.backing {
-        BackingPlace::File(path) => Backing::File(Box::new(open_backing_file(&shared, path)?)),
+    let evidence = evidence_of_reader(follower, held)?;
+    let is_restored = accept_restore(options, evidence, accept_loss)? || recreation.is_some();
+    let (replica, backing) = match &options.backing {
+        BackingPlace::File(path) => {
+            let mut file = open_backing_file(&shared, path)?;
+            let replica = begin_epoch(follower, &mut file, is_restored, accept_loss)?;
+            (replica, Backing::in_file(options, file)?)
+        }
         BackingPlace::Server(place) => {
-            Backing::Server(open_backing_server(&shared, place.as_ref())?)
+            let mut server = open_backing_server(&shared, place.as_ref())?;
+            let replica = begin_epoch(follower, server.as_mut(), is_restored, accept_loss)?;
+            (replica, Backing::on_server(server))
         }
     };
-    let store = backing.beside().expect("it is opened beside the replica");
-    judge(mark::last_writer_was_ahead(&shared, store)?)?;
+    start(BackedLeader::new(replica, backing)?)
+}
 
+/// Returns whether there is evidence of a restore, and fails if the promotion must not accept it.
+fn accept_restore(
+    options: &DatabaseOptions,
+    evidence: Option<String>,
+    accept_loss: bool,
+) -> Result<bool> {
+    let Some(why) = evidence else { return Ok(false) };
+    if !accept_loss && options.on_restore == OnRestore::Stop {
+        return Err(restored(&why));
+    }
+    tracing::warn!(database = %options.name, why, "promoting although the backing database has lost commits");
+    Ok(true)
+}
+
+/// Takes the next epoch in `store`, and returns the follower's replica, in step with it.
+fn begin_epoch(
+    follower: &mut Follower,
+    store: &mut dyn Store,
+    is_restored: bool,
+    accept_loss: bool,
+) -> Result<Replica> {
+    let shared = follower.shared.clone();
+    let options = &shared.options;
+    let evidence = mark::last_writer_was_ahead(&shared, store)?;
+    let is_restored = accept_restore(options, evidence, accept_loss)? || is_restored;
     let take_over = accept_loss || options.take_over;
     let taken = match is_restored {
         true => take_epoch_after_restore(&shared, store, take_over),
@@ -71,7 +96,7 @@ pub(crate) fn promote(
         let in_use = follower.replica.as_mut().map(|replica| &mut replica.store);
         unused_copy::hold_saved_commits(&shared, store, in_use);
     }
-    start(BackedLeader::new(follower.hand_over(store)?, backing)?)
+    follower.hand_over(store)
 }
 
 /// A promoted reader must not write to a main file that belongs to another WAL, and cannot decide a restore.

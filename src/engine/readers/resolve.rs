@@ -10,7 +10,8 @@
 
 use std::path::Path;
 
-use super::backed_leader::{BackedLeader, Backing};
+use super::backed_leader::BackedLeader;
+use super::backing::Backing;
 use super::epoch::{open_backing_server, take_epoch_after_restore};
 use super::file::{copy_beside, detach_wal, put_in_place, set_aside_path};
 use super::unused_copy;
@@ -88,7 +89,7 @@ impl BackedLeader {
         let shared = self.shared.clone();
         match &shared.options.backing {
             BackingPlace::File(path) => {
-                if self.is_gone()? {
+                if self.backing.is_gone()? {
                     return Err(Error::diverged(
                         codes::BACKING_GONE,
                         "there is no backing file to keep",
@@ -139,7 +140,7 @@ impl BackedLeader {
         let target = link_target(path);
         let fresh = self.with_node_copy(|copy| copy_beside(&shared, copy, &target))?;
         let fresh = fresh.ok_or_else(no_node_copy)?;
-        if !self.is_gone()? {
+        if !self.backing.is_gone()? {
             self.hold_theirs(&target)?;
         }
         put_in_place(options, &fresh, &target)?;
@@ -165,7 +166,7 @@ impl BackedLeader {
 
     /// A log that belongs to the file that was there before must not be read with the one that is there.
     fn detach_old_wal(&mut self, path: &Path) -> Result<()> {
-        if self.was_replaced()? && self.log_is_ours()? {
+        if self.backing.was_replaced()? && self.backing.log_is_ours()? {
             detach_wal(&self.shared.options, path)?;
         }
         Ok(())
@@ -179,7 +180,7 @@ impl BackedLeader {
         if let Some(path) = &self.left_behind {
             return work(&mut open_synced(&self.shared.options, path)?).map(Some);
         }
-        let own = !self.backing.is_itself() || self.was_replaced()?;
+        let own = !self.backing.is_itself() || self.backing.was_replaced()?;
         if own && !self.found_restored { work(&mut self.replica.store).map(Some) } else { Ok(None) }
     }
 
@@ -196,7 +197,7 @@ impl BackedLeader {
         let shared = self.shared.clone();
         take_epoch_after_restore(&shared, server.as_mut(), true)?;
         let (copy, damage) = Replica::rebuild_as_found(&shared, server.as_mut())?;
-        *self = BackedLeader::new(copy, Backing::Server(server))?;
+        *self = BackedLeader::new(copy, Backing::on_server(server))?;
         self.set_damage(damage.as_ref());
         self.resolved()
     }
