@@ -14,11 +14,11 @@
 
 use std::any::Any;
 use std::cmp::Ordering::{Equal, Greater, Less};
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::backing::Backing;
+use super::condition::{Condition, Event, OwnCopy};
 use crate::change::{Commit, Position, Version};
 use crate::codes;
 use crate::engine::options::WorkingCopy;
@@ -48,17 +48,8 @@ pub(super) struct BackedLeader {
     pub replica: Replica,
     pub backing: Backing,
     pub shared: Arc<Shared>,
-    /// The node's own copy was set aside when the backing file was replaced.
-    pub rescued: bool,
-    /// The node's own copy, set aside by an earlier process.
-    pub left_behind: Option<PathBuf>,
-    /// The restore was found at start, so the replica is a copy of the restored database.
-    pub found_restored: bool,
-    pub unflushed: bool,
-    /// The backing database may differ from the replica, which must catch up before it writes.
-    pub needs_recovery: bool,
-    /// Set, with the reason, if the replica was filled with externally changed rows.
-    pub damaged: Option<String>,
+    pub condition: Condition,
+    pub own_copy: OwnCopy,
 }
 
 impl BackedLeader {
@@ -68,12 +59,8 @@ impl BackedLeader {
             shared: replica.shared.clone(),
             replica,
             backing,
-            rescued: false,
-            left_behind: None,
-            found_restored: false,
-            unflushed: false,
-            needs_recovery: false,
-            damaged: None,
+            condition: Condition::InStep,
+            own_copy: OwnCopy::InUse,
         };
         leader.serve()?;
         Ok(leader)
@@ -144,13 +131,12 @@ impl BackedLeader {
     }
 
     /// Publishes the replica's position, and how much of it is durable.
-    fn publish(&mut self, unflushed: bool) {
+    fn publish(&mut self) {
         self.clear_outage();
         self.publish_wal_size();
-        self.unflushed = unflushed;
         let position = self.replica.store.position();
-        self.shared
-            .publish(position, if unflushed { self.shared.durable() } else { position.version });
+        let durable = if self.has_unflushed() { self.shared.durable() } else { position.version };
+        self.shared.publish(position, durable);
     }
 
     /// The checkpointer decides by this size when a checkpoint is due.
@@ -267,7 +253,7 @@ impl Leader for BackedLeader {
     fn is_confirmed(&mut self) -> bool {
         !self.has_unflushed()
             && self.ensure_leader().is_ok()
-            && !self.needs_recovery
+            && !self.condition.is_in_doubt()
             && matches!(self.backing.was_replaced(), Ok(false))
             && matches!(self.backing.wal_index_is_gone(), Ok(false))
             && self.durable().confirm().is_ok()
@@ -296,7 +282,7 @@ impl Leader for BackedLeader {
     fn begin(&mut self, level: Level) -> Result<()> {
         self.ensure_writable()?;
         self.ensure_recovered()?;
-        if self.unflushed && self.shared.state() == State::DiskFull {
+        if self.has_unflushed() && self.shared.state() == State::DiskFull {
             // Without space, memory must not fill with what cannot be made durable.
             self.flush()?;
         }
@@ -311,7 +297,7 @@ impl Leader for BackedLeader {
     }
 
     fn can_begin_at_once(&self) -> bool {
-        self.backing.is_itself() && !self.needs_recovery && !self.unflushed
+        self.backing.is_itself() && !self.condition.is_in_doubt() && !self.has_unflushed()
     }
 
     fn commit(&mut self, level: Level) -> Result<Position> {
@@ -332,7 +318,12 @@ impl Leader for BackedLeader {
             "{position} after {before}"
         );
         // A group without commits syncs nothing, so it does not make earlier commits durable.
-        self.publish(if position == before { self.unflushed } else { level == Level::Memory });
+        if position != before {
+            let event =
+                if level == Level::Memory { Event::CommittedInMemory } else { Event::Flushed };
+            self.condition.apply(event);
+        }
+        self.publish();
         Ok(position)
     }
 
@@ -342,11 +333,11 @@ impl Leader for BackedLeader {
     }
 
     fn has_unflushed(&self) -> bool {
-        self.unflushed
+        self.condition.has_unflushed()
     }
 
     fn flush(&mut self) -> Result<()> {
-        if !self.unflushed {
+        if !self.has_unflushed() {
             return Ok(());
         }
         self.ensure_writable()?;
@@ -359,7 +350,8 @@ impl Leader for BackedLeader {
         }
         self.ensure_storage_ok()?;
         self.ensure_wal_exists()?;
-        self.publish(false);
+        self.condition.apply(Event::Flushed);
+        self.publish();
         Ok(())
     }
 
@@ -388,7 +380,7 @@ impl Leader for BackedLeader {
             self.shared.set_health(State::Stale, note);
         } else if matches!(error.kind(), Kind::Storage | Kind::Corrupt) {
             // Only the replica has what was acknowledged from memory, or what a corrupt file has lost.
-            let alone = self.unflushed || error.kind() == Kind::Corrupt;
+            let alone = self.has_unflushed() || error.kind() == Kind::Corrupt;
             if alone
                 && !self.backing.is_itself()
                 && let Err(error) = self.rescue()

@@ -17,6 +17,7 @@
 //! Left out: flushing again what was acknowledged from memory. It carries the old epoch: it is held.
 
 use super::backed_leader::BackedLeader;
+use super::condition::Event;
 use super::epoch::take_epoch;
 use crate::change::Position;
 use crate::codes;
@@ -42,7 +43,7 @@ impl BackedLeader {
     /// cannot be reached, was restored, or has another writer.
     pub fn recover_commit(&mut self, attempted: Position, cause: Error) -> Result<()> {
         let before = self.durable().position();
-        self.needs_recovery = true;
+        self.condition.apply(Event::Doubted);
         tracing::warn!(database = %self.shared.options.name, error = %cause, "the answer to a COMMIT was lost");
         if let Err(error) = self.take_next_epoch() {
             tracing::warn!(database = %self.shared.options.name, %error, "the outcome of the COMMIT remains unknown");
@@ -57,7 +58,7 @@ impl BackedLeader {
 
     /// Catches up after a lost COMMIT answer, before the next write.
     pub fn ensure_recovered(&mut self) -> Result<()> {
-        if !self.needs_recovery {
+        if !self.condition.is_in_doubt() {
             return Ok(());
         }
         if self.durable().lineage().0.len() == self.replica.store.lineage().0.len() {
@@ -69,7 +70,7 @@ impl BackedLeader {
     /// Recovers if the lost COMMIT has moved the server's position, which another flush would mistake for a restore.
     /// Otherwise the flush can simply be repeated, and no commit needs to be held.
     pub fn recover_before_flush(&mut self) -> Result<()> {
-        if !self.needs_recovery {
+        if !self.condition.is_in_doubt() {
             return Ok(());
         }
         let acknowledged = self.replica.store.position().version;
@@ -89,14 +90,14 @@ impl BackedLeader {
     /// Brings this copy to where the backing database is.
     pub fn catch_up(&mut self) -> Result<()> {
         // A replica with externally changed rows cannot apply commits: it is reloaded instead.
-        if self.damaged.is_none() {
+        if self.condition.damage().is_none() {
             // Without clients' triggers and key actions.
             self.replica.store.follow()?;
             let followed = self.follow_backing();
             self.replica.serve_clients()?;
             followed?;
         }
-        self.needs_recovery = false;
+        self.condition.apply(Event::DoubtEnded);
         Ok(())
     }
 
@@ -120,7 +121,7 @@ impl BackedLeader {
                 }
             }
         }
-        self.unflushed = false;
+        self.condition.apply(Event::Flushed);
         Ok(())
     }
 
@@ -150,7 +151,7 @@ impl BackedLeader {
 
     /// Ends the recovery, because catching up would undo acknowledged commits in the replica.
     fn stop_for_restore(&mut self, why: &str) -> Error {
-        self.needs_recovery = false;
+        self.condition.apply(Event::DoubtEnded);
         self.restored(why)
     }
 }

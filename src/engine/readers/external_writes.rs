@@ -15,6 +15,7 @@
 //! Left out: a scratch copy on disk. A node that adopts needs memory for all rows once more.
 
 use super::backed_leader::{BackedLeader, VERIFY_ON_DISK};
+use super::condition::Event;
 use super::epoch::open_backing_server;
 use crate::change::{Commit, Version};
 use crate::codes;
@@ -190,28 +191,28 @@ impl BackedLeader {
 
     /// A replica whose rows do not give its digest serves reads, and refuses writes.
     pub fn set_damage(&mut self, damage: Option<&Error>) {
-        self.damaged = damage.map(damage_note);
+        self.condition.apply(damage.map(damage_note).map_or(Event::Reloaded, Event::FoundDamaged));
         self.reset_health();
     }
 
     pub fn reset_health(&self) {
-        match &self.damaged {
+        match self.condition.damage() {
             None => self.shared.set_health(State::Ok, ""),
-            Some(note) => self.shared.set_health(State::SourceDamaged, note.clone()),
+            Some(note) => self.shared.set_health(State::SourceDamaged, note.to_owned()),
         }
     }
 
     /// Fails if this copy has rows that others changed, and no others.
     pub fn ensure_undamaged(&self) -> Result<()> {
-        let Some(note) = &self.damaged else { return Ok(()) };
-        Err(Error::new(Kind::Diverged, codes::SOURCE_DAMAGED, note.clone()).hint(
+        let Some(note) = self.condition.damage() else { return Ok(()) };
+        Err(Error::new(Kind::Diverged, codes::SOURCE_DAMAGED, note.to_owned()).hint(
             "`syncline verify --adopt` takes the rows as they are; or put them back in the backing database, and writing resumes",
         ))
     }
 
     /// Makes what others wrote on the server a commit, and follows it.
     pub fn adopt_from_server(&mut self) -> Result<Unacknowledged> {
-        match self.damaged {
+        match self.condition.damage() {
             None => admit(&self.replica, CommitKind::Adopt)?,
             // A damaged writer cannot finish a prepared part before the adoption, so that part must not prevent it.
             Some(_) => self.shared.write_rules.admit(CommitKind::Adopt)?,
@@ -219,13 +220,13 @@ impl BackedLeader {
         self.ensure_leader()?;
         self.ensure_recovered()?;
         self.flush()?;
-        let is_right = self.damaged.is_none()
+        let is_right = self.condition.damage().is_none()
             && self.replica.store.drift_findings().is_empty()
             && self.replica.rows_match_digest()?;
         if let Some(damage) = self.restate_server()? {
             // From here on the server is ahead: this copy must not write before it is there, too.
             match is_right {
-                true => self.needs_recovery = true,
+                true => self.condition.apply(Event::Doubted),
                 false => self.set_damage(Some(&damage)),
             }
         }

@@ -14,6 +14,7 @@ use std::path::Path;
 use std::sync::atomic::Ordering;
 
 use super::backed_leader::BackedLeader;
+use super::condition::OwnCopy;
 use super::file::set_aside_path;
 use super::mark::{self, Mark};
 use crate::change::Epoch;
@@ -107,7 +108,7 @@ impl BackedLeader {
     /// Makes the next start notice a server's restore too. A failover often loses only commits that are newer than the
     /// last periodic mark.
     fn mark_lost_commits(&self) -> Result<()> {
-        if self.backing.files().is_some() || self.found_restored {
+        if self.backing.files().is_some() || matches!(self.own_copy, OwnCopy::LeftBehind(_)) {
             return Ok(());
         }
         let (options, copy) = (&self.shared.options, &self.replica.store);
@@ -154,8 +155,7 @@ impl BackedLeader {
     /// Sets this node's own copy aside, while it is still open: `resolve --keep node` puts it back, also
     /// after a restart. If it was the file whose name another one took, reads go on from there.
     pub fn rescue(&mut self) -> Result<()> {
-        if self.rescued
-            || self.found_restored
+        if self.own_copy != OwnCopy::InUse
             || (self.backing.is_itself()
                 && !self.backing.was_replaced()?
                 && !self.backing.log_is_gone()?)
@@ -180,7 +180,7 @@ impl BackedLeader {
         if self.backing.is_itself() {
             self.shared.serving.switch_to(disk, path);
         }
-        self.rescued = true;
+        self.own_copy = OwnCopy::Saved;
         Ok(())
     }
 

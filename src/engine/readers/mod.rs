@@ -10,6 +10,7 @@
 //! | `open`, `promote`, `upstream` | starting as the writer, by promotion, or as a reader |
 //! | `epoch` | the lease, and taking the next epoch |
 //! | `backing` | the three kinds of backing database |
+//! | `condition` | how the replica relates to it |
 //! | `backed_leader` | a commit over replica and backing database |
 //! | `fence`, `reports` | noticing another writer or a restore, by itself or from a reader |
 //! | `mark`, `file` | noticing a restore at start; replacing a SQLite file safely |
@@ -24,6 +25,7 @@ mod backed_leader;
 mod backing;
 mod checkpointer;
 mod commit_recovery;
+mod condition;
 mod epoch;
 mod external_writes;
 mod fence;

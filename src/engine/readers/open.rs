@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::backed_leader::BackedLeader;
 use super::backing::Backing;
 use super::checkpointer;
+use super::condition::OwnCopy;
 use super::epoch::{
     may_take_epoch, open_backing_file, open_backing_server, take_epoch, take_epoch_after_restore,
 };
@@ -112,11 +113,11 @@ fn take_epoch_unless_restored(
 /// Serves the restored database, and refuses writes until an operator decides.
 fn await_decision(mut leader: BackedLeader, why: &str) -> Result<WriterRole> {
     unused_copy::move_held_entries(&leader.shared)?;
-    leader.found_restored = true;
-    leader.left_behind = saved_copy(&leader.shared.options);
-    if leader.left_behind.is_none() && leader.backing.files().is_none() {
-        leader.left_behind = current_copy(&leader.shared.options)?.map(|(_, path)| path);
+    let mut left_behind = saved_copy(&leader.shared.options);
+    if left_behind.is_none() && leader.backing.files().is_none() {
+        left_behind = current_copy(&leader.shared.options)?.map(|(_, path)| path);
     }
+    leader.own_copy = OwnCopy::LeftBehind(left_behind);
     let note = format!("the backing database was restored while this node was down: {why}");
     leader.shared.set_health(State::Restored, note);
     start(leader)

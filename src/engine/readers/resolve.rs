@@ -12,6 +12,7 @@ use std::path::Path;
 
 use super::backed_leader::BackedLeader;
 use super::backing::Backing;
+use super::condition::OwnCopy;
 use super::epoch::{open_backing_server, take_epoch_after_restore};
 use super::file::{copy_beside, detach_wal, put_in_place, set_aside_path};
 use super::unused_copy;
@@ -177,11 +178,16 @@ impl BackedLeader {
         &mut self,
         work: impl FnOnce(&mut SqliteStore) -> Result<T>,
     ) -> Result<Option<T>> {
-        if let Some(path) = &self.left_behind {
-            return work(&mut open_synced(&self.shared.options, path)?).map(Some);
+        match &self.own_copy {
+            OwnCopy::LeftBehind(Some(path)) => {
+                work(&mut open_synced(&self.shared.options, path)?).map(Some)
+            }
+            OwnCopy::LeftBehind(None) => Ok(None),
+            OwnCopy::InUse | OwnCopy::Saved => {
+                let is_separate = !self.backing.is_itself() || self.backing.was_replaced()?;
+                is_separate.then(|| work(&mut self.replica.store)).transpose()
+            }
         }
-        let own = !self.backing.is_itself() || self.backing.was_replaced()?;
-        if own && !self.found_restored { work(&mut self.replica.store).map(Some) } else { Ok(None) }
     }
 
     fn resume_with_file(&mut self, mut file: SqliteStore) -> Result<Position> {
