@@ -11,6 +11,9 @@
 //! If the server cannot be reached, the clients hear that the outcome is unknown and the replica undoes the group.
 //! Before the next group it catches up with whatever was committed.
 //!
+//! A COMMIT whose wait for a synchronous standby was cancelled is in doubt too. The next epoch's COMMIT waits for that
+//! standby again, and the standby then has both.
+//!
 //! A failover is a likely reason for a lost answer, and the new server may lack earlier commits. The next epoch would hide
 //! that restore from the fence, so the writer looks for one first.
 //!
@@ -44,7 +47,7 @@ impl BackedLeader {
     pub fn recover_commit(&mut self, attempted: Position, cause: Error) -> Result<()> {
         let before = self.durable().position();
         self.condition.apply(Event::Doubted);
-        tracing::warn!(database = %self.shared.options.name, error = %cause, "the answer to a COMMIT was lost");
+        tracing::warn!(database = %self.shared.options.name, error = %cause, "the outcome of a COMMIT is in doubt");
         if let Err(error) = self.take_next_epoch() {
             tracing::warn!(database = %self.shared.options.name, %error, "the outcome of the COMMIT remains unknown");
             return Err(cause);

@@ -35,7 +35,13 @@ pub(crate) struct PostgresSession {
     driver: JoinHandle<()>,
     pub(super) errors: &'static SessionErrors,
     abandoned: AtomicBool,
+    /// Set when the server warns that it has stopped waiting for its synchronous standby, before that COMMIT's response
+    /// arrives. Whoever acts on it resets it.
+    pub standby_skipped: Arc<AtomicBool>,
 }
+
+/// The server's function that gives this warning. Its text depends on the server's language, and its SQLSTATE is generic.
+const STANDBY_WAIT: &str = "SyncRepWaitForLSN";
 
 impl Drop for PostgresSession {
     /// An abandoned session may be in the middle of a call, so it is cut off. Any other closes gracefully.
@@ -56,12 +62,20 @@ impl PostgresSession {
         let place = &place.current();
         let Connected { client, mut connection, address } =
             connect(place, &place.connector()?).map_err(|cause| (errors.connect)(place, cause))?;
+        let standby_skipped = Arc::new(AtomicBool::new(false));
+        let skipped = standby_skipped.clone();
         let driver = net::spawn(async move {
             // A connection error ends this task, which fails every pending call.
             let mut next = std::future::poll_fn(|cx| connection.poll_message(cx));
             while let Some(Ok(message)) = (&mut next).await {
-                if let (AsyncMessage::Notification(n), Some(to)) = (message, &notifications) {
-                    let _ = to.send(n.payload().to_owned());
+                match (message, &notifications) {
+                    (AsyncMessage::Notification(n), Some(to)) => {
+                        _ = to.send(n.payload().to_owned())
+                    }
+                    (AsyncMessage::Notice(notice), _) if notice.routine() == Some(STANDBY_WAIT) => {
+                        skipped.store(true, Ordering::Release)
+                    }
+                    _ => {}
                 }
             }
         });
@@ -71,6 +85,7 @@ impl PostgresSession {
             driver,
             errors,
             abandoned: false.into(),
+            standby_skipped,
         })
     }
 

@@ -10,6 +10,7 @@
 
 use std::collections::HashMap;
 use std::pin::pin;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
@@ -52,20 +53,11 @@ pub(crate) async fn within<T>(
     answer.map_err(CallError::of)
 }
 
-/// Commits. `OUTCOME_UNKNOWN` if the answer is lost.
-///
-/// A server timeout would end the wait for a synchronous standby and still report success. The SET also fails in an
-/// aborted transaction, where a bare COMMIT would silently roll back.
-pub(crate) async fn commit(client: Arc<Client>, limit: Duration) -> Result<(), CallError> {
-    let sql = "SET LOCAL statement_timeout = 0; COMMIT";
-    within(limit, client.batch_execute(sql)).await.map_err(|failed| match failed.lost {
-        false => failed,
-        true => {
-            let error = failure::outcome_unknown(&failed.error).source(failed.error);
-            CallError { error, lost: true }
-        }
-    })
-}
+/// A server timeout would end the wait for a synchronous standby. A reload of the server's configuration can turn
+/// `synchronous_commit` off in an open session, or strengthen it, so each transaction fixes its own value. The SELECT
+/// also fails in an aborted transaction, where a bare COMMIT would silently roll back.
+const COMMIT: &str = "SELECT set_config('statement_timeout', '0', true), set_config('synchronous_commit', \
+    coalesce(nullif(current_setting('synchronous_commit'), 'off'), 'on'), true); COMMIT";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
@@ -258,9 +250,26 @@ impl StoreSession {
         async move { client.execute_raw(&statement, parameters).await }
     }
 
-    /// Commits. `OUTCOME_UNKNOWN` if the answer is lost.
     pub fn commit(&mut self) -> Result<()> {
-        self.wait_for_task(net::beside(commit(self.client(), self.limit)))
+        self.wait_for_task(net::beside(self.commit_task()))
+    }
+
+    /// Commits when it is polled. `OUTCOME_UNKNOWN` if the answer is lost, or if a failover may undo the commit.
+    pub fn commit_task(&self) -> impl Future<Output = Result<(), CallError>> + Send + use<> {
+        let (client, limit) = (self.client(), self.limit);
+        let standby_skipped = self.inner.standby_skipped.clone();
+        async move {
+            match within(limit, client.batch_execute(COMMIT)).await {
+                Ok(()) if standby_skipped.swap(false, Ordering::AcqRel) => {
+                    Err(CallError { error: failure::standby_skipped(), lost: false })
+                }
+                Err(CallError { error, lost: true }) => {
+                    let error = failure::outcome_unknown(&error).source(error);
+                    Err(CallError { error, lost: true })
+                }
+                answered => answered,
+            }
+        }
     }
 
     pub fn rollback(&mut self) {

@@ -40,6 +40,13 @@ pub(crate) fn outcome_unknown(cause: &Error) -> Error {
     )
 }
 
+pub(crate) fn standby_skipped() -> Error {
+    let message = "PostgreSQL's wait for its synchronous standby was cancelled, so a failover may undo this commit";
+    Error::new(Kind::Unknown, codes::OUTCOME_UNKNOWN, message).hint(
+        "bring the standby back; then ask with the receipt, or repeat with the same Idempotency-Key",
+    )
+}
+
 pub(crate) fn error(cause: tokio_postgres::Error) -> Error {
     let text = error_text(&cause);
     let message = format!("PostgreSQL says: {text}");

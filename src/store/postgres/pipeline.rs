@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-use super::connect::{CallError, StoreSession, commit, within};
+use super::connect::{CallError, StoreSession, within};
 use super::failure;
 use super::parameter::Parameter;
 use super::state::BoundStatement;
@@ -174,12 +174,12 @@ impl StatementPipeline {
 
     /// Like `finish`, and commits if all results are as expected.
     pub fn commit(&mut self, session: &mut StoreSession) -> Result<()> {
-        let (all, limit, client) = (self.all(), session.limit(), session.client());
+        let (all, commit) = (self.all(), session.commit_task());
         session.wait_for_task(beside(async move {
             if let Some(all) = all {
                 all.await?;
             }
-            commit(client, limit).await
+            commit.await
         }))
     }
 

@@ -90,6 +90,70 @@ fn a_server_that_stops_is_waited_for() {
     nodes.end_equal(3);
 }
 
+/// Makes commits wait for a standby that never connects, or ends that.
+fn require_standby(server: &Server, name: &str) {
+    configure(server, "synchronous_standby_names", name);
+}
+
+fn configure(server: &Server, setting: &str, value: &str) {
+    server.sql("postgres", &format!("ALTER SYSTEM SET {setting} = '{value}'"));
+    server.sql("postgres", "SELECT pg_reload_conf()");
+    let shown = || server.sql("postgres", &format!("SHOW {setting}"));
+    expect_soon("the setting is loaded", || shown().trim() == value);
+}
+
+/// A job against long queries cancels the wait. PostgreSQL then reports success, with only a warning.
+#[test]
+fn a_cancelled_wait_for_the_standby_is_not_acknowledged() {
+    const CANCEL: &str =
+        "SELECT count(pg_cancel_backend(pid)) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
+    let Some(server) = Server::own() else { return };
+    let nodes = Nodes::over(&server);
+    require_standby(&server, "absent");
+    std::thread::scope(|scope| {
+        let cancel_until_done = |client: &std::thread::ScopedJoinHandle<'_, _>| {
+            let mut cancelled = false;
+            while !client.is_finished() {
+                cancelled |= server.sql("postgres", CANCEL).trim() != "0";
+            }
+            cancelled
+        };
+        // The server's checkpointer turns the waits on, a moment after new sessions show the setting.
+        expect_soon("a commit waits", || {
+            let other = scope
+                .spawn(|| vec![server.sql("postgres", "CREATE TABLE other (); DROP TABLE other")]);
+            cancel_until_done(&other)
+        });
+        let client = scope.spawn(|| nodes.insert(1));
+        cancel_until_done(&client);
+        assert_eq!(client.join().unwrap(), ["OUTCOME_UNKNOWN"]);
+    });
+    require_standby(&server, "");
+    expect_soon("it writes", || nodes.insert(2).is_empty());
+    let rows = server.sql(name_in(&nodes.url), "SELECT count(*) FROM t");
+    nodes.end_equal(rows.trim().parse().unwrap());
+}
+
+/// A reload changes the setting in open sessions too. A deferred trigger sees the value that the COMMIT uses.
+#[test]
+fn synchronous_commit_stays_on_and_may_become_stronger() {
+    let Some(server) = Server::own() else { return };
+    let nodes = Nodes::over(&server);
+    let sql = |sql: &str| server.sql(name_in(&nodes.url), sql);
+    sql("CREATE TABLE seen (value text); \
+         CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS \
+             $$ BEGIN INSERT INTO seen VALUES (current_setting('synchronous_commit')); RETURN NULL; END $$; \
+         CREATE CONSTRAINT TRIGGER note AFTER UPDATE ON _syncline_position INITIALLY DEFERRED \
+             FOR EACH ROW EXECUTE FUNCTION note()");
+    for (id, (set, used)) in (1..).zip([("off", "on"), ("remote_apply", "remote_apply")]) {
+        configure(&server, "synchronous_commit", set);
+        sql("TRUNCATE seen");
+        assert_eq!(nodes.insert(id), [""; 0]);
+        assert_eq!(sql("SELECT DISTINCT value FROM seen").trim(), used);
+    }
+    nodes.end_equal(2);
+}
+
 /// `status` and `/ready` said that all was well for seconds, until the next renewal of the lease or the next look:
 /// the connections that the server closed tell at once.
 #[test]
