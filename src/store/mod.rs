@@ -249,6 +249,14 @@ pub trait Refusals: Send + Sync {
 /// Fails, naming the column, for stored values that cannot be held.
 pub type RowCheck = Box<dyn Fn(&[ValueRef<'_>]) -> Result<()> + Send + Sync>;
 
+/// Runs a [`ServerStore::recount_in_snapshot`] on any thread, for as long as its argument returns true. It gives none if
+/// it was interrupted.
+#[doc(hidden)]
+pub type BackgroundRecount = Box<
+    dyn FnOnce(&dyn Fn() -> bool) -> Result<Option<(Standing, DatabaseDigest, DatabaseDigest)>>
+        + Send,
+>;
+
 /// A copy in a database on a server.
 pub trait ServerStore: Store {
     /// What it refuses.
@@ -264,6 +272,14 @@ pub trait ServerStore: Store {
     /// The default reads them one after another, which is only right while nothing commits.
     fn recount_in_snapshot(&mut self) -> Result<(Standing, DatabaseDigest, DatabaseDigest)> {
         Ok((self.standing()?, self.digests()?, self.recount()?))
+    }
+
+    /// Prepares a recount that writes nothing, and that runs beside this store's commits. The store must interrupt it
+    /// before a change of the schema, which its locks would block, and before a repair, adoption or verification, which
+    /// outdate its result. It has a default because the trait was released without it.
+    #[doc(hidden)]
+    fn background_recount(&mut self) -> Option<BackgroundRecount> {
+        None
     }
 
     /// Replaces all rows and metadata with those of `source`, in one transaction.

@@ -130,7 +130,7 @@ pub(in crate::engine) fn start_writer(database: &Database, leader: OwnDiskLeader
     shared.set_health(State::Ok, "");
     shared.source.unreachable.store(false, Ordering::Relaxed);
     writer.maintenance.extend(database.preset().order.start_source(&shared, &writer.queue)?);
-    let recounter = Recounter { shared, queue: writer.queue.clone(), mirror: None };
+    let recounter = Recounter { shared, queue: writer.queue.clone(), backing: None };
     writer.maintenance.push(recounter.start()?);
     database.lead(writer);
     Ok(())

@@ -17,6 +17,7 @@
 use super::backed_leader::{BackedLeader, VERIFY_ON_DISK};
 use super::condition::Event;
 use super::epoch::open_backing_server;
+use crate::background::StopSignal;
 use crate::change::{Commit, Version};
 use crate::codes;
 use crate::engine::database::Database;
@@ -27,8 +28,10 @@ use crate::engine::replica::{Replica, held_store};
 use crate::engine::state::Shared;
 use crate::engine::state::commit_kind::CommitKind;
 use crate::engine::state::health::State;
+use crate::engine::state::serving::recount_on;
 use crate::engine::write::commit::admit;
 use crate::engine::write::leader::Leader;
+use crate::engine::write::recounter::{Occasion, Recounter};
 use crate::engine::write::unacknowledged::Unacknowledged;
 use crate::error::{Error, Kind, Result};
 use crate::net::run_blocking;
@@ -108,7 +111,7 @@ fn recount_both(database: &Database) -> Result<Recounts> {
         && !shared.state().has_given_up_backing()
     {
         let VerifyReport { position, equal, findings } =
-            recount_backing(shared).inspect_err(|_| {
+            recount_backing(shared).map(located_in_backing).inspect_err(|_| {
                 // The status must show a wrong replica even while the server is unreachable.
                 if !is_copy_right {
                     shared.record_recount(report.difference());
@@ -122,9 +125,7 @@ fn recount_both(database: &Database) -> Result<Recounts> {
                 .wait()?;
         }
         report.equal &= equal;
-        report
-            .findings
-            .extend(findings.iter().map(|line| format!("in the backing database, {line}")));
+        report.findings.extend(findings);
     }
     shared.record_recount(report.difference());
     Ok(Recounts { report, is_copy_right, is_backing_right })
@@ -150,6 +151,36 @@ pub(super) fn recount_backing(shared: &Shared) -> Result<VerifyReport> {
             server.recount_in_snapshot().map(VerifyReport::of)
         }
     }
+}
+
+/// The same for the writer's [`Recounter`]. All rows of a server cross the network, so no write triggers its recount.
+pub(super) fn recount_in_background(
+    recounter: &Recounter,
+    occasion: Occasion,
+    stop: &StopSignal,
+) -> Result<Option<VerifyReport>> {
+    let options = &recounter.shared.options;
+    let report = match (&options.backing, occasion) {
+        (BackingPlace::File(path), _) => {
+            Some(recount_on(ReadConnection::open(&options.disk, path)?, stop)?)
+        }
+        (BackingPlace::Server(_), Occasion::AfterWrite) => None,
+        (BackingPlace::Server(_), Occasion::Periodic) => {
+            let prepared = recounter.queue.deferred_task(|leader| {
+                Ok(BackedLeader::of(leader).backing.server().and_then(|it| it.background_recount()))
+            });
+            let Some(recount) = prepared.wait()? else { return Ok(None) };
+            recount(&|| !stop.is_set())?.map(VerifyReport::of)
+        }
+    };
+    Ok(report.map(located_in_backing))
+}
+
+fn located_in_backing(mut report: VerifyReport) -> VerifyReport {
+    for line in &mut report.findings {
+        line.insert_str(0, "in the backing database, ");
+    }
+    report
 }
 
 fn backing_differs(findings: &[String]) -> Error {

@@ -10,6 +10,7 @@ use super::condition::OwnCopy;
 use super::epoch::{
     may_take_epoch, open_backing_file, open_backing_server, take_epoch, take_epoch_after_restore,
 };
+use super::external_writes::recount_in_background;
 use super::file::{check_files, saved_copy, unreadable};
 use super::mark::{self, Mark};
 use super::unused_copy;
@@ -21,7 +22,7 @@ use crate::engine::replica::files::current_copy;
 use crate::engine::replica::{Replica, explain_corrupt_copy};
 use crate::engine::state::Shared;
 use crate::engine::state::health::State;
-use crate::engine::write::recounter::Recounter;
+use crate::engine::write::recounter::{BackingRecount, Recounter};
 use crate::error::Result;
 use crate::store::{ServerPlace, Store};
 
@@ -128,13 +129,9 @@ pub(super) fn start(mut leader: BackedLeader) -> Result<WriterRole> {
     if shared.state() != State::Restored {
         leader.checkpoint_fully()?;
     }
-    let mirror = leader
-        .backing
-        .files()
-        .filter(|_| !leader.backing.is_itself())
-        .map(|files| files.path.clone());
+    let backing = (!leader.backing.is_itself()).then_some(recount_in_background as BackingRecount);
     let mut writer = WriterRole::start(Box::new(leader))?;
-    let recounter = Recounter { shared: shared.clone(), queue: writer.queue.clone(), mirror };
+    let recounter = Recounter { shared: shared.clone(), queue: writer.queue.clone(), backing };
     writer.maintenance =
         vec![recounter.start()?, checkpointer::start(shared, writer.queue.clone())?];
     Ok(writer)

@@ -5,9 +5,8 @@
 //! [soon](recount_pause). It has a thread and a connection of its own: no write waits for it, but the write-ahead log
 //! cannot restart meanwhile.
 //!
-//! Left out: a server. All its rows would cross the network, so only `syncline verify` recounts it.
+//! A backing database beside the replica is recounted after it, and both count towards the same share of the time.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -15,18 +14,28 @@ use super::write_queue::WriteQueue;
 use crate::background::{Background, StopSignal};
 use crate::engine::state::Shared;
 use crate::engine::state::health::State;
-use crate::engine::state::serving::recount_on;
 use crate::engine::state::task::no_thread;
 use crate::error::{Kind, Result};
 use crate::pacing;
+use crate::protocol::heal::recount::VerifyReport;
 use crate::protocol::heal::schedule::recount_pause;
-use crate::store::sqlite::ReadConnection;
 
 pub(crate) struct Recounter {
     pub shared: Arc<Shared>,
     pub queue: WriteQueue,
-    /// A second file with the same rows, which is recounted after the replica.
-    pub mirror: Option<PathBuf>,
+    /// For a backing database beside the replica.
+    pub backing: Option<BackingRecount>,
+}
+
+/// Recounts the backing database, or gives none if it was not counted this time.
+pub(crate) type BackingRecount =
+    fn(&Recounter, Occasion, &StopSignal) -> Result<Option<VerifyReport>>;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Occasion {
+    AfterWrite,
+    /// `full_every` has passed since the last such recount.
+    Periodic,
 }
 
 impl Recounter {
@@ -37,16 +46,23 @@ impl Recounter {
 
     fn run(&self, stop: &StopSignal) {
         let every = self.shared.options.full_every;
-        let (mut took, mut last, mut counted) = (Duration::ZERO, Instant::now(), None);
+        let (mut took, mut last_periodic, mut counted) = (Duration::ZERO, Instant::now(), None);
         while stop.sleep(recount_pause(every, took)) {
             let position = self.shared.position();
-            if counted == Some(position) && last.elapsed() < every {
+            let occasion = if last_periodic.elapsed() >= every {
+                Occasion::Periodic
+            } else if counted != Some(position) {
+                Occasion::AfterWrite
+            } else {
                 continue;
-            }
+            };
             pacing::wait_for_wal_restart(|| !stop.is_set());
             let began = Instant::now();
-            (last, counted) = (began, Some(position));
-            match self.shared.background_pace().run(|| self.recount(stop)) {
+            counted = Some(position);
+            if occasion == Occasion::Periodic {
+                last_periodic = began;
+            }
+            match self.shared.background_pace().run(|| self.recount(occasion, stop)) {
                 Err(_) if stop.is_set() => return,
                 Err(error) if error.kind() == Kind::Corrupt && self.is_ok() => {
                     self.shared.record_recount(Some(error.to_string()));
@@ -62,26 +78,22 @@ impl Recounter {
         }
     }
 
-    fn recount(&self, stop: &StopSignal) -> Result<()> {
+    fn recount(&self, occasion: Occasion, stop: &StopSignal) -> Result<()> {
         if !self.is_ok() {
             return Ok(());
         }
         let report = self.shared.serving.recount(stop)?;
-        let difference = match &self.mirror {
-            Some(path) if report.equal => {
-                recount_on(ReadConnection::open(&self.shared.options.disk, path)?, stop)?
-                    .difference()
-            }
-            _ => report.difference(),
+        let last_report = match self.backing {
+            Some(recount) if report.equal => recount(self, occasion, stop)?,
+            _ => Some(report.clone()),
         };
         // A file that was replaced meanwhile is reported as a restore.
         if !self.is_ok() {
             return Ok(());
         }
-        // A server was not counted, so a difference that `verify` found there stands.
-        let is_whole = self.shared.options.backing.file().is_some();
-        if is_whole || difference.is_some() {
-            self.shared.record_recount(difference);
+        // If the backing database was not counted, a difference that was found there earlier stands.
+        if let Some(last_report) = last_report {
+            self.shared.record_recount(last_report.difference());
         }
         // A mirror is verified against its source.
         if report.equal && !self.shared.write_rules.has_source() {

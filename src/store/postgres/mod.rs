@@ -47,6 +47,7 @@ mod undo;
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 pub use crate::net::postgres::PostgresPlace;
 pub use listen::Listener;
@@ -83,6 +84,8 @@ pub struct PostgresStore {
     position: Position,
     tag: Tag,
     lineage: Lineage,
+    /// Tells the last background recount to give up.
+    recount_interrupted: Arc<AtomicBool>,
 }
 
 impl PostgresStore {
@@ -101,6 +104,7 @@ impl PostgresStore {
             position: Position::default(),
             tag: Tag::default(),
             lineage: Lineage::default(),
+            recount_interrupted: Arc::default(),
         };
         let session = store.session()?;
         state::create(session)?;
@@ -135,6 +139,10 @@ impl PostgresStore {
         self.has_foreign_keys = tables::have_foreign_keys(self.session()?)?;
         self.stale = false;
         Ok(())
+    }
+
+    fn interrupt_recount(&self) {
+        self.recount_interrupted.store(true, Ordering::Release);
     }
 
     /// The session; another one, if it was lost.

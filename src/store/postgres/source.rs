@@ -79,12 +79,26 @@ fn each_row(
 
 /// Adds up one table.
 pub(crate) fn count(session: &mut StoreSession, table: &StoredTable) -> Result<TableDigest> {
+    count_while(session, table, &|| true)
+}
+
+/// Fails as soon as the result is no longer wanted, which ends the session and frees its locks.
+fn count_while(
+    session: &mut StoreSession,
+    table: &StoredTable,
+    is_wanted: &dyn Fn() -> bool,
+) -> Result<TableDigest> {
+    let ensure_wanted = || {
+        is_wanted().then_some(()).ok_or_else(|| failure::unavailable("the recount was interrupted"))
+    };
+    ensure_wanted()?;
     let mut sum = TableDigest::empty(table.shape.fingerprint());
     if table.altered {
         return Ok(TableDigest { fingerprint: Fingerprint::default(), ..sum });
     }
     let mut hasher = RowHasher::default();
     each_row(session, table, |rowid, values| {
+        ensure_wanted()?;
         hasher.start(rowid);
         values.iter().for_each(|value| hasher.push(*value));
         sum.rows += 1;
@@ -138,10 +152,15 @@ pub(crate) fn in_snapshot<T>(
 }
 
 /// The metadata, the stored digests and the recounted digests.
-pub(crate) fn recount(place: &PostgresPlace) -> Result<(Standing, DatabaseDigest, DatabaseDigest)> {
+pub(crate) fn recount(
+    place: &PostgresPlace,
+    is_wanted: &dyn Fn() -> bool,
+) -> Result<(Standing, DatabaseDigest, DatabaseDigest)> {
     in_snapshot(place, |session| {
         let model = Model::read(session)?;
-        let sum = |table: &StoredTable| Ok((table.shape.name.clone(), count(session, table)?));
+        let sum = |table: &StoredTable| {
+            Ok((table.shape.name.clone(), count_while(session, table, is_wanted)?))
+        };
         let counted = model.tables.iter().map(sum).collect::<Result<DatabaseDigest>>()?;
         Ok((state::standing(session)?, state::digests(session)?, counted))
     })

@@ -41,6 +41,7 @@ impl PostgresStore {
         self.update_digests(work);
         work.pipeline.finish(self.session()?)?;
         work.schema_changed = true;
+        self.interrupt_recount();
         let old: Vec<TableShape> = self.catalogue.shapes().cloned().collect();
         self.catalogue.carry_out(step)?;
         match step {

@@ -1,6 +1,7 @@
 //! The `Store` and `Source` traits over PostgreSQL.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::connect::StoreSession;
@@ -21,7 +22,8 @@ use crate::store::history::{self, fenced};
 use crate::store::sqlite::NextPart;
 use crate::store::trim::{Trim, Trimmed};
 use crate::store::{
-    Holder, News, Parts, Refusals, ServerPlace, ServerStore, SnapshotItem, Source, Standing, Store,
+    BackgroundRecount, Holder, News, Parts, Refusals, ServerPlace, ServerStore, SnapshotItem,
+    Source, Standing, Store,
 };
 
 impl Source for PostgresStore {
@@ -91,6 +93,7 @@ impl Store for PostgresStore {
     }
 
     fn set_verified(&mut self, version: Version) -> Result<()> {
+        self.interrupt_recount();
         self.behind_fence([state::verified(version)])
     }
 
@@ -160,10 +163,22 @@ impl ServerStore for PostgresStore {
     }
 
     fn recount_in_snapshot(&mut self) -> Result<(Standing, DatabaseDigest, DatabaseDigest)> {
-        source::recount(&self.place)
+        source::recount(&self.place, &|| true)
+    }
+
+    fn background_recount(&mut self) -> Option<BackgroundRecount> {
+        self.recount_interrupted = Arc::default();
+        let (place, interrupted) = (self.place.clone(), self.recount_interrupted.clone());
+        Some(Box::new(move |is_wanted: &dyn Fn() -> bool| {
+            let goes_on = || is_wanted() && !interrupted.load(Ordering::Acquire);
+            let counted = source::recount(&place, &goes_on);
+            // A snapshot shows a table that was emptied or created again after it as empty, so even a result is void.
+            goes_on().then_some(counted).transpose()
+        }))
     }
 
     fn replace(&mut self, source: &mut dyn Source) -> Result<Position> {
+        self.interrupt_recount();
         self.replace_by(source)
     }
 
@@ -173,6 +188,7 @@ impl ServerStore for PostgresStore {
         commit: &Commit,
         parts: Parts<'_>,
     ) -> Result<Position> {
+        self.interrupt_recount();
         self.restate_by(lineage, commit, parts)
     }
 }

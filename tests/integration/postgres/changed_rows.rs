@@ -231,8 +231,29 @@ fn rows_that_no_copy_can_take_are_refused() {
     [a, b].iter().for_each(Database::close);
 }
 
+/// With copies in memory, the server has the only durable rows. Its loss must show while a node can still repair it.
 #[test]
-fn a_recount_of_the_copy_alone_does_not_clear_a_difference_on_the_server() {
+fn a_table_emptied_on_the_server_is_found_without_verify() {
+    let Some(server) = Server::get() else { return };
+    let (url, dir) = (server.database(), tempfile::tempdir().unwrap());
+    let full_every = Duration::from_millis(20);
+    let options = DatabaseOptions { full_every, ..writer_options(&url, dir.path(), "a") };
+    let writer = Database::open(options).unwrap();
+    let sql = ["CREATE TABLE t (id INTEGER PRIMARY KEY)", "INSERT INTO t VALUES (1), (2), (3)"];
+    ok(&mut writer.session(), &sql);
+    server.sql(name_in(&url), "TRUNCATE t");
+    expect_soon("status shows it", || writer.status().state == State::SourceDamaged);
+    let note = writer.status().note;
+    assert!(note.contains("in the backing database, table t: row count 0"), "{note}");
+
+    assert!(writer.verify(VerifyMode::Repair).unwrap().equal);
+    assert_eq!(writer.status().state, State::Ok);
+    assert_eq!(server.sql(name_in(&url), "SELECT count(*) FROM t").trim(), "3");
+    writer.close();
+}
+
+#[test]
+fn a_periodic_recount_does_not_clear_a_difference_on_the_server() {
     let Some(server) = Server::get() else { return };
     let (url, dir) = (server.database(), tempfile::tempdir().unwrap());
     let full_every = Duration::from_millis(20);

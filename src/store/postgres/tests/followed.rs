@@ -2,8 +2,8 @@
 
 use super::super::{PostgresPlace, PostgresStore};
 use crate::change::Version;
-use crate::store::Store;
 use crate::store::conformance::{Author, look};
+use crate::store::{ServerStore, Store};
 use crate::support::postgres::Server;
 
 /// Every step, over rows of every type; there and back again.
@@ -45,6 +45,26 @@ const STEPS: [&[&str]; 9] = [
     ],
     &["INSERT INTO z(id, t, y) VALUES (100, 'T', 'y')", "DROP INDEX i"],
 ];
+
+/// A recount locks the tables that it has read, and its snapshot is wrong about those that are created again meanwhile.
+#[test]
+fn a_background_recount_gives_way_to_a_change_of_the_schema() {
+    let Some(server) = Server::get() else { return };
+    let mut author = Author::new();
+    let mut copy = PostgresStore::open(PostgresPlace::read(&server.database()).unwrap()).unwrap();
+    for (sql, is_counted) in [
+        ("CREATE TABLE t(id INTEGER PRIMARY KEY)", false),
+        ("INSERT INTO t VALUES (1)", true),
+        ("ALTER TABLE t ADD COLUMN v TEXT", false),
+    ] {
+        let recount = copy.background_recount().unwrap();
+        let from = author.store.position().version;
+        author.group(&[sql]);
+        author.bring(&mut copy, from.0);
+        assert_eq!(recount(&|| true).unwrap().is_some(), is_counted, "{sql}");
+    }
+    assert!(copy.background_recount().unwrap()(&|| false).unwrap().is_none());
+}
 
 #[test]
 fn tables_follow_every_step_there_and_back() {
