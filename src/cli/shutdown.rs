@@ -30,6 +30,7 @@ pub(super) async fn close_databases(
 ) -> Result<(), Failure> {
     let mut open = configured.clone();
     open.extend(cluster.into_iter().flat_map(Cluster::open_placed_databases));
+    open.iter().for_each(Database::begin_saving);
     let incomplete = blocking(move || finish_backups(&open, backup_timeout)).await;
     let stopped = match cluster {
         Some(cluster) => cluster.stop_with_outcome().await,

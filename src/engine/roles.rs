@@ -133,10 +133,21 @@ impl Database {
             .map_or(Ok(()), |broker| relay::start(self, broker))
     }
 
+    /// Starts to save the commits that are only in memory. A stop calls it before it waits for anything else, because
+    /// its supervisor may not wait as long. Closing tries again, and reports a failure.
+    pub(crate) fn begin_saving(&self) {
+        if self.shared().durable() < self.position().version
+            && let Ok(queue) = self.running_queue()
+        {
+            queue.task(|leader| leader.flush_or_save());
+        }
+    }
+
     /// Answers the accepted writes, flushes, releases the lease, and closes. Blocks on storage.
     ///
     /// A leader first completes its backup. If that takes more than 10 seconds, it logs what is missing as an error.
     pub fn close(&self) {
+        self.begin_saving();
         backup::shutdown::finish_backups(std::slice::from_ref(self), FINISH_TIMEOUT);
         self.close_threads_and_files();
     }

@@ -395,6 +395,11 @@ impl Leader for OwnDiskLeader {
         <dyn Leader>::adopt_stored_rows(self)
     }
 
+    fn flush_or_save(&mut self) -> Result<()> {
+        // The copy is in the data directory already.
+        self.flush()
+    }
+
     fn close(&mut self) -> Result<()> {
         self.ensure_leader()?;
         self.flush()?;

@@ -198,15 +198,16 @@ impl BackedLeader {
         }
     }
 
-    /// Saves a copy in memory whose last commits could not be sent to the server. The next start holds those commits.
-    fn save_unflushed(&mut self) {
-        if self.backing.files().is_none()
-            && self.shared.options.working_copy == WorkingCopy::Memory
-            && !self.shared.state().has_given_up_backing()
-            && let Err(error) = self.rescue()
-        {
-            tracing::error!(%error, "commits that were acknowledged from memory are lost");
+    fn flush_and_release(&mut self) -> Result<()> {
+        // Also after a commit that found no space, if there is some by now: what it wrote of itself behind
+        // the log's end may be whole, and the next start would take it for done. This writes over it.
+        let state = self.shared.state();
+        if !matches!(state, State::Ok | State::DiskFull | State::Stale | State::SourceDamaged) {
+            return Ok(());
         }
+        self.flush()?;
+        self.release_epoch()?;
+        self.checkpoint_fully()
     }
 
     fn clear_outage(&self) {
@@ -417,16 +418,16 @@ impl Leader for BackedLeader {
         Ok(())
     }
 
+    fn flush_or_save(&mut self) -> Result<()> {
+        self.flush().or_else(|_| self.save_own_commits())
+    }
+
     fn close(&mut self) -> Result<()> {
-        // Also after a commit that found no space, if there is some by now: what it wrote of itself behind
-        // the log's end may be whole, and the next start would take it for done. This writes over it.
-        let state = self.shared.state();
-        if !matches!(state, State::Ok | State::DiskFull | State::Stale | State::SourceDamaged) {
-            return Ok(());
+        let released = self.flush_and_release();
+        if let Err(error) = self.save_own_commits() {
+            self.stop_for_loss(&error);
         }
-        self.flush().inspect_err(|_| self.save_unflushed())?;
-        self.release_epoch()?;
-        self.checkpoint_fully()
+        released
     }
 }
 

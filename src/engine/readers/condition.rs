@@ -15,6 +15,8 @@
 
 use std::path::PathBuf;
 
+use crate::change::Position;
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Condition {
     /// The backing database durably has every commit of the replica, and no other.
@@ -98,8 +100,8 @@ impl Condition {
 pub(super) enum OwnCopy {
     /// In the replica.
     InUse,
-    /// In the replica, and in the saved copy.
-    Saved,
+    /// In the replica, and up to this position in the saved copy.
+    Saved(Position),
     /// The restore was found at the start, so the replica is a copy of the restored database. An earlier process may
     /// have left the node's own copy behind.
     LeftBehind(Option<PathBuf>),

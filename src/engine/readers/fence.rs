@@ -155,11 +155,32 @@ impl BackedLeader {
     /// Sets this node's own copy aside, while it is still open: `resolve --keep node` puts it back, also
     /// after a restart. If it was the file whose name another one took, reads go on from there.
     pub fn rescue(&mut self) -> Result<()> {
-        if self.own_copy != OwnCopy::InUse
+        if self.is_saved()
             || (self.backing.is_itself()
                 && !self.backing.was_replaced()?
                 && !self.backing.log_is_gone()?)
         {
+            return Ok(());
+        }
+        self.save_own_copy()?;
+        if self.backing.is_itself() {
+            let options = &self.shared.options;
+            self.shared.serving.switch_to(options.disk.clone(), set_aside_path(options));
+        }
+        Ok(())
+    }
+
+    fn is_saved(&self) -> bool {
+        match self.own_copy {
+            OwnCopy::InUse => false,
+            OwnCopy::Saved(position) => position == self.replica.store.position(),
+            OwnCopy::LeftBehind(_) => true,
+        }
+    }
+
+    /// Copies the replica to the data directory, unless it is there already.
+    pub fn save_own_copy(&mut self) -> Result<()> {
+        if self.is_saved() {
             return Ok(());
         }
         // SQLite copies no database that its own connection is writing.
@@ -170,17 +191,15 @@ impl BackedLeader {
         // Under its name only when it is whole: half a copy must never be kept.
         let growing = beside(&path, ".growing");
         remove_database(disk.as_ref(), &growing);
-        self.replica.store.copy_pages(disk.as_ref(), &growing)?;
+        let copied = self.replica.store.copy_pages(disk.as_ref(), &growing);
+        copied.inspect_err(|_| remove_database(disk.as_ref(), &growing))?;
         if self.backing.is_itself() && !self.backing.was_replaced()? && self.may_be_overwritten() {
             ensure_not_mixed(options, &growing)?;
         }
         remove_database(disk.as_ref(), &path);
         disk.rename(&growing, &path).map_err(copy_failed)?;
         remove_database(disk.as_ref(), &growing);
-        if self.backing.is_itself() {
-            self.shared.serving.switch_to(disk, path);
-        }
-        self.own_copy = OwnCopy::Saved;
+        self.own_copy = OwnCopy::Saved(self.replica.store.position());
         Ok(())
     }
 
@@ -231,6 +250,7 @@ impl BackedLeader {
             )),
             Err(error) => {
                 note.push_str(&format!("; what it acknowledged from memory is lost: {error}"));
+                self.stop_for_loss(&error);
             }
         }
         self.shared.set_health(State::Fenced, note.clone());

@@ -16,6 +16,7 @@
 //! | `mark`, `file` | noticing a restore at start; replacing a SQLite file safely |
 //! | `wal_base` | whether a main file belongs to its WAL |
 //! | `resolve` | deciding a restore |
+//! | `stop` | saving the commits that a stopping writer cannot flush |
 //! | `unused_copy` | the held entries and lost commits in copies that the node no longer uses |
 //! | `commit_recovery` | a COMMIT whose answer was lost |
 //! | `external_writes` | rows that other programs changed |
@@ -35,6 +36,7 @@ mod open;
 mod promote;
 mod reports;
 mod resolve;
+mod stop;
 mod unused_copy;
 mod upstream;
 mod wal_base;

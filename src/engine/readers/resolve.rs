@@ -183,7 +183,7 @@ impl BackedLeader {
                 work(&mut open_synced(&self.shared.options, path)?).map(Some)
             }
             OwnCopy::LeftBehind(None) => Ok(None),
-            OwnCopy::InUse | OwnCopy::Saved => {
+            OwnCopy::InUse | OwnCopy::Saved(_) => {
                 let is_separate = !self.backing.is_itself() || self.backing.was_replaced()?;
                 is_separate.then(|| work(&mut self.replica.store)).transpose()
             }

@@ -256,6 +256,10 @@ impl Replica {
         Ok(self.store.drift_findings().to_vec())
     }
 
+    pub fn is_in_data_dir(&self) -> bool {
+        matches!(self.location, Location::DataDir(_))
+    }
+
     /// Makes all commits of a copy on the node's own disk durable. A synced write takes the earlier ones along, and
     /// nothing reads the lease of such a copy.
     pub fn sync(&mut self) -> Result<()> {

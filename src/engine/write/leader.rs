@@ -68,7 +68,11 @@ pub(crate) trait Leader: Any + Send {
         self.replica().vacuum()
     }
 
-    /// Makes everything durable, and gives up the epoch.
+    /// Flushes, or else saves the unflushed commits where the next start finds them.
+    fn flush_or_save(&mut self) -> Result<()>;
+
+    /// Makes everything durable, and gives up the epoch. If acknowledged commits can be neither flushed nor saved, it
+    /// also [stops](Shared::stop) the process.
     fn close(&mut self) -> Result<()>;
 }
 

@@ -18,5 +18,6 @@ mod restores;
 mod retries;
 mod shared_syncs;
 mod transactions;
+mod unflushed_at_stop;
 mod unused_copy;
 mod verify;
