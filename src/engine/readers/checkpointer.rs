@@ -192,10 +192,15 @@ impl BackedLeader {
         self.flush()?;
         self.ensure_wal_is_shared()?;
         self.ensure_not_overwritten()?;
-        let mark = self.current_mark();
+        let mut mark = self.current_mark();
         let options = &self.shared.options;
         let (path, disk) = (mark::path(options), options.disk.as_ref());
-        if mark::read(disk, &path)?.as_ref() != Some(&mark) {
+        let last = mark::read(disk, &path)?;
+        // This task may have been queued before the writer noticed the restore.
+        if self.shared.state() == State::Restored {
+            mark.missing = last.as_ref().and_then(|last| last.missing.clone());
+        }
+        if last.as_ref() != Some(&mark) {
             mark::write(disk, &path, &mark)?;
         }
         self.backing.files().map_or(Ok(()), |files| mark::leave_beside(disk, &files.path, &mark))

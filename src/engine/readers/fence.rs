@@ -11,13 +11,12 @@
 //! [`wal_base`](super::wal_base) says how an overwritten file is recognized, and when it is not.
 
 use std::path::Path;
-use std::sync::atomic::Ordering;
 
 use super::backed_leader::BackedLeader;
 use super::condition::OwnCopy;
 use super::file::set_aside_path;
-use super::mark::{self, Mark};
-use crate::change::Epoch;
+use super::mark;
+use crate::change::Position;
 use crate::codes;
 use crate::engine::options::{DatabaseOptions, Role};
 use crate::engine::replica::files::{beside, copy_failed, open_synced, remove_database};
@@ -25,7 +24,7 @@ use crate::engine::replica::held_store;
 use crate::engine::state::health::State;
 use crate::engine::write::leader::Leader;
 use crate::error::{Error, Kind, Result};
-use crate::protocol::order::fence::was_overtaken;
+use crate::protocol::order::fence::{succeeds, was_overtaken};
 use crate::store::{Standing, Store};
 
 impl BackedLeader {
@@ -93,11 +92,26 @@ impl BackedLeader {
 
     /// Stops writing until an operator has decided the restore.
     pub fn restored(&mut self, why: &str) -> Error {
+        let missing = self.last_in_backing();
+        self.restored_without(missing, why)
+    }
+
+    /// The position of the last commit that this writer has put into the backing database.
+    fn last_in_backing(&self) -> Position {
+        let copy = &self.replica.store;
+        if self.backing.is_itself() || !self.condition.has_unflushed() {
+            return copy.position();
+        }
+        copy.position_at(self.shared.durable()).ok().flatten().unwrap_or(copy.position())
+    }
+
+    /// Stops writing because the backing database has lost the commit at `missing`.
+    pub fn restored_without(&mut self, missing: Position, why: &str) -> Error {
         let mut note = format!("the backing database was restored: {why}; writing has stopped");
         if let Err(error) = self.rescue() {
             note.push_str(&format!("; this node's own copy could not be set aside: {error}"));
         }
-        if let Err(error) = self.mark_lost_commits() {
+        if let Err(error) = self.mark_missing(missing) {
             note.push_str(&format!("; a restart may not notice the restore: {error}"));
         }
         self.shared.set_health(State::Restored, note.clone());
@@ -105,15 +119,20 @@ impl BackedLeader {
             .hint("decide with `syncline resolve --keep node` or `--keep backing`; reads continue")
     }
 
-    /// Makes the next start notice a server's restore too. A failover often loses only commits that are newer than the
-    /// last periodic mark.
-    fn mark_lost_commits(&self) -> Result<()> {
-        if self.backing.files().is_some() || matches!(self.own_copy, OwnCopy::LeftBehind(_)) {
+    /// Makes the next start notice the restore too. It may have lost only commits that are newer than the last periodic
+    /// mark.
+    fn mark_missing(&mut self, missing: Position) -> Result<()> {
+        let shared = self.shared.clone();
+        let options = &shared.options;
+        let mut mark = mark::read_own(options)?.unwrap_or_else(|| self.current_mark());
+        if mark.missing.is_some() || matches!(self.own_copy, OwnCopy::LeftBehind(_)) {
             return Ok(());
         }
-        let (options, copy) = (&self.shared.options, &self.replica.store);
-        let mut mark = Mark::of(options.disk.as_ref(), copy.position(), copy.lineage());
-        mark.intact_since = Epoch(self.shared.intact_since.load(Ordering::Relaxed));
+        mark.missing = Some(missing.to_string());
+        let lineage = self.replica.store.lineage();
+        if succeeds(lineage, &mark.lineage) {
+            mark.lineage = lineage.clone();
+        }
         mark::write(options.disk.as_ref(), &mark::path(options), &mark)
     }
 

@@ -52,6 +52,10 @@ pub(super) struct Mark {
     /// See [`intact_since`].
     #[serde(default, rename = "settled")]
     pub intact_since: Epoch,
+    /// While a restore is undecided, the last position that the database must have to be the right one again. It cannot
+    /// replace `position`, which says how far the WAL's base is known. Releases before 0.5 ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing: Option<String>,
 }
 
 fn io(what: &str, error: std::io::Error) -> Error {
@@ -122,6 +126,7 @@ impl Mark {
             base: None,
             boot_id: disk.boot_id(),
             intact_since: Epoch::default(),
+            missing: None,
         }
     }
 
@@ -343,6 +348,14 @@ pub(super) fn last_writer_was_ahead(
 
 /// Why the opened database is not the one that this node left; none if it is.
 pub(super) fn content_was_restored(store: &mut dyn Source, mark: &Mark) -> Result<Option<String>> {
-    let seen: Position = mark.position.parse()?;
-    Ok(restore_evidence(seen, &mark.lineage, &store.standing()?, store.chain_at(seen.version)?))
+    let standing = store.standing()?;
+    for seen in mark.missing.iter().chain([&mark.position]) {
+        let seen: Position = seen.parse()?;
+        let evidence =
+            restore_evidence(seen, &mark.lineage, &standing, store.chain_at(seen.version)?);
+        if evidence.is_some() {
+            return Ok(evidence);
+        }
+    }
+    Ok(None)
 }

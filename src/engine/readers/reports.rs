@@ -111,9 +111,10 @@ impl BackedLeader {
         }
         self.confirm()?;
         let mine = self.replica.store.position();
-        Err(self.restored(&format!(
-            "the reader {node:?} had already seen {reader}, this writer is at {mine}"
-        )))
+        Err(self.restored_without(
+            reader,
+            &format!("the reader {node:?} had already seen {reader}, this writer is at {mine}"),
+        ))
     }
 
     pub fn has_in_history(&mut self, seen: Position) -> Result<bool> {

@@ -153,6 +153,38 @@ fn the_nodes_copy_can_still_be_kept_after_a_restart() {
     }
 }
 
+/// The restore has lost only commits that the periodic mark did not have yet. The restart forgot it, and reported `ok`.
+#[test]
+fn a_restart_does_not_forget_a_restore_of_the_last_second() {
+    for working_copy in [WorkingCopy::Disk, WorkingCopy::Memory] {
+        for how in [How::BackupApi, How::Rename] {
+            let disk = MemoryDisk::new();
+            let open = || {
+                let mark_every = Duration::from_secs(3600);
+                let options = DatabaseOptions { working_copy, mark_every, ..writer_on(&disk, "a") };
+                Database::open(options).unwrap()
+            };
+            let writer = open();
+            ok(&mut writer.session(), &["CREATE TABLE t (id INTEGER PRIMARY KEY, fill)"]);
+            let old = backup(&disk);
+            insert(&writer, 1);
+            restore(&disk, how, &old);
+            assert_eq!(refused(&writer), "RESTORED");
+            writer.close();
+            drop(writer);
+            open().close();
+
+            let writer = open();
+            assert_eq!(writer.status().state, State::Restored, "{working_copy:?} {how:?}");
+            writer.resolve(Keep::Backing).unwrap();
+            writer.close();
+            let writer = open();
+            assert_eq!(writer.status().state, State::Ok, "it is decided");
+            writer.close();
+        }
+    }
+}
+
 /// What happens every day is no restore: kill -9, an orderly end, checkpoints, and moving the directory
 /// of a database that was closed.
 #[test]
