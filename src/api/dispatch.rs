@@ -282,6 +282,7 @@ async fn dispatch_cold(
         Route::SessionEnd => gateway()?.end(item, &call),
         Route::Metrics => metrics::render(node).await,
         Route::Status => admin::status(node, &call).await,
+        Route::Dismiss => admin::dismiss(node, item, call).await,
         Route::HeldList => admin::held::list(node, database()?, &call).await,
         Route::HeldShow => admin::held::show(node, database()?, item).await,
         Route::HeldSql => admin::held::sql(database()?, item).await,

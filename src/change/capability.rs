@@ -51,6 +51,8 @@ capabilities! {
     /// Of the decisions about one held transaction only the first applies, and a decision that loses is not held itself.
     /// A row keeps its stamps when its key changes. Existing rows get every kind of default in an added column.
     RevisedMergeRules = 5,
+    /// A database's record keeps its remarks, and a node lists its halves of transactions over several databases.
+    Remarks = 6,
 }
 
 /// A set of capabilities. It keeps those of later releases, which this program does not know.

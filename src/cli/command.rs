@@ -3,8 +3,8 @@
 use clap::{Parser, Subcommand};
 
 use super::{
-    arguments, backup, cluster, conflicts, database, diff, end, examples, forward, gateway, held,
-    help, import, init, lock, run, sites, sync, token,
+    arguments, backup, cluster, conflicts, database, diff, dismiss, end, examples, forward,
+    gateway, held, help, import, init, lock, run, sites, sync, token,
 };
 
 /// Replicates SQLite databases, and compares and syncs SQLite, PostgreSQL and MySQL.
@@ -93,6 +93,11 @@ pub enum Command {
     /// Forwards signals to the command, and works as a container's process 1. Exits with the command's code, but never
     /// with 0 while the backup lacks a commit.
     Run(run::RunArgs),
+    /// Acknowledges a finding about a past or intended state, so that it ends.
+    ///
+    /// Without a database, the command acts on all that have the finding. A later loss, or a still lower setting, is
+    /// reported again.
+    Dismiss(dismiss::DismissArgs),
 }
 
 #[cfg(test)]

@@ -496,6 +496,14 @@ const ROWS: &[Row] = &[
         ],
     },
     Row {
+        command: "dismiss",
+        address: ADMIN,
+        examples: &[(
+            "Keep a tenant at fewer copies than the template has",
+            "http://127.0.0.1:8079 few-copies --database archive",
+        )],
+    },
+    Row {
         command: "end lock",
         address: ADMIN,
         examples: &[("Release a lock whose holder hangs", "http://127.0.0.1:8079 nightly")],

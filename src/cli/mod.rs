@@ -19,6 +19,7 @@ mod container;
 mod database;
 mod demo;
 mod diff;
+mod dismiss;
 mod end;
 mod examples;
 mod exit;
@@ -99,6 +100,7 @@ pub fn run(command: Command) -> Outcome {
         Command::Backup(arguments) => backup::backup(&arguments),
         Command::Restore(arguments) => backup::restore(&arguments),
         Command::End(arguments) => end::run(&arguments),
+        Command::Dismiss(arguments) => dismiss::run(&arguments),
     }
 }
 

@@ -3,7 +3,7 @@
 use super::output::printable;
 use super::shell::table::align;
 use crate::client::{DatabaseStatus, HostedQueue};
-use crate::engine::{DestinationStatus, QueueStatus, WriterStatus, WritersStatus};
+use crate::engine::{DestinationStatus, Finding, QueueStatus, WriterStatus, WritersStatus};
 
 const SILENT_MS: u64 = 5_000;
 
@@ -36,7 +36,7 @@ pub fn describe(database: &DatabaseStatus) -> String {
         + &database
             .writers
             .as_ref()
-            .map_or_else(|| destinations(queue), |it| writers(&database.name, it))
+            .map_or_else(|| destinations(database, queue), |it| writers(&database.name, it))
 }
 
 /// The topics that the node stores.
@@ -60,9 +60,14 @@ pub fn hosted(topics: &[HostedQueue]) -> String {
     )
 }
 
-fn destinations(queue: &QueueStatus) -> String {
+fn destinations(database: &DatabaseStatus, queue: &QueueStatus) -> String {
+    let refuses = |node: &str| {
+        let mut findings = database.health.iter().flat_map(|it| &it.findings);
+        findings.any(|finding| finding.what == Finding::of_refusal(node).what)
+    };
     let row = |it: &DestinationStatus| {
         let state = match it.lag.ms {
+            _ if refuses(&it.node) => "conflicting history".into(),
             None => "beyond the log".into(),
             Some(_) if it.silent_ms > SILENT_MS.max(queue.silent_after_ms) => {
                 format!("silent for {} s", it.silent_ms / 1000)

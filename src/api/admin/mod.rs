@@ -3,6 +3,7 @@
 //! | request | does |
 //! | --- | --- |
 //! | `GET /v1/status` | everything the node says of its databases |
+//! | `POST /v1/findings/CODE/dismiss` | ends a finding about a past or intended state: `{"database": null}` |
 //! | `…/held` | see [`held`] |
 //! | `POST …/transactions/ID/end` | ends a prepared transaction; `{"commit": false}` applies if its decider is gone |
 //! | `POST …/verify` | recounts: `{"mode": "report" \| "adopt" \| "repair"}` |
@@ -62,7 +63,12 @@ pub(super) async fn status(node: &Node, call: &ApiRequest) -> ApiResult {
     }
     let placed = placed::health(node, principal).await?;
     let mut health = super::findings::node_verdict(node, principal.everywhere().has(Scopes::ALL));
-    placed.judge_idle(query_value(&call.head.uri, "database").as_deref(), &mut health);
+    let only = query_value(&call.head.uri, "database");
+    placed.judge_idle(only.as_deref(), &mut health);
+    let is_shown = |name: &str| {
+        only.as_deref().is_none_or(|only| only == name) && principal.on(name).has(Scopes::ALL)
+    };
+    placed::judge_records(node, is_shown, &mut health);
     // A store of queues that does not open must not hide the databases' status. Its users report the error.
     let hosted_queues = super::queue::hosted(node, &databases, principal).await.unwrap_or_default();
     let default = node.default.as_ref().map(|database| database.options().name.as_str());
@@ -136,6 +142,24 @@ fn database_json(status: &Status) -> Value {
 
 fn timestamp_json(at: Option<Timestamp>) -> Value {
     at.map_or(Value::Null, |at| at.to_string().into())
+}
+
+/// `POST /v1/findings/CODE/dismiss`.
+pub(super) async fn dismiss(node: &Node, code: &str, call: ApiRequest) -> ApiResult {
+    #[derive(Default, Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct DismissBody {
+        database: Option<String>,
+    }
+    let principal = call.principal.clone();
+    let DismissBody { database } = read_options(node, call).await?;
+    if let Some(name) = &database
+        && !node.serves(name).await?
+    {
+        return Err(node.unknown(name, &principal));
+    }
+    let dismissed = node.placed.dismiss(code, database.as_deref()).await?;
+    Ok(reply::json(StatusCode::OK, &json!({"dismissed": dismissed})))
 }
 
 /// `POST …/transactions/ID/end`.

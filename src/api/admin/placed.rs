@@ -34,21 +34,51 @@ impl PlacedHealth {
 
     /// Adds one finding for each code, however many idle databases have it.
     pub fn judge_idle(&self, only: Option<&str>, verdict: &mut Verdict) {
-        let mut by_code = BTreeMap::<&str, Vec<_>>::new();
-        for (name, finding) in &self.idle_findings {
-            if only.is_none_or(|only| only == name) {
-                by_code.entry(&finding.code).or_default().push((name, finding));
-            }
-        }
-        for (code, all) in by_code {
-            let (name, first) = all[0];
-            let mut what = format!("{name}: {}", first.what);
-            if all.len() > 1 {
-                what += &format!("; {} idle databases have a `{code}` finding", all.len());
-            }
-            verdict.add(&format!("idle-{code}"), Grade::Degraded, what, &first.hint);
+        let is_shown = |name: &str| only.is_none_or(|only| only == name);
+        for Finding { code, what, hint, .. } in
+            by_code(&self.idle_findings, is_shown, "idle databases")
+        {
+            verdict.add(&format!("idle-{code}"), Grade::Degraded, what, &hint);
         }
     }
+}
+
+/// Adds the findings in the records of the databases that have a copy here, one for each code.
+pub(in crate::api) fn judge_records(
+    node: &Node,
+    is_shown: impl Fn(&str) -> bool,
+    verdict: &mut Verdict,
+) {
+    let Some(placed) = node.placed.get() else { return };
+    for Finding { code, grade, what, hint } in
+        by_code(&placed.recorded_findings(), is_shown, "databases")
+    {
+        let code = code.as_str();
+        verdict.add(code, grade, what, &hint);
+    }
+}
+
+/// The first finding of each code, with its database's name, and with the number of `databases` that have that code.
+fn by_code(
+    findings: &[(String, Finding)],
+    is_shown: impl Fn(&str) -> bool,
+    databases: &str,
+) -> Vec<Finding> {
+    let mut grouped = BTreeMap::<&str, Vec<_>>::new();
+    for (name, finding) in findings.iter().filter(|(name, _)| is_shown(name)) {
+        grouped.entry(&finding.code).or_default().push((name, finding));
+    }
+    let mut summaries = Vec::new();
+    for (code, all) in grouped {
+        let (name, first) = all[0];
+        let mut what = format!("{name}: {}", first.what);
+        let count = all.iter().map(|(name, _)| name).collect::<BTreeSet<_>>().len();
+        if count > 1 {
+            what += &format!("; {count} {databases} have a `{code}` finding");
+        }
+        summaries.push(Finding { what, ..first.clone() });
+    }
+    summaries
 }
 
 /// Of the databases on which the caller has any scope. Opens none.

@@ -78,6 +78,7 @@ const GRADES = { degraded: "warn", "read-only": "bad", unavailable: "bad" };
 const TITLES = {
   "no-quorum": "Too few followers", "no-leader": "No leader is known", "disk-stalled": "The disk has stalled",
   "disk-low": "No space left", "node-away": "A node is missing",
+  "writes-failing": "Every write fails", "history-refused": "A node has a conflicting history",
   held: "Writes are held", "rule-unmatched": "A merge rule has no column", "writer-expired": "A writer has expired",
   "source-written": "An application still writes at a former mirror",
   "wal-grows": "The application's WAL grows", "source-differs": "A recount of the application's file differs",

@@ -96,6 +96,7 @@ pub(crate) enum Route {
     SessionEnd,
     Metrics,
     Status,
+    Dismiss,
     HeldList,
     HeldShow,
     HeldSql,
@@ -130,6 +131,7 @@ impl Route {
     /// The event's name in the audit log, if the route is audited.
     pub fn audited(self) -> Option<&'static str> {
         match self {
+            Route::Dismiss => Some("dismiss"),
             Route::Replay => Some("replay"),
             Route::Restore => Some("restore"),
             Route::HeldReplay => Some("held_replay"),
@@ -167,7 +169,7 @@ impl Route {
             Health | Ready | Version | Greeting | Socket | Queue | Transaction | Metrics
             | Status | Channel | ClusterStatus | ClusterChange | Console | DatabaseList
             | DatabaseShow | DatabaseCreate | DatabaseDrop | DatabaseUndrop | DatabasePurge
-            | DatabaseMove => ServedBy::Handler,
+            | DatabaseMove | Dismiss => ServedBy::Handler,
         }
     }
 }
@@ -277,6 +279,7 @@ pub(crate) const ROUTES: &[RouteSpec] = &[
     row(OPERATORS, Post,    "/v1/databases/{db}/move",                Route::DatabaseMove, ADMIN),
     row(OPERATORS, Get,     "/metrics",                               Route::Metrics,      WATCH),
     row(OPERATORS, Get,     "/v1/status",                             Route::Status,       Permission::Token),
+    row(OPERATORS, Post,    "/v1/findings/{item}/dismiss",            Route::Dismiss,      Permission::Everywhere(Scopes::ADMIN)),
     row(OPERATORS, Get,     "/v1/databases/{db}/held",                Route::HeldList,     ADMIN),
     row(OPERATORS, Get,     "/v1/databases/{db}/held/{item}",         Route::HeldShow,     ADMIN),
     row(OPERATORS, Delete,  "/v1/databases/{db}/held/{item}",         Route::HeldDiscard,  ADMIN),

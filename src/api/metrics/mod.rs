@@ -160,8 +160,9 @@ pub(super) async fn render(node: &Node) -> ApiResult {
 
 fn observe_node(node: &Node, recorder: &Recorder) {
     recorder.process.collect();
-    gauge!("syncline_node_findings")
-        .set(super::findings::node_verdict(node, true).findings.len() as f64);
+    let mut verdict = super::findings::node_verdict(node, true);
+    super::admin::placed::judge_records(node, |_| true, &mut verdict);
+    gauge!("syncline_node_findings").set(verdict.findings.len() as f64);
     gauge!("syncline_connections").set(node.connections.count() as f64);
     gauge!("syncline_streams").set(node.streams.count() as f64);
     gauge!("syncline_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1.0);

@@ -30,7 +30,7 @@ use crate::protocol::order::placement::name_in;
 /// A commit that lies behind the end of its backup. A surviving database has it.
 const UNSTORED: Version = Version(u64::MAX);
 /// How far a decider's clock may be ahead of its participant's.
-const CLOCK_SKEW: Duration = Duration::from_secs(5);
+pub(super) const CLOCK_SKEW: Duration = Duration::from_secs(5);
 
 pub(crate) struct Member {
     /// A name, or `NAME@ID`.

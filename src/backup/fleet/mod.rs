@@ -11,11 +11,14 @@
 //! | `list` | the list of placed databases |
 //! | `trace` | what one backup's commits say about transactions over several databases |
 //! | `cut` | the versions at which all those transactions are whole |
+//! | `halves` | the transactions of which one database alone has lost its part |
 
 mod cut;
+mod halves;
 mod list;
 mod trace;
 
 pub(crate) use cut::{Fate, Member, PreparedParts, cut_together};
+pub(crate) use halves::{Cuts, Halves, History, halves_in};
 pub(crate) use list::{DatabaseList, Lists, folder_of, name_in_folder, placement_of};
 pub(crate) use trace::Trace;

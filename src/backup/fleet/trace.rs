@@ -16,6 +16,8 @@ use crate::store::Parts;
 pub(super) struct Event {
     /// The participant's commit that prepared the part.
     pub part: Version,
+    /// Of a decision: the part whose decision it replaces, or 0.
+    pub previous: Version,
     pub commit: Version,
     pub at: Timestamp,
     /// A part that changes no row counts as aborted when it is finished: it cannot be torn.
@@ -111,7 +113,7 @@ impl Trace {
 }
 
 /// Each phase of a transaction has a commit to itself. `engine::write::prepared` defines the columns.
-fn note_events(
+pub(super) fn note_events(
     commit: &Commit,
     parts: Parts<'_>,
     decided: &mut Events,
@@ -120,6 +122,7 @@ fn note_events(
     use ValueRef::{Integer, Text};
     let event = |part: i64, is_committed| Event {
         part: Version(part as u64),
+        previous: Version(0),
         commit: commit.version(),
         at: commit.header().at,
         is_committed,
@@ -147,7 +150,11 @@ fn note_events(
             row.values(&mut before, &mut after)?;
             match (table, &before[..], &after[..]) {
                 (DECISIONS, _, &[.., Text(name), Integer(tag), Integer(part), Integer(yes), _]) => {
-                    decided.entry((name.into(), tag)).or_default().push(event(part, yes == 1));
+                    let mut decision = event(part, yes == 1);
+                    if let [.., Integer(previous), _, _] = before[..] {
+                        decision.previous = Version(previous as u64);
+                    }
+                    decided.entry((name.into(), tag)).or_default().push(decision);
                 }
                 (PREPARED, &[.., Integer(part), Integer(tag), _, Text(decider), _, _], []) => {
                     removed = Some(((decider.to_owned(), tag), part));

@@ -13,7 +13,7 @@ use crate::cli::cluster::view;
 use crate::cli::exit::{Exit, Failure, Outcome};
 use crate::cli::output::{print, print_line};
 use crate::client::Rows;
-use crate::engine::ClusterStatus;
+use crate::engine::{ClusterStatus, Finding};
 
 const LONGEST_PAUSE: Duration = Duration::from_secs(3);
 const PAUSES: u32 = 6;
@@ -158,7 +158,8 @@ impl QuorumDemo {
         loop {
             let cluster = self.nodes.all[self.entry].admin.cluster().await?;
             let copies = cluster.databases.first().map_or(&[][..], |database| &database.members);
-            if cluster.problems.is_empty()
+            // A leader that is killed during a write may hold that write, which it had not acknowledged.
+            if cluster.problems.iter().all(|problem| problem.what.contains(Finding::UNDONE))
                 && !copies.is_empty()
                 && copies.iter().all(|copy| copy.version == copies[0].version)
             {

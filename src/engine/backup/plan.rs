@@ -39,9 +39,20 @@ fn plan_file(data_dir: &Path) -> PathBuf {
     data_dir.join(PLACED_FOLDER).join("restore.json")
 }
 
-/// Names the transactions that a restore could not make whole. It is a finding until an operator deletes it.
+/// Names the transactions that a restore could not make whole. It is a finding until an operator dismisses or
+/// deletes it.
 pub(in crate::engine) fn mismatch_file(data_dir: &Path) -> PathBuf {
     data_dir.join("restore-mismatches.txt")
+}
+
+/// Renames that file, which the operator may still need. Returns whether there was one.
+pub(in crate::engine) fn set_mismatches_aside(data_dir: &Path) -> Result<bool> {
+    let file = mismatch_file(data_dir);
+    if !file.exists() {
+        return Ok(false);
+    }
+    let renamed = NativeDisk.rename(&file, &file.with_extension("dismissed.txt"));
+    renamed.map(|()| true).map_err(io_failed("restore-mismatches.txt cannot be renamed"))
 }
 
 impl RestorePlan {

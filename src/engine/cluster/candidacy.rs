@@ -24,8 +24,8 @@ use futures_util::stream::FuturesUnordered;
 use super::manager::Manager;
 use super::manager::duty::ElectionInput;
 use super::manager::report::Activity;
-use crate::change::Tag;
 use crate::change::member::{Contact, NodeView};
+use crate::change::{Tag, Timestamp};
 use crate::codes;
 use crate::engine::backup::recover_as_candidate;
 use crate::engine::database::Database;
@@ -44,6 +44,7 @@ use crate::protocol::acknowledge::confirmations::Confirmed;
 use crate::protocol::order::grant::{
     self, ElectionBlocker, EpochRecord, Grant, Mandate, PreVoteReply,
 };
+use crate::store::Source;
 use crate::transport::message::PeerRequest;
 
 /// Writes wait while a candidate catches up, so one that lacks more commits than this lets others go first.
@@ -184,7 +185,10 @@ impl Attempt<'_> {
         };
 
         // Step 4. The furthest sealed member has every acknowledged write.
-        let replica = take_replica(database, granted.promotion, furthest)?;
+        let mut replica = take_replica(database, granted.promotion, furthest)?;
+        let cut_at = self
+            .may_lack_writes()
+            .then(|| replica.store.standing().map_or(Timestamp(0), |standing| standing.at));
 
         // Step 5. The follower's thread has ended. If this node can now neither lead nor follow, it has to restart.
         let stop = |error: &Error| database.shared().storage_failed(error);
@@ -192,7 +196,7 @@ impl Attempt<'_> {
             .inspect_err(stop)?;
 
         // Step 6. Followers can fetch from this node already, but no writer's thread takes clients' writes yet.
-        if let Err(error) = self.record_complete() {
+        if let Err(error) = self.record_complete(cut_at) {
             withdraw(database, leader).inspect_err(stop)?;
             return Err(error);
         }
@@ -246,13 +250,25 @@ impl Attempt<'_> {
             && grant::furthest(&self.proposed, sealed, self.mandate).is_ok()
     }
 
-    /// Step 6.
-    fn record_complete(&self) -> Result<()> {
+    /// Whether the history that this epoch continues may lack acknowledged writes, unknown to the other databases.
+    /// Databases that are restored together have had no epoch in this register, and their plan has compared them.
+    fn may_lack_writes(&self) -> bool {
+        let record = &self.proposed;
+        // A single node rebuilds its register at every start, and loses nothing by that.
+        let has_lost_copies = record.is_restoring() || self.manager.nodes().len() > 1;
+        let begins_again = record.complete.is_none() && record.has_begun() && has_lost_copies;
+        (begins_again || self.mandate == Mandate::AcceptLoss) && self.manager.keeps_remarks()
+    }
+
+    /// Step 6. `cut_at` is the time of the last earlier commit, if later ones may be lost.
+    fn record_complete(&self, cut_at: Option<Timestamp>) -> Result<()> {
         // Later candidates count only this epoch's members, so w followers must have its history first.
         self.wait_for_opening()?;
         // This fails if the record has changed since step 2: a newer candidate may be sealing the former members.
         let name = &self.database.options().key();
-        let completed = grant::completed(&self.proposed);
+        let mut completed = grant::completed(&self.proposed);
+        let unchecked = &mut completed.remarks.unchecked_since;
+        *unchecked = cut_at.into_iter().chain(*unchecked).min();
         run_blocking(self.manager.swap(name, self.revision, &completed))?;
         Ok(())
     }

@@ -10,7 +10,8 @@
 //! - A finding is left out only if the status already has a problem about the same database or node.
 //! - A report has a bounded number of messages, however many databases the node has. It names every affected database.
 //!
-//! A closed copy has no verdict. It reports the damage and the backup finding that it had when it closed.
+//! A closed copy has no verdict. It reports the damage, the held entries and the backup finding that it had when it
+//! closed. What the register remembers about a database is in `placed::recorded`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -65,6 +66,9 @@ impl Cluster {
         let mut databases = self.0.hosted.all_configured();
         let placed = self.0.placed.local_copies(|_| true);
         for (name, finding) in placed.idle_findings {
+            report.add(&name, finding);
+        }
+        for (name, finding) in self.0.placed.recorded_findings() {
             report.add(&name, finding);
         }
         databases.extend(placed.in_use);
@@ -152,6 +156,7 @@ fn is_about_replication(code: &str) -> bool {
     [
         Finding::DEGRADED,
         Finding::DISPUTED,
+        Finding::FEW_COPIES,
         Finding::LEADER_READ_ONLY,
         Finding::NODE_AWAY,
         Finding::NO_LEADER,

@@ -62,7 +62,10 @@ impl Cluster {
         match recipient {
             MANAGER => Box::pin(self.0.manager.answer(request)).await,
             NODE => match from_json(request)? {
-                NodeRequest::Inspect => Ok(to_json(&self.details())),
+                NodeRequest::Inspect => Ok(to_json(&Box::pin(self.details()).await)),
+                NodeRequest::Halves { cuts } => {
+                    Ok(to_json(&Box::pin(self.0.placed.own_halves(cuts)).await?))
+                }
                 NodeRequest::Usage { keys } => Ok(to_json(&self.own_usage(keys).await)),
                 NodeRequest::Versions { keys } => Ok(to_json(&self.stored_versions(keys).await)),
                 NodeRequest::PreparedParts => Ok(to_json(&self.0.placed.prepared_parts().await)),
@@ -90,7 +93,7 @@ impl Cluster {
         }
     }
 
-    pub(super) fn details(&self) -> CopyDetails {
+    pub(super) async fn details(&self) -> CopyDetails {
         let mut details = CopyDetails::new();
         for hosted in self.0.hosted.all() {
             let obstacle = lock(&hosted.obstacle).as_ref().map(WireError::from);
@@ -105,6 +108,8 @@ impl Cluster {
         }
         details.entry(NODE.into()).or_default().findings = Some(self.findings_report());
         details.entry(NODE.into()).or_default().is_searching = self.0.manager.is_searching();
+        // What a status has reported must not be lost with this node's disk.
+        self.0.placed.record_backup_lags().await;
         details
     }
 
@@ -386,7 +391,9 @@ impl Cluster {
             (Some(_), None) => {}
         }
         let acknowledge = level.map(|level| level.to_string());
-        let wanted = EpochRecord { acknowledge: acknowledge.clone(), ..record };
+        let is_same = record.acknowledge == acknowledge;
+        let mut wanted = EpochRecord { acknowledge: acknowledge.clone(), ..record };
+        wanted.remarks.is_level_intended &= is_same;
         if let Err(error) = manager.submit_and_learn(Swap::new(database, revision, &wanted)).await {
             // If a response was lost, the retry can be overtaken by the epoch that this very change started.
             let is_recorded = error.code() == codes::EPOCH_OVERTAKEN

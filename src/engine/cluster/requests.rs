@@ -7,6 +7,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::manager::{MANAGER, Manager, call_json, changes_voters, from_json};
+use crate::backup::fleet::Cuts;
 use crate::change::Timestamp;
 use crate::change::member::Contact;
 use crate::engine::database::verdict::Finding;
@@ -33,6 +34,7 @@ pub(super) enum NodeRequest {
     Usage { keys: Vec<String> },
     Versions { keys: Vec<String> },
     Fill { key: String, source: FillSource },
+    Halves { cuts: Cuts },
 }
 
 impl NodeRequest {
@@ -62,6 +64,7 @@ impl ClusterCommand {
                 | NodeRequest::Usage { .. }
                 | NodeRequest::Versions { .. }
                 | NodeRequest::PreparedParts
+                | NodeRequest::Halves { .. }
                 | NodeRequest::Fill { .. } => None,
             },
             _ => None,

@@ -198,7 +198,7 @@ impl Cluster {
         };
         let mut details: DetailsByNode =
             join_all(others.into_iter().map(ask)).await.into_iter().flatten().collect();
-        details.insert(self.0.manager.contact.name.clone(), self.details());
+        details.insert(self.0.manager.contact.name.clone(), self.details().await);
         details
     }
 

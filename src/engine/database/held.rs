@@ -87,7 +87,10 @@ impl Database {
                 if error.code() == codes::HELD_UNKNOWN { unknown(id) } else { error }
             });
         }
-        self.with_replica(move |replica| replica.store.discard(id))
+        self.with_replica(move |replica| {
+            replica.store.discard(id)?;
+            replica.publish_held()
+        })
     }
 
     pub(in crate::engine) fn held_one(&self, id: i64) -> Result<(HeldCommit, Vec<Vec<u8>>)> {

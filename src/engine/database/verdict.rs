@@ -5,9 +5,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::engine::options::Role;
-use crate::engine::state::Shared;
 use crate::engine::state::health::{Health, State};
 use crate::engine::state::membership::MemberState;
+use crate::engine::state::{Shared, lock};
 
 /// A prepared transaction that is older than this is not explained by a failover.
 pub(in crate::engine) const STUCK_AFTER: Duration = Duration::from_secs(10);
@@ -64,15 +64,51 @@ impl Finding {
     pub(crate) const DISK_LOW: &str = "disk-low";
     pub(crate) const DISK_STALLED: &str = "disk-stalled";
     pub(crate) const DISPUTED: &str = "disputed";
+    pub(crate) const FEW_COPIES: &str = "few-copies";
+    pub(crate) const HALF_TRANSACTION: &str = "half-transaction";
     pub(crate) const HELD: &str = "held";
+    pub(crate) const HISTORY_REFUSED: &str = "history-refused";
     pub(crate) const LEADER_READ_ONLY: &str = "leader-read-only";
+    pub(crate) const LOW_LEVEL: &str = "low-level";
     pub(crate) const NODE_AWAY: &str = "node-away";
     pub(crate) const NO_LEADER: &str = "no-leader";
     pub(crate) const NO_QUORUM: &str = "no-quorum";
     pub(crate) const PREPARED: &str = "prepared";
+    pub(crate) const RESTORED_BEHIND: &str = "restored-behind";
+    pub(crate) const RESTORE_MISMATCH: &str = "restore-mismatch";
 
     /// A hint that `cluster status` itself replaces.
     pub(crate) const SEE_CLUSTER_STATUS: &str = "`syncline cluster status` says more";
+}
+
+impl Finding {
+    /// Begins the message about undone commits. A cluster's problems have no code, so it identifies those too.
+    pub(crate) const UNDONE: &str = "writes were undone, and are held";
+
+    pub(crate) fn degraded(
+        code: &str,
+        what: impl Into<String>,
+        hint: impl Into<String>,
+    ) -> Finding {
+        Finding { code: code.into(), grade: Grade::Degraded, what: what.into(), hint: hint.into() }
+    }
+
+    /// None if a copy holds no undone commit.
+    pub(in crate::engine) fn of_undone(count: u64) -> Option<Finding> {
+        let hint = "`syncline held list` at that node shows them; replay or discard each";
+        (count > 0).then(|| {
+            Finding::degraded(Finding::HELD, format!("{}: {count}", Finding::UNDONE), hint)
+        })
+    }
+
+    /// The leader's finding about a follower or a destination whose history conflicts with its own.
+    pub(crate) fn of_refusal(node: &str) -> Finding {
+        Finding::degraded(
+            Finding::HISTORY_REFUSED,
+            format!("{node} has a conflicting history, and gets no commits from this leader"),
+            "run `syncline status` at that node, and `syncline resolve` there if it asks for a decision",
+        )
+    }
 }
 
 /// The health of a database at this node, or of the node as a whole.
@@ -96,6 +132,15 @@ impl Verdict {
             place,
             Finding { code: code.into(), grade, what: what.into(), hint: hint.into() },
         );
+    }
+
+    /// Adds each finding that is not there yet.
+    pub(in crate::engine) fn include(&mut self, findings: impl IntoIterator<Item = Finding>) {
+        for finding in findings {
+            if !self.findings.contains(&finding) {
+                self.add(&finding.code, finding.grade, finding.what, &finding.hint);
+            }
+        }
     }
 
     pub(in crate::engine) fn add_disk(&mut self, is_stalled: bool, is_low: bool, grade: Grade) {
@@ -162,4 +207,19 @@ pub(in crate::engine) fn judge_disk(shared: &Shared, state: &MemberState, verdic
     let membership = &shared.membership;
     let grade = if shared.role() == Role::Writer { Grade::ReadOnly } else { Grade::Degraded };
     verdict.add_disk(membership.is_stalled(state), membership.disk.is_low(), grade);
+}
+
+/// Adds nothing if a worse finding already says why no write works.
+pub(in crate::engine) fn judge_writes(shared: &Shared, verdict: &mut Verdict) {
+    if shared.role() == Role::Writer
+        && verdict.grade < Grade::ReadOnly
+        && let Some(cause) = lock(&shared.write_failures).lasting_cause(shared.options.lease)
+    {
+        verdict.add(
+            "writes-failing",
+            Grade::ReadOnly,
+            format!("every write has failed for longer than the lease: {cause}"),
+            "look for another program that keeps the database locked; writes resume by themselves",
+        );
+    }
 }

@@ -3,7 +3,9 @@
 //! Each part that the database has adds its findings, and the worst one gives the grade. Nothing here waits for storage.
 
 use crate::engine::database::Database;
-use crate::engine::database::verdict::{Grade, STUCK_AFTER, Verdict, judge_disk};
+use crate::engine::database::verdict::{
+    Finding, Grade, STUCK_AFTER, Verdict, judge_disk, judge_writes,
+};
 use crate::engine::leader::health::{judge_dispute, judge_source};
 use crate::engine::state::health::{Health, State};
 use crate::engine::state::lock;
@@ -31,6 +33,8 @@ impl Database {
         if prepared_since.is_some_and(|since| since.elapsed() > STUCK_AFTER) {
             verdict.add_stuck_transaction();
         }
+        judge_writes(self.shared(), &mut verdict);
+        verdict.include(Finding::of_undone(self.shared().undone_count()));
         verdict
     }
 

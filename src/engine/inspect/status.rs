@@ -139,6 +139,8 @@ impl Database {
         if shared.merge_state().is_some() {
             verdict.add_held(rejected);
         }
+        let readers = self.known_readers();
+        self.judge_destinations(&readers, &mut verdict);
         let health = verdict.state(shared.reported_health());
         let unusable_from = if role == Role::Writer { Grade::ReadOnly } else { Grade::Unavailable };
         let is_ready = shared.membership.has_own_disk() || shared.state().is_usable(role);
@@ -167,7 +169,7 @@ impl Database {
             healed: [0, 1, 2, 3].map(|rung| counters.healed[rung].load(Ordering::Relaxed)),
             healed_at: [0, 1, 2, 3].map(|rung| moment(&counters.healed_when[rung])),
             mismatches: counters.mismatches.load(Ordering::Relaxed),
-            readers: self.known_readers(),
+            readers,
             replication: self.replication_status(),
             queue: self.queue_status(),
             writers: self.writers_status(conflicts),

@@ -65,11 +65,16 @@ pub(super) async fn handle_confirmation(
     let me;
     let mut chain;
     {
-        let state = shared.membership.state();
+        let mut state = shared.membership.state();
         if !state.leadership.leads() {
             return Ok(());
         }
         me = shared.view(&state);
+        // A cluster learns this from its heartbeats, and a rival leader is a dispute of this node's own.
+        if !shared.membership.is_managed() && !follower.record.leads {
+            let does_refuse = dispute(judge(follower, &me), &me.contact.url).is_some();
+            state.refusals.record(&follower.contact.name, does_refuse);
+        }
         chain = state.tail.chain_at(version);
     }
 

@@ -2,7 +2,7 @@
 //! they can acknowledge a write.
 
 use crate::engine::database::Database;
-use crate::engine::database::verdict::{Finding, Grade, Verdict, judge_disk};
+use crate::engine::database::verdict::{Finding, Grade, Verdict, judge_disk, judge_writes};
 use crate::engine::options::OnTimeout;
 use crate::engine::state::leadership::{FOLLOWER_SILENCE, LedEpoch};
 use crate::engine::state::membership::MemberState;
@@ -17,6 +17,7 @@ impl Database {
         judge_disk(self.shared(), state, &mut verdict);
         self.judge_followers(state, led, &mut verdict);
         self.preset().order.judge_source(self.shared(), &mut verdict);
+        judge_writes(self.shared(), &mut verdict);
         verdict.grade >= Grade::ReadOnly
     }
 
@@ -78,6 +79,9 @@ impl Database {
 }
 
 pub(in crate::engine) fn judge_dispute(state: &MemberState, verdict: &mut Verdict) {
+    if state.leadership.leads() {
+        verdict.include(state.refusals.nodes().map(Finding::of_refusal));
+    }
     let Some(peer) = &state.disputed else { return };
     verdict.needs_decision = true;
     verdict.add(

@@ -4,10 +4,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::change::Version;
 use crate::engine::database::Database;
-use crate::engine::database::verdict::{Grade, Verdict};
+use crate::engine::database::verdict::{Finding, Grade, Verdict};
 use crate::engine::options::{Role, Ship};
 use crate::engine::state::addresses::unconfirmed;
 use crate::engine::state::lock;
+use crate::engine::state::registry::ReaderStatus;
 use crate::store::Source;
 use crate::transport::shipment::DestinationReport;
 
@@ -123,6 +124,33 @@ impl Database {
     pub(in crate::engine) fn judge_queue(&self, verdict: &mut Verdict) {
         if let Some(problem) = self.queue_problem() {
             verdict.add("queue", Grade::Degraded, problem, "");
+        }
+        if self.role() != Role::Writer {
+            return;
+        }
+        // The reports are read first, so that this leader has every commit that it sent to those destinations.
+        let reports = Vec::from_iter(lock(&self.shared().queue).destinations.values().cloned());
+        let head = self.position().version;
+        for DestinationReport { node, position, .. } in reports {
+            let is_on_history =
+                position.version <= head && lock(&self.shared().lineage).has(position);
+            if position.version > Version(0) && !is_on_history {
+                verdict.include([Finding::of_refusal(&node)]);
+            }
+        }
+    }
+
+    /// A leader that has started empty uses the same epochs and versions again, so only its log shows the conflict.
+    pub(in crate::engine) fn judge_destinations(
+        &self,
+        readers: &[ReaderStatus],
+        verdict: &mut Verdict,
+    ) {
+        let view = lock(&self.shared().queue);
+        for reader in readers.iter().filter(|reader| reader.agrees == Some(false)) {
+            if self.role() == Role::Writer && view.destinations.contains_key(&reader.node) {
+                verdict.include([Finding::of_refusal(&reader.node)]);
+            }
         }
     }
 }

@@ -163,6 +163,7 @@ impl Database {
         // Behind `syncline forward`, a destination is known only as a reader.
         let was_reader = lock(&shared.readers).forget(name);
         let was_destination = lock(&shared.queue).destinations.remove(name).is_some();
+        shared.membership.state().refusals.record(name, false);
         if was_destination {
             save_hints(shared);
         }

@@ -130,6 +130,10 @@ impl Replica {
         if !commits.is_empty() {
             self.count_heal(INCREMENTAL);
         }
+        // A held commit that comes back with the leader's history is no longer held.
+        if self.shared.counters.held_in_copy.load(Ordering::Relaxed) > 0 {
+            self.publish_held().map_err(HealError::Copy)?;
+        }
         self.publish();
         if let Some(finding) = self.store.drift_findings().first() {
             self.shared.count_mismatch();
@@ -169,6 +173,7 @@ impl Replica {
         }
         *lock(&self.shared.undone) = Some(before);
         self.count_heal(REWIND);
+        self.publish_held()?;
         self.publish();
         Ok(CatchUp::Behind)
     }

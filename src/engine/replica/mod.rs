@@ -186,7 +186,14 @@ impl Replica {
         self.shared.serving.switch_to(self.store.disk().clone(), self.store.path().to_owned());
         self.shared.counters.verified.store(self.store.verified()?.0, Ordering::Relaxed);
         self.files = self.files_at_path()?;
+        self.publish_held()?;
         self.publish();
+        Ok(())
+    }
+
+    /// Announces how many commits this copy holds. Call it after that number may have changed.
+    pub fn publish_held(&self) -> Result<()> {
+        self.shared.counters.held_in_copy.store(self.store.held_count()?, Ordering::Relaxed);
         Ok(())
     }
 

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
 
 use super::leadership::Leadership;
+use super::refusals::Refusals;
 use super::tail::Tail;
 use crate::background::StopGuard;
 use crate::change::member::{MemberId, NodeRecord, NodeView, Roster};
@@ -91,6 +92,8 @@ pub(crate) struct MemberState {
     pub forced: Option<PinnedSource>,
     /// A node whose history this one refuses until an operator decides.
     pub disputed: Option<PinnedSource>,
+    /// The reverse, at a leader outside a cluster.
+    pub refusals: Refusals,
     /// What an operator should know.
     pub note: String,
     pub cluster: ClusterView,

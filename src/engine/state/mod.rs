@@ -3,8 +3,10 @@
 //! | file | subject |
 //! | --- | --- |
 //! | `health`, `damage` | the states of a database; what is known to be wrong with its copy |
+//! | `write_failures` | since when no write has worked |
 //! | `serving` | which file serves reads |
 //! | `membership`, `leadership` | this node among nodes with disks of their own; its epoch while it leads |
+//! | `refusals` | the nodes that refuse this leader's history |
 //! | `freshness` | how old the copy may be |
 //! | `tail`, `registry` | a leader's newest commits; the readers for which it keeps its log |
 //! | `write_rules` | what the preset demands of each transaction |
@@ -32,10 +34,12 @@ pub(super) mod membership;
 mod meters;
 mod mutex;
 pub(super) mod queue_view;
+mod refusals;
 pub(super) mod registry;
 pub(super) mod serving;
 pub(super) mod tail;
 pub(super) mod task;
+pub(super) mod write_failures;
 pub(super) mod write_rules;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -64,6 +68,7 @@ pub(crate) use mutex::lock;
 use queue_view::QueueView;
 use registry::{ReaderStatus, Registry};
 use serving::Serving;
+use write_failures::WriteFailures;
 use write_rules::WriteRules;
 
 /// What the threads and handles of one database share.
@@ -87,6 +92,7 @@ pub(crate) struct Shared {
     health: Mutex<Health>,
     role: Mutex<Role>,
     pub damage: Arc<damage::Damage>,
+    pub write_failures: Mutex<WriteFailures>,
     /// Where this copy stood before it last undid commits.
     pub undone: Mutex<Option<Position>>,
     pub source: SourceView,
@@ -138,6 +144,8 @@ pub(crate) struct Counters {
     pub mismatches: AtomicU64,
     /// Commits in the held store.
     pub held: AtomicU64,
+    /// Commits that the copy itself holds, for callers that must not wait for storage.
+    pub held_in_copy: AtomicU64,
     /// Bytes of the write-ahead log that wait for a checkpoint.
     pub wal_bytes: AtomicU64,
     pub commits: CommitTimes,
@@ -172,6 +180,7 @@ impl Shared {
             intact_since: AtomicU64::new(0),
             serving: Serving::default(),
             health: Mutex::new(Health { state, note: String::new() }),
+            write_failures: Mutex::default(),
             undone: Mutex::default(),
             source: SourceView::default(),
             membership,
@@ -304,6 +313,12 @@ impl Shared {
         if old.state != state {
             tracing::info!(database = %self.options.name, from = old.state.as_str(), to = state.as_str(), note, "state changed");
         }
+    }
+
+    /// How many undone commits this node holds.
+    pub fn undone_count(&self) -> u64 {
+        let Counters { held, held_in_copy, .. } = &self.counters;
+        held.load(Ordering::Relaxed) + held_in_copy.load(Ordering::Relaxed)
     }
 
     pub fn known_damage(&self) -> Option<String> {

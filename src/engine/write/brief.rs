@@ -124,7 +124,7 @@ impl Scheduler {
         &mut self,
         job: &mut WriteJob,
     ) -> (Attempt, Result<JobResult, Interruption>) {
-        match self.leader.begin(job.options.level) {
+        match self.leader.begin_group(job.options.level) {
             Ok(()) => self.attempt(job, self.group.mode()),
             Err(error) if error.kind() == Kind::Storage => {
                 (Attempt::NOTHING, Err(Interruption::Abort(GroupAbort::Stop(error))))

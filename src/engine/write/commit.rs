@@ -193,11 +193,11 @@ impl dyn Leader {
         work: impl FnOnce(&mut Draft<'_>) -> Result<T>,
     ) -> Result<(T, Unacknowledged)> {
         admit(self.replica(), kind)?;
-        self.begin(level)?;
+        self.begin_group(level)?;
         let Replica { shared, store, .. } = self.replica();
         let draft = Draft { store, shared, kind, stamped: None };
         let committed = match draft.write(work) {
-            Ok(written) if self.store().has_group() => self.commit(level).map(|_| written),
+            Ok(written) if self.store().has_group() => self.commit_group(level).map(|_| written),
             Ok(written) => Ok(written),
             Err(error) if reads_suspect_data(kind) => Err(error),
             Err(error) => Err(self.failed(error)),

@@ -301,7 +301,7 @@ impl Commit<'_> {
             std::thread::sleep(Duration::from_millis(50));
         }
         let begun_commit = Instant::now();
-        if let Err(error) = self.leader.commit(self.group.level) {
+        if let Err(error) = self.leader.commit_group(self.group.level) {
             let undone = self.leader.store().rollback();
             return match (error.kind(), undone) {
                 (Kind::Storage | Kind::Corrupt, _) => Round::Stopped(error),
@@ -327,7 +327,7 @@ impl Commit<'_> {
         let levels = self.group.members.iter().map(|member| member.job.options.level);
         let level = levels.max().unwrap_or_default();
         self.group.level = level;
-        self.leader.begin(level).map_err(|error| match error.kind() {
+        self.leader.begin_group(level).map_err(|error| match error.kind() {
             Kind::Storage => Round::Stopped(error),
             _ => Round::Refused(error),
         })?;

@@ -2,12 +2,14 @@
 
 use std::any::Any;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use super::unacknowledged::Unacknowledged;
 use crate::change::{Position, Version};
 use crate::codes;
 use crate::engine::replica::Replica;
-use crate::engine::state::Shared;
+use crate::engine::state::health::State;
+use crate::engine::state::{Shared, lock};
 use crate::error::{Error, Kind, Result};
 use crate::protocol::acknowledge::Level;
 use crate::store::sqlite::SqliteStore;
@@ -79,6 +81,48 @@ pub(crate) trait Leader: Any + Send {
 impl dyn Leader {
     pub fn store(&mut self) -> &mut SqliteStore {
         &mut self.replica().store
+    }
+
+    /// [`Leader::begin`], whose failures the verdict must know.
+    pub fn begin_group(&mut self, level: Level) -> Result<()> {
+        let begun = self.begin(level);
+        begun.inspect_err(|error| self.note_failure(error, Duration::ZERO))
+    }
+
+    /// The same for [`Leader::commit`].
+    pub fn commit_group(&mut self, level: Level) -> Result<Position> {
+        let before = self.store().position();
+        let committed = self.commit(level);
+        match &committed {
+            Ok(position) if *position == before => {}
+            Ok(_) => lock(&self.shared().write_failures).end(),
+            Err(error) => self.note_failure(error, self.shared().options.lease),
+        }
+        committed
+    }
+
+    /// Renews the lease, and finds out whether writes that have failed work again. Call it between groups.
+    pub fn renew_and_check(&mut self) -> Result<()> {
+        let renewed = self.renew();
+        renewed.inspect_err(|error| self.note_failure(error, Duration::ZERO))?;
+        if lock(&self.shared().write_failures).is_empty() {
+            return Ok(());
+        }
+        let tried = self.begin_group(Level::Disk).and_then(|()| self.store().rollback());
+        tried.map_err(|error| self.failed(error))?;
+        lock(&self.shared().write_failures).end_if_outdated(Instant::now());
+        Ok(())
+    }
+
+    fn note_failure(&self, error: &Error, counts_for: Duration) {
+        let shared = self.shared();
+        if !matches!(shared.state(), State::Ok | State::SourceDamaged) {
+            return lock(&shared.write_failures).end();
+        }
+        // Other kinds refuse what a client has written, or change the state.
+        if matches!(error.kind(), Kind::Retry | Kind::Unavailable | Kind::Unknown) {
+            lock(&shared.write_failures).record(error, Instant::now(), counts_for);
+        }
     }
 }
 

@@ -504,7 +504,7 @@ impl<'a> Runner<'a> {
     pub(super) fn begin_unit(&mut self, needs_savepoint: bool) -> Result<(), Stop> {
         if self.mode == RunMode::Alone {
             self.leader.replica().set_stream(self.stream.settings)?;
-            self.leader.begin(self.level)?;
+            self.leader.begin_group(self.level)?;
         }
         let needs_savepoint = needs_savepoint || self.may_wait || self.has_waited;
         let savepoints =
@@ -547,7 +547,7 @@ impl<'a> Runner<'a> {
         // A program that defers keys by PRAGMA runs alone, and COMMIT ends that by itself: in a group
         // nothing has to be set back. (It would also make SQLite prepare every statement anew.)
         if self.mode == RunMode::Alone
-            && let Err(error) = self.leader.commit(self.level)
+            && let Err(error) = self.leader.commit_group(self.level)
         {
             // The unit is over, so the client has no transaction to go on with.
             *self.transaction = None;

@@ -183,7 +183,7 @@ impl Scheduler {
             .level
             .max(self.intake.highest_level(MAX_MEMBERS).unwrap_or(job.options.level));
         self.group.begins(level);
-        let Err(mut error) = self.leader.begin(level) else { return Ok(()) };
+        let Err(mut error) = self.leader.begin_group(level) else { return Ok(()) };
         if error.kind() == Kind::Storage {
             error = self.stop(&error);
         }

@@ -51,6 +51,7 @@ impl Writer {
         // Inherited locks count their time from here.
         leader.shared().lock_time();
         lock(&leader.shared().readers).begin_listening();
+        lock(&leader.shared().write_failures).end();
         let mut scheduler = Scheduler::new(leader, intake);
         locks::note_locks(scheduler.leader.as_mut());
         scheduler.note_prepared();
@@ -371,7 +372,7 @@ impl Writer {
         }
         if now >= self.renewed + leader.shared().options.lease / 3 {
             self.renewed = now;
-            if let Err(error) = leader.renew() {
+            if let Err(error) = leader.renew_and_check() {
                 tracing::warn!(%error, "could not renew the lease");
             } else if let Err(error) = locks::sweep(leader) {
                 tracing::warn!(%error, "could not delete expired locks");

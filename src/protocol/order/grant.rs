@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::placement::Placement;
 use super::promotion::highest_term;
+use super::remarks::Remarks;
 use super::succession::{Succession, judge};
 use crate::change::member::{
     Contact, ListedFollower, MemberId, NodeView, Promise, Promotion, Roster, rank,
@@ -48,6 +49,9 @@ pub struct EpochRecord {
     /// None for a database of the configuration.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub placement: Option<Placement>,
+    /// Release 0.4.0 erases these when it changes the record.
+    #[serde(default, skip_serializing_if = "Remarks::is_empty")]
+    pub remarks: Remarks,
 }
 
 /// A node's answer in step 1.

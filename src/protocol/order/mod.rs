@@ -21,4 +21,6 @@ pub mod placement;
 #[doc(hidden)]
 pub mod promotion;
 #[doc(hidden)]
+pub mod remarks;
+#[doc(hidden)]
 pub mod succession;

@@ -97,6 +97,9 @@ pub struct Placement {
     /// It has had an epoch that the record no longer shows, so empty copies have lost their rows.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub had_epoch: bool,
+    /// So many copies are no finding: it was created with them, or an operator has dismissed that finding.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub intended_copies: Option<usize>,
 }
 
 /// How much of its backup a lost database gets back.

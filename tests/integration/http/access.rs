@@ -93,6 +93,7 @@ const ACCESS: &[(&str, &str, &str, &str, u16)] = &[
     ("operators", "POST", "/v1/databases/{db}/purge", "nnnn f fff f yy", 400),
     ("operators", "POST", "/v1/databases/{db}/move", "nnnn f fff f yy", 400),
     ("operators", "GET", "/v1/status", "nnnn y yyy y yy", 200),
+    ("operators", "POST", "/v1/findings/{item}/dismiss", "nnnn f fff f fy", 400),
     ("operators", "GET", "/", "yyyy y yyy y yy", 200),
     ("operators", "GET", "/console/{item}", "yyyy y yyy y yy", 404),
     ("operators", "GET", "/v1/databases/{db}/history", "nnnn f yyy y yy", 200),

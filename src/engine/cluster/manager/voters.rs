@@ -75,6 +75,13 @@ impl Manager {
         capability.check(nodes).map_err(not_upgraded)
     }
 
+    /// False while a node answers that would erase a record's remarks.
+    pub fn keeps_remarks(&self) -> bool {
+        let nodes = self.presence.nodes();
+        let mut others = nodes.iter().skip(1).filter(|node| node.answers && node.belongs());
+        others.all(|node| node.supports(Capability::Remarks))
+    }
+
     /// Whether the register may have what version 0.2.0 does not know.
     pub fn is_upgraded(&self) -> bool {
         self.directory().settings.is_some()

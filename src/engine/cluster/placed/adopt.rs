@@ -49,7 +49,7 @@ impl Placed {
     }
 
     /// The stored records of the copies that the register lacks.
-    fn unrecorded(&self) -> Vec<EpochRecord> {
+    pub(super) fn unrecorded(&self) -> Vec<EpochRecord> {
         let directory = self.manager.directory();
         let copies = lock(&self.copies);
         let lacking = copies.iter().filter(|(key, _)| !directory.placed.contains_key(*key));

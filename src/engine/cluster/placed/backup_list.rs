@@ -14,15 +14,16 @@ use crate::backup::fleet::{DatabaseList, Lists, folder_of};
 use crate::backup::incomplete::{incomplete, timed_out};
 use crate::change::capability::Capability;
 use crate::codes;
-use crate::engine::backup::plan::mismatch_file;
+use crate::engine::backup::plan::{mismatch_file, set_mismatches_aside};
 use crate::engine::cluster::manager::report::Neighbour;
-use crate::engine::database::verdict::{Grade, Verdict};
+use crate::engine::database::verdict::{Finding, Grade, Verdict};
 use crate::engine::leader::introductions::address_proof;
 use crate::engine::state::lock;
 use crate::engine::state::task::{closing, no_thread};
 use crate::error::{Error, Result};
 use crate::net::discreet;
 use crate::protocol::order::grant::EpochRecord;
+use crate::protocol::order::remarks::Remarks;
 
 const TURN: Duration = Duration::from_millis(200);
 /// The least time between two uploads of the list.
@@ -149,6 +150,14 @@ impl Placed {
         }
     }
 
+    /// Returns this node's name if it had the finding.
+    pub(super) async fn dismiss_mismatches(&self) -> Result<Vec<String>> {
+        let data_dir = self.options.template.data_dir.clone();
+        let had_any = on_thread(move || set_mismatches_aside(&data_dir)).await?;
+        self.look_for_mismatches().await;
+        Ok(Vec::from_iter(had_any.then(|| self.own_name().to_owned())))
+    }
+
     /// Returns the pause before the next turn.
     async fn take_restore_turn(self: &Arc<Self>) -> Duration {
         // A staging cluster must not take the backup over when production restarts.
@@ -224,6 +233,18 @@ impl Placed {
     fn has_list_changed(&self) -> bool {
         let own = self.own_list();
         self.with_keeper(|keeper| keeper.stored.as_ref() != Some(&own))
+    }
+
+    /// Whether the stored list lacks more than remarks, which change just when the location fails.
+    fn has_list_lost_changes(&self) -> bool {
+        let without_remarks = |mut list: DatabaseList| {
+            for record in list.databases.values_mut() {
+                record.remarks = Remarks::default();
+            }
+            list
+        };
+        let stored = self.with_keeper(|keeper| keeper.stored.clone());
+        stored.map(without_remarks) != Some(without_remarks(self.own_list()))
     }
 
     async fn store_list(self: &Arc<Self>) -> Result<()> {
@@ -306,7 +327,7 @@ impl Placed {
         let stored = tokio::time::timeout(SLOW_UPLOAD, self.store_list()).await;
         match stored.unwrap_or_else(|_| Err(timed_out())) {
             // A conflict with another list does not keep this one from being stored.
-            Err(cause) if self.has_list_changed() => {
+            Err(cause) if self.has_list_lost_changes() => {
                 let missing = "may lack the last creations and drops of databases";
                 let error = incomplete(&discreet(&backup.to), missing, &cause);
                 tracing::error!("{error}");
@@ -323,9 +344,11 @@ impl Placed {
         if lock(&self.fleet_backup).has_mismatches {
             let file = mismatch_file(&self.options.template.data_dir);
             let what = "after a restore, transactions over several databases may be incomplete";
-            let hint =
-                format!("{} names them; correct the rows, and delete that file", file.display());
-            add("restore-mismatch", what.into(), &hint);
+            let hint = format!(
+                "{} names them; correct the rows, and run `syncline dismiss URL restore-mismatch` at that node",
+                file.display()
+            );
+            add(Finding::RESTORE_MISMATCH, what.into(), &hint);
         }
         // One node speaks for the cluster.
         if !self.is_alone && !self.is_keeper() {

@@ -264,6 +264,7 @@ impl LocalCopy {
             unreachable!("only an open copy closes")
         };
         self.damage = open.hosted.database.shared().known_damage();
+        self.held = open.hosted.database.shared().undone_count() as usize;
     }
 
     pub fn end_closing(&mut self, closure: Closure) {
@@ -444,6 +445,11 @@ impl LocalCopy {
             what: format!("{} ({})", error.message(), error.code()),
             hint: error.hint_text().into(),
         }));
+        findings.extend(match self.hosted() {
+            Some(_) if is_in_use => None,
+            Some(hosted) => Finding::of_undone(hosted.database.shared().undone_count()),
+            None => Finding::of_undone(self.held as u64),
+        });
         findings.extend(match self.running_backup() {
             // There is nothing to back up.
             _ if self.loss != Loss::None => None,

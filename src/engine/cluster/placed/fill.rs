@@ -5,10 +5,12 @@
 //! and the database serves no client until that has succeeded.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::operations::outcome_unknown;
 use super::{Placed, unknown_database};
+use crate::backup::fleet::History;
 use crate::backup::origin::{Origin, ReadRequest};
 use crate::backup::restore::Moment;
 use crate::backup::revert::Preview;
@@ -33,7 +35,11 @@ enum Rows {
 }
 
 impl Placed {
-    pub(super) async fn fill_or_purge(&self, key: &str, source: FillSource) -> Result<()> {
+    pub(super) async fn fill_or_purge(
+        self: &Arc<Self>,
+        key: &str,
+        source: FillSource,
+    ) -> Result<()> {
         let filled = self.ask_leader_to_fill(key, source).await;
         let next = if filled.is_ok() { Existence::Live } else { Existence::Purged };
         let conclude = |placement: &mut Placement| {
@@ -50,7 +56,7 @@ impl Placed {
         })
     }
 
-    async fn ask_leader_to_fill(&self, key: &str, source: FillSource) -> Result<()> {
+    async fn ask_leader_to_fill(self: &Arc<Self>, key: &str, source: FillSource) -> Result<()> {
         let (_, record) = self.manager.record(key)?;
         let leader = record.complete.expect("it has had its first epoch").leader;
         if leader.name == self.own_name() {
@@ -64,7 +70,7 @@ impl Placed {
 
     /// At the leader.
     pub(in crate::engine::cluster) async fn fill(
-        &self,
+        self: &Arc<Self>,
         key: &str,
         source: FillSource,
     ) -> Result<()> {
@@ -90,11 +96,15 @@ impl Placed {
         while !database.shared().is_format_2.load(Ordering::Relaxed) && patience.pause().await {
             database.write_queue()?.task(|_| Ok(())).get().await?;
         }
-        let preview = database.blocking(move |database| difference_to(database, rows)).await?;
+        let (preview, history) =
+            database.blocking(move |database| difference_to(database, rows)).await?;
         if !preview.is_empty() {
             database.revert(preview.plan, preview.difference).await?;
         }
-        Ok(())
+        match history {
+            Some(history) => self.compare_filled(key, history).await,
+            None => Ok(()),
+        }
     }
 
     /// Prefers the source's leader, whereas `Databases::locate` would stop at this node's follower.
@@ -129,13 +139,16 @@ impl Placed {
     }
 }
 
-/// Blocks on storage, and on the source.
-fn difference_to(database: &Database, rows: Rows) -> Result<Preview> {
+/// Also returns the history of a backup. An export has none. Blocks on storage, and on the source.
+fn difference_to(database: &Database, rows: Rows) -> Result<(Preview, Option<History>)> {
+    let is_backup = matches!(&rows, Rows::Backup(place, _) if !Path::new(place).is_file());
     let scratch = Scratch::below(&database.scratch_folder()?)?;
     let mut wanted = build(database, rows, &scratch.file("source.db"))?;
+    let history = is_backup.then(|| History::of_rows(&mut wanted)).transpose()?;
     let empty = scratch.file("empty.db");
     database.copy_to(&empty, &mut |_, _| Ok(()))?;
-    Preview::of(&mut SqliteStore::open_scratch(&empty)?, &mut wanted, &[], &scratch)
+    let preview = Preview::of(&mut SqliteStore::open_scratch(&empty)?, &mut wanted, &[], &scratch)?;
+    Ok((preview, history))
 }
 
 fn build(database: &Database, rows: Rows, file: &Path) -> Result<SqliteStore> {

@@ -45,9 +45,9 @@ impl Placed {
                 record.trying = None;
                 let placement = record.placement.as_mut().expect("only a placed database is lost");
                 placement.had_epoch = true;
-                placement.restore = Some(RestorePoint::Newest);
                 // This very change gets that serial.
                 placement.adopted_at = Some(placement.serial + 1);
+                record.begin_restore(RestorePoint::Newest);
             }
             Ok(())
         };

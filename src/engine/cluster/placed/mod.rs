@@ -35,6 +35,8 @@
 //! | `room` | how many copies may be open |
 //! | `last_copy`, `lost` | continuing after most copies are lost; after the files of all are gone |
 //! | `listing`, `usage` | what operators see |
+//! | `recorded` | the findings in a database's record, and dismissing them |
+//! | `backup_lag`, `halves` | record a backup that is behind; record the transactions of which a database lacks its part |
 //! | `backup_list`, `fleet_backup` | keeps the list of databases in the backup; the state of that |
 //! | `restore_plan`, `restoring` | what to restore from it; doing so |
 //!
@@ -42,6 +44,7 @@
 
 mod adopt;
 mod backup_checks;
+mod backup_lag;
 mod backup_list;
 mod copy;
 mod dropping;
@@ -49,6 +52,7 @@ mod evidence;
 mod fill;
 mod fleet_backup;
 mod folder;
+mod halves;
 mod handle;
 mod idle_backup;
 mod last_copy;
@@ -58,6 +62,7 @@ mod lost;
 mod mover;
 mod operations;
 mod purging;
+mod recorded;
 mod restore_plan;
 mod restoring;
 mod room;
@@ -213,6 +218,8 @@ impl Placed {
         tasks.spawn(self.clone().keep_list());
         tasks.spawn(self.clone().keep_adopting());
         tasks.spawn(self.clone().keep_inheriting());
+        tasks.spawn(self.clone().keep_recording_lags());
+        tasks.spawn(self.clone().keep_comparing());
     }
 
     /// What a copy of this database is opened with.

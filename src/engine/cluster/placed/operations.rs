@@ -1,6 +1,7 @@
 //! Creating and moving a database, and what all changes of a record share.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::{DatabaseEntry, MAX_CREATIONS, Patience, Placed, unknown_database};
@@ -301,7 +302,11 @@ impl Placed {
     }
 
     /// Returns when the database takes writes. After an error of another kind than `Unknown`, it does not exist.
-    pub(crate) async fn create(&self, name: &str, request: CreateRequest) -> Result<DatabaseEntry> {
+    pub(crate) async fn create(
+        self: &Arc<Self>,
+        name: &str,
+        request: CreateRequest,
+    ) -> Result<DatabaseEntry> {
         check_name(name)?;
         let Ok(_creating) = self.creations.try_acquire() else {
             let message = format!("this node is creating {MAX_CREATIONS} databases already");
@@ -340,9 +345,13 @@ impl Placed {
             restore: None,
             kept_until: None,
             had_epoch: false,
+            intended_copies: (request.copies.is_some() || !request.to.is_empty()).then_some(copies),
         };
         let key = placement.key();
-        let record = EpochRecord { placement: Some(placement), ..EpochRecord::default() };
+        let mut record = EpochRecord { placement: Some(placement), ..EpochRecord::default() };
+        if let Some(FillSource::Backup { place, at: None }) = &request.from {
+            record.remarks.was_restored_behind = self.is_lagging_backup(name, place);
+        }
         let patience = self.effect_patience();
         while !self
             .record_with_name(0, &record)
@@ -498,6 +507,7 @@ impl Placed {
             if !has_epoch {
                 ensure_no_node_leaves(placement, &nodes)?;
             }
+            placement.expect_at_least(wanted, self.options.copies);
             placement.copies = wanted;
             placement.nodes.clone_from(&nodes);
             placement.is_pinned = !to.is_empty();

@@ -146,11 +146,11 @@ impl PlacedOptions {
             if placement.existence == Existence::Filling {
                 placement.existence = Existence::Purged;
             }
-            // A dropped database is restored if it is undropped.
-            placement.restore = Some(plan.points.get(key).copied().unwrap_or(RestorePoint::Newest));
             placement.is_drop_pending = false;
             placement.serial += 1;
             placement.adopted_at = Some(placement.serial);
+            // A dropped database is restored if it is undropped.
+            record.begin_restore(plan.points.get(key).copied().unwrap_or(RestorePoint::Newest));
         }
         Ok(records)
     }

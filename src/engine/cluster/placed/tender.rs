@@ -351,6 +351,7 @@ impl Placed {
     /// Returns the copy's last report. Fails, after closing it, if the copy had failed.
     fn close(&self, key: &str, folder: &Folder, is_finished: bool) -> Result<CopyReport> {
         let hosted = self.open_copy(key);
+        let noted = self.with_copy(key, |copy| copy.held);
         self.with_copy(key, LocalCopy::begin_closing);
         finish_placed_backup(&hosted.database, BACKUP_WAIT);
         let backup = hosted.database.backup_record().map(at_closing);
@@ -359,7 +360,7 @@ impl Placed {
         // A closed copy must go on saying that it holds something.
         let known = self.with_copy(key, |copy| copy.held);
         let held = hosted.database.held_commits().map_or(known, |held| held.len());
-        let is_finished = is_finished && (held == known || folder.note_held(held).is_ok());
+        let is_finished = is_finished && (held == noted || folder.note_held(held).is_ok());
         self.hosted.close(&hosted);
         if let Some(record) = &backup {
             folder.note_backup(record);

@@ -36,7 +36,8 @@
 //!
 //! Isolation: a reader can see one part a moment before another. Progress without the decider: a prepared database
 //! refuses writes until the decider has a leader, or an operator decides in its place. Atomicity across a failover that
-//! loses acknowledged writes, or a restore of one database alone. `backup::fleet` restores several together.
+//! loses acknowledged writes, or a restore of one database alone. `backup::fleet` restores several together, and
+//! finds the transactions that a cluster's database has lost alone.
 
 mod commit;
 mod joint;

@@ -46,6 +46,7 @@ const ON_SHOP: &[Case] = &[
     ("lock", "@ job -- echo locked", 0, "locked"),
     ("end lock", "@ job", 1, "LOCK_UNKNOWN"),
     ("end transaction", "@ 1", 2, "TRANSACTION_UNKNOWN"),
+    ("dismiss", "@ few-copies", 0, "shop has no finding"),
     ("database list", "@", 0, "\nshop "),
     ("database run", "@ 'UPDATE orders SET item = item'", 0, "on 1 database"),
 ];
