@@ -91,7 +91,17 @@ def keep_own_branch(world, statuses, database):
             world.operate("backup keep", world.backup_of(database), branch, "--yes")
 
 
+def dismiss_restores(world):
+    """The oracle judges what a restore has brought back, so the warning about its backup can go."""
+    for node in world.members:
+        if "restored-behind" in str(node.admin.call("GET", "/v1/status")["health"]):
+            world.command("dismiss", node.admin.url, "restored-behind")
+
+
 def follow(world):
+    if world.setup.has("placed backup"):
+        with suppress(Failed):
+            dismiss_restores(world)
     for database in world.databases:
         statuses = world.statuses(database)
         for node in world.servers:

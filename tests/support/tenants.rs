@@ -11,7 +11,7 @@ use super::client::run_on;
 use super::group::idempotency_key;
 use super::process::{Node, request};
 use super::retry;
-use super::voters::Voters;
+use super::voters::{Voters, has_recovered};
 
 pub const LINEARIZABLE: &str = "Syncline-Read: linearizable";
 
@@ -65,12 +65,10 @@ impl Voters {
         i
     }
 
-    /// Waits until node `i` sees no problem and no move.
+    /// Waits until node `i` sees that the cluster [`has_recovered`], and that nothing moves.
     #[track_caller]
     pub fn settled(&self, i: usize) -> ClusterStatus {
-        self.wait(i, "all is settled", |status| {
-            status.problems.is_empty() && status.placed.moving == 0
-        })
+        self.wait(i, "all is settled", |status| has_recovered(status) && status.placed.moving == 0)
     }
 
     /// A request below `/v1/databases/`.

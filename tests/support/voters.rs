@@ -20,6 +20,12 @@ pub const QUORUM: &str = "[databases.main]\npreset = \"quorum\"\n";
 /// For a test in which no node fails. A busy machine does not miss this lease, so no leader changes by itself.
 pub const STEADY_LEASE: &str = "lease = '5s'\n";
 
+/// Whether the cluster has nothing left to do by itself. A leader that fails during a write holds that write for an
+/// operator afterwards, which is a problem that no wait would end.
+pub fn has_recovered(status: &ClusterStatus) -> bool {
+    status.problems.iter().all(|problem| problem.what.contains("writes were undone, and are held"))
+}
+
 /// Node `i` is called `n{i}`.
 pub struct Voters {
     pub group: Group,
@@ -189,11 +195,11 @@ impl Voters {
         })
     }
 
-    /// Waits until no node sees a problem. Returns the leader of the first database.
+    /// Waits until the cluster [`has_recovered`], as every node sees it. Returns the leader of the first database.
     #[track_caller]
     pub fn healthy(&self) -> usize {
         let is_well = |status: &ClusterStatus| {
-            status.problems.is_empty()
+            has_recovered(status)
                 && !status.databases.is_empty()
                 && status.databases.iter().all(|it| it.candidate.is_none())
         };

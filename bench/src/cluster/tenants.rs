@@ -73,8 +73,7 @@ impl Fleet {
                     *admin,
                     get(*admin, "/v1/cluster").as_bytes(),
                 )?)?;
-                status["problems"][0]["what"]
-                    .as_str()
+                super::trio::first_problem(&status)
                     .map_or(Ok(holds(&status["placed"])), |problem| Err(problem.into()))
             })?;
         }

@@ -47,11 +47,15 @@ impl Trio {
                     *admin,
                     get(*admin, "/v1/cluster").as_bytes(),
                 )?)?;
-                status["problems"][0]["what"]
-                    .as_str()
-                    .map_or(Ok(true), |problem| Err(problem.into()))
+                first_problem(&status).map_or(Ok(true), |problem| Err(problem.into()))
             })?;
         }
         Ok(status["databases"][0]["leader"].as_str().ok_or("no leader")?.parse()?)
     }
+}
+
+/// Leaves out the write that a leader holds because it was killed during that write, since no wait ends that problem.
+pub fn first_problem(status: &Value) -> Option<&str> {
+    let mut problems = status["problems"].as_array()?.iter().filter_map(|it| it["what"].as_str());
+    problems.find(|what| !what.contains("writes were undone, and are held"))
 }

@@ -120,16 +120,10 @@ function inWords(database, now, comparison) {
     const [level, title, text, todo] = known;
     return { level, title, text, todo };
   }
-  const found = replicated ?? (database.role === "writer" ? ofWriter(database, now) : ofReader(database, comparison));
-  return database.held > 0 && found.level === "good" ? withHeld(found, database.held) : found;
+  return replicated ?? (database.role === "writer" ? ofWriter(database, now) : ofReader(database, comparison));
 }
 
 /** All is well, but an operator has to decide. */
-function withHeld({ title, text }, held) {
-  return { level: "warn", title: `${title}, and ${count(held, "entry is", "entries are")} held`, text,
-    todo: "Look at what is held, below: replay it, or discard it." };
-}
-
 function ofWriter({ readers }, now) {
   const named = (list) => list.map((reader) => reader.node).join(", ");
   const apart = readers.filter((reader) => reader.agrees === false);

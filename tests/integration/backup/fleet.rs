@@ -11,7 +11,7 @@ use super::stopping::{block, terminate};
 use super::{refused, run, succeed};
 use crate::support::client::run_on;
 use crate::support::process::Node;
-use crate::support::tenants::admin;
+use crate::support::tenants::{admin, folders_of};
 use crate::support::voters::Voters;
 use crate::support::{retry, wait_until};
 
@@ -336,8 +336,127 @@ fn a_dropped_tenant_takes_no_database_back_and_is_not_back_without_its_backup() 
     node.wait_ready();
     assert_eq!(sql(&node, "main", "SELECT n FROM t"), [130]);
     assert!(findings(&node).contains("restore-mismatch"));
+    succeed(&format!("dismiss http://{} restore-mismatch", node.admin));
+    assert!(!findings(&node).contains("restore-mismatch"));
     fs::remove_dir_all(backup).unwrap();
     let list = format!("database list http://{} --dropped", node.admin);
     wait_until("the drop is recorded", || matches!(run(&list), (0, said) if said.contains("acme")));
     refused(&format!("database undrop http://{} acme", node.admin), 1, "not restored yet");
+}
+
+/// Leaves the running node with the backup of `acme` from before a transfer, at the path that it returns.
+fn transfer_after_copying_backup(node: &Node, place: &Path, other: &str) -> PathBuf {
+    let earlier = place.with_file_name("earlier");
+    node.signal(libc::SIGSTOP);
+    let copied = Command::new("cp").arg("-a").args([&backup_of(place, "acme"), &earlier]).status();
+    node.signal(libc::SIGCONT);
+    assert!(copied.unwrap().success());
+    transfer(node, other);
+    earlier
+}
+
+fn transfer(node: &Node, other: &str) {
+    let parts = json!({"databases": {
+        "acme": [{"sql": "UPDATE t SET n = n - 30"}], other: [{"sql": "UPDATE t SET n = n + 30"}],
+    }});
+    retry("the transfer", || admin(node.listen, "POST", "/v1/transactions", &parts));
+}
+
+/// The order of the names makes `acme` the participant beside one of these, and the decider beside the other.
+const PARTNERS: [&str; 2] = ["abel", "zora"];
+
+/// Like [`node_with_tenant`], with 100 in the tenant `other` too, after one transfer that both backups have.
+fn node_with_partner(dir: &Path, other: &str) -> (Node, PathBuf) {
+    let (node, place) = node_with_tenant(dir);
+    create(&node, other).unwrap();
+    sql(&node, other, "CREATE TABLE t AS SELECT 100 AS n");
+    transfer(&node, other);
+    wait_until("both are stored", || {
+        let found = restored(&place);
+        found.contains("acme=70") && found.contains(&format!("{other}=130"))
+    });
+    (node, place)
+}
+
+#[test]
+fn a_tenant_that_is_created_from_an_older_backup_reports_half_of_a_transfer() {
+    for other in PARTNERS {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut node, place) = node_with_partner(dir.path(), other);
+        let earlier = transfer_after_copying_backup(&node, &place, other);
+        wait_until("it is stored", || restored(&place).contains("acme=40"));
+        let complete = backup_of(&place, "acme");
+        let url = format!("http://{}", node.admin);
+        let recreate = |backup: &Path| {
+            succeed(&format!("database drop {url} acme --yes"));
+            succeed(&format!("database create {url} acme --from-backup {}", backup.display()));
+        };
+
+        recreate(&complete);
+        assert!(!findings(&node).contains("half-transaction"), "{}", findings(&node));
+        recreate(&earlier);
+        assert_eq!(["acme", other].map(|name| sql(&node, name, "SELECT n FROM t")), [[70], [160]]);
+        node.kill();
+        node.start();
+        node.wait_ready();
+        let (exit, said) = run(&format!("status {url}"));
+        assert!(exit == 1 && said.contains(&format!("a transaction that {other} has")), "{said}");
+
+        succeed(&format!("dismiss {url} half-transaction --database acme"));
+        node.kill();
+        node.start();
+        wait_until("all is well", || run(&format!("status {url}")).0 == 0);
+    }
+}
+
+#[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn a_lost_tenant_reports_half_of_a_transfer_although_later_ones_are_whole() {
+    for other in PARTNERS {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut node, place) = node_with_partner(dir.path(), other);
+        let earlier = transfer_after_copying_backup(&node, &place, other);
+        node.stop();
+        let backup = backup_of(&place, "acme");
+        fs::remove_dir_all(&backup).unwrap();
+        fs::rename(earlier, backup).unwrap();
+        for path in entries(&folders_of(&node, "acme")[0]) {
+            if !path.ends_with("record.json") {
+                fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path)).unwrap();
+            }
+        }
+
+        node.start();
+        node.wait_ready();
+        transfer(&node, other);
+        assert_eq!(["acme", other].map(|name| sql(&node, name, "SELECT n FROM t")), [[40], [190]]);
+        let expected = format!("a transaction that {other} has");
+        wait_until("it says so", || findings(&node).contains(&expected));
+    }
+}
+
+#[test]
+fn a_lost_node_learns_from_the_list_that_a_tenants_backup_was_behind() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut node, place) = node_with_tenant(dir.path());
+    let backup = backup_of(&place, "acme");
+    let away = dir.path().join("away");
+    node.signal(libc::SIGSTOP);
+    fs::rename(&backup, &away).unwrap();
+    fs::write(&backup, "no folder").unwrap();
+    node.signal(libc::SIGCONT);
+    let lists = || entries(&place.join("databases.list"));
+    let earlier = lists();
+    sql(&node, "acme", "UPDATE t SET n = 0");
+    wait_until("a new list is stored", || {
+        lists().iter().any(|it| !earlier.contains(it) && !it.to_str().unwrap().contains("/.tmp"))
+    });
+    lose_disk(&mut node);
+    fs::remove_file(&backup).unwrap();
+    fs::rename(away, backup).unwrap();
+
+    node.start();
+    node.wait_ready();
+    assert_eq!(sql(&node, "acme", "SELECT n FROM t"), [100]);
+    assert!(findings(&node).contains("restored-behind"), "{}", findings(&node));
 }

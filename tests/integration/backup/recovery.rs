@@ -8,6 +8,7 @@ use serde_json::{Value as Json, json};
 use super::{exported, run, succeed, wait_backed_up, written_by};
 use crate::support::peers::{Peer, Site, TABLE, equal};
 use crate::support::process::request;
+use crate::support::sickness::{health, wait_finding};
 use crate::support::voters::Voters;
 use crate::support::wait_until;
 
@@ -87,11 +88,13 @@ fn a_follower_that_returns_with_more_than_the_backup_stops_and_asks() {
     ahead.start();
     wait_until("it asks", || ahead.status()["health"]["needs_decision"] == true);
     assert_eq!(ahead.ids(), [1, 2]);
+    wait_finding(&leader, "history-refused");
 
     ahead.admin("resolve", json!({"keep": "peer"})).unwrap();
     equal(&[&leader, &level, &ahead]);
     ahead.replay_held();
     assert_eq!(equal(&[&leader, &level, &ahead]), [1, 2, 3]);
+    wait_until("all is well", || [&leader, &ahead].iter().all(|it| health(it)["grade"] == "ok"));
 }
 
 #[test]

@@ -8,7 +8,7 @@ use crate::support::group::Group;
 use crate::support::process::Node;
 use crate::support::retry;
 use crate::support::sickness::Sickness;
-use crate::support::voters::{QUORUM, Voters};
+use crate::support::voters::{QUORUM, Voters, has_recovered};
 
 /// Repeats a command until it fails with this text.
 #[track_caller]
@@ -20,7 +20,7 @@ fn wait_refusal(voters: &Voters, node: usize, command: &str, text: &str) {
 }
 
 fn members(status: &ClusterStatus) -> Vec<&str> {
-    let settled = status.databases.iter().filter(|_| status.problems.is_empty());
+    let settled = status.databases.iter().filter(|_| has_recovered(status));
     settled.flat_map(|database| &database.members).map(|member| member.node.as_str()).collect()
 }
 

@@ -17,6 +17,7 @@ use syncline::engine::ClusterStatus;
 
 use crate::support::process::Node;
 use crate::support::tls::{Authority, HttpsClient};
+use crate::support::voters::has_recovered;
 use crate::support::{back_off, retry, wait_until};
 
 #[derive(Clone, Copy)]
@@ -254,7 +255,7 @@ fn healthy_epoch(client: &HttpsClient, node: &Node) -> u64 {
         let status: ClusterStatus = serde_json::from_str(&body).unwrap();
         let database =
             status.databases.first().filter(|it| it.leader.is_some() && it.candidate.is_none());
-        database.filter(|_| status.problems.is_empty()).map(|it| it.epoch).ok_or(body)
+        database.filter(|_| has_recovered(&status)).map(|it| it.epoch).ok_or(body)
     })
 }
 

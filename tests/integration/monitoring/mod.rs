@@ -4,3 +4,4 @@ mod metrics;
 #[cfg(feature = "otlp")]
 mod otlp;
 mod requests;
+mod verdict;

@@ -3,6 +3,7 @@
 import time
 from functools import partial
 
+import runbook
 from checkpoint import checkpoint
 from client import Address
 from waiting import eventually
@@ -41,6 +42,19 @@ def set_level(world):
     arguments = [*at(world.any_member()), "--acknowledge"]
     world.afterwards.append(lambda: world.insist("cluster set", *arguments, "configured"))
     world.operate("cluster set", *arguments, "all")
+
+
+@action("quorum !placed", alone=True)
+def lower_level(world):
+    """The operator lowers the level while no client writes, dismisses the finding, and raises the level again."""
+    node = world.any_member()
+    world.insist("cluster set", *at(node), "--acknowledge", "disk")
+    runbook.await_hint(world, node, "syncline dismiss URL low-level")
+    world.insist("dismiss", *at(node), "low-level")
+    world.insist("cluster status", node.admin.url)
+    # Unlike `configured`, a named level is in force when the command returns.
+    for level in ("quorum", "configured"):
+        world.insist("cluster set", *at(node), "--acknowledge", level)
 
 
 @action("quorum !placed", alone=True)

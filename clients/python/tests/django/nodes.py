@@ -107,7 +107,10 @@ class Cluster:
     def wait_until_well(self) -> None:
         def is_well() -> bool:
             reports = [get_json(f"{node.admin}/v1/cluster") for node in self.nodes]
-            return all(not report["problems"] and report["databases"][0]["leader"] for report in reports)
+            problems = [problem["what"] for report in reports for problem in report["problems"]]
+            # A leader that was killed during a write holds that write for an operator.
+            has_recovered = all("writes were undone, and are held" in problem for problem in problems)
+            return has_recovered and all(report["databases"][0]["leader"] for report in reports)
 
         wait_until("the cluster is well", is_well)
 

@@ -6,6 +6,7 @@ mod closing;
 mod dropping;
 mod feed;
 mod filling;
+mod findings;
 mod limits;
 mod losses;
 mod lost_files;

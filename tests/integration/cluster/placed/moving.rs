@@ -98,7 +98,8 @@ fn a_copy_that_has_moved_away_is_kept_while_it_holds_something() {
     wait_until("the closed copy says what it holds", || {
         status()["placed"]["holding"] == json!([{"name": "shop", "held": 1}])
     });
-    assert!(voters.cli(0, "status URL").1.contains("shop: 1 held"));
+    assert!(matches!(voters.cli(0, "status URL"), (1, said) if said.contains("shop: 1 held")));
+    voters.wait_problem(1, "at n0: writes were undone, and are held: 1");
 
     retry("it moves", || voters.manage(1, "POST", "shop/move", json!({"to": ["n1", "n2", "n3"]})));
     voters.wait_problem(1, "has 1 held entries");
