@@ -3,8 +3,10 @@
 //! An error alone proves nothing: a client can provoke it, for example with a full-text index that does not fit its
 //! content table. Damage moves the leadership and rebuilds a copy, so only faults of pages and indexes count.
 
+use std::collections::BTreeSet;
+
 use super::Shared;
-use crate::change::quoted;
+use crate::change::{ValueRef, quoted};
 use crate::codes;
 use crate::error::{Error, Kind, Result};
 use crate::store::sqlite::ReadConnection;
@@ -12,6 +14,8 @@ use crate::store::sqlite::ReadConnection;
 /// How `integrity_check` begins the findings that no SQL can cause. The others concern constraints and virtual tables.
 const FILE_FAULTS: [&str; 3] = [PAGE_FAULT, "wrong # of entries in index ", "row "];
 const PAGE_FAULT: &str = "*** in database ";
+/// Without a limit, so that findings that do not count hide no others.
+const UNLIMITED_CHECK: &str = "PRAGMA main.integrity_check(2147483647)";
 
 pub(crate) fn is_sqlite_corruption(error: &Error) -> bool {
     error.kind() == Kind::Corrupt
@@ -57,44 +61,112 @@ impl Shared {
     }
 
     /// The first fault in the pages or indexes. If one table needs a collation, function or tokenizer that this node
-    /// lacks, SQLite refuses the whole check. The pages and each table are then checked separately.
+    /// lacks, SQLite refuses the whole check. The pages and each table are then checked separately, and
+    /// last the remaining indexes of the refused tables.
     fn file_fault(&self, unchecked: &mut Vec<String>) -> Result<Option<String>> {
         let (_, reader) = self.serving.open(ReadConnection::open)?;
-        match first_fault(&reader, "PRAGMA main.integrity_check", &FILE_FAULTS) {
+        match first_fault(&reader, "PRAGMA main.integrity_check", is_file_fault) {
             Err(error) if error.kind() == Kind::Invalid => {}
             fault => return fault,
         }
-        let mut skip_if_refused = |part: &str, checked: Result<Option<String>>| match checked {
-            Err(error) if error.kind() == Kind::Invalid => {
-                unchecked.push(format!("could not check {part}: {}", error.message()));
-                Ok(None)
-            }
-            checked => checked,
-        };
-        let (_, pages) = self.serving.open(ReadConnection::open_for_page_check)?;
-        let checked = first_fault(&pages, "PRAGMA main.quick_check", &[PAGE_FAULT]);
-        if let Some(fault) = skip_if_refused("the allocation of the file's pages", checked)? {
+        let (_, lenient) = self.serving.open(ReadConnection::open_for_page_check)?;
+        let checked = first_fault(&lenient, "PRAGMA main.quick_check", is_page_fault);
+        let part = "the allocation of the file's pages";
+        if let Some(fault) = unless_refused(checked, part, unchecked)?.flatten() {
             return Ok(Some(fault));
         }
+
+        let mut remaining = BTreeSet::new();
         // A virtual table keeps its data in ordinary tables.
         let tables = "SELECT name FROM main.sqlite_schema WHERE type = 'table' AND rootpage > 0";
         for table in reader.db.query_all(tables, &[], |row| Ok(row.text(0)?.to_owned()))? {
             let pragma = format!("PRAGMA main.integrity_check({})", quoted(&table));
-            let checked = first_fault(&reader, &pragma, &FILE_FAULTS);
-            if let Some(fault) = skip_if_refused(&format!("the indexes of table {table}"), checked)?
-            {
-                return Ok(Some(fault));
+            match first_fault(&reader, &pragma, is_file_fault) {
+                Err(error) if error.kind() == Kind::Invalid => {
+                    remaining.extend(checkable_indexes(&reader, &table, unchecked)?);
+                }
+                Ok(None) => {}
+                fault => return fault,
             }
         }
-        Ok(None)
+        if remaining.is_empty() {
+            return Ok(None);
+        }
+
+        // The indexes that need a stand-in look corrupt on this connection, so only findings about the others count.
+        let counts = |finding: &str| {
+            is_page_fault(finding)
+                || (is_file_fault(finding)
+                    && subject_of(finding).is_some_and(|it| remaining.contains(it)))
+        };
+        let checked = lenient
+            .stand_in_for_functions(UNLIMITED_CHECK)
+            .and_then(|()| first_fault(&lenient, UNLIMITED_CHECK, counts));
+        let part = Vec::from_iter(remaining.iter().map(String::as_str)).join(", ");
+        Ok(unless_refused(checked, &part, unchecked)?.flatten())
     }
 }
 
-fn first_fault(reader: &ReadConnection, pragma: &str, prefixes: &[&str]) -> Result<Option<String>> {
+fn is_page_fault(finding: &str) -> bool {
+    finding.starts_with(PAGE_FAULT)
+}
+
+fn is_file_fault(finding: &str) -> bool {
+    FILE_FAULTS.iter().any(|prefix| finding.starts_with(prefix))
+}
+
+/// `index NAME`, or `PRIMARY KEY order for TABLE`.
+fn subject_of(finding: &str) -> Option<&str> {
+    finding.strip_prefix("row not in ").or_else(|| finding.find("index ").map(|at| &finding[at..]))
+}
+
+/// None, with a line in `unchecked`, if SQLite has refused the statement.
+fn unless_refused<T>(
+    result: Result<T>,
+    part: &str,
+    unchecked: &mut Vec<String>,
+) -> Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == Kind::Invalid => {
+            unchecked.push(format!("could not check {part}: {}", error.message()));
+            Ok(None)
+        }
+        result => result.map(Some),
+    }
+}
+
+/// The indexes of `table` that need nothing that this node lacks, as [`subject_of`] names them.
+fn checkable_indexes(
+    reader: &ReadConnection,
+    table: &str,
+    unchecked: &mut Vec<String>,
+) -> Result<Vec<String>> {
+    let list = "SELECT name, origin FROM pragma_index_list(?1, 'main')";
+    let indexes = reader.db.query_all(list, &[ValueRef::Text(table)], |row| {
+        Ok((row.text(0)?.to_owned(), row.text(1)? == "pk"))
+    })?;
+    let mut subjects = Vec::new();
+    for (index, is_primary_key) in indexes {
+        // This never runs. Compiling it needs exactly the collations and functions that the index needs.
+        let compiled = reader.db.prepare(&format!("REINDEX main.{}", quoted(&index)));
+        let part = format!("the index {index} of table {table}");
+        if unless_refused(compiled, &part, unchecked)?.is_some() {
+            subjects.push(format!("index {index}"));
+            subjects.extend(is_primary_key.then(|| format!("PRIMARY KEY order for {table}")));
+        }
+    }
+    Ok(subjects)
+}
+
+fn first_fault(
+    reader: &ReadConnection,
+    pragma: &str,
+    counts: impl Fn(&str) -> bool,
+) -> Result<Option<String>> {
     let mut fault = None;
     let checked = reader.db.query(pragma, &[], |row| {
         let finding = row.text(0)?;
-        if fault.is_none() && prefixes.iter().any(|prefix| finding.starts_with(prefix)) {
+        if fault.is_none() && counts(finding) {
             fault = Some(Vec::from_iter(finding.lines().take(2)).join(" "));
         }
         Ok(())

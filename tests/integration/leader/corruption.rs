@@ -118,7 +118,7 @@ fn writer_with_unknown(known: &str, unknown: &str) -> Group {
 
 #[test]
 fn a_table_that_cannot_be_checked_is_named_and_hides_no_other_corruption() {
-    let skipped = "could not check the indexes of table a b";
+    let skipped = "could not check the index i of table a b";
     for (known, unknown, printed) in [
         ("x DESC", "x COLLATE custom", skipped),
         ("x DESC", "custom(x)", skipped),
@@ -135,6 +135,35 @@ fn a_table_that_cannot_be_checked_is_named_and_hides_no_other_corruption() {
             group.numbers(0, "SELECT 1");
             assert_verify(&group, &[], 1, "the file is corrupt");
         }
+    }
+}
+
+/// The 200 rows give more findings about the index that cannot be checked than SQLite reports by default.
+#[test]
+fn an_index_that_cannot_be_checked_hides_no_corrupt_index_of_its_table() {
+    for (unknown, options) in [("name COLLATE custom", ""), ("custom(name)", "WITHOUT ROWID")] {
+        let mut group = single_node(|dir| {
+            let path = dir.join("app.db");
+            let sql = format!(
+                "CREATE TABLE users (id INTEGER PRIMARY KEY, name TEXT, mail TEXT) {options};
+                 CREATE INDEX by_mail ON users (lower(mail));
+                 CREATE UNIQUE INDEX by_name ON users (name DESC);
+                 WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 200)
+                 INSERT INTO users SELECT i, 'n' || i, iif(i = 200, 'zoe', 'a') FROM n;
+                 PRAGMA writable_schema = ON;
+                 UPDATE sqlite_schema SET sql = replace(sql, 'name DESC', '{unknown}')"
+            );
+            rusqlite::Connection::open(&path).unwrap().execute_batch(&sql).unwrap();
+            format!("backing = 'sqlite:{}'\n", path.display())
+        });
+        group.numbers(0, "SELECT 1");
+        assert_verify(&group, &[], 0, "could not check the index by_name of table users");
+
+        group.nodes[0].stop();
+        misspell(&group.dir.path().join("app.db"), "by_mail", "zoe");
+        group.nodes[0].start();
+        group.numbers(0, "SELECT 1");
+        assert_verify(&group, &[], 1, "row 200 missing from index by_mail");
     }
 }
 

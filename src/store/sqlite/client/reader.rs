@@ -5,6 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rusqlite::Connection;
+use rusqlite::functions::FunctionFlags;
+use rusqlite::types::Null;
 
 use super::functions::Context;
 use super::{Deadline, Row, StatementRunner};
@@ -13,6 +15,7 @@ use crate::change::{DatabaseDigest, Object, Position, Timestamp, Value, ValueRef
 use crate::error::{Error, Result};
 use crate::store::Standing;
 use crate::store::disk::Disk;
+use crate::store::sqlite::codes::from_rusqlite;
 use crate::store::sqlite::connection::{
     VALUE_LIMIT, accept_unknown_collations, open_readonly, pace_until, set_length_limit,
     set_up_for_clients,
@@ -56,6 +59,30 @@ impl ReadConnection {
         // SAFETY: the connection is open, and null means that no module is kept.
         unsafe { rusqlite::ffi::sqlite3_drop_modules(reader.db.0, std::ptr::null_mut()) };
         Ok(reader)
+    }
+
+    /// Defines each function that `sql` needs and the connection lacks, to return NULL. The connection is then unfit
+    /// for queries. A known name is left alone, because a stand-in would also hide the function that has that name.
+    pub fn stand_in_for_functions(&self, sql: &str) -> Result<()> {
+        let flags = FunctionFlags::SQLITE_UTF8
+            | FunctionFlags::SQLITE_DETERMINISTIC
+            | FunctionFlags::SQLITE_INNOCUOUS;
+        let mut known =
+            self.db.query_all("PRAGMA function_list", &[], |row| Ok(row.text(0)?.to_owned()))?;
+        while let Err(error) = self.db.prepare(sql) {
+            let name = error.message().strip_prefix("unknown function: ");
+            let name = name.and_then(|it| it.strip_suffix("()")).map(str::to_owned);
+            let Some(name) =
+                name.filter(|name| !known.iter().any(|it| it.eq_ignore_ascii_case(name)))
+            else {
+                return Err(error);
+            };
+            self.connection
+                .create_scalar_function(name.as_str(), -1, flags, |_| Ok(Null))
+                .map_err(from_rusqlite)?;
+            known.push(name);
+        }
+        Ok(())
     }
 
     /// Paces statements, and interrupts them once `stop` is set. This replaces the deadline.
