@@ -53,6 +53,8 @@ capabilities! {
     RevisedMergeRules = 5,
     /// A database's record keeps its remarks, and a node lists its halves of transactions over several databases.
     Remarks = 6,
+    /// A node of a cluster verifies its copy for another node, and says what it remembers from before a reset.
+    CopyRequests = 7,
 }
 
 /// A set of capabilities. It keeps those of later releases, which this program does not know.

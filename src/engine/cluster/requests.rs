@@ -33,6 +33,7 @@ pub(super) enum NodeRequest {
     PreparedParts,
     Usage { keys: Vec<String> },
     Versions { keys: Vec<String> },
+    Memories { keys: Vec<String> },
     Fill { key: String, source: FillSource },
     Halves { cuts: Cuts },
 }
@@ -63,6 +64,7 @@ impl ClusterCommand {
                 NodeRequest::Inspect
                 | NodeRequest::Usage { .. }
                 | NodeRequest::Versions { .. }
+                | NodeRequest::Memories { .. }
                 | NodeRequest::PreparedParts
                 | NodeRequest::Halves { .. }
                 | NodeRequest::Fill { .. } => None,

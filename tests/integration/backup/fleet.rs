@@ -290,6 +290,46 @@ fn a_listed_drop_outranks_the_copy_of_a_node_that_missed_it() {
 
 #[test]
 #[ignore = "it is slower than its neighbours: ./test --ci"]
+fn a_listed_drop_holds_without_a_restore_setting() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = dir.path().join("backups");
+    let mut voters = Voters::for_tenants(3, &format!("[backup]\nto = {place:?}\nevery = '50ms'\n"));
+    voters.create(2, "gone", &[2, 0, 1]);
+    voters.write_to(2, "gone", "INSERT INTO t VALUES (1)");
+    wait_restorable(&place, "gone=1");
+    voters.reset(2, "");
+    retry("it is dropped", || voters.manage(0, "DELETE", "gone", Json::Null));
+    wait_restorable(&place, "");
+    voters.group.nodes[..2].iter_mut().for_each(lose_disk);
+
+    (0..3).rev().for_each(|i| voters.start(i));
+    wait_until("it is dropped", || {
+        voters.cli(2, "database list URL --dropped --json").1.contains("dropped_at")
+    });
+    assert!(run_on(voters.group.nodes[2].listen, "gone", "SELECT n FROM t", &[]).is_err());
+}
+
+/// No backup, and n0 has no copy.
+#[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn a_drop_holds_that_a_node_only_remembers() {
+    let mut voters = Voters::for_tenants(3, "");
+    voters.create(2, "gone", &[2, 1]);
+    voters.write_to(2, "gone", "INSERT INTO t VALUES (1)");
+    voters.reset(2, "");
+    retry("it is dropped", || voters.manage(0, "DELETE", "gone", Json::Null));
+    lose_disk(&mut voters.group.nodes[1]);
+    voters.reset(0, "");
+
+    (0..3).rev().for_each(|i| voters.start(i));
+    wait_until("it is dropped", || {
+        voters.cli(2, "database list URL --dropped --json").1.contains("dropped_at")
+    });
+    assert!(run_on(voters.group.nodes[2].listen, "gone", "SELECT n FROM t", &[]).is_err());
+}
+
+#[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn missing_databases_leave_the_list_one_by_one() {
     let dir = tempfile::tempdir().unwrap();
     let place = dir.path().join("backups");

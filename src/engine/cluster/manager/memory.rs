@@ -22,6 +22,8 @@ use crate::store::disk::{Disk, NativeDisk};
 const FILE: &str = "former-cluster.json";
 pub(super) const MISSING_PREFIX: &str = "/missing/";
 pub(super) const GIVEN_UP_KEY: &str = "/given-up";
+/// The serial of a missing database that an operator has given up. It outranks every memory.
+pub(super) const FORGOTTEN_SERIAL: u64 = u64::MAX;
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -44,6 +46,8 @@ pub(crate) struct FormerDatabase {
     /// The placement's serial. Of two memories, the one with the higher serial is the later.
     pub serial: u64,
     pub is_dropped: bool,
+    /// As in the placement. Up to version 0.4.0, it was not remembered.
+    pub adopted_at: Option<u64>,
     /// The last epoch of a configured database, unless that database is known to be missing.
     pub epoch: Option<Grant>,
 }
@@ -99,7 +103,12 @@ impl FormerCluster {
                 (Some(placement), _) => {
                     former.removed.extend(placement.nodes);
                     let is_dropped = placement.existence != Existence::Live;
-                    FormerDatabase { serial: placement.serial, is_dropped, epoch: None }
+                    FormerDatabase {
+                        serial: placement.serial,
+                        is_dropped,
+                        adopted_at: placement.adopted_at,
+                        epoch: None,
+                    }
                 }
                 (None, None) => continue,
                 (None, epoch) => FormerDatabase { epoch, ..FormerDatabase::default() },

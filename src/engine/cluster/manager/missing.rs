@@ -8,7 +8,7 @@
 //! A database stays missing until a copy turns up, another database takes its name, or an operator gives it up. Version
 //! 0.3.0 ignores these keys.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -16,8 +16,8 @@ use futures_util::future::join_all;
 
 use super::group::Manager;
 use super::memory::{
-    FormerCluster, FormerDatabase, GIVEN_UP_KEY, MISSING_PREFIX, given_up_in, is_accounted_for,
-    missing_in, parsed,
+    FORGOTTEN_SERIAL, FormerCluster, FormerDatabase, GIVEN_UP_KEY, MISSING_PREFIX, given_up_in,
+    is_accounted_for, missing_in, parsed,
 };
 use super::report::Neighbour;
 use crate::engine::cluster::raft::Swap;
@@ -45,6 +45,19 @@ impl Manager {
         parsed(&self.register.borrow(), &format!("{MISSING_PREFIX}{key}")).1
     }
 
+    /// What this node and the register remember of these databases. Giving one up is no drop, and is left out.
+    pub fn memories_of(&self, keys: &[String]) -> Vec<(String, FormerDatabase)> {
+        // A memory is marked before the node forgets it, so this order misses none.
+        let own: BTreeMap<String, FormerDatabase> = lock(&self.former).databases.clone();
+        let mut memories = Vec::new();
+        for key in keys {
+            let mark = self.missing_mark(key).filter(|it| it.serial != FORGOTTEN_SERIAL);
+            memories
+                .extend(own.get(key).cloned().into_iter().chain(mark).map(|it| (key.clone(), it)));
+        }
+        memories
+    }
+
     pub fn given_up_nodes(&self) -> BTreeSet<String> {
         given_up_in(&self.register.borrow()).1
     }
@@ -60,7 +73,12 @@ impl Manager {
         if !self.missing_databases().iter().any(|missing| missing == key) {
             return Ok(());
         }
-        self.mark(key, FormerDatabase { serial: u64::MAX, is_dropped: true, epoch: None }).await
+        let forgotten = FormerDatabase {
+            serial: FORGOTTEN_SERIAL,
+            is_dropped: true,
+            ..FormerDatabase::default()
+        };
+        self.mark(key, forgotten).await
     }
 
     /// Ends when the register has everything that this node remembers.
@@ -128,7 +146,10 @@ impl Manager {
             return Ok(search_configured(former, current.as_ref(), may_be_hosted, nodes));
         }
         if is_accounted_for(&self.register.borrow(), key) {
-            return Ok(Search::Done);
+            // A successor keeps an old copy from being recorded only until that successor is dropped too.
+            let is_drop_unrecorded =
+                database.is_dropped && self.register.borrow().get(key).is_none();
+            return Ok(if is_drop_unrecorded { Search::Missing } else { Search::Done });
         }
         Ok(if is_key(key) && may_be_hosted { Search::Undecided } else { Search::Missing })
     }

@@ -50,6 +50,6 @@ mod voters;
 
 pub(crate) use census::Seeds;
 pub(crate) use group::Manager;
-pub(crate) use memory::FormerCluster;
+pub(crate) use memory::{FormerCluster, FormerDatabase};
 pub(crate) use network::{MANAGER, call_json, changes_voters, from_json, to_json};
 pub(crate) use voters::{check_reachable, unknown_node};

@@ -5,7 +5,7 @@
 //! - every node of the cluster, and every node that the copy's record names and that was not given up, answers; and
 //! - none of them has stored a later record. So a drop outranks the copy of a node that was away.
 //!
-//! With a restore setting, a later drop in the backup's list outranks the copy too, so the node reads that list first.
+//! A later drop also outranks the copy if a node only remembers it, or the backup lists it. So the node asks them first.
 //!
 //! The record gets no epoch, and lists every node with a copy. The first epoch then goes to the furthest of them.
 
@@ -17,16 +17,19 @@ use futures_util::StreamExt;
 
 use super::Placed;
 use super::backup_list::on_thread;
-use crate::backup::fleet::placement_of;
+use crate::backup::fleet::{Lists, placement_of};
+use crate::change::capability::Capability;
+use crate::engine::cluster::manager::FormerDatabase;
 use crate::engine::cluster::manager::report::{Activity, Neighbour};
 use crate::engine::cluster::raft::Swap;
+use crate::engine::cluster::requests::NodeRequest;
 use crate::engine::state::lock;
 use crate::error::Result;
 use crate::protocol::order::grant::EpochRecord;
 use crate::protocol::order::placement::{Existence, Placement};
 
 const SWAPS_AT_ONCE: usize = 64;
-/// How long a copy is kept at least, if only the backup says that it was dropped.
+/// How long a copy is kept at least, if no other copy says that it was dropped.
 const MIN_KEPT: Duration = Duration::from_secs(24 * 3600);
 
 impl Placed {
@@ -76,10 +79,13 @@ impl Placed {
 
         // The copies of another cluster stay as they are.
         unrecorded.retain(|stored| placement_of(stored).cluster == cluster);
-        // A single node adopts at every start, and has missed no drop.
-        if !self.is_alone && !unrecorded.is_empty() {
-            self.apply_listed_drops(&mut unrecorded).await.inspect_err(|error| {
-                tracing::warn!(%error, "this node's copies wait for the backup's list of databases");
+        // A single node adopts at every start, and has missed no drop unless the copy comes from a cluster.
+        let may_have_missed = |stored: &EpochRecord| {
+            !self.is_alone || placement_of(stored).nodes != [self.own_name()]
+        };
+        if unrecorded.iter().any(may_have_missed) {
+            self.apply_missed_drops(&mut unrecorded, &nodes).await.inspect_err(|error| {
+                tracing::warn!(%error, "this node's copies wait until it knows which were dropped");
             })?;
         }
         let adoptions =
@@ -92,25 +98,71 @@ impl Placed {
         result
     }
 
-    /// Marks the records whose drop only the backup remembers. Their retention starts now, even if it lists a purge.
-    async fn apply_listed_drops(self: &Arc<Self>, records: &mut [EpochRecord]) -> Result<()> {
+    /// Marks the records whose drop no copy has stored. Their retention starts now, even after a purge.
+    async fn apply_missed_drops(
+        self: &Arc<Self>,
+        records: &mut [EpochRecord],
+        nodes: &[Neighbour],
+    ) -> Result<()> {
+        let keys: Vec<String> = records.iter().map(|it| placement_of(it).key()).collect();
+        let memories = self.latest_memories(keys, nodes).await?;
         let this = self.clone();
-        let read = move || Ok(this.options.lists_to_restore()?.map(|(lists, _)| lists.merged()));
-        let Some(all_listed) = on_thread(read).await? else { return Ok(()) };
+        let all_listed = on_thread(move || this.listed_records()).await?;
         let now = self.options.template.clock.now();
         for own in records.iter_mut().filter_map(|record| record.placement.as_mut()) {
-            let Some(listed) = all_listed.get(&own.key()).map(placement_of) else { continue };
+            let listed = all_listed.get(&own.key()).map(placement_of);
+            let in_backup =
+                listed.filter(|it| it.is_dropped()).map(|it| (it.serial, it.adopted_at));
+            let remembered = memories.get(&own.key()).filter(|it| it.is_dropped);
+            let drops =
+                in_backup.into_iter().chain(remembered.map(|it| (it.serial, it.adopted_at)));
             // A copy that was restored or adopted since then counts its serials separately, as in a clone.
-            let is_later = listed.serial > own.serial && listed.adopted_at >= own.adopted_at;
-            if is_later && listed.is_dropped() && own.existence == Existence::Live {
-                tracing::warn!(database = own.key(), "the backup lists it as dropped");
+            let missed = drops
+                .filter(|(serial, adopted_at)| {
+                    *serial > own.serial && *adopted_at >= own.adopted_at
+                })
+                .max();
+            if let Some((serial, _)) = missed
+                && own.existence == Existence::Live
+            {
+                tracing::warn!(database = own.key(), "it was dropped while this node was away");
+                let earliest_purge = now + self.options.keep_dropped.max(MIN_KEPT);
                 own.existence = Existence::Dropped(now);
-                own.kept_until =
-                    listed.kept_until.max(Some(now + self.options.keep_dropped.max(MIN_KEPT)));
-                own.serial = listed.serial;
+                own.kept_until = listed.and_then(|it| it.kept_until).max(Some(earliest_purge));
+                own.serial = serial;
             }
         }
         Ok(())
+    }
+
+    /// The latest that any node remembers of each of these databases, from before the reset.
+    async fn latest_memories(
+        &self,
+        keys: Vec<String>,
+        nodes: &[Neighbour],
+    ) -> Result<BTreeMap<String, FormerDatabase>> {
+        let mut all = self.manager.memories_of(&keys);
+        for node in
+            nodes[1..].iter().filter(|it| it.belongs() && it.supports(Capability::CopyRequests))
+        {
+            let request = NodeRequest::Memories { keys: keys.clone() };
+            let theirs: Vec<(String, FormerDatabase)> =
+                request.send(&self.manager, &node.contact, 5 * self.lease()).await?;
+            all.extend(theirs);
+        }
+        all.sort_by_key(|(_, memory)| memory.serial);
+        let mut latest = BTreeMap::new();
+        latest.extend(all);
+        Ok(latest)
+    }
+
+    /// The backup's records by key; none without a backup. Blocks on the location.
+    fn listed_records(&self) -> Result<BTreeMap<String, EpochRecord>> {
+        let lists = match self.options.lists_to_restore()? {
+            Some((lists, _)) => Some(lists),
+            None => self.options.template.own_archive()?.as_ref().map(Lists::load).transpose()?,
+        };
+        Ok(lists.map(|lists| lists.merged()).unwrap_or_default())
     }
 
     /// Fails if the register has a record by now, or another database has the name.
