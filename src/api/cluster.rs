@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `GET /v1/cluster/channel`, as a WebSocket | carries another node's calls |
 //! | `GET /v1/cluster` | voters, leaders, epochs, how far each copy is, and what is wrong |
+//! | `POST …/copies/NODE/verify` | verifies that node's copy of the database |
 //! | `POST /v1/cluster` | one change: `{"action": "add" \| "remove" \| "promote" \| "set" \| "prefer" \| "drain" \| …, …}` |
 
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use hyper_util::rt::TokioIo;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::admin::read_options;
+use super::admin::{read_options, verify_response};
 use super::auth::audit::{Audit, AuditEvent};
 use super::auth::grants::Scopes;
 use super::auth::guard::REAUTHORIZE_EVERY;
@@ -124,6 +125,7 @@ async fn answer_call(
         None => return cluster.answer(&recipient, &request).await,
         Some(ClusterCommand::ChangeVoters) => ("cluster_change", None),
         Some(ClusterCommand::Promote { database }) => ("promote", Some(database)),
+        Some(ClusterCommand::Verify { database }) => ("verify", Some(database)),
     };
     let cluster = cluster.clone();
     let audit = audit.clone();
@@ -178,6 +180,10 @@ pub(super) async fn status(node: &Node, call: &ApiRequest) -> ApiResult {
     }
     report.status.unmanaged.sort();
     Ok(reply::json(StatusCode::OK, &json!(report)))
+}
+
+pub(super) async fn verify(node: &Node, database: &str, at: &str) -> ApiResult {
+    verify_response(&cluster_of(node)?.verify_at(at, database).await?)
 }
 
 pub(super) async fn change(node: &Node, call: ApiRequest) -> ApiResult {

@@ -1,14 +1,13 @@
-//! The operator commands `verify`, `promote` and `resolve`.
+//! The operator commands `promote` and `resolve`, and how all such commands choose their database.
 
 use std::time::{Duration, Instant};
 
-use super::arguments::{DatabaseArgs, PromoteArgs, ResolveArgs, RestoreSide, VerifyArgs};
+use super::arguments::{DatabaseArgs, PromoteArgs, ResolveArgs, RestoreSide};
 use super::exit::{Exit, Failure, Outcome};
 use super::output::{note, print_line, printable};
 use super::runtime::block_on;
 use crate::client::{Client, NodeStatus};
 use crate::codes;
-use crate::protocol::heal::recount::OWN_COPY_CHANGED;
 
 /// Long, because these commands recount or rebuild a whole database.
 pub const TIMEOUT: Duration = Duration::from_secs(3600);
@@ -80,52 +79,6 @@ fn which(names: &[&str]) -> Failure {
     }
     let hint = format!("add --database with one of: {}", names.join(", "));
     Failure::new(Exit::Usage, codes::DATABASE_MISSING, "the node has several databases", &hint)
-}
-
-/// Recounts every row and compares.
-pub fn verify(arguments: &VerifyArgs) -> Outcome {
-    let mode = match (arguments.adopt, arguments.repair) {
-        (true, _) => "adopt",
-        (_, true) => "repair",
-        _ => "report",
-    };
-    block_on(async {
-        let (client, database, status) = connect(&arguments.target).await?;
-        let mirror = status.database(&database).and_then(|db| db.mirror.as_ref());
-        let answer = client.verify(&database, mode).await?;
-        for finding in &answer.findings {
-            print_line(printable(finding))?;
-        }
-        let position = &answer.position;
-        if answer.equal {
-            print_line(format_args!("{database}: every row agrees at {position}"))?;
-            return Ok(Exit::Yes);
-        }
-        if let Some(mirror) = mirror {
-            print_line(format_args!(
-                "{database}: the copy does not equal its source at {position}"
-            ))?;
-            // Each inexact object is a finding, which no repair removes.
-            if !arguments.repair && answer.findings.len() > mirror.inexact.len() {
-                note("  hint: `--repair` rebuilds the copy from the application's file");
-            }
-            return Ok(Exit::No);
-        }
-        print_line(format_args!(
-            "{database}: the database differs from what was committed at {position}"
-        ))?;
-        if status.database(&database).is_some_and(|db| db.writers.is_some() || db.role != "writer")
-        {
-            note("  hint: `--repair` undoes these differences");
-        } else if answer.findings.iter().any(|finding| finding == OWN_COPY_CHANGED) {
-            note(
-                "  hint: `--repair` undoes these differences; `--adopt` replaces the copy with the rows of the backing database",
-            );
-        } else {
-            note("  hint: `--adopt` commits these differences; `--repair` undoes them");
-        }
-        Ok(Exit::No)
-    })
 }
 
 /// Makes a reader the writer, or a follower the leader.

@@ -249,6 +249,12 @@ pub struct VerifyArgs {
     /// Undoes changes that were made outside Syncline.
     #[arg(long)]
     pub repair: bool,
+    /// Checks every database of the node, and in a cluster every node's copy. Exits with 1 unless all agree.
+    #[arg(long, conflicts_with_all = ["database", "adopt", "repair"])]
+    pub all: bool,
+    /// Prints one JSON object for each copy, and with --all a summary.
+    #[arg(long)]
+    pub json: bool,
 }
 
 #[derive(Debug, Args)]

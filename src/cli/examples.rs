@@ -257,6 +257,7 @@ const ROWS: &[Row] = &[
         address: ADMIN,
         examples: &[
             ("Check every row of a database", "http://127.0.0.1:8079 --database shop"),
+            ("Check every copy of every database", "http://127.0.0.1:8079 --all"),
             (
                 "Undo changes that were made outside Syncline",
                 "http://127.0.0.1:8079 --database shop --repair",

@@ -53,6 +53,7 @@ mod sync_file;
 mod target;
 mod token;
 mod topic;
+mod verify;
 mod wait;
 mod watch;
 
@@ -80,7 +81,7 @@ pub fn run(command: Command) -> Outcome {
         Command::Explain(arguments) => explain::run(&arguments),
         Command::Config(arguments) => configure::run(&arguments),
         Command::Import(arguments) => import::run(&arguments),
-        Command::Verify(arguments) => admin::verify(&arguments),
+        Command::Verify(arguments) => runtime::block_on(verify::run(&arguments)),
         Command::Held(arguments) => held::run(&arguments),
         Command::Promote(arguments) => cluster::promote(&arguments),
         Command::Cluster(arguments) => cluster::run(&arguments),

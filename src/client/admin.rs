@@ -281,6 +281,12 @@ impl Client {
         self.post(&database_path(database, "verify"), json!({"mode": mode})).await
     }
 
+    /// Has `node`, of the same cluster, recount its copy.
+    pub(crate) async fn verify_at(&self, node: &str, database: &str) -> Result<VerifyAnswer> {
+        let path = database_path(database, &format!("copies/{}/verify", encode(node)));
+        self.post(&path, json!({})).await
+    }
+
     /// Makes the node the writer; returns its position.
     pub async fn promote(&self, database: &str, accept_loss: bool) -> Result<String> {
         let body = json!({"accept_loss": accept_loss});

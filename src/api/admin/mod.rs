@@ -39,6 +39,7 @@ use crate::engine::{Database, Keep, Role, Status, VerifyMode};
 use crate::error::{Error, Kind, Result};
 use crate::net::forward::{NodeResponse, outcome_unknown};
 use crate::protocol::heal::RUNGS;
+use crate::protocol::heal::recount::VerifyReport;
 
 pub(super) use compare::compare;
 pub(super) use query::query;
@@ -298,7 +299,10 @@ pub(super) async fn verify(node: &Node, database: &Database, call: ApiRequest) -
         ModeOption::Adopt => VerifyMode::Adopt,
         ModeOption::Repair => VerifyMode::Repair,
     };
-    let report = on_database(database, move |db| db.verify(mode)).await?;
+    verify_response(&on_database(database, move |db| db.verify(mode)).await?)
+}
+
+pub(super) fn verify_response(report: &VerifyReport) -> ApiResult {
     Ok(reply::json(
         StatusCode::OK,
         &json!({

@@ -108,6 +108,7 @@ pub(crate) enum Route {
     ConflictShow,
     ConflictResolve,
     Verify,
+    VerifyCopy,
     Promote,
     Resolve,
     RemoveFollower,
@@ -137,7 +138,7 @@ impl Route {
             Route::HeldReplay => Some("held_replay"),
             Route::HeldResolve => Some("held_resolve"),
             Route::HeldDiscard => Some("held_discard"),
-            Route::Verify => Some("verify"),
+            Route::Verify | Route::VerifyCopy => Some("verify"),
             Route::ConflictResolve => Some("conflict_resolve"),
             Route::LockEnd => Some("lock_end"),
             Route::TransactionEnd => Some("transaction_end"),
@@ -169,7 +170,7 @@ impl Route {
             Health | Ready | Version | Greeting | Socket | Queue | Transaction | Metrics
             | Status | Channel | ClusterStatus | ClusterChange | Console | DatabaseList
             | DatabaseShow | DatabaseCreate | DatabaseDrop | DatabaseUndrop | DatabasePurge
-            | DatabaseMove | Dismiss => ServedBy::Handler,
+            | DatabaseMove | Dismiss | VerifyCopy => ServedBy::Handler,
         }
     }
 }
@@ -294,6 +295,7 @@ pub(crate) const ROUTES: &[RouteSpec] = &[
     row(OPERATORS, Post,    "/v1/databases/{db}/locks/{item}/end",    Route::LockEnd,      ADMIN),
     row(OPERATORS, Post,    "/v1/databases/{db}/transactions/{item}/end", Route::TransactionEnd, ADMIN),
     row(OPERATORS, Post,    "/v1/databases/{db}/verify",              Route::Verify,       ADMIN),
+    row(OPERATORS, Post,    "/v1/databases/{db}/copies/{item}/verify", Route::VerifyCopy,  ADMIN),
     row(OPERATORS, Post,    "/v1/databases/{db}/promote",             Route::Promote,      ADMIN),
     row(OPERATORS, Post,    "/v1/databases/{db}/resolve",             Route::Resolve,      ADMIN),
     row(OPERATORS, Post,    "/v1/databases/{db}/followers/{item}/remove", Route::RemoveFollower, ADMIN),

@@ -7,6 +7,7 @@ mod run;
 
 use arguments::DatabaseAction;
 pub use arguments::DatabaseCommand;
+pub(super) use list::ensure_not_doubted;
 
 use super::exit::Outcome;
 use super::runtime::block_on;

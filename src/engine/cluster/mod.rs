@@ -11,6 +11,7 @@
 //! | `placed` | databases that are created at run time: their copies, and how they move |
 //! | `change_log` | which keys of the register or of the reports have changed |
 //! | `operations`, `requests` | what operators and other nodes ask for; the messages for that |
+//! | `verify` | checks another node's copy for an operator |
 //! | `drain` | whether the copies of a node have somewhere to go |
 //! | `reset`, `recovery` | what an operator does when most voters are lost; when most copies of a database are |
 //! | `status` | the cluster as this node sees it, with what is wrong and what to do |
@@ -36,6 +37,7 @@ mod reset;
 mod sleep;
 mod status;
 mod supervisor;
+mod verify;
 
 pub use node::{Cluster, ClusterOptions};
 pub use placed::DatabaseEntry;

@@ -69,6 +69,9 @@ impl Cluster {
                 NodeRequest::Usage { keys } => Ok(to_json(&self.own_usage(keys).await)),
                 NodeRequest::Versions { keys } => Ok(to_json(&self.stored_versions(keys).await)),
                 NodeRequest::Memories { keys } => Ok(to_json(&self.0.manager.memories_of(&keys))),
+                NodeRequest::Verify { database } => {
+                    Ok(to_json(&Box::pin(self.verify_for_peer(&database)).await))
+                }
                 NodeRequest::PreparedParts => Ok(to_json(&self.0.placed.prepared_parts().await)),
                 NodeRequest::Fill { key, source } => {
                     let filled = Box::pin(self.0.placed.fill(&key, source)).await;

@@ -34,6 +34,7 @@ pub(super) enum NodeRequest {
     Usage { keys: Vec<String> },
     Versions { keys: Vec<String> },
     Memories { keys: Vec<String> },
+    Verify { database: String },
     Fill { key: String, source: FillSource },
     Halves { cuts: Cuts },
 }
@@ -53,6 +54,7 @@ impl NodeRequest {
 pub(crate) enum ClusterCommand {
     ChangeVoters,
     Promote { database: String },
+    Verify { database: String },
 }
 
 impl ClusterCommand {
@@ -61,6 +63,7 @@ impl ClusterCommand {
             MANAGER if changes_voters(request) => Some(ClusterCommand::ChangeVoters),
             NODE => match from_json(request).ok()? {
                 NodeRequest::Promote { database, .. } => Some(ClusterCommand::Promote { database }),
+                NodeRequest::Verify { database } => Some(ClusterCommand::Verify { database }),
                 NodeRequest::Inspect
                 | NodeRequest::Usage { .. }
                 | NodeRequest::Versions { .. }
