@@ -119,7 +119,7 @@ pub struct ListArgs {
 pub struct MoveArgs {
     #[command(flatten)]
     pub target: NamedArgs,
-    /// Pins it to these nodes.
+    /// Pins it to these nodes, and deletes its copies on all others.
     #[arg(long, value_name = "NODE,…", value_delimiter = ',')]
     pub to: Vec<String>,
     /// How many nodes store the database.

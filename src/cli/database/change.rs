@@ -32,8 +32,14 @@ pub async fn create(arguments: &CreateArgs) -> Outcome {
 pub async fn relocate(arguments: &MoveArgs) -> Outcome {
     let (client, name) = arguments.target.connect(TIMEOUT)?;
     let json = arguments.target.json;
+    let before = client.database(&name).await?;
     if arguments.to.is_empty() && !arguments.anywhere {
-        refuse_if_pinned(&client.database(&name).await?)?;
+        refuse_if_pinned(&before)?;
+    }
+    let left = if arguments.to.is_empty() { arguments.copies } else { Some(arguments.to.len()) };
+    if let Some(left) = left.filter(|left| before.id.is_some() && (1..before.copies).contains(left))
+    {
+        note(format_args!("note: this leaves {left} of the {} copies of {name}", before.copies));
     }
     let entry = client.move_database(&name, &arguments.to, arguments.copies).await?;
     if arguments.no_wait {

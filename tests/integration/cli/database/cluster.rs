@@ -32,6 +32,9 @@ fn move_returns_when_the_copies_have_arrived() {
     let unpinned = entry(node, "acme");
     assert_eq!(unpinned["pinned"], false);
     assert_eq!(unpinned["members"].as_array().unwrap().len(), 3);
+
+    let moved = expect(0, node, "database move ADMIN acme --to n1 --no-wait", &[]);
+    assert_has(&moved, "this leaves 1 of the 3 copies of acme");
 }
 
 #[test]
