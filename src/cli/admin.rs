@@ -23,6 +23,20 @@ pub async fn connect(target: &DatabaseArgs) -> Result<(Client, String, NodeStatu
     connect_within(target, TIMEOUT).await
 }
 
+/// Like [`connect`], for a command that undoes what a client did. Without a name, a client gets the default database.
+pub async fn connect_or_default(
+    target: &DatabaseArgs,
+) -> Result<(Client, String, NodeStatus), Failure> {
+    let client = target.client(TIMEOUT)?;
+    if named(&client, target).is_none()
+        && let Some(default) = client.status_json().await?["default"].as_str()
+    {
+        let status = client.status().await?;
+        return Ok((client, default.to_owned(), status));
+    }
+    connect(target).await
+}
+
 pub async fn connect_within(
     target: &DatabaseArgs,
     timeout: Duration,

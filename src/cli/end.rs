@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use serde_json::{Value as Json, json};
 
-use super::admin::connect;
+use super::admin::{connect, connect_or_default};
 use super::arguments::DatabaseArgs;
 use super::exit::{Exit, Failure, Outcome};
 use super::output::{print_line, printable};
@@ -47,9 +47,11 @@ enum Ending {
 }
 
 pub fn run(EndArgs { what }: &EndArgs) -> Outcome {
-    let (Ending::Lock { target, .. } | Ending::Transaction { target, .. }) = what;
     block_on(async {
-        let (client, database, status) = connect(target).await?;
+        let (client, database, status) = match what {
+            Ending::Lock { target, .. } => connect_or_default(target).await?,
+            Ending::Transaction { target, .. } => connect(target).await?,
+        };
         print_line(match what {
             Ending::Lock { name, .. } => {
                 let mut locks = status

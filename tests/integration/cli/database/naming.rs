@@ -8,6 +8,7 @@ use std::process::Command;
 
 use super::{Single, assert_has, expect, finish, sql};
 use crate::cli::help::{all_commands, words};
+use crate::support::process::request;
 use crate::support::program::command;
 use crate::support::relay::Forward;
 use crate::support::wait_until;
@@ -163,6 +164,21 @@ fn an_explicit_name_overrides_the_environment_and_each_url() {
         assert!(code == 0 && text.contains(part), "{path} exits with {code}: {text}");
         assert_has(&text, r#"using the database "shop" instead of "absent""#);
     }
+}
+
+#[test]
+fn end_lock_uses_the_default_database() {
+    let single = Single::start("[databases.shop]\n");
+    let taken = request(
+        single.node.listen,
+        "POST",
+        "/v1/locks/job",
+        r#"{"owner": "ann", "ttl": "60s"}"#,
+    )
+    .unwrap();
+    assert_eq!(taken.0, 200, "{}", taken.1);
+    let (code, text) = finish(invocation(&single, "end lock", "URL job", ""));
+    assert!(code == 0 && text.contains("ann no longer holds"), "{code}: {text}");
 }
 
 #[test]
