@@ -140,7 +140,7 @@ declare_keys! {
 
     fn cluster(read) -> ClusterSection {
         [.members MEMBERS] key("cluster.members", Members, None, "The first voters of a cluster, three or more: each `node.name` with the address at which the others reach it. The same on every node. Later changes are made with `syncline cluster`."),
-        [.join JOIN] key("cluster.join", Url, None, "Instead of `members`: a node of a running cluster, which this node asks to be added."),
+        [.join JOIN] key("cluster.join", Url, None, "Instead of `members`: a node of a running cluster, which this node asks to be added. Separate several with commas."),
         [.lease CLUSTER_LEASE] key("cluster.lease", Duration, Some("1s"), "How long a database may have \
             no confirmed leader before another is elected. The same on every node, and at least 100ms."),
         [.replace_after REPLACE_AFTER] key("cluster.replace_after", Duration, Some("10m"), "How long a node may be \

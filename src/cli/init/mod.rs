@@ -88,7 +88,12 @@ fn add(arguments: &InitArgs, validity: Validity) -> Result<Report> {
     let folder = ClusterFolder::open(&arguments.out)?;
     let mut list = folder.list.clone();
     let nodes = plan::add_nodes(&mut list, arguments)?;
-    let (first, listed) = folder.list.nodes.first_key_value().expect("an open folder has a node");
+    // The list keeps the nodes that have left the cluster, whose folders may be gone.
+    let listed = &folder.list.nodes;
+    let has_folder = |name: &&NodeName| folder.path.join(name.as_str()).exists();
+    let first =
+        listed.keys().find(has_folder).or(listed.keys().next()).expect("an open folder has a node");
+    let urls = Vec::from_iter(listed.values().map(|node| node.url.as_str())).join(", ");
     let shared = SharedFiles {
         authority: Authority::load(&folder)?,
         tokens: folder.read(node_file(first, TOKENS))?,
@@ -97,7 +102,7 @@ fn add(arguments: &InitArgs, validity: Validity) -> Result<Report> {
 
     let mut changes = Changes::default();
     let inherited = Inherited::read(&folder, first)?;
-    let membership = Membership::Joins(&listed.url, &inherited);
+    let membership = Membership::Joins(&urls, &inherited);
     let mut added = NodeList::default();
     for node in &nodes {
         shared.create_node(&mut changes, node, &list, membership, validity)?;

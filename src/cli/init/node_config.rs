@@ -13,7 +13,7 @@ pub enum Membership<'a> {
     Single,
     /// It forms one with all nodes of the list.
     Founder,
-    /// It asks the node at this address.
+    /// It asks the nodes at these addresses, which commas separate.
     Joins(&'a str, &'a Inherited),
 }
 
@@ -90,9 +90,9 @@ fn cluster_section(list: &NodeList, membership: Membership<'_>) -> String {
                 "[cluster]\n# The first nodes. Update this list only if you form the cluster again.\nmembers = {{ {members} }}\n\n"
             )
         }
-        Membership::Joins(url, Inherited { cluster_keys, .. }) => {
+        Membership::Joins(urls, Inherited { cluster_keys, .. }) => {
             format!(
-                "[cluster]\n# Any running node of the cluster.\njoin = {url:?}\n{cluster_keys}\n"
+                "[cluster]\n# Nodes of the cluster. One of them must be running.\njoin = {urls:?}\n{cluster_keys}\n"
             )
         }
     }

@@ -49,7 +49,7 @@ pub struct ClusterOptions {
     pub data_dir: PathBuf,
     /// The addresses of the first voters by name, this node's among them.
     pub members: BTreeMap<String, String>,
-    /// Instead of `members`: a node of a running cluster.
+    /// Instead of `members`: a node of a running cluster, or several, separated by commas.
     pub join: Option<String>,
     /// After so long without a confirmed leader, another is chosen.
     pub lease: Duration,

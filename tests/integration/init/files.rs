@@ -160,8 +160,15 @@ fn json_names_the_nodes_and_the_next_commands() {
     assert_eq!(next["commands"][0], "scp -rp prod/d db4:");
     assert_eq!(
         config(&operator, "d")["cluster"].to_string(),
-        r#"{ join = "https://db1.example:8080" }"#
+        r#"{ join = "https://db1.example:8080, https://10.0.0.2:8080, https://[fd00::3]:443" }"#
     );
+}
+
+#[test]
+fn a_node_is_added_after_the_folder_of_the_first_was_deleted() {
+    let operator = initialized("");
+    operator.succeeds("rm -r prod/a && syncline init --add --node d=https://db4:8080 --out prod");
+    operator.succeeds("cmp prod/b/node.token prod/d/node.token && syncline config check -c prod/d");
 }
 
 /// Chromium refuses Ed25519, Safari a long validity or no `serverAuth`, and Firefox a serial number that repeats.

@@ -65,14 +65,16 @@ pub(super) struct Census {
     own: Contact,
     /// What all participants know. For a name, the first address that was learned stays.
     known: KnownNodes,
-    /// The address in `cluster.join`, which has no name until it answers.
-    join: Option<String>,
+    /// The addresses in `cluster.join`, which have no names until they answer.
+    join: Vec<String>,
     /// By address. An error says why the node did not answer.
     answers: BTreeMap<String, Result<Introduction, String>>,
 }
 
 impl Census {
     pub fn new(own: Contact, known: KnownNodes, join: Option<String>) -> Census {
+        let join =
+            join.iter().flat_map(|urls| urls.split(',')).map(|url| url.trim().to_owned()).collect();
         Census { own, known, join, answers: BTreeMap::new() }
     }
 
@@ -94,7 +96,7 @@ impl Census {
     pub fn record(&mut self, url: String, answer: Result<Introduction, String>) {
         if let Ok(other) = &answer {
             let name = &other.contact.name;
-            if self.join.as_ref() == Some(&url) {
+            if self.join.contains(&url) {
                 self.known.callers.insert(name.clone(), url.clone());
             }
             // An old address may have passed to a stranger, whose nodes do not count.
@@ -151,12 +153,13 @@ impl Census {
                 Err(why) => _ = awaited.insert(name.as_str(), why),
             }
         }
-        let at_join = self.join.as_ref().and_then(|url| self.answers.get_key_value(url));
-        if let Some((url, Ok(other))) = at_join
-            && !other.voters.is_empty()
-            && !cluster_urls.contains(url)
-        {
-            cluster_urls.push(url.clone());
+        let at_join = || self.join.iter().filter_map(|url| self.answers.get_key_value(url));
+        for (url, answer) in at_join() {
+            if answer.as_ref().is_ok_and(|other| !other.voters.is_empty())
+                && !cluster_urls.contains(url)
+            {
+                cluster_urls.push(url.clone());
+            }
         }
 
         // Where a cluster exists this node never forms one, even if it cannot join.
@@ -164,7 +167,7 @@ impl Census {
             return FormationStep::Join(cluster_urls);
         }
         if configured.is_empty() && remembered.is_empty() {
-            let failure = at_join.and_then(|(_, answer)| answer.as_ref().err().cloned());
+            let failure = at_join().find_map(|(_, answer)| answer.as_ref().err().cloned());
             return FormationStep::Wait(Waiting {
                 why: failure.unwrap_or_else(|| "the node in cluster.join has no cluster".into()),
                 hint: "start that node, or name a running node of the cluster in cluster.join"
@@ -250,6 +253,15 @@ mod tests {
         census.known.without.insert("c".into());
         census.record("c-old".into(), answer("c", Some(KnownNodes::default())));
         assert!(matches!(census.next_step(), FormationStep::Form(all) if all.len() == 3));
+    }
+
+    #[test]
+    fn a_dead_node_in_the_list_does_not_keep_a_node_from_joining() {
+        let mut census = Census::new(contact("d"), KnownNodes::default(), Some("a, b".into()));
+        assert_eq!(Vec::from_iter(census.unasked()), ["a", "b"]);
+        census.record("a".into(), Err("it is gone".into()));
+        census.record("b".into(), answer("b", None));
+        assert_eq!(census.next_step(), FormationStep::Join(vec!["b".into()]));
     }
 
     #[test]
