@@ -223,7 +223,7 @@ codes! {
          directories and backup.restore = \"if-empty\"; otherwise choose an empty backup location, \
          one for each writer under the preset `writers`";
     BACKUP_INCOMPLETE, area: Backups, retry: No,
-        "a process has stopped, and its backup may lack acknowledged commits",
+        "a process has stopped or a database was dropped, and its backup may lack acknowledged commits",
         "keep the database's files, fix the cause, and start this process again";
     BACKUP_INTERRUPTED, area: Backups, retry: Yes,
         "a snapshot was given up, because the leader changed or the backup stopped",
@@ -730,7 +730,7 @@ codes! {
         "run the statements that the message lists, or poll with `sync --follow`";
     LOSS_POSSIBLE, area: Replication, retry: No,
         "the operation could lose acknowledged writes",
-        "start the nodes that are down, or repeat with --accept-loss";
+        "start the nodes that are down or fix what the message names, or repeat with --accept-loss";
     MANAGER_FAILED, area: Replication, retry: Unknown,
         "this node's voter has stopped",
         "check the data directory's disk, and restart the node";
@@ -1194,6 +1194,9 @@ codes! {
         "a schema step or a prepared transaction does something that it may not, or gives another schema than at \
          its source",
         "no node writes such a step: find out who wrote to the database it came from";
+    STOP_INCOMPLETE, area: Replication, retry: No,
+        "a node has stopped with acknowledged writes that it could not flush or publish",
+        "keep the data directory, fix the cause, and start this node again";
     STORAGE_FAILED, area: Machine, retry: Yes,
         "the storage failed, and this node is about to stop",
         "nothing of this was done; restart the node, or send it to another one";

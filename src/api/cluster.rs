@@ -44,6 +44,8 @@ enum ClusterChange {
     },
     Remove {
         node: String,
+        #[serde(default)]
+        accept_loss: bool,
     },
     Promote {
         database: String,
@@ -63,6 +65,8 @@ enum ClusterChange {
         node: String,
         #[serde(default)]
         undo: bool,
+        #[serde(default)]
+        accept_loss: bool,
     },
     #[serde(rename = "plan-recovery")]
     PlanRecovery,
@@ -190,7 +194,9 @@ pub(super) async fn change(node: &Node, call: ApiRequest) -> ApiResult {
     let (cluster, mut answer) = (cluster_of(node)?, json!({}));
     match read_options(node, call).await? {
         Some(ClusterChange::Add { node, url }) => cluster.add(&node, &url).await?,
-        Some(ClusterChange::Remove { node }) => cluster.remove(&node).await?,
+        Some(ClusterChange::Remove { node, accept_loss }) => {
+            cluster.remove_accepting(&node, accept_loss).await?
+        }
         Some(ClusterChange::Promote { database, node, accept_loss }) => {
             answer["position"] =
                 cluster.promote(&database, node.as_deref(), accept_loss).await?.to_string().into();
@@ -203,7 +209,9 @@ pub(super) async fn change(node: &Node, call: ApiRequest) -> ApiResult {
         Some(ClusterChange::Prefer { database, nodes }) => {
             cluster.prefer(database.as_deref(), &nodes).await?
         }
-        Some(ClusterChange::Drain { node, undo }) => cluster.drain(&node, undo).await?,
+        Some(ClusterChange::Drain { node, undo, accept_loss }) => {
+            cluster.drain_accepting(&node, undo, accept_loss).await?
+        }
         Some(ClusterChange::PlanRecovery) => answer = json!(cluster.plan_recovery().await?),
         Some(ClusterChange::Recover { database, node, without }) => {
             answer["position"] =

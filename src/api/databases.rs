@@ -9,6 +9,8 @@
 //! | `POST …/undrop` | brings it back: `{"id"}` chooses among several |
 //! | `POST …/purge` | deletes a dropped one now: `{"id"}` is needed if the name was reused |
 //! | `POST …/move` | changes where it should be: `{"to", "copies"}` |
+//!
+//! A drop, a purge and a move also take `{"accept_loss": true}`.
 
 use std::sync::Arc;
 
@@ -16,7 +18,7 @@ use hyper::StatusCode;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::admin::read_options;
+use super::admin::{read_added_options, read_options};
 use super::auth::grants::Scopes;
 use super::auth::principal::Principal;
 use super::http::handler::ApiRequest;
@@ -196,8 +198,15 @@ fn fill_source(body: &CreateBody, principal: &Principal) -> Result<Option<FillSo
     }
 }
 
-pub(super) async fn drop_database(node: &Node, name: &str, principal: &Principal) -> ApiResult {
-    respond(StatusCode::OK, &placed(node, name, principal)?.drop_database(name).await?)
+pub(super) async fn drop_database(node: &Node, name: &str, call: ApiRequest) -> ApiResult {
+    #[derive(Default, Deserialize)]
+    #[serde(default)]
+    struct DropBody {
+        accept_loss: bool,
+    }
+    let placed = placed(node, name, &call.principal)?;
+    let DropBody { accept_loss } = read_added_options(node, call).await?;
+    respond(StatusCode::OK, &placed.drop_database(name, accept_loss).await?)
 }
 
 pub(super) async fn undrop(node: &Node, name: &str, call: ApiRequest) -> ApiResult {
@@ -216,10 +225,11 @@ pub(super) async fn purge(node: &Node, name: &str, call: ApiRequest) -> ApiResul
     #[serde(default, deny_unknown_fields)]
     struct PurgeBody {
         id: Option<String>,
+        accept_loss: bool,
     }
     let placed = placed(node, name, &call.principal)?;
-    let PurgeBody { id } = read_options(node, call).await?;
-    respond(StatusCode::OK, &placed.purge(name, id.as_deref()).await?)
+    let PurgeBody { id, accept_loss } = read_options(node, call).await?;
+    respond(StatusCode::OK, &placed.purge(name, id.as_deref(), accept_loss).await?)
 }
 
 pub(super) async fn move_database(node: &Node, name: &str, call: ApiRequest) -> ApiResult {
@@ -228,8 +238,9 @@ pub(super) async fn move_database(node: &Node, name: &str, call: ApiRequest) -> 
     struct MoveBody {
         to: Vec<String>,
         copies: Option<usize>,
+        accept_loss: bool,
     }
     let placed = placed(node, name, &call.principal)?;
-    let MoveBody { to, copies } = read_options(node, call).await?;
-    respond(StatusCode::OK, &placed.move_to(name, to, copies).await?)
+    let MoveBody { to, copies, accept_loss } = read_options(node, call).await?;
+    respond(StatusCode::OK, &placed.move_to(name, to, copies, accept_loss).await?)
 }

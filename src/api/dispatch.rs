@@ -304,7 +304,7 @@ async fn dispatch_cold(
         Route::DatabaseList => databases::list(node, &call).await,
         Route::DatabaseShow => databases::show(node, name, &call.principal).await,
         Route::DatabaseCreate => databases::create(node, name, call).await,
-        Route::DatabaseDrop => databases::drop_database(node, name, &call.principal).await,
+        Route::DatabaseDrop => databases::drop_database(node, name, call).await,
         Route::DatabaseUndrop => databases::undrop(node, name, call).await,
         Route::DatabasePurge => databases::purge(node, name, call).await,
         Route::DatabaseMove => databases::move_database(node, name, call).await,

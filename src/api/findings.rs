@@ -19,6 +19,7 @@ pub(super) fn node_verdict(node: &Node, may_see_all: bool) -> Verdict {
     judge_server(node, &mut verdict);
     if may_see_all && let Some(placed) = node.placed.get() {
         placed.judge_fleet_backup(&mut verdict);
+        placed.judge_dropped(&mut verdict);
     }
     verdict
 }

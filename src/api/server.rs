@@ -31,7 +31,9 @@ use super::metrics;
 use super::names::check_name;
 use super::node::Node;
 use crate::codes;
-use crate::engine::{Cluster, Coordinator, Database, Databases, PlacedHandle, flush_backups};
+use crate::engine::{
+    Cluster, Coordinator, Database, Databases, PlacedHandle, flush_backups, publish_last_writes,
+};
 use crate::error::{Error, Result};
 use crate::net::Peers;
 
@@ -294,6 +296,7 @@ impl Server {
         }
         let open = node.databases.open();
         futures_util::future::join_all(open.iter().map(Database::drain_writes)).await;
+        publish_last_writes(&open, drain).await;
         stage.send_replace(ServerStage::Draining);
         node.connections.notify_all();
         if tokio::time::timeout(drain, answered.recv()).await.is_err() {

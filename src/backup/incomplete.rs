@@ -46,12 +46,24 @@ impl FailedFinish<'_> {
             tracing::warn!(%location, %cause, "all commits were stored, but the last check of the backup failed");
             return Ok(());
         }
-        let missing = match stored.map(Version::next) {
-            Some(first) if first == required => format!("lacks version {required}"),
-            Some(first) if first < required => format!("lacks versions {first} to {required}"),
-            _ => format!("is not known to restore the commits up to version {required}"),
-        };
-        Err(incomplete(location, &missing, cause))
+        Err(incomplete(location, &missing_commits(stored, required), cause))
+    }
+}
+
+/// Names the versions after `present` up to `required`, if there are any.
+pub(crate) fn missing_versions(present: Version, required: Version) -> Option<String> {
+    let first = present.next();
+    if first == required {
+        return Some(format!("version {required}"));
+    }
+    (first < required).then(|| format!("versions {first} to {required}"))
+}
+
+/// Completes the sentence "the backup …", for one that is not known to have the `required` version.
+pub(crate) fn missing_commits(stored: Option<Version>, required: Version) -> String {
+    match stored.and_then(|stored| missing_versions(stored, required)) {
+        Some(versions) => format!("lacks {versions}"),
+        None => format!("is not known to restore the commits up to version {required}"),
     }
 }
 

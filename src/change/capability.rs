@@ -55,6 +55,8 @@ capabilities! {
     Remarks = 6,
     /// A node of a cluster verifies its copy for another node, and says what it remembers from before a reset.
     CopyRequests = 7,
+    /// A cluster's node says which acknowledged writes exist only there.
+    LocalOnlyWrites = 8,
 }
 
 /// A set of capabilities. It keeps those of later releases, which this program does not know.

@@ -6,7 +6,8 @@ use super::arguments::{DatabaseArgs, PromoteArgs, ResolveArgs, RestoreSide};
 use super::exit::{Exit, Failure, Outcome};
 use super::output::{note, print_line, printable};
 use super::runtime::block_on;
-use crate::client::{Client, NodeStatus};
+use super::wait;
+use crate::client::{Client, DatabaseStatus, NodeStatus};
 use crate::codes;
 
 /// Long, because these commands recount or rebuild a whole database.
@@ -102,7 +103,7 @@ pub async fn promote(arguments: &PromoteArgs) -> Outcome {
         return Err(other_node(&status.node, to));
     }
     if let Some(before) = status.database(&database).filter(|db| db.replication.is_some()) {
-        promote_follower(&client, &status.node, &database, arguments.accept_loss).await?;
+        promote_follower(&client, &status.node, before, arguments.accept_loss).await?;
         if before.replication.as_ref().is_some_and(|it| it.ship == "queue") {
             return check_queue(&client, &database).await;
         }
@@ -120,23 +121,32 @@ pub async fn promote(arguments: &PromoteArgs) -> Outcome {
     Ok(Exit::Yes)
 }
 
-/// Tries without `accept_loss` first, because the refusal says what the operator accepts.
 async fn promote_follower(
     client: &Client,
     node: &str,
-    database: &str,
+    before: &DatabaseStatus,
     accept_loss: bool,
 ) -> Result<(), Failure> {
-    let (position, doubt) = match client.promote(database, false).await {
-        Err(doubt) if accept_loss && doubt.code() == codes::LOSS_POSSIBLE => {
-            (client.promote(database, true).await?, Some(doubt))
-        }
-        promoted => (promoted?, None),
+    let database = before.name.as_str();
+    let promoting =
+        wait::accepting_loss(accept_loss, |accept| client.promote_with_caveats(database, accept));
+    let progress = async || {
+        let status = client.status().await.ok()?;
+        let unread = status.database(database)?.queue.as_ref()?.unread;
+        (unread > 0).then(|| format!("reading the queue to its end: {unread} records left"))
     };
+    let ((position, caveats), doubt) = wait::with_progress(false, promoting, progress).await?;
     print_line(format_args!("{node} is the leader of {database} at {position}"))?;
-    match &doubt {
-        Some(doubt) => print_line(printable(&doubt.to_string()))?,
-        None => print_line("it has every write that a listed follower confirmed")?,
+    let caveats = caveats.iter().map(|it| format!("acknowledged writes may be lost: {it}"));
+    let losses: Vec<String> = doubt.into_iter().chain(caveats).collect();
+    for loss in &losses {
+        print_line(printable(loss))?;
+    }
+    // Repeating a promotion must not take back what the first one has said.
+    if before.replication.as_ref().is_some_and(|it| it.role == "leader") {
+        print_line("it was the leader already")?;
+    } else if losses.is_empty() {
+        print_line("it has every write that a listed follower confirmed")?;
     }
     // Only a leader reports its mirror, so the status from before the promotion cannot choose the hint.
     let status =
@@ -145,7 +155,7 @@ async fn promote_follower(
         note(
             "  hint: check `syncline status`: the mirror stops if its file needs a decision. `syncline diff` with the old mirror's file shows what was lost",
         );
-    } else if doubt.is_some() {
+    } else if !losses.is_empty() {
         note(
             "  hint: if a node returns with writes that the new leader lacks, `syncline held list` on \
              that node shows them",

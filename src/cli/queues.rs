@@ -20,6 +20,7 @@ pub fn describe(database: &DatabaseStatus) -> String {
         None if database.role == "writer" && database.writers.is_none() => {
             "nothing is published yet".into()
         }
+        None if queue.unread_unknown => "an unknown number of records unread".into(),
         None => format!("{} records unread", queue.unread),
     };
     let mut lines = vec![format!("queue {}: {waiting}", queue.url)];

@@ -6,7 +6,7 @@
 //!                                     └─ a database must stop ────► drain ─► close ─► its code
 //! ```
 //!
-//! Closing completes the backups first, and turns a 0 into an error if it cannot: see [`super::shutdown`].
+//! Closing turns a 0 into an error if acknowledged writes are left only here: see [`super::shutdown`].
 //!
 //! The node listens before it opens its databases, because the lease names the address and a taken port should fail the
 //! start before a database is touched. Requests wait during the first second. If opening takes longer (a large copy
@@ -24,7 +24,7 @@ use tokio::sync::oneshot;
 use super::arguments::ServeArgs;
 use super::exit::{Exit, Failure, Outcome};
 use super::security::{ServerSecurity, Signals, scheme};
-use super::shutdown::{backup_timeout, close_databases, fatal, last_line};
+use super::shutdown::{close_databases, fatal, finish_timeout, last_line};
 use super::{configure, container, log, supervisor};
 use crate::api::{HttpLimits, Server, raised_limit, record_metrics};
 use crate::codes;
@@ -128,7 +128,7 @@ async fn node(config: &Config, arguments: &ServeArgs) -> Outcome {
     };
     let databases: Vec<Database> = opened.try_iter().collect();
     if let Err(failure) = started {
-        let _ = close_databases(databases, None, backup_timeout(config)).await;
+        let _ = close_databases(databases, None, finish_timeout(config)).await;
         return Err(failure);
     }
     let placed = match &cluster {
@@ -143,23 +143,25 @@ async fn node(config: &Config, arguments: &ServeArgs) -> Outcome {
     let served = (listen, admin, signals);
     let server = server().peer_listener(peers).cluster(cluster.clone()).placed(placed.clone());
     let outcome = serve(config, server, served, (&databases, cluster.as_ref()), arguments).await;
-    let closed = close_databases(databases, placed.cluster(), backup_timeout(config)).await;
+    let closed = close_databases(databases, placed.cluster(), finish_timeout(config)).await;
     // Last, because closing a database can write audit events.
     security.close().await;
     // A fatal error decides the exit code. An incomplete backup is in the log either way.
     outcome.and_then(|exit| closed.map(|()| exit))
 }
 
-/// No client has written yet. But an application may have, and the last process may have left commits to back up.
+/// No client has written yet. But an application may have, and the last process may have left commits to back up
+/// or to publish.
 async fn stop_while_opening(
     config: &Config,
     all_open: impl Future<Output = Result<(), Failure>>,
     opened: Receiver<Database>,
 ) -> Outcome {
-    if config.databases.iter().all(|database| database.backup.is_none()) {
+    if config.databases.iter().all(|database| database.backup.is_none() && database.queue.is_none())
+    {
         return Ok(Exit::Yes);
     }
-    let timeout = backup_timeout(config);
+    let timeout = finish_timeout(config);
     let started = tokio::time::timeout(timeout, all_open).await;
     let databases: Vec<Database> = opened.try_iter().collect();
     let unopened = &config.databases[databases.len()..];
@@ -179,7 +181,7 @@ async fn stop_while_opening(
     Ok(Exit::Yes)
 }
 
-/// A second signal skips the drain and the backups.
+/// A second signal skips the drain, and the wait for the last writes.
 async fn exit_on_second_signal(mut signals: Signals) {
     signals.end().await;
     std::process::exit(Exit::No as i32);

@@ -1,4 +1,4 @@
-//! The end of every command that hosts databases: completes their backups, and closes them.
+//! The end of every command that hosts databases: flushes, publishes and backs up their last writes, and closes them.
 
 use std::time::Duration;
 
@@ -8,30 +8,29 @@ use tokio::task::spawn_blocking;
 use super::exit::{Exit, Failure};
 use crate::codes;
 use crate::config::Config;
-use crate::engine::{Cluster, Database, finish_backups};
+use crate::engine::{Cluster, Database, finish_writes};
 use crate::error::{Error, Result};
 
 /// A short `limits.drain` is meant for clients, and must not cost commits.
-const MIN_BACKUP_TIMEOUT: Duration = Duration::from_secs(5);
-const MAX_BACKUP_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+const MIN_FINISH_TIMEOUT: Duration = Duration::from_secs(5);
+const MAX_FINISH_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
-pub(super) fn backup_timeout(config: &Config) -> Duration {
-    config.limits.http.drain.clamp(MIN_BACKUP_TIMEOUT, MAX_BACKUP_TIMEOUT)
+pub(super) fn finish_timeout(config: &Config) -> Duration {
+    config.limits.http.drain.clamp(MIN_FINISH_TIMEOUT, MAX_FINISH_TIMEOUT)
 }
 
-/// Closes `configured`, and stops the cluster with its placed databases. Fails afterwards if a backup is incomplete,
-/// or if the storage of a configured database has failed.
+/// Closes `configured`, and stops the cluster with its placed databases. Fails afterwards if acknowledged writes
+/// exist only here, or if the storage of a configured database has failed.
 ///
 /// Call it once the server has drained. A mirror's backup gets what the application has committed before the call.
 pub(super) async fn close_databases(
     configured: Vec<Database>,
     cluster: Option<&Cluster>,
-    backup_timeout: Duration,
+    finish_timeout: Duration,
 ) -> Result<(), Failure> {
     let mut open = configured.clone();
     open.extend(cluster.into_iter().flat_map(Cluster::open_placed_databases));
-    open.iter().for_each(Database::begin_saving);
-    let incomplete = blocking(move || finish_backups(&open, backup_timeout)).await;
+    let incomplete = blocking(move || finish_writes(&open, finish_timeout)).await;
     let stopped = match cluster {
         Some(cluster) => cluster.stop_with_outcome().await,
         None => Ok(()),
@@ -44,7 +43,8 @@ pub(super) async fn close_databases(
     let Some(first) = incomplete.next() else { return stopped.map_err(last_line) };
     let mut failure = last_line(first);
     if incomplete.len() > 0 {
-        failure.text += &format!("; other incomplete backups, logged above: {}", incomplete.len());
+        failure.text +=
+            &format!("; other places that lack writes, logged above: {}", incomplete.len());
     }
     Err(failure)
 }

@@ -4,10 +4,11 @@ use std::time::{Duration, Instant};
 
 use super::comparison::Progress;
 use super::exit::Failure;
-use super::output::note;
-use crate::client;
+use super::output::{note, printable};
+use crate::{client, codes};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the node that is asked may be away, as for a restart.
 const OUTAGE_LIMIT: Duration = Duration::from_secs(60);
 
@@ -43,4 +44,55 @@ pub async fn until_done<T>(
         note("the cluster has accepted the change, but this command cannot wait for its end");
     }
     Ok(ended?)
+}
+
+/// Shows what `progress` returns, until `work` is done.
+pub async fn with_progress<T>(
+    quiet: bool,
+    work: impl Future<Output = T>,
+    mut progress: impl AsyncFnMut() -> Option<String>,
+) -> T {
+    let mut line = Progress::new(quiet);
+    let show = async {
+        loop {
+            tokio::time::sleep(PROGRESS_INTERVAL).await;
+            if let Some(text) = progress().await {
+                line.status(&text);
+            }
+        }
+    };
+    let done = tokio::select! {
+        done = work => done,
+        never = show => never,
+    };
+    line.clear();
+    done
+}
+
+/// Sends a request without accepting loss first, because the refusal says what the operator accepts. Returns that too.
+pub async fn accepting_loss<T, F: Future<Output = client::Result<T>>>(
+    accept_loss: bool,
+    request: impl Fn(bool) -> F,
+) -> client::Result<(T, Option<String>)> {
+    match request(false).await {
+        Err(doubt) if accept_loss && doubt.code() == codes::LOSS_POSSIBLE => {
+            Ok((request(true).await?, Some(doubt.to_string())))
+        }
+        answer => Ok((answer?, None)),
+    }
+}
+
+/// Sends a request that gives up a copy. The node first waits for the writes that exist only there.
+pub async fn giving_up_copies<T, F: Future<Output = client::Result<T>>>(
+    quiet: bool,
+    accept_loss: bool,
+    request: impl Fn(bool) -> F,
+) -> client::Result<T> {
+    let waiting = async || Some("waiting for the last writes to be backed up or published".into());
+    let (answer, doubt) =
+        with_progress(quiet, accepting_loss(accept_loss, request), waiting).await?;
+    if let Some(doubt) = doubt {
+        note(format_args!("warning: {}", printable(&doubt)));
+    }
+    Ok(answer)
 }

@@ -289,9 +289,24 @@ impl Client {
 
     /// Makes the node the writer; returns its position.
     pub async fn promote(&self, database: &str, accept_loss: bool) -> Result<String> {
+        Ok(self.promote_with_caveats(database, accept_loss).await?.0)
+    }
+
+    /// Also returns why acknowledged writes may be lost. Nodes up to release 0.4.0 name no such reason.
+    pub(crate) async fn promote_with_caveats(
+        &self,
+        database: &str,
+        accept_loss: bool,
+    ) -> Result<(String, Vec<String>)> {
+        #[derive(Deserialize)]
+        struct Promoted {
+            position: String,
+            #[serde(default)]
+            may_be_lost: Vec<String>,
+        }
         let body = json!({"accept_loss": accept_loss});
-        let moved: NewPosition = self.post(&database_path(database, "promote"), body).await?;
-        Ok(moved.position)
+        let promoted: Promoted = self.post(&database_path(database, "promote"), body).await?;
+        Ok((promoted.position, promoted.may_be_lost))
     }
 
     /// The cluster as the node sees it.

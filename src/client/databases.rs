@@ -103,7 +103,16 @@ impl Client {
 
     /// Drops a database. Its entry says until when it can be brought back.
     pub async fn drop_database(&self, name: &str) -> Result<DatabaseEntry> {
-        self.manage(Method::DELETE, &path(name), String::new()).await
+        self.drop_accepting(name, false).await
+    }
+
+    pub(crate) async fn drop_accepting(
+        &self,
+        name: &str,
+        accept_loss: bool,
+    ) -> Result<DatabaseEntry> {
+        let body = with_accept_loss(json!({}), accept_loss);
+        self.manage(Method::DELETE, &path(name), body.to_string()).await
     }
 
     /// Brings a dropped database back. `id` chooses among several of this name.
@@ -117,9 +126,10 @@ impl Client {
         &self,
         name: &str,
         id: Option<&str>,
+        accept_loss: bool,
     ) -> Result<DatabaseEntry> {
-        self.manage(Method::POST, &format!("{}/purge", path(name)), json!({"id": id}).to_string())
-            .await
+        let body = with_accept_loss(json!({"id": id}), accept_loss);
+        self.manage(Method::POST, &format!("{}/purge", path(name)), body.to_string()).await
     }
 
     /// Pins a database to the nodes `to`, or unpins it if there are none. Returns before the copies have moved.
@@ -129,7 +139,17 @@ impl Client {
         to: &[String],
         copies: Option<usize>,
     ) -> Result<DatabaseEntry> {
-        let mut body = json!({});
+        self.move_accepting(name, to, copies, false).await
+    }
+
+    pub(crate) async fn move_accepting(
+        &self,
+        name: &str,
+        to: &[String],
+        copies: Option<usize>,
+        accept_loss: bool,
+    ) -> Result<DatabaseEntry> {
+        let mut body = with_accept_loss(json!({}), accept_loss);
         if !to.is_empty() {
             body["to"] = json!(to);
         }
@@ -164,6 +184,14 @@ impl Client {
             ..refusal.clone()
         }))
     }
+}
+
+/// Adds the field only if it is set, because nodes up to release 0.4.0 refuse it.
+pub(crate) fn with_accept_loss(mut body: Json, accept_loss: bool) -> Json {
+    if accept_loss {
+        body["accept_loss"] = true.into();
+    }
+    body
 }
 
 fn path(name: &str) -> String {

@@ -46,8 +46,8 @@ pub use admin::{
     DatabaseStatus, HeldItem, HoldingCopy, HostedQueue, NodeStatus, PlacedCopies, ReaderEntry,
     TableStatus, VerifyAnswer,
 };
-pub(crate) use databases::ListEvidence;
 pub use databases::{DatabaseList, NewDatabase};
+pub(crate) use databases::{ListEvidence, with_accept_loss};
 pub use failure::{Failure, Refusal};
 pub(crate) use local::LocalProbe;
 pub(crate) use sql::from_json as value_from_json;

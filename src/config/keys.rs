@@ -155,7 +155,7 @@ declare_keys! {
         [.stream_idle] key("limits.idle_stream", Duration, Some("10s"), "How long a stream may be idle."),
         [.forward_wait FORWARD_WAIT] key("limits.forward_wait", Duration, Some("2s"), "How long a forwarded write waits for a writer to be known, and then for the reader's copy to show it. In a cluster the default is five leases."),
         [.drain] key("limits.drain", Duration, Some("10s"), "At shutdown: how long accepted requests may take. \
-            Backups then get the same time, but at least 5 s."),
+            Flushing, publishing and backing up the last writes then get the same time, but at least 5 s."),
     } with { ..HttpLimits::default() }
 
     fn engine_limits(read, http: &HttpLimits) -> engine::Limits {

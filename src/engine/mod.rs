@@ -5,6 +5,7 @@
 //! ```text
 //!     cluster   application        `quorum`: the manager, elections, and all databases of a node; `syncline run`
 //!       roles     inspect          put the presets together: opening and changing roles; health and status
+//!          local_only              which acknowledged writes exist only here; a clean stop
 //!            backup                the leader's side of backups and restores, under every preset
 //!   relay   writers   mirror       `relay`; `writers`; `mirror`
 //! readers   leader   coordination  `readers`; `leader`, on which the four above build; locks, spanning transactions
@@ -64,6 +65,7 @@ mod database;
 mod follow;
 mod inspect;
 mod leader;
+mod local_only;
 mod mirror;
 mod options;
 mod read;
@@ -82,7 +84,7 @@ pub use crate::store::sqlite::{
     Arguments, Description, ResultColumn, Row, Statement, StatementResult,
 };
 pub(crate) use application::{Launch, back_up_file};
-pub(crate) use backup::shutdown::{finish_backups, flush_backups};
+pub(crate) use backup::shutdown::flush_backups;
 pub use backup::status::BackupStatus;
 pub use cluster::{
     Cluster, ClusterDatabase, ClusterMember, ClusterNode, ClusterOptions, ClusterProblem,
@@ -105,6 +107,7 @@ pub use database::verify::VerifyMode;
 pub use database::{Database, Keep};
 pub use inspect::status::{PreparedTransaction, Status};
 pub use leader::status::{FollowerStatus, ReplicationStatus};
+pub(crate) use local_only::stop::{finish_writes, publish_last_writes};
 pub use mirror::status::{InexactObject, LargeValues, MirrorStatus};
 pub use options::{
     BackingPlace, BackupOptions, DatabaseOptions, FormatUpgrade, FullMode, Limits, MirrorOptions,

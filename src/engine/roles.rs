@@ -10,6 +10,7 @@ use super::database::verify::VerifyMode;
 use super::database::{Database, Keep, WriterRole};
 use super::follow::follower::no_copy;
 use super::follow::thread::FollowerThread;
+use super::local_only::stop::finish_before_close;
 use super::options::{DatabaseOptions, Role, Ship};
 use super::relay;
 use super::replica::files::io_failed;
@@ -20,7 +21,6 @@ use super::state::lock;
 use super::state::task::closing;
 use super::state::write_rules::OneWriter;
 use super::{backup, leader, mirror, readers, writers};
-use crate::backup::incomplete::FINISH_TIMEOUT;
 use crate::change::Position;
 use crate::codes;
 use crate::engine::state::registry::Registry;
@@ -133,22 +133,12 @@ impl Database {
             .map_or(Ok(()), |broker| relay::start(self, broker))
     }
 
-    /// Starts to save the commits that are only in memory. A stop calls it before it waits for anything else, because
-    /// its supervisor may not wait as long. Closing tries again, and reports a failure.
-    pub(crate) fn begin_saving(&self) {
-        if self.shared().durable() < self.position().version
-            && let Ok(queue) = self.running_queue()
-        {
-            queue.task(|leader| leader.flush_or_save());
-        }
-    }
-
     /// Answers the accepted writes, flushes, releases the lease, and closes. Blocks on storage.
     ///
-    /// A leader first completes its backup. If that takes more than 10 seconds, it logs what is missing as an error.
+    /// A leader first completes its backup, and publishes its last commits unless its queue fails. If that takes more
+    /// than 10 seconds, it logs what is missing as an error.
     pub fn close(&self) {
-        self.begin_saving();
-        backup::shutdown::finish_backups(std::slice::from_ref(self), FINISH_TIMEOUT);
+        finish_before_close(self);
         self.close_threads_and_files();
     }
 
@@ -160,9 +150,18 @@ impl Database {
     /// A follower takes over from its leader without loss. If the leader does not answer, every listed follower must, or
     /// the call fails with `LOSS_POSSIBLE` unless `accept_loss` is set.
     pub fn promote(&self, accept_loss: bool) -> Result<Position> {
+        self.promote_with_caveats(accept_loss).map(|(position, _)| position)
+    }
+
+    /// Also returns a sentence for each reason why acknowledged writes may be lost that does not refuse a promotion.
+    pub(crate) fn promote_with_caveats(
+        &self,
+        accept_loss: bool,
+    ) -> Result<(Position, Vec<String>)> {
         let _one_change_at_a_time = lock(&self.0.directory_lock);
+        let mut caveats = Vec::new();
         if self.role() == Role::Reader && self.shared().membership.has_own_disk() {
-            leader::promote(self, accept_loss)?;
+            caveats = leader::promote(self, accept_loss)?;
         } else if self.role() == Role::Reader {
             let undone = match self.last_undone() {
                 // Unreadable held entries must not block a forced promotion.
@@ -183,7 +182,7 @@ impl Database {
             // This node has the role, but takes no writes. The error says why.
             self.confirm()?.wait()?;
         }
-        Ok(self.position())
+        Ok((self.position(), caveats))
     }
 
     /// The last commit that this reader has undone and still holds.

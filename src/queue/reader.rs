@@ -126,16 +126,22 @@ impl Reader {
         Ok(self.offsets.end)
     }
 
+    /// Like [`end`](Self::end), and goes back to the oldest record if the topic has lost this reader's place.
+    pub async fn check_place(&mut self) -> Result<u64> {
+        if self.has_lost_place().await? {
+            self.restarts += 1;
+            self.seek(0);
+        }
+        self.is_verified = true;
+        Ok(self.offsets.end)
+    }
+
     /// The next whole messages; none if there are none within about `wait`. Cancelling it loses nothing.
     pub async fn read(&mut self, wait: Duration) -> Result<Vec<QueueMessage>> {
         self.distrust_new_connection();
         let are_offsets_stale = self.measured_at.is_none_or(|at| at.elapsed() >= OFFSETS_MAX_AGE);
         if !self.is_verified || are_offsets_stale {
-            if self.has_lost_place().await? {
-                self.restarts += 1;
-                self.seek(0);
-            }
-            self.is_verified = true;
+            self.check_place().await?;
         }
 
         let from = self.next;

@@ -145,6 +145,9 @@ pub(crate) struct FetchResponse {
     /// Whether the leader can acknowledge no writes.
     #[serde(deserialize_with = "if_sent")]
     pub is_read_only: Option<bool>,
+    /// Whether the leader of the view's roster acknowledges alone when its followers are away. None up to 0.4.0.
+    #[serde(deserialize_with = "if_sent")]
+    pub may_degrade: Option<bool>,
 }
 
 /// Reads a field at the end of a message. Version 0.2.0 does not send it, and ignores it.

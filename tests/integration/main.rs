@@ -9,6 +9,7 @@ mod engine;
 mod http;
 mod init;
 mod leader;
+mod local_only;
 mod mirror;
 mod monitoring;
 #[cfg(feature = "postgres")]

@@ -249,7 +249,7 @@ pub(super) async fn read_options<T: DeserializeOwned + Default>(
 }
 
 /// Like [`read_options`], for a route that once ignored its body: whatever is not a JSON object means the defaults.
-async fn read_added_options<T: DeserializeOwned + Default>(
+pub(super) async fn read_added_options<T: DeserializeOwned + Default>(
     node: &Node,
     call: ApiRequest,
 ) -> Result<T> {
@@ -352,7 +352,13 @@ pub(super) async fn promote(node: &Node, database: &Database, call: ApiRequest) 
             cluster.promote(&database.options().name, None, accept_loss).await?,
         );
     }
-    position_response(on_database(database, move |db| db.promote(accept_loss)).await?)
+    let (position, caveats) =
+        on_database(database, move |db| db.promote_with_caveats(accept_loss)).await?;
+    let mut answer = json!({"position": position.to_string()});
+    if !caveats.is_empty() {
+        answer["may_be_lost"] = json!(caveats);
+    }
+    Ok(reply::json(StatusCode::OK, &answer))
 }
 
 #[derive(Deserialize, Default)]

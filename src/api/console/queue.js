@@ -9,7 +9,8 @@ export function showQueue({ queue }) {
   show(by("queue-card"), Boolean(queue));
   if (!queue) return;
   const { url, unpublished, unread, rereads, resends, warnings, destinations } = queue;
-  const waiting = unpublished ? `${count(unpublished.commits, "commit", "commits")} unpublished (${age(unpublished)})` : `${count(unread, "record", "records")} unread`;
+  const waiting = unpublished ? `${count(unpublished.commits, "commit", "commits")} unpublished (${age(unpublished)})`
+    : `${queue.unread_unknown ? "an unknown number of records" : count(unread, "record", "records")} unread`;
   const healed = rereads + resends ? ` Healed ${count(rereads, "time", "times")} by reading again, ${count(resends, "time", "times")} by a resend.` : "";
   say(by("queue-hint"), `${url}: ${waiting}.${healed}`);
   list(by("queue-warnings"), warnings, (text) => text, (text) => el("li", "hint", `Warning: ${text}.`));

@@ -9,19 +9,19 @@ use crate::engine::{DestinationStatus, QueueStatus, Status, WritersStatus};
 pub(super) fn render(text: &mut String, databases: &[&Status]) {
     let queues =
         || databases.iter().filter_map(|status| Some((&status.name, status.queue.as_ref()?)));
-    let mut of_queue = |name, value: fn(&QueueStatus) -> u64| {
+    let mut of_queue = |name, value: fn(&QueueStatus) -> Option<u64>| {
         head(text, name);
-        for (database, queue) in queues() {
-            let _ = writeln!(text, "{name}{{database=\"{database}\"}} {}", value(queue));
+        for (database, value) in queues().filter_map(|(name, queue)| Some((name, value(queue)?))) {
+            let _ = writeln!(text, "{name}{{database=\"{database}\"}} {value}");
         }
     };
-    of_queue("syncline_queue_up", |it| it.problem.is_none().into());
+    of_queue("syncline_queue_up", |it| Some(it.problem.is_none().into()));
     of_queue("syncline_queue_unpublished_commits", |it| {
-        it.unpublished.map_or(0, |lag| lag.commits)
+        Some(it.unpublished.map_or(0, |lag| lag.commits))
     });
-    of_queue("syncline_queue_unread_records", |it| it.unread);
-    of_queue("syncline_queue_rereads", |it| it.rereads);
-    of_queue("syncline_queue_resends", |it| it.resends);
+    of_queue("syncline_queue_unread_records", |it| (!it.unread_unknown).then_some(it.unread));
+    of_queue("syncline_queue_rereads", |it| Some(it.rereads));
+    of_queue("syncline_queue_resends", |it| Some(it.resends));
     let mut of_writer = |name, value: fn(&WritersStatus) -> u64| {
         head(text, name);
         for (database, writers) in

@@ -9,7 +9,7 @@ use crate::cli::comparison::counted;
 use crate::cli::exit::{Exit, Failure, Outcome};
 use crate::cli::output::{note, print_line};
 use crate::cli::wait::{self, Poll};
-use crate::client::Client;
+use crate::client::{Client, with_accept_loss};
 use crate::codes;
 use crate::engine::ClusterStatus;
 
@@ -26,18 +26,23 @@ pub struct DrainArgs {
     /// Returns at once. The copies keep moving in the background.
     #[arg(long, conflicts_with = "undo")]
     no_wait: bool,
+    /// Goes on although the backup lacks acknowledged writes of this node.
+    #[arg(long, conflicts_with = "undo")]
+    accept_loss: bool,
     /// Prints the result as JSON.
     #[arg(long)]
     json: bool,
 }
 
 pub async fn run(arguments: &DrainArgs) -> Outcome {
-    let DrainArgs { target, name, undo, no_wait, json } = arguments;
+    let DrainArgs { target, name, undo, no_wait, accept_loss, json } = arguments;
     let client = target.client(TIMEOUT)?;
     if let Some(database) = client.endpoint().database.as_deref().filter(|_| !undo) {
         check_named(&client, database).await?;
     }
-    client.change_cluster(json!({"action": "drain", "node": name, "undo": undo})).await?;
+    let change = json!({"action": "drain", "node": name, "undo": undo});
+    let drain = |accept| client.change_cluster(with_accept_loss(change.clone(), accept));
+    wait::giving_up_copies(*json, *accept_loss, drain).await?;
 
     let state = match (undo, no_wait) {
         (true, _) => State::Undone,

@@ -17,7 +17,8 @@ use super::arguments::{DatabaseArgs, NodeArgs, PromoteArgs};
 use super::exit::{Exit, Failure, Outcome};
 use super::output::{note, print, print_line, printable};
 use super::runtime::block_on;
-use crate::client::{self, Client};
+use super::wait;
+use crate::client::{self, Client, with_accept_loss};
 use crate::codes;
 use crate::engine::{ClusterReport, ClusterStatus};
 
@@ -56,7 +57,7 @@ pub enum ClusterAction {
         target: DatabaseArgs,
         /// The node's name, or a follower's member id, as `cluster status` shows them.
         name: String,
-        /// Outside a cluster: removes the follower even if it is the last one that confirms writes.
+        /// Removes a node although acknowledged writes exist only there, or the last follower that confirms writes.
         #[arg(long)]
         accept_loss: bool,
     },
@@ -196,7 +197,9 @@ async fn remove(target: &DatabaseArgs, name: &str, accept_loss: bool) -> Outcome
             hint,
         ));
     }
-    client.change_cluster(json!({"action": "remove", "node": name})).await?;
+    let change = json!({"action": "remove", "node": name});
+    let remove = |accept| client.change_cluster(with_accept_loss(change.clone(), accept));
+    wait::giving_up_copies(false, accept_loss, remove).await?;
     print_line(format_args!(
         "{name} is no longer a voter, and each database begins an epoch without it"
     ))?;
@@ -216,13 +219,8 @@ pub fn promote(arguments: &PromoteArgs) -> Outcome {
         let promote = |accept_loss| {
             client.change_cluster(json!({"action": "promote", "database": database, "node": node, "accept_loss": accept_loss}))
         };
-        // The refusal says what the operator accepts.
-        let (answer, verdict) = match promote(false).await {
-            Err(doubt) if arguments.accept_loss && doubt.code() == codes::LOSS_POSSIBLE => {
-                (promote(true).await?, printable(&doubt.to_string()))
-            }
-            promoted => (promoted?, "it has every acknowledged write".into()),
-        };
+        let (answer, doubt) = wait::accepting_loss(arguments.accept_loss, promote).await?;
+        let verdict = doubt.map_or("it has every acknowledged write".into(), |it| printable(&it));
         let position = answer["position"].as_str().unwrap_or_default();
         print_line(format_args!("{node} is the leader of {database} at {position}\n{verdict}"))?;
         Ok(Exit::Yes)

@@ -131,6 +131,9 @@ pub struct MoveArgs {
     /// Returns at once. The copies keep moving in the background.
     #[arg(long)]
     pub no_wait: bool,
+    /// Goes on although the backup lacks acknowledged writes of a node that gives up its copy.
+    #[arg(long)]
+    pub accept_loss: bool,
 }
 
 #[derive(Debug, Args)]
@@ -140,6 +143,9 @@ pub struct DropArgs {
     /// Drops it without asking.
     #[arg(long)]
     pub yes: bool,
+    /// Drops it although its backup lacks acknowledged writes. Its files are then kept until you purge it.
+    #[arg(long)]
+    pub accept_loss: bool,
 }
 
 #[derive(Debug, Args)]
@@ -161,6 +167,9 @@ pub struct PurgeArgs {
     /// Purges it without asking.
     #[arg(long)]
     pub yes: bool,
+    /// Also deletes held entries, and acknowledged writes that its backup lacks.
+    #[arg(long)]
+    pub accept_loss: bool,
 }
 
 #[derive(Debug, Args)]

@@ -41,7 +41,8 @@ pub async fn relocate(arguments: &MoveArgs) -> Outcome {
     {
         note(format_args!("note: this leaves {left} of the {} copies of {name}", before.copies));
     }
-    let entry = client.move_database(&name, &arguments.to, arguments.copies).await?;
+    let request = |accept| client.move_accepting(&name, &arguments.to, arguments.copies, accept);
+    let entry = wait::giving_up_copies(json, arguments.accept_loss, request).await?;
     if arguments.no_wait {
         return report(&entry, json, &format!("{name} will be {}", place(&entry)));
     }
@@ -81,7 +82,8 @@ async fn wait_until_moved(
 }
 
 pub async fn drop(arguments: &DropArgs) -> Outcome {
-    let (client, name) = arguments.target.connect(TIMEOUT)?;
+    // The node waits for the backup, and then for the copies to close.
+    let (client, name) = arguments.target.connect(2 * TIMEOUT)?;
     if !arguments.yes {
         // A mistyped name fails here, before the question.
         let entry = client.database(&name).await?;
@@ -91,7 +93,16 @@ pub async fn drop(arguments: &DropArgs) -> Outcome {
             return Ok(Exit::No);
         }
     }
-    let entry = client.drop_database(&name).await?;
+    let request = |accept| client.drop_accepting(&name, accept);
+    let dropped = wait::giving_up_copies(arguments.target.json, arguments.accept_loss, request);
+    let entry = match dropped.await {
+        // Only after the drop did it turn out that the backup may lack writes.
+        Err(doubt) if arguments.accept_loss && doubt.code() == codes::BACKUP_INCOMPLETE => {
+            note(format_args!("warning: {}", printable(&doubt.to_string())));
+            return Ok(Exit::Yes);
+        }
+        entry => entry?,
+    };
     let sentence = match &entry.kept_until {
         Some(until) => format!(
             "dropped {name}; `syncline database undrop` brings it back until {}",
@@ -148,7 +159,9 @@ pub async fn purge(arguments: &PurgeArgs) -> Outcome {
         // The name may be reused and dropped again while the question waits.
         id = entry.id;
     }
-    let entry = client.purge_database(&name, id.as_deref()).await?;
+    let request = |accept| client.purge_database(&name, id.as_deref(), accept);
+    let entry =
+        wait::giving_up_copies(arguments.target.json, arguments.accept_loss, request).await?;
     let backup =
         entry.backup.as_ref().map(|at| format!("; any backup at {at} stays")).unwrap_or_default();
     report(&entry, arguments.target.json, &format!("purged {name}{backup}"))

@@ -28,11 +28,11 @@ use tokio::task::spawn_blocking;
 
 use super::exit::{Exit, Failure, Outcome};
 use super::security::ServerSecurity;
-use super::shutdown::{backup_timeout, blocking};
+use super::shutdown::{blocking, finish_timeout};
 use super::{configure, container, log, supervisor};
 use crate::codes;
 use crate::config::Config;
-use crate::engine::{Database, DatabaseOptions, Launch, finish_backups};
+use crate::engine::{Database, DatabaseOptions, Launch, finish_writes};
 use crate::error::{Error, Result};
 use crate::store::disk::{Disk, NativeDisk, beside, directory_of, link_target};
 pub use arguments::RunArgs;
@@ -114,7 +114,7 @@ async fn supervise(config: &Config, arguments: &RunArgs, umask: Mode) -> Result<
                 }
             };
             tokio::select! {
-                _ = tokio::time::timeout(backup_timeout(config), closed) => {}
+                _ = tokio::time::timeout(finish_timeout(config), closed) => {}
                 _ = signals.stop() => {}
             }
             return Ok(code);
@@ -175,9 +175,9 @@ async fn finish(config: &Config, databases: &[Database], drain: impl Future<Outp
     drain.await;
 
     let databases = databases.to_vec();
-    let timeout = backup_timeout(config);
+    let timeout = finish_timeout(config);
     let first_error = blocking(move || {
-        let mut errors = finish_backups(&databases, timeout);
+        let mut errors = finish_writes(&databases, timeout);
         for database in &databases {
             if let Err(error) = database.ensure_has_mirrored() {
                 tracing::error!(database = %database.options().name, "{error}");

@@ -165,7 +165,7 @@ impl Database {
         }
     }
 
-    /// Does the part of a stop that may exceed the deadline of `finish_backups`, which then reports any failure.
+    /// Does the part of a stop that may exceed the deadline of `finish_writes`, which then reports any failure.
     pub(crate) fn wait_for_last_commits(&self) {
         if self.log_reading(self.finish_source()).is_ok() {
             self.wait_for_backup(LAST_UPLOAD_TIMEOUT);
@@ -219,7 +219,7 @@ impl Database {
         }
     }
 
-    /// Finds what `finish_backups` does not report: a mirror that was deposed, or that has stopped and has no backup.
+    /// Finds what `finish_writes` does not report: a mirror that was deposed, or that has stopped and has no backup.
     pub(crate) fn ensure_has_mirrored(&self) -> Result<()> {
         let options = self.options();
         match (&options.replication.mirror, self.role()) {

@@ -44,9 +44,15 @@ pub(in crate::engine) struct BackupRecord {
     /// When the location was last listed, repaired and expired.
     pub checked_at: Option<SystemTime>,
     pub finding: Option<Finding>,
+    /// Whether the location had every acknowledged write. Releases up to 0.4.0 do not record it.
+    pub is_complete: Option<bool>,
 }
 
 impl BackupRecord {
+    pub fn had_every_write(&self) -> bool {
+        self.is_complete.unwrap_or(self.stored.is_some() && self.behind_since.is_none())
+    }
+
     pub fn age(&self) -> Option<Duration> {
         let behind_for = self.behind_since.and_then(|since| since.elapsed().ok());
         self.stored.map(|_| behind_for.unwrap_or_default())
@@ -71,6 +77,7 @@ impl Database {
         self.judge_backup(&mut verdict);
         let finding = verdict.findings.into_iter().next();
         let term = term_of(self.position().epoch);
+        let is_complete = Some(self.backup_lacks(self.required_version()).is_none());
 
         let view = lock(&self.shared().backup);
         let tracked = view.configured.as_ref()?;
@@ -86,6 +93,7 @@ impl Database {
             behind_since: (status.age_ms > 0).then(|| now - Duration::from_millis(status.age_ms)),
             checked_at: tracked.checked_at.map(|at| now - at.elapsed()),
             finding,
+            is_complete,
         })
     }
 

@@ -1,18 +1,9 @@
-//! Completes the backups of databases that are about to close.
+//! The backup's part in closing a database. `local_only::stop` has the whole sequence.
 //!
-//! ```text
-//! flush_backups ─► hand over, drain ─► finish_backups: end the writes ─► the mirror's last round ─► store ─► close
-//! ```
+//! The flush comes first because the node still leads and serves then: its successor may be stopping too, and a
+//! `backup --follow` needs its listener.
 //!
-//! Only [`finish_backups`] promises anything. The flush comes first because the node still leads and serves then: its
-//! successor may be stopping too, and a `backup --follow` needs its listener.
-//!
-//! # Invariants
-//!
-//! - Success means that the location has every write that this node acknowledged or inherited as the leader. At a
-//!   mirror, it has every commit that the application made before the call.
-//! - All databases share one deadline and work at the same time, so a slow location does not delay the others.
-//! - Only the backup's thread waits for the location, so the deadline holds even if that hangs.
+//! Only the backup's thread waits for the location, so the deadline holds even if that hangs.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -21,7 +12,9 @@ use futures_util::future::join_all;
 use tokio::sync::oneshot;
 use tokio::time::timeout_at;
 
-use crate::backup::incomplete::{FINISH_RETRY, FailedFinish, incomplete, is_transient, timed_out};
+use crate::backup::incomplete::{
+    FINISH_RETRY, FailedFinish, incomplete, is_transient, missing_commits, timed_out,
+};
 use crate::change::Version;
 use crate::engine::database::Database;
 use crate::engine::options::Role;
@@ -29,7 +22,7 @@ use crate::engine::state::backup_view::{FinishRequest, LastCheck};
 use crate::engine::state::lock;
 use crate::engine::state::task::closing;
 use crate::error::{Error, Result};
-use crate::net::{run_blocking, timer};
+use crate::net::timer;
 use crate::protocol::acknowledge::Level;
 
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -41,43 +34,13 @@ pub(crate) async fn flush_backups(databases: &[Database]) {
     let _ = tokio::time::timeout(FLUSH_TIMEOUT, flushed).await;
 }
 
-/// Ends the writes of each database that has a configured backup, and completes that backup. Logs and returns an error
-/// for each one that stays incomplete. The databases can only be closed afterwards. Blocks for at most `within`.
-pub(crate) fn finish_backups(databases: &[Database], within: Duration) -> Vec<Error> {
-    finish_all(databases, within, LastCheck::AllObjects)
-}
-
-/// Like [`finish_backups`], without the last listing: placed databases close often, and list whenever they open.
-pub(in crate::engine) fn finish_placed_backup(database: &Database, within: Duration) {
-    finish_all(std::slice::from_ref(database), within, LastCheck::Notes);
-}
-
-fn finish_all(databases: &[Database], within: Duration, check: LastCheck) -> Vec<Error> {
-    let deadline = Instant::now() + within;
-    let mut pending = Vec::new();
-    for database in databases {
-        let mut view = lock(&database.shared().backup);
-        if view.configured.is_some() && !std::mem::replace(&mut view.is_finishing, true) {
-            pending.push(async move {
-                let error = database.finish_backup(check, deadline).await.err()?;
-                tracing::error!(database = %database.options().name, "{error}");
-                Some(error)
-            });
-        }
-    }
-    if pending.is_empty() {
-        return Vec::new();
-    }
-    run_blocking(join_all(pending)).into_iter().flatten().collect()
-}
-
 fn time_until(deadline: Instant) -> Duration {
     deadline.saturating_duration_since(Instant::now())
 }
 
 impl Database {
     /// Returns whether this node leads, or has led since the first call.
-    fn note_shutdown(&self) -> bool {
+    pub(in crate::engine) fn note_shutdown(&self) -> bool {
         let leads = self.role() == Role::Writer;
         let mut view = lock(&self.shared().backup);
         let has_led = view.led_during_shutdown.get_or_insert(false);
@@ -90,7 +53,7 @@ impl Database {
         if !self.note_shutdown() || view().active(FLUSH_TIMEOUT).next().is_none() {
             return;
         }
-        // `finish_backups` repeats this, and reports a failure.
+        // `finish_backup` repeats this, and reports a failure.
         let _ = self.catch_up_for_backup(FLUSH_TIMEOUT).await;
         let head = self.position().version;
         while self.role() == Role::Writer && view().is_about_to_store(head) {
@@ -99,56 +62,77 @@ impl Database {
         }
     }
 
-    async fn finish_backup(&self, check: LastCheck, deadline: Instant) -> Result<()> {
-        if !self.note_shutdown() {
-            return Ok(());
+    /// Lets the writer finish what it has begun, and the followers confirm it. No client can commit afterwards.
+    pub(in crate::engine) async fn end_writes(&self, deadline: Instant) {
+        // A follower has no writer, and neither has a leader that is asleep.
+        if let Ok(queue) = self.running_queue() {
+            let ended = async {
+                let task = queue.task(|leader| Ok(leader.shared().writes_ended.send_replace(true)));
+                // It fails only if the writer has ended already.
+                let _ = task.get().await;
+                self.last_writes_confirmed().await;
+            };
+            // A long transaction must not use up the time for the upload.
+            let _ = tokio::time::timeout(time_until(deadline) / 2, ended).await;
         }
-        // A long transaction must not use up the time for the upload.
-        let _ = tokio::time::timeout(time_until(deadline) / 2, self.end_writes()).await;
         self.shared().writes_ended.send_replace(true);
-        let last_round = self.take_last_round(deadline).await;
-        if last_round.is_ok() && self.shared().write_rules.has_source() {
+    }
+
+    /// Reads what a mirror's application has committed. That may lock its file for a moment while it exits.
+    pub(in crate::engine) async fn take_last_round(&self, deadline: Instant) -> Result<()> {
+        let last_retry = deadline - time_until(deadline) / 2;
+        while let Err(error) = self.catch_up_for_backup(time_until(deadline)).await {
+            if !is_transient(&error) || Instant::now() >= last_retry {
+                return Err(error);
+            }
+            timer(FINISH_RETRY).await;
+        }
+        if self.shared().write_rules.has_source() {
             // Storing the rows matters more than knowing which indexes are inexact.
             let _ = tokio::time::timeout(time_until(deadline) / 3, self.finish_source()).await;
+        }
+        Ok(())
+    }
+
+    /// Completes the configured backup, if there is one. `unread` is why a mirror could not take its last round.
+    pub(in crate::engine) async fn finish_backup(
+        &self,
+        unread: Option<&Error>,
+        check: LastCheck,
+        deadline: Instant,
+    ) -> Result<()> {
+        if lock(&self.shared().backup).configured.is_none() {
+            return Ok(());
         }
         let stored = self.store_up_to(self.required_version(), check, deadline).await;
 
         // The commits that the mirror could not read have no versions yet.
-        let Err(cause) = last_round else { return stored };
+        let Some(cause) = unread else { return stored };
         let view = lock(&self.shared().backup);
-        let backup = view.configured.as_ref().expect("the caller has checked");
+        let backup = view.configured.as_ref().expect("it was checked above");
         let missing = match backup.stored_version() {
             Some(version) => format!("may lack the application's commits after version {version}"),
             None => "may lack all of the application's commits".into(),
         };
-        Err(incomplete(&backup.report.place, &missing, &cause))
+        Err(incomplete(&backup.report.place, &missing, cause))
     }
 
-    /// Lets the writer finish what it has begun, and the followers confirm it.
-    async fn end_writes(&self) {
-        // A follower has no writer, and neither has a leader that is asleep.
-        let Ok(queue) = self.running_queue() else { return };
-        let ended = queue.task(|leader| Ok(leader.shared().writes_ended.send_replace(true)));
-        // It fails only if the writer has ended already.
-        let _ = ended.get().await;
-        self.last_writes_confirmed().await;
-    }
-
-    /// An application may lock its file for a moment while it exits.
-    async fn take_last_round(&self, deadline: Instant) -> Result<()> {
-        let last_retry = deadline - time_until(deadline) / 2;
-        loop {
-            match self.catch_up_for_backup(time_until(deadline)).await {
-                Err(error) if is_transient(&error) && Instant::now() < last_retry => {
-                    timer(FINISH_RETRY).await;
-                }
-                round => return round,
-            }
-        }
+    /// What the configured backup lacks of the writes up to `last`, as a sentence, and why it fails if it does.
+    pub(in crate::engine) fn backup_lacks(
+        &self,
+        last: Version,
+    ) -> Option<(String, Option<String>)> {
+        let required = self.shared().before_deferred_commits(last);
+        let view = lock(&self.shared().backup);
+        let backup =
+            view.configured.as_ref().filter(|it| required > Version(0) && !it.has(required))?;
+        let missing = missing_commits(backup.stored_version(), required);
+        let what = format!("the backup at {} {missing}", backup.report.place);
+        Some((what, backup.report.problem.clone()))
     }
 
     /// Commits after this version still wait for followers, so no client was told that they succeeded.
-    fn required_version(&self) -> Version {
+    pub(in crate::engine) fn required_version(&self) -> Version {
         if self.role() == Role::Writer && self.policy() <= Level::Disk {
             return self.position().version;
         }

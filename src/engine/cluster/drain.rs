@@ -8,6 +8,7 @@ use super::manager::directory::ClusterSettings;
 use super::manager::report::Neighbour;
 use super::manager::unknown_node;
 use super::node::Cluster;
+use super::placed::Operation;
 use super::status::{ClusterProblem, ClusterStatus};
 use crate::codes;
 use crate::error::{Error, Result};
@@ -15,12 +16,30 @@ use crate::quoting;
 
 impl Cluster {
     /// Moves the placed copies of a node to others, and its vote to a learner. With `undo`, it takes copies again.
+    ///
+    /// Fails with `LOSS_POSSIBLE` if a backup lacks acknowledged writes of that node.
     pub async fn drain(&self, name: &str, undo: bool) -> Result<()> {
+        self.drain_accepting(name, undo, false).await
+    }
+
+    pub(crate) async fn drain_accepting(
+        &self,
+        name: &str,
+        undo: bool,
+        accept_loss: bool,
+    ) -> Result<()> {
         let manager = &self.0.manager;
         self.0.placed.prepare_change().await?;
         manager.nodes().iter().find(|node| node.name == name).ok_or_else(|| unknown_node(name))?;
         if undo {
             return manager.change_settings(|it| _ = it.drained.remove(name)).await.map(drop);
+        }
+        if !accept_loss {
+            let mut keys = self.0.placed.keys_at(name);
+            keys.retain(|key| {
+                manager.directory().placed.get(key).is_some_and(|it| !it.placement().is_dropped())
+            });
+            self.0.placed.ensure_nothing_local_only(Operation::Move, keys, |it| it == name).await?;
         }
 
         let mut others = manager.presence.nodes();

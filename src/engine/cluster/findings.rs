@@ -51,6 +51,7 @@ impl Cluster {
         let mut verdict = Verdict::default();
         self.judge_disk(&mut verdict);
         self.0.placed.judge_fleet_backup(&mut verdict);
+        self.0.placed.judge_dropped(&mut verdict);
         if let Some(judge) = &*lock(&self.0.server_judge) {
             judge(&mut verdict);
         }

@@ -11,6 +11,7 @@ use super::manager::duty::ElectionInput;
 use super::manager::report::Neighbour;
 use super::manager::{MANAGER, check_reachable, from_json, to_json, unknown_node};
 use super::node::Cluster;
+use super::placed::Operation;
 use super::raft::Swap;
 use super::requests::{CopyDetail, CopyDetails, NODE, NodeRequest};
 use crate::change::Position;
@@ -73,6 +74,9 @@ impl Cluster {
                     Ok(to_json(&Box::pin(self.verify_for_peer(&database)).await))
                 }
                 NodeRequest::PreparedParts => Ok(to_json(&self.0.placed.prepared_parts().await)),
+                NodeRequest::LocalOnly { keys, wait } => {
+                    Ok(to_json(&Box::pin(self.0.placed.answer_local_only(keys, wait)).await))
+                }
                 NodeRequest::Fill { key, source } => {
                     let filled = Box::pin(self.0.placed.fill(&key, source)).await;
                     Ok(to_json(&filled.as_ref().map_err(WireError::from)))
@@ -273,7 +277,32 @@ impl Cluster {
     }
 
     /// Takes a node out of the cluster. Each of its databases then begins an epoch without it.
+    ///
+    /// Fails with `LOSS_POSSIBLE` if the node runs, and acknowledged writes exist only there.
     pub async fn remove(&self, name: &str) -> Result<()> {
+        self.remove_accepting(name, false).await
+    }
+
+    pub(crate) async fn remove_accepting(&self, name: &str, accept_loss: bool) -> Result<()> {
+        let (manager, placed) = (&self.0.manager, &self.0.placed);
+        self.ensure_removable(name)?;
+        if !accept_loss {
+            let keys = placed.keys_at(name);
+            placed.ensure_nothing_local_only(Operation::RemoveNode, keys, |it| it == name).await?;
+            // Other nodes may have failed during that wait.
+            self.ensure_removable(name)?;
+        }
+        manager.remove(name).await?;
+        // A later node of this name starts afresh.
+        if manager.directory().settings().drained.contains(name) {
+            let ended = manager.change_settings(|settings| _ = settings.drained.remove(name)).await;
+            ended.map_err(|error| drain_not_ended(name, &error))?;
+        }
+        Ok(())
+    }
+
+    /// Fails unless the manager and every database can go on without this node.
+    fn ensure_removable(&self, name: &str) -> Result<()> {
         let manager = &self.0.manager;
         let nodes = manager.presence.nodes();
         let all = manager.nodes();
@@ -317,12 +346,6 @@ impl Cluster {
                     members - 1,
                 )?,
             }
-        }
-        manager.remove(name).await?;
-        // A later node of this name starts afresh.
-        if manager.directory().settings().drained.contains(name) {
-            let ended = manager.change_settings(|settings| _ = settings.drained.remove(name)).await;
-            ended.map_err(|error| drain_not_ended(name, &error))?;
         }
         Ok(())
     }

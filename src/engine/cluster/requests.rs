@@ -31,6 +31,7 @@ pub(super) enum NodeRequest {
     Inspect,
     Promote { database: String, accept_loss: bool },
     PreparedParts,
+    LocalOnly { keys: Vec<String>, wait: Duration },
     Usage { keys: Vec<String> },
     Versions { keys: Vec<String> },
     Memories { keys: Vec<String> },
@@ -70,6 +71,7 @@ impl ClusterCommand {
                 | NodeRequest::Memories { .. }
                 | NodeRequest::PreparedParts
                 | NodeRequest::Halves { .. }
+                | NodeRequest::LocalOnly { .. }
                 | NodeRequest::Fill { .. } => None,
             },
             _ => None,

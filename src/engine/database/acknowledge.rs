@@ -68,6 +68,10 @@ impl Database {
             membership.has_own_disk() || !membership.state().file.record.roster.followers.is_empty()
         };
         let (lacks, hint) = match level {
+            // The queue may be this node's own, which takes nothing once the listeners have closed.
+            _ if self.options().replication.queue.is_some() && membership.state().is_draining => {
+                return Err(closing());
+            }
             Level::Memory | Level::Disk => {
                 membership.wrote_nothing_alone.store(false, Ordering::Relaxed);
                 return Ok(());
@@ -303,17 +307,19 @@ impl Database {
         self.wait_for(DRAIN, is_done).await;
     }
 
-    /// Before the server closes its connections: refuses new writes that would wait for followers, and lets the accepted
-    /// ones be confirmed.
+    /// Before the server closes its connections: refuses new writes that would need followers or a queue, and lets the
+    /// accepted ones be confirmed.
     pub(crate) async fn drain_writes(&self) {
         self.set_draining(true);
-        if self.policy() > Level::Disk
+        if (self.policy() > Level::Disk || self.options().replication.queue.is_some())
             && let Ok(queue) = self.running_queue()
         {
             let written = async {
                 while queue.waiting() > 0 {
                     timer(DRAIN / 100).await;
                 }
+                // A task runs between two groups, so the last group has committed by then.
+                let _ = queue.task(|_| Ok(())).get().await;
             };
             let _ = tokio::time::timeout(DRAIN, written).await;
             self.last_writes_confirmed().await;

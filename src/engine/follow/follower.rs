@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
+use super::queue_end::QueueRest;
 use crate::background::Background;
 use crate::change::Version;
 use crate::codes;
@@ -43,6 +44,16 @@ pub(crate) trait Upstream: Send {
         Ok(false)
     }
 
+    /// The offset at which its queue ends now. None if it is no queue.
+    fn queue_end(&mut self) -> Result<Option<u64>> {
+        Ok(None)
+    }
+
+    /// What polls have yet to take from its queue, up to the offset `end`.
+    fn queue_rest(&self, _end: u64) -> QueueRest {
+        QueueRest::default()
+    }
+
     /// The pause between two polls, if the upstream sets it. It is zero where `connect` itself waits for news.
     fn pace(&self) -> Option<Duration> {
         None
@@ -58,7 +69,7 @@ pub(crate) struct Follower {
     pub shared: Arc<Shared>,
     /// None until the first copy is loaded, and after it was handed to a writer.
     pub replica: Option<Replica>,
-    upstream: Box<dyn Upstream>,
+    pub(super) upstream: Box<dyn Upstream>,
     full_check: FullCheckTimer,
     trimmed: Instant,
     /// Set while the source's rows do not give its digest.

@@ -8,4 +8,5 @@
 //! An unreachable source does not stop reads: the copy reports its age, and the thread retries.
 
 pub(super) mod follower;
+pub(super) mod queue_end;
 pub(super) mod thread;

@@ -216,6 +216,10 @@ fn count_confirmation(
     if current.granted.is_some() {
         return None;
     }
+    // Each roster of this epoch has the present level.
+    if follower.record.roster.epoch == current.epoch {
+        state.file.unaware.retain(|id| *id != follower.contact.id);
+    }
     if is_beat_due && shared.membership.relies_on_followers() {
         state.next_beat();
         shared.membership.wake_held_fetches();

@@ -32,6 +32,7 @@ impl Database {
         let able = led.able(roster).count();
         let may_degrade = self.options().replication.on_timeout == OnTimeout::Degrade;
         let start_them = "start the followers, and check their disks and their links to this node";
+        judge_lowered_level(state, led, verdict);
         if state.leadership.has_ended() {
             verdict.add(
                 Finding::NO_QUORUM,
@@ -75,6 +76,22 @@ impl Database {
                 }
             }
         }
+    }
+}
+
+fn judge_lowered_level(state: &MemberState, led: &LedEpoch, verdict: &mut Verdict) {
+    let roster = &state.file.record.roster;
+    if roster.granted.is_some() || led.began.elapsed() <= FOLLOWER_SILENCE {
+        return;
+    }
+    for listed in roster.followers.iter().filter(|it| state.file.unaware.contains(&it.contact.id)) {
+        let name = &listed.contact.name;
+        verdict.add(
+            "level-lowered",
+            Grade::Degraded,
+            format!("the follower {name} has not heard that the level was lowered, so promoting it may lose writes without --accept-loss"),
+            "start it; if it is gone for good, use `syncline cluster remove`",
+        );
     }
 }
 

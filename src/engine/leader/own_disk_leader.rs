@@ -22,6 +22,7 @@ use std::time::Instant;
 use crate::change::member::{EPOCHS_PER_TERM, Promotion, Roster, term_of};
 use crate::change::{Captured, Epoch, Position, Tag, Version};
 use crate::codes;
+use crate::engine::options::OnTimeout;
 use crate::engine::replica::files::random;
 use crate::engine::replica::refill::Refill;
 use crate::engine::replica::{Replica, retention_cutoff};
@@ -84,7 +85,16 @@ pub(crate) fn open_roster(shared: &Shared, inherited: Option<Roster>) -> Result<
             }
         } else {
             // A successor may inherit the level, and must know whether acknowledged writes are on a follower.
-            record.roster.acknowledge = level.to_string();
+            let last_level = std::mem::replace(&mut record.roster.acknowledge, level.to_string());
+            let may_degrade = shared.options.replication.on_timeout == OnTimeout::Degrade;
+            let could_degrade = std::mem::replace(&mut state.file.leader_may_degrade, may_degrade);
+            let last_needed = last_level.parse().map_or(0, |last| needed(last, &record.roster));
+            let is_lowered = needed(level, &record.roster) < last_needed
+                || (last_needed > 0 && may_degrade && !could_degrade);
+            if is_lowered {
+                let counted = record.roster.followers.iter().filter(|listed| listed.counts);
+                state.file.unaware = counted.map(|listed| listed.contact.id).collect();
+            }
             record.roster.is_synchronous = needed(level, &record.roster) > 0;
         }
         record.leads = true;

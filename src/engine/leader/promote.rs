@@ -12,6 +12,8 @@
 //! - A refusal in step 1 records nothing at any node.
 //! - Only views that were stated after the promise decide where the new term begins.
 //! - Without `--accept-loss`, a promotion that cannot rule out the loss of an acknowledged write fails.
+//! - The exception is a leader that may have acknowledged alone without its followers knowing. That is a caveat.
+//! - With `--accept-loss`, a destination first reads its queue. Without it, other nodes have all that the queue has.
 //! - A promotion may fail or crash at any step. Its promises stay, so repeating it takes a higher term.
 //!
 //! Callers hold the role lock. Left out: elections, which are in `candidacy`.
@@ -28,7 +30,7 @@ use crate::change::member::{NodeView, Promise, Promotion, rank, term_of};
 use crate::codes;
 use crate::engine::database::{Database, Keep};
 use crate::engine::follow::follower::{Follower, no_copy};
-use crate::engine::options::Role;
+use crate::engine::options::{OnTimeout, Role, Ship};
 use crate::engine::replica::Replica;
 use crate::engine::replica::files::{current_number, random};
 use crate::engine::state::membership::PinnedSource;
@@ -75,7 +77,8 @@ pub(super) fn not_on_disk() -> Error {
     .hint("set working_copy = \"disk\" and leave backing out, or promote another follower")
 }
 
-pub(crate) fn promote(database: &Database, accept_loss: bool) -> Result<()> {
+/// Returns the caveats: why acknowledged writes may be lost, apart from the doubt that `accept_loss` overrides.
+pub(crate) fn promote(database: &Database, accept_loss: bool) -> Result<Vec<String>> {
     let policy = if accept_loss { LossPolicy::Accept } else { LossPolicy::Refuse };
     take_lead(database, policy)
 }
@@ -94,13 +97,19 @@ pub(super) fn renew_leadership(database: &Database) -> Result<()> {
     Ok(())
 }
 
-fn take_lead(database: &Database, policy: LossPolicy) -> Result<()> {
+fn take_lead(database: &Database, policy: LossPolicy) -> Result<Vec<String>> {
     let shared = database.shared();
     ensure_not_managed(shared)?;
     shared.serving.file().map_err(|_| no_copy())?;
     if !shared.is_on_disk() {
         return Err(not_on_disk());
     }
+
+    let mut caveats = Vec::new();
+    if policy == LossPolicy::Accept && shared.options.replication.ship == Ship::Queue {
+        caveats.extend(database.with_follower(|follower| Ok(follower.read_queue_to_end()))?);
+    }
+    let unseen_writes = unseen_writes(shared);
 
     // Step 1. Plan before sealing, so that a promotion which would be refused stops no leader.
     let asked = discover_nodes(shared);
@@ -125,6 +134,15 @@ fn take_lead(database: &Database, policy: LossPolicy) -> Result<()> {
         if let Some(doubt) = &plan.doubt {
             tracing::warn!(database = %shared.options.name, "promoting with --accept-loss: {}", loss_possible(doubt).message());
         }
+        let is_handed_over = sealed.iter().any(|node| node.contact.id == plan.roster.leader.id);
+        if is_handed_over && plan.doubt.is_none() {
+            caveats.clear();
+        } else if plan.roster.is_synchronous {
+            caveats.extend(unseen_writes.map(String::from));
+        }
+        for caveat in &caveats {
+            tracing::warn!(database = %shared.options.name, "acknowledged writes may be lost: {caveat}");
+        }
         if policy == LossPolicy::KeepOwn {
             plan.furthest = &sealed[0];
         }
@@ -147,8 +165,25 @@ fn take_lead(database: &Database, policy: LossPolicy) -> Result<()> {
         if was_follower {
             database.preset().order.take_over_source(shared).inspect_err(stop_node)?;
         }
-        lead(database, replica, Some((promotion, roster))).inspect_err(stop_node)
+        lead(database, replica, Some((promotion, roster))).inspect_err(stop_node)?;
+        Ok(caveats)
     })
+}
+
+/// Why the leader may have acknowledged writes alone, although the roster says that it waits for followers.
+fn unseen_writes(shared: &Shared) -> Option<&'static str> {
+    // A leader of release 0.4.0 does not say whether it degrades, so this node's setting stands in for its own.
+    let may_degrade = shared.membership.state().file.leader_may_degrade
+        || shared.options.replication.on_timeout == OnTimeout::Degrade;
+    if may_degrade {
+        return Some(
+            "under on_timeout = \"degrade\", the old leader may have gone on alone while its followers were away",
+        );
+    }
+    lock(&shared.source.writer).is_none().then_some(
+        "this node has not heard from the old leader since it started; if that leader's level was lowered \
+         meanwhile, it has gone on alone",
+    )
 }
 
 /// Catches up with the `furthest` sealed node, and ends this node's follower. If no node has a copy yet, it makes one.
@@ -340,7 +375,7 @@ pub(crate) fn resolve(database: &Database, keep: Keep) -> Result<()> {
         step_down(database)?;
     }
     if keep == Keep::Node {
-        return take_lead(database, LossPolicy::KeepOwn);
+        return take_lead(database, LossPolicy::KeepOwn).map(drop);
     }
     database.with_follower(move |follower| {
         // This copy is about to undo commits that it has confirmed, so its old id must no longer vouch for them.

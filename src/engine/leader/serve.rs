@@ -191,6 +191,7 @@ impl Database {
             route,
             stale,
             is_read_only: Some(self.is_leader_read_only(state)),
+            may_degrade: Some(state.file.leader_may_degrade),
             verified: self.verified(),
             ..FetchResponse::default()
         }

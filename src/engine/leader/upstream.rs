@@ -379,6 +379,7 @@ impl Upstream for PeerUpstream {
             if roster::is_due(&me, &theirs.roster) {
                 shared.membership.change(&shared.options, |state| {
                     state.file.record.roster.clone_from(&theirs.roster);
+                    state.file.leader_may_degrade = response.may_degrade == Some(true);
                     Ok(())
                 })?;
             }

@@ -116,6 +116,12 @@ impl Consumer {
         }
     }
 
+    /// Whether it has delivered all that the records before the offset `end` can give the copy.
+    pub fn has_delivered(&self, end: u64) -> bool {
+        let will_reread = self.gap.as_ref().is_some_and(|gap| gap.reread == Reread::Due);
+        self.unprocessed.is_empty() && self.reader.has_reached(end) && !will_reread
+    }
+
     /// A node has brought the copy at least to where the queue stood at the offset `end`.
     pub fn healed(&mut self, end: Option<u64>) {
         if self.has_conflict {

@@ -24,8 +24,12 @@ pub struct QueueStatus {
     pub warnings: Vec<String>,
     /// At a leader: the commits that it has not published yet.
     pub unpublished: Option<Lag>,
-    /// Records that wait for this node.
+    /// Records that wait for this node. It says nothing while the queue is unreachable.
     pub unread: u64,
+    /// This node reads the queue, but does not reach it. Any number of records may wait.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub unread_unknown: bool,
     /// How often this node has read the queue again from its oldest message.
     pub rereads: u64,
     /// How often commits that the queue lacked were sent again.
@@ -78,8 +82,9 @@ impl Database {
             problem: self.queue_problem(),
             warnings: view.warnings,
             silent_after_ms: self.options().heartbeat().silent_after().as_millis() as u64,
-            unpublished: view.published.filter(|_| leads).map(|version| self.lag_of(version)),
-            unread: view.unread,
+            unpublished: view.published.filter(|_| leads).map(|it| self.lag_of(it.version)),
+            unread: view.unread.unwrap_or(0),
+            unread_unknown: view.unread.is_none() && self.reads_queue(),
             rereads: view.rereads,
             resends: view.resends,
             destinations: view
@@ -89,6 +94,13 @@ impl Database {
                 .map(destination)
                 .collect(),
         })
+    }
+
+    fn reads_queue(&self) -> bool {
+        match self.role() {
+            Role::Writer => self.shared().write_rules.has_shared_log(),
+            Role::Reader => self.options().replication.ship == Ship::Queue,
+        }
     }
 
     /// A follower that fetches from its leader does not use the queue, whatever problem it had while it led.

@@ -104,7 +104,7 @@ fn forward(shared: &Shared, forwarder: &mut LogForwarder) -> Duration {
     asked.into_iter().for_each(|position| forwarder.resend_from(position));
     let (forwarded, mut view) = (forwarder.step(), lock(&shared.queue));
     view.record(&forwarded, forwarder.publisher.warnings());
-    view.published = forwarder.published.map(|position| position.version);
+    view.published = forwarder.published;
     if forwarded.is_ok() { Duration::ZERO } else { RETRY }
 }
 
@@ -134,7 +134,7 @@ impl Reporter {
             node: shared.options.node.clone(),
             url: shared.options.advertise.clone(),
             position: shared.position(),
-            unread: view.unread,
+            unread: view.unread.unwrap_or(0),
             asks_resend: view.asks_resend,
             at: Timestamp(0),
         };

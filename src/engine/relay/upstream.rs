@@ -22,6 +22,7 @@ use crate::change::Position;
 use crate::change::member::rank;
 use crate::codes;
 use crate::engine::follow::follower::Upstream;
+use crate::engine::follow::queue_end::QueueRest;
 use crate::engine::leader::upstream::PeerUpstream;
 use crate::engine::state::freshness::age_of;
 use crate::engine::state::task::closing;
@@ -112,6 +113,7 @@ impl QueueUpstream {
                 polled = consumer.poll(me.position, me.lineage) => Ok(polled),
             }
         })?;
+        let unread = polled.is_ok().then(|| consumer.reader.unread());
         if polled.is_ok() && consumer.is_forwarder_silent() {
             polled = Err(silent());
         }
@@ -129,7 +131,7 @@ impl QueueUpstream {
         let mut view = lock(&shared.queue);
         view.record(&polled, consumer.reader.warnings());
         view.named_leader.clone_from(&consumer.named_leader);
-        view.unread = consumer.reader.unread();
+        view.unread = unread;
         view.rereads += consumer.rereads() - rereads;
         view.asks_resend &= consumer.needs_node() && !consumer.delivery.has_commits();
         polled
@@ -169,6 +171,16 @@ impl Upstream for QueueUpstream {
 
     fn copy_file(&mut self, path: &Path) -> Result<bool> {
         self.nodes.copy_file(path)
+    }
+
+    fn queue_end(&mut self) -> Result<Option<u64>> {
+        run_blocking(self.consumer.reader.check_place()).map(Some)
+    }
+
+    fn queue_rest(&self, end: u64) -> QueueRest {
+        let consumer = &self.consumer;
+        let records = if consumer.has_delivered(end) { 0 } else { consumer.reader.unread().max(1) };
+        QueueRest { records, announced: consumer.source_version }
     }
 
     fn pace(&self) -> Option<Duration> {

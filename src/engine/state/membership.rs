@@ -53,6 +53,12 @@ pub(crate) struct MemberFile {
     /// the node follows it whatever it has written since, and holds those writes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rejoins: Option<LineageEntry>,
+    /// Whether the roster's leader has `on_timeout = "degrade"`. It is stored together with the roster.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub leader_may_degrade: bool,
+    /// At a leader: the followers that have not heard that its level was lowered. Promoting one would vouch for too much.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unaware: Vec<MemberId>,
 }
 
 /// One member at one position. Another directory may answer at its address later.

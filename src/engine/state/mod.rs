@@ -82,7 +82,7 @@ pub(crate) struct Shared {
     durable: AtomicU64,
     /// The highest version that this node has acknowledged to a client, or had when it last began to lead.
     pub acknowledged: AtomicU64,
-    /// Set for good before the backup's last upload. No client or operator can commit afterwards.
+    /// Set for good before the last writes are flushed, published and backed up. No client or operator can commit afterwards.
     pub writes_ended: watch::Sender<bool>,
     /// The highest epoch that this node has seen. It never falls, even if a restore makes the database forget it.
     highest_epoch: AtomicU64,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::change::{Position, Version};
+use crate::change::Position;
 use crate::error::Result;
 use crate::queue::Bookmark;
 use crate::transport::shipment::DestinationReport;
@@ -13,12 +13,12 @@ pub(crate) struct QueueView {
     pub problem: Option<String>,
     pub warnings: Vec<String>,
     /// At a leader: how far the queue has its log.
-    pub published: Option<Version>,
+    pub published: Option<Position>,
     /// The last report of each, with the time at which it arrived here.
     pub destinations: BTreeMap<String, DestinationReport>,
     pub resend_from: Option<Position>,
-    /// At a node that reads the queue.
-    pub unread: u64,
+    /// At a node that reads the queue. None until it has reached the queue, and after a failed read.
+    pub unread: Option<u64>,
     /// The leader's address, as the queue names it.
     pub named_leader: Option<String>,
     pub rereads: u64,

@@ -164,7 +164,7 @@ impl Subscriber {
         let read = run_blocking(self.reader.read(wait));
         lock(&merge_state.streams).set_own(self.reader.identity());
         let mut view = lock(&database.shared().queue);
-        view.unread = self.reader.unread();
+        view.unread = read.is_ok().then(|| self.reader.unread());
         // Only the publisher clears a problem: a read may succeed while publishing fails.
         if let Err(error) = &read {
             view.problem = Some(error.to_string());

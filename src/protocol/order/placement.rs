@@ -100,6 +100,12 @@ pub struct Placement {
     /// So many copies are no finding: it was created with them, or an operator has dismissed that finding.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub intended_copies: Option<usize>,
+    /// Its drop has seen that its backup is complete, so a purge need not reach its last leader.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_backed_up: bool,
+    /// Its purge has accepted the loss of held entries.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub may_delete_held: bool,
 }
 
 /// How much of its backup a lost database gets back.

@@ -271,7 +271,10 @@ fn a_leader_that_hands_over_in_a_cluster_reports_each_incomplete_backup() {
     voters.write_to(1, "main", TABLE);
 
     let (exit, line) = terminate(&mut voters.group.nodes[1]);
-    assert!(exit == 5 && line.ends_with("other incomplete backups, logged above: 1"), "{line}");
+    assert!(
+        exit == 5 && line.ends_with("other places that lack writes, logged above: 1"),
+        "{line}"
+    );
 }
 
 #[test]

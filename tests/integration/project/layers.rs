@@ -278,6 +278,7 @@ const ENGINE: &[&[&str]] = &[
     &["readers", "leader", "coordination"],
     &["relay", "writers", "mirror"],
     &["backup"],
+    &["local_only"],
     &["roles", "inspect"],
     &["cluster", "application"],
 ];

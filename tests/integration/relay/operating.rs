@@ -228,6 +228,7 @@ fn promote_says_what_to_do_when_the_queue_was_lost_with_the_leader() {
     east.kill();
     let (code, said) = at(&west, &["promote"], &["--accept-loss"]);
     assert!(code == 0 && said.contains("write this node's address into `queue`"), "{said}");
+    assert!(said.contains("an unknown number of unread records"), "{said}");
     west.insert(1);
 
     let (old_queue, new_queue) =

@@ -252,6 +252,7 @@ impl LocalCopy {
     pub fn purged(&mut self) {
         assert!(matches!(self.step, Some(Step::Purge)));
         self.expect_closed().files = Files::None;
+        self.held = 0;
     }
 
     /// Takes over the open copy's findings, so that no status misses them while it closes.

@@ -8,11 +8,13 @@
 //! Only then is the drop answered, and its name free. If that takes too long, the record keeps `is_drop_pending`, and
 //! whoever wants the name waits again. A node that was removed counts as closed: the operator has vouched for it.
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
+use super::local_only::{Obstacle, Obstacles, Operation, describe, refuse};
 use super::operations::{name_taken, outcome_unknown};
 use super::{DatabaseEntry, Patience, Placed, unknown_database};
 use crate::change::member::Contact;
@@ -37,9 +39,18 @@ pub(in crate::engine::cluster) struct PreparedPart {
 }
 
 impl Placed {
-    pub(crate) async fn drop_database(&self, name: &str) -> Result<DatabaseEntry> {
+    pub(crate) async fn drop_database(
+        self: &Arc<Self>,
+        name: &str,
+        accept_loss: bool,
+    ) -> Result<DatabaseEntry> {
         self.prepare_change().await?;
-        let (key, _) = self.lookup(name).await?.ok_or_else(|| unknown_database(name))?;
+        let (key, placed) = self.lookup(name).await?.ok_or_else(|| unknown_database(name))?;
+        // Closing flushes, so without a backup there is nothing to ask.
+        let has_backup = self.has_backup(&placed.record) && !self.has_node_that_cannot_answer();
+        if has_backup && !accept_loss {
+            self.wait_for_backup(&key).await?;
+        }
         self.ensure_no_transaction_depends(&key).await?;
 
         let now = self.options.template.clock.now();
@@ -48,6 +59,7 @@ impl Placed {
             placement.existence = match placement.existence {
                 Existence::Live => {
                     placement.kept_until = Some(now + self.options.keep_dropped);
+                    placement.is_backed_up = false;
                     Existence::Dropped(now)
                 }
                 // Half of another database's rows are not worth bringing back.
@@ -68,7 +80,44 @@ impl Placed {
             return Err(error);
         }
         tracing::info!(database = key, "dropped");
+
+        // Writes may have been acknowledged between the first look and the fence.
+        if has_backup {
+            let obstacles = self.check_last_backup(&key, &record).await;
+            if !obstacles.is_empty() && !accept_loss {
+                return Err(dropped_without_backup(name, &obstacles));
+            }
+        }
         self.entry_of(&key)
+    }
+
+    /// Fails if the backup is known to lack writes. A database that has lost its nodes can still be dropped.
+    async fn wait_for_backup(self: &Arc<Self>, key: &str) -> Result<()> {
+        let mut obstacles =
+            self.wait_for_obstacles(Operation::Drop, vec![key.into()], &|_| true).await;
+        obstacles.retain(|_, all| all.iter().any(|it| matches!(it, Obstacle::Writes { .. })));
+        refuse(Operation::Drop, &obstacles)
+    }
+
+    /// Records that the backup of a `dropped` database is complete, or else returns why it may not be.
+    async fn check_last_backup(self: &Arc<Self>, key: &str, dropped: &EpochRecord) -> Obstacles {
+        let obstacles = self.wait_for_obstacles(Operation::Drop, vec![key.into()], &|_| true).await;
+        let note = |record: &mut EpochRecord| {
+            // It may have been brought back and dropped again meanwhile.
+            if let Some(placement) = &mut record.placement
+                && record.complete == dropped.complete
+            {
+                placement.is_backed_up = matches!(placement.existence, Existence::Dropped(_));
+            }
+            Ok(())
+        };
+        // Without this note, a purge asks the last leader again.
+        if obstacles.is_empty()
+            && let Err(error) = self.change_record(key, note).await
+        {
+            tracing::debug!(database = key, "a complete backup is not recorded: {error}");
+        }
+        obstacles
     }
 
     /// Fails while an earlier database of this name may still be served.
@@ -251,6 +300,16 @@ impl Placed {
             }
         }
     }
+}
+
+fn dropped_without_backup(name: &str, obstacles: &Obstacles) -> Error {
+    let message = format!(
+        "{name} is dropped, but its backup may lack acknowledged writes: {}",
+        describe(obstacles)
+    );
+    Error::diverged(codes::BACKUP_INCOMPLETE, message).hint(
+        "its files are kept until you purge it with --accept-loss; `syncline database undrop` lets it complete its backup",
+    )
 }
 
 fn drop_pending(name: &str, nodes: &[String]) -> Error {

@@ -134,9 +134,11 @@ impl Folder {
     /// None if the settings have changed, or the database has been open since.
     fn read_backup(&self, options: &DatabaseOptions, term: u64) -> Option<BackupRecord> {
         let settings = BackupSettings::of(options.backup.as_ref()?);
-        let bytes = fs::read(self.0.join(BACKUP)).ok()?;
-        let record: BackupRecord = serde_json::from_slice(&bytes).ok()?;
-        (record.settings == settings && record.term == term).then_some(record)
+        self.last_backup_record().filter(|it| it.settings == settings && it.term == term)
+    }
+
+    pub fn last_backup_record(&self) -> Option<BackupRecord> {
+        serde_json::from_slice(&fs::read(self.0.join(BACKUP)).ok()?).ok()
     }
 
     /// It needs no sync: if this is lost or torn, the next start checks the backup again.

@@ -30,6 +30,7 @@
 //! | `operations`, `dropping`, `fill` | create, move and prefer; drop and undrop; starting from other rows |
 //! | `mover`, `adopt` | carries out `manager::plan`; rebuilds the register from copies |
 //! | `purging` | how long a dropped database is kept, and deleting it |
+//! | `local_only` | whether an operation would give up writes that exist only at one node |
 //! | `settings` | which settings must be the same at all nodes |
 //! | `evidence` | whether this node can tell that a database or an epoch does not exist |
 //! | `room` | how many copies may be open |
@@ -57,6 +58,7 @@ mod handle;
 mod idle_backup;
 mod last_copy;
 mod listing;
+mod local_only;
 mod locate;
 mod lost;
 mod mover;
@@ -93,6 +95,7 @@ use folder::Folder;
 pub(crate) use handle::PlacedHandle;
 pub use listing::DatabaseEntry;
 pub(crate) use listing::{ListQuery, LocalCopies};
+pub(super) use local_only::Operation;
 pub(crate) use operations::CreateRequest;
 
 /// Creations that may be under way at one node.
@@ -177,6 +180,8 @@ pub(crate) struct Placed {
     opening: Mutex<room::OpeningQueue>,
     creations: Semaphore,
     fleet_backup: Mutex<FleetBackup>,
+    /// At the node that leads the manager: the dropped databases that have not expired as they should, by key.
+    overdue: Mutex<local_only::Obstacles>,
     started: Instant,
 }
 
@@ -208,6 +213,7 @@ impl Placed {
             has_due: Notify::new(),
             opening: Mutex::default(),
             creations: Semaphore::new(MAX_CREATIONS),
+            overdue: Mutex::default(),
             started: Instant::now(),
         })
     }

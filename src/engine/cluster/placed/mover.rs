@@ -15,6 +15,7 @@ use crate::engine::cluster::manager::duty::ElectionInput;
 use crate::engine::cluster::manager::plan::{Movable, Planner, Site};
 use crate::engine::cluster::manager::report::{Activity, Neighbour};
 use crate::engine::cluster::raft::Swap;
+use crate::engine::state::lock;
 use crate::protocol::order::grant::EpochRecord;
 use crate::protocol::order::placement::Existence;
 
@@ -24,7 +25,6 @@ const MAX_MOVES: usize = 8;
 const STUCK_LEASES: u32 = 30;
 /// Without news, the mover looks at all databases once in so many leases.
 const LEASES_PER_SWEEP: u32 = 30;
-const MAX_PURGES: usize = 64;
 
 #[derive(Default)]
 struct Mover {
@@ -46,6 +46,7 @@ impl Placed {
                 self.manager.leader().is_some_and(|leader| leader.id == self.manager.contact.id);
             if !leads || !self.manager.has_majority() || !self.manager.is_upgraded() {
                 mover = Mover::default();
+                lock(&self.overdue).clear();
                 pause = self.lease();
                 continue;
             }
@@ -66,6 +67,8 @@ impl Placed {
             // With thousands of databases, looking at all of them takes a while.
             pause = pause.max(began.elapsed() * 30);
             join_all(swaps.into_iter().map(|swap| self.manager.submit_and_learn(swap))).await;
+            let purges = self.expire_dropped().await;
+            join_all(purges.into_iter().map(|swap| self.manager.submit_and_learn(swap))).await;
             if let Some(names) = voters {
                 self.change_voters(names).await;
                 mover.last = None;
@@ -90,22 +93,12 @@ impl Placed {
         sites: Vec<Site>,
     ) -> (Option<BTreeSet<String>>, Vec<Swap>) {
         let nodes = self.manager.presence.nodes();
-        let all: Vec<(String, PlacedRecord)> = {
+        let live: Vec<(String, PlacedRecord)> = {
             let directory = self.manager.directory();
-            let kept = directory
-                .placed
-                .iter()
-                .filter(|(_, it)| it.placement().existence != Existence::Purged);
-            kept.map(|(key, placed)| (key.clone(), placed.clone())).collect()
+            directory.live().map(|(key, placed)| (key.clone(), placed.clone())).collect()
         };
-        let (dropped, live): (Vec<_>, Vec<_>) =
-            all.iter().partition(|(_, it)| it.placement().is_dropped());
-        let mut swaps: Vec<Swap> = dropped
-            .iter()
-            .filter_map(|(key, it)| self.purge_if_expired(key, it))
-            .take(MAX_PURGES)
-            .collect();
 
+        let mut swaps = Vec::new();
         let mut under_way = BTreeMap::new();
         let mut busy = 0;
         let mut candidates = Vec::new();

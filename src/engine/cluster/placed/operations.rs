@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::{DatabaseEntry, MAX_CREATIONS, Patience, Placed, unknown_database};
+use super::{DatabaseEntry, MAX_CREATIONS, Operation, Patience, Placed, unknown_database};
 use crate::change::capability::Capability;
 use crate::codes;
 use crate::engine::cluster::manager::directory::{PlacedRecord, name_key};
@@ -346,6 +346,8 @@ impl Placed {
             kept_until: None,
             had_epoch: false,
             intended_copies: (request.copies.is_some() || !request.to.is_empty()).then_some(copies),
+            is_backed_up: false,
+            may_delete_held: false,
         };
         let key = placement.key();
         let mut record = EpochRecord { placement: Some(placement), ..EpochRecord::default() };
@@ -477,12 +479,13 @@ impl Placed {
         }
     }
 
-    /// Records where a database should be, and returns at once. Without nodes, the cluster chooses them.
+    /// Records where a database should be, and returns before it has moved. Without nodes, the cluster chooses them.
     pub(crate) async fn move_to(
-        &self,
+        self: &Arc<Self>,
         name: &str,
         to: Vec<String>,
         copies: Option<usize>,
+        accept_loss: bool,
     ) -> Result<DatabaseEntry> {
         self.prepare_change().await?;
         let (key, placed) = self.lookup(name).await?.ok_or_else(|| unknown_database(name))?;
@@ -500,6 +503,10 @@ impl Placed {
             }
         } else {
             self.check_nodes(&to, copies, &present.nodes)?;
+        }
+        if !accept_loss {
+            let leaves = |node: &str| !nodes.iter().any(|it| it == node);
+            self.ensure_nothing_local_only(Operation::Move, vec![key.clone()], leaves).await?;
         }
         // Only a record without copies loses its epoch, so this look from before the swap errs only towards refusing.
         let has_epoch = placed.record.complete.is_some();

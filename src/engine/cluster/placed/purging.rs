@@ -1,20 +1,30 @@
 //! Deleting a dropped database, when its time is over or an operator asks.
 //!
 //! A purge replaces the record with a tombstone, and each node then deletes its copy. An undrop replaces the same
-//! revision, so only one of the two happens. Backups are never touched.
+//! revision, so only one of the two happens. Backups are never touched. Both an operator's purge and the expiry first
+//! ask whether acknowledged writes exist only in those copies: see `local_only`.
 
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::local_only::{Operation, describe};
 use super::operations::outcome_unknown;
 use super::{DatabaseEntry, Placed};
 use crate::change::Timestamp;
 use crate::codes;
 use crate::engine::cluster::manager::directory::PlacedRecord;
 use crate::engine::cluster::raft::Swap;
+use crate::engine::database::verdict::{Grade, Verdict};
+use crate::engine::state::lock;
 use crate::error::{Error, Kind, Result};
 use crate::protocol::order::grant::EpochRecord;
 use crate::protocol::order::placement::{Existence, Placement, keys_of, name_in};
+use crate::quoting;
 
 /// How many leases a purge waits for nodes that do not answer.
 const SILENT_LEASES: u32 = 2;
+/// So many databases expire in one turn of the mover.
+const MAX_PURGES: usize = 64;
 
 impl Placed {
     /// Until when a dropped database can be brought back. This node's template counts only if the drop recorded no time.
@@ -23,23 +33,85 @@ impl Placed {
         Some(placement.kept_until.unwrap_or(at + self.options.keep_dropped))
     }
 
-    pub(super) fn purge_if_expired(&self, key: &str, placed: &PlacedRecord) -> Option<Swap> {
-        if self.options.template.clock.now() < self.kept_until(placed.placement())? {
-            return None;
+    /// The swaps that purge the databases whose time is over. One with writes that exist nowhere else is kept.
+    pub(super) async fn expire_dropped(self: &Arc<Self>) -> Vec<Swap> {
+        let now = self.options.template.clock.now();
+        let mut expired: Vec<(String, PlacedRecord)> = {
+            let directory = self.manager.directory();
+            let is_expired = |it: &PlacedRecord| {
+                self.kept_until(it.placement()).is_some_and(|until| now >= until)
+            };
+            let expired = directory.placed.iter().filter(|(_, placed)| is_expired(placed));
+            expired.map(|(key, placed)| (key.clone(), placed.clone())).collect()
+        };
+        // Those that were kept before must not use up the turn.
+        let known = lock(&self.overdue).clone();
+        expired.sort_by_key(|(key, _)| known.contains_key(key));
+        expired.truncate(MAX_PURGES);
+
+        let keys = expired.iter().map(|(key, _)| key.clone()).collect();
+        let overdue = self.find_obstacles(Operation::Purge, keys, &|_| true, Duration::ZERO).await;
+        expired.retain(|(key, _)| !overdue.contains_key(key));
+        *lock(&self.overdue) = overdue;
+        let purge = |(key, placed): &(String, PlacedRecord)| {
+            let mut record = tombstone(&placed.record)?;
+            record.placement.as_mut()?.serial += 1;
+            Some(Swap::new(key, placed.revision, &record))
+        };
+        expired.iter().filter_map(purge).collect()
+    }
+
+    /// Adds the findings about dropped databases whose files are kept. They name databases.
+    pub(crate) fn judge_dropped(&self, verdict: &mut Verdict) {
+        let mut overdue = lock(&self.overdue).clone();
+        overdue.retain(|key, _| {
+            let directory = self.manager.directory();
+            directory.placed.get(key).is_some_and(|it| self.kept_until(it.placement()).is_some())
+        });
+        if !overdue.is_empty() {
+            verdict.add(
+                "dropped-kept",
+                Grade::Degraded,
+                format!("a dropped database is kept past its time: {}", describe(&overdue)),
+                "`syncline database undrop` lets it complete its backup, and shows its held entries; \
+                 `syncline database purge --accept-loss` deletes it",
+            );
         }
-        let mut record = tombstone(&placed.record)?;
-        record.placement.as_mut()?.serial += 1;
-        Some(Swap::new(key, placed.revision, &record))
+        for copy in lock(&self.copies).values().filter(|copy| copy.held > 0) {
+            if let Some(Placement { name, id, existence: Existence::Purged, .. }) =
+                copy.stored_placement()
+            {
+                let purge = quoting::command(
+                    "syncline database purge URL {} --id {} --accept-loss --yes",
+                    &[name, id],
+                );
+                verdict.add(
+                    "dropped-kept",
+                    Grade::Degraded,
+                    format!("{name} is purged, but this node keeps its files, because they have held entries: {}", copy.held),
+                    &format!("copy its folder below databases/ if you need them; `{purge}` deletes it"),
+                );
+            }
+        }
     }
 
     /// Returns when every node of the cluster has deleted its copy. With an `id`, it can be repeated.
-    pub(crate) async fn purge(&self, name: &str, id: Option<&str>) -> Result<DatabaseEntry> {
+    pub(crate) async fn purge(
+        self: &Arc<Self>,
+        name: &str,
+        id: Option<&str>,
+        accept_loss: bool,
+    ) -> Result<DatabaseEntry> {
         let key = self.key_to_purge(name, id).await?;
         // A drop that is still under way is undone if it finds such a transaction.
         self.ensure_no_transaction_depends(&key).await?;
+        if !accept_loss {
+            self.ensure_nothing_local_only(Operation::Purge, vec![key.clone()], |_| true).await?;
+        }
         let (_, before) = self.manager.record(&key)?;
         let purge = |record: &mut EpochRecord| {
             *record = tombstone(record).ok_or_else(|| nothing_to_purge(name, id))?;
+            record.placement.as_mut().expect("it is placed").may_delete_held |= accept_loss;
             Ok(())
         };
         self.change_record(&key, purge).await.map_err(|error| outcome_unknown(name, error))?;

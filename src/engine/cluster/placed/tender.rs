@@ -15,12 +15,12 @@ use super::idle_backup::at_closing;
 use crate::background::{StopSignal, expect_databases};
 use crate::backup::incomplete::FINISH_TIMEOUT;
 use crate::codes;
-use crate::engine::backup::shutdown::{finish_backups, finish_placed_backup};
 use crate::engine::cluster::hosted::{Demand, Hosted};
 use crate::engine::cluster::idle;
 use crate::engine::cluster::manager::duty::ElectionInput;
 use crate::engine::cluster::manager::report::{Activity, CopyReport, Neighbour};
 use crate::engine::database::Database;
+use crate::engine::local_only::stop::{Closing, finish_all};
 use crate::engine::state::corruption::is_sqlite_corruption;
 use crate::engine::state::lock;
 use crate::error::{Error, Result};
@@ -35,6 +35,8 @@ const LEASES_PER_SWEEP: u32 = 10;
 const COPIES_PER_SWEEP: usize = 1000;
 /// How long a copy that closes waits for its backup to store the last commits.
 const BACKUP_WAIT: Duration = Duration::from_secs(1);
+/// The same for a dropped database.
+const LAST_BACKUP_LEASES: u32 = 3;
 
 /// The loop's own state.
 #[derive(Default)]
@@ -353,14 +355,19 @@ impl Placed {
         let hosted = self.open_copy(key);
         let noted = self.with_copy(key, |copy| copy.held);
         self.with_copy(key, LocalCopy::begin_closing);
-        finish_placed_backup(&hosted.database, BACKUP_WAIT);
+        // No later opening completes the backup of a dropped database. But its drop waits for this, for ten leases.
+        let is_dropped =
+            self.manager.directory().placed.get(key).is_some_and(|it| it.placement().is_dropped());
+        let last_wait = (self.lease() * LAST_BACKUP_LEASES).clamp(BACKUP_WAIT, FINISH_TIMEOUT);
+        let wait = if is_dropped { last_wait } else { BACKUP_WAIT };
+        finish_all(std::slice::from_ref(&hosted.database), wait, Closing::Placed);
         let backup = hosted.database.backup_record().map(at_closing);
         // A duty may have arisen since the decision to close.
         let is_finished = is_finished && !hosted.has_unfinished_duties();
         // A closed copy must go on saying that it holds something.
         let known = self.with_copy(key, |copy| copy.held);
         let held = hosted.database.held_commits().map_or(known, |held| held.len());
-        let is_finished = is_finished && (held == noted || folder.note_held(held).is_ok());
+        let is_finished = (held == noted || folder.note_held(held).is_ok()) && is_finished;
         self.hosted.close(&hosted);
         if let Some(record) = &backup {
             folder.note_backup(record);
@@ -432,7 +439,7 @@ impl Placed {
     /// Call it after the tender has stopped.
     pub(in crate::engine::cluster) async fn close_all(self: Arc<Self>) {
         let close = move || {
-            finish_backups(&self.open_copies(), FINISH_TIMEOUT);
+            finish_all(&self.open_copies(), FINISH_TIMEOUT, Closing::Database);
             for hosted in self.hosted.placed() {
                 self.hosted.close(&hosted);
             }

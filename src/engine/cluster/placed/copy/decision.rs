@@ -89,6 +89,8 @@ impl LocalCopy {
             return Step::Store(Box::new(record)).into();
         }
         match placement.existence {
+            // This node may have been down when the purge asked for held entries.
+            Existence::Purged if self.held > 0 && !placement.may_delete_held => Decision::default(),
             Existence::Purged if self.has_data() => Step::Purge.into(),
             Existence::Purged | Existence::Dropped(_) => Decision::default(),
             Existence::Live if self.loss != Loss::None && around.restores_lost => {
