@@ -1,6 +1,18 @@
 """What operators do, including their mistakes. Importing a module registers its actions."""
 
-from . import backups, conflicts, data, disks, drills, failovers, mirror, nodes, tenants
+from . import backups, behind, conflicts, data, disks, drills, failovers, mirror, nodes, tenants
 from .registry import ACTIONS
 
-__all__ = ["ACTIONS", "backups", "conflicts", "data", "disks", "drills", "failovers", "mirror", "nodes", "tenants"]
+__all__ = [
+    "ACTIONS",
+    "backups",
+    "behind",
+    "conflicts",
+    "data",
+    "disks",
+    "drills",
+    "failovers",
+    "mirror",
+    "nodes",
+    "tenants",
+]
