@@ -57,6 +57,8 @@ capabilities! {
     CopyRequests = 7,
     /// A cluster's node says which acknowledged writes exist only there.
     LocalOnlyWrites = 8,
+    /// Writers that differ compare the weights of their histories. Beats carry those, and a digest of the merge rules.
+    WeighedHistories = 9,
 }
 
 /// A set of capabilities. It keeps those of later releases, which this program does not know.

@@ -13,7 +13,7 @@ use crate::merge::message::{
 use crate::merge::outbox::{CURSOR_KEY, OwnCursor};
 use crate::merge::packing::unpack;
 use crate::merge::progress::{PROGRESS_KEY, Progress};
-use crate::merge::reload::{confirmed_state, obstacle};
+use crate::merge::reload::confirmed_state;
 use crate::merge::stamps::RowStamps;
 use crate::merge::state::{
     self, CONFLICTS, CellConflict, DISCARDED, ORIGINS, OUTBOX, RECENT, REJECTED, Rejected, STAMPS,
@@ -533,12 +533,12 @@ impl World {
         self.twins.clear();
     }
 
-    /// Does nothing where only an operator may.
+    /// Does nothing if the source lacks a transaction: the account cannot follow one that is confirmed twice.
     pub fn reload(&mut self, w: usize, source: usize) {
         self.commit(source, |_, _| Ok(()));
         let mut copy = self.writers[source].disk.tables.clone();
         let theirs = confirmed_state(&mut copy).unwrap();
-        if obstacle(&self.writers[w].merger.progress, &theirs).is_none() {
+        if self.writers[w].merger.progress.beyond(&theirs).next().is_none() {
             self.commit(w, |merger, tables| merger.reload(tables, &mut copy, theirs));
             self.check(w);
         }
@@ -576,7 +576,7 @@ impl World {
                     .ahead()
                     .filter(|other| other.differs_for_long());
                 if let Some(source) = ahead
-                    .max_by_key(|other| other.beat.summary)
+                    .max_by_key(|other| other.standing())
                     .map(|other| other.beat.writer.parse().unwrap())
                 {
                     assert!(

@@ -80,6 +80,7 @@ const TITLES = {
   "disk-low": "No space left", "node-away": "A node is missing",
   "writes-failing": "Every write fails", "history-refused": "A node has a conflicting history",
   held: "Writes are held", "rule-unmatched": "A merge rule has no column", "writer-expired": "A writer has expired",
+  "rules-differ": "The writers' merge rules differ",
   "source-written": "An application still writes at a former mirror",
   "wal-grows": "The application's WAL grows", "source-differs": "A recount of the application's file differs",
 };

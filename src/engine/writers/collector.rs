@@ -15,6 +15,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use super::merging::collect::rules;
 use super::publisher::{Envelope, MESSAGE_BYTES, RETRY_PAUSE, Unpublished};
 use crate::change::Timestamp;
 use crate::engine::database::Database;
@@ -142,6 +143,7 @@ fn next_beat(shared: &Shared, merger: &mut Merger, id: u64, rows: u128) -> Write
         rows,
         removes,
         expires,
+        rules: Some(rules(shared).digest()),
         ..merger.beat(id, at.0)
     }
 }

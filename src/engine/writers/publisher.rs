@@ -11,16 +11,17 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use serde::{Deserialize, Deserializer};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::state::MergeState;
-use crate::change::capability::Capabilities;
+use crate::change::capability::{Capabilities, Capability};
 use crate::engine::database::Database;
 use crate::engine::options::Role;
 use crate::engine::state::lock;
 use crate::net::run_blocking;
 use crate::protocol::merge::message::{RuleSupport, StreamMessage};
 use crate::protocol::merge::packing::plain_size;
+use crate::protocol::merge::weight::BeatWeights;
 use crate::queue::{Broker, Publisher, TopicKind};
 use crate::transport::message::encode_for_queue;
 
@@ -41,6 +42,14 @@ pub(super) struct Announcement {
     pub stream: Option<NonZeroU64>,
     pub capabilities: Option<Capabilities>,
     pub expires: Vec<String>,
+    pub comparable: Comparable,
+}
+
+/// Follows only if the capabilities include `WeighedHistories`. Release 0.4.0 may have padding in its place.
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Comparable {
+    pub weights: Option<BeatWeights>,
+    pub rules: Option<u64>,
 }
 
 /// Precedes the capabilities and the expired writers. Release 0.3.0 sends neither, but may pad a large record with random
@@ -61,11 +70,22 @@ impl<'de> Deserialize<'de> for MarkedPart {
     }
 }
 
+#[derive(Default)]
+struct LastPart(Comparable);
+
+impl<'de> Deserialize<'de> for LastPart {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Ok(LastPart(Comparable::deserialize(deserializer).unwrap_or_default()))
+    }
+}
+
 impl<'de> Deserialize<'de> for Announcement {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let (support, outdated, stream, MarkedPart(capabilities, expires)) =
+        let (support, outdated, stream, MarkedPart(capabilities, expires), LastPart(comparable)) =
             Deserialize::deserialize(deserializer).unwrap_or_default();
-        Ok(Announcement { support, outdated, stream, capabilities, expires })
+        let is_sent = capabilities.is_some_and(|it| it.has(Capability::WeighedHistories));
+        let comparable = if is_sent { comparable } else { Comparable::default() };
+        Ok(Announcement { support, outdated, stream, capabilities, expires, comparable })
     }
 }
 
@@ -128,7 +148,9 @@ impl Unpublished {
             StreamMessage::Beat(beat) => {
                 let stream = lock(&merge_state.streams).own();
                 let marked = (CAPABILITIES_MARKER, beat.capabilities, &beat.expires);
-                let announced = (&taken.envelope, beat.support, &beat.outdated, stream, marked);
+                let comparable = Comparable { weights: beat.weights, rules: beat.rules };
+                let announced =
+                    (&taken.envelope, beat.support, &beat.outdated, stream, marked, comparable);
                 encode_for_queue(&announced, taken.bytes)
             }
             StreamMessage::Batch(_) => encode_for_queue(&taken.envelope, taken.bytes),
@@ -197,5 +219,25 @@ mod tests {
         assert_eq!(announced(&encode(&released)), (support, None));
         assert_eq!(announced(&encode(&(&released, [1_u8; 32]))), (support, None));
         assert_eq!(announced(&encode(&released.0)), (RuleSupport::Legacy, None));
+    }
+
+    #[test]
+    fn weights_and_rules_follow_what_release_0_4_reads_and_its_padding_announces_none() {
+        let (weights, rules) = (Some(BeatWeights::default()), Some(7));
+        let capabilities = Some(Capabilities::OWN);
+        let beat = WriterBeat { capabilities, weights, rules, ..WriterBeat::default() };
+        let unpublished = Unpublished::default();
+        unpublished.add(vec![StreamMessage::Beat(beat)]);
+        let record = unpublished.take(Duration::ZERO, &MergeState::default()).unwrap();
+        let read = |record: &[u8]| decode::<(Envelope, Announcement)>(record, 1000).unwrap().1;
+        assert_eq!(read(&record).comparable, Comparable { weights, rules });
+
+        let mut released: (Released, [u8; 8], Option<Capabilities>, Vec<String>) =
+            decode(&record, 1000).unwrap();
+        released.2 = Some(Capabilities::of_sender(true, None));
+        for padding in [encode(&released), encode(&(&released, [1_u8; 32]))] {
+            assert_eq!(read(&padding).capabilities, released.2);
+            assert_eq!(read(&padding).comparable, Comparable::default());
+        }
     }
 }

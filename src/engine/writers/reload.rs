@@ -10,7 +10,8 @@
 //!
 //! - Steps 1 to 3 change only the scratch copy, and clients go on writing meanwhile.
 //! - Step 4 checks and replaces in one task of the writer's thread, and repeats the own unconfirmed transactions.
-//! - Only an operator can make a writer take a state that lacks a confirmed write. Its former rows are then saved.
+//! - Only an operator can make a writer take a state that lacks a confirmed write which it cannot publish again. Its
+//!   former rows are then saved.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -28,7 +29,7 @@ use crate::engine::write::leader::Leader;
 use crate::error::{Error, Kind, Result};
 use crate::net::run_blocking;
 use crate::protocol::merge::outbox::OwnCursor;
-use crate::protocol::merge::reload::{confirmed_state, obstacle};
+use crate::protocol::merge::reload::confirmed_state;
 use crate::store::Source;
 use crate::transport::message::{PeerRequest, refused};
 use crate::transport::snapshot::download;
@@ -106,7 +107,7 @@ pub(super) fn reload(database: &Database, url: &str, cause: ReloadCause) -> Resu
         // Step 4. Compare only here, where this writer's progress cannot change before the commit.
         let refusal = leader.merging(|merger, store| {
             if cause == ReloadCause::Behind
-                && let Some(why) = obstacle(&merger.progress, &theirs)
+                && let Some(why) = merger.obstacle(store, &theirs)?
             {
                 return Ok(Some(why));
             }
@@ -154,7 +155,7 @@ pub(in crate::engine) fn adopt_peer_state(database: &Database) -> Option<Result<
     let others = writers.into_iter().filter_map(|(.., other)| other);
     let differing =
         others.filter(|other| !other.is_silent() && (other.differences > 0 || is_broken));
-    let furthest = differing.max_by_key(|other| other.beat.summary)?;
+    let furthest = differing.max_by_key(|other| other.standing())?;
     let reloaded = reload(database, &furthest.beat.url, ReloadCause::Resolve);
     Some(reloaded.and_then(|()| wait_until_durable(database)))
 }

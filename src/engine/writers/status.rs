@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::merging::collect::rules;
 use super::state::MergeView;
 use crate::change::{Digest, Timestamp};
 use crate::engine::database::Database;
@@ -93,6 +94,14 @@ fn state_of(
         Comparison::Unknown => "unknown",
         Comparison::Ahead | Comparison::Lacking | Comparison::OtherRows => "differs",
     }
+}
+
+/// The writers whose last beats name other merge rules. A silent one may still be writing, so it stays among them.
+fn with_other_rules(me: &MergeView, mine: u64) -> impl Iterator<Item = &String> {
+    me.writers.iter().filter_map(move |(name, progress, other)| {
+        let theirs = other.as_ref()?.beat.rules?;
+        (theirs != mine && state_of(me, progress, other.as_ref()) != "removed").then_some(name)
+    })
 }
 
 impl Database {
@@ -209,6 +218,14 @@ impl Database {
         }
         let view = lock(&merge_state.view);
         verdict.add_held(view.held);
+        for writer in with_other_rules(&view, rules(shared).digest()) {
+            verdict.add(
+                "rules-differ",
+                Grade::Degraded,
+                format!("the writer {writer} has other merge rules than this one, so concurrent updates can be lost"),
+                "give all writers the same merge.default, merge.columns and merge.together, and restart those that you change",
+            );
+        }
         for rule in &view.unmatched_rules {
             verdict.add(
                 "rule-unmatched",

@@ -221,6 +221,8 @@ impl Subscriber {
                         capabilities: announcement.capabilities,
                         outdated: announcement.outdated.clone(),
                         expires: announcement.expires.clone(),
+                        weights: announcement.comparable.weights,
+                        rules: announcement.comparable.rules,
                         arrived,
                         ..beat
                     }));

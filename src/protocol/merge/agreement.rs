@@ -2,11 +2,15 @@
 //!
 //! A beat names the last beat that its writer had read, and the summary there. Writers that have read the same stream
 //! have the same. They can differ only if the queue lost or expired messages that some of them had read. Then each
-//! publishes again what the other lacks; if they still differ, the one with the lower summary reloads from the other.
+//! publishes again what the other lacks; if they still differ, the one with the lower [weight](super::weight) reloads
+//! from the other. The summaries break a tie, and decide alone while a writer of an older release counts.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use super::message::{Summary, WriterBeat};
+use super::progress::Progress;
+use super::weight::{BeatWeights, Missed, Weight};
+use crate::change::capability::Capability;
 
 const CHECKPOINTS: usize = 4096;
 /// A writer whose beats differ so often in a row has not been helped by publishing again.
@@ -16,13 +20,38 @@ const SILENT_AFTER: u32 = 5;
 /// Beats under this writer's name are another writer's if they come between so many of its own. Fewer may be the last
 /// ones of its former process, or its own that the queue has delayed.
 const NAMESAKE_AFTER: u32 = 3;
+/// Doubt ends so many own beats after its last cause, even if a connected writer has not read that far.
+const LONGEST_DOUBT: u32 = 30;
+
+/// A history at some place in the stream. The higher one wins.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Standing {
+    weight: Weight,
+    summary: Summary,
+}
+
+impl Standing {
+    /// Without a weight, standings have the order of their summaries.
+    fn new(summary: Summary, weight: Option<Weight>) -> Standing {
+        Standing { summary, weight: weight.unwrap_or(Weight::of(summary.count, Missed::default())) }
+    }
+}
+
+/// This writer's history may lose to another's.
+#[derive(Clone, Copy)]
+struct Doubt {
+    /// The weight when it began.
+    weight: Weight,
+    /// Own beats since its last cause.
+    own_beats: u32,
+}
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Comparison {
     #[default]
     Unknown,
     Agrees,
-    /// The other writer's summary is higher.
+    /// The other writer's standing is higher.
     Ahead,
     Lacking,
     /// The summaries are equal, but the tables are not.
@@ -36,6 +65,8 @@ pub(crate) struct OtherWriter {
     /// Beats in a row that differed.
     pub differences: u32,
     own_beats_since: u32,
+    /// How many transactions this writer had merged at the place of the comparison. None if they have no common place.
+    compared_at: Option<u64>,
     /// It differs because it has judged by the rules of 0.2.0. An upgrade does not make its rows right.
     pub is_outdated: bool,
 }
@@ -47,6 +78,10 @@ impl OtherWriter {
 
     pub fn differs_for_long(&self) -> bool {
         self.differences >= PATIENCE && !self.is_silent()
+    }
+
+    pub fn standing(&self) -> Standing {
+        Standing::new(self.beat.summary, self.beat.weights.map(|it| it.now))
     }
 
     /// The time of the last transaction of `writer` that this one has merged.
@@ -70,8 +105,11 @@ pub(crate) struct Agreement {
     /// Own beats that have come back. Before the first, this writer may be reading what it has merged already.
     pub returned: u32,
     pub(super) sent: VecDeque<u64>,
-    pub(super) checkpoints: VecDeque<(u64, Summary)>,
+    checkpoints: VecDeque<(u64, Standing)>,
     namesake: Option<Namesake>,
+    doubt: Option<Doubt>,
+    /// The number of the last missed transaction. A comparison at an earlier place does not cover it.
+    missed_at: u64,
 }
 
 impl Agreement {
@@ -107,8 +145,68 @@ impl Agreement {
         self.sent.push_front(id);
     }
 
+    /// Forgets all that belongs to a stream which has lost this writer's place. Its history is still the same.
+    pub(super) fn restart(&mut self) {
+        *self = Agreement { doubt: self.doubt, missed_at: self.missed_at, ..Agreement::default() };
+    }
+
+    fn weight(&self, progress: &Progress) -> Weight {
+        self.doubt.map_or(Weight::of(progress.summary.count, progress.missed), |it| it.weight)
+    }
+
+    /// For an own beat.
+    pub(super) fn checkpoint(&self) -> Option<(u64, Summary)> {
+        self.checkpoints.front().map(|(id, standing)| (*id, standing.summary))
+    }
+
+    /// The same.
+    pub(super) fn weights(&self, progress: &Progress) -> Option<BeatWeights> {
+        let at_checkpoint = self.checkpoints.front().map(|(_, it)| it.weight).unwrap_or_default();
+        let weights = BeatWeights { now: self.weight(progress), at_checkpoint };
+        progress.all_support(Capability::WeighedHistories).then_some(weights)
+    }
+
+    /// Call it when a missed transaction of `writer` has been counted.
+    pub(super) fn miss(&mut self, writer: &str, is_held: bool, progress: &mut Progress) {
+        let has_lost = |it: &OtherWriter| it.comparison == Comparison::Lacking && !it.is_silent();
+        if self.others.get(writer).is_some_and(has_lost) {
+            return;
+        }
+        self.missed_at = progress.summary.count;
+        progress.missed.all += 1;
+        if is_held {
+            progress.missed.held += 1;
+            self.begin_doubt(progress);
+        }
+    }
+
+    fn begin_doubt(&mut self, progress: &Progress) {
+        self.doubt = Some(Doubt { weight: self.weight(progress), own_beats: 0 });
+    }
+
+    /// Call it after each beat.
+    pub(super) fn review_doubt(&mut self, me: &str, progress: &Progress) {
+        if self.ahead().next().is_some() {
+            return self.begin_doubt(progress);
+        }
+        let Some(doubt) = self.doubt else { return };
+        let is_settled = |name: &String| match self.others.get(name) {
+            Some(other) => other.is_silent() || other.compared_at >= Some(self.missed_at),
+            None => self.returned > SILENT_AFTER,
+        };
+        let mut counting = progress.writers.iter().filter(|(name, it)| it.counts && *name != me);
+        if doubt.own_beats > LONGEST_DOUBT || counting.all(|(name, _)| is_settled(name)) {
+            self.doubt = None;
+        }
+    }
+
+    /// Whether a reload may still overturn what this writer merges, so that it must confirm nothing.
+    pub fn is_in_doubt(&self) -> bool {
+        self.doubt.is_some()
+    }
+
     /// Returns whether the beat is this process's own.
-    pub(super) fn pass(&mut self, beat: &WriterBeat, mine: Summary) -> bool {
+    pub(super) fn pass(&mut self, beat: &WriterBeat, progress: &Progress) -> bool {
         let own = self.sent.iter().position(|id| *id == beat.id);
         if let Some(place) = own {
             self.sent.truncate(place);
@@ -116,12 +214,51 @@ impl Agreement {
             self.others
                 .values_mut()
                 .for_each(|other| other.own_beats_since = other.own_beats_since.saturating_add(1));
+            if let Some(doubt) = &mut self.doubt {
+                doubt.own_beats += 1;
+            }
         }
         if self.returned > 0 && self.checkpoints.iter().all(|(id, _)| *id != beat.id) {
             self.checkpoints.truncate(CHECKPOINTS);
+            let mine = Standing { weight: self.weight(progress), summary: progress.summary };
             self.checkpoints.push_front((beat.id, mine));
         }
         own.is_some()
+    }
+
+    /// The standings of the beat's writer and of this one: now, and at a place that both have reached.
+    fn standings(
+        &self,
+        beat: &WriterBeat,
+        progress: &Progress,
+    ) -> ([Standing; 2], Option<[Standing; 2]>) {
+        // Both writers must use the same order, or each could wait for the other.
+        let weights = beat.weights.filter(|_| progress.all_support(Capability::WeighedHistories));
+        let mine = |summary, weight| Standing::new(summary, weights.and(Some(weight)));
+        let now = [
+            Standing::new(beat.summary, weights.map(|it| it.now)),
+            mine(progress.summary, self.weight(progress)),
+        ];
+        if beat.summary == progress.summary {
+            return (now, Some(now));
+        }
+        let at_checkpoint = beat.checkpoint.and_then(|(id, summary)| {
+            let (_, own) = self.checkpoints.iter().find(|(known, _)| *known == id)?;
+            let theirs = Standing::new(summary, weights.map(|it| it.at_checkpoint));
+            Some([theirs, mine(own.summary, own.weight)])
+        });
+        (now, at_checkpoint)
+    }
+
+    /// Takes the weight of a writer that had this one's history, if it is higher.
+    fn share_weight(&mut self, theirs: Standing, progress: &mut Progress) {
+        if theirs.summary.count < self.missed_at {
+            return;
+        }
+        progress.missed = progress.missed.min(theirs.weight.missed(theirs.summary.count));
+        if let Some(doubt) = &mut self.doubt {
+            doubt.weight = doubt.weight.max(theirs.weight);
+        }
     }
 
     /// A writer `is_outdated` if it has judged by the rules of 0.2.0 what this one has judged by the current ones.
@@ -129,28 +266,32 @@ impl Agreement {
         &mut self,
         beat: &WriterBeat,
         me: &String,
-        mine: Summary,
+        progress: &mut Progress,
         is_outdated: bool,
     ) -> &OtherWriter {
         let is_outdated =
             is_outdated || self.others.get(&beat.writer).is_some_and(|it| it.is_outdated);
         let am_outdated = beat.outdated.contains(me);
-        let at_checkpoint = |(id, theirs)| {
-            Some((theirs, self.checkpoints.iter().find(|(known, _)| *known == id)?.1))
-        };
-        let comparison = match beat.checkpoint.and_then(at_checkpoint) {
-            _ if beat.summary == mine => Comparison::Agrees,
-            // It was published before this place, so it cannot have more.
-            _ if beat.summary.count > mine.count => Comparison::Ahead,
-            Some((theirs, mine)) if theirs == mine => Comparison::Agrees,
-            Some((theirs, mine)) if theirs.count == mine.count && is_outdated != am_outdated => {
+        let ([theirs_now, mine_now], common) = self.standings(beat, progress);
+        // The beat was published before this place, so an equal history cannot have more.
+        let has_more = theirs_now.summary.count > mine_now.summary.count;
+        let is_heavier = theirs_now.weight > mine_now.weight;
+        let comparison = match common {
+            _ if is_heavier && (has_more || common.is_none()) => Comparison::Ahead,
+            Some([theirs, mine]) if theirs.summary == mine.summary => {
+                self.share_weight(theirs, progress);
+                Comparison::Agrees
+            }
+            Some([theirs, mine])
+                if theirs.summary.count == mine.summary.count && is_outdated != am_outdated =>
+            {
                 if is_outdated {
                     Comparison::Lacking
                 } else {
                     Comparison::Ahead
                 }
             }
-            Some((theirs, mine)) if theirs > mine => Comparison::Ahead,
+            Some([theirs, mine]) if theirs > mine => Comparison::Ahead,
             Some(_) => Comparison::Lacking,
             None => Comparison::Unknown,
         };
@@ -173,6 +314,7 @@ impl Agreement {
             comparison,
             differences,
             own_beats_since: 0,
+            compared_at: common.map(|[_, mine]| mine.summary.count),
             is_outdated,
         };
         other
@@ -209,7 +351,7 @@ impl Agreement {
         }
     }
 
-    /// The writers that have more than this one. While there is one, what this writer confirms may not stay.
+    /// The connected writers whose histories win over this one's.
     pub fn ahead(&self) -> impl Iterator<Item = &OtherWriter> {
         self.others
             .values()

@@ -8,6 +8,7 @@ use super::footprint::Footprint;
 use super::marks::Viewpoint;
 use super::message::{RuleSupport, StreamMessage, TransactionId, WriterBatch, WriterBeat};
 use super::outbox::{OwnBatch, OwnCursor, Presence};
+use super::packing::pack;
 use super::parking::discard_parked;
 use super::progress::Progress;
 use super::sight::{remember_place, viewpoint};
@@ -192,6 +193,7 @@ impl Merger {
         let is_in_place = self.is_in_place(batch);
         let seen = view.map_or(batch.seen, |view| view.seen);
         let arrived = batch.arrived.filter(|_| view.is_some());
+        let is_missed = batch.is_repeat || seen != batch.seen;
 
         let progress = &mut self.progress;
         let count_before = progress.summary.count;
@@ -215,6 +217,9 @@ impl Merger {
             progress.count(transaction.id, applier.journal.digest.wrapping_add(moved_by));
             progress.hear_transaction(&batch.writer, at, seen);
             progress.has_merged_current |= view.is_some();
+            if is_missed {
+                self.agreement.miss(&batch.writer, refused.is_some(), progress);
+            }
 
             // All unconfirmed steps were undone for this one, so the parked rows are its own.
             if transaction.operations.iter().any(|it| it.step().is_some()) {
@@ -276,7 +281,7 @@ impl Merger {
         if beat.writer == self.cursor.name {
             self.agreement.watch_for_namesake(beat);
         }
-        if self.agreement.pass(beat, self.progress.summary) && !self.progress.knows(beat.previous) {
+        if self.agreement.pass(beat, &self.progress) && !self.progress.knows(beat.previous) {
             // The beats that are still on their way would report the same gap.
             self.agreement.sent.clear();
             self.publish_again(u64::MAX);
@@ -284,13 +289,14 @@ impl Merger {
             let is_outdated =
                 beat.support == RuleSupport::Legacy && self.progress.has_merged_current;
             let other =
-                self.agreement.compare(beat, &self.cursor.name, self.progress.summary, is_outdated);
+                self.agreement.compare(beat, &self.cursor.name, &mut self.progress, is_outdated);
             let (is_due, merged) =
                 (other.differences.is_power_of_two(), other.merged(&self.cursor.name));
             if is_due {
                 self.publish_again(merged);
             }
         }
+        self.agreement.review_doubt(&self.cursor.name, &self.progress);
     }
 
     pub(super) fn first_unconfirmed(&self) -> u64 {
@@ -310,7 +316,7 @@ impl Merger {
 
     /// The queue has lost this writer's place, and the next messages are its oldest.
     pub fn restart(&mut self) {
-        self.agreement = Agreement::default();
+        self.agreement.restart();
         self.publish_again(0);
     }
 
@@ -328,7 +334,11 @@ impl Merger {
             if bytes == 0 {
                 return Ok((batches, count));
             }
-            batches.push(own.packed(tables)?);
+            batches.push(if self.progress.knows(own.ends[1]) {
+                pack(&WriterBatch { is_repeat: true, ..own.batch(tables)? })
+            } else {
+                own.packed(tables)?
+            });
             count += own.transactions;
             (self.unpublished, bytes) = (own.number + 1, bytes.saturating_sub(own.bytes));
         }
@@ -350,7 +360,8 @@ impl Merger {
             previous: self.cursor.last,
             summary: self.progress.summary,
             unconfirmed: self.unconfirmed.iter().map(|own| own.transactions).sum(),
-            checkpoint: self.agreement.checkpoints.front().copied(),
+            checkpoint: self.agreement.checkpoint(),
+            weights: self.agreement.weights(&self.progress),
             merged: self
                 .progress
                 .writers

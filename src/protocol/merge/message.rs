@@ -10,6 +10,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::rules::{Rule, Rules};
 use super::tables::Values;
+use super::weight::BeatWeights;
 use crate::change::capability::Capabilities;
 use crate::change::layout::{Layout, ROWID};
 use crate::change::{SchemaStep, Value};
@@ -247,6 +248,9 @@ pub(crate) struct WriterBatch {
     /// Its writer had read that all writers support `RevisedMergeRules`.
     #[serde(skip)]
     pub has_revised_rules: bool,
+    /// Its writer had read it back from the stream, and publishes it again.
+    #[serde(skip)]
+    pub is_repeat: bool,
     /// When the queue got it, by the queue's clock. The reader sets it.
     #[serde(skip)]
     pub arrived: Option<u64>,
@@ -330,6 +334,12 @@ pub(crate) struct WriterBeat {
     /// Writers that differ from its own because they have judged by the rules of 0.2.0. They are to take its rows.
     #[serde(skip)]
     pub outdated: Vec<String>,
+    /// None until its writer has read that all writers support `WeighedHistories`.
+    #[serde(skip)]
+    pub weights: Option<BeatWeights>,
+    /// The digest of its writer's merge rules. None from releases up to 0.4.0.
+    #[serde(skip)]
+    pub rules: Option<u64>,
     /// As in a batch.
     #[serde(skip)]
     pub arrived: Option<u64>,

@@ -30,7 +30,7 @@
 //! | `journal`, `parking` | undoable writes; the rows of a dropped table |
 //! | `outbox`, `footprint` | a writer's own batches; whether their order matters |
 //! | `progress`, `merger` | what counts, and the horizons; a round |
-//! | `agreement`, `reload` | whether writers are equal; taking over another writer's state |
+//! | `agreement`, `weight`, `reload` | whether writers are equal; whose history stays; taking over another writer's state |
 //! | `notes`, `key_use`, `watch` | which rows the writer of a held transaction saw, and what has become of them |
 //! | `backlog`, `replay`, `hazard` | the order of held transactions; the plan of a replay; what may forbid it |
 //! | `rebase`, `recognition` | a held transaction's writes on the present rows; whether those are the rows it meant |
@@ -72,5 +72,6 @@ pub(crate) mod state;
 pub(crate) mod tables;
 mod transaction;
 mod watch;
+pub(crate) mod weight;
 
 pub use rules::{Rule, Rules};

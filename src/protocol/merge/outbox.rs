@@ -165,7 +165,7 @@ pub(crate) struct OwnBatch {
 }
 
 impl OwnBatch {
-    fn of(number: u64, batch: &WriterBatch, bytes: usize) -> Result<OwnBatch> {
+    pub(super) fn of(number: u64, batch: &WriterBatch, bytes: usize) -> Result<OwnBatch> {
         let (ends, last) = batch
             .ends()
             .zip(batch.transactions.last())

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use zstd::bulk::Compressor;
 
 use super::message::{Evidence, Sight, WriterBatch};
-use super::state::{broken, decode_with_annexes, encode};
+use super::state::{broken, decode_with_annexes, encode, if_stored};
 use crate::error::Result;
 
 const COMPRESS_FROM: usize = 1024;
@@ -25,22 +25,33 @@ struct Annex {
     evidence: Vec<(usize, Evidence)>,
 }
 
+/// Follows the [`Annex`], if one of them is set.
+#[derive(Default, Serialize, Deserialize)]
+struct Flags {
+    has_revised_rules: bool,
+    /// Release 0.4.0 neither writes nor reads it.
+    #[serde(deserialize_with = "if_stored")]
+    is_repeat: bool,
+}
+
 fn encode_batch(batch: &WriterBatch) -> Vec<u8> {
     let Some(sight) = batch.sight.clone() else { return encode(batch) };
     let together = batch.tables.iter().map(|table| table.together.clone()).collect();
     let all = batch.transactions.iter().map(|it| it.evidence.clone()).enumerate();
     let evidence = all.filter(|(_, it)| *it != Evidence::default()).collect();
     let mut plain = encode(&(batch, Some(Annex { sight, together, evidence })));
-    if batch.has_revised_rules {
-        plain.extend(encode(&true));
+    let WriterBatch { has_revised_rules, is_repeat, .. } = *batch;
+    if has_revised_rules || is_repeat {
+        plain.extend(encode(&Flags { has_revised_rules, is_repeat }));
     }
     plain
 }
 
 fn decode_batch(plain: &[u8]) -> Result<WriterBatch> {
-    let (mut batch, annex, has_revised_rules): (WriterBatch, Option<Annex>, bool) =
+    let (mut batch, annex, flags): (WriterBatch, Option<Annex>, Flags) =
         decode_with_annexes(plain)?;
-    batch.has_revised_rules = has_revised_rules;
+    batch.has_revised_rules = flags.has_revised_rules;
+    batch.is_repeat = flags.is_repeat;
     let Some(annex) = annex else { return Ok(batch) };
     batch.sight = Some(annex.sight);
     for (table, together) in batch.tables.iter_mut().zip(annex.together) {
@@ -86,6 +97,18 @@ pub(crate) fn unpack(packed: &[u8]) -> Result<WriterBatch> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn release_0_4_and_this_one_read_the_flags_of_the_other() {
+        let sight = Some(Sight::default());
+        let first = WriterBatch { sight, has_revised_rules: true, ..WriterBatch::default() };
+        let repeat = WriterBatch { is_repeat: true, ..first.clone() };
+        assert_eq!(unpack(&pack(&repeat)).unwrap(), repeat);
+
+        let released: (WriterBatch, Option<Annex>, bool) =
+            decode_with_annexes(&pack(&repeat)).unwrap();
+        assert_eq!(unpack(&encode(&released)).unwrap(), first);
+    }
 
     /// A name of 40 bytes gives a plain batch the first byte of a frame.
     #[test]

@@ -9,12 +9,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
 use super::message::{RuleSupport, Summary, TransactionId, WriterBeat, name_hash};
 use super::stamps::Horizon;
-use super::state::{self, ORIGINS, WRITERS};
+use super::state::{self, ORIGINS, WRITERS, if_stored};
 use super::tables::Tables;
+use super::weight::Missed;
 use crate::change::Value;
 use crate::change::capability::{Capabilities, Capability};
 use crate::error::Result;
@@ -66,10 +67,9 @@ struct Annex {
     /// The same for `arrived`.
     #[serde(deserialize_with = "if_stored")]
     arrivals: Vec<u64>,
-}
-
-fn if_stored<'de, T: Deserialize<'de>, D: Deserializer<'de>>(rest: D) -> Result<Vec<T>, D::Error> {
-    Ok(Vec::deserialize(rest).unwrap_or_default())
+    /// Release 0.4.0 neither writes nor reads it.
+    #[serde(deserialize_with = "if_stored")]
+    missed: Missed,
 }
 
 impl WriterProgress {
@@ -100,6 +100,9 @@ pub(crate) struct Progress {
     /// It has judged a transaction by the current rules, so a writer of 0.2.0 may have other rows.
     #[serde(skip)]
     pub has_merged_current: bool,
+    /// Only the [weight](super::weight) depends on this, and no verdict.
+    #[serde(skip)]
+    pub(super) missed: Missed,
     /// Which writers count, or what all of them support, has changed. That must survive a restart.
     #[serde(skip)]
     has_unsaved_writers: bool,
@@ -119,6 +122,7 @@ impl Progress {
         progress.marks_since =
             if annex.writers.is_empty() { progress.summary.count } else { annex.marks_since };
         progress.has_merged_current = annex.has_merged_current;
+        progress.missed = annex.missed;
         let mut capabilities = annex.capabilities.into_iter();
         for (writer, (seen, knows_rules)) in progress.writers.values_mut().zip(annex.writers) {
             writer.seen = seen;
@@ -151,6 +155,7 @@ impl Progress {
             capabilities: self.writers.values().map(|it| it.capabilities).collect(),
             expired: self.writers.values().map(|it| it.is_expired).collect(),
             arrivals: self.writers.values().map(|it| it.arrived).collect(),
+            missed: self.missed,
         };
         state::write(tables, WRITERS, PROGRESS_KEY, Some(state::encode(&(&*self, annex))))
     }

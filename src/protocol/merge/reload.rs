@@ -1,11 +1,12 @@
 //! Takes over another writer's confirmed state, and keeps the own unconfirmed transactions on top of it.
 //!
 //! That is how a writer goes on when the stream no longer has all that it lacks: a new one, or one that was away.
+//! Own transactions that the other writer lacks become unconfirmed again, and are published again.
 
 use super::merger::Merger;
-use super::message::TransactionId;
+use super::message::{Pending, TransactionId};
 use super::notes;
-use super::outbox::Presence;
+use super::outbox::{OwnBatch, Presence};
 use super::packing::pack;
 use super::parking::discard_parked;
 use super::progress::Progress;
@@ -26,17 +27,67 @@ pub(crate) fn confirmed_state(copy: &mut dyn Tables) -> Result<Progress> {
     Ok(theirs.progress)
 }
 
-/// Why only an operator may replace `mine` with `theirs`.
-pub(crate) fn obstacle(mine: &Progress, theirs: &Progress) -> Option<&'static str> {
-    if mine.beyond(theirs).next().is_some() {
-        return Some("it lacks writes that this writer has");
-    }
-    let brings_seed = theirs.beyond(mine).any(|id| id.version == TransactionId::SEED);
-    (brings_seed && mine.summary.count > 0)
-        .then_some("it has rows that did not come through the stream")
+/// The last of a writer's kept batches, which another writer lacks.
+#[derive(Default)]
+struct Lacking {
+    batches: Vec<OwnBatch>,
+    transactions: Pending,
 }
 
 impl Merger {
+    /// Why only an operator may replace this writer's state with that of `theirs`.
+    pub fn obstacle(
+        &self,
+        tables: &mut dyn Tables,
+        theirs: &Progress,
+    ) -> Result<Option<&'static str>> {
+        let mine = &self.progress;
+        let repeatable = self.lacking(tables, theirs)?.transactions.epochs;
+        let is_repeatable = |id: TransactionId| {
+            repeatable.get(&id.tag).is_some_and(|epoch| epoch.last_version >= id.version)
+        };
+        if !mine.beyond(theirs).all(is_repeatable) {
+            return Ok(Some("it lacks writes that this writer has and cannot publish again"));
+        }
+        let brings_seed = theirs.beyond(mine).any(|id| id.version == TransactionId::SEED);
+        Ok((brings_seed && mine.summary.count > 0)
+            .then_some("it has rows that did not come through the stream"))
+    }
+
+    /// Empty unless they lead without a gap from what `theirs` has to this writer's later transactions.
+    fn lacking(&self, tables: &mut dyn Tables, theirs: &Progress) -> Result<Lacking> {
+        let known = self.kept.iter().rposition(|own| theirs.knows(own.ends[1]));
+        let mut lacking = Lacking::default();
+        let mut last = None;
+        for own in self.kept.range(known.map_or(0, |place| place + 1)..) {
+            let batch = own.batch(tables)?;
+            if batch.previous != last && !theirs.knows(batch.previous) {
+                return Ok(Lacking::default());
+            }
+            last = Some(own.ends[1]);
+            for transaction in &batch.transactions {
+                lacking.transactions.add(transaction);
+            }
+            lacking.batches.push(OwnBatch::of(own.number, &batch, own.bytes)?);
+        }
+        let continued = match self.unconfirmed.front() {
+            Some(own) => own.batch(tables)?.previous,
+            None => self.cursor.last,
+        };
+        Ok(if continued == last { lacking } else { Lacking::default() })
+    }
+
+    fn unconfirm(&mut self, lacking: Lacking) {
+        self.kept.truncate(self.kept.len() - lacking.batches.len());
+        for own in lacking.batches.into_iter().rev() {
+            self.cursor.last_at = self.cursor.last_at.max(own.at);
+            self.unconfirmed.push_front(own);
+        }
+        for (tag, earlier) in lacking.transactions.epochs {
+            self.cursor.pending.epochs.entry(tag).or_insert(earlier).first_at = earlier.first_at;
+        }
+    }
+
     /// `source` and `progress` are from [`confirmed_state`]. The stream is read on from that progress's bookmark.
     pub fn reload(
         &mut self,
@@ -45,6 +96,7 @@ impl Merger {
         progress: Progress,
     ) -> Result<()> {
         let overturned = overturned(tables, source, &self.progress)?;
+        self.unconfirm(self.lacking(tables, &progress)?);
         make_equal(tables, source)?;
         state::write(
             tables,

@@ -1,8 +1,9 @@
 //! What happens to a column that two writers have written.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
 
 /// The rule of one column.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,6 +54,16 @@ impl Rules {
             .clone()
     }
 
+    /// Writers compare this. It ignores the case of names, their order, and rules that repeat the default.
+    pub(crate) fn digest(&self) -> u64 {
+        let own = self.columns.iter().filter(|(_, rule)| **rule != self.default);
+        let columns: BTreeMap<_, _> =
+            own.map(|(name, rule)| (name.to_ascii_lowercase(), rule)).collect();
+        let groups: BTreeSet<_> = self.together.iter().map(|it| canonical_group(it)).collect();
+        let bytes = postcard::to_extend(&(&self.default, columns, groups), Vec::new());
+        xxh3_64(&bytes.expect("rules are plain data"))
+    }
+
     /// The groups among the columns of a table. Groups that share a column are one.
     pub(crate) fn groups(&self, table: &str, columns: &[String]) -> Vec<Vec<String>> {
         let mut groups: Vec<Vec<String>> = Vec::new();
@@ -93,6 +104,13 @@ impl Rules {
     }
 }
 
+/// A group's table and columns, in lower case.
+fn canonical_group(group: &str) -> (String, BTreeSet<String>) {
+    let group = group.to_ascii_lowercase();
+    let (table, listed) = group.split_once('.').unwrap_or((group.as_str(), ""));
+    (table.into(), members(listed).map(String::from).collect())
+}
+
 /// Whether `rule` is `table.column`, in any case. Either name may have dots of its own.
 fn names(rule: &str, table: &str, column: &str) -> bool {
     after_table(rule, table).is_some_and(|rest| rest.eq_ignore_ascii_case(column))
@@ -110,4 +128,26 @@ fn members(listed: &str) -> impl Iterator<Item = &str> {
 
 fn is_member(member: &str, column: &str) -> bool {
     member == "*" || member.eq_ignore_ascii_case(column)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn digest(default: &str, columns: &[(&str, &str)], together: &[&str]) -> u64 {
+        let columns = columns.iter().map(|&(name, rule)| (name.into(), rule.into())).collect();
+        let together = together.iter().map(|group| group.to_string()).collect();
+        Rules { default: default.into(), columns, together }.digest()
+    }
+
+    #[test]
+    fn the_digest_of_rules_depends_on_their_meaning_and_not_on_their_spelling() {
+        let (columns, groups) = ([("t.a", "sum")], ["t.b,c", "u.*"]);
+        let plain = digest("versions", &columns, &groups);
+        let respelled = [("T.A", "SUM"), ("t.d", "versions")];
+        assert_eq!(digest("versions", &respelled, &["U.*", "t.C, b"]), plain);
+        assert_ne!(digest("last-writer", &columns, &groups), plain);
+        assert_ne!(digest("versions", &[("t.a", "max")], &groups), plain);
+        assert_ne!(digest("versions", &columns, &["t.b,d", "u.*"]), plain);
+    }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use super::message::{Operation, Stamp, TransactionId, WriterBatch};
@@ -81,6 +81,15 @@ where
     let (first, second) =
         if rest.is_empty() { Default::default() } else { decode_with_annex(rest)? };
     Ok((value, first, second))
+}
+
+/// Reads a last field that older releases do not write.
+pub(super) fn if_stored<'de, T, D>(rest: D) -> Result<T, D::Error>
+where
+    T: Deserialize<'de> + Default,
+    D: Deserializer<'de>,
+{
+    Ok(T::deserialize(rest).unwrap_or_default())
 }
 
 pub(crate) fn broken(why: impl std::fmt::Display) -> Error {

@@ -88,10 +88,33 @@ fn writers_that_a_lost_tail_has_given_two_orders_end_with_one() {
     writers.wait_equal();
     assert!(writers.reloads() > 0 && writers[B].status().held == 1);
 
-    // Both were confirmed. The writer of the one that lost must say so.
-    let loser = if writers.text(B, "SELECT max(id) FROM customers") == "3" { C } else { A };
-    let reason = &writers[loser].held_list().unwrap()[0].reason;
+    // Both were confirmed, but c has missed a part of the stream. Its write loses, and it must say so.
+    assert_eq!(writers.text(B, "SELECT max(id) FROM customers"), "3");
+    let reason = &writers[C].held_list().unwrap()[0].reason;
     assert!(reason.contains("it had been confirmed"), "{reason}");
+}
+
+/// It gets the increments again in another order, and judges most of them too old. The others once took its rows.
+#[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn a_writer_that_returns_to_a_lost_stream_undoes_no_confirmed_write() {
+    let writers = Writers::start();
+    let increment = "UPDATE customers SET stock = stock + 1 WHERE id = 1";
+    let stock = |writer| writers.text(writer, "SELECT stock FROM customers WHERE id = 1");
+    writers.queue.lies().cut_off = vec!["c"];
+    for (count, writer) in (11..).zip([A, B, A, B, A, B]) {
+        writers[writer].sql(increment);
+        wait_until("both have it", || [A, B].map(stock) == [count, count].map(|n| n.to_string()));
+        writers.wait_confirmed(writer);
+    }
+    writers[C].sql(increment);
+    writers.queue.truncate(0);
+    wait_until("both have begun again", || {
+        [A, B].iter().all(|writer| writers[*writer].queue_status().unwrap().rereads > 0)
+    });
+    writers.queue.lies().cut_off.clear();
+    writers.wait_equal();
+    assert_eq!((stock(C), writers[C].status().held), ("17".into(), 0));
 }
 
 #[test]

@@ -71,6 +71,23 @@ fn a_rule_without_a_column_is_a_finding() {
     wait_until("it is well", || findings(&writers, A).is_empty());
 }
 
+/// After a half-finished change of the configuration, one site would overwrite what the other adds up.
+#[test]
+fn writers_with_different_merge_rules_say_so() {
+    let mut writers = Writers::none();
+    writers.add(|_| ());
+    writers.add(|_| ());
+    writers.add(|options| {
+        options.replication.writers.as_mut().unwrap().rules.columns.remove("customers.stock");
+    });
+    let named = |writer: usize| -> Vec<String> {
+        let findings = writers[writer].verdict().findings.into_iter();
+        findings.filter(|it| it.code == "rules-differ").map(|it| it.what).collect()
+    };
+    wait_until("each names the others", || [A, B, C].map(|it| named(it).len()) == [1, 1, 2]);
+    assert!(named(A)[0].contains("the writer c"));
+}
+
 #[test]
 #[ignore = "it is slower than its neighbours: ./test --ci"]
 fn two_writers_of_one_name_say_so() {

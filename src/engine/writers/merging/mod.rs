@@ -5,6 +5,8 @@
 
 mod altered;
 pub(in crate::engine) mod collect;
+#[cfg(test)]
+mod lost_stream;
 pub(in crate::engine) mod round;
 #[cfg(test)]
 mod simulation;

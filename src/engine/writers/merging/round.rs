@@ -174,7 +174,7 @@ fn announce(
     };
     let mut streams = lock(&merge_state.streams);
     streams.forget_removed(|name| progress.writers.get(name).is_some_and(|it| !it.counts));
-    if agreement.ahead().next().is_none() && streams.writer_elsewhere().is_none() {
+    if !agreement.is_in_doubt() && streams.writer_elsewhere().is_none() {
         merge_state.confirmed.send_replace(Version(cursor.confirmed));
     }
     if agreement.returned > 0 {

@@ -129,16 +129,16 @@ fn contents(store: &SqliteStore) -> Vec<String> {
     lines
 }
 
-struct SimulatedWriter {
-    store: SqliteStore,
-    merger: Merger,
+pub(super) struct SimulatedWriter {
+    pub store: SqliteStore,
+    pub merger: Merger,
     rules: Rules,
     /// Messages of the stream that it has merged.
-    place: usize,
+    pub place: usize,
 }
 
 impl SimulatedWriter {
-    fn new(slot: u32, rules: &Rules) -> SimulatedWriter {
+    pub fn new(slot: u32, rules: &Rules) -> SimulatedWriter {
         let mut store = random::fresh(slot.into());
         store.writer_share = Some(WriterShare { slot: Some(slot), ..WriterShare::default() });
         let merger = in_unit(&mut store, |store| {
@@ -149,14 +149,17 @@ impl SimulatedWriter {
         SimulatedWriter { store, merger, rules: rules.clone(), place: 0 }
     }
 
-    fn merging<T>(&mut self, work: impl FnOnce(&mut Merger, &mut SqliteStore) -> Result<T>) -> T {
+    pub fn merging<T>(
+        &mut self,
+        work: impl FnOnce(&mut Merger, &mut SqliteStore) -> Result<T>,
+    ) -> T {
         in_unit(&mut self.store, |store| {
             run_collected(&mut self.merger, store, &self.rules, Vec::new(), work)
         })
     }
 
     /// Saves the beats, too, because `place` survives a restart.
-    fn merge(&mut self, messages: &[StreamMessage]) {
+    pub fn merge(&mut self, messages: &[StreamMessage]) {
         self.merging(|merger, store| {
             merger.round(store, messages).and_then(|()| merger.progress.save(store))
         });
@@ -165,7 +168,24 @@ impl SimulatedWriter {
         self.place += messages.len();
     }
 
-    fn commit_client(&mut self, at: Timestamp) -> Result<()> {
+    /// Takes over the confirmed state of `source`, unless only an operator may.
+    pub fn reload(&mut self, source: &mut SimulatedWriter) -> bool {
+        source.merging(|_, _| Ok(()));
+        let copy = &mut source.store;
+        copy.begin().and_then(|()| copy.begin_unit(false)).unwrap();
+        let progress = reload::confirmed_state(copy).unwrap();
+        let may_reload = self.merging(|merger, store| merger.obstacle(store, &progress)).is_none();
+        if may_reload {
+            self.merging(|merger, store| {
+                merger.reload(store, copy, progress).and_then(|()| merger.progress.save(store))
+            });
+            self.place = source.place;
+        }
+        copy.end_plain_writes().and_then(|()| copy.rollback()).unwrap();
+        may_reload
+    }
+
+    pub fn commit_client(&mut self, at: Timestamp) -> Result<()> {
         let store = &mut self.store;
         let written = store.unit().schema_changed.then(|| contents(store));
         Submitter { rules: &self.rules, at }.finish_unit(store)?;
@@ -302,15 +322,7 @@ impl Simulation {
         let [writer, source] = self.writers.get_disjoint_mut([who, (who + 1) % 3]).unwrap();
         if source.place > writer.place {
             self.transcript.lines.push(format!("w{who}: reloads"));
-            source.merging(|_, _| Ok(()));
-            let copy = &mut source.store;
-            copy.begin().and_then(|()| copy.begin_unit(false)).unwrap();
-            let progress = reload::confirmed_state(copy).unwrap();
-            writer.merging(|merger, store| {
-                merger.reload(store, copy, progress).and_then(|()| merger.progress.save(store))
-            });
-            copy.end_plain_writes().and_then(|()| copy.rollback()).unwrap();
-            writer.place = source.place;
+            assert!(writer.reload(source));
         }
     }
 
