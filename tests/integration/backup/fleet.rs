@@ -489,7 +489,9 @@ fn a_lost_node_learns_from_the_list_that_a_tenants_backup_was_behind() {
     let earlier = lists();
     sql(&node, "acme", "UPDATE t SET n = 0");
     wait_until("a new list is stored", || {
-        lists().iter().any(|it| !earlier.contains(it) && !it.to_str().unwrap().contains("/.tmp"))
+        lists()
+            .iter()
+            .any(|it| !earlier.contains(it) && !it.to_str().unwrap().contains("/.partial"))
     });
     lose_disk(&mut node);
     fs::remove_file(&backup).unwrap();

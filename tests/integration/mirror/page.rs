@@ -21,8 +21,9 @@ impl Walkthrough {
             return None;
         }
         let ports = Ports::reserve(4);
-        let mut page =
-            fs::read_to_string(repository("docs/setups/sqlite-file.md")).unwrap().replace("\\\n", "");
+        let mut page = fs::read_to_string(repository("docs/setups/sqlite-file.md"))
+            .unwrap()
+            .replace("\\\n", "");
         for (index, port) in (0..).zip([8080, 8079, 8180, 8179]) {
             page = page.replace(&format!("127.0.0.1:{port}"), &ports.address(index).to_string());
         }
