@@ -271,7 +271,7 @@ async fn dispatch_cold(
         Route::Readers => wake::register(node, database()?, call).await,
         Route::Replicate => replicate::answer(node, database()?, call).await,
         Route::Queue => super::queue::answer(node, name, call).await,
-        Route::Replay => admin::replay_here(node, database()?, call).await,
+        Route::Replay => admin::held_forward::accept(node, database()?, call).await,
         Route::LockAcquire => locks::acquire(node, database()?, item, call).await,
         Route::LockRelease | Route::LockEnd => locks::release(node, database()?, item, call).await,
         Route::Transaction => hrana::spanning::answer(node, call).await,

@@ -1,4 +1,4 @@
-//! Transactions that lost in a merge: their groups, and the decisions about them.
+//! Held entries: their groups, and the decisions about them.
 
 use std::collections::BTreeMap;
 
@@ -26,13 +26,13 @@ pub(crate) struct HeldEntry {
     pub tables: Vec<String>,
 }
 
-/// An undone commit has only the members of its `item`.
+/// An entry of an older node has only the members of its `item`.
 impl Serialize for HeldEntry {
     fn serialize<S: Serializer>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error> {
         let mut json = json!(self.item);
-        if let Some(writer) = &self.writer {
-            json["writer"] = json!(writer);
-            json["group"] = json!(self.group);
+        if let Some(group) = self.group {
+            json["writer"] = json!(self.writer);
+            json["group"] = json!(group);
             json["builds_on"] = json!(self.builds_on);
             json["tables"] = json!(self.tables);
         }
@@ -106,7 +106,7 @@ impl Client {
         Ok(script.map_err(or_outdated)?.sql)
     }
 
-    /// Replays a transaction that lost in a merge, as `syncline held replay --force` does, and returns the new position.
+    /// Replays an entry as `syncline held replay --force` does, and returns the new position.
     /// The replay writes to whichever row has the key now, even if the writer saw another row.
     pub async fn held_replay_forced(&self, database: &str, id: i64) -> Result<String> {
         let options = ReplayOptions { force: true, ..ReplayOptions::default() };

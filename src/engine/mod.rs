@@ -6,7 +6,7 @@
 //!     cluster   application        `quorum`: the manager, elections, and all databases of a node; `syncline run`
 //!       roles     inspect          put the presets together: opening and changing roles; health and status
 //!          local_only              which acknowledged writes exist only here; a clean stop
-//!            backup                the leader's side of backups and restores, under every preset
+//!        backup    held            under every preset: the leader's side of backups and restores; held entries
 //!   relay   writers   mirror       `relay`; `writers`; `mirror`
 //! readers   leader   coordination  `readers`; `leader`, on which the four above build; locks, spanning transactions
 //! ───────────────────────────────
@@ -63,6 +63,7 @@ pub(crate) mod cluster;
 mod coordination;
 mod database;
 mod follow;
+mod held;
 mod inspect;
 mod leader;
 mod local_only;
@@ -105,6 +106,11 @@ pub use database::session::{RequestOptions, Session};
 pub use database::verdict::{Finding, Grade, Verdict};
 pub use database::verify::VerifyMode;
 pub use database::{Database, Keep};
+pub(crate) use held::bulk::BulkReport;
+pub(crate) use held::list::ListedEntry;
+pub(crate) use held::replay::SuppliedValues;
+pub(crate) use held::rows::HeldRow;
+pub(crate) use held::submission::{Operator, Submission};
 pub use inspect::status::{PreparedTransaction, Status};
 pub use leader::status::{FollowerStatus, ReplicationStatus};
 pub(crate) use local_only::stop::{finish_writes, publish_last_writes};
@@ -136,12 +142,9 @@ pub use state::commit_times::Times;
 pub use state::health::State;
 pub use state::registry::ReaderStatus;
 pub(crate) use state::task::no_thread;
+pub(crate) use write::replay::Recheck;
 pub use writers::confirmation::Confirmation;
 pub use writers::conflicts::{Conflict, ConflictVersion, Resolution};
-pub(crate) use writers::held::bulk::BulkReport;
-pub(crate) use writers::held::list::ListedEntry;
-pub(crate) use writers::held::replay::SuppliedValues;
-pub(crate) use writers::held::rows::HeldRow;
 pub use writers::status::{WriterStatus, WritersStatus};
 
 /// The former name of [`MetricsSnapshot`].

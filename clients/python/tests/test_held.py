@@ -12,7 +12,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import pytest
-from nodes import PATIENCE, Node, reserve_port, wait_until
+from nodes import PATIENCE, PROGRAM, Node, reserve_port, wait_until
 from proxy import Fault, Proxy
 
 import syncline
@@ -201,6 +201,29 @@ def test_a_lost_response_is_not_taken_for_somebody_elses_decision(sites):
             with fails_with(code):
                 held.resolve(sign_up, "UPDATE items SET stock = stock + 1")
     assert sites.rows("SELECT stock FROM items") == [(11,)]
+
+
+def test_a_resolver_gets_the_commits_that_a_failover_has_undone(tmp_path):
+    with Writer(tmp_path, "old") as old, Writer(tmp_path, "new") as new:
+        old.configure('[databases.main]\npreset = "leader"\nacknowledge = "disk"\n').start()
+        old.run((EXAMPLES / "resolver.sql").read_text())
+        new.configure(f'[databases.main]\nfollow = ["{old.url}"]\n').start()
+        wait_until(lambda: new.rows("SELECT 1 FROM sqlite_schema WHERE name = 'orders'"), "the follower has loaded")
+        new.kill()
+        old.run(SECOND_SAM + ORDER)
+        old.kill()
+        new.start()
+        promote = [PROGRAM, "promote", f"http://127.0.0.1:{new.admin_port}", "--accept-loss"]
+        subprocess.run(promote, check=True, capture_output=True)
+        old.start()
+
+        held = syncline.HeldTransactions(old.held_url)
+        sign_up = next(held.watch(timeout=PATIENCE))
+        [change] = sign_up.changes
+        assert (sign_up.writer, change.new["email"]) == (None, "sam")
+        held.resolve(sign_up.id, [("INSERT INTO users VALUES (:id, :email, :phone)", change.new)])
+        assert len(held.replay_all().replayed) == 1
+        assert new.rows("SELECT email FROM orders JOIN users ON users.id = user") == [("sam",)]
 
 
 def test_wrong_calls_send_nothing(proxy):

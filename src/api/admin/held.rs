@@ -10,6 +10,7 @@
 //! | `DELETE …/held/ID`, `POST …/held/ID/discard` | forgets one |
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,11 +21,11 @@ use serde_json::value::RawValue;
 use serde_json::{Value as Json, json};
 use tokio::sync::watch;
 
-use super::{position_response, read_added_options, read_body, read_options, replay_commit};
+use super::held_forward::HttpOperator;
+use super::{position_response, read_added_options, read_body, read_options};
 use crate::api::hrana::{JsonWriter, parse_statement};
 use crate::api::http::connection::ServerStage;
 use crate::api::http::handler::{ApiRequest, on_database};
-use crate::api::http::headers;
 use crate::api::http::params::query;
 use crate::api::http::reply::{self, ApiResult};
 use crate::api::http::shares::Priority;
@@ -34,10 +35,9 @@ use crate::change::layout::ROWID;
 use crate::change::literal::{looks_computed, parse_literal};
 use crate::codes;
 use crate::engine::{
-    BulkReport, Database, HeldRow, ListedEntry, Program, Requester, SuppliedValues, duration,
+    BulkReport, Database, HeldRow, ListedEntry, Program, SuppliedValues, duration,
 };
 use crate::error::{Error, Result};
-use crate::protocol::merge::state::FIRST_REJECTED;
 
 const LONGEST_WAIT: Duration = Duration::from_secs(600);
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
@@ -106,15 +106,12 @@ pub(in crate::api) async fn show(node: &Node, database: &Database, item: &str) -
     let mut json = JsonWriter::counted(&node.limits.buffers);
     on_database(database, move |database| {
         put_fields(json.raw("{"), &database.held_entry(id)?);
-        if id >= FIRST_REJECTED {
-            json.raw(r#","hazards":"#).put(&hazards).raw(r#","rows":["#);
-            database.each_held_row(id, |row| {
-                put_write(json.comma(), row);
-                json.cover()
-            })?;
-            json.raw("]");
-        }
-        json.raw("}");
+        json.raw(r#","hazards":"#).put(&hazards).raw(r#","rows":["#);
+        database.each_held_row(id, |row| {
+            put_write(json.comma(), row);
+            json.cover()
+        })?;
+        json.raw("]}");
         Ok(reply::full(StatusCode::OK, "application/json", json.finish(false)?))
     })
     .await
@@ -187,7 +184,7 @@ fn supplied_values(set: BTreeMap<String, Json>) -> Result<SuppliedValues> {
 }
 
 pub(in crate::api) async fn replay(
-    node: &Node,
+    node: &Arc<Node>,
     database: &Database,
     item: &str,
     call: ApiRequest,
@@ -199,13 +196,10 @@ pub(in crate::api) async fn replay(
         set: BTreeMap<String, Json>,
     }
     let id = id(item)?;
-    let (principal, headers) = (call.principal.clone(), call.head.headers.clone());
+    let operator = HttpOperator::of(node, &call);
     let ReplayBody { force, set } = read_added_options(node, call).await?;
-    let (position, warnings) = if id >= FIRST_REJECTED || force || !set.is_empty() {
-        database.replay_rejected(id, supplied_values(set)?, force).await?
-    } else {
-        (replay_commit(node, database, id, (&principal, &headers)).await?, Vec::new())
-    };
+    let (position, warnings) =
+        database.replay_entry(id, supplied_values(set)?, force, &operator).await?;
     note_fewer_held(node, database);
     let body = json!({"position": position.to_string(), "warnings": warnings});
     Ok(reply::json(StatusCode::OK, &body))
@@ -213,7 +207,7 @@ pub(in crate::api) async fn replay(
 
 /// The response owns the run, so a client that disconnects stops the run after its current step.
 pub(in crate::api) async fn replay_all(
-    node: &Node,
+    node: &Arc<Node>,
     database: &Database,
     call: ApiRequest,
 ) -> ApiResult {
@@ -224,7 +218,7 @@ pub(in crate::api) async fn replay_all(
         force: bool,
         set: BTreeMap<String, Json>,
     }
-    let principal = call.principal.clone();
+    let (principal, operator) = (call.principal.clone(), HttpOperator::of(node, &call));
     let ReplayAllBody { dry_run, force, set } = read_options(node, call).await?;
     let prepared = database.prepare_bulk_replay(supplied_values(set)?, force).await;
     if !dry_run {
@@ -240,13 +234,15 @@ pub(in crate::api) async fn replay_all(
     let permit = dry_run.then(|| node.snapshot_permit()).transpose()?;
     let total = bulk.total();
     let (progress, done) = watch::channel(0);
-    let database = database.clone();
+    let (database, own_node) = (database.clone(), node.clone());
     let run = Box::pin(async move {
         let _permit = permit;
         if dry_run {
             on_database(&database, move |database| bulk.rehearse(database, &progress)).await
         } else {
-            bulk.run(&database, &progress).await
+            let report = bulk.run(&database, &operator, &progress).await;
+            note_fewer_held(&own_node, &database);
+            report
         }
     });
 
@@ -281,7 +277,7 @@ fn last_line(ended: Result<BulkReport>, dry_run: bool) -> Json {
 }
 
 pub(in crate::api) async fn resolve(
-    node: &Node,
+    node: &Arc<Node>,
     database: &Database,
     item: &str,
     call: ApiRequest,
@@ -293,13 +289,13 @@ pub(in crate::api) async fn resolve(
         statements: Option<Vec<Box<RawValue>>>,
     }
     let id = id(item)?;
-    let mut session = call.principal.session(database)?;
-    session.set_fence(headers::fence(&call.head.headers)?);
-    let options = headers::options(&call.head.headers)?;
+    let operator = HttpOperator::of(node, &call);
     let body: ResolutionBody = read_body(node, call, node.limits.body, <[u8]>::is_empty).await?;
     let statements = match (body.sql, body.statements) {
         (Some(sql), None) => {
-            Program::sequence(&sql).steps.into_iter().map(|it| it.statement).collect()
+            let steps = Program::sequence(&sql).steps;
+            on_database(database, move |database| database.ensure_script_is_for(id, &sql)).await?;
+            steps.into_iter().map(|it| it.statement).collect()
         }
         (None, Some(all)) => {
             all.iter().map(|it| parse_statement(it.get())).collect::<Result<_>>()?
@@ -312,7 +308,7 @@ pub(in crate::api) async fn resolve(
             .hint(r#"send {"sql": "…"} or {"statements": [{"sql": "…", "args": […]}]}"#));
         }
     };
-    let position = database.held_resolve(id, statements, session, options).await?;
+    let position = database.resolve_entry(id, statements, &operator).await?;
     note_fewer_held(node, database);
     position_response(position)
 }

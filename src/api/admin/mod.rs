@@ -14,19 +14,17 @@
 mod compare;
 pub(super) mod conflicts;
 pub(super) mod held;
+pub(super) mod held_forward;
 pub(super) mod history;
 pub(super) mod placed;
 mod query;
 
-use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
-use hyper::{Method, StatusCode};
+use hyper::StatusCode;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::auth::grants::Scopes;
-use super::auth::principal::Principal;
-use super::forward::{WriterRequest, ensure_not_forwarded, writer};
 use super::health::{statuses, table_json};
 use super::http::body::read;
 use super::http::handler::{ApiRequest, on_database};
@@ -35,17 +33,14 @@ use super::http::reply::{self, ApiResult};
 use super::node::Node;
 use crate::change::{Position, Timestamp};
 use crate::codes;
-use crate::engine::{Database, Keep, Role, Status, VerifyMode};
-use crate::error::{Error, Kind, Result};
-use crate::net::forward::{NodeResponse, outcome_unknown};
+use crate::engine::{Database, Keep, Status, VerifyMode};
+use crate::error::{Error, Result};
 use crate::protocol::heal::RUNGS;
 use crate::protocol::heal::recount::VerifyReport;
 
 pub(super) use compare::compare;
 pub(super) use query::query;
 
-/// Bytes of a held commit that one node sends to another.
-const MAX_COMMIT_BYTES: usize = 64 << 20;
 const MAX_OPTIONS_BYTES: usize = 64 << 10;
 /// Placed databases in each list of a status.
 const MAX_NAMED: usize = 20;
@@ -180,64 +175,6 @@ pub(super) async fn end_transaction(
     let EndBody { commit } = read_options(node, call).await?;
     let committed = node.coordinator.end_for(&principal, database, id, commit).await?;
     Ok(reply::json(StatusCode::OK, &json!({"committed": committed})))
-}
-
-/// Replays a held commit at the writer, then discards it here.
-async fn replay_commit(
-    node: &Node,
-    database: &Database,
-    id: i64,
-    (who, headers): (&Principal, &HeaderMap),
-) -> Result<Position> {
-    if database.role() == Role::Writer {
-        return database.held_replay(id).await;
-    }
-    let body = on_database(database, move |db| db.held_body(id)).await?;
-    let mut headers = headers.clone();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
-    let request = WriterRequest {
-        database,
-        method: Method::POST,
-        path: format!("/v1/databases/{}/replay", database.options().name),
-        principal: who,
-        headers: &headers,
-        body: body.into(),
-        timeout: None,
-    };
-    let writer = writer(database)?;
-    let response = node.forwarder.send(&writer, &request).await?;
-    let position = replayed_position(&writer, &response)?;
-    on_database(database, move |db| db.held_discard(id)).await?;
-    Ok(position)
-}
-
-/// Reads the writer's response to a replay.
-fn replayed_position(writer: &str, response: &NodeResponse) -> Result<Position> {
-    if let Some(error) = response.error() {
-        let kind = match error.kind() {
-            Kind::Unknown => return Err(outcome_unknown(writer, error.message())),
-            Kind::Retry => Kind::Unavailable,
-            _ => Kind::Conflict,
-        };
-        let message = format!("the writer refused it: {} ({})", error.message(), error.code());
-        return Err(Error::new(kind, codes::REPLAY_REFUSED, message).hint(error.hint_text()));
-    }
-    let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
-    let position = body["position"].as_str().and_then(|position| position.parse().ok());
-    position.ok_or_else(|| {
-        outcome_unknown(writer, format_args!("the response ({}) has no position", response.status))
-    })
-}
-
-/// `POST /v1/databases/{db}/replay`: another node sends the writer a commit's body.
-pub(super) async fn replay_here(node: &Node, database: &Database, call: ApiRequest) -> ApiResult {
-    if database.role() != Role::Writer {
-        ensure_not_forwarded(&call.head.headers, database)?;
-        return Err(Error::unavailable(codes::NOT_WRITER, "a commit is replayed at the writer")
-            .hint(writer(database)?));
-    }
-    let body = read(&node.limits, &call.head.headers, call.body, MAX_COMMIT_BYTES).await?;
-    position_response(database.replay(body.bytes.to_vec()).await?)
 }
 
 /// Parses a JSON body; an empty one means the defaults.

@@ -52,11 +52,12 @@ function grouped(items) {
   return [...groups.values()];
 }
 
-function replayText(rows) {
+function replayText({ writer }, rows) {
   const text = "It becomes a new commit at the writer, or nothing happens and the node reports the conflict.";
   const changed = contested(rows).filter(({ old }) => old).length;
   if (!changed) return text;
-  return `${count(changed, "row is", "rows are")} not as its writer saw, so the replay may overwrite newer data. ${text}`;
+  const outcome = writer ? "the replay may overwrite newer data" : "only syncline held replay --force can apply it";
+  return `${count(changed, "row is", "rows are")} not as its writer saw, so ${outcome}. ${text}`;
 }
 
 export class HeldPanel {
@@ -98,9 +99,9 @@ export class HeldPanel {
       mark(made, "class", kind);
       if (label) say(made.firstChild, label);
     });
-    const conflicts = groups.filter(([cause]) => cause.writer);
-    const held = conflicts.flat().length;
-    const summary = `${number(held)} transactions, from ${count(conflicts.length, "conflict", "conflicts")}. To replay all that are safe, run: syncline held replay URL --all`;
+    const held = this.items.length;
+    const from = groups.every(([cause]) => cause.writer) ? `, from ${count(groups.length, "conflict", "conflicts")}` : "";
+    const summary = `${number(held)} transactions${from}. To replay all that are safe, run: syncline held replay URL --all`;
     sayOrHide(by("held-summary"), held > 1 ? summary : "");
   }
 
@@ -171,7 +172,7 @@ export class HeldPanel {
     const replays = what === "replay";
     const agreed = await sure({
       title: replays ? `Apply held #${item.id} again?` : `Forget held #${item.id}?`,
-      text: replays ? replayText(rows) : "Its changes are gone for good: nothing else keeps them.",
+      text: replays ? replayText(item, rows) : "Its changes are gone for good: nothing else keeps them.",
       lines, yes: replays ? "Replay it" : "Discard it", danger: !replays,
     });
     if (!agreed) return;

@@ -26,7 +26,7 @@ pub enum HeldAction {
     Show(HeldShowArgs),
     /// Applies an entry as a new commit at the writer, or all entries that are safe to apply.
     Replay(HeldReplayArgs),
-    /// With many writers, commits your statements in place of an entry, and closes the entry.
+    /// Commits your statements in place of an entry, and closes the entry.
     Resolve(HeldResolveArgs),
     /// Deletes an entry.
     Discard(HeldDiscardArgs),
@@ -60,7 +60,7 @@ pub struct HeldOne {
 pub struct HeldShowArgs {
     #[command(flatten)]
     pub entry: HeldOne,
-    /// With many writers, prints the entry as statements that you can edit and pass to `held resolve`.
+    /// Prints the entry as statements that you can edit and pass to `held resolve`.
     #[arg(long)]
     pub sql: bool,
 }
@@ -72,7 +72,7 @@ pub struct HeldReplayArgs {
     /// The entry's id, as `held list` shows it.
     #[arg(required_unless_present = "all", conflicts_with_all = ["all", "dry_run"])]
     pub id: Option<i64>,
-    /// With many writers, replays all entries in order. Skips those that would overwrite newer values, delete changed
+    /// Replays all entries in order. Skips those that would overwrite newer values, delete changed
     /// rows or revive deleted rows, and what builds on them. Exits with 4 if any remain.
     #[arg(long)]
     pub all: bool,
@@ -83,8 +83,8 @@ pub struct HeldReplayArgs {
     /// text. Repeat the option for more columns.
     #[arg(long, value_name = "TABLE.COLUMN=VALUE", value_parser = assignment)]
     pub set: Vec<(String, String)>,
-    /// With many writers, replays one entry even if its values may reach a row that its writer never saw. With --all,
-    /// adds only the entries that are too old for that check.
+    /// Replays one entry even if it may reach a row or a value that its writer never saw, and first prints those values.
+    /// With --all, adds only the entries that are too old for that check.
     #[arg(long)]
     pub force: bool,
     /// Prints one JSON object per line.
@@ -129,7 +129,7 @@ pub struct HeldResolveArgs {
 pub struct HeldDiscardArgs {
     #[command(flatten)]
     pub entry: HeldOne,
-    /// With many writers, also deletes all entries that build on this one.
+    /// Also deletes all entries that build on this one.
     #[arg(long)]
     pub dependents: bool,
 }

@@ -4,15 +4,25 @@ use serde_json::json;
 
 use super::arguments::{HeldDiscardArgs, HeldOne, HeldReplayArgs, HeldResolveArgs};
 use super::json::json_line;
+use super::show::newer_values;
 use crate::cli::admin::connect;
 use crate::cli::exit::{Exit, Outcome};
 use crate::cli::output::{note, print, print_line, printable};
 use crate::cli::sql_file;
 use crate::client::held::Replayed;
+use crate::codes;
 
 pub async fn replay(arguments: &HeldReplayArgs, id: i64) -> Outcome {
     let options = arguments.options()?;
     let (client, database, _) = connect(&arguments.target).await?;
+    if arguments.force {
+        match newer_values(&client, &database, id).await {
+            Ok(values) => values.lines().for_each(note),
+            // The replay says better what has become of the entry.
+            Err(failure) if failure.code() == codes::HELD_UNKNOWN => {}
+            Err(failure) => return Err(failure.into()),
+        }
+    }
     let Replayed { position, warnings } = client.held_replay_with(&database, id, &options).await?;
     if arguments.json {
         let result = json!({"id": id, "position": position, "warnings": warnings});

@@ -1,4 +1,4 @@
-//! `held list`: undone commits in order, and held transactions under the conflict that caused them.
+//! `held list`: the entries, each under the one that caused it to be held.
 
 use std::collections::HashMap;
 
@@ -37,35 +37,26 @@ fn text(entries: &[HeldEntry], all: bool) -> String {
     if entries.is_empty() {
         return "nothing is held\n".into();
     }
-    // An older node names no writers and no groups, so all of its entries get the plain table.
+    // Only an undone commit has a position. An older node names no writers, so all of its entries look like those.
     let (transactions, commits): (Vec<_>, Vec<_>) =
         entries.iter().partition(|entry| entry.writer.is_some());
+    let conflicts = group(&transactions);
+    let is_complete = all || entries.len() <= SHORT_LIST;
     let mut parts = Vec::new();
     if !commits.is_empty() {
-        parts.push(commit_table(&commits));
+        parts.push(group_table(&group(&commits), true, is_complete));
     }
-    let groups = group(&transactions);
-    if !groups.is_empty() {
-        parts.push(group_table(&groups, all || transactions.len() <= SHORT_LIST));
+    if !conflicts.is_empty() {
+        parts.push(group_table(&conflicts, false, is_complete));
     }
-    if transactions.len() > 1 {
-        parts.push(format!(
-            "{} are held, from {}\n  hint: `syncline held replay URL --all --dry-run` shows which of them can be replayed\n",
-            counted(transactions.len(), "transaction"),
-            counted(groups.len(), "conflict"),
-        ));
+    if entries.len() > 1 {
+        let mut summary = format!("{} are held", counted(entries.len(), "transaction"));
+        if commits.is_empty() {
+            summary += &format!(", from {}", counted(conflicts.len(), "conflict"));
+        }
+        parts.push(summary + "\n  hint: `syncline held replay URL --all --dry-run` shows which of them can be replayed\n");
     }
     parts.join("\n")
-}
-
-fn commit_table(commits: &[&HeldEntry]) -> String {
-    let mut rows = Vec::new();
-    for HeldEntry { item, .. } in commits {
-        let HeldItem { id, reason, position, changes, .. } = item;
-        let reason = printable(reason);
-        rows.push(vec![id.to_string(), time(item), reason, position.clone(), changes.to_string()]);
-    }
-    table::align(&["ID", "AT", "REASON", "POSITION", "CHANGES"], &rows)
 }
 
 /// Keeps the node's order, in which a cause precedes its dependents.
@@ -82,7 +73,7 @@ fn group<'a>(transactions: &[&'a HeldEntry]) -> Vec<ConflictGroup<'a>> {
     groups
 }
 
-fn group_table(groups: &[ConflictGroup<'_>], is_complete: bool) -> String {
+fn group_table(groups: &[ConflictGroup<'_>], has_positions: bool, is_complete: bool) -> String {
     let max_groups = if is_complete { usize::MAX } else { GROUPS_SHOWN };
     let max_per_group = if is_complete { usize::MAX } else { SHOWN_PER_GROUP };
     let mut rows = Vec::new();
@@ -91,7 +82,10 @@ fn group_table(groups: &[ConflictGroup<'_>], is_complete: bool) -> String {
         for (index, item) in group.iter().take(max_per_group).enumerate() {
             let branch = if index == 0 { "" } else { "└ " };
             let reason = format!("{branch}{}", printable(&item.reason));
-            rows.push(vec![item.id.to_string(), time(item), reason, item.changes.to_string()]);
+            let mut row = vec![item.id.to_string(), time(item), reason];
+            row.extend(has_positions.then(|| item.position.clone()));
+            row.push(item.changes.to_string());
+            rows.push(row);
         }
         if group.len() > max_per_group {
             let more = number((group.len() - max_per_group) as u64);
@@ -99,9 +93,13 @@ fn group_table(groups: &[ConflictGroup<'_>], is_complete: bool) -> String {
         }
     }
     if groups.len() > max_groups {
-        rows.push(omitted(format!("and {}", counted(groups.len() - max_groups, "more conflict"))));
+        let more = if has_positions { "more group" } else { "more conflict" };
+        rows.push(omitted(format!("and {}", counted(groups.len() - max_groups, more))));
     }
-    table::align(&["ID", "AT", "REASON", "CHANGES"], &rows)
+    let mut headings = vec!["ID", "AT", "REASON"];
+    headings.extend(has_positions.then_some("POSITION"));
+    headings.push("CHANGES");
+    table::align(&headings, &rows)
 }
 
 fn time(item: &HeldItem) -> String {

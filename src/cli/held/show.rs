@@ -12,7 +12,7 @@ use crate::cli::admin::connect;
 use crate::cli::comparison::{counted, number};
 use crate::cli::exit::{Exit, Outcome};
 use crate::cli::output::{print, print_data, printable, shown};
-use crate::client::{HeldItem, value_from_json};
+use crate::client::{self, Client, HeldItem, value_from_json};
 
 /// The differences that are listed, except with `--json`.
 const DIFFERENCES_SHOWN: usize = 50;
@@ -81,19 +81,29 @@ fn text(entry: &ShownEntry) -> String {
     let at = if entry.writer.is_some() { String::new() } else { format!(" at {position}") };
     let changes = counted(*changes as usize, "change");
     let mut out = format!("{id} {}{at} ({changes})\n{}", printable(reason), indented(detail));
-    let mut differences = differences(&entry.rows);
-    if differences.len() > DIFFERENCES_SHOWN {
-        let omitted = differences.split_off(DIFFERENCES_SHOWN).len();
-        differences.push(format!("and {} more (--json lists them)", number(omitted as u64)));
-    }
-    if !differences.is_empty() {
-        out += &format!("current rows:\n{}", indented(&differences));
-    }
+    out += &current_rows(entry);
     let hazards: Vec<_> = entry.hazards.iter().map(|it| it.reason.clone()).collect();
     if !hazards.is_empty() {
         out += &format!("in a replay:\n{}", indented(&hazards));
     }
     out
+}
+
+/// The values that a forced replay of the entry may overwrite. Empty if there are none.
+pub async fn newer_values(client: &Client, database: &str, id: i64) -> client::Result<String> {
+    Ok(current_rows(&client.held_show_json(database, id).await?))
+}
+
+fn current_rows(entry: &ShownEntry) -> String {
+    let mut differences = differences(&entry.rows);
+    if differences.len() > DIFFERENCES_SHOWN {
+        let omitted = differences.split_off(DIFFERENCES_SHOWN).len();
+        differences.push(format!("and {} more (--json lists them)", number(omitted as u64)));
+    }
+    if differences.is_empty() {
+        return String::new();
+    }
+    format!("current rows:\n{}", indented(&differences))
 }
 
 fn indented(lines: &[String]) -> String {

@@ -1,4 +1,4 @@
-//! Held commits: listing, discarding and replaying them.
+//! The commits that this node holds, in its copy or in the held store. `engine::held` decides what becomes of them.
 
 use super::Database;
 use crate::change::{
@@ -7,13 +7,18 @@ use crate::change::{
 use crate::codes;
 use crate::engine::replica::held_store::{self, HELD_STORE_IDS};
 use crate::engine::state::lock;
-use crate::engine::write::replay::check_sent;
+use crate::engine::write::replay::{Recheck, check_sent};
 use crate::error::{Error, Result};
 use crate::store::Source;
 use crate::store::sqlite::HeldCommit;
 
 /// Lines of detail that are shown of one held thing.
 pub(in crate::engine) const DETAIL: usize = 1000;
+
+/// Ends the reason of a commit that needs a row which a discarded or resolved commit had inserted. That commit is gone, so
+/// nothing else could tell.
+pub(in crate::engine) const ORPHAN_NOTE: &str =
+    "; it builds on a commit that was discarded or resolved";
 
 /// One held commit.
 #[derive(Debug, Clone)]
@@ -35,14 +40,22 @@ pub struct Held {
 impl Database {
     /// Blocks on storage.
     pub(in crate::engine) fn held_commits(&self) -> Result<Vec<Held>> {
-        let mut all: Vec<Held> = self.with_reader(|reader| {
+        self.map_held_commits(|held, bodies| describe(held, bodies, 0))
+    }
+
+    /// `each` gets every commit with its bodies, under the id that users see. Blocks on storage.
+    pub(in crate::engine) fn map_held_commits<T>(
+        &self,
+        mut each: impl FnMut(&HeldCommit, &[Vec<u8>]) -> Result<T>,
+    ) -> Result<Vec<T>> {
+        let mut all: Vec<T> = self.with_reader(|reader| {
             let held = reader.held()?;
-            held.iter().map(|h| describe(h, &reader.held_bodies(h)?, 0)).collect()
+            held.iter().map(|held| each(held, &reader.held_bodies(held)?)).collect()
         })?;
         if let Some(store) = held_store::existing(self.options())? {
             for held in store.held()? {
-                let id = held.id + HELD_STORE_IDS;
-                all.push(Held { id, ..describe(&held, &store.held_bodies(&held)?, 0)? });
+                let bodies = store.held_bodies(&held)?;
+                all.push(each(&HeldCommit { id: held.id + HELD_STORE_IDS, ..held }, &bodies)?);
             }
         }
         Ok(all)
@@ -82,10 +95,7 @@ impl Database {
     /// Blocks on storage.
     pub(in crate::engine) fn discard_held_commit(&self, id: i64) -> Result<()> {
         if id > HELD_STORE_IDS {
-            // The held store's own error would name the id without the offset.
-            return held_store::discard(self.shared(), id).map_err(|error| {
-                if error.code() == codes::HELD_UNKNOWN { unknown(id) } else { error }
-            });
+            return held_store::discard(self.shared(), id).map_err(|it| with_own_id(it, id));
         }
         self.with_replica(move |replica| {
             replica.store.discard(id)?;
@@ -93,16 +103,27 @@ impl Database {
         })
     }
 
+    /// Adds [`ORPHAN_NOTE`] to the reasons of these commits. Blocks on storage.
+    pub(in crate::engine) fn mark_orphans(&self, ids: Vec<i64>) -> Result<()> {
+        let (in_store, in_copy): (Vec<_>, Vec<_>) =
+            ids.into_iter().partition(|id| *id > HELD_STORE_IDS);
+        if !in_store.is_empty() {
+            held_store::amend(self.shared(), &in_store, ORPHAN_NOTE)?;
+        }
+        if in_copy.is_empty() {
+            return Ok(());
+        }
+        self.with_replica(move |replica| replica.store.amend_held(&in_copy, ORPHAN_NOTE))
+    }
+
     pub(in crate::engine) fn held_one(&self, id: i64) -> Result<(HeldCommit, Vec<Vec<u8>>)> {
-        let unknown = || unknown(id);
-        let find = |all: Vec<HeldCommit>, id| all.into_iter().find(|held| held.id == id);
         if id > HELD_STORE_IDS {
-            let store = held_store::existing(self.options())?.ok_or_else(unknown)?;
-            let held = find(store.held()?, id - HELD_STORE_IDS).ok_or_else(unknown)?;
+            let store = held_store::existing(self.options())?.ok_or_else(|| unknown(id))?;
+            let held = store.held_one(id - HELD_STORE_IDS).map_err(|it| with_own_id(it, id))?;
             return store.held_bodies(&held).map(|bodies| (held, bodies));
         }
         self.with_reader(|reader| {
-            let held = find(reader.held()?, id).ok_or_else(unknown)?;
+            let held = reader.find_held(id)?.ok_or_else(|| unknown(id))?;
             reader.held_bodies(&held).map(|bodies| (held, bodies))
         })
     }
@@ -113,15 +134,21 @@ impl Database {
     /// than it says.
     pub async fn replay(&self, body: Vec<u8>) -> Result<Position> {
         check_sent(&body)?;
-        self.replay_acknowledged(body).await
-    }
-
-    pub(in crate::engine) async fn replay_acknowledged(&self, body: Vec<u8>) -> Result<Position> {
-        self.commit_command(move |leader| leader.replay(&body)).await
+        self.commit_command(move |leader| leader.replay(&body, Recheck::default())).await
     }
 }
 
-fn describe(held: &HeldCommit, bodies: &[Vec<u8>], most: usize) -> Result<Held> {
+/// The held store's own error would name the id without the offset.
+fn with_own_id(error: Error, id: i64) -> Error {
+    if error.code() == codes::HELD_UNKNOWN { unknown(id) } else { error }
+}
+
+/// With at most `most` lines of detail.
+pub(in crate::engine) fn describe(
+    held: &HeldCommit,
+    bodies: &[Vec<u8>],
+    most: usize,
+) -> Result<Held> {
     let (mut changes, mut detail) = (0, Vec::new());
     let mut reader = BodyReader::default();
     let (mut before, mut after) = (Vec::new(), Vec::new());

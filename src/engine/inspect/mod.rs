@@ -1,5 +1,4 @@
-//! What an operator sees of a database, put together from all its parts: its `health`, its `status`, and what is `held`.
+//! What an operator sees of a database, put together from all its parts: its `health` and its `status`.
 
 mod health;
-mod held;
 pub(super) mod status;

@@ -81,6 +81,12 @@ pub(crate) fn discard(shared: &Shared, id: i64) -> Result<()> {
     publish_count(shared, &store).map(drop)
 }
 
+/// Appends `note` to the reasons of these entries.
+pub(crate) fn amend(shared: &Shared, ids: &[i64], note: &str) -> Result<()> {
+    let ids: Vec<_> = ids.iter().map(|id| id - HELD_STORE_IDS).collect();
+    add(shared, |store, _| store.amend_held(&ids, note)).map(drop)
+}
+
 /// Runs `work` in one synced transaction, with the chains that are held already. Returns how many commits it added.
 fn add(
     shared: &Shared,

@@ -10,7 +10,7 @@
 //! their short statements the way to the writer's thread, and `lone_commit` does so for a lone client's commits.
 //! `commit_wait` delays a commit for transactions with earlier keys.
 //! `job` is what travels that way, and `idempotency` answers retries. Between groups run tasks: `replay` and `repair` have those that
-//! write rows, and `recounter` checks the stored rows in the background.
+//! write rows, and `recounter` checks the stored rows in the background. `outline` and `key_history` read the log for `replay`.
 //! `locks` and `prepared` are the tables behind locks and spanning transactions. `format` switches a database to format 2.
 //! `former_mirror` makes a mirror's copy an ordinary database.
 
@@ -24,9 +24,11 @@ mod group;
 pub(super) mod idempotency;
 pub(super) mod intake;
 pub(super) mod job;
+pub(super) mod key_history;
 pub(super) mod leader;
 pub(super) mod locks;
 mod lone_commit;
+pub(super) mod outline;
 pub(super) mod prepared;
 pub(super) mod recounter;
 pub(super) mod repair;

@@ -10,176 +10,185 @@
 //!
 //! A and B must have been replayed in order, and x, y and z must not touch t. The key of each replay names the held
 //! commit and its predecessor, so the proof follows those links back to the fork.
+//!
+//! Equal images do not prove that a key names the same row, either. `key_history` checks that.
 
-use std::collections::BTreeSet;
+use std::collections::HashMap;
 
-use xxhash_rust::xxh3::xxh3_64;
-
+use super::key_history::{KeyHistory, body_of, read_changes, used_keys};
 use super::leader::Leader;
+use super::outline::{Decision, Outline, decided_before};
 use super::unacknowledged::Unacknowledged;
-use crate::change::{
-    BodyReader, BodyWriter, Chain, Change, Commit, Decoder, Encoder, ObjectKind, RequestId,
-    SchemaStep, Version,
-};
+use crate::change::{BodyReader, Chain, Change, Decoder, Position, Tag, Timestamp, Version};
 use crate::codes;
 use crate::engine::state::commit_kind::CommitKind;
 use crate::error::{Error, Kind, Result};
+use crate::protocol::merge::hazard::{Consent, Hazard, HazardKind};
+use crate::protocol::merge::key_use::{KeyUse, Layouts};
 use crate::store::Source;
 use crate::store::sqlite::SqliteStore;
-
-/// Starts the client name in the idempotency key of a replay.
-const REPLAY_CLIENT_PREFIX: &str = "syncline-replay-";
 
 /// Other writes wait for a proof, so it reads no more of the log than this.
 const MAX_PROOF_COMMITS: usize = 10_000;
 const MAX_PROOF_BYTES: usize = 256 << 20;
 
-/// Adds an idempotency key to the body of a held commit, so that a repeated replay has no second effect.
-///
-/// The key is replicated and undone with the replay. It includes the chain, because two commits can have equal bodies.
-/// Its response is the commit's [`Link`].
-pub(crate) fn with_replay_key(body: Vec<u8>, held: &Commit) -> Vec<u8> {
-    let client = format!("{REPLAY_CLIENT_PREFIX}{}-{:x}", held.chain(), xxh3_64(&body));
-    let link = [held.header().previous.0.to_be_bytes(), held.chain().0.to_be_bytes()].concat();
-    let mut writer = BodyWriter(Encoder(body));
-    writer.request(&RequestId { client, sequence: held.version().0 }, &link);
-    writer.0.0
-}
-
-/// The place of a held commit in the history that was undone.
+/// What the node that holds a commit leaves to the leader.
 #[derive(Clone, Copy)]
-struct Link {
-    previous: Chain,
-    chain: Chain,
+pub(crate) struct Recheck {
+    /// Keys may have passed to other rows after this version, which has this epoch's tag. None if the commit uses no
+    /// earlier row, or if its holder runs a release up to 0.4.0.
+    pub after: Option<(Version, Tag)>,
+    pub consent: Consent,
 }
 
-impl Link {
-    fn decode(bytes: &[u8]) -> Option<Link> {
-        let (previous, chain) = bytes.split_first_chunk::<16>()?;
-        Some(Link {
-            previous: Chain(u128::from_be_bytes(*previous)),
-            chain: Chain(u128::from_be_bytes(chain.try_into().ok()?)),
-        })
-    }
-}
-
-/// What a replay needs to know of a body. Table names are in lower case.
-#[derive(Default)]
-struct Outline {
-    /// A replay that was undone and replayed again has several keys. The link is that of the last one.
-    keys: Vec<RequestId>,
-    link: Option<Link>,
-    /// Tables that it drops, or drops a column from.
-    dropped: BTreeSet<String>,
-    /// Tables whose rows, definition, indexes or triggers it changes.
-    touched: BTreeSet<String>,
-    /// Old and new table names, in order.
-    renames: Vec<(String, String)>,
-}
-
-impl Outline {
-    fn of(body: &[u8]) -> Result<Outline> {
-        let mut outline = Outline::default();
-        let mut reader = BodyReader::default();
-        let mut decoder = Decoder(body);
-        while let Some(change) = reader.next(&mut decoder)? {
-            match change {
-                Change::Row(row) => {
-                    outline.touched.insert(reader.table(row.table).name.to_ascii_lowercase());
-                }
-                Change::Schema(step) => outline.add_step(&step),
-                Change::Request { id, response } if id.client.starts_with(REPLAY_CLIENT_PREFIX) => {
-                    outline.keys.push(id);
-                    outline.link = Link::decode(response);
-                }
-                Change::Request { .. } | Change::Sequence { .. } | Change::Setting { .. } => {}
-            }
-        }
-        Ok(outline)
-    }
-
-    fn add_step(&mut self, step: &SchemaStep) {
-        if matches!(step, SchemaStep::Drop(_) | SchemaStep::Alter { dropped_column: Some(_), .. }) {
-            self.dropped.extend(step.tables().into_iter().map(str::to_ascii_lowercase));
-        }
-        match step {
-            SchemaStep::Create(object) | SchemaStep::Drop(object) => {
-                self.touched.insert(object.table.to_ascii_lowercase());
-            }
-            SchemaStep::Alter { objects, .. } => {
-                for (was, is) in objects {
-                    let old = was.table.to_ascii_lowercase();
-                    let new = is.table.to_ascii_lowercase();
-                    if was.kind == ObjectKind::Table && old != new {
-                        self.renames.push((old.clone(), new.clone()));
-                    }
-                    self.touched.extend([old, new]);
-                }
-            }
-        }
-    }
-
-    /// Adds the names that `tables` had before this body.
-    fn add_former_names(&self, tables: &mut BTreeSet<String>) {
-        for (old, new) in self.renames.iter().rev() {
-            if tables.contains(new) {
-                tables.insert(old.clone());
-            }
-        }
+impl Default for Recheck {
+    fn default() -> Recheck {
+        Recheck { after: None, consent: Consent { is_single: true, is_forced: false } }
     }
 }
 
 impl dyn Leader {
     /// Applies the entries of a commit as a new one, if everything is as it was before it.
-    pub fn replay(&mut self, body: &[u8]) -> Result<Unacknowledged> {
+    pub fn replay(&mut self, body: &[u8], recheck: Recheck) -> Result<Unacknowledged> {
         let outline = Outline::of(body)?;
-        for key in &outline.keys {
-            if self.store().answered(key)?.is_some() {
-                // The earlier replay may still be unacknowledged. The current position includes it.
-                self.flush()?;
-                self.confirm()?;
-                return Ok(Unacknowledged::new(self.store().position(), false));
-            }
+        if was_replayed(self.store(), &outline)? {
+            // The earlier replay may still be unacknowledged. The current position includes it.
+            self.flush()?;
+            self.confirm()?;
+            return Ok(Unacknowledged::new(self.store().position(), false));
         }
         self.commit_without_side_effects(CommitKind::Replay, |draft| {
-            ensure_drops_nothing_newer(draft.store, &outline)?;
-            draft.store.replay_entries(body, draft.shared.now()).map_err(replay_conflict)
+            let (head, previous) = (draft.store.position(), outline.link().map(|it| it.previous));
+            ensure_drops_nothing_newer(draft.store, head, &outline, previous)?;
+            ensure_same_rows(draft.store, body, &outline, recheck)?;
+            apply(draft.store, body, &outline, recheck.consent, draft.shared.now())
         })
     }
 }
 
-fn ensure_drops_nothing_newer(store: &mut SqliteStore, held: &Outline) -> Result<()> {
+/// Predicts replays, in a copy of the database that has no log of its own.
+pub(crate) struct Rehearsal<'a> {
+    pub copy: &'a mut SqliteStore,
+    log: &'a mut dyn Source,
+    /// The predecessor of each commit that has been applied to the copy.
+    applied: HashMap<Chain, Chain>,
+}
+
+impl<'a> Rehearsal<'a> {
+    /// The copy must have an open unit, and its triggers must be off.
+    pub fn new(copy: &'a mut SqliteStore, log: &'a mut dyn Source) -> Rehearsal<'a> {
+        Rehearsal { copy, log, applied: HashMap::new() }
+    }
+
+    /// Does what the leader would, except for checking the history of keys. A refusal leaves the copy unchanged.
+    pub fn replay(&mut self, body: &[u8], consent: Consent, at: Timestamp) -> Result<()> {
+        let outline = Outline::of(body)?;
+        if was_replayed(self.copy, &outline)? {
+            return Ok(());
+        }
+        let link = outline.link().expect("this node has added the key");
+        let mut previous = link.previous;
+        while let Some(earlier) = self.applied.get(&previous) {
+            previous = *earlier;
+        }
+        let head = self.log.standing()?.position;
+        ensure_drops_nothing_newer(self.log, head, &outline, Some(previous))?;
+
+        let point = self.copy.begin_nested()?;
+        let applied = apply(self.copy, body, &outline, consent, at);
+        self.copy.end_nested(&point, applied.is_ok()).and(applied)?;
+        self.applied.insert(link.chain, link.previous);
+        Ok(())
+    }
+}
+
+/// Fails if the commit was resolved instead.
+fn was_replayed(store: &mut SqliteStore, held: &Outline) -> Result<bool> {
+    for key in held.keys.iter().rev() {
+        if let Some((_, response)) = store.answered(key)? {
+            let is_resolved = matches!(Decision::decode(&response), Some(Decision::Resolution(_)));
+            return if is_resolved { Err(decided_before()) } else { Ok(true) };
+        }
+    }
+    Ok(false)
+}
+
+fn apply(
+    store: &mut SqliteStore,
+    body: &[u8],
+    held: &Outline,
+    consent: Consent,
+    at: Timestamp,
+) -> Result<()> {
+    store.replay_entries(body, at).map_err(replay_conflict)?;
+    // An application may run without foreign keys, so the operator can overrule this check.
+    let is_waived = held.has_steps || HazardKind::OtherRow.is_accepted(consent);
+    if is_waived || store.keeps_references_of(body)? {
+        return Ok(());
+    }
+    let message = "the transaction would leave a row whose foreign key refers to nothing";
+    Err(hazard_refusal(&Hazard::new(HazardKind::OtherRow, message.into())))
+}
+
+fn ensure_same_rows(
+    store: &mut SqliteStore,
+    body: &[u8],
+    held: &Outline,
+    Recheck { after, consent }: Recheck,
+) -> Result<()> {
+    let (Some((after, tag)), Some(version)) = (after, held.held_version()) else { return Ok(()) };
+    let layouts: &mut Layouts<'_> = &mut |table| store.layout(table);
+    let batch = read_changes(body, layouts, |_| true)?;
+    let used =
+        used_keys(&KeyUse::under(layouts, &batch.tables, &batch.transactions[0].operations)?);
+    let mut history = KeyHistory::watching(&used, layouts)?;
+    history.read(store, after, MAX_PROOF_BYTES)?;
+    // The holder may have followed another history, whose versions say nothing about this one.
+    if history.tag_at(after) != tag {
+        history.forget();
+    }
+    let hazards = history.hazards(&used, after, version);
+    let obstacle = hazards.iter().find(|hazard| !hazard.kind.is_accepted(consent));
+    obstacle.map_or(Ok(()), |hazard| Err(hazard_refusal(hazard)))
+}
+
+pub(crate) fn hazard_refusal(hazard: &Hazard) -> Error {
+    conflict(&hazard.message).hint(hazard.kind.name_and_hint().1)
+}
+
+pub(crate) fn conflict(why: &str) -> Error {
+    let message = format!("the held commit conflicts with the current data: {why}");
+    Error::new(Kind::Conflict, codes::REPLAY_CONFLICT, message)
+}
+
+/// `previous` is the chain that the held commit continued. A node of release 0.3.0 does not send it.
+fn ensure_drops_nothing_newer(
+    log: &mut dyn Source,
+    head: Position,
+    held: &Outline,
+    previous: Option<Chain>,
+) -> Result<()> {
     let Some(first) = held.dropped.first() else { return Ok(()) };
     let unproven = || unsafe_drop(first, "the log does not prove that the table is as it was then");
-    // A node of release 0.3.0 sends no link.
-    let mut wanted = held.link.ok_or_else(unproven)?.previous;
+    let mut wanted = previous.ok_or_else(unproven)?;
     let mut tables = held.dropped.clone();
     held.add_former_names(&mut tables);
 
-    let head = store.position();
     if head.chain == wanted {
         return Ok(());
     }
     let mut bytes = 0;
     for before in (0..head.version.0).rev().take(MAX_PROOF_COMMITS).map(Version) {
-        if store.chain_at(before)?.is_none() {
+        if log.chain_at(before)?.is_none() {
             break;
         }
-        let commit = store.after(before, 1)?.into_iter().next();
+        let commit = log.after(before, 1)?.into_iter().next();
         let commit = commit.filter(|it| it.version() == before.next()).ok_or_else(unproven)?;
-        let mut body = if commit.parts() == 0 { commit.body().to_vec() } else { Vec::new() };
-        for index in 0..commit.parts() {
-            if bytes + body.len() <= MAX_PROOF_BYTES {
-                body.extend(store.part(commit.version(), index)?);
-            }
-        }
+        let Some(body) = body_of(log, &commit, MAX_PROOF_BYTES - bytes)? else { break };
         bytes += body.len();
-        if bytes > MAX_PROOF_BYTES {
-            break;
-        }
 
         let newer = Outline::of(&body)?;
-        if let Some(link) = newer.link.filter(|link| link.chain == wanted) {
+        if let Some(link) = newer.link().filter(|link| link.chain == wanted) {
             wanted = link.previous;
             newer.add_former_names(&mut tables);
         } else if let Some(table) = tables.intersection(&newer.touched).next() {
@@ -225,12 +234,10 @@ fn replay_conflict(error: Error) -> Error {
         return Error::invalid(codes::STEP_REFUSED, error.message()).hint(error.hint_text());
     }
     match error.kind() {
-        Kind::Diverged | Kind::Invalid => Error::new(
-            Kind::Conflict,
-            codes::REPLAY_CONFLICT,
-            format!("the held commit conflicts with the current data: {}", error.message()),
-        )
-        .hint("compare `syncline held show` with the current rows, write only what is still missing, then discard it"),
+        Kind::Diverged | Kind::Invalid => conflict(error.message()).hint(
+            "compare `syncline held show` with the current rows; replay the entry alone with --force to overwrite \
+             changed ones, or edit the output of `held show --sql` and pass it to `held resolve`, or discard the entry",
+        ),
         _ => error,
     }
 }

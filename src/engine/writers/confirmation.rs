@@ -51,7 +51,7 @@ pub enum Confirmation {
 }
 
 /// Visits the row of a table of [`state`] with this key, or else its rows up to `limit`.
-pub(super) fn scan_state(
+pub(in crate::engine) fn scan_state(
     reader: &mut ReadConnection,
     table: &str,
     key: Option<i64>,
@@ -74,7 +74,7 @@ pub(super) fn scan_state(
 
 impl Database {
     /// The row of a table of [`state`] with this key, or else its first rows. Blocks on storage.
-    pub(super) fn merge_rows<T: DeserializeOwned>(
+    pub(in crate::engine) fn merge_rows<T: DeserializeOwned>(
         &self,
         table: &str,
         key: Option<i64>,
@@ -105,7 +105,7 @@ impl Database {
     }
 
     /// For a write that the stream has brought back. Blocks on storage.
-    pub(super) fn has_won(&self, receipt: Position) -> Result<bool> {
+    pub(in crate::engine) fn has_won(&self, receipt: Position) -> Result<bool> {
         Ok(self.outcome_in_stream(receipt)? == Confirmation::Confirmed)
     }
 
@@ -125,7 +125,7 @@ impl Database {
         self.outcome_in_stream(receipt).map(Some)
     }
 
-    pub(super) async fn wait_until_confirmed(
+    pub(in crate::engine) async fn wait_until_confirmed(
         &self,
         receipt: Position,
         within: Duration,
@@ -213,7 +213,7 @@ impl Database {
 
     /// After the stream has lost messages, writers may have merged in different orders, and one may hold what another has
     /// applied. A reload then replaces one writer's verdicts, and would overturn a decision about them.
-    pub(super) async fn ensure_verdicts_are_shared(&self) -> Result<()> {
+    pub(in crate::engine) async fn ensure_verdicts_are_shared(&self) -> Result<()> {
         let merge_state = self.shared().merge_state().filter(|_| self.role() == Role::Writer);
         let Some(merge_state) = merge_state else { return Ok(()) };
         let timeout = self.options().limits.busy_timeout.max(COMPARISON_TIMEOUT);
@@ -234,7 +234,7 @@ impl Database {
     }
 
     /// Commits an operator's decision as a transaction of this writer, and waits until it is confirmed.
-    pub(super) async fn decide(
+    pub(in crate::engine) async fn decide(
         &self,
         build: impl FnOnce(&mut SqliteStore) -> Result<(WriterBatch, Vec<Operation>)> + Send + 'static,
     ) -> Result<Position> {

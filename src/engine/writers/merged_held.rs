@@ -4,6 +4,7 @@
 use crate::change::{BodyReader, Change, Decoder, ValueRef, Version};
 use crate::codes;
 use crate::engine::database::Database;
+use crate::engine::database::held::ORPHAN_NOTE;
 use crate::error::Result;
 use crate::protocol::merge::outbox::{CURSOR_KEY, OwnCursor};
 use crate::protocol::merge::state::{self, ORIGINS, WRITERS};
@@ -17,7 +18,9 @@ impl Database {
         }
         let all = self.held_headers()?;
         // Other reasons belong to rows that were found by comparing, and were never one commit.
-        for (id, held) in all.iter().filter(|(_, held)| held.reason == "undone") {
+        for (id, held) in
+            all.iter().filter(|(_, held)| held.reason.trim_end_matches(ORPHAN_NOTE) == "undone")
+        {
             match self.discard_if_merged(*id, held) {
                 // The subscriber and a `held list` may both be at it.
                 Err(error) if error.code() == codes::HELD_UNKNOWN => {}

@@ -25,14 +25,13 @@
 //! | `collector`, `publisher`, `subscriber` | the three threads |
 //! | `merging` | the tasks that they send the writer's thread |
 //! | `state`, `preset` | what the threads share; what this preset changes in the common code |
-//! | `confirmation`, `held`, `conflicts`, `merged_held` | what became of a write |
+//! | `confirmation`, `conflicts`, `merged_held` | what became of a write |
 //! | `reload`, `streams` | a writer that the stream has left behind; writers that read another stream |
 //! | `status` | what a writer reports of itself and the others |
 
 mod collector;
 pub(super) mod confirmation;
 pub(super) mod conflicts;
-pub(super) mod held;
 mod merged_held;
 pub(super) mod merging;
 mod preset;

@@ -32,13 +32,45 @@ pub(crate) struct Consent {
 }
 
 impl HazardKind {
+    /// The stable name of a hazard, and the next step.
+    pub fn name_and_hint(self) -> (&'static str, &'static str) {
+        const ALONE: &str =
+            "if you want that, replay the entry alone: `syncline held replay URL ID`";
+        const OTHER_ROW: &str = "check `syncline held show URL ID`, then resolve or discard the entry; if the row is the right one, replay the entry alone with --force";
+        match self {
+            Self::LacksValue => ("lacks_value", "supply the value"),
+            Self::BuildsOnHeld => (
+                "depends",
+                "first decide the entry that this one builds on; `syncline held list` shows the group",
+            ),
+            Self::BuildsOnDecided => ("depends", OTHER_ROW),
+            Self::OtherRow => ("other_row", OTHER_ROW),
+            Self::Rewritten => (
+                "rewritten",
+                "convert the values in `syncline held show URL ID --sql` as the migration did, and pass the result to `syncline held resolve`; if they need no change, replay the entry alone with --force",
+            ),
+            Self::Unverified => (
+                "unverified",
+                "if your application never reuses a key for another row, add --force",
+            ),
+            Self::Overwrites => ("overwrites", ALONE),
+            Self::DeletesChanged => ("deletes", ALONE),
+            Self::Revives => ("revives", ALONE),
+            Self::Miscounts => (
+                "refused",
+                "a replay may count a change twice; correct the statements of `syncline held show URL ID --sql` and pass them to `syncline held resolve`, or discard the entry",
+            ),
+            Self::PassesKey => ("refused", ALONE),
+        }
+    }
+
     /// Whether a replay of one entry goes ahead only if it is forced.
     pub fn needs_force(self) -> bool {
         let is_accepted = |is_forced| self.is_accepted(Consent { is_single: true, is_forced });
         is_accepted(true) && !is_accepted(false)
     }
 
-    pub(super) fn is_accepted(self, consent: Consent) -> bool {
+    pub fn is_accepted(self, consent: Consent) -> bool {
         #[cfg(feature = "planted")]
         if crate::planted("replay-by-key") && self <= Self::OtherRow
             || crate::planted("bulk-overwrites") && self == Self::Overwrites
@@ -70,7 +102,7 @@ pub(crate) struct Hazard {
 }
 
 impl Hazard {
-    pub(super) fn new(kind: HazardKind, message: String) -> Hazard {
+    pub fn new(kind: HazardKind, message: String) -> Hazard {
         Hazard { kind, message, column: None }
     }
 }

@@ -1,6 +1,7 @@
 //! The keys that a transaction uses, read from its operations under the present schema.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -13,7 +14,10 @@ use crate::change::identity::{Identity, is_same_value};
 use crate::change::layout::{Layout, ROWID};
 use crate::error::Result;
 
-pub(super) fn key_hash(key: &[u8]) -> KeyHash {
+/// Finds a table's present layout by its name.
+pub(crate) type Layouts<'a> = dyn FnMut(&str) -> Result<Option<Arc<Layout>>> + 'a;
+
+pub(crate) fn key_hash(key: &[u8]) -> KeyHash {
     xxh3_64(key)
 }
 
@@ -34,7 +38,7 @@ pub(super) fn gained_key(
 
 /// A row as an operation leaves it.
 #[derive(Clone, Copy)]
-pub(super) struct WrittenRow<'a> {
+pub(crate) struct WrittenRow<'a> {
     header: &'a TableHeader,
     values: &'a [Value],
 }
@@ -52,7 +56,7 @@ impl WrittenRow<'_> {
 }
 
 #[derive(Default)]
-pub(super) struct KeyUse<'a> {
+pub(crate) struct KeyUse<'a> {
     /// The keys that it gives to rows, each with the last such row.
     pub gives: BTreeMap<RowKey, WrittenRow<'a>>,
     /// Those of them that belong to counters which it inserts.
@@ -79,13 +83,21 @@ impl<'a> KeyUse<'a> {
         headers: &'a [TableHeader],
         operations: &'a [Operation],
     ) -> Result<KeyUse<'a>> {
+        KeyUse::under(&mut |table| tables.layout(table), headers, operations)
+    }
+
+    pub fn under(
+        layouts: &mut Layouts<'_>,
+        headers: &'a [TableHeader],
+        operations: &'a [Operation],
+    ) -> Result<KeyUse<'a>> {
         let mut keys = KeyUse::default();
         for operation in operations {
             match operation {
                 Operation::Row { table, before, after } => {
                     let header = &headers[*table];
                     keys.tables.insert(header.name.clone());
-                    if let Some(layout) = tables.layout(&header.name)? {
+                    if let Some(layout) = layouts(&header.name)? {
                         keys.add_row(&layout, header, before.as_deref(), after.as_deref());
                     }
                 }

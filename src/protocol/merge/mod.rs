@@ -50,7 +50,7 @@ mod footprint;
 pub(crate) mod hazard;
 mod journal;
 mod judge;
-mod key_use;
+pub(crate) mod key_use;
 mod legacy;
 pub(crate) mod marks;
 pub(crate) mod merger;

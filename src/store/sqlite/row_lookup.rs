@@ -1,17 +1,17 @@
-//! Finds rows by their key or by a unique value, on a read connection. Rows have the columns of their [`Layout`].
+//! Finds rows by their key or by a unique value. Rows have the columns of their [`Layout`].
 //!
 //! Left out: unique indexes that depend on generated columns.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::ReadConnection;
 use super::client::text::index_parts;
 use super::raw::Db;
 use super::schema::Schema;
 use super::schema::constraints::{ForeignKey, foreign_keys};
 use super::schema::layout::layout;
 use super::source::in_snapshot;
+use super::{ReadConnection, SqliteStore};
 use crate::change::layout::Layout;
 use crate::change::{ObjectKind, Value, ValueRef, quoted};
 use crate::error::{Kind, Result};
@@ -36,15 +36,28 @@ struct IndexTerm {
     collation: String,
 }
 
+fn with_lookup<T>(db: Db, work: impl FnOnce(&mut RowLookup<'_>) -> Result<T>) -> Result<T> {
+    in_snapshot(db, || {
+        let schema = &Schema::load(db)?;
+        let foreign_keys = foreign_keys(db, schema)?;
+        work(&mut RowLookup { db, schema, foreign_keys, layouts: HashMap::new() })
+    })
+}
+
 impl ReadConnection {
     /// Runs `work` in one snapshot.
     pub fn with_lookup<T>(&self, work: impl FnOnce(&mut RowLookup<'_>) -> Result<T>) -> Result<T> {
-        let db = self.db;
-        in_snapshot(db, || {
-            let schema = &Schema::load(db)?;
-            let foreign_keys = foreign_keys(db, schema)?;
-            work(&mut RowLookup { db, schema, foreign_keys, layouts: HashMap::new() })
-        })
+        with_lookup(self.db, work)
+    }
+}
+
+impl SqliteStore {
+    /// `work` also sees what the open unit has written.
+    pub(crate) fn with_lookup<T>(
+        &self,
+        work: impl FnOnce(&mut RowLookup<'_>) -> Result<T>,
+    ) -> Result<T> {
+        with_lookup(self.db, work)
     }
 }
 

@@ -169,6 +169,30 @@ fn a_write_that_was_repeated_since_is_not_replayed() {
     world.close();
 }
 
+/// Two nodes hold one commit. One has resolved it, and the other must not add the original.
+#[test]
+fn a_commit_that_was_overwritten_by_force_is_not_replayed_again() {
+    let before = ["CREATE TABLE t (id INTEGER PRIMARY KEY, v)", "INSERT INTO t VALUES (1, 'a')"];
+    let world = Undone::new(&before, &["UPDATE t SET v = 'undone'"]);
+    world.run("UPDATE t SET v = 'newer'");
+    let id = world.writer.held_list().unwrap()[0].id;
+    let body = world.writer.held_body(id).unwrap();
+    block_on(world.writer.held_replay_forced(id)).unwrap();
+    assert_eq!(count(&mut world.writer.session(), "t WHERE v = 'undone'"), 1);
+
+    world.run("UPDATE t SET v = 'a'");
+    assert_eq!(block_on(world.writer.replay(body)).unwrap_err().code(), "HELD_UNKNOWN");
+    // Nor does the write's client, if it asks again.
+    let request = Some(RequestId { client: "c".into(), sequence: 0 });
+    let options = RequestOptions { request, ..RequestOptions::default() };
+    assert_eq!(
+        run_with(&mut world.writer.session(), &["UPDATE t SET v = 'undone'"], &options),
+        [""; 0]
+    );
+    assert_eq!(count(&mut world.writer.session(), "t WHERE v = 'a'"), 1);
+    world.close();
+}
+
 /// What is sent to be replayed is not what was held here: a body that is none, or a step that lies, is its
 /// sender's fault. The writer goes on writing.
 #[test]

@@ -106,7 +106,7 @@ const ACCESS: &[(&str, &str, &str, &str, u16)] = &[
     ("operators", "POST", "/v1/databases/{db}/held/{item}/replay", "nnnn f fff f yy", 404),
     ("operators", "POST", "/v1/databases/{db}/held/{item}/resolve", "nnnn f fff f yy", 400),
     ("operators", "GET", "/v1/databases/{db}/held/{item}/sql", "nnnn f fff f yy", 400),
-    ("operators", "POST", "/v1/databases/{db}/held/replay", "nnnn f fff f yy", 400),
+    ("operators", "POST", "/v1/databases/{db}/held/replay", "nnnn f fff f yy", 200),
     ("operators", "POST", "/v1/databases/{db}/verify", "nnnn f fff f yy", 200),
     ("operators", "POST", "/v1/databases/{db}/copies/{item}/verify", "nnnn f fff f yy", 400),
     ("operators", "POST", "/v1/databases/{db}/promote", "nnnn f fff f yy", 200),

@@ -5,6 +5,7 @@ mod copy_file;
 mod corruption;
 mod first_copy;
 mod health;
+mod held;
 mod operators;
 mod proxy;
 mod replays;

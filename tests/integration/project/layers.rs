@@ -277,7 +277,7 @@ const ENGINE: &[&[&str]] = &[
     &["database"],
     &["readers", "leader", "coordination"],
     &["relay", "writers", "mirror"],
-    &["backup"],
+    &["backup", "held"],
     &["local_only"],
     &["roles", "inspect"],
     &["cluster", "application"],

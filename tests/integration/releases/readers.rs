@@ -90,7 +90,7 @@ fn opens_and_goes_on(version: &Path) {
         assert_eq!(at[part], expected["position"][part], "{part}: {}", writer.logged());
     }
     assert_eq!(run(&writer, EVERYTHING)["rows"], expected["rows"]);
-    assert_eq!(listed("held list", &reader), expected["held"].as_array().unwrap()[..]);
+    assert_recorded(&listed("held list", &reader), &expected["held"]);
     for node in [&writer, &reader] {
         assert_verified(node);
         if expected["format"] == 2 {
@@ -103,6 +103,8 @@ fn opens_and_goes_on(version: &Path) {
     // It writes on where it was, and what was held can still be brought back.
     run(&reader, "INSERT INTO notes (text) VALUES ('years later')");
     let id = listed("held list", &reader)[0]["id"].to_string();
+    let script = operate("held show", &reader, &[&id, "--sql"]).unwrap();
+    assert!(script.contains("VALUES") && script.contains("'undone by the restore'"), "{script}");
     operate("held replay", &reader, &[&id]).unwrap();
     run(&writer, "ALTER TABLE notes ADD COLUMN more TEXT");
     let after = in_step(&writer, &reader);
@@ -194,7 +196,11 @@ fn held_entries_of_both_kinds_open_and_go_on() {
         {
             in_step(&writer, node);
             let entries = shown_entries(node);
-            assert_recorded(&entries, &expected[kind]);
+            // Release 0.4.0 named no tables for an undone commit.
+            let mut recorded = expected[kind].clone();
+            recorded[0]["tables"] = json!(["notes"]);
+            recorded[1]["tables"] = json!(["late"]);
+            assert_recorded(&entries, &recorded);
             operate("held replay", node, &[&entries[turn]["id"].to_string()]).unwrap();
             operate("held discard", node, &[&entries[1 - turn]["id"].to_string()]).unwrap();
             assert!(listed("held list", node).is_empty());

@@ -146,6 +146,21 @@ fn a_script_for_another_row_or_a_missing_one_runs_only_after_an_edit() {
     assert_eq!(ids(node), [gone, own_row]);
 }
 
+/// The script would close the second entry without its row.
+#[test]
+fn a_script_that_was_printed_for_another_entry_is_refused() {
+    let writers = Writers::start();
+    let third = "INSERT INTO customers (id, mail) VALUES (3, 'y')";
+    writers.race(B, &[(A, FIRST), (B, SECOND), (B, third)]);
+    let node = &writers[A];
+    let [one, other] = ids(node).try_into().unwrap();
+    let sql = get(node, &format!("/{one}/sql"))["sql"].as_str().unwrap().replace("'Z'", "'w'");
+    let resolve = |id: i64| post(node, &format!("/{id}/resolve"), json!({"sql": sql}));
+    assert_eq!(code(&resolve(other)), "SCRIPT_INVALID");
+    assert_eq!(code(&resolve(one)), "ok");
+    assert_eq!(ids(node), [other]);
+}
+
 #[test]
 fn a_script_leaves_out_a_value_that_its_own_writer_has_replaced() {
     let writers = Writers::start();

@@ -11,7 +11,7 @@ use rusqlite::types::Null;
 use super::functions::Context;
 use super::{Deadline, Row, StatementRunner};
 use crate::background::StopSignal;
-use crate::change::{DatabaseDigest, Object, Position, Timestamp, Value, ValueRef};
+use crate::change::{DatabaseDigest, Object, Position, RequestId, Timestamp, Value, ValueRef};
 use crate::error::{Error, Result};
 use crate::store::Standing;
 use crate::store::disk::Disk;
@@ -157,6 +157,17 @@ impl ReadConnection {
 
     pub fn held(&self) -> Result<Vec<HeldCommit>> {
         held::list(self.db)
+    }
+
+    pub fn find_held(&self, id: i64) -> Result<Option<HeldCommit>> {
+        held::find(self.db, id)
+    }
+
+    /// The stored response to the write with this id.
+    pub fn response_to(&self, id: &RequestId) -> Result<Option<Vec<u8>>> {
+        let sql = "SELECT response FROM main._syncline_request WHERE client = ?1 AND sequence = ?2";
+        let key = [ValueRef::Text(&id.client), state::int(id.sequence)];
+        Ok(self.db.query_all(sql, &key, |row| Ok(row.blob(0)?.to_vec()))?.pop())
     }
 
     pub fn held_bodies(&self, held: &HeldCommit) -> Result<Vec<Vec<u8>>> {

@@ -53,7 +53,16 @@ fn hold(db: Db, commit: &Commit, reason: &str, at: Timestamp, parts: Parts<'_>) 
 }
 
 pub(crate) fn list(db: Db) -> Result<Vec<HeldCommit>> {
-    db.query_all("SELECT id, at, reason, frame FROM main._syncline_held ORDER BY id", &[], |row| {
+    select(db, "ORDER BY id", &[])
+}
+
+pub(crate) fn find(db: Db, id: i64) -> Result<Option<HeldCommit>> {
+    Ok(select(db, "WHERE id = ?1", &[ValueRef::Integer(id)])?.pop())
+}
+
+fn select(db: Db, clause: &str, arguments: &[ValueRef<'_>]) -> Result<Vec<HeldCommit>> {
+    let sql = format!("SELECT id, at, reason, frame FROM main._syncline_held {clause}");
+    db.query_all(&sql, arguments, |row| {
         Ok(HeldCommit {
             id: row.i64(0),
             at: Timestamp(row.u64(1)),
@@ -88,8 +97,7 @@ impl SqliteStore {
 
     /// The held commit with this id.
     pub fn held_one(&self, id: i64) -> Result<HeldCommit> {
-        let found = self.held()?.into_iter().find(|held| held.id == id);
-        found.ok_or_else(|| {
+        find(self.db, id)?.ok_or_else(|| {
             Error::invalid(codes::HELD_UNKNOWN, format!("nothing is held under the id {id}"))
                 .hint("`syncline held list` shows the ids")
         })
@@ -130,6 +138,16 @@ impl SqliteStore {
             found.is_ok_and(|index| applied[index].chain() == held.commit.chain())
         };
         all.iter().filter(is_back).try_for_each(|held| self.delete_held(held.id))
+    }
+
+    /// Appends `note` to the reasons of these held commits.
+    pub(crate) fn amend_held(&mut self, ids: &[i64], note: &str) -> Result<()> {
+        let ids: Vec<_> = ids.iter().map(i64::to_string).collect();
+        let sql = format!(
+            "UPDATE main._syncline_held SET reason = reason || ?1 WHERE id IN ({})",
+            ids.join(", ")
+        );
+        self.db.execute(&sql, &[ValueRef::Text(note)])
     }
 
     /// Deletes a held commit.

@@ -13,8 +13,9 @@
 //!
 //! A dropped table or column has no before-images, so the caller must prove that its rows are unchanged.
 //!
-//! Left out: foreign keys (a row is replayed even if its undone parent was not), and columns that were renamed or
-//! swapped since (a row has values, not names).
+//! Foreign keys, and whether a key still names the same row, are also left to the caller.
+//!
+//! Left out: columns that were renamed or swapped since (a row has values, not names).
 
 use super::group::UnhookedChanges;
 use crate::change::layout::is_system_table;
@@ -26,6 +27,7 @@ use crate::codes;
 use crate::error::{Error, Kind, Result};
 use crate::store::history::diverged;
 use crate::store::sqlite::SqliteStore;
+use crate::store::sqlite::capture::CaptureMode;
 use crate::store::sqlite::client::authorizer::check_name;
 use crate::store::sqlite::schema::sequences::{self, Sequences};
 use crate::store::sqlite::schema::{SETTINGS, SchemaEntry, is_virtual_sql, settings};
@@ -89,8 +91,11 @@ impl SqliteStore {
             }
             Change::Schema(step) => {
                 self.check_step_fits(step)?;
-                self.apply_step(step)?;
                 self.unit().schema_changed = true;
+                let applied = self.apply_step(step);
+                // A dry run goes on in the same unit after a refusal.
+                self.capture.mode = CaptureMode::Record;
+                applied?;
                 self.capture.record_step(step);
                 self.capture.spool.entry_ended()
             }

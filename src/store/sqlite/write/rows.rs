@@ -213,7 +213,15 @@ impl SqliteStore {
             return Ok(());
         }
         let body = self.capture.spool.read(0, self.capture.spool.len())?;
-        let (mut reader, mut decoder) = (BodyReader::default(), Decoder(&body));
+        if self.keeps_references_of(&body)? { Ok(()) } else { Err(broken_key()) }
+    }
+
+    /// Whether the foreign keys hold that the rows of `body` could have broken. The body must have no schema step.
+    pub(crate) fn keeps_references_of(&mut self, body: &[u8]) -> Result<bool> {
+        if !self.has_foreign_keys() {
+            return Ok(true);
+        }
+        let (mut reader, mut decoder) = (BodyReader::default(), Decoder(body));
         let (mut before, mut after) = (Vec::new(), Vec::new());
         while let Some(change) = reader.next(&mut decoder)? {
             let Change::Row(row) = change else { continue };
@@ -225,10 +233,10 @@ impl SqliteStore {
             }
             let (old, new) = (row.before.map(|_| &before[..]), row.after.map(|_| &after[..]));
             if !self.keyed(&reader.table(row.table).name)?.keeps_references(old, new)? {
-                return Err(broken_key());
+                return Ok(false);
             }
         }
-        Ok(())
+        Ok(true)
     }
 
     /// A table with a row that refers to nothing, by a foreign key that has one of `concerned` as child or as parent.

@@ -35,7 +35,7 @@ const ON_SHOP: &[Case] = &[
     ("held list", "@", 0, "nothing is held"),
     ("held show", "@ 1", 2, "HELD_UNKNOWN"),
     ("held replay", "@ 1", 2, "HELD_UNKNOWN"),
-    ("held resolve", "@ 1 --sql fix.sql", 2, "NOT_WRITERS"),
+    ("held resolve", "@ 1 --sql fix.sql", 2, "HELD_UNKNOWN"),
     ("held discard", "@ 1", 2, "HELD_UNKNOWN"),
     ("conflicts list", "@", 0, "there are no conflicts"),
     ("conflicts show", "@ 1", 2, "CONFLICT_UNKNOWN"),

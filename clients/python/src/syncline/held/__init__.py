@@ -1,4 +1,4 @@
-"""Reads and decides the transactions that lost a conflict in a multi-master database.
+"""Reads and decides held transactions: those that lost a conflict, and those that a failover or restore has undone.
 
     held = syncline.HeldTransactions("http://berlin:8079/shop")
     for entry in held.watch():

@@ -10,9 +10,9 @@ from .watching import Watch
 
 
 class HeldTransactions:
-    """The held transactions of a multi-master database.
+    """The held transactions of a database.
 
-    `url` is a writer's admin address and the database, such as `http://berlin:8079/shop`. The options `ca`,
+    `url` is the holding node's admin address and the database, such as `http://berlin:8079/shop`. The options `ca`,
     `connect_timeout`, `response_timeout` and `failover_timeout` are those of `syncline.connect`.
 
     Each entry is decided once. If somebody else was first, you get an error with the code HELD_UNKNOWN.

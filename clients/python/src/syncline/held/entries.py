@@ -45,7 +45,7 @@ class Entry:
     id: int
     reason: str
     writer: str | None
-    """None for a commit that a failover or restore has undone. Such an entry has no `changes`."""
+    """None for a commit that a failover or restore has undone."""
     changes: list[Change]
     hazards: list[Hazard]
 

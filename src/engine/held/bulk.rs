@@ -11,20 +11,22 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::sync::watch;
 
-use super::decision::{UNDONE_HINT, ignore_loss, lost_to_write};
+use super::bulk_undone::UndoneRun;
+use super::decision::{ignore_loss, lost_to_write};
+use super::list::is_undone;
 use super::replay::{Attempt, ReplayTerms, SubmittedReplay, SuppliedValues, next_step};
+use super::submission::Operator;
 use crate::backup::Scratch;
 use crate::engine::database::Database;
-use crate::engine::database::held::Held;
 use crate::engine::state::task::closing;
 use crate::engine::write::commit::ensure_space;
+use crate::engine::write::replay::Rehearsal;
 use crate::engine::writers::merging::collect::{Submitter, rules};
 use crate::error::{Error, Result};
 use crate::net::timer;
 use crate::protocol::merge::backlog::Listed;
 use crate::protocol::merge::hazard::Consent;
 use crate::protocol::merge::replay::Planner;
-use crate::protocol::merge::state::FIRST_REJECTED;
 use crate::store::sqlite::SqliteStore;
 
 /// The entries that share one sync and one round trip through the stream, at most.
@@ -59,10 +61,6 @@ impl SkippedEntry {
             hint: hint.into(),
         }
     }
-
-    fn undone(Held { id, reason, .. }: Held) -> SkippedEntry {
-        SkippedEntry { id, group: id, kind: "undone", reason, hint: UNDONE_HINT.into() }
-    }
 }
 
 impl BulkReport {
@@ -83,7 +81,7 @@ impl BulkReport {
     /// Somebody else may have decided an entry since the run skipped it. Blocks on storage.
     fn rechecked(mut self, database: &Database) -> Result<BulkReport> {
         for entry in std::mem::take(&mut self.remaining) {
-            if entry.id < FIRST_REJECTED || database.is_rejected(entry.id)? {
+            if is_undone(entry.id) || database.is_rejected(entry.id)? {
                 self.remaining.push(entry);
             } else {
                 self.decided_elsewhere.push(entry.id);
@@ -104,8 +102,9 @@ impl BulkReport {
 }
 
 pub(crate) struct BulkReplay {
+    undone: UndoneRun,
     terms: ReplayTerms,
-    entries: Vec<Listed>,
+    rejected: Vec<Listed>,
     report: BulkReport,
 }
 
@@ -116,15 +115,22 @@ impl Database {
         values: SuppliedValues,
         is_forced: bool,
     ) -> Result<BulkReplay> {
-        self.ensure_many_writers()?;
-        self.ensure_may_decide()?;
-        let terms = self.replay_terms(values, Consent { is_single: false, is_forced }).await?;
+        let consent = Consent { is_single: false, is_forced };
+        let terms = self.replay_terms(values, consent).await?;
         self.blocking(move |database| {
             database.discard_merged()?;
-            let remaining =
-                database.held_commits()?.into_iter().map(SkippedEntry::undone).collect();
-            let report = BulkReport { remaining, ..BulkReport::default() };
-            Ok(BulkReplay { terms, entries: database.backlog()?, report })
+            let undone = UndoneRun::load(database, consent)?;
+            let mut rejected = database.backlog()?;
+            let mut report = BulkReport::default();
+            // A follower can decide only the commits that it has undone itself.
+            if let Err(error) = database.ensure_may_decide() {
+                if undone.remaining() == 0 && !rejected.is_empty() {
+                    return Err(error);
+                }
+                let skip = |entry| SkippedEntry::refused(&entry, "refused", &error);
+                report.remaining.extend(rejected.drain(..).map(skip));
+            }
+            Ok(BulkReplay { undone, terms, rejected, report })
         })
         .await
     }
@@ -144,26 +150,31 @@ impl Database {
 
 impl BulkReplay {
     pub fn total(&self) -> usize {
-        self.entries.len()
+        self.undone.remaining() + self.rejected.len()
     }
 
     /// `progress` gets the number of entries that are done.
     pub async fn run(
         mut self,
         database: &Database,
+        operator: &dyn Operator,
         progress: &watch::Sender<usize>,
     ) -> Result<BulkReport> {
-        let mut done = 0;
-        while done < self.entries.len() {
-            let next = &self.entries[done..];
+        while let Some((entry, attempt)) = self.undone.replay_next(database, operator).await? {
+            self.report.add(&entry, attempt);
+            progress.send_modify(|done| *done += 1);
+        }
+        let mut next = &self.rejected[..];
+        while !next.is_empty() {
             let ids = next.iter().take(STEP_ENTRIES).map(|entry| entry.id).collect();
             let outcomes = step(database, self.terms.clone(), ids).await?;
             assert!(!outcomes.is_empty(), "each step makes progress");
-            done += outcomes.len();
-            for (entry, outcome) in next.iter().zip(outcomes) {
+            let (tried, rest) = next.split_at(outcomes.len());
+            for (entry, outcome) in tried.iter().zip(outcomes) {
                 self.report.add(entry, outcome);
             }
-            progress.send_replace(done);
+            progress.send_modify(|done| *done += tried.len());
+            next = rest;
         }
         self.report.after_rivals(database).await
     }
@@ -174,27 +185,47 @@ impl BulkReplay {
         database: &Database,
         progress: &watch::Sender<usize>,
     ) -> Result<BulkReport> {
-        if self.entries.is_empty() {
+        if self.total() == 0 {
             return Ok(self.report);
         }
-        let advance = |done| progress.send(done).map_err(|_| closing());
+        let advance = |by: usize| {
+            progress.send_modify(|done| *done += by);
+            if progress.is_closed() { Err(closing()) } else { Ok(()) }
+        };
         let scratch = Scratch::below(&database.scratch_folder()?)?;
         let path = scratch.file("dry-run.db");
         let snapshot = database.preset().order.snapshot_for_peer(database)?;
         database.copy_snapshot(snapshot, &path, &mut |_, _| advance(0))?;
 
         let mut copy = SqliteStore::open_scratch(&path)?;
-        // A copy that follows would skip CHECK constraints.
-        copy.serve_clients()?;
-        let mut planner = Planner::load(&mut copy)?;
+        if !self.rejected.is_empty() {
+            // A copy that follows would skip CHECK constraints, which a merge applies.
+            copy.serve_clients()?;
+        }
         let shared = database.shared();
         copy.begin()?;
         copy.begin_unit(false)?;
-        for (done, entry) in self.entries.iter().enumerate() {
-            advance(done)?;
+
+        copy.begin_plain_writes()?;
+        let mut log = shared.serving.snapshot()?;
+        let mut rehearsal = Rehearsal::new(&mut copy, &mut log);
+        while let Some((entry, attempt)) = self.undone.rehearse_next(database, &mut rehearsal)? {
+            self.report.add(&entry, attempt);
+            advance(1)?;
+        }
+        drop(rehearsal);
+        drop(log);
+        copy.end_plain_writes()?;
+
+        if self.rejected.is_empty() {
+            return Ok(self.report);
+        }
+        let mut planner = Planner::load(&mut copy)?;
+        for entry in &self.rejected {
             let submitter = Submitter { rules: rules(shared), at: shared.now() };
             let attempt = self.terms.attempt(&mut copy, &mut planner, &submitter, entry.id)?;
             self.report.add(entry, attempt);
+            advance(1)?;
         }
         Ok(self.report)
     }

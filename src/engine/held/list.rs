@@ -1,16 +1,20 @@
-//! Reads the held transactions, and describes them in words.
+//! Reads the entries, and describes them in words.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::change::layout::ROWID;
+use crate::change::layout::{ROWID, is_system_table};
 use crate::change::{Position, Timestamp, Value, Version};
+use crate::codes;
 use crate::engine::database::Database;
 use crate::engine::database::held::{DETAIL, Held, step_in_words, unknown, value_in_words};
+use crate::engine::write::key_history::{MAX_EXAMINED_BYTES, read_changes};
+use crate::engine::write::outline::Outline;
 use crate::engine::writers::confirmation::scan_state;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::protocol::merge::backlog::{self, Listed};
+use crate::protocol::merge::key_use::Layouts;
 use crate::protocol::merge::message::{Operation, TableHeader, WriterBatch};
-use crate::protocol::merge::state::{self, REJECTED, Rejected, WRITERS};
+use crate::protocol::merge::state::{self, FIRST_REJECTED, REJECTED, Rejected, WRITERS};
 use crate::store::sqlite::ReadConnection;
 
 /// A held commit or transaction, with its place among the others.
@@ -24,16 +28,98 @@ pub(crate) struct ListedEntry {
     pub builds_on: Vec<i64>,
 }
 
-impl From<Held> for ListedEntry {
-    fn from(held: Held) -> ListedEntry {
-        let group = held.id;
-        ListedEntry { held, writer: None, tables: BTreeSet::new(), group, builds_on: Vec::new() }
+/// What an entry wrote.
+pub(super) struct EntryChanges {
+    pub id: i64,
+    /// The writer of a rejected transaction, or the position of an undone commit.
+    pub origin: String,
+    pub reason: String,
+    pub batch: WriterBatch,
+    /// Why `batch` does not have all of its rows.
+    omission: Option<&'static str>,
+}
+
+impl EntryChanges {
+    /// A resolution cannot repeat anything but the user's rows, so all else would vanish with the entry.
+    pub fn ensure_resolvable(&self) -> Result<()> {
+        let Some(omission) = self.omission else { return ensure_only_rows(self.id, &self.batch) };
+        let message = format!("{} {omission}, so no statements can replace it", self.id);
+        Err(Error::invalid(codes::REQUEST_INVALID, message)
+            .hint("check `syncline held show`, make the changes that you need with SQL, and discard this entry"))
     }
 }
 
+pub(super) fn ensure_only_rows(id: i64, batch: &WriterBatch) -> Result<()> {
+    if !batch.operations().any(|it| matches!(it, Operation::Schema(_) | Operation::Setting { .. }))
+    {
+        return Ok(());
+    }
+    let message = format!("{id} is a migration, and a resolution can only write rows");
+    Err(Error::invalid(codes::REQUEST_INVALID, message).hint(
+        "`syncline held show` lists its steps; run the migration again, and discard this entry",
+    ))
+}
+
+pub(super) fn is_undone(id: i64) -> bool {
+    id < FIRST_REJECTED
+}
+
+/// A commit that is too large to examine has no changes.
+pub(super) fn undone_changes(bodies: &[Vec<u8>], layouts: &mut Layouts<'_>) -> Result<WriterBatch> {
+    let body = if is_too_large(bodies) { Vec::new() } else { bodies.concat() };
+    read_changes(&body, layouts, |_| true)
+}
+
+pub(super) fn is_too_large(bodies: &[Vec<u8>]) -> bool {
+    bodies.iter().map(Vec::len).sum::<usize>() > MAX_EXAMINED_BYTES
+}
+
 impl Database {
-    /// All of them, in the order for a replay. Blocks on storage.
-    pub(in crate::engine) fn list_rejected(&self) -> Result<Vec<ListedEntry>> {
+    /// In the order for a replay. Blocks on storage.
+    pub(crate) fn held_entries(&self) -> Result<Vec<ListedEntry>> {
+        self.discard_merged()?;
+        let mut entries = self.list_undone()?;
+        entries.extend(self.list_rejected()?);
+        Ok(entries)
+    }
+
+    /// With its changes in words. Blocks on storage.
+    pub(crate) fn held_entry(&self, id: i64) -> Result<ListedEntry> {
+        if !is_undone(id) {
+            return Ok(describe(id, self.find_rejected(id)?, DETAIL));
+        }
+        let (held, tables) = (self.show_held_commit(id)?, tables_of(&self.held_changes(id)?.batch));
+        Ok(ListedEntry { held, writer: None, tables, group: id, builds_on: Vec::new() })
+    }
+
+    /// Blocks on storage.
+    pub(super) fn held_changes(&self, id: i64) -> Result<EntryChanges> {
+        if !is_undone(id) {
+            let Rejected { reason, batch, .. } = self.find_rejected(id)?;
+            return Ok(EntryChanges {
+                id,
+                origin: batch.writer.clone(),
+                reason,
+                batch,
+                omission: None,
+            });
+        }
+        let (held, bodies) = self.held_one(id)?;
+        let batch = self.with_reader(|reader| {
+            reader.with_lookup(|lookup| undone_changes(&bodies, &mut |table| lookup.layout(table)))
+        })?;
+        let omission = if is_too_large(&bodies) {
+            Some("is too large to examine")
+        } else if Outline::of(&bodies.concat())?.touched.iter().any(|it| is_system_table(it)) {
+            Some("writes Syncline's own tables")
+        } else {
+            None
+        };
+        let origin = held.commit.position().to_string();
+        Ok(EntryChanges { id, origin, reason: held.reason, batch, omission })
+    }
+
+    fn list_rejected(&self) -> Result<Vec<ListedEntry>> {
         let mut snapshot = self.shared().serving.snapshot()?;
         let mut entries = BTreeMap::new();
         scan_state(&mut snapshot, REJECTED, None, None, |id, value| {
@@ -60,13 +146,7 @@ impl Database {
         backlog::arrange(ids, |key| read_note(&mut snapshot, key))
     }
 
-    /// With its changes in words. Blocks on storage.
-    pub(in crate::engine) fn show_rejected(&self, id: i64) -> Result<ListedEntry> {
-        Ok(describe(id, self.find_rejected(id)?, DETAIL))
-    }
-
-    /// Blocks on storage.
-    pub(super) fn find_rejected(&self, id: i64) -> Result<Rejected> {
+    fn find_rejected(&self, id: i64) -> Result<Rejected> {
         let found = self.merge_rows(REJECTED, Some(id))?.pop();
         found.map(|(_, rejected)| rejected).ok_or_else(|| unknown(id))
     }
@@ -97,6 +177,11 @@ fn describe(id: i64, Rejected { reason, batch, .. }: Rejected, lines: usize) -> 
         changes: transaction.operations.len() as u64,
         detail: batch.operations().take(lines).map(|it| in_words(&batch, it)).collect(),
     };
+    let tables = tables_of(&batch);
+    ListedEntry { held, writer: Some(batch.writer), tables, group: id, builds_on: Vec::new() }
+}
+
+pub(super) fn tables_of(batch: &WriterBatch) -> BTreeSet<String> {
     let mut tables = BTreeSet::new();
     for operation in batch.operations() {
         if let Operation::Row { table, .. } = operation {
@@ -107,7 +192,7 @@ fn describe(id: i64, Rejected { reason, batch, .. }: Rejected, lines: usize) -> 
             }
         }
     }
-    ListedEntry { writer: Some(batch.writer), tables, ..held.into() }
+    tables
 }
 
 fn in_words(batch: &WriterBatch, operation: &Operation) -> String {

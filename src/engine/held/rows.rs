@@ -1,4 +1,4 @@
-//! Both sides of a conflict: what a held transaction wrote, and the rows that are there now.
+//! Both sides of a conflict: what an entry wrote, and the rows that are there now.
 
 use std::sync::Arc;
 
@@ -55,35 +55,40 @@ impl Database {
         id: i64,
         each: impl FnMut(&HeldRow<'_>) -> Result<()>,
     ) -> Result<()> {
-        self.each_row_of(&self.find_rejected(id)?.batch, each)
+        self.each_row_of(&self.held_changes(id)?.batch, each)
     }
 
     pub(super) fn each_row_of(
         &self,
         batch: &WriterBatch,
-        mut each: impl FnMut(&HeldRow<'_>) -> Result<()>,
+        each: impl FnMut(&HeldRow<'_>) -> Result<()>,
     ) -> Result<()> {
-        let visit = |lookup: &mut RowLookup<'_>| {
-            for operation in batch.operations() {
-                let Operation::Row { table, before, after } = operation else { continue };
-                let header = &batch.tables[*table];
-                let mut row = HeldRow {
-                    header,
-                    old: before.as_deref(),
-                    new: after.as_deref(),
-                    layout: lookup.layout(&header.name)?,
-                    current: None,
-                    clashes: Vec::new(),
-                    has_triggers: lookup.has_triggers(&header.name),
-                };
-                // A replay can leave an operation without any row.
-                if row.old.or(row.new).is_some() {
-                    row.look_up(lookup)?;
-                    each(&row)?;
-                }
-            }
-            Ok(())
-        };
-        self.with_reader(|reader| reader.with_lookup(visit))
+        self.with_reader(|reader| reader.with_lookup(|lookup| each_row(lookup, batch, each)))
     }
+}
+
+pub(super) fn each_row(
+    lookup: &mut RowLookup<'_>,
+    batch: &WriterBatch,
+    mut each: impl FnMut(&HeldRow<'_>) -> Result<()>,
+) -> Result<()> {
+    for operation in batch.operations() {
+        let Operation::Row { table, before, after } = operation else { continue };
+        let header = &batch.tables[*table];
+        let mut row = HeldRow {
+            header,
+            old: before.as_deref(),
+            new: after.as_deref(),
+            layout: lookup.layout(&header.name)?,
+            current: None,
+            clashes: Vec::new(),
+            has_triggers: lookup.has_triggers(&header.name),
+        };
+        // A replay can leave an operation without any row.
+        if row.old.or(row.new).is_some() {
+            row.look_up(lookup)?;
+            each(&row)?;
+        }
+    }
+    Ok(())
 }

@@ -1,8 +1,14 @@
-//! Commits an application's own statements in the place of a held transaction.
+//! Commits an application's own statements in the place of an entry.
 //!
-//! The statements run as a client's do. Their rows are then undone, and submitted together with the operation that closes
-//! the entry, so every writer applies both or neither. Foreign keys are checked at the end, as in any merge.
+//! The statements run as a client's do, but foreign keys are checked at the end. The same commit closes the entry:
+//!
+//! - For a rejected transaction, their rows are undone, and submitted together with the operation that closes the entry.
+//!   So every writer applies both or neither.
+//! - For an undone commit, it gets the idempotency key that a replay would have.
 
+use std::collections::BTreeSet;
+
+use super::list::ensure_only_rows;
 use crate::change::Position;
 use crate::change::capability::Capability;
 use crate::codes;
@@ -14,9 +20,13 @@ use crate::engine::state::Shared;
 use crate::engine::state::commit_kind::CommitKind;
 use crate::engine::write::commit::ensure_space;
 use crate::engine::write::job::Schedule;
+use crate::engine::write::key_history::read_changes;
+use crate::engine::write::outline::{Decision, Outline, decided_before};
+use crate::engine::write::replay::conflict;
 use crate::engine::write::run::Runner;
 use crate::engine::writers::merging::collect::{Submitter, read_body, rules, stamp_unit};
 use crate::error::{Error, Result};
+use crate::protocol::merge::key_use::{KeyUse, Layouts, key_hash};
 use crate::protocol::merge::message::{Operation, WriterBatch};
 use crate::protocol::merge::progress::Progress;
 use crate::protocol::merge::replay::Planner;
@@ -30,42 +40,59 @@ pub(super) const TRIGGERS_PRAGMA: &str = "syncline_triggers";
 /// Marks a script that must not run as it was printed. The operator deletes that line.
 pub(super) const UNREVIEWED_PRAGMA: &str = "syncline_unreviewed";
 
-struct ResolutionScript {
+pub(super) struct ResolutionScript {
     /// Each with its number in the request, from 1.
     statements: Vec<(usize, Statement)>,
     fires_triggers: bool,
 }
 
+/// The session and the options with which an operator's statements run.
+pub(super) type SqlClient = (Session, RequestOptions);
+
+fn system_call(kind: CommitKind, (session, options): SqlClient) -> SystemCall {
+    SystemCall {
+        kind,
+        session,
+        schedule: Schedule::Alone,
+        // An entry is decided once, so a repeat needs no idempotency key.
+        options: RequestOptions { request: None, ..options },
+        description: "resolve a held entry".into(),
+    }
+}
+
 impl Database {
     /// Returns once the stream has confirmed the resolution.
-    pub(crate) async fn held_resolve(
+    pub(super) async fn resolve_rejected(
         &self,
         id: i64,
-        statements: Vec<Statement>,
-        session: Session,
-        options: RequestOptions,
+        script: ResolutionScript,
+        client: SqlClient,
     ) -> Result<Position> {
-        let script = ResolutionScript::of(statements)?;
-        let within = options.timeout.unwrap_or(self.options().limits.busy_timeout);
-        let call = SystemCall {
-            kind: CommitKind::MergeDecision,
-            session,
-            schedule: Schedule::Alone,
-            // An entry is decided once, so a repeat needs no idempotency key.
-            options: RequestOptions { request: None, ..options },
-            description: format!("resolve {id}"),
-        };
+        let within = client.1.timeout.unwrap_or(self.options().limits.busy_timeout);
+        let call = system_call(CommitKind::MergeDecision, client);
         let resolution = async {
             let (_, receipt) =
-                self.system_write(call, move |runner| script.replace(runner, id)).await?;
+                self.system_write(call, move |runner| script.replace_rejected(runner, id)).await?;
             self.wait_until_confirmed(receipt, within).await.map(|()| receipt)
         };
         self.decide_entry(id, resolution).await
     }
+
+    /// At the leader. `body` is that of the undone commit, with its key.
+    pub(super) async fn commit_in_place_of(
+        &self,
+        body: Vec<u8>,
+        script: ResolutionScript,
+        client: SqlClient,
+    ) -> Result<Position> {
+        let call = system_call(CommitKind::Replay, client);
+        let written = self.system_write(call, move |runner| script.replace_undone(runner, &body));
+        Ok(written.await.map_err(with_foreign_key_hint)?.1)
+    }
 }
 
 impl ResolutionScript {
-    fn of(statements: Vec<Statement>) -> Result<ResolutionScript> {
+    pub fn of(statements: Vec<Statement>) -> Result<ResolutionScript> {
         let mut script = ResolutionScript { statements: Vec::new(), fires_triggers: true };
         let mut has_begun = false;
         let mut has_ended = false;
@@ -106,32 +133,60 @@ impl ResolutionScript {
         Ok(script)
     }
 
-    fn replace(&self, runner: &mut Runner<'_>, id: i64) -> Result<()> {
-        let replica = runner.leader.replica();
-        ensure_space(replica)?;
-        let store = &mut replica.store;
+    fn replace_rejected(&self, runner: &mut Runner<'_>, id: i64) -> Result<()> {
+        let store = runner.leader.store();
         ensure_open(store, id)?;
         if let Some(Rejected { batch, .. }) = state::load(store, REJECTED, id as u64)? {
             ensure_only_rows(id, &batch)?;
         }
+        self.prepare_unit(runner)?;
+        self.write_rows(runner)?;
+        let replica = runner.leader.replica();
+        submit_unit(&replica.shared, &mut replica.store, id).map_err(with_foreign_key_hint)
+    }
+
+    fn replace_undone(&self, runner: &mut Runner<'_>, body: &[u8]) -> Result<()> {
+        let held = Outline::of(body)?;
+        ensure_undecided(runner.leader.store(), &held)?;
+        self.prepare_unit(runner)?;
+        let start = runner.leader.store().point();
+        self.write_rows(runner)?;
+
+        let at = runner.leader.shared().now();
+        let store = runner.leader.store();
+        if !self.fires_triggers {
+            store.check_references_of_unit()?;
+        }
+        // A client that repeats its write must not add it to the resolution's.
+        for (id, response) in &held.requests {
+            store.keep_response(id, response, at)?;
+        }
+        let written = store.captured_since(&start)?;
+        let repeated = repeated_keys(body, &written, &mut |table| store.layout(table))?;
+        let response = Decision::Resolution(repeated).encode();
+        held.keys.iter().try_for_each(|key| store.keep_response(key, &response, at))
+    }
+
+    fn prepare_unit(&self, runner: &mut Runner<'_>) -> Result<()> {
+        let replica = runner.leader.replica();
+        ensure_space(replica)?;
         if self.statements.is_empty() {
             return Err(no_statements());
         }
         // The unit is still empty, and needs a savepoint.
-        store.rollback_unit()?;
-        store.begin_unit(true)?;
+        replica.store.rollback_unit()?;
+        replica.store.begin_unit(true)?;
         replica.deferred_keys = true;
-        store.db().execute_batch("PRAGMA defer_foreign_keys = ON")?;
+        replica.store.db().execute_batch("PRAGMA defer_foreign_keys = ON")
+    }
 
+    fn write_rows(&self, runner: &mut Runner<'_>) -> Result<()> {
         if self.fires_triggers {
-            self.run(runner)?;
-        } else {
-            store.suspend_side_effects()?;
-            let ran = self.run(runner);
-            runner.leader.store().resume_side_effects().and(ran)?;
+            return self.run(runner);
         }
-        let replica = runner.leader.replica();
-        submit_unit(&replica.shared, &mut replica.store, id).map_err(with_foreign_key_hint)
+        runner.leader.store().suspend_side_effects()?;
+        let ran = self.run(runner);
+        runner.leader.store().resume_side_effects().and(ran)
     }
 
     fn run(&self, runner: &mut Runner<'_>) -> Result<()> {
@@ -177,16 +232,34 @@ fn submit_unit(shared: &Shared, store: &mut SqliteStore, id: i64) -> Result<()> 
     Submitter { rules: rules(shared), at }.submit(store, batch, operations, evidence)
 }
 
-/// A resolution cannot repeat schema steps, so they would vanish with the entry.
-pub(super) fn ensure_only_rows(id: i64, batch: &WriterBatch) -> Result<()> {
-    if !batch.operations().any(|it| matches!(it, Operation::Schema(_) | Operation::Setting { .. }))
-    {
-        return Ok(());
+fn ensure_undecided(store: &mut SqliteStore, held: &Outline) -> Result<()> {
+    for key in &held.keys {
+        if store.answered(key)?.is_some() {
+            return Err(decided_before());
+        }
     }
-    let message = format!("{id} is a migration, and a resolution can only write rows");
-    Err(Error::invalid(codes::REQUEST_INVALID, message).hint(
-        "`syncline held show` lists its steps; run the migration again, and discard this entry",
-    ))
+    for (id, _) in &held.requests {
+        if let Some((version, _)) = store.answered(id)? {
+            let why = format!("its client made the request again, with version {version}");
+            return Err(conflict(&why).hint("check `syncline held show`, and discard the entry"));
+        }
+    }
+    Ok(())
+}
+
+/// The keys that `written` gives to the same rows as `held` did. What builds on those rows can still be replayed.
+fn repeated_keys(held: &[u8], written: &[u8], layouts: &mut Layouts<'_>) -> Result<BTreeSet<u64>> {
+    let held = read_changes(held, layouts, |_| true)?;
+    let written = read_changes(written, layouts, |_| true)?;
+    let held = KeyUse::under(layouts, &held.tables, &held.transactions[0].operations)?;
+    let written = KeyUse::under(layouts, &written.tables, &written.transactions[0].operations)?;
+    let mut repeated = BTreeSet::new();
+    for (key, row) in &held.gives {
+        if written.gives.get(key).is_some_and(|other| row.is_repeated_by(other)) {
+            repeated.insert(key_hash(key));
+        }
+    }
+    Ok(repeated)
 }
 
 fn with_foreign_key_hint(error: Error) -> Error {

@@ -2,7 +2,8 @@
 
 use serde::Serialize;
 
-use super::replay::{ensure_no_migration, is_about_entry, kind_and_hint};
+use super::list::is_undone;
+use super::replay::{ensure_no_migration, is_about_entry};
 use crate::engine::database::Database;
 use crate::error::Result;
 use crate::net::timer;
@@ -22,7 +23,7 @@ pub(crate) struct ShownHazard {
 impl ShownHazard {
     fn of(Hazard { kind, message, .. }: Hazard) -> ShownHazard {
         ShownHazard {
-            kind: kind_and_hint(kind).0,
+            kind: kind.name_and_hint().0,
             reason: message,
             needs_review: kind.needs_force(),
         }
@@ -50,10 +51,15 @@ impl ReplayPreview {
 }
 
 impl Database {
-    /// Only a working writer can plan a replay. Any other node still shows the entry, and says that it is unchecked.
+    /// Only a working writer can plan the replay of a rejected transaction. Any other node still shows the entry, and
+    /// says that it is unchecked.
     pub(crate) async fn preview_replay(&self, id: i64) -> ReplayPreview {
+        if is_undone(id) {
+            let previewed = self.blocking(move |it| it.preview_undone(id)).await;
+            return previewed.unwrap_or_else(|it| ReplayPreview::unchecked(it.message()));
+        }
         let planned = async {
-            self.ensure_merge_entry(id)?;
+            self.ensure_many_writers()?;
             let task = self.write_queue()?.deferred_task(move |leader| {
                 // The planner must find the clients' latest commits in the outbox.
                 leader.merging(|_, _| Ok(()))?;
@@ -65,6 +71,13 @@ impl Database {
             planned = planned => planned.unwrap_or_else(|it| ReplayPreview::unchecked(it.message())),
             _ = timer(self.options().limits.busy_timeout) => ReplayPreview::unchecked("the writer is busy"),
         }
+    }
+
+    /// No hazard of an undone commit is accepted without force. Blocks on storage.
+    fn preview_undone(&self, id: i64) -> Result<ReplayPreview> {
+        let show = |hazard| ShownHazard { needs_review: true, ..ShownHazard::of(hazard) };
+        let hazards = self.undone_hazards(id)?.into_iter().map(show).collect();
+        Ok(ReplayPreview { hazards, superseded: Vec::new() })
     }
 }
 

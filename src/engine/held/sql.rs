@@ -1,4 +1,4 @@
-//! Writes a held transaction as statements that an operator can edit, and then pass to `held resolve`.
+//! Writes an entry as statements that an operator can edit, and then pass to `held resolve`.
 //!
 //! An entry stores rows, not the client's SQL, and does not say which rows a trigger or a cascade wrote. So there is one
 //! statement for each row, and the script turns triggers and cascades off wherever they could write a row twice.
@@ -6,59 +6,106 @@
 use std::collections::{BTreeSet, HashSet};
 
 use super::hazards::ReplayPreview;
-use super::resolve::{TRIGGERS_PRAGMA, UNREVIEWED_PRAGMA, ensure_only_rows};
+use super::list::{EntryChanges, is_undone};
+use super::resolve::{TRIGGERS_PRAGMA, UNREVIEWED_PRAGMA};
 use super::rows::HeldRow;
 use crate::change::layout::{Layout, ROWID};
 use crate::change::literal::literal;
 use crate::change::{Value, quoted};
+use crate::codes;
 use crate::engine::database::Database;
 use crate::engine::database::held::value_in_words;
 use crate::engine::writers::merging::collect::rules;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::protocol::merge::Rule;
 use crate::protocol::merge::message::{Operation, WriterBatch};
 use crate::protocol::merge::replay::Superseded;
-use crate::protocol::merge::state::Rejected;
+
+/// In a script's first line, between the entry's id and its origin.
+const WRITTEN_AT: &str = ", written at ";
+
+pub(super) struct EntryStatements {
+    pub sql: String,
+    /// An update or a delete will find no row.
+    misses_a_row: bool,
+}
 
 impl Database {
     /// Blocks on storage.
     pub(crate) fn held_sql(&self, id: i64, preview: &ReplayPreview) -> Result<String> {
         let ReplayPreview { hazards, superseded } = preview;
-        self.ensure_merge_entry(id)?;
-        let Rejected { reason, mut batch, .. } = self.find_rejected(id)?;
-        ensure_only_rows(id, &batch)?;
+        let changes = self.held_changes(id)?;
+        changes.ensure_resolvable()?;
+        let EntryChanges { origin, reason, mut batch, .. } = changes;
         // An entry does not store its groups of columns.
-        for table in &mut batch.tables {
-            table.together = rules(self.shared()).groups(&table.name, &table.columns);
+        if self.shared().merge_state().is_some() {
+            for table in &mut batch.tables {
+                table.together = rules(self.shared()).groups(&table.name, &table.columns);
+            }
         }
         let kept: BTreeSet<_> =
             superseded.iter().filter_map(|it| keep_current(&mut batch, it)).collect();
-        let mut statements = String::new();
-        let mut has_side_effects = false;
-        let mut remarks = Remarks::default();
-        self.each_row_of(&batch, |row| {
-            has_side_effects |= row.has_triggers || may_cascade(row);
-            statements.extend(remarks.about(row).iter().map(|note| comment(note)));
-            statements.extend(statement(row).map(|sql| sql + ";\n"));
-            Ok(())
-        })?;
+        let statements = self.statements_of(&batch)?;
 
-        let mut script = comment(&format!("{id}, written at {}: {reason}", batch.writer));
+        let mut script = comment(&format!("{id}{WRITTEN_AT}{origin}: {reason}"));
         script.extend(hazards.iter().map(|it| comment(&format!("in a replay: {}", it.reason))));
         for column in kept {
             script += &comment(&format!("{column} stays where the same writer changed it later"));
         }
-        if remarks.misses_a_row || hazards.iter().any(|it| it.needs_review) {
+        if statements.misses_a_row || hazards.iter().any(|it| it.needs_review) {
             script += "-- The statements may write to the wrong row or to none. Correct them, then delete the next line.\n";
             script += &format!("PRAGMA {UNREVIEWED_PRAGMA};\n");
         }
-        if has_side_effects {
-            script +=
-                "-- The statements include the rows that triggers and foreign key actions wrote.\n";
-            script += &format!("PRAGMA {TRIGGERS_PRAGMA} = OFF;\n");
-        }
-        Ok(script + &statements)
+        Ok(script + &statements.sql)
     }
+
+    /// Blocks on storage.
+    pub(super) fn statements_of(&self, batch: &WriterBatch) -> Result<EntryStatements> {
+        let mut sql = String::new();
+        let mut has_side_effects = false;
+        let mut remarks = Remarks::default();
+        self.each_row_of(batch, |row| {
+            has_side_effects |= row.has_triggers || may_cascade(row);
+            sql.extend(remarks.about(row).iter().map(|note| comment(note)));
+            sql.extend(statement(row).map(|statement| statement + ";\n"));
+            Ok(())
+        })?;
+        if has_side_effects {
+            let why =
+                "The statements include the rows that triggers and foreign key actions wrote.";
+            sql = format!("-- {why}\nPRAGMA {TRIGGERS_PRAGMA} = OFF;\n{sql}");
+        }
+        Ok(EntryStatements { sql, misses_a_row: remarks.misses_a_row })
+    }
+
+    /// Refuses a script that was printed for another entry. It would close this entry without its rows.
+    /// Blocks on storage.
+    pub(crate) fn ensure_script_is_for(&self, id: i64, script: &str) -> Result<()> {
+        let headings: Vec<_> = script.lines().filter_map(heading).collect();
+        let Some((other, _)) = headings.first() else { return Ok(()) };
+        // The id of an undone commit is reused, and differs between nodes. Its position does neither.
+        let position =
+            if is_undone(id) { Some(self.held_one(id)?.0.commit.position()) } else { None };
+        let names_entry = |(named, origin): &(i64, &str)| match position {
+            Some(position) => *origin == position.to_string(),
+            None => *named == id,
+        };
+        if headings.iter().any(names_entry) {
+            return Ok(());
+        }
+        let other =
+            if *other == id { "an earlier entry with this id".into() } else { other.to_string() };
+        let message = format!("the script was printed for {other}, so {id} stays held");
+        Err(Error::invalid(codes::SCRIPT_INVALID, message).hint(
+            "check the id, or print this entry's script with `syncline held show URL ID --sql`",
+        ))
+    }
+}
+
+/// The id and the origin that the first line of a printed script names.
+fn heading(line: &str) -> Option<(i64, &str)> {
+    let (id, rest) = line.split_once("-- ")?.1.split_once(WRITTEN_AT)?;
+    Some((id.parse().ok()?, rest.split_once(':')?.0))
 }
 
 /// Takes a superseded value out of its update, as a replay does. Returns its `TABLE.COLUMN`.

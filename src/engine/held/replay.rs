@@ -1,4 +1,4 @@
-//! Replays entries as new transactions of this writer, on the rows as they are now.
+//! Replays rejected transactions as new transactions of this writer, on the rows as they are now.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -131,7 +131,7 @@ impl ReplayTerms {
 
 impl Database {
     /// Returns the new position, and a sentence for each newer change that the replay has overridden.
-    pub(crate) async fn replay_rejected(
+    pub(super) async fn replay_rejected(
         &self,
         id: i64,
         values: SuppliedValues,
@@ -230,7 +230,7 @@ fn not_replayed(id: i64, error: Error) -> Error {
 }
 
 fn refusal_for<T>(hazard: &Hazard, plan: &Plan, consent: Consent) -> Attempt<T> {
-    let (kind, hint) = kind_and_hint(hazard.kind);
+    let (kind, hint) = hazard.kind.name_and_hint();
     let mut hint = hint.to_owned();
     if hazard.kind == HazardKind::LacksValue {
         let columns = plan.hazards.iter().filter_map(|it| it.column.as_ref());
@@ -247,36 +247,6 @@ fn refusal_for<T>(hazard: &Hazard, plan: &Plan, consent: Consent) -> Attempt<T> 
     let error =
         Error::new(Kind::Conflict, codes::REPLAY_CONFLICT, hazard.message.as_str()).hint(hint);
     Attempt::Refused { kind, error }
-}
-
-/// The stable name of a hazard, and the next step.
-pub(super) fn kind_and_hint(kind: HazardKind) -> (&'static str, &'static str) {
-    const ALONE: &str = "if you want that, replay the entry alone: `syncline held replay URL ID`";
-    const OTHER_ROW: &str = "check `syncline held show URL ID`, then resolve or discard the entry; if the row is the right one, replay the entry alone with --force";
-    match kind {
-        HazardKind::LacksValue => ("lacks_value", "supply the value"),
-        HazardKind::BuildsOnHeld => (
-            "depends",
-            "first decide the entry that this one builds on; `syncline held list` shows the group",
-        ),
-        HazardKind::BuildsOnDecided => ("depends", OTHER_ROW),
-        HazardKind::OtherRow => ("other_row", OTHER_ROW),
-        HazardKind::Rewritten => (
-            "rewritten",
-            "convert the values in `syncline held show URL ID --sql` as the migration did, and pass the result to `syncline held resolve`; if they need no change, replay the entry alone with --force",
-        ),
-        HazardKind::Unverified => {
-            ("unverified", "if your application never reuses a key for another row, add --force")
-        }
-        HazardKind::Overwrites => ("overwrites", ALONE),
-        HazardKind::DeletesChanged => ("deletes", ALONE),
-        HazardKind::Revives => ("revives", ALONE),
-        HazardKind::Miscounts => (
-            "refused",
-            "a replay may count a change twice; correct the statements of `syncline held show URL ID --sql` and pass them to `syncline held resolve`, or discard the entry",
-        ),
-        HazardKind::PassesKey => ("refused", ALONE),
-    }
 }
 
 /// An entry does not record which rows its writer saw, so no step that drops or copies rows can be repeated.

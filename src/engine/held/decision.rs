@@ -1,4 +1,6 @@
-//! What replays, resolutions and discards share: when one may be made, and what its caller is told if it loses.
+//! What the decisions about a rejected transaction share: when one may be made, and what its caller is told if it loses.
+//!
+//! A decision is an ordinary transaction of this writer. The entry stays listed until its decision is read back.
 
 use crate::codes;
 use crate::engine::database::Database;
@@ -6,26 +8,13 @@ use crate::engine::database::held::unknown;
 use crate::engine::options::Role;
 use crate::engine::state::commit_kind::not_writers;
 use crate::error::{Error, Result};
-use crate::protocol::merge::backlog;
 use crate::protocol::merge::message::{Operation, WriterBatch};
 use crate::protocol::merge::replay::Planner;
-use crate::protocol::merge::state::{DISCARDED, FIRST_REJECTED};
-
-pub(super) const UNDONE_HINT: &str = "check an undone commit with `syncline held show URL ID`, then replay or discard it by its id, without options";
+use crate::protocol::merge::state::DISCARDED;
 
 impl Database {
     pub(super) fn ensure_many_writers(&self) -> Result<()> {
-        self.shared().merge_state().map(drop).ok_or_else(|| not_writers().hint(UNDONE_HINT))
-    }
-
-    /// Refuses the id of an undone commit.
-    pub(super) fn ensure_merge_entry(&self, id: i64) -> Result<()> {
-        self.ensure_many_writers()?;
-        if id >= FIRST_REJECTED {
-            return Ok(());
-        }
-        let message = format!("{id} is not the id of a transaction that lost in a merge");
-        Err(Error::invalid(codes::NOT_WRITERS, message).hint(UNDONE_HINT))
+        self.shared().merge_state().map(drop).ok_or_else(not_writers)
     }
 
     pub(super) fn ensure_may_decide(&self) -> Result<()> {
@@ -47,7 +36,7 @@ impl Database {
         id: i64,
         decision: impl Future<Output = Result<T>>,
     ) -> Result<T> {
-        self.ensure_merge_entry(id)?;
+        self.ensure_many_writers()?;
         self.ensure_may_decide()?;
         self.ensure_verdicts_are_shared().await?;
         let error = match decision.await {
@@ -67,18 +56,8 @@ impl Database {
         Err(if has_lost || !discarded.is_empty() { already_decided(id) } else { error })
     }
 
-    pub(in crate::engine) async fn discard_rejected(&self, id: i64) -> Result<()> {
-        self.discard_together(id, Vec::new()).await
-    }
-
-    /// Discards an entry and all that builds on it, in one transaction. Returns those other entries.
-    pub(crate) async fn discard_with_dependents(&self, id: i64) -> Result<Vec<i64>> {
-        let dependents =
-            self.blocking(move |it| Ok(backlog::dependents(&it.backlog()?, id))).await?;
-        self.discard_together(id, dependents.clone()).await.map(|()| dependents)
-    }
-
-    async fn discard_together(&self, id: i64, mut entries: Vec<i64>) -> Result<()> {
+    /// Discards `id` and these other entries in one transaction.
+    pub(super) async fn discard_rejected(&self, id: i64, mut entries: Vec<i64>) -> Result<()> {
         entries.insert(0, id);
         let discard = self.decide(move |store| {
             let planner = Planner::load(store)?;

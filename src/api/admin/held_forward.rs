@@ -1,0 +1,151 @@
+//! Carries the decision about an undone commit from the node that holds it to the writer: `POST …/replay`.
+//!
+//! The body is an encoded submission. The query has its recheck, which an older writer ignores: `after=VERSION.TAG`, and
+//! `force=one` or `force=all`.
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
+use hyper::{Method, Uri};
+
+use super::position_response;
+use crate::api::auth::principal::Principal;
+use crate::api::forward::{WriterRequest, ensure_not_forwarded, writer};
+use crate::api::http::body::read;
+use crate::api::http::handler::ApiRequest;
+use crate::api::http::headers;
+use crate::api::http::params::query;
+use crate::api::http::reply::ApiResult;
+use crate::api::node::Node;
+use crate::change::{Position, Tag, Version};
+use crate::codes;
+use crate::engine::{
+    Database, Operator, Recheck, RequestOptions, Requester, Role, Session, Submission,
+};
+use crate::error::{Error, Kind, Result};
+use crate::net::forward::{NodeResponse, outcome_unknown};
+use crate::protocol::merge::hazard::Consent;
+
+/// Bytes of a held commit that one node sends to another.
+const MAX_COMMIT_BYTES: usize = 64 << 20;
+
+/// The sender of a request that decides an entry.
+pub(super) struct HttpOperator {
+    node: Arc<Node>,
+    principal: Principal,
+    headers: HeaderMap,
+}
+
+impl HttpOperator {
+    pub fn of(node: &Arc<Node>, call: &ApiRequest) -> HttpOperator {
+        let (principal, headers) = (call.principal.clone(), call.head.headers.clone());
+        HttpOperator { node: node.clone(), principal, headers }
+    }
+
+    async fn send(&self, database: &Database, submission: Submission) -> Result<Position> {
+        let is_resolution = submission.statements.is_some();
+        let query = recheck_query(submission.recheck);
+        let mut headers = self.headers.clone();
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
+        let request = WriterRequest {
+            database,
+            method: Method::POST,
+            path: format!("/v1/databases/{}/replay{query}", database.options().name),
+            principal: &self.principal,
+            headers: &headers,
+            body: submission.into_bytes().into(),
+            timeout: None,
+        };
+        let writer = writer(database)?;
+        let response = self.node.forwarder.send(&writer, &request).await?;
+        match response.error() {
+            Some(error) => Err(writer_error(&writer, error, is_resolution)),
+            None => committed_position(&writer, &response),
+        }
+    }
+}
+
+impl Operator for HttpOperator {
+    fn client(&self, database: &Database) -> Result<(Session, RequestOptions)> {
+        let mut session = self.principal.session(database)?;
+        session.set_fence(headers::fence(&self.headers)?);
+        Ok((session, headers::options(&self.headers)?))
+    }
+
+    fn forward<'a>(
+        &'a self,
+        database: &'a Database,
+        submission: Submission,
+    ) -> BoxFuture<'a, Result<Position>> {
+        Box::pin(self.send(database, submission))
+    }
+}
+
+fn writer_error(writer: &str, error: Error, is_resolution: bool) -> Error {
+    let kind = match error.kind() {
+        Kind::Unknown => return outcome_unknown(writer, error.message()),
+        Kind::Retry => Kind::Unavailable,
+        _ if is_resolution && error.code() == codes::REPLAY_INVALID => {
+            let message =
+                "the writer runs an older version, which can only replay a commit as it was";
+            return Error::unavailable(codes::CLUSTER_NOT_UPGRADED, message)
+                .hint("nothing was changed; upgrade the writer");
+        }
+        _ if is_resolution || error.code() == codes::HELD_UNKNOWN => return error,
+        _ => Kind::Conflict,
+    };
+    let message = format!("the writer refused it: {} ({})", error.message(), error.code());
+    Error::new(kind, codes::REPLAY_REFUSED, message).hint(error.hint_text())
+}
+
+fn committed_position(writer: &str, response: &NodeResponse) -> Result<Position> {
+    let body: serde_json::Value = serde_json::from_slice(&response.body).unwrap_or_default();
+    let position = body["position"].as_str().and_then(|position| position.parse().ok());
+    position.ok_or_else(|| {
+        outcome_unknown(writer, format_args!("the response ({}) has no position", response.status))
+    })
+}
+
+fn recheck_query(Recheck { after, consent }: Recheck) -> String {
+    let mut parameters = Vec::new();
+    parameters.extend(after.map(|(version, tag)| format!("after={}.{}", version.0, tag.0)));
+    if consent.is_forced {
+        parameters.push(format!("force={}", if consent.is_single { "one" } else { "all" }));
+    }
+    if parameters.is_empty() { String::new() } else { format!("?{}", parameters.join("&")) }
+}
+
+fn parse_recheck(uri: &Uri) -> Option<Recheck> {
+    let consent = match query(uri, "force").as_deref() {
+        None => Recheck::default().consent,
+        Some("one") => Consent { is_single: true, is_forced: true },
+        Some("all") => Consent { is_single: false, is_forced: true },
+        Some(_) => return None,
+    };
+    let Some(after) = query(uri, "after") else { return Some(Recheck { after: None, consent }) };
+    let (version, tag) = after.split_once('.')?;
+    let after = Some((Version(version.parse().ok()?), Tag(tag.parse().ok()?)));
+    Some(Recheck { after, consent })
+}
+
+/// The writer's side.
+pub(in crate::api) async fn accept(
+    node: &Arc<Node>,
+    database: &Database,
+    call: ApiRequest,
+) -> ApiResult {
+    if database.role() != Role::Writer {
+        ensure_not_forwarded(&call.head.headers, database)?;
+        return Err(Error::unavailable(codes::NOT_WRITER, "a commit is replayed at the writer")
+            .hint(writer(database)?));
+    }
+    let recheck = parse_recheck(&call.head.uri).ok_or_else(|| {
+        Error::invalid(codes::QUERY_INVALID, "`after` or `force` has a value that no node sends")
+            .hint("use `syncline held replay`, which sends what is held")
+    })?;
+    let operator = HttpOperator::of(node, &call);
+    let body = read(&node.limits, &call.head.headers, call.body, MAX_COMMIT_BYTES).await?;
+    let submission = Submission::from_bytes(&body.bytes, recheck)?;
+    position_response(database.accept(submission, &operator).await?)
+}
