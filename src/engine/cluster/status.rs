@@ -311,9 +311,9 @@ impl Cluster {
                         Some(name_in(key)),
                         &format!("{name} has a copy that the cluster has no record of; it is neither \
                             served nor deleted"),
-                        "after forming the cluster again, start all its nodes, and check that they can read the backup; \
-                         if a node or the backup is gone, or the copy is from another cluster, `syncline database undrop` at that node takes it \
-                         over",
+                        "after forming the cluster again, start all its nodes, and check that they can read \
+                         the backup; if a node or the backup is gone, or the copy is from another \
+                         cluster, `syncline database undrop` at that node takes it over",
                     );
                 }
             }
