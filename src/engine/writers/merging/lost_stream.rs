@@ -37,8 +37,8 @@ impl Group {
             mute: None,
         };
         group.run(1, 0..size, 0..0);
-        group.write(0, "CREATE TABLE counter (id INTEGER PRIMARY KEY, n)");
-        group.write(0, "INSERT INTO counter VALUES (1, 0)");
+        group.write(0, "CREATE TABLE counter (id INTEGER PRIMARY KEY, n, trace)");
+        group.write(0, "INSERT INTO counter VALUES (1, 0, 0)");
         group.run(2, 0..size, 0..0);
         group
     }
@@ -56,8 +56,10 @@ impl Group {
         writer.commit_client(at).unwrap();
     }
 
+    /// The trace makes different orders pass through different rows, as the other writes of a real transaction do.
     fn increment(&mut self, who: usize) {
-        self.write(who, "UPDATE counter SET n = n + 1");
+        let trace = 1_u64 << (10 * who);
+        self.write(who, &format!("UPDATE counter SET n = n + 1, trace = trace + {trace}"));
         self.acknowledged += 1;
     }
 
