@@ -47,7 +47,7 @@ pub struct Node {
 pub struct ClusterSection {
     /// The addresses of the first voters, by name.
     pub members: BTreeMap<String, String>,
-    /// A node of a running cluster.
+    /// A node of a running cluster, or several, separated by commas.
     pub join: Option<String>,
     /// After so long without a confirmed leader, another is chosen.
     pub lease: Duration,

@@ -229,19 +229,25 @@ impl FromSetting for Address {
     }
 }
 
-/// A node's URL.
+fn node_url(text: &str) -> Option<String> {
+    let url = text.trim_end_matches('/');
+    let target = Target::read(url).ok()?;
+    let is_place = target.port > 0 && target.path.is_empty() && !url.contains('?');
+    is_place.then(|| url.to_string())
+}
+
+/// A node's URL. `cluster.join` may have several, separated by commas.
 impl FromSetting for Option<String> {
     fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
         read.written.get(key)?;
         let hint = "write \"http://HOST:PORT\" or \"https://HOST:PORT\"";
         read.value(key, hint, |raw| match raw {
             Raw::Text(text) if text.is_empty() => Some(None),
-            Raw::Text(text) => {
-                let url = text.trim_end_matches('/');
-                let target = Target::read(url).ok()?;
-                let is_place = target.port > 0 && target.path.is_empty() && !url.contains('?');
-                is_place.then(|| Some(url.to_string()))
+            Raw::Text(text) if key == keys::JOIN => {
+                let urls: Option<Vec<_>> = text.split(',').map(|it| node_url(it.trim())).collect();
+                Some(Some(urls?.join(", ")))
             }
+            Raw::Text(text) => node_url(text).map(Some),
             _ => None,
         })
     }
