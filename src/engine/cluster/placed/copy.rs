@@ -27,9 +27,9 @@ pub(super) mod decision;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use super::folder::Found;
 use super::idle_backup::IdleBackup;
 use crate::backoff::Backoff;
+use crate::change::member::MemberId;
 use crate::engine::backup::record::BackupRecord;
 use crate::engine::cluster::candidacy::copy_lost;
 use crate::engine::cluster::hosted::Hosted;
@@ -126,6 +126,23 @@ enum Loss {
     /// The nodes' reports show it.
     InCluster,
     AtSingleNode,
+}
+
+/// What a folder says without its database being opened.
+#[derive(Default)]
+pub(super) struct Found {
+    /// None if it is missing or cannot be read.
+    pub stored: Option<EpochRecord>,
+    pub id: MemberId,
+    pub term: u64,
+    pub is_unfinished: bool,
+    pub has_data: bool,
+    /// It has its record, but no database file.
+    pub is_empty: bool,
+    pub held: usize,
+    pub damage: Option<String>,
+    pub backup: Option<BackupRecord>,
+    pub recounted: Option<SystemTime>,
 }
 
 /// What a step has learnt by closing a copy.

@@ -15,8 +15,9 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use super::PlacedOptions;
+use super::copy::Found;
 use super::idle_backup::unchecked;
-use crate::change::member::{MemberId, term_of};
+use crate::change::member::term_of;
 use crate::codes;
 use crate::engine::backup::has_copy;
 use crate::engine::backup::record::{BackupRecord, BackupSettings};
@@ -40,23 +41,6 @@ const DELETED_PREFIX: &str = ".deleted-";
 const MAX_SET_ASIDE: u32 = 3;
 
 pub(super) struct Folder(PathBuf);
-
-/// What a folder says without its database being opened.
-#[derive(Default)]
-pub(super) struct Found {
-    /// None if it is missing or cannot be read.
-    pub stored: Option<EpochRecord>,
-    pub id: MemberId,
-    pub term: u64,
-    pub is_unfinished: bool,
-    pub has_data: bool,
-    /// It has its record, but no database file.
-    pub is_empty: bool,
-    pub held: usize,
-    pub damage: Option<String>,
-    pub backup: Option<BackupRecord>,
-    pub recounted: Option<SystemTime>,
-}
 
 /// A key that comes from the register or from another node must not name another folder.
 fn is_plain(key: &str) -> bool {

@@ -9,8 +9,8 @@ use tokio::task::{JoinSet, spawn_blocking};
 
 use super::Placed;
 use super::copy::decision::{Observed, Surroundings};
-use super::copy::{Closure, FAILED_COPY_HINT, LocalCopy, Step};
-use super::folder::{Folder, Found};
+use super::copy::{Closure, FAILED_COPY_HINT, Found, LocalCopy, Step};
+use super::folder::Folder;
 use super::idle_backup::at_closing;
 use crate::background::{StopSignal, expect_databases};
 use crate::backup::incomplete::FINISH_TIMEOUT;

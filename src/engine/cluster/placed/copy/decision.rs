@@ -282,7 +282,7 @@ mod tests {
     use super::*;
     use crate::change::member::Contact;
     use crate::engine::cluster::manager::report::{CopyReports, Neighbour};
-    use crate::engine::cluster::placed::folder::Found;
+    use crate::engine::cluster::placed::copy::Found;
 
     /// Whether a copy that was just found corrupt is set aside while the other copy reports this activity.
     fn is_set_aside(other: Activity, lease: Duration) -> bool {
