@@ -272,12 +272,15 @@ impl Placed {
             let may_pass = |(key, of_database): (&String, &Vec<Obstacle>)| {
                 let record = self.manager.record(key).map(|(_, record)| record).unwrap_or_default();
                 let is_dropped = record.placement.is_some_and(|it| it.is_dropped());
-                let is_unanswered = |it: &Obstacle| matches!(it, Obstacle::NoAnswer { .. });
-                !of_database.iter().any(Obstacle::is_held)
-                    && (!is_dropped || of_database.iter().any(is_unanswered))
+                of_database.iter().any(|obstacle| match obstacle {
+                    Obstacle::NoAnswer { .. } => true,
+                    Obstacle::Writes { .. } | Obstacle::BackupUnknown => {
+                        !is_dropped && !obstacle.is_held()
+                    }
+                })
             };
             wait = deadline.saturating_duration_since(Instant::now());
-            if obstacles.is_empty() || wait <= PAUSE || !obstacles.iter().all(may_pass) {
+            if obstacles.is_empty() || wait <= PAUSE || !obstacles.iter().any(may_pass) {
                 return obstacles;
             }
             keys = obstacles.into_keys().collect();

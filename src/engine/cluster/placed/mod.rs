@@ -180,8 +180,8 @@ pub(crate) struct Placed {
     opening: Mutex<room::OpeningQueue>,
     creations: Semaphore,
     fleet_backup: Mutex<FleetBackup>,
-    /// At the node that leads the manager: the dropped databases that have not expired as they should, by key.
-    overdue: Mutex<local_only::Obstacles>,
+    /// At the node that leads the manager: why dropped databases have not expired as they should, by key.
+    overdue: Mutex<BTreeMap<String, String>>,
     started: Instant,
 }
 

@@ -52,7 +52,8 @@ impl Placed {
         let keys = expired.iter().map(|(key, _)| key.clone()).collect();
         let overdue = self.find_obstacles(Operation::Purge, keys, &|_| true, Duration::ZERO).await;
         expired.retain(|(key, _)| !overdue.contains_key(key));
-        *lock(&self.overdue) = overdue;
+        let explain = |(key, all): (String, _)| (key.clone(), describe(&[(key, all)].into()));
+        *lock(&self.overdue) = overdue.into_iter().map(explain).collect();
         let purge = |(key, placed): &(String, PlacedRecord)| {
             let mut record = tombstone(&placed.record)?;
             record.placement.as_mut()?.serial += 1;
@@ -68,11 +69,15 @@ impl Placed {
             let directory = self.manager.directory();
             directory.placed.get(key).is_some_and(|it| self.kept_until(it.placement()).is_some())
         });
-        if !overdue.is_empty() {
+        if let Some((_, why)) = overdue.pop_first() {
+            let others = match overdue.len() {
+                0 => String::new(),
+                count => format!("; so are {count} more"),
+            };
             verdict.add(
                 "dropped-kept",
                 Grade::Degraded,
-                format!("a dropped database is kept past its time: {}", describe(&overdue)),
+                format!("a dropped database is kept past its time: {why}{others}"),
                 "`syncline database undrop` lets it complete its backup, and shows its held entries; \
                  `syncline database purge --accept-loss` deletes it",
             );
