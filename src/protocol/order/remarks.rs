@@ -9,8 +9,6 @@ use serde::{Deserialize, Serialize};
 use super::grant::EpochRecord;
 use super::placement::{Placement, RestorePoint};
 use crate::change::{Timestamp, Version};
-use crate::protocol::acknowledge::Level;
-use crate::protocol::acknowledge::confirmations::needed_of;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -47,13 +45,6 @@ impl Placement {
 }
 
 impl EpochRecord {
-    /// The level that an operator has set, if it needs fewer of so many `followers` than the `configured` one.
-    pub(crate) fn lowered_level(&self, configured: Level, followers: usize) -> Option<Level> {
-        let level: Level = self.acknowledge.as_ref()?.parse().ok()?;
-        let safety = |level| (needed_of(level, followers), level > Level::Memory);
-        (safety(level) < safety(configured)).then_some(level)
-    }
-
     /// Lets the next first leader of this placed database start from its backup.
     pub(crate) fn begin_restore(&mut self, point: RestorePoint) {
         self.placement.as_mut().expect("only a placed database is marked").restore = Some(point);
@@ -75,18 +66,5 @@ mod tests {
         }
         assert_eq!(placement.expected_copies(3), 3);
         assert_eq!(placement.expected_copies(2), 2);
-    }
-
-    #[test]
-    fn levels_are_compared_by_the_followers_that_they_need() {
-        let is_lowered = |level: &str, configured, followers| {
-            let record = EpochRecord { acknowledge: Some(level.into()), ..EpochRecord::default() };
-            record.lowered_level(configured, followers).is_some()
-        };
-        assert!(is_lowered("disk", Level::Quorum, 0));
-        assert!(is_lowered("quorum", Level::All, 2));
-        assert!(is_lowered("followers(1)", Level::Quorum, 4));
-        assert!(!is_lowered("followers(1)", Level::Quorum, 2));
-        assert!(!is_lowered("all", Level::Quorum, 2));
     }
 }

@@ -12,6 +12,7 @@ use crate::engine::cluster::manager::report::Neighbour;
 use crate::engine::database::verdict::Finding;
 use crate::error::{Error, Result};
 use crate::protocol::acknowledge::Level;
+use crate::protocol::acknowledge::confirmations::needed_of;
 use crate::protocol::order::grant::EpochRecord;
 use crate::protocol::order::placement::{Placement, name_in};
 
@@ -65,7 +66,7 @@ impl Concern {
                     None => record.complete.as_ref()?.followers().count(),
                 };
                 let configured = configured?.level;
-                let level = record.lowered_level(configured, followers)?;
+                let level = lowered_level(record, configured, followers)?;
                 Some(format!("it is set to acknowledge at {level}, below the configured {configured}"))
             }
             Concern::RestoredBehind => remarks.was_restored_behind.then(|| {
@@ -120,6 +121,13 @@ impl Concern {
             }
         }
     }
+}
+
+/// The level that an operator has set, if it needs fewer of so many `followers` than the `configured` one.
+fn lowered_level(record: &EpochRecord, configured: Level, followers: usize) -> Option<Level> {
+    let level: Level = record.acknowledge.as_ref()?.parse().ok()?;
+    let safety = |level| (needed_of(level, followers), level > Level::Memory);
+    (safety(level) < safety(configured)).then_some(level)
 }
 
 /// The finding of a database whose placement still names nodes that were removed. It ends when they are replaced.
@@ -226,5 +234,23 @@ impl PlacedHandle {
             None if only.is_some() => Ok(Vec::new()),
             None => placed.dismiss_mismatches().await,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn levels_are_compared_by_the_followers_that_they_need() {
+        let is_lowered = |level: &str, configured, followers| {
+            let record = EpochRecord { acknowledge: Some(level.into()), ..EpochRecord::default() };
+            lowered_level(&record, configured, followers).is_some()
+        };
+        assert!(is_lowered("disk", Level::Quorum, 0));
+        assert!(is_lowered("quorum", Level::All, 2));
+        assert!(is_lowered("followers(1)", Level::Quorum, 4));
+        assert!(!is_lowered("followers(1)", Level::Quorum, 2));
+        assert!(!is_lowered("all", Level::Quorum, 2));
     }
 }
