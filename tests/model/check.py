@@ -1,6 +1,6 @@
 """Checks the merge rules: python3 tests/model/check.py [HISTORIES]
 
-Exits with 0 if the rules have no fault, and if leaving out any one clause causes a fault.
+Exits with 0 if the rules have no fault, and if leaving out any one clause or rule causes a fault.
 """
 
 import argparse
@@ -9,8 +9,11 @@ import sys
 import scripted
 from clauses import ALL_CLAUSES, Clause
 from history import History
+from lost_streams import STORIES
+from recovery import ALL_RULES, Rule
 
 SEARCHED_SEEDS = 5000
+FEWEST_STORY_SEEDS = 20
 
 # For each clause, a history that needs it.
 SEEDS = {
@@ -101,17 +104,48 @@ def find_fault_without(clause: Clause) -> str | None:
     return None
 
 
+def check_lost_streams(seeds: range) -> bool:
+    failures = [
+        f"{story.__name__}, seed {seed}: {describe(faults)}"
+        for story in STORIES
+        for seed in seeds
+        if (faults := story(seed, ALL_RULES))
+    ]
+    for failure in failures:
+        print(f"FAIL all rules, {failure}")
+    if not failures:
+        print(f"ok all rules: {len(STORIES) * len(seeds)} histories with a lost stream")
+    return not failures
+
+
+def find_fault_without_rule(rule: Rule, seeds: range) -> str | None:
+    for seed in seeds:
+        for story in STORIES:
+            if faults := story(seed, ALL_RULES - {rule}):
+                return f"{story.__name__}, seed {seed}: {describe(faults)}"
+    return None
+
+
+def report_without(name: str, fault: str | None) -> bool:
+    if fault is None:
+        print(f"FAIL without {name}: the oracle finds no fault")
+    else:
+        print(f"ok without {name}, {fault}")
+    return fault is not None
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description="Checks the model of the merge rules.")
     parser.add_argument("histories", nargs="?", type=int, default=300, metavar="HISTORIES")
-    passed = check_all_clauses(parser.parse_args().histories)
+    histories = parser.parse_args().histories
+    passed = check_all_clauses(histories)
     for clause in Clause:
-        fault = find_fault_without(clause)
-        if fault is None:
-            print(f"FAIL without {clause.name}: the oracle finds no fault")
-            passed = False
-        else:
-            print(f"ok without {clause.name}, {fault}")
+        passed &= report_without(clause.name, find_fault_without(clause))
+
+    seeds = range(max(histories // len(STORIES), FEWEST_STORY_SEEDS))
+    passed &= check_lost_streams(seeds)
+    for rule in Rule:
+        passed &= report_without(rule.name, find_fault_without_rule(rule, seeds))
     return 0 if passed else 1
 
 
