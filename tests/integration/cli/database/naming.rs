@@ -169,13 +169,9 @@ fn an_explicit_name_overrides_the_environment_and_each_url() {
 #[test]
 fn end_lock_uses_the_default_database() {
     let single = Single::start("[databases.shop]\n");
-    let taken = request(
-        single.node.listen,
-        "POST",
-        "/v1/locks/job",
-        r#"{"owner": "ann", "ttl": "60s"}"#,
-    )
-    .unwrap();
+    let taken =
+        request(single.node.listen, "POST", "/v1/locks/job", r#"{"owner": "ann", "ttl": "60s"}"#)
+            .unwrap();
     assert_eq!(taken.0, 200, "{}", taken.1);
     let (code, text) = finish(invocation(&single, "end lock", "URL job", ""));
     assert!(code == 0 && text.contains("ann no longer holds"), "{code}: {text}");
