@@ -40,6 +40,9 @@ _syncline() {
             syncline,diff)
                 cmd="syncline__subcmd__diff"
                 ;;
+            syncline,dismiss)
+                cmd="syncline__subcmd__dismiss"
+                ;;
             syncline,end)
                 cmd="syncline__subcmd__end"
                 ;;
@@ -355,6 +358,9 @@ _syncline() {
             syncline__subcmd__help,diff)
                 cmd="syncline__subcmd__help__subcmd__diff"
                 ;;
+            syncline__subcmd__help,dismiss)
+                cmd="syncline__subcmd__help__subcmd__dismiss"
+                ;;
             syncline__subcmd__help,end)
                 cmd="syncline__subcmd__help__subcmd__end"
                 ;;
@@ -554,7 +560,7 @@ _syncline() {
 
     case "${cmd}" in
         syncline)
-            opts="-h -V --help --version demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init sites run help"
+            opts="-h -V --help --version demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init sites run dismiss help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -820,7 +826,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__cluster__subcmd__drain)
-            opts="-h --undo --no-wait --json --help"
+            opts="-h --undo --no-wait --accept-loss --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1374,7 +1380,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__database__subcmd__drop)
-            opts="-h --database --json --yes --help"
+            opts="-h --database --json --yes --accept-loss --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1544,7 +1550,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__database__subcmd__move)
-            opts="-h --database --json --to --copies --anywhere --no-wait --help"
+            opts="-h --database --json --to --copies --anywhere --no-wait --accept-loss --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1570,7 +1576,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__database__subcmd__purge)
-            opts="-h --database --json --id --yes --help"
+            opts="-h --database --json --id --yes --accept-loss --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1717,6 +1723,24 @@ _syncline() {
                     return 0
                     ;;
                 --settle)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__dismiss)
+            opts="-h --database --json --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --database)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
@@ -2186,7 +2210,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__help)
-            opts="demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init sites run help"
+            opts="demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init sites run dismiss help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2620,6 +2644,20 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__help__subcmd__diff)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__help__subcmd__dismiss)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
@@ -3784,7 +3822,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__verify)
-            opts="-h --database --adopt --repair --help"
+            opts="-h --database --adopt --repair --all --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0

@@ -15,6 +15,7 @@ use crate::protocol::acknowledge::Level;
 use crate::protocol::acknowledge::confirmations::needed_of;
 use crate::protocol::order::grant::EpochRecord;
 use crate::protocol::order::placement::{Placement, name_in};
+use crate::quoting;
 
 const SWAPS_AT_ONCE: usize = 16;
 
@@ -104,7 +105,8 @@ impl Concern {
                 "if this lasts, compare those databases and correct the rows; then"
             }
         };
-        format!("{first}, run `syncline dismiss URL {} --database NAME`", self.code())
+        let dismiss = quoting::command("syncline dismiss URL {} --database NAME", &[&self.code()]);
+        format!("{first}, run `{dismiss}`")
     }
 
     fn dismiss(self, record: &mut EpochRecord) {
