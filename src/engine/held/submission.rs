@@ -160,7 +160,7 @@ impl Database {
             let steps = Program::sequence(&self.statements_of(&changes.batch)?.sql).steps;
             submission.statements = Some(steps.into_iter().map(|step| step.statement).collect());
         }
-        Ok((submission, entry.key_hazards(&history).into_iter().chain(changed).collect()))
+        Ok((submission, entry.key_hazards(&history).union(&changed).cloned().collect()))
     }
 
     pub(super) async fn resolve_undone(

@@ -110,8 +110,10 @@ impl UndoneEntry {
                 return Err(hazard_refusal(&hazard));
             }
         }
-        let after = checked.unwrap_or(self.fork);
-        let after = (!self.uses.is_empty()).then(|| (after, history.tag_at(after)));
+        // Its steps may add foreign keys, which only the leader sees, once it has applied them.
+        let may_use_more = self.has_steps && !self.is_too_large;
+        let after = checked.filter(|_| !may_use_more).unwrap_or(self.fork);
+        let after = (may_use_more || !self.uses.is_empty()).then(|| (after, history.tag_at(after)));
         Ok(Recheck { after, consent })
     }
 
@@ -214,7 +216,11 @@ pub(super) fn row_hazards(
         // A later change of a row starts from the commit's own values.
         let seen = row.old.filter(|old| !written.contains(&key(old)));
         written.extend(row.old.into_iter().chain(row.new).map(key));
-        if seen.is_none() || seen == row.current.as_deref() {
+        // A replay renumbers the rows of a table that has a key of its own.
+        let first = usize::from(layout.has_rowid && layout.key != [0]);
+        if seen
+            .is_none_or(|seen| row.current.as_ref().is_some_and(|it| it[first..] == seen[first..]))
+        {
             return Ok(());
         }
         let (kind, verb, state) = match (row.current.is_some(), row.new.is_some()) {
@@ -244,7 +250,8 @@ impl Database {
             let mut entries = self.read_undone(lookup, &standing)?;
             entries.retain(&wanted);
             let keys = entries.iter().flat_map(|entry| &entry.uses);
-            let history = KeyHistory::watching(keys, &mut |table| lookup.layout(table))?;
+            let tables = lookup.table_names();
+            let history = KeyHistory::watching(keys, &tables, &mut |table| lookup.layout(table))?;
             Ok((entries, history))
         };
         let (entries, mut history) = match copy {

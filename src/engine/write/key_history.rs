@@ -9,7 +9,9 @@
 //! must lie before the fork, or repeat an earlier commit of the undone history. Where the log has a gap, a row that the
 //! commit changes is recognized by its before-image, and a row that it only refers to is unverified.
 //!
-//! Left out: references that no foreign key declares, and those from a table that the same commit creates.
+//! The log also shows newer rows that refer to a key which the commit gives up, and changes that have left a row as it was.
+//!
+//! Left out: references that no foreign key declares.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -111,21 +113,34 @@ pub(super) fn body_of(
 pub(crate) struct UsedKey {
     pub hash: u64,
     table: String,
-    /// The commit updates or deletes the row. Otherwise it only refers to it.
-    is_changed: bool,
+    usage: Usage,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Usage {
+    Refers,
+    Updates,
+    /// The commit deletes the row, or changes this key of it.
+    Frees,
+    /// It also gives the key to another row.
+    Passes,
 }
 
 pub(crate) fn used_keys(keys: &KeyUse<'_>) -> Vec<UsedKey> {
+    let is_freed = |key: &[u8]| keys.frees.contains(&key_hash(key));
     let mut used = Vec::new();
     for key in &keys.needs {
-        let hash = key_hash(key);
-        let is_changed = keys.updates.contains_key(key) || keys.frees.contains(&hash);
-        // A child may come before its parent.
-        if is_changed || !keys.gives.contains_key(key) {
-            let identity = Decoder(key).text().expect("a key begins with its identity's name");
-            let table = identity.split('\0').next().unwrap_or_default().to_owned();
-            used.push(UsedKey { hash, table, is_changed });
-        }
+        let usage = match (is_freed(key), keys.gives.contains_key(key)) {
+            (true, true) => Usage::Passes,
+            (true, false) => Usage::Frees,
+            (false, _) if keys.updates.contains_key(key) => Usage::Updates,
+            // A child may come before its parent.
+            (false, true) => continue,
+            (false, false) => Usage::Refers,
+        };
+        let identity = Decoder(key).text().expect("a key begins with its identity's name");
+        let table = identity.split('\0').next().unwrap_or_default().to_owned();
+        used.push(UsedKey { hash: key_hash(key), table, usage });
     }
     used
 }
@@ -151,6 +166,9 @@ pub(crate) struct KeyHistory {
     layouts: HashMap<String, Arc<Layout>>,
     /// The last commit that gave each watched key to a row.
     givers: HashMap<u64, Option<Origin>>,
+    /// For each watched key, the last commit other than a decision that updated its row, and that began to refer to it.
+    updaters: HashMap<u64, Version>,
+    referrers: HashMap<u64, Version>,
     /// The last commit that dropped or renamed each table, or dropped one of its columns. Names are in lower case.
     rebuilders: HashMap<String, Origin>,
     /// The undone commits that were replayed.
@@ -162,16 +180,27 @@ pub(crate) struct KeyHistory {
 }
 
 impl KeyHistory {
+    /// `tables` names all tables.
     pub fn watching<'a>(
         keys: impl IntoIterator<Item = &'a UsedKey>,
+        tables: &[String],
         layouts: &mut Layouts<'_>,
     ) -> Result<KeyHistory> {
         let mut history = KeyHistory::default();
+        let mut parents = HashSet::new();
         for key in keys {
             history.givers.insert(key.hash, None);
             if let Some(layout) = layouts(&key.table)? {
+                if layout.is_parent && matches!(key.usage, Usage::Frees | Usage::Passes) {
+                    parents.insert(&key.table);
+                }
                 history.layouts.insert(key.table.clone(), layout);
             }
+        }
+        for table in tables.iter().filter(|it| !parents.is_empty() && !is_system_table(it)) {
+            let is_child =
+                |it: &Arc<Layout>| it.references.iter().any(|it| parents.contains(&it.table));
+            history.layouts.extend(layouts(table)?.filter(is_child).map(|it| (table.clone(), it)));
         }
         Ok(history)
     }
@@ -240,6 +269,15 @@ impl KeyHistory {
                 *giver = Some(Origin { version, repeats });
             }
         }
+        if outline.decision.is_none() {
+            for key in used_keys(&keys).iter().filter(|key| self.givers.contains_key(&key.hash)) {
+                match key.usage {
+                    Usage::Refers => _ = self.referrers.insert(key.hash, version),
+                    Usage::Updates => _ = self.updaters.insert(key.hash, version),
+                    Usage::Frees | Usage::Passes => {}
+                }
+            }
+        }
         Ok(())
     }
 
@@ -272,12 +310,14 @@ impl KeyHistory {
     /// For the undone commit at `version`, which has seen this history up to `fork`.
     pub fn hazards(&self, used: &[UsedKey], fork: Version, version: Version) -> BTreeSet<Hazard> {
         let mut hazards = BTreeSet::new();
-        for UsedKey { hash, table, is_changed } in used {
+        for key @ UsedKey { hash, table, usage } in used {
+            hazards.extend(self.hazard_to_newer_writes(key, fork));
+            let is_changed = *usage != Usage::Refers;
             let giver = self.givers[hash].filter(|origin| origin.version > fork);
             let rebuilder = self.rebuilders.get(&table.to_ascii_lowercase());
             let is_unsure =
                 self.start > fork || rebuilder.is_some_and(|it| it.is_unseen(fork, version));
-            let verb = if *is_changed { "changes" } else { "refers to" };
+            let verb = if is_changed { "changes" } else { "refers to" };
             if giver.is_some_and(|origin| origin.is_unseen(fork, version)) {
                 let message =
                     format!("the transaction {verb} another row of {table} than its writer saw");
@@ -290,5 +330,29 @@ impl KeyHistory {
             }
         }
         hazards
+    }
+
+    fn hazard_to_newer_writes(&self, key: &UsedKey, fork: Version) -> Option<Hazard> {
+        let is_newer = |commits: &HashMap<u64, Version>| commits.get(&key.hash) > Some(&fork);
+        let is_parent = self.layouts.get(&key.table).is_some_and(|it| it.is_parent);
+        let (kind, verb, state) = match key.usage {
+            Usage::Frees | Usage::Passes if is_newer(&self.referrers) => {
+                (HazardKind::OtherRow, "deletes or replaces", "newer rows refer to")
+            }
+            Usage::Passes if is_parent && self.start > fork => {
+                (HazardKind::PassesKey, "replaces", "newer rows may refer to")
+            }
+            Usage::Updates if is_newer(&self.updaters) => {
+                (HazardKind::Overwrites, "updates", "has changed since")
+            }
+            Usage::Frees | Usage::Passes if is_newer(&self.updaters) => {
+                (HazardKind::DeletesChanged, "deletes", "has changed since")
+            }
+            Usage::Refers | Usage::Updates | Usage::Frees | Usage::Passes => return None,
+        };
+        Some(Hazard::new(
+            kind,
+            format!("the transaction {verb} a row of {} that {state}", key.table),
+        ))
     }
 }

@@ -25,6 +25,7 @@ use crate::engine::state::commit_kind::CommitKind;
 use crate::error::{Error, Kind, Result};
 use crate::protocol::merge::hazard::{Consent, Hazard, HazardKind};
 use crate::protocol::merge::key_use::{KeyUse, Layouts};
+use crate::protocol::merge::tables::Tables;
 use crate::store::Source;
 use crate::store::sqlite::SqliteStore;
 
@@ -61,7 +62,12 @@ impl dyn Leader {
             let (head, previous) = (draft.store.position(), outline.link().map(|it| it.previous));
             ensure_drops_nothing_newer(draft.store, head, &outline, previous)?;
             ensure_same_rows(draft.store, body, &outline, recheck)?;
-            apply(draft.store, body, &outline, recheck.consent, draft.shared.now())
+            apply(draft.store, body, &outline, recheck.consent, draft.shared.now())?;
+            // Its steps may have added foreign keys.
+            if outline.has_steps {
+                ensure_same_rows(draft.store, body, &outline, recheck)?;
+            }
+            Ok(())
         })
     }
 }
@@ -120,10 +126,22 @@ fn apply(
     consent: Consent,
     at: Timestamp,
 ) -> Result<()> {
+    // An application may run without foreign keys, so the operator can overrule their check.
+    let mut is_waived = HazardKind::OtherRow.is_accepted(consent);
+    // Rows cannot be checked one by one across a schema step, and a scan cannot tell earlier orphans from new ones.
+    let touched = Vec::from_iter(held.touched.iter().map(String::as_str));
+    let has_orphans =
+        |store: &SqliteStore| store.table_with_orphans(&touched, true).map(|it| it.is_some());
+    if held.has_steps && !is_waived {
+        is_waived = has_orphans(store)?;
+    }
     store.replay_entries(body, at).map_err(replay_conflict)?;
-    // An application may run without foreign keys, so the operator can overrule this check.
-    let is_waived = held.has_steps || HazardKind::OtherRow.is_accepted(consent);
-    if is_waived || store.keeps_references_of(body)? {
+    if is_waived {
+        return Ok(());
+    }
+    let keeps_references =
+        if held.has_steps { !has_orphans(store)? } else { store.keeps_references_of(body)? };
+    if keeps_references {
         return Ok(());
     }
     let message = "the transaction would leave a row whose foreign key refers to nothing";
@@ -137,11 +155,12 @@ fn ensure_same_rows(
     Recheck { after, consent }: Recheck,
 ) -> Result<()> {
     let (Some((after, tag)), Some(version)) = (after, held.held_version()) else { return Ok(()) };
+    let tables = store.table_names();
     let layouts: &mut Layouts<'_> = &mut |table| store.layout(table);
     let batch = read_changes(body, layouts, |_| true)?;
     let used =
         used_keys(&KeyUse::under(layouts, &batch.tables, &batch.transactions[0].operations)?);
-    let mut history = KeyHistory::watching(&used, layouts)?;
+    let mut history = KeyHistory::watching(&used, &tables, layouts)?;
     history.read(store, after, MAX_PROOF_BYTES)?;
     // The holder may have followed another history, whose versions say nothing about this one.
     if history.tag_at(after) != tag {

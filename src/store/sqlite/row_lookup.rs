@@ -71,6 +71,10 @@ impl RowLookup<'_> {
         Ok(self.layouts.get(table).cloned())
     }
 
+    pub fn table_names(&self) -> Vec<String> {
+        self.schema.shapes.values().map(|shape| shape.name.clone()).collect()
+    }
+
     /// The table and the stored column that `TABLE.COLUMN` names, in any case. Either name may contain dots.
     pub fn column(&self, name: &str) -> Option<(String, String)> {
         let mut all = self.schema.shapes.values().flat_map(|shape| {

@@ -6,7 +6,8 @@ use crate::support::peers::{Peer, Site, equal};
 use crate::support::program::exit_and_text;
 use crate::support::wait_until;
 
-const SCHEMA: [&str; 3] = [
+const SCHEMA: [&str; 4] = [
+    "CREATE TABLE orders (id TEXT PRIMARY KEY, n)",
     "CREATE TABLE users (id INTEGER PRIMARY KEY, name TEXT, credit CHECK (credit >= 0))",
     "CREATE TABLE payments (id TEXT PRIMARY KEY NOT NULL, user INTEGER REFERENCES users)",
     "INSERT INTO users VALUES (1, 'old', 10)",
@@ -31,7 +32,10 @@ impl Failover {
         SCHEMA.iter().for_each(|sql| drop(old.sql(sql)));
         equal(&[&old, &new]);
         new.stop();
-        undone.iter().for_each(|sql| drop(old.sql(sql)));
+        for sql in undone {
+            let statements: Vec<&str> = sql.split("; ").collect();
+            assert_eq!(old.send(&statements, "").code, "", "{sql}");
+        }
         old.kill();
         new.restart();
         new.promote(true).unwrap();
@@ -197,4 +201,48 @@ fn force_shows_the_newer_value_before_it_overwrites_it() {
     assert!(it.held(0, "replay 1 --force").contains("now has credit = 533"));
     assert_eq!(it.text("SELECT name || credit FROM users"), "renamed2");
     assert_eq!(it.held(0, "list"), "nothing is held\n");
+}
+
+#[test]
+fn a_replay_does_not_take_a_parent_away_from_newer_rows() {
+    let replace = format!("BEGIN; DELETE FROM users; {BOB}; COMMIT");
+    let it = Failover::after(&[&replace], &[OLD_PAYS]);
+    it.assert_refused("replay --all", "newer rows refer to");
+    it.assert_refused("replay 1", "newer rows refer to");
+    assert_eq!(it.payments(), "old:old");
+    assert!(it.held(0, "replay 1 --force").contains("newer rows refer to"));
+}
+
+#[test]
+fn a_replay_checks_the_foreign_keys_that_its_own_steps_add() {
+    let migration = "BEGIN; CREATE TABLE notes (id INTEGER PRIMARY KEY, user REFERENCES users); \
+                     INSERT INTO notes VALUES (1, 2); COMMIT";
+    let it = Failover::after(&[ANN, migration], &[]);
+    it.assert_refused("replay 2", "refers to nothing");
+    it.new.sql(BOB);
+    it.assert_refused("replay --all", "another row of users");
+    assert_eq!(it.text("SELECT count(*) FROM sqlite_schema WHERE name = 'notes'"), "0");
+}
+
+#[test]
+fn a_bulk_replay_keeps_a_newer_value_that_equals_the_former_one() {
+    let grant = "UPDATE users SET credit = 99";
+    let it = Failover::after(&[grant], &[grant, "UPDATE users SET credit = 10"]);
+    it.assert_refused("replay --all", "has changed since");
+    assert_eq!(it.text("SELECT credit FROM users"), "10");
+}
+
+/// Both histories have given their first row the same hidden rowid.
+#[test]
+fn a_row_with_a_text_key_is_replayed_beside_an_unrelated_one() {
+    let undone = [
+        "INSERT INTO orders VALUES ('a', 1), ('b', 1)",
+        "UPDATE orders SET n = 2 WHERE id = 'a'",
+        "DELETE FROM orders WHERE id = 'b'",
+    ];
+    let it = Failover::after(&undone, &["INSERT INTO orders VALUES ('z', 1)"]);
+    it.held(0, "replay --all --dry-run");
+    it.held(0, "replay --all");
+    assert_eq!(it.text("SELECT group_concat(id || n ORDER BY id) FROM orders"), "a2,z1");
+    equal(&[&it.old, &it.new]);
 }

@@ -20,8 +20,8 @@
 use super::group::UnhookedChanges;
 use crate::change::layout::is_system_table;
 use crate::change::{
-    BodyReader, Change, DeclaredTable, Decoder, Object, RequestId, RowChange, SchemaStep,
-    Timestamp, Version,
+    BodyReader, Change, DeclaredTable, Decoder, Image, Object, RequestId, RowChange, SchemaStep,
+    Timestamp, Value, ValueRef, Version, quoted,
 };
 use crate::codes;
 use crate::error::{Error, Kind, Result};
@@ -55,7 +55,7 @@ impl SqliteStore {
             }
             self.check_hook()?;
         }
-        if !same_changes(body, &self.captured_since(&point)?)? {
+        if !same_changes(body, &self.captured_since(&point)?, point.declared_tables())? {
             return Err(conflict("a row that it changes has been modified since"));
         }
         for (id, response) in requests {
@@ -75,6 +75,7 @@ impl SqliteStore {
         }
         let (mut before, mut after) = (Vec::new(), Vec::new());
         row.values(&mut before, &mut after)?;
+        let row = &self.renumbered(table, *row, &before)?;
         self.apply_row(table, row, &before, &after, version).map_err(|error| {
             let said = diverged(version, "");
             match error.message().strip_prefix(said.message()) {
@@ -82,6 +83,51 @@ impl SqliteStore {
                 None => error,
             }
         })
+    }
+
+    /// A table with a key that allows NULL, such as a TEXT PRIMARY KEY, is captured by rowid. But its rows are known by
+    /// that key, and each history numbers them anew. A virtual table may refer to rowids, so they stay beside one.
+    fn renumbered<'a>(
+        &mut self,
+        table: &DeclaredTable,
+        mut row: RowChange<'a>,
+        before: &[ValueRef<'_>],
+    ) -> Result<RowChange<'a>> {
+        if !table.by_rowid || self.schema.has_virtual {
+            return Ok(row);
+        }
+        let Some(layout) = self.layout(&table.name)?.filter(|it| it.has_rowid && it.key != [0])
+        else {
+            return Ok(row);
+        };
+        if let Some(old) = &mut row.before {
+            let key = layout
+                .key
+                .iter()
+                .map(|place| before.get(place - 1).map(|it| ValueRef::to_owned(*it)));
+            let key: Option<Vec<Value>> = key.collect();
+            if let Some(key) = key.filter(|key| !key.contains(&Value::Null))
+                && let Some([Value::Integer(rowid), ..]) =
+                    self.get_row(&table.name, &key)?.as_deref()
+            {
+                if let Some(new) = row.after.as_mut().filter(|new| new.rowid == old.rowid) {
+                    new.rowid = Some(*rowid);
+                }
+                old.rowid = Some(*rowid);
+            }
+        } else if let Some(Image { rowid: Some(rowid), .. }) = &mut row.after {
+            let column = self.schema.shapes[table.name.as_str()]
+                .rowid_name()
+                .expect("it is captured by its rowid");
+            let name = quoted(&table.name);
+            let if_taken = format!(
+                "SELECT (SELECT max({column}) FROM main.{name}) FROM main.{name} WHERE {column} = ?1"
+            );
+            if let Some(highest) = self.db.query_i64(&if_taken, &[ValueRef::Integer(*rowid)])? {
+                *rowid = highest.saturating_add(1);
+            }
+        }
+        Ok(row)
     }
 
     fn replay_other(&mut self, change: &Change<'_>) -> Result<()> {
@@ -156,10 +202,11 @@ impl SqliteStore {
     }
 }
 
-/// Whether two bodies have the same rows and schema steps.
-fn same_changes(one: &[u8], other: &[u8]) -> Result<bool> {
-    let mut readers = [BodyReader::default(), BodyReader::default()];
-    let mut decoders = [Decoder(one), Decoder(other)];
+/// Whether two bodies have the same rows and schema steps, apart from rowids. `captured` continues a body that has
+/// `declared` these tables.
+fn same_changes(held: &[u8], captured: &[u8], declared: Vec<DeclaredTable>) -> Result<bool> {
+    let mut readers = [BodyReader::default(), BodyReader::resume(declared)];
+    let mut decoders = [Decoder(held), Decoder(captured)];
     loop {
         let [mine, theirs] = &mut readers;
         let [ours, others] = &mut decoders;
@@ -167,7 +214,7 @@ fn same_changes(one: &[u8], other: &[u8]) -> Result<bool> {
         let same = match (&a, &b) {
             (None, None) => return Ok(true),
             (Some(Change::Row(a)), Some(Change::Row(b))) => {
-                a == b && mine.table(a.table) == theirs.table(b.table)
+                unnumbered(*a) == unnumbered(*b) && mine.table(a.table) == theirs.table(b.table)
             }
             (Some(Change::Schema(a)), Some(Change::Schema(b))) => a == b,
             _ => false,
@@ -176,6 +223,12 @@ fn same_changes(one: &[u8], other: &[u8]) -> Result<bool> {
             return Ok(false);
         }
     }
+}
+
+fn unnumbered(mut row: RowChange<'_>) -> RowChange<'_> {
+    row.table = 0;
+    row.before.iter_mut().chain(&mut row.after).for_each(|image| image.rowid = None);
+    row
 }
 
 fn next_row_or_step<'a>(
