@@ -202,6 +202,19 @@ def the_queue_drops_what_a_returning_writer_repeats(seed: int, rules: Rules) -> 
     return group.finish(promised_by=staying)
 
 
+def a_new_writer_begins_on_the_lost_stream(seed: int, rules: Rules) -> set[str]:
+    """It writes more than the others have, but their transactions can never reach it."""
+    group = Group(seed, rules)
+    new, old = group.names[0], group.names[1:]
+    group.run(1, old, old[0])
+    group.run(2, old)
+    for name in old:
+        group.writers[name].released = len(group.writers[name].own)
+    group.stream.clear()
+    group.run(12, new, new)
+    return group.finish(promised_by=old)
+
+
 def each_writer_misses_a_part(seed: int, rules: Rules) -> set[str]:
     """Nothing that was confirmed is safe here, but what loses must be held."""
     group = Group(seed, rules)
@@ -220,5 +233,6 @@ STORIES: tuple[Callable[[int, Rules], set[str]], ...] = (
     two_writers_take_one_key,
     only_a_reader_has_the_tail,
     the_queue_drops_what_a_returning_writer_repeats,
+    a_new_writer_begins_on_the_lost_stream,
     each_writer_misses_a_part,
 )

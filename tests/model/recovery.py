@@ -21,6 +21,7 @@ class Rule(Enum):
     DOUBT = auto()  # a writer that may lose confirms nothing, and gains no weight
     SHARED_WEIGHT = auto()  # writers that agree take the highest of their weights
     OWN_AGAIN = auto()  # a writer copies a history that lacks only its own transactions
+    INSIST = auto()  # or takes its full weight, if it has released one of those
 
 
 Rules = frozenset[Rule]
@@ -119,6 +120,7 @@ class Writer:
         self.merged = Merged()
         self.own: list[Transaction] = []
         self.unpublished = 0  # an index into `own`
+        self.released = 0  # so many of `own` cannot be published again
         self.agreement = self.new_agreement()
         self.doubt: Weight | None = None  # the weight when it began
         self.missed_at = 0
@@ -138,7 +140,7 @@ class Writer:
         self.own.append(Transaction(number, self.name, previous, key, self.merged.summary, counter))
 
     def outgoing(self) -> list[Transaction]:
-        batch = self.own[self.unpublished :]
+        batch = self.own[max(self.unpublished, self.released) :]
         self.unpublished = len(self.own)
         return [it._replace(was_confirmed=self.merged.knows(it.id)) for it in batch]
 
@@ -251,7 +253,10 @@ class Writer:
         """Refuses to give up a transaction that this writer cannot publish again."""
         lacking = {number for number, _ in self.merged.summary if not theirs.knows(number)}
         if Rule.OWN_AGAIN in self.rules:
-            lacking -= {it.id for it in self.own}
+            lacking -= {it.id for it in self.own[self.released :]}
+        if Rule.INSIST in self.rules and any(it.id in lacking for it in self.own[: self.released]):
+            self.merged = replace(self.merged, missed=(0, 0))
+            self.doubt = self.doubt and self.merged.weight()
         if lacking:
             return False
         self.merged = theirs

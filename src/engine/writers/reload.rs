@@ -109,6 +109,7 @@ pub(super) fn reload(database: &Database, url: &str, cause: ReloadCause) -> Resu
             if cause == ReloadCause::Behind
                 && let Some(why) = merger.obstacle(store, &theirs)?
             {
+                merger.insist_unless_repeatable(store, &theirs)?;
                 return Ok(Some(why));
             }
             merger.reload(store, scratch.copy(), theirs)?;

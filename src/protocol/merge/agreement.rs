@@ -180,6 +180,14 @@ impl Agreement {
         }
     }
 
+    /// Gives this history its full weight.
+    pub(super) fn insist(&mut self, progress: &mut Progress) {
+        progress.missed = Missed::default();
+        if let Some(doubt) = &mut self.doubt {
+            doubt.weight = Weight::of(progress.summary.count, progress.missed);
+        }
+    }
+
     fn begin_doubt(&mut self, progress: &Progress) {
         self.doubt = Some(Doubt { weight: self.weight(progress), own_beats: 0 });
     }

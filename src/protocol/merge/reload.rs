@@ -54,6 +54,24 @@ impl Merger {
             .then_some("it has rows that did not come through the stream"))
     }
 
+    /// Call it when this writer cannot take `theirs`. If that lacks an own transaction which is no longer kept, no
+    /// publication can complete it. Each side has then missed a part, and only this history can become the common one.
+    pub fn insist_unless_repeatable(
+        &mut self,
+        tables: &mut dyn Tables,
+        theirs: &Progress,
+    ) -> Result<()> {
+        let last_released = match self.kept.front().or(self.unconfirmed.front()) {
+            Some(own) => own.batch(tables)?.previous,
+            None => self.cursor.last,
+        };
+        if theirs.knows(last_released) {
+            return Ok(());
+        }
+        self.agreement.insist(&mut self.progress);
+        self.progress.save(tables)
+    }
+
     /// Empty unless they lead without a gap from what `theirs` has to this writer's later transactions.
     fn lacking(&self, tables: &mut dyn Tables, theirs: &Progress) -> Result<Lacking> {
         let known = self.kept.iter().rposition(|own| theirs.knows(own.ends[1]));

@@ -16,6 +16,7 @@
 //! 3. A writer is **in doubt** once it holds a missed transaction or hears of a heavier history, until it has been
 //!    compared with all connected writers. Meanwhile it confirms nothing and gains no weight, so it cannot win by writing.
 //! 4. Writers that agree have one history, so each takes the highest of their weights.
+//! 5. A writer **insists** on its full weight if the heavier history lacks an own transaction that it has released.
 //!
 //! `tests/model/recovery.py` has a history for each rule that goes wrong without it.
 //!

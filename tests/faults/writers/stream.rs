@@ -94,6 +94,28 @@ fn writers_that_a_lost_tail_has_given_two_orders_end_with_one() {
     assert!(reason.contains("it had been confirmed"), "{reason}");
 }
 
+/// Its history is the heavier one, but the others have released what it lacks.
+#[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn a_new_writer_that_began_on_a_lost_stream_takes_the_older_history() {
+    let mut writers = Writers::start();
+    wait_until("all is released", || {
+        writers.text(A, "SELECT count(*) FROM syncline_outbox") == "0"
+    });
+    writers.queue.lies().cut_off = vec!["a", "b", "c"];
+    writers.queue.truncate(0);
+    writers.add(|options| options.replication.writers.as_mut().unwrap().schema_writer = None);
+    writers[3].sql("CREATE TABLE customers (id INTEGER PRIMARY KEY, other)");
+    for id in 1..=30 {
+        writers[3].sql(&format!("INSERT INTO customers VALUES ({id}, 0)"));
+    }
+    writers.wait_confirmed(3);
+    writers.queue.lies().cut_off.clear();
+    writers.wait_equal();
+    assert_eq!(writers.text(3, "SELECT count(*) FROM customers"), "2");
+    assert_eq!(writers[3].status().held, 31);
+}
+
 /// It gets the increments again in another order, and judges most of them too old. The others once took its rows.
 #[test]
 #[ignore = "it is slower than its neighbours: ./test --ci"]
