@@ -219,7 +219,16 @@ pub(in crate::engine) fn judge_writes(shared: &Shared, verdict: &mut Verdict) {
             "writes-failing",
             Grade::ReadOnly,
             format!("every write has failed for longer than the lease: {cause}"),
-            "look for another program that keeps the database locked; writes resume by themselves",
+            "fix that cause, such as another program that keeps the database locked; writes resume by themselves",
+        );
+    } else if shared.role() == Role::Writer
+        && let Some(cause) = lock(&shared.flush_failures).lasting_cause(shared.options.lease)
+    {
+        verdict.add(
+            "writes-failing",
+            Grade::ReadOnly,
+            format!("acknowledged writes are only in memory, because every flush has failed for longer than the lease: {cause}"),
+            "fix that cause; or stop this node with SIGTERM and start it again, and `syncline held list` then shows those writes",
         );
     }
 }

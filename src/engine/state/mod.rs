@@ -93,6 +93,8 @@ pub(crate) struct Shared {
     role: Mutex<Role>,
     pub damage: Arc<damage::Damage>,
     pub write_failures: Mutex<WriteFailures>,
+    /// Writes that are acknowledged from memory succeed meanwhile, so this is a streak of its own.
+    pub flush_failures: Mutex<WriteFailures>,
     /// Where this copy stood before it last undid commits.
     pub undone: Mutex<Option<Position>>,
     pub source: SourceView,
@@ -181,6 +183,7 @@ impl Shared {
             serving: Serving::default(),
             health: Mutex::new(Health { state, note: String::new() }),
             write_failures: Mutex::default(),
+            flush_failures: Mutex::default(),
             undone: Mutex::default(),
             source: SourceView::default(),
             membership,

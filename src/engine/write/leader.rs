@@ -86,7 +86,7 @@ impl dyn Leader {
     /// [`Leader::begin`], whose failures the verdict must know.
     pub fn begin_group(&mut self, level: Level) -> Result<()> {
         let begun = self.begin(level);
-        begun.inspect_err(|error| self.note_failure(error, Duration::ZERO))
+        begun.inspect_err(|error| self.note_failed_write(error, Duration::ZERO))
     }
 
     /// The same for [`Leader::commit`].
@@ -96,7 +96,7 @@ impl dyn Leader {
         match &committed {
             Ok(position) if *position == before => {}
             Ok(_) => lock(&self.shared().write_failures).end(),
-            Err(error) => self.note_failure(error, self.shared().options.lease),
+            Err(error) => self.note_failed_write(error, self.shared().options.lease),
         }
         committed
     }
@@ -114,14 +114,19 @@ impl dyn Leader {
         Ok(())
     }
 
-    fn note_failure(&self, error: &Error, counts_for: Duration) {
-        let shared = self.shared();
-        if !matches!(shared.state(), State::Ok | State::SourceDamaged) {
-            return lock(&shared.write_failures).end();
-        }
+    fn note_failed_write(&self, error: &Error, counts_for: Duration) {
         // Other kinds refuse what a client has written, or change the state.
         if matches!(error.kind(), Kind::Retry | Kind::Unavailable | Kind::Unknown) {
+            self.note_failure(error, counts_for);
+        }
+    }
+
+    fn note_failure(&self, error: &Error, counts_for: Duration) {
+        let shared = self.shared();
+        if matches!(shared.state(), State::Ok | State::SourceDamaged) {
             lock(&shared.write_failures).record(error, Instant::now(), counts_for);
+        } else {
+            lock(&shared.write_failures).end();
         }
     }
 }

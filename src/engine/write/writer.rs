@@ -52,6 +52,7 @@ impl Writer {
         leader.shared().lock_time();
         lock(&leader.shared().readers).begin_listening();
         lock(&leader.shared().write_failures).end();
+        lock(&leader.shared().flush_failures).end();
         let mut scheduler = Scheduler::new(leader, intake);
         locks::note_locks(scheduler.leader.as_mut());
         scheduler.note_prepared();
@@ -368,7 +369,11 @@ impl Writer {
                 tracing::warn!(%error, "could not flush");
                 // It may have failed slowly. Writes that have waited for it come before the next try.
                 self.flushed = Instant::now();
+                lock(&leader.shared().flush_failures).record(&error, self.flushed, Duration::ZERO);
             }
+        }
+        if !leader.has_unflushed() {
+            lock(&leader.shared().flush_failures).end();
         }
         if now >= self.renewed + leader.shared().options.lease / 3 {
             self.renewed = now;

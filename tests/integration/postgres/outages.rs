@@ -134,6 +134,51 @@ fn a_cancelled_wait_for_the_standby_is_not_acknowledged() {
     nodes.end_equal(rows.trim().parse().unwrap());
 }
 
+fn is_failing(writer: &Database) -> bool {
+    writer.verdict().findings.iter().any(|finding| finding.code == "writes-failing")
+}
+
+#[test]
+fn a_server_that_refuses_new_sessions_for_its_settings_is_a_finding() {
+    let Some(server) = Server::own() else { return };
+    let (url, dir) = (server.database(), tempfile::tempdir().unwrap());
+    let options =
+        DatabaseOptions { lease: Duration::from_secs(2), ..writer_options(&url, dir.path(), "a") };
+    let writer = Database::open(options).unwrap();
+    configure(&server, "synchronous_commit", "off");
+    let others = "backend_type = 'client backend' AND pid <> pg_backend_pid()";
+    server.sql(
+        "postgres",
+        &format!("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE {others}"),
+    );
+    expect_soon("it is reported", || is_failing(&writer));
+    configure(&server, "synchronous_commit", "on");
+    expect_soon("it ends", || !is_failing(&writer));
+    writer.close();
+}
+
+#[test]
+fn a_flush_that_the_server_refuses_is_a_finding() {
+    let Some(server) = Server::get() else { return };
+    let (url, dir) = (server.database(), tempfile::tempdir().unwrap());
+    let options = DatabaseOptions {
+        lease: Duration::from_secs(2),
+        acknowledge: "memory".parse().unwrap(),
+        ..writer_options(&url, dir.path(), "a")
+    };
+    let writer = Database::open(options).unwrap();
+    let sql = |sql: &str| server.sql(name_in(&url), sql);
+    ok(&mut writer.session(), &["CREATE TABLE t (id INTEGER PRIMARY KEY)"]);
+    expect_soon("it is flushed", || sql("SELECT to_regclass('t')").trim() == "t");
+    sql("INSERT INTO t VALUES (1)");
+    ok(&mut writer.session(), &["INSERT INTO t VALUES (1)"]);
+    expect_soon("it is reported", || is_failing(&writer));
+    sql("DELETE FROM t");
+    expect_soon("it ends", || !is_failing(&writer));
+    assert_eq!(sql("SELECT count(*) FROM t").trim(), "1");
+    writer.close();
+}
+
 /// A reload changes the setting in open sessions too. A deferred trigger sees the value that the COMMIT uses.
 #[test]
 fn synchronous_commit_stays_on_and_may_become_stronger() {
