@@ -112,13 +112,20 @@ pub async fn promote(arguments: &PromoteArgs) -> Outcome {
         );
         return Ok(Exit::Yes);
     }
-    let position = client.promote(&database, arguments.accept_loss).await?;
+    let (position, caveats) = client.promote_with_caveats(&database, arguments.accept_loss).await?;
     print_line(format_args!("{} is the writer of {database} at {position}", status.node))?;
+    for caveat in &caveats {
+        print_line(printable(&may_be_lost(caveat)))?;
+    }
     note(
         "  hint: this role lasts until the node restarts. To keep it, set role = \"writer\" in this \
          node's configuration, and \"reader\" in the old writer's",
     );
     Ok(Exit::Yes)
+}
+
+fn may_be_lost(caveat: &str) -> String {
+    format!("acknowledged writes may be lost: {caveat}")
 }
 
 async fn promote_follower(
@@ -137,7 +144,7 @@ async fn promote_follower(
     };
     let ((position, caveats), doubt) = wait::with_progress(false, promoting, progress).await?;
     print_line(format_args!("{node} is the leader of {database} at {position}"))?;
-    let caveats = caveats.iter().map(|it| format!("acknowledged writes may be lost: {it}"));
+    let caveats = caveats.iter().map(|it| may_be_lost(it));
     let losses: Vec<String> = doubt.into_iter().chain(caveats).collect();
     for loss in &losses {
         print_line(printable(loss))?;

@@ -1,6 +1,6 @@
 //! The end of every command that hosts databases: flushes, publishes and backs up their last writes, and closes them.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
 use tokio::task::spawn_blocking;
@@ -28,6 +28,12 @@ pub(super) async fn close_databases(
     cluster: Option<&Cluster>,
     finish_timeout: Duration,
 ) -> Result<(), Failure> {
+    let began = Instant::now();
+    let closed = match cluster {
+        Some(cluster) => cluster.open_unsaved_databases(finish_timeout / 2).await,
+        None => Vec::new(),
+    };
+    let finish_timeout = finish_timeout.saturating_sub(began.elapsed());
     let mut open = configured.clone();
     open.extend(cluster.into_iter().flat_map(Cluster::open_placed_databases));
     let incomplete = blocking(move || finish_writes(&open, finish_timeout)).await;
@@ -39,7 +45,9 @@ pub(super) async fn close_databases(
     blocking(move || closing.iter().for_each(Database::close)).await?;
     ensure_no_storage_failure(&configured)?;
 
-    let mut incomplete = incomplete?.into_iter();
+    let mut incomplete = incomplete?;
+    incomplete.extend(closed);
+    let mut incomplete = incomplete.into_iter();
     let Some(first) = incomplete.next() else { return stopped.map_err(last_line) };
     let mut failure = last_line(first);
     if incomplete.len() > 0 {

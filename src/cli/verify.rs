@@ -13,7 +13,7 @@ use super::exit::{Exit, Failure, Outcome};
 use super::output::{note, print_line, printable};
 use crate::client::{self, Client, ListEvidence, VerifyAnswer};
 use crate::codes;
-use crate::engine::DatabaseEntry;
+use crate::engine::{ClusterReport, DatabaseEntry};
 use crate::net::redact;
 use crate::protocol::heal::recount::OWN_COPY_CHANGED;
 
@@ -140,8 +140,12 @@ async fn all_copies(
     }
     // The list lacks the configured databases that only other nodes have.
     if is_cluster {
-        for database in client.cluster().await?.databases.into_iter().filter(|it| !it.placed) {
+        let ClusterReport { status, unmanaged_at, .. } = client.cluster_with(None).await?;
+        for database in status.databases.into_iter().filter(|it| !it.placed) {
             copies.extend(database.members.into_iter().map(|it| (database.name.clone(), it.node)));
+        }
+        for (node, databases) in unmanaged_at {
+            copies.extend(databases.into_iter().map(|database| (database, node.clone())));
         }
     }
     Ok((copies, evidence))

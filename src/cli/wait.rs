@@ -88,7 +88,7 @@ pub async fn giving_up_copies<T, F: Future<Output = client::Result<T>>>(
     accept_loss: bool,
     request: impl Fn(bool) -> F,
 ) -> client::Result<T> {
-    let waiting = async || Some("waiting for the last writes to be backed up or published".into());
+    let waiting = async || Some("waiting for the nodes, and for writes that only they have".into());
     let (answer, doubt) =
         with_progress(quiet, accepting_loss(accept_loss, request), waiting).await?;
     if let Some(doubt) = doubt {

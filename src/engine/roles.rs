@@ -172,7 +172,8 @@ impl Database {
             lock(&self.0.follower).as_mut().ok_or_else(no_copy)?.listeners.clear();
             let promoted =
                 self.with_follower(move |follower| readers::promote(follower, undone, accept_loss));
-            let writer = promoted.inspect_err(|_| self.listen())?;
+            let (writer, losses) = promoted.inspect_err(|_| self.listen())?;
+            caveats = losses;
             lock(&self.0.follower).take();
             self.lead(writer);
             self.shared().set_health(State::Ok, "");
@@ -181,6 +182,9 @@ impl Database {
         {
             // This node has the role, but takes no writes. The error says why.
             self.confirm()?.wait()?;
+        }
+        for caveat in &caveats {
+            tracing::warn!(database = %self.options().name, "acknowledged writes may be lost: {caveat}");
         }
         Ok((self.position(), caveats))
     }

@@ -136,7 +136,7 @@ fn ensure_reported(cluster: &ClusterStatus, name: &str) -> Result<(), Failure> {
 
 async fn show(target: &DatabaseArgs, as_json: bool) -> Outcome {
     let client = target.client(STATUS_TIMEOUT)?;
-    let Some(ClusterReport { status: mut cluster, unchecked }) =
+    let Some(ClusterReport { status: mut cluster, unchecked, .. }) =
         cluster_at(&client, target).await?
     else {
         return by_hand::show(target, as_json).await;
@@ -212,15 +212,24 @@ pub fn promote(arguments: &PromoteArgs) -> Outcome {
     block_on(async {
         let client = arguments.target.client(admin::TIMEOUT)?;
         let managed = fetch(&client, &arguments.target).await.ok().and_then(|cluster| {
-            Some((database_in(&cluster, &client, &arguments.target).ok()?, cluster.node))
+            Some((database_in(&cluster, &client, &arguments.target).ok()?, cluster))
         });
-        let Some((database, asked)) = managed else { return admin::promote(arguments).await };
-        let node = arguments.to.as_ref().unwrap_or(&asked);
+        let Some((database, before)) = managed else { return admin::promote(arguments).await };
+        let node = arguments.to.as_ref().unwrap_or(&before.node);
+        let has_led = before
+            .databases
+            .iter()
+            .any(|it| it.name == database && it.leader.as_ref() == Some(node));
         let promote = |accept_loss| {
             client.change_cluster(json!({"action": "promote", "database": database, "node": node, "accept_loss": accept_loss}))
         };
         let (answer, doubt) = wait::accepting_loss(arguments.accept_loss, promote).await?;
-        let verdict = doubt.map_or("it has every acknowledged write".into(), |it| printable(&it));
+        let verdict = match doubt {
+            Some(doubt) => printable(&doubt),
+            // Repeating a promotion must not take back what the first one has said.
+            None if has_led => "it was the leader already".into(),
+            None => "it has every acknowledged write".into(),
+        };
         let position = answer["position"].as_str().unwrap_or_default();
         print_line(format_args!("{node} is the leader of {database} at {position}\n{verdict}"))?;
         Ok(Exit::Yes)

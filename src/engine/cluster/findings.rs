@@ -62,6 +62,13 @@ impl Cluster {
             has_manager: nodes[0].belongs() && self.available_manager(&nodes).is_some(),
             disconnected: disconnected(&nodes).collect(),
             settings: self.0.placed.shared_settings(),
+            unmanaged: self
+                .0
+                .hosted
+                .unmanaged()
+                .iter()
+                .map(|it| it.options().name.clone())
+                .collect(),
         };
 
         let mut databases = self.0.hosted.all_configured();

@@ -110,11 +110,15 @@ impl HostedSet {
         lock(&self.unmanaged).insert(database.options().name.clone(), database.clone());
     }
 
+    pub fn unmanaged(&self) -> Vec<Database> {
+        lock(&self.unmanaged).values().cloned().collect()
+    }
+
     /// The databases of this node's configuration, managed or not.
     pub fn all_configured(&self) -> Vec<Database> {
         let managed = self.all().into_iter().filter(|hosted| !hosted.is_placed());
         let mut all: Vec<_> = managed.map(|hosted| hosted.database.clone()).collect();
-        all.extend(lock(&self.unmanaged).values().cloned());
+        all.extend(self.unmanaged());
         all
     }
 

@@ -260,6 +260,12 @@ impl Cluster {
         self.0.placed.open_copies()
     }
 
+    /// Call it when the process stops, before `finish_writes`. Returns an error for each closed database whose backup
+    /// lacks writes.
+    pub(crate) async fn open_unsaved_databases(&self, within: Duration) -> Vec<Error> {
+        self.0.placed.open_unsaved(within).await
+    }
+
     /// Stops the voter. Closing the databases that the caller has opened is the caller's.
     pub async fn stop(&self) {
         // The error is logged.

@@ -11,7 +11,6 @@ use super::manager::duty::ElectionInput;
 use super::manager::report::Neighbour;
 use super::manager::{MANAGER, check_reachable, from_json, to_json, unknown_node};
 use super::node::Cluster;
-use super::placed::Operation;
 use super::raft::Swap;
 use super::requests::{CopyDetail, CopyDetails, NODE, NodeRequest};
 use crate::change::Position;
@@ -76,6 +75,9 @@ impl Cluster {
                 NodeRequest::PreparedParts => Ok(to_json(&self.0.placed.prepared_parts().await)),
                 NodeRequest::LocalOnly { keys, wait } => {
                     Ok(to_json(&Box::pin(self.0.placed.answer_local_only(keys, wait)).await))
+                }
+                NodeRequest::UnmanagedLocalOnly => {
+                    Ok(to_json(&Box::pin(self.0.placed.answer_of_unmanaged()).await))
                 }
                 NodeRequest::Fill { key, source } => {
                     let filled = Box::pin(self.0.placed.fill(&key, source)).await;
@@ -287,8 +289,7 @@ impl Cluster {
         let (manager, placed) = (&self.0.manager, &self.0.placed);
         self.ensure_removable(name)?;
         if !accept_loss {
-            let keys = placed.keys_at(name);
-            placed.ensure_nothing_local_only(Operation::RemoveNode, keys, |it| it == name).await?;
+            placed.ensure_nothing_only_at(name).await?;
             // Other nodes may have failed during that wait.
             self.ensure_removable(name)?;
         }

@@ -32,6 +32,7 @@ pub(super) enum NodeRequest {
     Promote { database: String, accept_loss: bool },
     PreparedParts,
     LocalOnly { keys: Vec<String>, wait: Duration },
+    UnmanagedLocalOnly,
     Usage { keys: Vec<String> },
     Versions { keys: Vec<String> },
     Memories { keys: Vec<String> },
@@ -72,6 +73,7 @@ impl ClusterCommand {
                 | NodeRequest::PreparedParts
                 | NodeRequest::Halves { .. }
                 | NodeRequest::LocalOnly { .. }
+                | NodeRequest::UnmanagedLocalOnly
                 | NodeRequest::Fill { .. } => None,
             },
             _ => None,
@@ -109,6 +111,8 @@ pub(super) struct FindingsReport {
     pub disconnected: Vec<String>,
     /// The settings that must be the same at all nodes, by key.
     pub settings: BTreeMap<String, String>,
+    /// The databases of this node that the cluster does not manage.
+    pub unmanaged: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize)]

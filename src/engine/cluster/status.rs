@@ -52,6 +52,9 @@ pub(crate) struct ClusterReport {
     ///
     /// These are not problems, because a rolling upgrade waits for a status without problems after each node.
     pub unchecked: Option<Vec<String>>,
+    /// By node: its databases that the cluster does not manage.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub unmanaged_at: BTreeMap<String, Vec<String>>,
 }
 
 /// How many databases that were created at run time there are.
@@ -171,18 +174,22 @@ impl Cluster {
         let details = self.details_of(&nodes).await;
         let mut status = self.status_from(&nodes, &details, database);
         let mut unchecked = Vec::new();
+        let mut unmanaged_at = BTreeMap::new();
         for node in nodes.iter().filter(|node| node.answers && node.belongs()) {
             let name = &node.contact.name;
             if !details.contains_key(name) {
                 // The heartbeats would show such a node as well for up to a lease.
                 let hint = "it may have just failed or stalled, so its copies are shown as they were, and its findings are unknown; ask again";
                 status.note(None, &format!("{name} did not answer just now"), hint);
-            } else if findings_of(&details, name).is_none() {
+            } else if let Some(report) = findings_of(&details, name) {
+                unmanaged_at.insert(name.clone(), report.unmanaged.clone());
+            } else {
                 unchecked.push(name.clone());
             }
         }
         status.limit_problems(database);
-        ClusterReport { status, unchecked: Some(unchecked) }
+        unmanaged_at.retain(|_, databases| !databases.is_empty());
+        ClusterReport { status, unchecked: Some(unchecked), unmanaged_at }
     }
 
     /// Asks the nodes that answer about their copies.

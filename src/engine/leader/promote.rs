@@ -140,9 +140,6 @@ fn take_lead(database: &Database, policy: LossPolicy) -> Result<Vec<String>> {
         } else if plan.roster.is_synchronous {
             caveats.extend(unseen_writes.map(String::from));
         }
-        for caveat in &caveats {
-            tracing::warn!(database = %shared.options.name, "acknowledged writes may be lost: {caveat}");
-        }
         if policy == LossPolicy::KeepOwn {
             plan.furthest = &sealed[0];
         }

@@ -160,7 +160,7 @@ impl Database {
         let queue = self.options().replication.queue.as_ref()?;
         let (published, cause) = {
             let view = lock(&self.shared().queue);
-            (view.published, view.problem.clone())
+            (view.last_published(), view.problem.clone())
         };
         let missing = if self.shared().merge_state().is_some() {
             format!("has not confirmed transactions of this writer: {}", self.unconfirmed(last)?)

@@ -24,6 +24,7 @@ use crate::backup::incomplete::FINISH_TIMEOUT;
 use crate::codes;
 use crate::engine::database::Database;
 use crate::engine::options::Role;
+use crate::engine::relay::save_hints;
 use crate::engine::state::backup_view::LastCheck;
 use crate::engine::state::lock;
 use crate::error::Error;
@@ -137,6 +138,10 @@ impl Database {
         // The backup's last upload also checks the location, which a plain wait does not.
         let (left, backed_up) =
             tokio::join!(join_all(waits), self.finish_backup(unread.as_ref(), check, deadline));
+        // The next process then need not reach the queue to know this.
+        if lock(&self.shared().queue).published.is_some() {
+            save_hints(self.shared());
+        }
         let mut left: Vec<LocalOnly> = left.into_iter().flatten().collect();
         if let Some(cause) = unread.filter(|_| self.publishes()) {
             let what = "the queue may lack the application's last commits".into();

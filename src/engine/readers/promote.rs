@@ -21,15 +21,18 @@ use crate::engine::replica::Replica;
 use crate::engine::replica::files::beside;
 use crate::engine::state::lock;
 use crate::error::{Error, Result};
+use crate::protocol::acknowledge::Level;
 use crate::store::Store;
 use crate::store::disk::link_target;
 
 /// Takes the epoch, and starts a writer on the follower's replica. `held` is the last undone commit that it holds.
+///
+/// Also returns why acknowledged writes may be lost.
 pub(crate) fn promote(
     follower: &mut Follower,
     held: Option<Position>,
     accept_loss: bool,
-) -> Result<WriterRole> {
+) -> Result<(WriterRole, Vec<String>)> {
     let shared = follower.shared.clone();
     let options = &shared.options;
     let mut recreation = None;
@@ -43,19 +46,19 @@ pub(crate) fn promote(
     // This comes first, because opening an empty database for writing initializes it.
     let evidence = evidence_of_reader(follower, held)?;
     let is_restored = accept_restore(options, evidence, accept_loss)? || recreation.is_some();
-    let (replica, backing) = match &options.backing {
+    let ((replica, caveats), backing) = match &options.backing {
         BackingPlace::File(path) => {
             let mut file = open_backing_file(&shared, path)?;
-            let replica = begin_epoch(follower, &mut file, is_restored, accept_loss)?;
-            (replica, Backing::in_file(options, file)?)
+            let begun = begin_epoch(follower, &mut file, is_restored, accept_loss)?;
+            (begun, Backing::in_file(options, file)?)
         }
         BackingPlace::Server(place) => {
             let mut server = open_backing_server(&shared, place.as_ref())?;
-            let replica = begin_epoch(follower, server.as_mut(), is_restored, accept_loss)?;
-            (replica, Backing::on_server(server))
+            let begun = begin_epoch(follower, server.as_mut(), is_restored, accept_loss)?;
+            (begun, Backing::on_server(server))
         }
     };
-    start(BackedLeader::new(replica, backing)?)
+    Ok((start(BackedLeader::new(replica, backing)?)?, caveats))
 }
 
 /// Returns whether there is evidence of a restore, and fails if the promotion must not accept it.
@@ -72,17 +75,29 @@ fn accept_restore(
     Ok(true)
 }
 
-/// Takes the next epoch in `store`, and returns the follower's replica, in step with it.
+/// Takes the next epoch in `store`, and returns the follower's replica, in step with it, and the caveats.
 fn begin_epoch(
     follower: &mut Follower,
     store: &mut dyn Store,
     is_restored: bool,
     accept_loss: bool,
-) -> Result<Replica> {
+) -> Result<(Replica, Vec<String>)> {
     let shared = follower.shared.clone();
     let options = &shared.options;
     let evidence = mark::last_writer_was_ahead(&shared, store)?;
     let is_restored = accept_restore(options, evidence, accept_loss)? || is_restored;
+    let mut caveats = Vec::new();
+    if is_restored {
+        caveats.push("the backing database was restored, or has lost commits".into());
+    }
+    // A writer flushes before it releases its epoch. Nothing records its level, so this node's stands in for it.
+    if let Some(holder) = store.standing()?.holder.filter(|_| options.acknowledge == Level::Memory)
+    {
+        let node = holder.node;
+        caveats.push(format!(
+            "under acknowledge = \"memory\", {node} may not have flushed its last commits"
+        ));
+    }
     let take_over = accept_loss || options.take_over;
     let taken = match is_restored {
         true => take_epoch_after_restore(&shared, store, take_over),
@@ -96,7 +111,7 @@ fn begin_epoch(
         let in_use = follower.replica.as_mut().map(|replica| &mut replica.store);
         unused_copy::hold_saved_commits(&shared, store, in_use);
     }
-    follower.hand_over(store)
+    Ok((follower.hand_over(store)?, caveats))
 }
 
 /// A promoted reader must not write to a main file that belongs to another WAL, and cannot decide a restore.

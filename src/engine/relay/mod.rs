@@ -27,5 +27,5 @@ pub(super) mod status;
 mod threads;
 mod upstream;
 
-pub(super) use threads::{load_hints, start};
+pub(super) use threads::{load_hints, save_hints, start};
 pub(super) use upstream::follow_queue;

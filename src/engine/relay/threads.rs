@@ -28,6 +28,7 @@ const REPORT_EVERY: Duration = Duration::from_secs(1);
 const SAVE_EVERY: Duration = Duration::from_secs(5);
 const FILE: &str = "queue";
 
+/// The published position follows them in the file. Releases up to 0.4.0 neither write nor read it.
 type Hints = (Option<Bookmark>, Vec<DestinationReport>);
 
 pub(in crate::engine) fn load_hints(shared: &Shared) {
@@ -37,18 +38,21 @@ pub(in crate::engine) fn load_hints(shared: &Shared) {
         .queue
         .as_ref()
         .and_then(|_| options.disk.read(&options.data_file(FILE)).ok()?);
-    let (bookmark, destinations): Hints =
-        postcard::from_bytes(&bytes.unwrap_or_default()).unwrap_or_default();
+    let bytes = bytes.unwrap_or_default();
+    let ((bookmark, destinations), rest): (Hints, _) =
+        postcard::take_from_bytes(&bytes).unwrap_or_default();
     lock(&shared.queue).bookmark = bookmark;
+    lock(&shared.queue).published_earlier = postcard::from_bytes(rest).unwrap_or_default();
     destinations.into_iter().for_each(|report| register(shared, report));
 }
 
-fn save_hints(shared: &Shared) {
+pub(in crate::engine) fn save_hints(shared: &Shared) {
     // Two threads save, and the later state must win.
     let _saving = lock(&shared.saving_hints);
     let (view, options) = (lock(&shared.queue).clone(), &shared.options);
+    let published = view.last_published();
     let hints: Hints = (view.bookmark, view.destinations.into_values().collect());
-    let bytes = postcard::to_stdvec(&hints).expect("hints are plain data");
+    let bytes = postcard::to_stdvec(&(hints, published)).expect("hints are plain data");
     if let Err(error) = options.disk.write_atomic(&options.data_file(FILE), &bytes) {
         tracing::warn!(database = %options.name, %error, "could not save the position in the queue");
     }

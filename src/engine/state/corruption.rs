@@ -14,6 +14,7 @@ use crate::store::sqlite::ReadConnection;
 /// How `integrity_check` begins the findings that no SQL can cause. The others concern constraints and virtual tables.
 const FILE_FAULTS: [&str; 3] = [PAGE_FAULT, "wrong # of entries in index ", "row "];
 const PAGE_FAULT: &str = "*** in database ";
+const FULL_TEXT_FAULTS: [&str; 2] = ["fts5: ", "malformed inverted index "];
 /// Without a limit, so that findings that do not count hide no others.
 const UNLIMITED_CHECK: &str = "PRAGMA main.integrity_check(2147483647)";
 
@@ -25,7 +26,7 @@ pub(crate) fn is_sqlite_corruption(error: &Error) -> bool {
 /// What a check of the pages and indexes has found.
 pub(crate) struct FileCheck {
     pub corruption: Option<Error>,
-    /// One line for each part that could not be checked.
+    /// One line for each part that could not be checked, and for each inconsistent full-text index.
     pub unchecked: Vec<String>,
 }
 
@@ -65,7 +66,16 @@ impl Shared {
     /// last the remaining indexes of the refused tables.
     fn file_fault(&self, unchecked: &mut Vec<String>) -> Result<Option<String>> {
         let (_, reader) = self.serving.open(ReadConnection::open)?;
-        match first_fault(&reader, "PRAGMA main.integrity_check", is_file_fault) {
+        let counts = |finding: &str| {
+            if !is_file_fault(finding) && FULL_TEXT_FAULTS.iter().any(|it| finding.starts_with(it))
+            {
+                unchecked.push(format!(
+                    "a full-text index does not fit its rows, so rebuild it: {finding}"
+                ));
+            }
+            is_file_fault(finding)
+        };
+        match first_fault(&reader, "PRAGMA main.integrity_check", counts) {
             Err(error) if error.kind() == Kind::Invalid => {}
             fault => return fault,
         }
@@ -161,7 +171,7 @@ fn checkable_indexes(
 fn first_fault(
     reader: &ReadConnection,
     pragma: &str,
-    counts: impl Fn(&str) -> bool,
+    mut counts: impl FnMut(&str) -> bool,
 ) -> Result<Option<String>> {
     let mut fault = None;
     let checked = reader.db.query(pragma, &[], |row| {

@@ -14,6 +14,8 @@ pub(crate) struct QueueView {
     pub warnings: Vec<String>,
     /// At a leader: how far the queue has its log.
     pub published: Option<Position>,
+    /// The same, as an earlier process has noted it.
+    pub published_earlier: Option<Position>,
     /// The last report of each, with the time at which it arrived here.
     pub destinations: BTreeMap<String, DestinationReport>,
     pub resend_from: Option<Position>,
@@ -28,6 +30,11 @@ pub(crate) struct QueueView {
 }
 
 impl QueueView {
+    /// How far the queue is known to have taken this node's log, even if it has not been reached since the start.
+    pub fn last_published(&self) -> Option<Position> {
+        self.published.or(self.published_earlier)
+    }
+
     pub fn record<T>(&mut self, request: &Result<T>, warnings: &[String]) {
         self.problem = request.as_ref().err().map(ToString::to_string);
         warnings.clone_into(&mut self.warnings);

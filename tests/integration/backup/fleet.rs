@@ -7,7 +7,7 @@ use std::process::Command;
 use rusqlite::Connection;
 use serde_json::{Value as Json, json};
 
-use super::stopping::{block, terminate};
+use super::stopping::{block, terminate, unblock};
 use super::{refused, run, succeed};
 use crate::support::client::run_on;
 use crate::support::process::Node;
@@ -109,6 +109,29 @@ fn transfer_behind_backup(node: &mut Node, place: &Path, lagging: &str) {
     fs::rename(earlier, backup).unwrap();
 }
 
+/// After a start, a tenant stays closed until a request or a check of its backup opens it.
+#[test]
+#[ignore = "it waits for a stop's deadline: ./test --ci"]
+fn a_stop_answers_for_the_backup_of_a_closed_tenant() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut node, place) = node_with_tenant(dir.path());
+    let backup = backup_of(&place, "acme");
+    block(&backup);
+    sql(&node, "acme", "UPDATE t SET n = 101");
+    node.kill();
+
+    node.start();
+    node.wait_ready();
+    let (exit, line) = terminate(&mut node);
+    assert!(exit == 5 && line.contains("BACKUP_INCOMPLETE"), "{exit}: {line}");
+
+    unblock(&backup);
+    node.start();
+    node.wait_ready();
+    assert_eq!(terminate(&mut node).0, 0, "{}", node.logged());
+    assert_eq!(restored(&place), "acme=101 main=100");
+}
+
 #[test]
 fn a_stop_fails_if_the_backup_lacks_a_drop() {
     let dir = tempfile::tempdir().unwrap();
@@ -201,6 +224,8 @@ fn a_surviving_database_does_not_go_back_and_the_mismatch_is_reported() {
         fs::read_to_string(&report).unwrap().contains("of main is part of a transaction that acme")
     );
     fs::remove_file(report).unwrap();
+    wait_until("the tenant is compared", || findings(&node).contains("lacks its part"));
+    succeed(&format!("dismiss http://{} half-transaction", node.admin));
     wait_until("it is dealt with", || findings(&node) == "[]");
 }
 
@@ -366,7 +391,8 @@ fn a_dropped_tenant_takes_no_database_back_and_is_not_back_without_its_backup() 
     fs::write(&backup, "no folder").unwrap();
     node.start();
     node.wait_ready();
-    retry("it is dropped", || admin(node.admin, "DELETE", "/v1/databases/acme", &Json::Null));
+    let accepted = json!({"accept_loss": true});
+    retry("it is dropped", || admin(node.admin, "DELETE", "/v1/databases/acme", &accepted));
     wait_listed(&place, 0, "; 0 problems");
     lose_disk(&mut node);
     fs::remove_file(&backup).unwrap();

@@ -30,7 +30,7 @@ pub(super) fn block(place: &Path) {
     std::fs::write(place, "no folder").unwrap();
 }
 
-fn unblock(place: &Path) {
+pub(super) fn unblock(place: &Path) {
     std::fs::remove_file(place).unwrap();
     // A node that has created the folder again fills it by itself.
     let _ = std::fs::rename(place.with_extension("away"), place);

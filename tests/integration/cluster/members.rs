@@ -108,6 +108,8 @@ fn with_more_than_w_disks_gone_the_database_stops_and_asks() {
     [follower, behind].into_iter().for_each(|i| voters.start(i));
     voters.wait_problem(behind, "acknowledged writes may be only on");
     assert!(voters.operate(behind, "promote URL --accept-loss").contains("may be only on"));
+    let repeated = voters.operate(behind, "promote URL --accept-loss");
+    assert!(!repeated.contains("every acknowledged write"), "{repeated}");
     voters.insert(behind, 2);
 
     voters.start(leader);

@@ -72,11 +72,9 @@ fn without_errors(
 fn hand_overs_and_changes_of_level_only_make_clients_wait() {
     let mut voters = Voters::configured(&[PATIENT; 3]).started().with_table();
     without_errors(&mut voters, &[0, 1, 2], sized(4, 12, 200), |voters, round| {
-        assert!(
-            voters
-                .operate(0, &format!("promote URL --to n{}", round % 3))
-                .contains("every acknowledged write")
-        );
+        let said = voters.operate(0, &format!("promote URL --to n{}", round % 3));
+        let has_led = round == 0 && said.contains("it was the leader already");
+        assert!(has_led || said.contains("every acknowledged write"), "{said}");
         let (level, needed) =
             [("all", 2), ("followers(1)", 1), ("disk", 0), ("configured", 1)][round % 4];
         voters.operate(1, &format!("cluster set URL --acknowledge {level}"));

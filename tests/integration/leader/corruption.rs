@@ -117,6 +117,20 @@ fn writer_with_unknown(known: &str, unknown: &str) -> Group {
 }
 
 #[test]
+fn an_inconsistent_full_text_index_is_named_but_is_no_damage() {
+    let group = single_node(|dir| {
+        let path = dir.join("app.db");
+        let sql = "CREATE VIRTUAL TABLE search USING fts5(x); INSERT INTO search VALUES ('hello');
+                   UPDATE search_content SET c0 = 'other'";
+        rusqlite::Connection::open(&path).unwrap().execute_batch(sql).unwrap();
+        format!("backing = 'sqlite:{}'\n", path.display())
+    });
+    fill(&group);
+    assert_verify(&group, &[], 0, "a full-text index does not fit its rows");
+    assert_eq!(state(&group), "ok");
+}
+
+#[test]
 fn a_table_that_cannot_be_checked_is_named_and_hides_no_other_corruption() {
     let skipped = "could not check the index i of table a b";
     for (known, unknown, printed) in [

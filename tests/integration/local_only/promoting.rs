@@ -2,7 +2,7 @@
 
 use super::operate;
 use crate::support::brokers::TestBroker;
-use crate::support::peers::{Peer, Site, equal};
+use crate::support::peers::{Peer, Site, TABLE, equal};
 use crate::support::process::request;
 use crate::support::relay::{east, status_text, west};
 use crate::support::wait_until;
@@ -99,4 +99,27 @@ fn a_follower_that_was_down_does_not_vouch_for_its_leaders_level() {
 
     let (exit, said) = operate(&follower, "promote URL");
     assert!(exit == 0 && said.contains("may be lost") && !said.contains("every write"), "{said}");
+}
+
+#[test]
+fn a_promoted_reader_does_not_vouch_for_a_writer_that_acknowledged_from_memory() {
+    for is_killed in [true, false] {
+        let site = Site::new();
+        let backing = site.path("shared.db");
+        let shared = format!("backing = 'sqlite:{}'\nacknowledge = 'memory'\n", backing.display());
+        let mut writer = site.start("a", &format!("{shared}working_copy = 'memory'"));
+        writer.sql(TABLE);
+        let reader = site.start("b", &format!("{shared}role = 'reader'"));
+        equal(&[&writer, &reader]);
+        writer.insert(1);
+        if is_killed {
+            writer.kill()
+        } else {
+            writer.stop()
+        }
+
+        let (exit, said) = operate(&reader, "promote URL");
+        assert!(exit == 0 && said.contains("may be lost") == is_killed, "{said}");
+        assert!(is_killed || reader.ids() == [1]);
+    }
 }

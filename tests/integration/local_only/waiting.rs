@@ -13,7 +13,7 @@ use crate::support::process::execute;
 use crate::support::program::exit_and_text;
 use crate::support::relay::{east, west};
 use crate::support::tenants::{folders_of, has_rows_of};
-use crate::support::voters::Voters;
+use crate::support::voters::{QUORUM, Voters};
 use crate::support::{retry, wait_until};
 
 /// The leader used to exit with 0 at once, and its destination then saw nothing unread.
@@ -32,6 +32,37 @@ fn a_clean_stop_waits_until_its_last_commits_are_published() {
     broker.restart();
     assert_eq!(east.wait_ended(), 0, "{}", east.logged());
     wait_until("the destination has the row", || west.ids() == [1]);
+}
+
+#[test]
+fn a_stop_needs_no_queue_for_what_an_earlier_process_has_published() {
+    let (site, mut broker) = (Site::new(), TestBroker::start("node").unwrap());
+    let mut east = east(&site, &broker.url, "");
+    east.insert(1);
+    east.stop();
+    broker.kill();
+    east.restart();
+    east.signal(libc::SIGTERM);
+    assert_eq!(east.wait_ended(), 0, "{}", east.logged());
+}
+
+#[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn a_cluster_asks_and_verifies_the_databases_that_it_does_not_manage() {
+    let blocked = tempfile::NamedTempFile::new().unwrap();
+    let own =
+        format!("{QUORUM}[databases.own]\npreset = 'readers'\nbackup.to = {:?}\n", blocked.path());
+    let mut voters = Voters::steady(&[QUORUM, QUORUM, QUORUM, &own]);
+    voters.all().for_each(|i| voters.start(i));
+    voters.wait(0, "main has all members", |status| {
+        status.databases.iter().any(|it| it.leader.is_some() && it.members.len() == 4)
+    });
+    voters.write_to(3, "own", TABLE);
+    voters.assert_refused(0, "cluster remove URL n3", "own at n3: the backup");
+    wait_until("it is verified", || {
+        let (exit, said) = voters.cli(0, "verify URL --all --json");
+        exit == 0 && said.contains(r#""database":"own""#)
+    });
 }
 
 /// That queue takes nothing once the node's listeners have closed.

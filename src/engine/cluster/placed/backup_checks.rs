@@ -1,13 +1,19 @@
 //! Takes turns among the closed databases whose backups are due for a check.
 //!
 //! Only a few copies are open for a check, however many fail. Those that have waited longest go first.
+//! A stop reports the closed databases whose backups lack writes.
 
-use std::time::{Instant, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use super::Placed;
+use crate::codes;
+use crate::engine::options::Role;
 use crate::engine::state::lock;
+use crate::error::Error;
+use crate::protocol::order::placement::{Existence, name_in};
 
 const MAX_CHECKS: usize = 8;
+const POLL: Duration = Duration::from_millis(20);
 
 impl Placed {
     /// Chooses the copies to open for a check, and returns their keys.
@@ -36,6 +42,50 @@ impl Placed {
             backup.is_requested = true;
             keys.push(key.clone());
         }
+        keys
+    }
+
+    /// For a stop: a single node opens the closed databases whose backups lack writes, so that it can complete those.
+    /// Logs and returns an error for each that stays closed. A node that has left its cluster can open none.
+    pub(in crate::engine::cluster) async fn open_unsaved(&self, within: Duration) -> Vec<Error> {
+        let deadline = Instant::now() + within;
+        let mut keys = self.unsaved_and_closed();
+        while self.is_alone && !keys.is_empty() && Instant::now() < deadline {
+            keys.iter().take(MAX_CHECKS).for_each(|key| drop(self.ask(key)));
+            tokio::time::sleep(POLL).await;
+            keys = self.unsaved_and_closed();
+        }
+        let incomplete = |key: &String| {
+            let message = format!(
+                "the backup of the idle database {} may lack its last commits",
+                name_in(key)
+            );
+            let error = Error::storage(codes::BACKUP_INCOMPLETE, message)
+                .hint("keep the data directory, and run this node until `syncline status` reports no problem");
+            tracing::error!(database = key, "{error}");
+            error
+        };
+        keys.iter().map(incomplete).collect()
+    }
+
+    /// The keys of the databases that this node led last, whose backups may lack writes, and that nobody leads now.
+    fn unsaved_and_closed(&self) -> Vec<String> {
+        let mut keys = Vec::new();
+        for (key, copy) in lock(&self.copies).iter() {
+            // In a cluster, an open copy that does not lead has a leader elsewhere.
+            let is_attended = copy
+                .hosted()
+                .is_some_and(|it| !self.is_alone || it.database.role() == Role::Writer);
+            let is_live = copy.stored_placement().is_some_and(|it| it.existence == Existence::Live);
+            let is_unsaved = copy.backup.record().is_some_and(|record| !record.had_every_write());
+            if is_live && is_unsaved && !is_attended && copy.has_data() {
+                keys.push(key.clone());
+            }
+        }
+        keys.retain(|key| {
+            let last = self.manager.record(key).ok().and_then(|(_, record)| record.complete);
+            last.map_or(self.is_alone, |last| last.leader.name == self.own_name())
+        });
         keys
     }
 }

@@ -346,7 +346,7 @@ impl LocalCopy {
         self.step.is_some()
     }
 
-    fn has_data(&self) -> bool {
+    pub fn has_data(&self) -> bool {
         self.as_closed().is_none_or(|it| matches!(it.files, Files::Unfinished | Files::Finished))
     }
 

@@ -7,7 +7,7 @@
 //! | drop | all nodes | no: the files are kept | yes: no leader completes it afterwards |
 //! | purge, expiry | all nodes | yes | yes |
 //! | move, drain | the nodes that give up a copy | no: a copy with such entries is kept | no: the next leader goes on with it |
-//! | removal of a node | that node | yes | no |
+//! | removal of a node | that node, also about its unmanaged databases | yes | no |
 //!
 //! A node that is down cannot be asked. So a node also keeps a purged copy that has held entries, unless the purge has
 //! accepted their loss.
@@ -375,6 +375,52 @@ impl Placed {
         let named = nodes.iter().filter(|node| node.contact.name == name);
         let keys: BTreeSet<&String> = named.flat_map(|node| node.copies.keys()).collect();
         keys.into_iter().cloned().collect()
+    }
+
+    /// Fails with `LOSS_POSSIBLE` if writes of any database still exist only at the node `name` after a wait.
+    pub(in crate::engine::cluster) async fn ensure_nothing_only_at(
+        self: &Arc<Self>,
+        name: &str,
+    ) -> Result<()> {
+        let mut nodes = self.manager.presence.nodes();
+        nodes.retain(|node| node.contact.name == name && node.answers && node.belongs());
+        let Some(node) = nodes.first() else { return Ok(()) };
+        let is_asked = |it: &str| it == name;
+        let (mut obstacles, unmanaged) = tokio::join!(
+            self.wait_for_obstacles(Operation::RemoveNode, self.keys_at(name), &is_asked),
+            self.unmanaged_obstacles(node)
+        );
+        obstacles.extend(unmanaged);
+        refuse(Operation::RemoveNode, &obstacles)
+    }
+
+    /// The same for the node's databases that the cluster does not manage. No record speaks for those.
+    async fn unmanaged_obstacles(&self, node: &Neighbour) -> Obstacles {
+        let name = &node.contact.name;
+        let reply = if name == self.own_name() {
+            Ok(self.answer_of_unmanaged().await)
+        } else if node.supports(Capability::LocalOnlyWrites) {
+            let within = FINISH_TIMEOUT + ANSWER_TIMEOUT;
+            NodeRequest::UnmanagedLocalOnly.send(&self.manager, &node.contact, within).await
+        } else {
+            Ok(Answers::new())
+        };
+        let Ok(answers) = reply else {
+            let silence = vec![Obstacle::NoAnswer { node: name.clone() }];
+            return [("its other databases".into(), silence)].into();
+        };
+        let obstacle = |writes| Obstacle::Writes { node: name.clone(), writes };
+        let lacking = answers.into_iter().filter(|(_, answer)| !answer.writes.is_empty());
+        lacking.map(|(key, it)| (key, it.writes.into_iter().map(obstacle).collect())).collect()
+    }
+
+    /// This node's answer for each database that the cluster does not manage, after a wait.
+    pub(in crate::engine::cluster) async fn answer_of_unmanaged(&self) -> Answers {
+        let deadline = Instant::now() + FINISH_TIMEOUT;
+        let answers = self.hosted.unmanaged().into_iter().map(|database| async move {
+            (database.options().name.clone(), answer_of_open(&database, deadline).await)
+        });
+        join_all(answers).await.into_iter().collect()
     }
 }
 
