@@ -130,6 +130,14 @@ impl Node {
         assert_eq!(self.wait_ended(), 0, "{}", self.logged());
     }
 
+    /// The same with writes that its queue has not taken. Releases up to 0.4.0 do not report those.
+    pub fn stop_unpublished(&mut self) {
+        self.signal(libc::SIGTERM);
+        let exit = self.wait_ended();
+        let is_reported = exit == 5 && self.logged().contains("STOP_INCOMPLETE");
+        assert!(is_reported || exit == 0 && self.program.is_some(), "{exit}: {}", self.logged());
+    }
+
     /// `kill -9`, as a crash of the process is.
     pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {

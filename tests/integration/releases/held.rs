@@ -5,7 +5,7 @@
 use std::thread;
 
 use super::deployment::{A, B, C, Deployment};
-use super::rolling_upgrade::stop;
+use super::rolling_upgrade::{stop, stop_unpublished};
 use super::{assert_verified, listed, operate, upgrade_node};
 use crate::support::ports::Ports;
 use crate::support::process::{Node, execute};
@@ -33,7 +33,7 @@ fn hold_sign_ups(deployment: &mut Deployment) -> Vec<String> {
         let insert = format!("INSERT INTO items (id, name) VALUES (1{name}, {name}), (0, NULL)");
         deployment.write(C, &format!("{insert} ON CONFLICT (id) DO UPDATE SET stock = stock + 1"));
     }
-    stop(deployment, C);
+    stop_unpublished(deployment, C);
     deployment.nodes[A].start();
     wait_until("b is confirmed", || deployment.status(B)["writers"]["unconfirmed"] == 0);
     deployment.nodes[C].start();

@@ -154,7 +154,11 @@ fn write_fixture(mut deployment: Deployment, fixture: &Path) {
         deployment.write(B, "UPDATE items SET stock = stock - 2 WHERE id = 1");
     }
     let rows = deployment.rows(B).unwrap();
-    deployment.nodes[B].stop();
+    if deployment.preset == "writers" {
+        deployment.nodes[B].stop_unpublished();
+    } else {
+        deployment.nodes[B].stop();
+    }
     save(fixture, &deployment.nodes, &json!({"format": format, "rows": rows, "nodes": nodes}));
 }
 
@@ -184,7 +188,7 @@ fn leave_what_no_configuration_says(deployment: &mut Deployment) {
                 );
             }
             // The transactions of `b` reach the stream first, so that `c` loses.
-            deployment.nodes[C].stop();
+            deployment.nodes[C].stop_unpublished();
             deployment.nodes[A].start();
             wait_until("b is confirmed", || deployment.status(B)["writers"]["unconfirmed"] == 0);
             deployment.nodes[C].start();

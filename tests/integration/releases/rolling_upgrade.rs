@@ -137,6 +137,12 @@ impl Drop for Collisions {
 }
 
 /// A restart resets the count of reloads, so this checks it first.
+/// For a writer that has written since the stream went down.
+pub fn stop_unpublished(deployment: &mut Deployment, node: usize) {
+    deployment.assert_never_copied(node);
+    deployment.nodes[node].stop_unpublished();
+}
+
 pub fn stop(deployment: &mut Deployment, node: usize) {
     deployment.assert_never_copied(node);
     deployment.nodes[node].stop();
@@ -164,7 +170,7 @@ fn upgrade_with_unconfirmed_writes(deployment: &mut Deployment, collisions: &Col
     deployment.write(C, "INSERT INTO items VALUES (12, 'at both', 1, NULL, NULL)");
     collisions.wait_for_more();
     assert_ne!(deployment.status(B)["writers"]["unconfirmed"], 0);
-    stop(deployment, B);
+    stop_unpublished(deployment, B);
     deployment.nodes[B].program = None;
     start(deployment, B);
     collisions.wait_for_more();
@@ -179,7 +185,7 @@ fn assert_half_a_transfer_is_held_whole(deployment: &mut Deployment) {
     stop(deployment, A);
     deployment.write(B, "DELETE FROM items WHERE id = 21");
     deployment.write(C, "UPDATE items SET stock = stock + iif(id = 21, 5, -5) WHERE id >= 20");
-    stop(deployment, C);
+    stop_unpublished(deployment, C);
     start(deployment, A);
     let accounts = "SELECT group_concat(stock) FROM items WHERE id >= 20";
     wait_until("the account is closed", || query(deployment, A, accounts) == "100");

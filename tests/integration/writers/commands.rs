@@ -143,7 +143,8 @@ fn only_force_replays_onto_another_row() {
         &["in a replay:\n  the transaction builds on"],
     );
     assert_has(&held(&writers, 4, &format!("replay {rename}")), &["--force"]);
-    assert_eq!(objects(&writers, 0, &format!("replay {rename} --force"))[0]["type"], "replayed");
+    let forced = held(&writers, 0, &format!("replay {rename} --force --json"));
+    assert_has(&forced, &["current rows:", r#""type":"replayed""#]);
     assert_eq!(writers.text(A, "SELECT name FROM customers WHERE id = 3"), "renamed");
 }
 

@@ -150,7 +150,7 @@ fn a_script_for_another_row_or_a_missing_one_runs_only_after_an_edit() {
 #[test]
 fn a_script_that_was_printed_for_another_entry_is_refused() {
     let writers = Writers::start();
-    let third = "INSERT INTO customers (id, mail) VALUES (3, 'y')";
+    let third = "INSERT INTO customers (id, mail) VALUES (3, 'third')";
     writers.race(B, &[(A, FIRST), (B, SECOND), (B, third)]);
     let node = &writers[A];
     let [one, other] = ids(node).try_into().unwrap();

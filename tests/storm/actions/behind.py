@@ -19,7 +19,7 @@ from .tenants import drain, drop_by_mistake, move
 
 @action("queue|relay|writers !previous", alone=True)
 def stop_unpublished(world):
-    """The queue is down when the leader stops, and may return in time. After exit code 0, its readers get every write."""
+    """The queue is down when the leader stops, and may return in time. After exit code 0, readers have every write."""
     leader = world.leader
     reader = world.destination or world.others(leader)[0]
     world.queue.kill()
