@@ -83,7 +83,8 @@ async fn verify_all(arguments: &VerifyArgs) -> Outcome {
         return Err(Failure::new(Exit::Usage, codes::ARGUMENT_INVALID, &message, hint));
     }
     let status = client.status().await?;
-    let (copies, evidence) = all_copies(&client, &status.node, status.cluster).await?;
+    let Inventory { copies, silent, evidence } =
+        inventory(&client, &status.node, status.cluster).await?;
 
     let mut progress = Progress::new(arguments.json);
     let mut counts = Counts::default();
@@ -118,15 +119,30 @@ async fn verify_all(arguments: &VerifyArgs) -> Outcome {
     let databases = copies.iter().map(|(database, _)| database).collect::<BTreeSet<_>>().len();
     print_summary(&counts, databases, arguments.json)?;
     ensure_not_doubted(&evidence, Exit::No)?;
+    if !silent.is_empty() {
+        let message = format!(
+            "these nodes did not answer, and may have further databases: {}",
+            silent.join(", ")
+        );
+        return Err(Failure::new(
+            Exit::No,
+            codes::NOT_READY,
+            &message,
+            "start or remove them, and repeat",
+        ));
+    }
     Ok(if counts.different + counts.failed == 0 { Exit::Yes } else { Exit::No })
 }
 
-/// Each copy's database and node.
-async fn all_copies(
-    client: &Client,
-    own: &str,
-    is_cluster: bool,
-) -> Result<(BTreeSet<(String, String)>, ListEvidence), Failure> {
+struct Inventory {
+    /// Each copy's database and node.
+    copies: BTreeSet<(String, String)>,
+    /// The nodes that could not be asked for their unmanaged databases.
+    silent: Vec<String>,
+    evidence: ListEvidence,
+}
+
+async fn inventory(client: &Client, own: &str, is_cluster: bool) -> Result<Inventory, Failure> {
     let (list, evidence) = client.list_with_evidence("", false).await?;
     let mut copies = BTreeSet::new();
     for DatabaseEntry { name, id, nodes, members, .. } in list.databases {
@@ -139,16 +155,18 @@ async fn all_copies(
         copies.extend(nodes.into_iter().map(|node| (name.clone(), node)));
     }
     // The list lacks the configured databases that only other nodes have.
+    let mut silent = Vec::new();
     if is_cluster {
         let ClusterReport { status, unmanaged_at, .. } = client.cluster_with(None).await?;
         for database in status.databases.into_iter().filter(|it| !it.placed) {
             copies.extend(database.members.into_iter().map(|it| (database.name.clone(), it.node)));
         }
+        silent.extend(status.nodes.into_iter().filter(|it| !it.answers).map(|it| it.name));
         for (node, databases) in unmanaged_at {
             copies.extend(databases.into_iter().map(|database| (database, node.clone())));
         }
     }
-    Ok((copies, evidence))
+    Ok(Inventory { copies, silent, evidence })
 }
 
 /// Whether the database has gone since it was listed. A run over many tenants takes hours.

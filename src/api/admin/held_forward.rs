@@ -1,7 +1,7 @@
 //! Carries the decision about an undone commit from the node that holds it to the writer: `POST …/replay`.
 //!
-//! The body is an encoded submission. The query has its recheck, which an older writer ignores: `after=VERSION.TAG`, and
-//! `force=one` or `force=all`.
+//! The body is an encoded submission. The query has its recheck, which an older writer ignores: `after=VERSION.TAG`,
+//! `force=true`, and in a bulk replay `all=true`.
 
 use std::sync::Arc;
 
@@ -110,19 +110,14 @@ fn committed_position(writer: &str, response: &NodeResponse) -> Result<Position>
 fn recheck_query(Recheck { after, consent }: Recheck) -> String {
     let mut parameters = Vec::new();
     parameters.extend(after.map(|(version, tag)| format!("after={}.{}", version.0, tag.0)));
-    if consent.is_forced {
-        parameters.push(format!("force={}", if consent.is_single { "one" } else { "all" }));
-    }
+    parameters.extend(consent.is_forced.then(|| "force=true".into()));
+    parameters.extend((!consent.is_single).then(|| "all=true".into()));
     if parameters.is_empty() { String::new() } else { format!("?{}", parameters.join("&")) }
 }
 
 fn parse_recheck(uri: &Uri) -> Option<Recheck> {
-    let consent = match query(uri, "force").as_deref() {
-        None => Recheck::default().consent,
-        Some("one") => Consent { is_single: true, is_forced: true },
-        Some("all") => Consent { is_single: false, is_forced: true },
-        Some(_) => return None,
-    };
+    let is_set = |name| query(uri, name).map_or(Some(false), |value| value.parse().ok());
+    let consent = Consent { is_single: !is_set("all")?, is_forced: is_set("force")? };
     let Some(after) = query(uri, "after") else { return Some(Recheck { after: None, consent }) };
     let (version, tag) = after.split_once('.')?;
     let after = Some((Version(version.parse().ok()?), Tag(tag.parse().ok()?)));
@@ -141,8 +136,11 @@ pub(in crate::api) async fn accept(
             .hint(writer(database)?));
     }
     let recheck = parse_recheck(&call.head.uri).ok_or_else(|| {
-        Error::invalid(codes::QUERY_INVALID, "`after` or `force` has a value that no node sends")
-            .hint("use `syncline held replay`, which sends what is held")
+        Error::invalid(
+            codes::QUERY_INVALID,
+            "`after`, `all` or `force` has a value that no node sends",
+        )
+        .hint("use `syncline held replay`, which sends what is held")
     })?;
     let operator = HttpOperator::of(node, &call);
     let body = read(&node.limits, &call.head.headers, call.body, MAX_COMMIT_BYTES).await?;

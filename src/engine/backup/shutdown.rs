@@ -48,6 +48,11 @@ impl Database {
         *has_led
     }
 
+    /// Whether a stop will complete this copy's backup, or else report it.
+    pub(in crate::engine) fn answers_for_last_writes(&self) -> bool {
+        self.role() == Role::Writer || lock(&self.shared().backup).led_during_shutdown == Some(true)
+    }
+
     async fn flush_backup(&self) {
         let view = || lock(&self.shared().backup);
         if !self.note_shutdown() || view().active(FLUSH_TIMEOUT).next().is_none() {

@@ -28,7 +28,7 @@ const REPORT_EVERY: Duration = Duration::from_secs(1);
 const SAVE_EVERY: Duration = Duration::from_secs(5);
 const FILE: &str = "queue";
 
-/// The published position follows them in the file. Releases up to 0.4.0 neither write nor read it.
+/// The published position and its queue follow them in the file. Releases up to 0.4.0 neither write nor read it.
 type Hints = (Option<Bookmark>, Vec<DestinationReport>);
 
 pub(in crate::engine) fn load_hints(shared: &Shared) {
@@ -42,7 +42,9 @@ pub(in crate::engine) fn load_hints(shared: &Shared) {
     let ((bookmark, destinations), rest): (Hints, _) =
         postcard::take_from_bytes(&bytes).unwrap_or_default();
     lock(&shared.queue).bookmark = bookmark;
-    lock(&shared.queue).published_earlier = postcard::from_bytes(rest).unwrap_or_default();
+    let (published, queue): (Option<Position>, String) =
+        postcard::from_bytes(rest).unwrap_or_default();
+    lock(&shared.queue).published_earlier = published.filter(|_| queue == queue_name(shared));
     destinations.into_iter().for_each(|report| register(shared, report));
 }
 
@@ -52,10 +54,16 @@ pub(in crate::engine) fn save_hints(shared: &Shared) {
     let (view, options) = (lock(&shared.queue).clone(), &shared.options);
     let published = view.last_published();
     let hints: Hints = (view.bookmark, view.destinations.into_values().collect());
-    let bytes = postcard::to_stdvec(&(hints, published)).expect("hints are plain data");
+    let bytes =
+        postcard::to_stdvec(&(hints, published, queue_name(shared))).expect("hints are plain data");
     if let Err(error) = options.disk.write_atomic(&options.data_file(FILE), &bytes) {
         tracing::warn!(database = %options.name, %error, "could not save the position in the queue");
     }
+}
+
+/// Without its credentials.
+fn queue_name(shared: &Shared) -> String {
+    shared.options.replication.queue.as_ref().map(ToString::to_string).unwrap_or_default()
 }
 
 /// Keeps the log for a destination, as for any reader.

@@ -334,10 +334,18 @@ impl KeyHistory {
 
     fn hazard_to_newer_writes(&self, key: &UsedKey, fork: Version) -> Option<Hazard> {
         let is_newer = |commits: &HashMap<u64, Version>| commits.get(&key.hash) > Some(&fork);
+        let is_rebuilt = |table: &String| {
+            let rebuilder = self.rebuilders.get(&table.to_ascii_lowercase());
+            rebuilder.is_some_and(|it| it.version > fork && it.repeats.is_none())
+        };
         let is_parent = self.layouts.get(&key.table).is_some_and(|it| it.is_parent);
         let (kind, verb, state) = match key.usage {
             Usage::Frees | Usage::Passes if is_newer(&self.referrers) => {
                 (HazardKind::OtherRow, "deletes or replaces", "newer rows refer to")
+            }
+            // The log has a child's earlier rows under its former name.
+            Usage::Passes if is_parent && self.layouts.keys().any(is_rebuilt) => {
+                (HazardKind::Unverified, "replaces", "newer rows may refer to")
             }
             Usage::Passes if is_parent && self.start > fork => {
                 (HazardKind::PassesKey, "replaces", "newer rows may refer to")

@@ -13,6 +13,7 @@ use crate::change::{
 };
 use crate::codes;
 use crate::error::{Error, Result};
+use crate::sqlite_format::sql::ModuleCall;
 
 /// Starts the client name in the key of a decision.
 const REPLAY_CLIENT_PREFIX: &str = "syncline-replay-";
@@ -103,6 +104,8 @@ pub(crate) struct Outline {
     pub touched: BTreeSet<String>,
     /// Old and new table names, in order.
     pub renames: Vec<(String, String)>,
+    /// The content tables of the full-text tables that it creates.
+    pub indexed: BTreeSet<String>,
 }
 
 impl Outline {
@@ -141,6 +144,11 @@ impl Outline {
         self.has_steps = true;
         if matches!(step, SchemaStep::Drop(_) | SchemaStep::Alter { dropped_column: Some(_), .. }) {
             self.dropped.extend(step.tables().into_iter().map(str::to_ascii_lowercase));
+        }
+        if let SchemaStep::Create(object) = step {
+            let content = ModuleCall::of(&object.sql).and_then(|call| call.option("content"));
+            self.indexed
+                .extend(content.filter(|it| !it.is_empty()).map(|it| it.to_ascii_lowercase()));
         }
         match step {
             SchemaStep::Create(object) | SchemaStep::Drop(object) => {

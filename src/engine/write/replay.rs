@@ -13,12 +13,13 @@
 //!
 //! Equal images do not prove that a key names the same row, either. `key_history` checks that.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use super::key_history::{KeyHistory, body_of, read_changes, used_keys};
 use super::leader::Leader;
 use super::outline::{Decision, Outline, decided_before};
 use super::unacknowledged::Unacknowledged;
+use crate::change::layout::is_system_table;
 use crate::change::{BodyReader, Chain, Change, Decoder, Position, Tag, Timestamp, Version};
 use crate::codes;
 use crate::engine::state::commit_kind::CommitKind;
@@ -61,6 +62,7 @@ impl dyn Leader {
         self.commit_without_side_effects(CommitKind::Replay, |draft| {
             let (head, previous) = (draft.store.position(), outline.link().map(|it| it.previous));
             ensure_drops_nothing_newer(draft.store, head, &outline, previous)?;
+            ensure_related_tables_unchanged(draft.store, &outline, recheck.consent)?;
             ensure_same_rows(draft.store, body, &outline, recheck)?;
             apply(draft.store, body, &outline, recheck.consent, draft.shared.now())?;
             // Its steps may have added foreign keys.
@@ -187,10 +189,58 @@ fn ensure_drops_nothing_newer(
     held: &Outline,
     previous: Option<Chain>,
 ) -> Result<()> {
-    let Some(first) = held.dropped.first() else { return Ok(()) };
+    ensure_unchanged(log, head, held, previous, held.dropped.clone())
+}
+
+/// A step has no images of two kinds of rows that it depends on: the children of a table that it drops and fills again, and
+/// the rows that a new full-text table indexes.
+fn ensure_related_tables_unchanged(
+    store: &mut SqliteStore,
+    held: &Outline,
+    consent: Consent,
+) -> Result<()> {
+    if held.dropped.is_empty() && held.indexed.is_empty() {
+        return Ok(());
+    }
+    let mut children = BTreeSet::new();
+    for table in store.table_names().into_iter().filter(|it| !is_system_table(it)) {
+        let Some(layout) = store.layout(&table)? else { continue };
+        if layout.references.iter().any(|it| held.dropped.contains(&it.table.to_ascii_lowercase()))
+        {
+            children.insert(table.to_ascii_lowercase());
+        }
+    }
+    let (head, previous) = (store.position(), held.link().map(|it| it.previous));
+    for (tables, kind, what) in [
+        (held.indexed.clone(), HazardKind::OtherRow, "indexes a table that may have changed since"),
+        (children, HazardKind::PassesKey, "rebuilds a table that newer rows may refer to"),
+    ] {
+        if kind.is_accepted(consent) {
+            continue;
+        }
+        ensure_unchanged(store, head, held, previous, tables).map_err(|error| {
+            match error.code() {
+                codes::REPLAY_CONFLICT => {
+                    hazard_refusal(&Hazard::new(kind, format!("the transaction {what}")))
+                }
+                _ => error,
+            }
+        })?;
+    }
+    Ok(())
+}
+
+/// Proves from the log that no commit of this history has touched `tables` since the fork, except for replays in order.
+fn ensure_unchanged(
+    log: &mut dyn Source,
+    head: Position,
+    held: &Outline,
+    previous: Option<Chain>,
+    mut tables: BTreeSet<String>,
+) -> Result<()> {
+    let Some(first) = &tables.first().cloned() else { return Ok(()) };
     let unproven = || unsafe_drop(first, "the log does not prove that the table is as it was then");
     let mut wanted = previous.ok_or_else(unproven)?;
-    let mut tables = held.dropped.clone();
     held.add_former_names(&mut tables);
 
     if head.chain == wanted {

@@ -246,3 +246,27 @@ fn a_row_with_a_text_key_is_replayed_beside_an_unrelated_one() {
     assert_eq!(it.text("SELECT group_concat(id || n ORDER BY id) FROM orders"), "a2,z1");
     equal(&[&it.old, &it.new]);
 }
+
+#[test]
+fn a_bulk_replay_sees_newer_children_across_a_rename_or_a_rebuild() {
+    let replace = format!("BEGIN; DELETE FROM users; {BOB}; COMMIT");
+    let rebuild = format!("BEGIN; DROP TABLE users; {}; {BOB}; COMMIT", SCHEMA[1]);
+    let rename = "ALTER TABLE payments RENAME TO paid";
+    for (undone, newer) in [(&replace, &[OLD_PAYS, rename][..]), (&rebuild, &[OLD_PAYS])] {
+        let it = Failover::after(&[undone], newer);
+        it.assert_refused("replay --all", "newer rows may refer to");
+        assert_eq!(it.text("SELECT name FROM users"), "old");
+    }
+}
+
+/// The index names rows by their rowids, and the replayed row has got another one.
+#[test]
+fn a_full_text_index_is_not_replayed_over_other_rows() {
+    let index = "BEGIN; CREATE VIRTUAL TABLE search USING fts5(n, content = 'orders'); \
+                 INSERT INTO search (search) VALUES ('rebuild'); COMMIT";
+    let undone = ["INSERT INTO orders VALUES ('a', 'apple')", index];
+    let it = Failover::after(&undone, &["INSERT INTO orders VALUES ('z', 'pear')"]);
+    it.held(0, "replay 1");
+    it.assert_refused("replay 2", "indexes a table that may have changed");
+    Failover::after(&undone, &[BOB]).held(0, "replay --all");
+}

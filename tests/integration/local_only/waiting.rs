@@ -42,8 +42,14 @@ fn a_stop_needs_no_queue_for_what_an_earlier_process_has_published() {
     east.stop();
     broker.kill();
     east.restart();
-    east.signal(libc::SIGTERM);
-    assert_eq!(east.wait_ended(), 0, "{}", east.logged());
+    east.stop();
+
+    let mut other = TestBroker::start("node").unwrap();
+    other.kill();
+    east.reconfigure(&broker.url, &other.url);
+    east.reconfigure("[limits]", "[limits]\ndrain = '1s'");
+    east.restart();
+    east.stop_unpublished();
 }
 
 #[test]
@@ -62,6 +68,10 @@ fn a_cluster_asks_and_verifies_the_databases_that_it_does_not_manage() {
     wait_until("it is verified", || {
         let (exit, said) = voters.cli(0, "verify URL --all --json");
         exit == 0 && said.contains(r#""database":"own""#)
+    });
+    voters.kill(3);
+    wait_until("its absence is named", || {
+        voters.cli(0, "verify URL --all").1.contains("did not answer")
     });
 }
 

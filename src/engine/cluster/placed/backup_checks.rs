@@ -7,7 +7,6 @@ use std::time::{Duration, Instant, SystemTime};
 
 use super::Placed;
 use crate::codes;
-use crate::engine::options::Role;
 use crate::engine::state::lock;
 use crate::error::Error;
 use crate::protocol::order::placement::{Existence, name_in};
@@ -70,14 +69,14 @@ impl Placed {
 
     /// The keys of the databases that this node led last, whose backups may lack writes, and that nobody leads now.
     fn unsaved_and_closed(&self) -> Vec<String> {
+        if self.options.template.backup.is_none() {
+            return Vec::new();
+        }
         let mut keys = Vec::new();
         for (key, copy) in lock(&self.copies).iter() {
-            // In a cluster, an open copy that does not lead has a leader elsewhere.
-            let is_attended = copy
-                .hosted()
-                .is_some_and(|it| !self.is_alone || it.database.role() == Role::Writer);
+            let is_attended = copy.hosted().is_some_and(|it| it.database.answers_for_last_writes());
             let is_live = copy.stored_placement().is_some_and(|it| it.existence == Existence::Live);
-            let is_unsaved = copy.backup.record().is_some_and(|record| !record.had_every_write());
+            let is_unsaved = copy.backup.record().is_none_or(|record| !record.had_every_write());
             if is_live && is_unsaved && !is_attended && copy.has_data() {
                 keys.push(key.clone());
             }
