@@ -39,6 +39,13 @@ async fn start_with(audit: Audit) -> Pair {
     {
         pair.ask(&pair.writer, "ddl", json!([execute(sql)])).await;
     }
+    let [writer, reader] = &pair.databases;
+    let caught_up = async {
+        while reader.position() != writer.position() {
+            tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(SOON, caught_up).await.expect("the reader has the table");
     pair
 }
 
