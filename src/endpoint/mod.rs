@@ -296,6 +296,19 @@ pub trait Endpoint: Send {
         Ok(None)
     }
 
+    /// Sends pieces of a large row ahead of its [`apply`](Self::apply), until all have arrived or `until` has passed. It
+    /// sends at least one piece, and other calls may run before the next. Returns how many bytes of the row have
+    /// arrived, which is fewer than before if the gateway has lost them.
+    ///
+    /// Once the row is complete, the next `apply` refers to it instead of sending it. If the gateway has lost the row by
+    /// then, that `apply` writes nothing and fails with `Kind::Retry`.
+    ///
+    /// `None` means that `apply` must send the row: the endpoint takes no uploads, or has no room for this one.
+    #[doc(hidden)]
+    fn upload(&mut self, _row: &[u8], _until: std::time::Instant) -> Result<Option<u64>> {
+        Ok(None)
+    }
+
     /// The state entries with this prefix; empty if none were ever saved.
     fn state(&mut self, prefix: &str) -> Result<Vec<(String, String)>>;
 

@@ -72,6 +72,7 @@ pub(super) fn authorize_call(context: &SessionContext, call: &Call) -> Result<()
         | Call::CatalogueIfChanged { known: _ }
         | Call::Detailed { tables: _ }
         | Call::Warnings { tables: _ }
+        | Call::Upload { row: _, offset: _ }
         | Call::CreateStatements { tables: _ }
         | Call::AddColumnStatement { table: _, column: _ } => Ok(()),
         Call::Read { plan }

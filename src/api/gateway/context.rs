@@ -21,6 +21,8 @@ pub(super) struct SessionContext {
     pub has_snapshot: bool,
     /// Set once the session is accepted as its site's writer. The site's older writing sessions then run no more requests.
     pub is_site_writer: bool,
+    /// A larger row must travel with its batch, where the limit on requests applies after compression.
+    pub max_upload_bytes: u64,
     /// Only a node's sessions have a log.
     pub log: Option<Box<LogSession>>,
 }
@@ -41,6 +43,7 @@ impl SessionContext {
             audit,
             has_snapshot: false,
             is_site_writer: false,
+            max_upload_bytes: 0,
             log: None,
         }
     }

@@ -52,6 +52,8 @@ struct ExchangeState {
     request: Option<Spool>,
     response: Spool,
     sent: u64,
+    /// Whether the worker waits while it is ahead of its client.
+    waits_for_client: bool,
     stage: Stage,
     /// Set only while the request runs, since the connection then passes to another site.
     interrupt: Option<Interrupt>,
@@ -84,6 +86,7 @@ impl Exchange {
             request: Some(Spool::default()),
             response: Spool::default(),
             sent: 0,
+            waits_for_client: delivery != Delivery::Spooled,
             stage: Stage::Open,
             interrupt: None,
         };
@@ -141,18 +144,24 @@ impl Exchange {
         result
     }
 
+    /// Stores the whole response, for a worker that holds a lock which others need.
+    pub fn stop_waiting_for_client(&self) {
+        self.state().waits_for_client = false;
+    }
+
     /// Adds whole frames to the response. `is_last` completes the response, and never waits for the client.
     pub fn append(&self, frames: &[u8], is_last: bool) -> Result<()> {
         let must_wait = |state: &mut ExchangeState| {
             !is_last
-                && self.delivery != Delivery::Spooled
+                && state.waits_for_client
                 && matches!(state.stage, Stage::Open)
                 && state.response.end() - state.sent > MAX_UNSENT_BYTES
         };
         let mut state =
             self.drained.wait_while(self.state(), must_wait).expect("no panic while held");
         state.check_not_cancelled()?;
-        let appended = match state.response.end() - state.sent > MAX_SPOOLED_BYTES {
+        let unsent = state.response.end() - state.sent;
+        let appended = match self.delivery == Delivery::Spooled && unsent > MAX_SPOOLED_BYTES {
             true => Err(response_too_large()),
             false => state.response.append(frames),
         };

@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use super::context::SessionContext;
 use super::decode::{malformed, parsed};
 use super::reply::Reply;
+use super::uploads::OwnUploads;
 use crate::codes;
 use crate::endpoint::site::{SiteView, refuse_without_site};
 use crate::endpoint::sqlite::Access;
 use crate::endpoint::wire::unchanged::{CatalogueUpdate, tag};
+use crate::endpoint::wire::upload::{RowId, decode_reference};
 use crate::endpoint::wire::{self, Call, Frame, Kind as FrameKind, RowsWriter, USUAL};
 use crate::endpoint::{Applied, Batch, Endpoint, Key, Plan, Range, Row, Sink};
 use crate::error::{Error, Kind, Result};
@@ -17,20 +19,22 @@ use crate::error::{Error, Kind, Result};
 pub(super) fn answer(
     endpoint: &mut dyn Endpoint,
     context: &mut SessionContext,
+    uploads: &mut OwnUploads<'_>,
     frames: &[Frame],
     reply: &mut Reply,
 ) -> Result<()> {
     let (first, parts) = frames.split_first().ok_or_else(malformed)?;
     let call = parsed(first).ok_or_else(malformed)?;
     match &context.site {
-        Some(site) => run(&mut SiteView::new(endpoint, site), context, call, parts, reply),
-        None => run(endpoint, context, call, parts, reply),
+        Some(site) => run(&mut SiteView::new(endpoint, site), context, uploads, call, parts, reply),
+        None => run(endpoint, context, uploads, call, parts, reply),
     }
 }
 
 fn run(
     endpoint: &mut dyn Endpoint,
     context: &mut SessionContext,
+    uploads: &mut OwnUploads<'_>,
     call: Call,
     parts: &[Frame],
     reply: &mut Reply,
@@ -38,6 +42,9 @@ fn run(
     let access = context.access;
     super::access::authorize_call(context, &call)?;
     context.record(&call);
+    if streams_under_a_lock(endpoint, context, &call)? {
+        reply.stop_waiting_for_client();
+    }
     match call {
         Call::Tables => reply.json(&endpoint.tables()?),
         Call::Catalogue => reply.json(&(endpoint.tables()?, endpoint.skipped()?)),
@@ -50,8 +57,9 @@ fn run(
             reply.json(&(tag(&entries) != known).then_some(entries))
         }
         Call::Survey { request } => reply.json(&super::survey::answer(endpoint, context, request)?),
-        Call::Begin => reply.json(&endpoint.begin()?),
-        Call::BeginApart => reply.json(&endpoint.begin_apart()?),
+        Call::Begin if access == Access::Write => reply.json(&endpoint.begin()?),
+        // A snapshot lasts as long as the client and its link please, so it must not block the source's writers.
+        Call::Begin | Call::BeginApart => reply.json(&endpoint.begin_apart()?),
         Call::SnapshotWarning => reply.json(&endpoint.snapshot_warning()?),
         Call::End => reply.json(&endpoint.end()?),
         Call::Read { plan } => {
@@ -79,14 +87,17 @@ fn run(
         }
         Call::Apply { plan, state } => {
             may_write(access)?;
-            let (puts, deletes) = (puts(&plan, parts)?, keys(parts)?);
+            let (puts, deletes) = (puts(&plan, parts, uploads)?, keys(parts)?);
             let batch = Batch { plan: &plan, puts: &puts, deletes: &deletes, state: &state };
-            reply.json(&endpoint.apply(&batch)?)
+            let applied = endpoint.apply(&batch)?;
+            uploads.record_written();
+            reply.json(&applied)
         }
         Call::ApplyTogether { plans, states } => {
             may_write(access)?;
-            reply.json(&apply_together(endpoint, &plans, &states, parts)?)
+            reply.json(&apply_together(endpoint, &plans, &states, parts, uploads)?)
         }
+        Call::Upload { row, offset } => reply.json(&upload(context, uploads, row, offset, parts)?),
         Call::Registry { request } => {
             if request.0.writes() {
                 may_write(access)?;
@@ -130,6 +141,16 @@ fn run(
     }
 }
 
+/// Whether the call sends rows outside a snapshot, from a file whose readers block its writers.
+fn streams_under_a_lock(
+    endpoint: &mut dyn Endpoint,
+    context: &SessionContext,
+    call: &Call,
+) -> Result<bool> {
+    let sends_rows = matches!(call, Call::Read { .. } | Call::Rows { .. } | Call::Since { .. });
+    Ok(sends_rows && !context.has_snapshot && endpoint.snapshot_warning()?.is_some())
+}
+
 fn change_schema(
     context: &SessionContext,
     reply: &mut Reply,
@@ -140,6 +161,26 @@ fn change_schema(
     let outcome = changed.as_ref().map_or_else(Error::code, |()| "ok");
     context.audit.record_by(&context.principal, "schema", None, outcome);
     reply.json(&changed?)
+}
+
+/// Returns how many bytes of the row have arrived, or `None` to decline it.
+fn upload(
+    context: &SessionContext,
+    uploads: &OwnUploads<'_>,
+    row: RowId,
+    offset: u64,
+    parts: &[Frame],
+) -> Result<Option<u64>> {
+    let is_node = context.log.is_some();
+    if is_node {
+        return Ok(None);
+    }
+    may_write(context.access)?;
+    if row.bytes > context.max_upload_bytes {
+        return Ok(None);
+    }
+    let pieces = of_kind(parts, FrameKind::RowPiece).map(|part| &part.payload[..]);
+    uploads.all.receive(&uploads.owner, row, offset, pieces)
 }
 
 fn has_no_log() -> Error {
@@ -194,11 +235,12 @@ fn apply_together(
     plans: &[Plan],
     states: &[Vec<(String, Option<String>)>],
     parts: &[Frame],
+    uploads: &mut OwnUploads<'_>,
 ) -> Result<Option<Vec<Applied>>> {
     let mut changes = Vec::new();
     for frames in parts.split_inclusive(|part| part.kind == FrameKind::Keys) {
         let plan = plans.get(changes.len()).ok_or_else(malformed)?;
-        changes.push((puts(plan, frames)?, keys(frames)?));
+        changes.push((puts(plan, frames, uploads)?, keys(frames)?));
     }
     if changes.len() != plans.len() || states.len() != plans.len() {
         return Err(malformed());
@@ -207,7 +249,11 @@ fn apply_together(
     for ((plan, state), (puts, deletes)) in plans.iter().zip(states).zip(&changes) {
         batches.push(Batch { plan, puts, deletes, state });
     }
-    endpoint.apply_together(&batches)
+    let applied = endpoint.apply_together(&batches)?;
+    if applied.is_some() {
+        uploads.record_written();
+    }
+    Ok(applied)
 }
 
 fn of_kind(parts: &[Frame], kind: FrameKind) -> impl Iterator<Item = &Frame> {
@@ -227,7 +273,7 @@ fn keys(parts: &[Frame]) -> Result<Vec<Key>> {
     wire::decode_keys(&part.payload)
 }
 
-fn puts(plan: &Plan, parts: &[Frame]) -> Result<Vec<(Key, Row)>> {
+fn puts(plan: &Plan, parts: &[Frame], uploads: &mut OwnUploads<'_>) -> Result<Vec<(Key, Row)>> {
     let mut puts = Vec::new();
     for part in parts {
         if part.kind == FrameKind::Columns {
@@ -237,6 +283,9 @@ fn puts(plan: &Plan, parts: &[Frame]) -> Result<Vec<(Key, Row)>> {
                 puts.push((key.to_vec(), row.to_vec()));
                 Ok(())
             })?;
+        } else if part.kind == FrameKind::UploadedRow {
+            let (key, row) = decode_reference(&part.payload)?;
+            puts.push((key, uploads.read(row)?));
         }
     }
     Ok(puts)

@@ -40,6 +40,7 @@ mod survey;
 #[cfg(test)]
 mod tests;
 mod transfer;
+mod uploads;
 mod worker;
 
 use std::sync::Arc;
@@ -56,7 +57,7 @@ use crate::codes;
 use crate::endpoint::sqlite::Access;
 use crate::endpoint::wire::resume::RECEIVED;
 use crate::endpoint::wire::{
-    FrameWriter, Hello, Kind as FrameKind, PREVIOUS_PROTOCOL, PROTOCOL, Welcome,
+    FrameWriter, Hello, Kind as FrameKind, MOST, PREVIOUS_PROTOCOL, PROTOCOL, Welcome,
 };
 use crate::endpoint::{Endpoint, Engine};
 use crate::engine::Database;
@@ -110,6 +111,7 @@ impl Gateway {
     pub(super) fn expire(&self, now: Instant) {
         self.workers.sessions.expire(now, self.generation());
         self.workers.pool.expire(now);
+        self.workers.uploads.expire(now);
     }
 
     pub(super) fn has_sessions(&self) -> bool {
@@ -155,6 +157,7 @@ impl Gateway {
             let mut context =
                 SessionContext::new(hello.protocol, access, hello.site, principal, audit.clone());
             context.log = self.database.clone().map(|it| Box::new(LogSession::new(it)));
+            context.max_upload_bytes = limits.body.min(MOST) as u64;
             let (name, session) = self.workers.sessions.begin(owner, context)?;
             if let Some(lease) = lease {
                 session.state().keep(lease, false);

@@ -18,6 +18,11 @@ impl Reply {
         Reply { frames: FrameWriter::default(), bytes: Vec::new(), exchange }
     }
 
+    /// See [`Exchange::stop_waiting_for_client`].
+    pub fn stop_waiting_for_client(&self) {
+        self.exchange.stop_waiting_for_client();
+    }
+
     pub fn put(&mut self, kind: FrameKind, payload: &[u8]) -> Result<()> {
         self.frames.put(&mut self.bytes, kind, payload)?;
         if self.bytes.len() < USUAL { Ok(()) } else { self.send(false) }

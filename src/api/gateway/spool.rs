@@ -15,11 +15,14 @@ use crate::error::{Error, Result};
 
 const BLOCK: usize = 16 << 10;
 const MAX_MEMORY_BYTES: u64 = 32 << 20;
-const MAX_FILE_BYTES: u64 = 8 << 30;
+pub(super) const MAX_FILE_BYTES: u64 = 8 << 30;
 
 /// One for the process, since a node has a gateway for each database.
 static STORAGE: LazyLock<Storage> =
     LazyLock::new(|| Storage::new(MAX_MEMORY_BYTES, MAX_FILE_BYTES));
+
+/// Uploads stay for a long time, so they must not take the room of requests.
+static UPLOAD_STORAGE: LazyLock<Storage> = LazyLock::new(|| Storage::new(0, MAX_FILE_BYTES));
 
 #[derive(Clone)]
 struct Storage(Arc<Mutex<Allocator>>);
@@ -109,6 +112,10 @@ impl Default for Spool {
 impl Spool {
     fn new(storage: Storage) -> Spool {
         Spool { storage, blocks: VecDeque::from([Block::First(Vec::new())]), start: 0, end: 0 }
+    }
+
+    pub fn for_upload() -> Spool {
+        Spool::new(UPLOAD_STORAGE.clone())
     }
 
     pub fn end(&self) -> u64 {

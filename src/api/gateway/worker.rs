@@ -15,6 +15,7 @@ use super::reply::Reply;
 use super::session::{Dedicated, Session, Status};
 use super::sessions::{Sessions, full};
 use super::spool::Spool;
+use super::uploads::{OwnUploads, UploadOwner, Uploads};
 use crate::api::auth::principal::Principal;
 use crate::background::Background;
 use crate::buffers::Buffers;
@@ -34,6 +35,7 @@ const LARGE_REQUEST_BYTES: u64 = 16 << 20;
 pub(super) struct Workers {
     pub sessions: Sessions,
     pub pool: Arc<Pool>,
+    pub uploads: Uploads,
     large_requests: Semaphore,
 }
 
@@ -49,7 +51,12 @@ pub(super) struct Job {
 impl Workers {
     pub fn new(open: Arc<Opener>) -> Workers {
         let pool = Arc::new(Pool::new(open));
-        Workers { sessions: Sessions::default(), pool, large_requests: Semaphore::new(1) }
+        Workers {
+            sessions: Sessions::default(),
+            pool,
+            uploads: Uploads::default(),
+            large_requests: Semaphore::new(1),
+        }
     }
 
     /// Opens the connection for a new session without a site.
@@ -104,7 +111,8 @@ impl Workers {
     pub async fn run(self: Arc<Self>, job: Job) {
         let session = job.session.clone();
         let exchange = job.exchange.clone();
-        let is_large = job.request.end() > LARGE_REQUEST_BYTES;
+        let owner = UploadOwner::of(session.site.as_ref(), &job.principal);
+        let is_large = job.request.end() + self.uploads.bytes_of(&owner) > LARGE_REQUEST_BYTES;
         let queue = async {
             let turn = session.turn.lock().await;
             let large = if is_large { self.large_requests.acquire().await.ok() } else { None };
@@ -142,8 +150,10 @@ impl Workers {
             let mut share = buffers.share();
             let frames = frames(&request.read(0, usize::MAX)?, &mut share)?;
             drop(request);
+            let owner = UploadOwner::of(context.site.as_ref(), &context.principal);
+            let mut uploads = OwnUploads::new(&self.uploads, owner, buffers.share());
             exchange.run(endpoint.interrupt(), || {
-                execute::answer(endpoint, &mut context, &frames, &mut reply)
+                execute::answer(endpoint, &mut context, &mut uploads, &frames, &mut reply)
             })
         });
         if session.site.is_some() {

@@ -22,10 +22,12 @@ mod known;
 mod retry;
 mod session;
 mod transport;
+mod upload;
 pub(super) mod watch;
 
 use std::cell::RefCell;
 use std::fmt;
+use std::time::Instant;
 
 use serde::de::DeserializeOwned;
 
@@ -44,6 +46,7 @@ use crate::error::{Error, Kind, Result};
 use failure::missing;
 use known::Known;
 use session::RemoteSession;
+use upload::Uploader;
 
 pub(crate) use credentials::Credentials;
 
@@ -96,6 +99,7 @@ pub struct HttpEndpoint {
     /// What came with the tables.
     skipped: Vec<Skipped>,
     known: Known,
+    uploader: Uploader,
 }
 
 impl HttpEndpoint {
@@ -120,6 +124,7 @@ impl HttpEndpoint {
             session: RefCell::new(session),
             skipped: Vec::new(),
             known: Known::default(),
+            uploader: Uploader::default(),
         })
     }
 
@@ -166,13 +171,6 @@ impl HttpEndpoint {
         session.has_snapshot = true;
         Ok(horizon)
     }
-}
-
-/// The rows of a batch, and then the keys to delete.
-fn batch_frames(batch: &Batch<'_>, by_column: bool) -> Vec<(Piece, Vec<u8>)> {
-    let mut parts = wire::encode_puts(batch.plan, batch.puts, by_column);
-    parts.push((Piece::Keys, wire::encode_keys(batch.deletes)));
-    parts
 }
 
 impl Endpoint for HttpEndpoint {
@@ -288,11 +286,21 @@ impl Endpoint for HttpEndpoint {
         if !batch.plan.has_table() {
             self.require_schema_calls()?;
         }
-        let parts = batch_frames(batch, self.is_current());
+        let mut uploads = Vec::new();
+        let parts = self.uploader.batch_frames(batch, self.is_current(), &mut uploads);
         let session = self.session.get_mut();
         session.has_snapshot = false;
         let call = Call::Apply { plan: batch.plan.clone(), state: batch.state.to_vec() };
-        session.value(&call, &parts)
+        let applied = session.value(&call, &parts);
+        self.uploader.record_write(&uploads, &applied);
+        applied
+    }
+
+    fn upload(&mut self, row: &[u8], until: Instant) -> Result<Option<u64>> {
+        if !self.is_current() {
+            return Ok(None);
+        }
+        self.uploader.upload(self.session.get_mut(), row, until)
     }
 
     fn apply_together(&mut self, batches: &[Batch<'_>]) -> Result<Option<Vec<Applied>>> {
@@ -306,8 +314,15 @@ impl Endpoint for HttpEndpoint {
         }
         let plans = batches.iter().map(|batch| batch.plan.clone()).collect();
         let states = batches.iter().map(|batch| batch.state.to_vec()).collect();
-        let parts: Vec<_> = batches.iter().flat_map(|batch| batch_frames(batch, true)).collect();
-        session.value(&Call::ApplyTogether { plans, states }, &parts)
+        let (mut parts, mut uploads) = (Vec::new(), Vec::new());
+        for batch in batches {
+            parts.extend(self.uploader.batch_frames(batch, true, &mut uploads));
+        }
+        let applied = session.value(&Call::ApplyTogether { plans, states }, &parts);
+        if !matches!(applied, Ok(None)) {
+            self.uploader.record_write(&uploads, &applied);
+        }
+        applied
     }
 
     fn identities(&mut self) -> Result<Vec<DatabaseIdentity>> {

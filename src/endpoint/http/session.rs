@@ -93,6 +93,10 @@ impl RemoteSession {
         self.transport.limit_rate(bytes_per_second);
     }
 
+    pub fn rate_limit(&self) -> Option<u64> {
+        self.transport.rate_limit()
+    }
+
     /// A gateway of 0.3.0 would ignore the site and expose all rows, so a site never falls back to its protocol.
     fn begin(&mut self) -> Result<Engine> {
         match self.hello(PROTOCOL) {
@@ -157,7 +161,11 @@ impl RemoteSession {
         for (kind, payload) in parts {
             writer.put(&mut body, *kind, payload)?;
         }
-        let body = Bytes::from(body);
+        self.send(call, body.into(), then)
+    }
+
+    /// Like [`Self::call`], with the frames of the call and its parts already encoded.
+    pub fn send(&mut self, call: &Call, body: Bytes, then: &mut Frames<'_>) -> Result<()> {
         let expired = match self.exchange(body.clone(), call.writes(), then) {
             Err(error) if error.code() == codes::SESSION_EXPIRED => error,
             done => return done,

@@ -88,6 +88,10 @@ impl Transport {
         self.line.rate().set(bytes_per_second);
     }
 
+    pub fn rate_limit(&self) -> Option<u64> {
+        self.line.rate().get()
+    }
+
     /// Sends a `Hello`, which is safe to repeat. A wrong address is reported at once.
     pub fn hello(&mut self, path: &str, body: Bytes, then: &mut Frames<'_>) -> Result<()> {
         let mut retries = Retries::new(Instant::now());

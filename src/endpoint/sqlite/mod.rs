@@ -47,6 +47,7 @@ pub(crate) use schema_text::LossySql;
 use super::chunk::{Chunk, Range};
 use super::counter::Counter;
 use super::digests::Leaves;
+use super::identity::DatabaseIdentity;
 use super::registry::{RegistryReply, RegistryRequest};
 use super::site::{Central, SchemaCache, refuse_unscoped};
 use super::table::Index;
@@ -192,7 +193,7 @@ impl Endpoint for SqliteEndpoint {
 
     fn warnings(&mut self, tables: &[Table]) -> Result<Vec<String>> {
         // The trial creates TEMP triggers.
-        if self.connection.is_readonly(MAIN_DB).map_err(failed)? {
+        if self.own.is_some() || self.connection.is_readonly(MAIN_DB).map_err(failed)? {
             return Ok(Vec::new());
         }
         index_triggers::warnings(&self.connection, tables)
@@ -322,6 +323,11 @@ impl Endpoint for SqliteEndpoint {
         self.end()?;
         let advance = |counter| counters::advance(&mut self.connection, counter);
         counters.iter().try_for_each(advance).map_err(failed)
+    }
+
+    fn identities(&mut self) -> Result<Vec<DatabaseIdentity>> {
+        let file = self.own.as_ref().unwrap_or(&self.connection);
+        Ok(Vec::from_iter(file.path().and_then(DatabaseIdentity::of_file)))
     }
 
     fn sqlite_connection(&mut self) -> Option<&mut Connection> {

@@ -65,6 +65,7 @@ pub enum Call {
     Counters,
     AdvanceCounters { counters: Vec<Counter> },
     Identities,
+    Upload { row: super::upload::RowId, offset: u64 },
 }
 
 impl Call {

@@ -19,7 +19,8 @@
 //! Lengths are checked before allocating, and a frame that decompresses to more than [`MOST`] is refused.
 //!
 //! Protocol 4 adds sites, and requests that resume after a broken connection. It also sends batches by
-//! column (`columns`), and avoids repeating what the other side has (`unchanged`).
+//! column (`columns`), and avoids repeating what the other side has (`unchanged`). Since 0.5.0, a large row can
+//! travel ahead of its batch (`upload`).
 
 mod call;
 mod columns;
@@ -27,6 +28,7 @@ pub(crate) mod log;
 mod parts;
 pub(crate) mod resume;
 pub(crate) mod unchanged;
+pub(crate) mod upload;
 
 use std::io::{Read, Write};
 
@@ -83,12 +85,16 @@ pub enum Kind {
     Fault = 8,
     /// The rows of a batch, column by column.
     Columns = 9,
+    /// Consecutive bytes of a row that is being uploaded.
+    RowPiece = 10,
+    /// A row of a batch that was uploaded before.
+    UploadedRow = 11,
 }
 
 impl Kind {
     fn of(byte: u8) -> Option<Kind> {
         use Kind::*;
-        [Json, Keys, Ranges, Rows, Chunks, Waiting, End, Fault, Columns]
+        [Json, Keys, Ranges, Rows, Chunks, Waiting, End, Fault, Columns, RowPiece, UploadedRow]
             .into_iter()
             .find(|kind| *kind as u8 == byte)
     }
@@ -159,7 +165,7 @@ fn folded(kind: Kind, payload: &[u8]) -> Option<Vec<u8>> {
     }
     let begin = (payload.len() as u32).to_be_bytes().to_vec();
     // Streams of rows and very large values must not make the processor the bottleneck.
-    let is_bulk = kind == Kind::Rows || payload.len() > 1 << 20;
+    let is_bulk = matches!(kind, Kind::Rows | Kind::RowPiece) || payload.len() > 1 << 20;
     let level = if is_bulk { Compression::fast() } else { Compression::new(4) };
     let mut encoder = DeflateEncoder::new(begin, level);
     let mut rest = payload;

@@ -7,8 +7,10 @@ mod engines;
 mod extensions;
 mod gateway;
 mod gateway_links;
+mod gateway_locks;
 #[cfg(all(feature = "mysql", feature = "postgres"))]
 mod gateway_pool;
+mod gateway_uploads;
 mod kept;
 #[cfg(feature = "mysql")]
 mod mysql;
