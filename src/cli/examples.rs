@@ -549,6 +549,10 @@ const ROWS: &[Row] = &[
         examples: &[
             ("Check that every site has synced within ten minutes", "central.db --max-age 10m"),
             ("Let a site move to another machine", "central.db --site site=north --release"),
+            (
+                "Retire a site and delete its rows",
+                "central.db --site site=north --forget --delete-rows",
+            ),
         ],
     },
     Row {

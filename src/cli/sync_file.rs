@@ -53,6 +53,7 @@ struct RawSync {
     max_delete: Option<String>,
     yes: bool,
     create: bool,
+    constraints: bool,
     limit_rate: Option<String>,
 }
 
@@ -133,6 +134,9 @@ fn resolve(file: &Path, raw: RawSync) -> Result<ResolvedSync> {
             invalid(file, format!("{name} = {text:?}: write a number and a unit, such as 30s"))
         }),
     };
+    if raw.constraints && !(raw.create && raw.site.is_some()) {
+        return Err(invalid(file, "constraints needs site and create = true"));
+    }
     let watch = watch_options(file, &raw)?;
     let every = raw.every.or_else(|| raw.log.then(|| DEFAULT_EVERY.to_owned()));
     let defaults = SyncOptions::default();
@@ -172,6 +176,7 @@ fn resolve(file: &Path, raw: RawSync) -> Result<ResolvedSync> {
         options: SyncOptions {
             selection: selected.selection(&raw.version_column)?,
             create: raw.create,
+            constraints: raw.constraints,
             overlap: time("overlap", raw.overlap.as_ref(), defaults.overlap)?,
             walk_within: time("walk", raw.walk.as_ref(), defaults.walk_within)?,
             max_delete: delete_limit(max_delete.map_err(|e| invalid(file, e))?, raw.yes),

@@ -23,11 +23,16 @@ pub(super) fn tables(
     let is_site = ends.1.site().is_some();
     let mut tables = detailed(ends, missing.to_vec())?;
     let existing = ends.1.tables()?;
-    let mut notes = resolve_references(ends.1, &mut tables, &existing);
+    let lacks_indexes =
+        tables.iter().any(|table| table.details.is_none() && !table.made_by.is_empty());
+    let mut notes = match is_site && !options.constraints {
+        true => ddl::replace_constraints(&mut tables, &existing, engine),
+        false => resolve_references(ends.1, &mut tables, &existing),
+    };
     if !options.create {
         return Err(missing_tables(ends.1, &tables)?);
     }
-    if tables.iter().any(|table| table.details.is_none() && !table.made_by.is_empty()) {
+    if lacks_indexes {
         notes.push(format!(
             "not carried over: indexes, because {} is too old to describe them",
             ends.0.address()

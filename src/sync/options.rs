@@ -78,6 +78,8 @@ pub struct SyncOptions {
     pub dry_run: bool,
     /// Add the tables and columns that B lacks.
     pub create: bool,
+    /// For a site, `create` also makes A's unique keys and foreign keys, which then bind all sites.
+    pub constraints: bool,
     /// For how long a version may be late, where the engine cannot tell.
     pub overlap: Duration,
     /// The limit on deletes per table.
@@ -115,6 +117,7 @@ impl Default for SyncOptions {
             selection: Selection::default(),
             dry_run: false,
             create: false,
+            constraints: false,
             overlap: Duration::from_secs(600),
             max_delete: MaxDelete::Percent(20.0),
             yes: false,

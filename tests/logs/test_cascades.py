@@ -65,7 +65,7 @@ def test_create_copies_foreign_keys_for_a_user_who_may_only_read(scene):
 def test_children_are_found_in_a_site_behind_a_gateway(scene):
     a = scene.database("mariadb", *FAMILY)
     b = scene.database("postgres")
-    scene.run("sync", a, b, "--create", "--site", "shop=other")
+    scene.run("sync", a, b, "--create", "--constraints", "--site", "shop=other")
     sync = follow(scene, a, "--site", "shop=own", b=scene.gateway(b).url, check=False)
     assert not compared_after(sync, a, "DELETE FROM root WHERE id = 1")
     assert b.sql("SELECT shop, count(*) FROM leaf GROUP BY 1 ORDER BY 1") == [("other", 3), ("own", 1)]

@@ -96,10 +96,11 @@ pub(super) fn authorize_call(context: &SessionContext, call: &Call) -> Result<()
         }
         Call::Registry { request } => match request.0 {
             Operation::List(_)
+            | Operation::Obstacles(_)
             | Operation::Claim(..)
             | Operation::Report(..)
             | Operation::Release(_) => Ok(()),
-            Operation::Forget(_) => Err(who.denied_to_site(
+            Operation::Forget(_) | Operation::Retire(..) => Err(who.denied_to_site(
                 "remove its site from the list",
                 "use a token without --site, or connect to the central database itself",
             )),

@@ -26,7 +26,7 @@ pub(super) use command::{SyncCommand, without_secrets};
 pub(super) use log::{DEFAULT_EVERY, LogCommand, serve_metrics};
 
 /// Arguments that would have no effect with `--config`.
-const CONFLICTS_WITH_CONFIG: [&str; 25] = [
+const CONFLICTS_WITH_CONFIG: [&str; 26] = [
     "a",
     "b",
     "database",
@@ -44,6 +44,7 @@ const CONFLICTS_WITH_CONFIG: [&str; 25] = [
     "every",
     "dry_run",
     "create",
+    "constraints",
     "versions",
     "overlap",
     "walk",
@@ -117,6 +118,9 @@ pub struct SyncArgs {
     /// Adds the tables and columns that B lacks. Never drops anything.
     #[arg(long)]
     pub create: bool,
+    /// With --create and --site: new central tables also get A's unique keys and foreign keys, which then bind all sites.
+    #[arg(long, requires_all = ["create", "site"])]
+    constraints: bool,
     /// A column that grows with every insert and update across the whole table: a number from one sequence, or the time
     /// of the change. A per-row counter (an optimistic lock) does not qualify. May be given several times.
     #[arg(long = "version-column", value_name = "TABLE=COLUMN")]
@@ -175,6 +179,7 @@ impl SyncArgs {
             selection: self.selected.selection(&self.versions)?,
             dry_run: self.dry_run,
             create: self.create,
+            constraints: self.constraints,
             overlap: self.overlap,
             max_delete: delete_limit(self.max_delete, self.yes),
             yes: self.yes,

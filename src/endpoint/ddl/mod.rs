@@ -24,6 +24,7 @@ mod omissions;
 mod references;
 mod structure;
 mod tokens;
+mod unconstrained;
 
 pub(crate) use added::AddedColumn;
 pub use allowlist::own_type;
@@ -37,7 +38,8 @@ pub(crate) use omissions::{left_out_for_site, left_out_of_added_columns};
 pub(crate) use references::{parent_of, refers_to_key, resolve_references};
 pub(crate) use structure::{shared_column, structure_of, widen};
 use tokens::DdlToken;
-pub(crate) use tokens::table_name;
+pub(crate) use tokens::{name as quoted_name, table_name};
+pub(crate) use unconstrained::replace_constraints;
 
 use super::{Engine, Table};
 
@@ -252,6 +254,15 @@ impl<'t> Item<'t> {
         self.at = self.at.min(self.tokens.len());
         self.tokens[start..self.at].to_vec()
     }
+}
+
+/// The name of each CHECK constraint of a table, or `None` for one without a name.
+pub(crate) fn names_of_checks(table: &Table) -> Vec<Option<String>> {
+    let tokens = table.made_by.first().and_then(|sql| tokens::tokenize(sql, engine_of(sql)));
+    // Without tokens, the table may have any check.
+    let Some(tokens) = tokens else { return vec![None] };
+    let name = |it: &[DdlToken]| it[1].name().filter(|_| it[0].is("CONSTRAINT")).map(String::from);
+    tokens.windows(3).filter(|it| it[2].is("CHECK")).map(name).collect()
 }
 
 /// The engine that described the table, if the table has its DDL.

@@ -208,7 +208,7 @@ fn case_insensitive_keys(table: &Table) -> impl Iterator<Item = String> {
     })
 }
 
-fn unique(key: &[String]) -> String {
+pub(super) fn unique(key: &[String]) -> String {
     format!("UNIQUE ({})", key.join(", "))
 }
 

@@ -198,6 +198,8 @@ pub(super) fn without_transactions(session: &mut MysqlSession) -> Result<Vec<(St
 pub(super) struct Referrer {
     /// The table, with its database, as SQL writes it.
     pub child: String,
+    /// Its name, with its database only if that is another one.
+    pub child_name: String,
     /// Whether that is the table itself.
     pub is_itself: bool,
     pub columns: Vec<String>,
@@ -219,6 +221,10 @@ pub(super) fn referrers(session: &mut MysqlSession, table: &str) -> Result<Vec<R
         ORDER BY k.table_schema, k.table_name, k.constraint_name, k.ordinal_position";
     let referrer = |key: &[TextRow]| Referrer {
         child: format!("{}.{}", quoted(&field(&key[0], 0)), quoted(&field(&key[0], 1))),
+        child_name: match field(&key[0], 7) == "1" {
+            true => field(&key[0], 1),
+            false => format!("{}.{}", field(&key[0], 0), field(&key[0], 1)),
+        },
         is_itself: field(&key[0], 1) == table && field(&key[0], 7) == "1",
         columns: fields(key, 3),
         parent_columns: fields(key, 4),

@@ -24,6 +24,7 @@ mod counters;
 mod create;
 mod cycle;
 mod declared;
+mod droppable;
 mod failure;
 mod guard;
 mod hidden;

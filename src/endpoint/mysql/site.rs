@@ -1,8 +1,13 @@
 //! A MySQL or MariaDB database as the central database of sites.
 
-use super::MysqlEndpoint;
-use super::catalogue::{TextRow, UNIQUE, field, fields};
-use crate::endpoint::site::{Central, Constraints, ReferentialAction, SchemaCache, UniqueRule};
+use super::catalogue::{TextRow, UNIQUE, field, fields, referrers};
+use super::declared::quoted;
+use super::session::MysqlSession;
+use super::{MysqlEndpoint, droppable};
+use crate::endpoint::Table;
+use crate::endpoint::site::{
+    Central, Constraints, Deletion, Droppable, ReferentialAction, Referrer, SchemaCache, UniqueRule,
+};
 use crate::error::Result;
 
 const ACTIONS: &str = "SELECT k.table_name, k.constraint_name, k.column_name, \
@@ -29,6 +34,46 @@ impl Central for MysqlEndpoint {
 
     fn schema_cache(&mut self) -> &mut SchemaCache {
         &mut self.schema_cache
+    }
+
+    fn droppable(&mut self, table: &Table) -> Result<Vec<Droppable>> {
+        droppable::of_table(&mut self.session, table)
+    }
+
+    fn referrers(&mut self, table: &Table) -> Result<Vec<Referrer>> {
+        let keys = referrers(&mut self.session, &table.name)?.into_iter().map(|key| Referrer {
+            child: key.child_name,
+            child_sql: key.child,
+            parent_sql: quoted(&table.name),
+            columns: key.columns,
+            parent_columns: key.parent_columns,
+        });
+        Ok(keys.collect())
+    }
+
+    fn finds_row(&mut self, sql: &str) -> Result<bool> {
+        Ok(!self.session.texts(sql, &[])?.is_empty())
+    }
+
+    /// The server checks foreign keys row by row, so a cycle can only be deleted without the checks. Until the site's
+    /// last row is gone, its remaining rows may then lack their parents.
+    fn delete_rows(&mut self, deletion: &Deletion<'_>) -> Result<u64> {
+        let (table, scope) = deletion.parts[0];
+        let sql = format!(
+            "DELETE FROM {} WHERE {} LIMIT {}",
+            quoted(&table.name),
+            scope.condition(),
+            deletion.limit
+        );
+        let delete = |session: &mut MysqlSession| {
+            // REPEATABLE READ would lock the gaps into which neighbouring sites insert.
+            session.run("SET TRANSACTION ISOLATION LEVEL READ COMMITTED")?;
+            session.transaction(|session| session.execute(&sql, Vec::new()))
+        };
+        match deletion.foreign_keys().is_empty() {
+            true => delete(&mut self.session),
+            false => self.session.unchecked(delete),
+        }
     }
 }
 

@@ -2,10 +2,13 @@
 //!
 //! A constraint of a single partition counts as one of the partitioned table.
 
-use super::PostgresEndpoint;
-use super::describe::NAME;
-use super::session::SyncSession;
-use crate::endpoint::site::{Central, Constraints, ReferentialAction, SchemaCache, UniqueRule};
+use super::catalogue_sql::{column_names, qualified, table_name};
+use super::session::{SyncSession, quote};
+use super::{PostgresEndpoint, droppable, retire};
+use crate::endpoint::Table;
+use crate::endpoint::site::{
+    Central, Constraints, Deletion, Droppable, ReferentialAction, Referrer, SchemaCache, UniqueRule,
+};
 use crate::error::Result;
 
 impl Central for PostgresEndpoint {
@@ -17,23 +20,41 @@ impl Central for PostgresEndpoint {
     fn schema_cache(&mut self) -> &mut SchemaCache {
         &mut self.schema_cache
     }
-}
 
-/// SQL for the name of the table that this relation is, or is a partition of.
-fn table_name(oid: &str) -> String {
-    format!(
-        "(SELECT {NAME} FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
-            WHERE c.oid = coalesce(pg_partition_root({oid})::oid, {oid}))"
-    )
-}
+    fn droppable(&mut self, table: &Table) -> Result<Vec<Droppable>> {
+        let relation = self.relation(&table.name)?;
+        droppable::of_table(self.session()?, table, &relation.sql)
+    }
 
-/// SQL for the names of a relation's columns with these numbers, for which `condition` holds.
-fn column_names(oid: &str, numbers: &str, condition: &str) -> String {
-    format!(
-        "ARRAY(SELECT a.attname::text FROM unnest({numbers}) WITH ORDINALITY k(n, place) \
-            JOIN pg_attribute a ON a.attrelid = {oid} AND a.attnum = k.n \
-            WHERE {condition} ORDER BY k.place)"
-    )
+    fn referrers(&mut self, table: &Table) -> Result<Vec<Referrer>> {
+        let sql = format!(
+            "SELECT {}, {}, {}, {}, {} FROM pg_constraint f \
+             WHERE f.contype = 'f' AND f.conparentid = 0 AND {} = {} ORDER BY f.oid",
+            table_name("f.conrelid"),
+            qualified("f.conrelid"),
+            qualified("f.confrelid"),
+            column_names("f.conrelid", "f.conkey", "true"),
+            column_names("f.confrelid", "f.confkey", "true"),
+            table_name("f.confrelid"),
+            quote(&table.name),
+        );
+        let referrers = self.session()?.rows(&sql)?.into_iter().map(|row| Referrer {
+            child: row.get(0),
+            child_sql: row.get(1),
+            parent_sql: row.get(2),
+            columns: row.get(3),
+            parent_columns: row.get(4),
+        });
+        Ok(referrers.collect())
+    }
+
+    fn finds_row(&mut self, sql: &str) -> Result<bool> {
+        Ok(!self.session()?.rows(sql)?.is_empty())
+    }
+
+    fn delete_rows(&mut self, deletion: &Deletion<'_>) -> Result<u64> {
+        retire::delete_rows(self, deletion)
+    }
 }
 
 /// The partition keys that have a single value in the indexed partition: an index of one site's partition is safe.

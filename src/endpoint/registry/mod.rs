@@ -22,7 +22,7 @@ mod text;
 use serde::Serialize;
 
 use super::Endpoint;
-use super::site::Site;
+use super::site::{Site, remedy, retire};
 use crate::codes;
 use crate::error::{Error, Kind, Result};
 use record::SiteRecord;
@@ -87,6 +87,11 @@ pub(super) fn answer(
             require_record(store, site)?;
             update(store, site, |record, _| record.forget())
         }
+        Operation::Obstacles(site) => {
+            let records = list(store, site.as_ref())?.sites;
+            remedy::find(store, &records).map(reply)
+        }
+        Operation::Retire(site, step) => retire::steps::answer(store, site, step).map(reply),
     }
 }
 
@@ -105,6 +110,11 @@ fn list(store: &mut dyn RecordStore, site: Option<&Site>) -> Result<SiteList> {
         entries.iter().map(|(name, text)| parse(name, text)).collect::<Result<Vec<_>>>()?;
     sites.retain(|record| !record.is_forgotten);
     Ok(SiteList { now: store.clock()?, sites })
+}
+
+/// The site's record, even if the site is forgotten.
+pub(super) fn record_of(central: &mut dyn Endpoint, site: &Site) -> Result<Option<SiteRecord>> {
+    central.state(&entry_name(site))?.pop().map(|(name, text)| parse(&name, &text)).transpose()
 }
 
 fn require_record(store: &mut dyn RecordStore, site: &Site) -> Result<()> {

@@ -170,6 +170,11 @@ impl Ownership {
         self.leases.iter().any(|lease| lease.process == process)
     }
 
+    /// Whether a sync of the owner may be running.
+    pub fn is_leased(&self, now: u64) -> bool {
+        self.leases.iter().any(|lease| lease.until > now)
+    }
+
     /// Zero seconds end the lease.
     pub fn renew(&mut self, process: &str, seconds: u64, now: u64) {
         self.leases.retain(|lease| lease.process != process);

@@ -6,6 +6,7 @@ use super::ownership::{Claim, Verdict};
 use super::record::{SiteRecord, SiteReport};
 use crate::codes;
 use crate::endpoint::site::Site;
+use crate::endpoint::site::retire::Step;
 use crate::error::Error;
 
 /// A request of [`Endpoint::registry`](crate::endpoint::Endpoint::registry).
@@ -27,29 +28,38 @@ pub(crate) enum Operation {
     Release(Site),
     /// Removes the site's record. Its rows stay.
     Forget(Site),
+    /// Lists the central constraints that hold rows of one site, or of any site.
+    Obstacles(Option<Site>),
+    /// One step of deleting the site's rows.
+    Retire(Site, Step),
 }
 
 impl Operation {
     /// `None` stands for all sites.
     pub fn site(&self) -> Option<&Site> {
         match self {
-            Operation::List(site) => site.as_ref(),
+            Operation::List(site) | Operation::Obstacles(site) => site.as_ref(),
             Operation::Claim(site, _)
             | Operation::Report(site, _)
             | Operation::Release(site)
+            | Operation::Retire(site, _)
             | Operation::Forget(site) => Some(site),
         }
     }
 
     pub fn writes(&self) -> bool {
-        !matches!(self, Operation::List(_))
+        !matches!(self, Operation::List(_) | Operation::Obstacles(_))
     }
 
     /// The event's name in a gateway's audit log, if the operation is an operator's decision.
     pub fn audited(&self) -> Option<&'static str> {
         match self {
             Operation::Release(_) => Some("site_release"),
-            Operation::Forget(_) => Some("site_forget"),
+            Operation::Forget(_) | Operation::Retire(_, Step::Finish) => Some("site_forget"),
+            Operation::Retire(_, Step::Start) => Some("site_delete_rows"),
+            Operation::Retire(_, Step::Preview | Step::Delete { .. }) | Operation::Obstacles(_) => {
+                None
+            }
             Operation::List(_) | Operation::Claim(..) | Operation::Report(..) => None,
         }
     }

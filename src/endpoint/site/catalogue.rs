@@ -14,7 +14,7 @@ use crate::error::{Error, Result};
 /// How long a running sync may overlook a new constraint.
 const MAX_AGE: Duration = Duration::from_secs(10);
 
-fn central(endpoint: &mut dyn Endpoint) -> Result<&mut dyn Central> {
+pub(super) fn central(endpoint: &mut dyn Endpoint) -> Result<&mut dyn Central> {
     endpoint.central().ok_or_else(|| {
         Error::invalid(codes::NOT_HERE, "this kind of endpoint cannot hold the rows of sites")
             .hint("use SQLite, PostgreSQL or MySQL as the central database")

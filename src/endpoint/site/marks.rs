@@ -11,7 +11,7 @@ use crate::error::{Error, Result};
 use crate::quoting;
 
 /// The only state entries outside its own prefix that a site may read. They do not name any site.
-pub(super) const PREFIX: &str = "site-table/";
+pub(crate) const PREFIX: &str = "site-table/";
 
 /// The names of the tables that any site has written.
 pub(crate) fn written_by_sites(endpoint: &mut dyn Endpoint) -> Result<Vec<String>> {
@@ -21,6 +21,13 @@ pub(crate) fn written_by_sites(endpoint: &mut dyn Endpoint) -> Result<Vec<String
         .filter_map(|(name, _)| name.strip_prefix(PREFIX))
         .map(str::to_owned)
         .collect())
+}
+
+/// The names of the tables that were written with this site's column.
+pub(super) fn written_by_column(central: &mut dyn Endpoint, site: &Site) -> Result<Vec<String>> {
+    let entries = central.state(PREFIX)?;
+    let own = entries.iter().filter(|(_, column)| site.is_column(column));
+    Ok(own.filter_map(|(name, _)| name.strip_prefix(PREFIX)).map(str::to_owned).collect())
 }
 
 /// The site column by which a table was written, among these state entries.

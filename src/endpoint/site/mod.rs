@@ -17,12 +17,16 @@
 //! - No constraint lets one site's rows block or change those of another site (`constraints`).
 //! - A table that sites have written accepts no writes without a site (`marks`).
 //!
+//! For the centre's operator, `remedy` finds the constraints that hold a site's rows, and `retire` deletes a site.
+//!
 //! Left out: B's own triggers and rules, which can change any row.
 
 mod catalogue;
 mod constraints;
 mod create;
 mod marks;
+pub(crate) mod remedy;
+pub(crate) mod retire;
 mod schema;
 mod scope;
 mod view;
@@ -34,8 +38,11 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 pub(crate) use constraints::{Constraints, ReferentialAction, UniqueRule};
-pub(crate) use marks::{refuse_unscoped, refuse_without_site, written_by_sites};
-pub(crate) use schema::{Central, SchemaCache};
+pub(crate) use marks::{
+    PREFIX as MARK_PREFIX, refuse_unscoped, refuse_without_site, written_by_sites,
+};
+pub(crate) use remedy::{Droppable, is_key};
+pub(crate) use schema::{Central, Deletion, Referrer, SchemaCache};
 pub(crate) use scope::SiteScope;
 pub(crate) use view::SiteView;
 

@@ -2,9 +2,9 @@
 
 use std::time::Instant;
 
-use super::{Constraints, Site, SiteScope};
+use super::{Constraints, Droppable, Site, SiteScope};
 use crate::codes;
-use crate::endpoint::{Engine, Plan, Table};
+use crate::endpoint::{Engine, ForeignKey, Plan, Table};
 use crate::error::{Error, Result};
 
 /// An endpoint that can be a central database. It must apply [`Plan::site`] to every read and write.
@@ -14,6 +14,54 @@ pub trait Central {
 
     /// The cache that belongs to this connection.
     fn schema_cache(&mut self) -> &mut SchemaCache;
+
+    /// The constraints that can refuse a change to this table, without the key by which its rows are matched.
+    fn droppable(&mut self, table: &Table) -> Result<Vec<Droppable>>;
+
+    /// The foreign keys that refer to this table, from anywhere in the database.
+    fn referrers(&mut self, table: &Table) -> Result<Vec<Referrer>>;
+
+    /// Whether a query of this program returns a row.
+    fn finds_row(&mut self, sql: &str) -> Result<bool>;
+
+    /// Deletes rows in one transaction, and returns their number. It must touch no row outside the scopes, and may
+    /// return less than the limit only if the first table has no rows of the site left.
+    fn delete_rows(&mut self, deletion: &Deletion<'_>) -> Result<u64>;
+}
+
+/// A foreign key, seen from its parent.
+#[derive(Debug)]
+pub struct Referrer {
+    /// As [`Table::name`] has it.
+    pub(crate) child: String,
+    pub(crate) child_sql: String,
+    pub(crate) parent_sql: String,
+    pub(crate) columns: Vec<String>,
+    pub(crate) parent_columns: Vec<String>,
+}
+
+/// One batch of a site's rows to delete. No row refers to them, except the site's own rows in these tables.
+#[derive(Debug)]
+pub struct Deletion<'t> {
+    /// The table to delete from, followed by the tables that form a cycle with it.
+    pub(crate) parts: Vec<(&'t Table, &'t SiteScope)>,
+    /// The rows to take from the first table. An engine may also delete the rows that refer to them.
+    pub(crate) limit: u64,
+}
+
+impl Deletion<'_> {
+    /// The foreign keys among the tables, each with the indexes of its child and its parent.
+    #[cfg_attr(not(any(feature = "mysql", feature = "postgres")), allow(dead_code))]
+    pub(crate) fn foreign_keys(&self) -> Vec<(usize, usize, &ForeignKey)> {
+        let mut keys = Vec::new();
+        for (child, (table, _)) in self.parts.iter().enumerate() {
+            for key in &table.foreign_keys {
+                let parent = self.parts.iter().position(|(other, _)| other.name == key.parent);
+                keys.extend(parent.map(|parent| (child, parent, key)));
+            }
+        }
+        keys
+    }
 }
 
 /// The catalogue as it was last read.

@@ -13,6 +13,7 @@ mod collations;
 mod counters;
 mod create;
 mod describe;
+mod droppable;
 mod failure;
 mod filter;
 mod held_types;

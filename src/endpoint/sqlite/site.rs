@@ -1,10 +1,17 @@
 //! A SQLite file as the central database of sites.
 
-use rusqlite::Connection;
+use rusqlite::{Connection, TransactionBehavior};
 
-use super::SqliteEndpoint;
 use super::describe::{rows, texts};
-use crate::endpoint::site::{Central, Constraints, ReferentialAction, SchemaCache, UniqueRule};
+use super::failure::failed;
+use super::index_triggers::IndexTriggers;
+use super::{SqliteEndpoint, droppable};
+use crate::change::quoted;
+use crate::endpoint::Table;
+use crate::endpoint::site::{
+    Central, Constraints, Deletion, Droppable, ReferentialAction, Referrer, SchemaCache, UniqueRule,
+};
+use crate::endpoint::table::list;
 use crate::error::Result;
 
 const TABLES: &str = "SELECT name FROM pragma_table_list WHERE schema = 'main' AND type = 'table'";
@@ -22,6 +29,55 @@ impl Central for SqliteEndpoint {
 
     fn schema_cache(&mut self) -> &mut SchemaCache {
         &mut self.schema_cache
+    }
+
+    fn droppable(&mut self, table: &Table) -> Result<Vec<Droppable>> {
+        droppable::of_table(&self.connection, table)
+    }
+
+    fn referrers(&mut self, table: &Table) -> Result<Vec<Referrer>> {
+        let sql = "SELECT t.name, k.id, k.\"from\", \
+                (SELECT p.name FROM pragma_table_xinfo(?1) p \
+                    WHERE coalesce(p.name = k.\"to\" COLLATE NOCASE, p.pk = k.seq + 1)) \
+            FROM sqlite_schema t, pragma_foreign_key_list(t.name) k \
+            WHERE t.type = 'table' AND k.\"table\" = ?1 COLLATE NOCASE ORDER BY t.name, k.id, k.seq";
+        let lines: Vec<(String, i64, String, Option<String>)> =
+            rows(&self.connection, sql, &[&table.name])?;
+        // SQLite accepts a foreign key to columns that do not exist. It refers to no row.
+        let keys = lines.chunk_by(|a, b| a.0 == b.0 && a.1 == b.1).filter_map(|key| {
+            Some(Referrer {
+                child: key[0].0.clone(),
+                child_sql: quoted(&key[0].0),
+                parent_sql: quoted(&table.name),
+                columns: key.iter().map(|line| line.2.clone()).collect(),
+                parent_columns: key.iter().map(|line| line.3.clone()).collect::<Option<_>>()?,
+            })
+        });
+        Ok(keys.collect())
+    }
+
+    fn finds_row(&mut self, sql: &str) -> Result<bool> {
+        self.connection.prepare(sql).and_then(|mut query| query.exists([])).map_err(failed)
+    }
+
+    /// This connection does not enforce foreign keys, so a cycle needs no care.
+    fn delete_rows(&mut self, deletion: &Deletion<'_>) -> Result<u64> {
+        let (table, scope) = deletion.parts[0];
+        let key = if table.key.is_empty() { "_rowid_".to_owned() } else { list(&table.key) };
+        let sql = format!(
+            "DELETE FROM {name} WHERE ({key}) IN (SELECT {key} FROM {name} WHERE {of_site} LIMIT {}) \
+             AND ({of_site}) IS TRUE",
+            deletion.limit,
+            name = quoted(&table.name),
+            of_site = scope.condition(),
+        );
+        let transaction = self.connection.transaction_with_behavior(TransactionBehavior::Immediate);
+        let transaction = transaction.map_err(failed)?;
+        let triggers = IndexTriggers::install(&transaction, &table.name)?;
+        let deleted = transaction.execute(&sql, []).map_err(failed)?;
+        triggers.remove(&transaction)?;
+        transaction.commit().map_err(failed)?;
+        Ok(deleted as u64)
     }
 }
 

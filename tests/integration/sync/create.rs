@@ -2,6 +2,8 @@
 //! and it says what B cannot have.
 
 mod databases;
+mod held_by_constraints;
+mod retiring;
 mod schema;
 mod sites;
 

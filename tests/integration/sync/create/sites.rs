@@ -9,6 +9,7 @@ use syncline::endpoint::{Endpoint, Engine, Table, Type, ddl};
 
 use super::super::gateway::Gateway;
 use super::databases::{Database, assert_mentions, create};
+use crate::support::program::exit_and_text;
 
 const SHOP: &str = "CREATE TABLE users (id INTEGER PRIMARY KEY, email VARCHAR(50) NOT NULL UNIQUE); \
     CREATE TABLE orders (id INTEGER PRIMARY KEY, buyer INTEGER, seller INTEGER, total INTEGER DEFAULT 1 CHECK (total > 0), \
@@ -32,7 +33,7 @@ fn described(sql: &str) -> Vec<Table> {
 fn the_site_column_leads_every_key_and_index() {
     for (a, b) in Database::of_each_engine().zip(Database::of_each_engine()) {
         a.run(SHOP);
-        let text = create(&a.url, &b.url, &["--site", "site=north"]);
+        let text = create(&a.url, &b.url, &["--site", "site=north", "--constraints"]);
         assert_mentions(
             &text,
             &["NOT NULL of email", "DEFAULT of total", "CHECK", "ON DELETE SET NULL"],
@@ -44,6 +45,75 @@ fn the_site_column_leads_every_key_and_index() {
         b.run("DELETE FROM users WHERE site = 'north'");
         assert_eq!(b.values("SELECT site FROM orders"), ["North"]);
     }
+}
+
+/// The second site has rows that the first site's constraints would refuse.
+#[test]
+fn without_the_flag_constraints_become_plain_indexes() {
+    let codes = "CREATE TABLE codes (code VARCHAR(9) NOT NULL UNIQUE, n INTEGER); INSERT INTO codes VALUES ('a', 1)";
+    let lax = Database::sqlite(
+        "CREATE TABLE users (id INTEGER PRIMARY KEY, email TEXT); INSERT INTO users VALUES (1, 'a'), (2, 'a'); \
+         CREATE TABLE orders (id INTEGER PRIMARY KEY, buyer INTEGER); INSERT INTO orders VALUES (1, 99)",
+    );
+    for (a, b) in Database::of_each_engine().zip(Database::of_each_engine()) {
+        a.run(&format!("{SHOP}; {codes}"));
+        let gateway = Gateway::start(Path::new(&b.url), &[]);
+        let text = create(&a.url, &gateway.url, &["--site", "site=north"]);
+        assert_mentions(&text, &["users: not enforced in B without --constraints: UNIQUE (email)"]);
+        assert!(!text.contains("ON DELETE"), "{text}");
+        assert_eq!(b.unique_indexes("users"), ["site,id"]);
+        assert_eq!(b.plain_indexes("users"), ["site,email"]);
+        assert_eq!(b.plain_indexes("orders"), ["site,buyer", "site,seller"]);
+        assert_eq!(b.delete_rules(), [""; 0]);
+        create(&lax.url, &b.url, &["--site", "site=south"]);
+        assert_eq!(b.values("SELECT buyer FROM orders"), ["1", "99"]);
+
+        // Only a row that is matched by its key keeps a central column through an update.
+        b.run("ALTER TABLE codes ADD own INTEGER; UPDATE codes SET own = 7");
+        a.run("UPDATE codes SET n = 2");
+        create(&a.url, &b.url, &["--site", "site=north"]);
+        assert_eq!(b.values("SELECT n + own FROM codes"), ["9"]);
+    }
+}
+
+#[test]
+fn the_statements_for_creating_by_hand_have_no_constraints_either() {
+    let a = Database::sqlite(SHOP);
+    for b in Database::of_each_engine() {
+        let (exit, text) =
+            exit_and_text(&["sync", &a.url, &b.url, "--site", "site=north", "--json"]);
+        assert_eq!(exit, 2, "{text}");
+        let error: serde_json::Value = serde_json::from_str(text.lines().next().unwrap()).unwrap();
+        b.run(error["hint"].as_str().unwrap().split_once("by hand: ").unwrap().1);
+        assert_eq!(b.plain_indexes("users"), ["site,email"]);
+        assert_eq!(b.plain_indexes("orders"), ["site,buyer", "site,seller"]);
+        assert_eq!(b.delete_rules(), [""; 0]);
+    }
+}
+
+#[test]
+fn constraints_need_create_and_a_site() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("sync.toml");
+    for (flag, key) in [("--create", "create = true"), ("--site=site=a", "site = 'site=a'")] {
+        let (exit, text) = exit_and_text(&["sync", "a.db", "b.db", "--constraints", flag]);
+        assert!(exit == 2 && text.contains("required"), "{text}");
+        let section = format!("[[sync]]\na = 'a.db'\nb = 'b.db'\nconstraints = true\n{key}");
+        std::fs::write(&file, section).unwrap();
+        let (exit, text) = exit_and_text(&["sync", "-c", file.to_str().unwrap()]);
+        assert!(exit == 2 && text.contains("constraints needs"), "{text}");
+    }
+}
+
+#[test]
+fn text_that_refers_to_an_integer_stays_text() {
+    let Some(b) = Database::new(Engine::Postgres) else { return };
+    let a = Database::sqlite(
+        "PRAGMA foreign_keys = OFF; CREATE TABLE p (id INTEGER PRIMARY KEY); INSERT INTO p VALUES (1); \
+         CREATE TABLE c (typed TEXT REFERENCES p, untyped REFERENCES p); INSERT INTO c VALUES ('none', 1)",
+    );
+    create(&a.url, &b.url, &["--site", "site=north"]);
+    assert_eq!(b.values("SELECT typed FROM c JOIN p ON p.id = c.untyped"), ["none"]);
 }
 
 /// Half of the sites have a newer schema, and half of each kind use a gateway.
@@ -58,7 +128,9 @@ fn sites_with_different_schemas_start_at_once() {
             for n in 0..8 {
                 let a = &sources[n % 2].url;
                 let b = if n < 4 { &b.url } else { &gateway.url };
-                threads.spawn(move || create(a, b, &["--site", &format!("site={n}")]));
+                threads.spawn(move || {
+                    create(a, b, &["--site", &format!("site={n}"), "--constraints"])
+                });
             }
         });
         assert_eq!(b.values("SELECT count(*) FROM orders"), ["8"]);

@@ -61,9 +61,11 @@ fn write_syncs_only_its_own_site_and_changes_no_schema() {
         "sites B",
         "sites B --site site=south --release",
         "sites B --site site=north --forget",
+        "sites B --site site=north --forget --delete-rows --yes",
     ] {
         company.expect(2, refused, "AUTH_SITE");
     }
+    assert_eq!(company.note("north").unwrap(), "north");
     assert_eq!(company.note("south").unwrap(), "south");
     for change in
         ["CREATE TABLE u (id INTEGER PRIMARY KEY)", "DROP TABLE u; ALTER TABLE t ADD more TEXT"]

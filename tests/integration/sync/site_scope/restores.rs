@@ -5,7 +5,7 @@ use syncline::endpoint::Engine;
 use super::{Centre, SOURCE};
 use crate::support::program::exit_and_text;
 
-const SITE: &[&str] = &["--site", "site=a", "--create", "--yes"];
+const SITE: &[&str] = &["--site", "site=a", "--create", "--constraints", "--yes"];
 const SHOP: &str = "CREATE TABLE customers (id INTEGER PRIMARY KEY, email TEXT NOT NULL UNIQUE); \
     CREATE TABLE orders (id INTEGER PRIMARY KEY, customer INTEGER NOT NULL \
         REFERENCES customers ON DELETE CASCADE ON UPDATE CASCADE); \

@@ -1,5 +1,8 @@
 //! `sites`: lists the sites that sync into a central database, with problems first.
 
+mod obstacles;
+mod retire;
+
 use std::time::Duration;
 
 use clap::Args;
@@ -18,6 +21,7 @@ use crate::endpoint::site::Site;
 use crate::endpoint::sqlite::Access;
 use crate::error::Result;
 use crate::quoting;
+use obstacles::Obstacles;
 
 #[derive(Debug, Args)]
 pub struct SitesArgs {
@@ -33,9 +37,15 @@ pub struct SitesArgs {
     /// Lets the next source that syncs take over the site, as after a move. Stop the old source first.
     #[arg(long, requires = "site", conflicts_with_all = ["forget", "max_age"])]
     release: bool,
-    /// Removes a retired site from the list. Its rows stay in B.
+    /// Removes a retired site from the list. Its rows stay in B, unless you add --delete-rows.
     #[arg(long, requires = "site", conflicts_with = "max_age")]
     forget: bool,
+    /// With --forget: also deletes the site's rows and saved state, after a preview and a question.
+    #[arg(long, requires = "forget", conflicts_with_all = ["release", "max_age"])]
+    delete_rows: bool,
+    /// With --delete-rows: does not ask.
+    #[arg(long, requires = "delete_rows", conflicts_with_all = ["release", "max_age"])]
+    yes: bool,
     /// Prints one JSON object per line.
     #[arg(long)]
     json: bool,
@@ -43,6 +53,7 @@ pub struct SitesArgs {
 
 pub fn run(arguments: &SitesArgs) -> Outcome {
     let done = match &arguments.site {
+        Some(site) if arguments.delete_rows => return retire::run(arguments, site),
         Some(site) if arguments.release || arguments.forget => change(arguments, site),
         _ => list(arguments),
     };
@@ -83,6 +94,7 @@ struct ListedSite {
 fn list(arguments: &SitesArgs) -> Result<Exit> {
     let mut b = arguments.open(Access::Read)?;
     let SiteList { now, sites } = Operation::List(arguments.site.clone()).send(&mut *b)?;
+    let obstacles = Obstacles::read(&mut *b, arguments.site.as_ref(), &sites);
     let mut sites: Vec<ListedSite> = sites
         .into_iter()
         .map(|record| ListedSite { problems: record.problems(now, arguments.max_age), record })
@@ -92,7 +104,7 @@ fn list(arguments: &SitesArgs) -> Result<Exit> {
     let is_ok = !sites.is_empty() && with_problems == 0;
     if arguments.json {
         for site in &sites {
-            print_line(site.json(now))?;
+            print_line(obstacles.added_to(site.json(now), &site.record.site))?;
         }
         print_line(json!({
             "type": "summary", "ok": is_ok, "sites": sites.len(), "with_problems": with_problems,
@@ -110,6 +122,7 @@ fn list(arguments: &SitesArgs) -> Result<Exit> {
                 print_line(printable(&format!("{}: {detail}", site.record.site)))?;
             }
         }
+        obstacles.print()?;
         print_line(format_args!(
             "{}, {with_problems} with problems",
             counted(sites.len(), "site")
