@@ -24,6 +24,7 @@
 mod catalogue;
 mod constraints;
 mod create;
+mod droppable;
 mod marks;
 pub(crate) mod remedy;
 pub(crate) mod retire;
@@ -38,10 +39,10 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 pub(crate) use constraints::{Constraints, ReferentialAction, UniqueRule};
+pub(crate) use droppable::{Droppable, is_key};
 pub(crate) use marks::{
     PREFIX as MARK_PREFIX, refuse_unscoped, refuse_without_site, written_by_sites,
 };
-pub(crate) use remedy::{Droppable, is_key};
 pub(crate) use schema::{Central, Deletion, Referrer, SchemaCache};
 pub(crate) use scope::SiteScope;
 pub(crate) use view::SiteView;

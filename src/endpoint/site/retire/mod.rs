@@ -13,6 +13,7 @@
 //! Left out: stopping the site's sync. The preview tells whether one seems to run.
 
 mod order;
+mod request;
 pub(crate) mod steps;
 
 use std::time::{Duration, Instant};
@@ -26,23 +27,12 @@ use crate::endpoint::Endpoint;
 use crate::endpoint::registry::Operation;
 use crate::error::{Error, Result};
 
+pub(crate) use request::Step;
+
 const FIRST_BATCH_ROWS: u64 = 100;
 const MAX_BATCH_ROWS: u64 = 10_000;
 /// Other sites may wait for a batch. Its cost varies, because B checks foreign keys with or without an index.
 const BATCH_TARGET: Duration = Duration::from_millis(500);
-
-#[derive(Debug, Clone, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Step {
-    /// Changes nothing, but needs the same rights as the other steps, so that a refusal comes before the question.
-    Preview,
-    /// Releases the site, and deletes its saved state.
-    Start,
-    /// Deletes one batch from a table, or from the cycle of tables to which it belongs. Returns the number of rows.
-    Delete { table: String, limit: u64 },
-    /// Forgets the site. Fails if rows are left.
-    Finish,
-}
 
 /// What retiring a site would delete.
 #[derive(Debug, Serialize, Deserialize)]

@@ -62,7 +62,7 @@ fn a_parent_of_another_site_does_not_complete_a_cycle() {
         let sync = |exit, url: &str, site: &str, change: &str| {
             let directory = tempfile::tempdir().unwrap();
             let a = sqlite(&directory, &format!("{SAKILA}; {change}"));
-            expect(exit, &["sync", &a, url, "--site", site, "--create"]);
+            expect(exit, &["sync", &a, url, "--site", site, "--create", "--constraints"]);
         };
         sync(0, &b.url, "site=north", "");
         sync(0, &gateway.url, "site=south", "");
