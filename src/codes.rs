@@ -1065,7 +1065,7 @@ codes! {
         "another copy of the source may still be syncing as this site",
         "give a clone its own --site; after a power loss, wait for two minutes plus --every";
     SITE_COLUMN, area: Sync, retry: No,
-        "the site column is missing in a table of B, has an unsuitable type, or also exists in A",
+        "the site column is missing in a table of B, has an unsuitable type, or also exists in A; or the gateway does not serve the table",
         "name a text, integer or UUID column that only B has, or leave the table out with --exclude";
     SITE_EMPTY, area: Sync, retry: No,
         "in `syncline sites`: the site's database has no table to sync",

@@ -71,6 +71,7 @@ pub use auth::guard::Logins;
 pub use auth::jwt::Jwt;
 pub use auth::token_file::TokenFile;
 pub use auth::tokens::{Entry, Tokens, hash_of};
+pub(crate) use gateway::ServedTables;
 pub use gateway::{Gateway, Opener};
 pub use http::limits::HttpLimits;
 pub(crate) use http::open_files::{copies_that_fit, raised_limit};

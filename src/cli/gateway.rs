@@ -10,10 +10,14 @@ use super::exit::{Exit, Failure, Outcome};
 use super::security::{ServerSecurity, Signals, scheme};
 use super::serve::{bind, stdin_ended};
 use super::{configure, log};
-use crate::api::{Gateway, HttpLimits, Opener, Server};
+use crate::api::{Gateway, HttpLimits, Opener, ServedTables, Server};
+use crate::codes;
 use crate::config::{Config, Flag, keys};
+use crate::endpoint::Endpoint;
 use crate::endpoint::open::open;
 use crate::endpoint::sqlite::Access;
+use crate::error::{Error, Result};
+use crate::quoting;
 
 /// The largest request, unless `limits.request` says otherwise: a batch of rows, or one large row.
 const REQUEST: usize = 64 << 20;
@@ -32,6 +36,12 @@ pub struct GatewayArgs {
     /// Refuses all writes.
     #[arg(long)]
     pub read_only: bool,
+    /// Serves only these tables, separated by commas. Clients cannot see, read, write or create any other.
+    #[arg(long, value_name = "A,B", value_delimiter = ',')]
+    pub tables: Vec<String>,
+    /// Does not serve this table; may be given several times, or with commas.
+    #[arg(long, value_name = "TABLE", value_delimiter = ',')]
+    pub exclude: Vec<String>,
     /// How log lines are written.
     #[arg(long, value_enum, default_value_t = LogFormat::Text)]
     pub log_format: LogFormat,
@@ -50,19 +60,46 @@ fn start(arguments: &GatewayArgs) -> Outcome {
     let flags = listen.map(|value| Flag { flag: "--listen", key: keys::LISTEN, value });
     let config = configure::load_gateway(arguments.config.as_deref(), flags.into_iter().collect())?;
     // Open it now, so that the operator sees a wrong address before a client does.
-    let address = open(&arguments.endpoint, Access::Read)?.address().to_owned();
+    let mut database = open(&arguments.endpoint, Access::Read)?;
+    let address = database.address().to_owned();
+    let served = served_tables(&mut *database, arguments)?;
+    drop(database);
     let security = ServerSecurity::of(&config)?;
-    let server = server(&config, &security, arguments);
+    let server = server(&config, &security, arguments, served);
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     runtime.block_on(serve(&config, security, server, &address, arguments.until_stdin_ends))
 }
 
-fn server(config: &Config, security: &ServerSecurity, arguments: &GatewayArgs) -> Server {
+/// A name that the database lacks gets only a warning, because a site may create that table.
+fn served_tables(database: &mut dyn Endpoint, arguments: &GatewayArgs) -> Result<ServedTables> {
+    let (tables, exclude) = (quoting::items(&arguments.tables), quoting::items(&arguments.exclude));
+    // An unset variable must not leave a table served that it was meant to hide.
+    if tables.iter().chain(&exclude).any(String::is_empty) {
+        let message = "a table's name in --tables or --exclude is empty";
+        return Err(Error::invalid(codes::ARGUMENT_INVALID, message)
+            .hint("if a variable should give the name, check that the variable is set"));
+    }
+    let (served, missing) = ServedTables::new(database, &tables, &exclude)?;
+    log::warn(missing.iter().map(|name| {
+        format!(
+            "--tables or --exclude names the table {name}, which the database does not have yet"
+        )
+    }));
+    Ok(served)
+}
+
+fn server(
+    config: &Config,
+    security: &ServerSecurity,
+    arguments: &GatewayArgs,
+    served: ServedTables,
+) -> Server {
     let endpoint = arguments.endpoint.clone();
     let opener: Arc<Opener> = Arc::new(move |access| open(&endpoint, access));
     let advertise = config.node.advertise.clone().unwrap_or_default();
     let server = Server::new(&config.node.name, advertise);
-    let server = server.limits(limits(config)).gateway(Gateway::new(opener, arguments.read_only));
+    let gateway = Gateway::new(opener, arguments.read_only).serving(served);
+    let server = server.limits(limits(config)).gateway(gateway);
     security.apply_to(server, config)
 }
 

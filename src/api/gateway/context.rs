@@ -1,6 +1,9 @@
 //! What the calls of one session share.
 
+use std::sync::Arc;
+
 use super::log::LogSession;
+use super::served::ServedTables;
 use crate::api::auth::audit::Audit;
 use crate::api::auth::principal::Principal;
 use crate::endpoint::site::Site;
@@ -21,6 +24,9 @@ pub(super) struct SessionContext {
     pub has_snapshot: bool,
     /// Set once the session is accepted as its site's writer. The site's older writing sessions then run no more requests.
     pub is_site_writer: bool,
+    pub served: Arc<ServedTables>,
+    /// The names in the latest listing, if the gateway does not serve all tables and a call has needed them.
+    pub listed_tables: Vec<String>,
     /// A larger row must travel with its batch, where the limit on requests applies after compression.
     pub max_upload_bytes: u64,
     /// Only a node's sessions have a log.
@@ -43,6 +49,8 @@ impl SessionContext {
             audit,
             has_snapshot: false,
             is_site_writer: false,
+            served: Arc::default(),
+            listed_tables: Vec::new(),
             max_upload_bytes: 0,
             log: None,
         }

@@ -7,6 +7,7 @@ use super::decode::{malformed, parsed};
 use super::reply::Reply;
 use super::uploads::OwnUploads;
 use crate::codes;
+use crate::endpoint::registry::{Operation, RegistryRequest};
 use crate::endpoint::site::{SiteView, refuse_without_site};
 use crate::endpoint::sqlite::Access;
 use crate::endpoint::wire::unchanged::{CatalogueUpdate, tag};
@@ -41,19 +42,21 @@ fn run(
 ) -> Result<()> {
     let access = context.access;
     super::access::authorize_call(context, &call)?;
+    super::served::check_call(endpoint, context, &call)?;
     context.record(&call);
     if streams_under_a_lock(endpoint, context, &call)? {
         reply.stop_waiting_for_client();
     }
     match call {
-        Call::Tables => reply.json(&endpoint.tables()?),
-        Call::Catalogue => reply.json(&(endpoint.tables()?, endpoint.skipped()?)),
-        Call::VirtualTables => reply.json(&endpoint.virtual_tables()?),
+        Call::Tables => reply.json(&context.served.tables(endpoint)?),
+        Call::Catalogue => reply.json(&context.served.catalogue(endpoint)?),
+        Call::VirtualTables => reply.json(&context.served.virtual_tables(endpoint)?),
         Call::CatalogueIfChanged { known } => {
-            reply.json(&CatalogueUpdate::new((endpoint.tables()?, endpoint.skipped()?), &known))
+            reply.json(&CatalogueUpdate::new(context.served.catalogue(endpoint)?, &known))
         }
         Call::StateIfChanged { prefix, known } => {
-            let entries: BTreeMap<_, _> = endpoint.state(&prefix)?.into_iter().collect();
+            let entries: BTreeMap<_, _> =
+                context.served.state(endpoint, &prefix)?.into_iter().collect();
             reply.json(&(tag(&entries) != known).then_some(entries))
         }
         Call::Survey { request } => reply.json(&super::survey::answer(endpoint, context, request)?),
@@ -98,6 +101,9 @@ fn run(
             reply.json(&apply_together(endpoint, &plans, &states, parts, uploads)?)
         }
         Call::Upload { row, offset } => reply.json(&upload(context, uploads, row, offset, parts)?),
+        Call::Registry { request: RegistryRequest(Operation::Obstacles(site)) } => {
+            reply.json(&context.served.obstacles(endpoint, site.as_ref())?)
+        }
         Call::Registry { request } => {
             if request.0.writes() {
                 may_write(access)?;
@@ -116,11 +122,11 @@ fn run(
             let mirrored = context.log.as_ref().and_then(|log| log.mirrored_file());
             reply.json(&Vec::from_iter(endpoint.identities()?.into_iter().chain(mirrored)))
         }
-        Call::Counters => reply.json(&endpoint.counters()?),
+        Call::Counters => reply.json(&context.served.counters(endpoint)?),
         Call::AdvanceCounters { counters } => {
             change_schema(context, reply, || endpoint.advance_counters(&counters))
         }
-        Call::State { prefix } => reply.json(&endpoint.state(&prefix)?),
+        Call::State { prefix } => reply.json(&context.served.state(endpoint, &prefix)?),
         Call::Detailed { tables } => reply.json(&endpoint.detailed(tables)?),
         Call::CreateStatements { tables } => reply.json(&endpoint.create_statements(&tables)?),
         Call::AddColumnStatement { table, column } => {

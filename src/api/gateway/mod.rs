@@ -33,6 +33,7 @@ mod execute;
 mod log;
 mod pool;
 mod reply;
+mod served;
 mod session;
 mod sessions;
 mod spool;
@@ -70,6 +71,7 @@ use session::Owner;
 use worker::{Job, Workers};
 
 pub use pool::Opener;
+pub(crate) use served::ServedTables;
 
 const BYTES: &str = "application/octet-stream";
 
@@ -78,13 +80,20 @@ pub struct Gateway {
     read_only: bool,
     /// The database, if a node serves its own.
     database: Option<Database>,
+    served: Arc<ServedTables>,
     workers: Arc<Workers>,
 }
 
 impl Gateway {
     /// Serves the endpoint that `open` opens; `read_only` refuses sessions that write.
     pub fn new(open: Arc<Opener>, read_only: bool) -> Gateway {
-        Gateway { read_only, database: None, workers: Arc::new(Workers::new(open)) }
+        let workers = Arc::new(Workers::new(open));
+        Gateway { read_only, database: None, served: Arc::default(), workers }
+    }
+
+    /// Serves only these tables.
+    pub(crate) fn serving(self, tables: ServedTables) -> Gateway {
+        Gateway { served: Arc::new(tables), ..self }
     }
 
     /// Serves this node's copy of a database, read-only.
@@ -157,6 +166,7 @@ impl Gateway {
             let mut context =
                 SessionContext::new(hello.protocol, access, hello.site, principal, audit.clone());
             context.log = self.database.clone().map(|it| Box::new(LogSession::new(it)));
+            context.served = self.served.clone();
             context.max_upload_bytes = limits.body.min(MOST) as u64;
             let (name, session) = self.workers.sessions.begin(owner, context)?;
             if let Some(lease) = lease {

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 use super::access::authorize_call;
 use super::context::SessionContext;
 use super::decode::malformed;
+use super::served::check_call;
 use crate::endpoint::survey::Measure;
 use crate::endpoint::wire::Call;
 use crate::endpoint::wire::unchanged::{MAX_PROBES, SurveyRequest, tag};
@@ -48,7 +49,7 @@ impl PlanCache {
 /// Returns `None` if a plan is unknown. The client then sends all plans.
 pub(super) fn answer(
     endpoint: &mut dyn Endpoint,
-    context: &SessionContext,
+    context: &mut SessionContext,
     request: SurveyRequest,
 ) -> Result<Option<Vec<Summary>>> {
     let SurveyRequest { plans, probes } = request;
@@ -59,7 +60,9 @@ pub(super) fn answer(
     let Some(plans) = resolve(plans, &probes) else { return Ok(None) };
     for plan in plans.values() {
         // A probe needs the same rights as any other read of its plan.
-        authorize_call(context, &Call::Read { plan: (**plan).clone() })?;
+        let read = Call::Read { plan: (**plan).clone() };
+        authorize_call(context, &read)?;
+        check_call(endpoint, context, &read)?;
     }
     let probes: Vec<Probe<'_>> =
         probes.into_iter().map(|(tag, measure)| Probe { plan: &plans[&tag], measure }).collect();
