@@ -8,6 +8,7 @@ use super::comparison::{
 };
 use super::exit::{Exit, Outcome};
 use super::output::{json_value, print, print_line, shown};
+use super::proxy::ProxyArgs;
 use super::shell::table;
 use super::target;
 use crate::change::Value;
@@ -29,6 +30,8 @@ pub struct DiffArgs {
     database: Option<String>,
     #[command(flatten)]
     pub selected: SelectionArgs,
+    #[command(flatten)]
+    proxy: ProxyArgs,
     /// How many differing rows of a table are printed; 0: all.
     #[arg(long, default_value_t = 20, value_name = "N")]
     pub rows: usize,
@@ -50,6 +53,7 @@ pub fn run(arguments: &DiffArgs) -> Outcome {
 fn compare(arguments: &DiffArgs) -> crate::error::Result<Exit> {
     let selection = arguments.selected.selection(&[])?;
     let (a, b) = target::sides(&arguments.a, &arguments.b, arguments.database.as_deref())?;
+    let [a, b] = arguments.proxy.apply([&a, &b])?;
     let mut opened = open_both(&a, &b, arguments.selected.site.as_ref(), Access::Read, false)?;
     let mut options = DiffOptions { selection, rows: arguments.rows, ..DiffOptions::default() };
     options.looks.extend(arguments.settle);

@@ -36,6 +36,7 @@ mod log;
 mod mirror;
 mod new_path;
 mod output;
+mod proxy;
 mod queues;
 mod reference;
 mod run;

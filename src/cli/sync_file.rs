@@ -11,6 +11,7 @@ use super::comparison::SelectionArgs;
 use super::exit::{Exit, Failure, Outcome};
 use super::new_path;
 use super::output::note;
+use super::proxy::{ProxyArgs, with_proxy};
 use super::sync::{
     DEFAULT_EVERY, LogCommand, SyncCommand, delete_limit, serve_metrics, without_secrets,
 };
@@ -19,6 +20,7 @@ use crate::config::{Address, units};
 use crate::endpoint::site::Site;
 use crate::endpoint::watch::WatchOptions;
 use crate::error::{Error, Result};
+use crate::net::proxy::Proxy;
 use crate::reloading::{self, Reloading, SecretFile};
 use crate::sync::log::monitor::Monitor;
 use crate::sync::{MaxDelete, SyncOptions};
@@ -55,6 +57,7 @@ struct RawSync {
     create: bool,
     constraints: bool,
     limit_rate: Option<String>,
+    proxy: Option<String>,
 }
 
 /// One resolved `[[sync]]` table.
@@ -151,8 +154,12 @@ fn resolve(file: &Path, raw: RawSync) -> Result<ResolvedSync> {
         None if text.is_empty() => {
             Err(invalid(file, format!("a [[sync]] needs {name} or {name}_file")))
         }
-        None => Ok(Reloading::new(text)),
+        None => Ok((text, None)),
     };
+    let (a, a_file) = address("a", raw.a, raw.a_file)?;
+    let (b, b_file) = address("b", raw.b, raw.b_file)?;
+    let proxies = ProxyArgs { proxy: raw.proxy }.choose([&a, &b]);
+    let [a_proxy, b_proxy] = proxies.map_err(|error| invalid(file, error.message()))?;
     let limit = raw.limit_rate.as_deref().map(|text| {
         let size = units::size(text.strip_suffix("/s").unwrap_or(text));
         size.ok_or_else(|| {
@@ -168,8 +175,8 @@ fn resolve(file: &Path, raw: RawSync) -> Result<ResolvedSync> {
         site: raw.site,
     };
     Ok(ResolvedSync {
-        a: address("a", raw.a, raw.a_file)?,
-        b: address("b", raw.b, raw.b_file)?,
+        a: reloading_address(&a, a_file, a_proxy),
+        b: reloading_address(&b, b_file, b_proxy),
         site: selected.site.clone(),
         watch,
         every: time("every", every.as_ref(), Duration::from_secs(30))?,
@@ -188,22 +195,34 @@ fn resolve(file: &Path, raw: RawSync) -> Result<ResolvedSync> {
     })
 }
 
-/// Reads an address from the first line of a file, which can have stricter permissions than the configuration. Later
-/// connections use the login that the file has then.
-fn secret(file: &Path, path: &str) -> Result<Reloading<String>> {
-    let first_line = |text: &str| text.lines().next().unwrap_or_default().trim().to_owned();
+/// Reads an address from the first line of a file, which can have stricter permissions than the configuration.
+fn secret(file: &Path, path: &str) -> Result<(String, Option<SecretFile>)> {
     let watched = SecretFile::at(path);
     let text = std::fs::read_to_string(path).map_err(|e| invalid(file, format!("{path}: {e}")))?;
-    let address = first_line(&text);
-    let database = without_secrets(&address);
+    Ok((first_line(&text).to_owned(), Some(watched)))
+}
+
+fn first_line(text: &str) -> &str {
+    text.lines().next().unwrap_or_default().trim()
+}
+
+/// If the address came from a file, later connections use the login that the file has then.
+fn reloading_address(
+    address: &str,
+    file: Option<SecretFile>,
+    proxy: Option<Proxy>,
+) -> Reloading<String> {
+    let current = Reloading::new(with_proxy(address, proxy.as_ref()));
+    let Some(file) = file else { return current };
+    let database = without_secrets(address);
     let parse = move |text: &str| {
         let next = first_line(text);
-        match without_secrets(&next) == database {
-            true => Ok(next),
+        match without_secrets(next) == database {
+            true => Ok(with_proxy(next, proxy.as_ref())),
             false => Err(reloading::names_another_database()),
         }
     };
-    Ok(Reloading::new(address).watching_secret("the address of a sync", watched, parse))
+    current.watching_secret("the address of a sync", file, parse)
 }
 
 /// Validates the file and returns its number of syncs.

@@ -12,6 +12,7 @@ use super::sqlite::{Access, SqliteEndpoint};
 use super::watch::{Watch, WatchOptions};
 use crate::codes;
 use crate::error::{Error, Result};
+use crate::net::proxy;
 
 /// Opens `sqlite:PATH`, a bare path, `postgres://…`, `mysql://…` or `http(s)://…`.
 pub fn open(address: &str, access: Access) -> Result<Box<dyn Endpoint>> {
@@ -113,11 +114,13 @@ pub(crate) fn drop_slot(address: &str, slot: &str) -> Result<bool> {
 }
 
 fn remote(address: &str, access: Access, site: Option<&Site>) -> Result<HttpEndpoint> {
+    let (address, proxy) = proxy::detach(address);
     let credentials = Credentials::for_urls(&[address])?;
     let url = match credentials.ca() {
         Some(ca) => format!("{address}?ca={}", ca.display()),
         None => address.to_owned(),
     };
+    let url = proxy.map(|proxy| proxy.attach(&url)).unwrap_or(url);
     HttpEndpoint::open_site(&url, access, &credentials.login, site)
 }
 

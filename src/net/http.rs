@@ -3,7 +3,7 @@
 //! [`Connector`] opens them and classifies their failures, for [`Line`] and for the pool in [`crate::net::http_client`]. A
 //! [`Line`] is a single blocking connection that counts the bytes on its socket, headers and TLS included.
 //!
-//! Left out: redirects, proxies, and more than one request at a time.
+//! Left out: redirects, and more than one request at a time.
 
 use std::io;
 use std::path::PathBuf;
@@ -29,6 +29,7 @@ use tokio_rustls::TlsConnector;
 use tower_service::Service;
 
 use super::peers::Peers;
+use super::proxy::Proxy;
 use super::rate::{LimitedSocket, RateLimit};
 use super::wait::{spawn, wait};
 use super::{stop, url};
@@ -149,6 +150,21 @@ impl Line {
         Ok(Line { target, connector: Connector::new(peers, None), open: None })
     }
 
+    /// Makes all connections through this proxy.
+    pub(crate) fn with_proxy(mut self, proxy: Option<Proxy>) -> Line {
+        self.connector.proxy = proxy;
+        self
+    }
+
+    pub(crate) fn proxy(&self) -> Option<&Proxy> {
+        self.connector.proxy.as_ref()
+    }
+
+    /// The proxy, if it reads the requests and can answer them itself.
+    pub(crate) fn forwarding_proxy(&self) -> Option<&Proxy> {
+        self.proxy().filter(|_| !self.target.is_secure)
+    }
+
     /// The server's address.
     pub fn target(&self) -> &Target {
         &self.target
@@ -174,9 +190,12 @@ impl Line {
     /// Sends a request and waits for the response's head, until the socket has been silent for `limit`.
     pub fn send(
         &mut self,
-        request: Request<Full<Bytes>>,
+        mut request: Request<Full<Bytes>>,
         limit: Duration,
     ) -> Result<Response<Incoming>, Lost> {
+        if let Some(proxy) = self.forwarding_proxy() {
+            proxy.address_request(&mut request, &self.target);
+        }
         let mut is_new = false;
         loop {
             if self.open.as_ref().is_none_or(|open| open.sender.is_closed()) {
@@ -282,6 +301,8 @@ pub(crate) struct Connector {
     peers: Peers,
     bytes: Arc<AtomicU64>,
     rate: RateLimit,
+    /// Only a [`Line`] sets this, because requests without TLS must be addressed to the proxy.
+    proxy: Option<Proxy>,
 }
 
 impl Connector {
@@ -293,7 +314,7 @@ impl Connector {
         tcp.set_keepalive(Some(KEEPALIVE));
         tcp.set_keepalive_interval(Some(KEEPALIVE));
         tcp.set_connect_timeout(timeout);
-        Connector { tcp, peers, bytes: Arc::default(), rate: RateLimit::default() }
+        Connector { tcp, peers, bytes: Arc::default(), rate: RateLimit::default(), proxy: None }
     }
 
     /// Counts the bytes that all its connections send and receive.
@@ -302,10 +323,25 @@ impl Connector {
     }
 
     async fn connect(mut self, uri: Uri) -> Result<TokioIo<Box<dyn HttpSocket>>, Lost> {
-        let stream = self.tcp.call(uri.clone()).await.map_err(|e| unreachable(&e))?.into_inner();
-        let stream = LimitedSocket::new(CountingSocket { stream, bytes: self.bytes }, self.rate);
+        let stream = match &self.proxy {
+            None => self.tcp.call(uri.clone()).await.map_err(|e| unreachable(&e))?,
+            Some(proxy) => {
+                let origin = proxy.origin().parse::<Uri>().map_err(|e| unreachable(&e))?;
+                self.tcp.call(origin).await.map_err(|e| {
+                    Lost::Unreachable(format!("no connection to the proxy: {}", root_cause(&e)))
+                })?
+            }
+        };
+        let stream = stream.into_inner();
+        let mut stream =
+            LimitedSocket::new(CountingSocket { stream, bytes: self.bytes }, self.rate);
         if uri.scheme_str() != Some("https") {
             return Ok(TokioIo::new(Box::new(stream)));
+        }
+        if let Some(proxy) = &self.proxy {
+            let port = uri.port_u16().unwrap_or(443);
+            let authority = format!("{}:{port}", uri.host().unwrap_or_default());
+            proxy.open_tunnel(&mut stream, &authority).await?;
         }
         let host = uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
         let name = ServerName::try_from(host).map_err(|e| Lost::Untrusted(e.to_string()))?;

@@ -29,6 +29,7 @@ pub mod mysql;
 mod peers;
 #[cfg(feature = "postgres")]
 pub mod postgres;
+pub(crate) mod proxy;
 pub(crate) mod rate;
 mod redact;
 pub(crate) mod stop;

@@ -24,6 +24,7 @@ const SHOWN: [&str; 2] = ["sslmode", "sslrootcert"];
 
 /// Redacts passwords and tokens from every part of a URL.
 pub fn discreet(url: &str) -> String {
+    let (url, _) = super::proxy::detach(url);
     let (place, parameters) = url.split_once('?').unwrap_or((url, ""));
     // The text may be a connection string of another form.
     let place = redact_values(place);

@@ -11,6 +11,7 @@ use serde_json::{Value as Json, json};
 use super::comparison::{counted, duration, number, refused};
 use super::exit::{Exit, Outcome};
 use super::output::{print, print_line, printable, short};
+use super::proxy::ProxyArgs;
 use super::shell::table;
 use crate::change::Timestamp;
 use crate::endpoint::Endpoint;
@@ -23,7 +24,7 @@ use crate::error::Result;
 use crate::quoting;
 use obstacles::Obstacles;
 
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 pub struct SitesArgs {
     /// The central database or its gateway: sqlite:PATH, a path, postgres://…, mysql://…, http(s)://….
     #[arg(value_name = "B", env = "SYNCLINE_B", hide_env_values = true)]
@@ -46,12 +47,17 @@ pub struct SitesArgs {
     /// With --delete-rows: does not ask.
     #[arg(long, requires = "delete_rows", conflicts_with_all = ["release", "max_age"])]
     yes: bool,
+    #[command(flatten)]
+    proxy: ProxyArgs,
     /// Prints one JSON object per line.
     #[arg(long)]
     json: bool,
 }
 
 pub fn run(arguments: &SitesArgs) -> Outcome {
+    let [b] =
+        arguments.proxy.apply([&arguments.b]).map_err(|error| refused(error, arguments.json))?;
+    let arguments = &SitesArgs { b, ..arguments.clone() };
     let done = match &arguments.site {
         Some(site) if arguments.delete_rows => return retire::run(arguments, site),
         Some(site) if arguments.release || arguments.forget => change(arguments, site),

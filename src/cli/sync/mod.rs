@@ -13,6 +13,7 @@ use clap::{ArgGroup, Args};
 use super::comparison::{SelectionArgs, duration, refused};
 use super::exit::Outcome;
 use super::output::note;
+use super::proxy::ProxyArgs;
 use super::runtime::stop_on_signals;
 use super::{new_path, sync_file, target};
 use crate::config::{Address, units};
@@ -26,7 +27,7 @@ pub(super) use command::{SyncCommand, without_secrets};
 pub(super) use log::{DEFAULT_EVERY, LogCommand, serve_metrics};
 
 /// Arguments that would have no effect with `--config`.
-const CONFLICTS_WITH_CONFIG: [&str; 26] = [
+const CONFLICTS_WITH_CONFIG: [&str; 27] = [
     "a",
     "b",
     "database",
@@ -52,6 +53,7 @@ const CONFLICTS_WITH_CONFIG: [&str; 26] = [
     "max_delete",
     "yes",
     "limit_rate",
+    "proxy",
     "force_retry",
 ];
 
@@ -144,6 +146,8 @@ pub struct SyncArgs {
     /// which rows are written.
     #[arg(long, value_name = "SIZE/s", value_parser = rate)]
     pub limit_rate: Option<u64>,
+    #[command(flatten)]
+    proxy: ProxyArgs,
     /// Tries held rows again although they have not changed.
     #[arg(long)]
     pub force_retry: bool,
@@ -203,6 +207,7 @@ pub fn run(arguments: &SyncArgs) -> Outcome {
     let (a, b) = target::sides(a, b, arguments.database.as_deref()).map_err(refuse)?;
     let options = arguments.options().map_err(refuse)?;
     new_path::check_sync("", &b, arguments.state.as_deref()).map_err(refuse)?;
+    let [a, b] = arguments.proxy.apply([&a, &b]).map_err(refuse)?;
     let job = SyncCommand {
         a: Reloading::new(a),
         b: Reloading::new(b),

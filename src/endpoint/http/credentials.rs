@@ -5,7 +5,7 @@
 
 use std::path::PathBuf;
 
-use super::Login;
+use super::login::Login;
 use crate::error::Result;
 use crate::net::Peers;
 use crate::net::cluster_folder::{ADMIN_TOKEN, CA_CERTIFICATE, ClusterFolder};

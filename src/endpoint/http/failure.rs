@@ -8,6 +8,7 @@ use crate::codes;
 use crate::endpoint::wire::{self, Frame};
 use crate::error::{Error, Kind, Result};
 use crate::net::http::{Lost, NOT_HTTP, TRY_HTTPS};
+use crate::net::proxy::{self, Proxy};
 
 pub(super) fn parsed<T: DeserializeOwned>(frame: &Frame) -> Result<T> {
     serde_json::from_slice(&frame.payload).map_err(|_| missing("something known"))
@@ -45,6 +46,33 @@ pub(super) fn refused(address: &str, status: StatusCode, words: &[u8]) -> Option
         (_, code) => (Kind::Invalid, wire::known_code(code)),
     };
     Some(Error::new(kind, code, said.message).hint(said.hint))
+}
+
+/// Whether a response is an outbound proxy's refusal, and not the gateway's.
+pub(super) fn is_from_outbound_proxy(status: StatusCode, body: &[u8]) -> bool {
+    let json = serde_json::from_slice::<serde_json::Value>(body).unwrap_or_default();
+    matches!(status.as_u16(), 403 | 407 | 429 | 500..) && json.pointer("/error/hint").is_none()
+}
+
+/// Like [`lost_error`], on a line through an outbound proxy. A refusal counts as an outage, so `--follow` waits for its end.
+pub(super) fn lost_behind_proxy(address: &str, proxy: &Proxy, lost: Lost) -> Error {
+    let hint = match proxy::refusal_status(&lost).map(|status| status.as_u16()) {
+        Some(407) => {
+            "check the login in the proxy's URL, http://USER:PASSWORD@HOST:PORT, and percent-encode it"
+        }
+        Some(500..) => "check that the gateway runs, and that the proxy can reach it",
+        Some(_) => "ask the proxy's administrator to allow the gateway's host and port",
+        None => "check the proxy's address, and that the proxy and the gateway run",
+    };
+    match lost {
+        Lost::Unreachable(why) => {
+            let message = format!("{address} cannot be reached through the proxy {proxy}: {why}");
+            Error::unavailable(codes::ENDPOINT_UNREACHABLE, message).hint(hint)
+        }
+        Lost::Untrusted(_) | Lost::Broken(_) => {
+            lost_error(&format!("{address} through the proxy {proxy}"), lost)
+        }
+    }
 }
 
 fn refused_by_proxy(address: &str, status: StatusCode) -> Error {

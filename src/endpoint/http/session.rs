@@ -6,8 +6,8 @@ use bytes::Bytes;
 use hyper::header::HeaderValue;
 use serde::de::DeserializeOwned;
 
-use super::Login;
 use super::failure::{lost_error, missing, parsed};
+use super::login::Login;
 use super::transport::{Frames, Transport};
 use crate::codes;
 use crate::endpoint::site::Site;
@@ -18,6 +18,7 @@ use crate::endpoint::wire::{
 use crate::endpoint::{Engine, Key, Sink, Traffic};
 use crate::error::{Error, Kind, Result};
 use crate::net::http::{Line, Target};
+use crate::net::proxy::{self, Proxy};
 
 const MAX_UNCLOSED: usize = 64;
 
@@ -57,6 +58,7 @@ impl RemoteSession {
         login: &Login,
         site: Option<&Site>,
     ) -> Result<(RemoteSession, Engine)> {
+        let (url, proxy) = proxy::detach(url);
         let target = Target::read(url).map_err(|why| {
             Error::invalid(codes::URL_INVALID, format!("this is not the address of a gateway: {why}"))
                 .hint("write http://HOST:PORT or https://HOST[:PORT], and ?ca=FILE for certificates of your own")
@@ -64,8 +66,8 @@ impl RemoteSession {
         let gateway_path = path(&target)?;
         let address = url.split('?').next().unwrap_or_default().trim_end_matches('/');
         let address = address.replacen("/v1/databases/", "/", 1);
-        let authorization = authorization(&target, login)?;
-        let line = Line::new(target).map_err(|lost| lost_error(&address, lost))?;
+        let authorization = authorization(&target, proxy.as_ref(), login)?;
+        let line = Line::new(target).map_err(|lost| lost_error(&address, lost))?.with_proxy(proxy);
         let mut session = RemoteSession {
             transport: Transport::new(address.clone(), authorization, line),
             address,
@@ -240,8 +242,17 @@ fn path(target: &Target) -> Result<String> {
     }
 }
 
-fn authorization(target: &Target, login: &Login) -> Result<Option<HeaderValue>> {
+fn authorization(
+    target: &Target,
+    proxy: Option<&Proxy>,
+    login: &Login,
+) -> Result<Option<HeaderValue>> {
     let Some(token) = &login.token else { return Ok(None) };
+    if let Some(proxy) = proxy.filter(|_| !target.is_secure) {
+        let what = format!("the token would be sent through the proxy {proxy} unencrypted");
+        return Err(Error::new(Kind::Forbidden, codes::ENDPOINT_LOGIN, what)
+            .hint("write https://, or reach the gateway without --proxy"));
+    }
     if !target.is_secure && !target.is_loopback() {
         let what = "the token would be sent over the network unencrypted";
         return Err(Error::new(Kind::Forbidden, codes::ENDPOINT_LOGIN, what).hint(

@@ -8,7 +8,10 @@ use hyper::body::Incoming;
 use hyper::header::{AUTHORIZATION, HOST, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 
-use super::failure::{interrupted, lost_error, missing, outcome_unknown, parsed, refused};
+use super::failure::{
+    interrupted, is_from_outbound_proxy, lost_behind_proxy, lost_error, missing, outcome_unknown,
+    parsed, refused,
+};
 use super::retry::{MAX_SILENCE, MIN_PART_BYTES, PartSize, Retries};
 use crate::codes;
 use crate::endpoint::Traffic;
@@ -16,7 +19,7 @@ use crate::endpoint::wire::resume::{PROGRESS, Progress, RECEIVED};
 use crate::endpoint::wire::{self, Fault, Frame, FrameReader, Kind as FrameKind};
 use crate::error::{Error, Result};
 use crate::net::http::{Line, Lost, NOT_HTTP, TIMED_OUT};
-use crate::net::stop;
+use crate::net::{proxy, stop};
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The most bytes read of an error response.
@@ -230,7 +233,10 @@ impl Transport {
         match failure {
             Failure::Final(error) => error,
             _ if stop::is_requested() => interrupted(),
-            Failure::Link(lost) => lost_error(&self.address, lost),
+            Failure::Link(lost) => match self.line.proxy() {
+                Some(proxy) => lost_behind_proxy(&self.address, proxy, lost),
+                None => lost_error(&self.address, lost),
+            },
             Failure::Proxy(status) => lost_error(&self.address, proxy_lost(status)),
         }
     }
@@ -255,6 +261,9 @@ impl Transport {
             && let Some(bytes) = self.line.next_chunk(&mut body, silence)?
         {
             text.extend_from_slice(&bytes);
+        }
+        if self.line.forwarding_proxy().is_some() && is_from_outbound_proxy(status, &text) {
+            return Err(proxy::refusal(status).into());
         }
         match refused(&self.address, status, &text) {
             None => Err(Failure::Proxy(status)),
@@ -330,7 +339,8 @@ impl Transport {
 /// Whether the gateway's machine or its proxy answered that no gateway is running. Its sessions are then lost.
 fn is_gateway_down(failure: &Failure) -> bool {
     match failure {
-        Failure::Link(lost) => lost.is_refused(),
+        // Repeating a wrong login could also lock the account at an outbound proxy.
+        Failure::Link(lost) => lost.is_refused() || proxy::refusal_status(lost).is_some(),
         Failure::Proxy(_) => true,
         Failure::Final(_) => false,
     }

@@ -10,6 +10,7 @@ mod gateway_links;
 mod gateway_locks;
 #[cfg(all(feature = "mysql", feature = "postgres"))]
 mod gateway_pool;
+mod gateway_tables;
 mod gateway_uploads;
 mod kept;
 #[cfg(feature = "mysql")]
@@ -19,6 +20,7 @@ mod pausing;
 #[cfg(feature = "postgres")]
 mod postgres;
 mod protected_rows;
+mod proxy;
 pub(crate) mod registry;
 mod related;
 #[cfg(all(feature = "mysql", feature = "postgres"))]
