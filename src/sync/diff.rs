@@ -14,14 +14,16 @@ use crate::endpoint::chunk::Difference;
 use crate::endpoint::{Endpoint, Engine, Key, Range, Row, Table, canon};
 use crate::error::Result;
 
-use super::compare::{Ends, Found, LOOKED_UP, Totals, both, compare, rows_of_both};
 use super::event::{Event, Events};
-use super::give_way;
-use super::held::show_key;
-use super::long_reads::is_long;
+use super::find::compare::{Found, LOOKED_UP, Totals, compare, rows_of_both};
+use super::find::long_reads::is_long;
 use super::options::DiffOptions;
+use super::pair::central;
+use super::pair::shadows;
 use super::pair::{NotCompared, Pair, Pairs};
-use super::{shadows, site};
+use super::repeat::give_way;
+use super::sides::{Ends, Sides};
+use super::write::held::show_key;
 
 /// Rows rechecked per table. The report counts the rest.
 const MAX_RECHECKED: usize = 50_000;
@@ -117,45 +119,45 @@ pub fn diff(
     events: &mut Events<'_>,
 ) -> Result<DiffReport> {
     let stop = AtomicBool::new(false);
-    give_way::retry(ends, &stop, events, &|_, _| {}, |ends, events| {
-        diff_once(ends, options, events)
+    give_way::retry(&mut Sides::of(ends), &stop, events, &|_, _| {}, |sides, events| {
+        diff_once(sides, options, events)
     })
 }
 
 fn diff_once(
-    ends: &mut Ends<'_>,
+    sides: &mut Sides<'_>,
     options: &DiffOptions,
     events: &mut Events<'_>,
 ) -> Result<DiffReport> {
-    let mut pairs = shadows::pair(ends, &options.selection)?;
-    if ends.1.site().is_some() {
-        site::check(ends.1, &pairs, &mut |_, error| Err(error))?;
-        site::ignore_central_schema(ends.1, &options.selection, &mut pairs)?;
+    let mut pairs = shadows::pair(sides, &options.selection)?;
+    if sides.b.site().is_some() {
+        central::check(sides.b, &pairs, &mut |_, error| Err(error))?;
+        central::ignore_central_schema(sides.b, &options.selection, &mut pairs)?;
     }
     for warning in options.selection.warnings(&pairs) {
         events(Event::Note(&warning));
     }
-    estimate(ends, &pairs, events);
-    if is_long(ends, pairs.pairs.iter()) {
-        both(ends, |end, _| end.begin_apart())?;
-        let warnings = both(ends, |end, _| end.snapshot_warning())?;
+    estimate(sides, &pairs, events);
+    if is_long(sides, pairs.pairs.iter()) {
+        sides.both(|end, _| end.begin_apart())?;
+        let warnings = sides.both(|end, _| end.snapshot_warning())?;
         for warning in [warnings.0, warnings.1].iter().flatten() {
             events(Event::Note(warning));
         }
     } else {
-        both(ends, |end, _| end.begin())?;
+        sides.both(|end, _| end.begin())?;
     }
-    let report = diff_pairs(ends, &pairs, options, events);
-    let ended = both(ends, |end, _| end.end());
+    let report = diff_pairs(sides, &pairs, options, events);
+    let ended = sides.both(|end, _| end.end());
     let report = report?;
     ended?;
     Ok(report)
 }
 
 /// Reports the size of the comparison, and warns if every row must cross the network.
-pub(super) fn estimate(ends: &Ends<'_>, pairs: &Pairs, events: &mut Events<'_>) {
+pub(super) fn estimate(sides: &Sides<'_>, pairs: &Pairs, events: &mut Events<'_>) {
     events(size(pairs));
-    for (side, end) in [("A", &*ends.0), ("B", &*ends.1)] {
+    for (side, end) in [("A", &*sides.a), ("B", &*sides.b)] {
         let near =
             ["127.0.0.1", "localhost", "[::1]"].iter().any(|host| end.address().contains(host));
         if end.engine() != Engine::Sqlite && end.sends_every_row() && !near {
@@ -178,7 +180,7 @@ fn size(pairs: &Pairs) -> Event<'static> {
 }
 
 fn diff_pairs(
-    ends: &mut Ends<'_>,
+    sides: &mut Sides<'_>,
     pairs: &Pairs,
     options: &DiffOptions,
     events: &mut Events<'_>,
@@ -186,7 +188,7 @@ fn diff_pairs(
     let (mut first, mut began) = (Vec::new(), Instant::now());
     for pair in &pairs.pairs {
         events(Event::Comparing { table: pair.name() });
-        let look = first_look(ends, pair)?;
+        let look = first_look(sides, pair)?;
         events(Event::Compared { table: pair.name(), differing: look.counts.values().sum() });
         first.push(look);
     }
@@ -197,14 +199,14 @@ fn diff_pairs(
         if let Some(pause) = pause {
             std::thread::sleep(pause.saturating_sub(began.elapsed()));
             began = Instant::now();
-            both(ends, |end, _| end.begin())?;
+            sides.both(|end, _| end.begin())?;
         }
         for (pair, look) in pairs.pairs.iter().zip(&mut first) {
-            look.again(ends, pair, options)?;
+            look.again(sides, pair, options)?;
         }
     }
     let looks = pairs.pairs.iter().zip(first);
-    let tables = looks.map(|(pair, look)| look.report(pair, ends.1)).collect();
+    let tables = looks.map(|(pair, look)| look.report(pair, sides.b)).collect();
     let names = |tables: &[Table]| tables.iter().map(|table| table.name.clone()).collect();
     let (only_a, only_b) = (names(&pairs.only_a), names(&pairs.only_b));
     Ok(DiffReport { tables, only_a, only_b, not_compared: pairs.not_compared.clone() })
@@ -222,10 +224,10 @@ struct TableComparison {
     described: Vec<RowDifference>,
 }
 
-fn first_look(ends: &mut Ends<'_>, pair: &Pair) -> Result<TableComparison> {
+fn first_look(sides: &mut Sides<'_>, pair: &Pair) -> Result<TableComparison> {
     let (mut counts, mut keys) = (HashMap::new(), BTreeMap::new());
     let mut ranges = Vec::new();
-    let totals = compare(ends, pair, &Range::ALL, &mut |found| {
+    let totals = compare(sides, pair, &Range::ALL, &mut |found| {
         match found {
             Found::OnlyInA(range, rows) => {
                 *counts.entry(Difference::OnlyInA).or_default() += rows;
@@ -244,7 +246,7 @@ fn first_look(ends: &mut Ends<'_>, pair: &Pair) -> Result<TableComparison> {
     })?;
     for (range, rows) in ranges {
         if keys.len() as u64 + rows <= MAX_RECHECKED as u64 {
-            ends.0.read(pair.plan(0), &[range], &mut |key, _| {
+            sides.a.read(pair.plan_a(), &[range], &mut |key, _| {
                 keys.insert(key.to_vec(), Difference::OnlyInA);
                 Ok(())
             })?;
@@ -256,18 +258,18 @@ fn first_look(ends: &mut Ends<'_>, pair: &Pair) -> Result<TableComparison> {
 
 impl TableComparison {
     /// Rechecks the rows that still differ.
-    fn again(&mut self, ends: &mut Ends<'_>, pair: &Pair, options: &DiffOptions) -> Result<()> {
+    fn again(&mut self, sides: &mut Sides<'_>, pair: &Pair, options: &DiffOptions) -> Result<()> {
         self.described.clear();
         let all: Vec<Key> = self.keys.keys().cloned().collect();
         for group in all.chunks(LOOKED_UP) {
-            let (of_a, of_b) = rows_of_both(ends, pair, group)?;
+            let (of_a, of_b) = rows_of_both(sides, pair, group)?;
             let is_missed = |key: &&Key| {
                 !self.seen.contains_key(*key)
                     && !of_a.contains_key(*key)
                     && !of_b.contains_key(*key)
             };
             let missed: Vec<&Key> = group.iter().filter(is_missed).collect();
-            for key in found_by_scan(ends, pair, &all, &missed)? {
+            for key in found_by_scan(sides, pair, &all, &missed)? {
                 // The row cannot be rechecked, so it counts as in the first comparison.
                 self.looked_at -= u64::from(self.keys.remove(&key).is_some());
             }
@@ -332,7 +334,7 @@ impl TableComparison {
 
 /// Those of the `missed` keys that a side has, although their first lookup found no row. Both lists are ascending.
 fn found_by_scan(
-    ends: &mut Ends<'_>,
+    sides: &mut Sides<'_>,
     pair: &Pair,
     all: &[Key],
     missed: &[&Key],
@@ -352,8 +354,8 @@ fn found_by_scan(
         }
         Ok(())
     };
-    ends.0.read(pair.plan(0), &ranges, &mut sink)?;
-    ends.1.read(pair.plan(1), &ranges, &mut sink)?;
+    sides.a.read(pair.plan_a(), &ranges, &mut sink)?;
+    sides.b.read(pair.plan_b(), &ranges, &mut sink)?;
     Ok(found)
 }
 
@@ -372,7 +374,7 @@ fn describe(
     a: Option<&Row>,
     b: Option<&Row>,
 ) -> Result<RowDifference> {
-    let plan = pair.plan(0);
+    let plan = pair.plan_a();
     let values = |row: Option<&Row>| row.map(|row| plan.values(row)).transpose();
     let (of_a, of_b) = (values(a)?, values(b)?);
     let names = plan.columns.iter().map(|column| column.name.clone());

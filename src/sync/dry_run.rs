@@ -6,36 +6,37 @@ use crate::endpoint::chunk::Difference;
 use crate::endpoint::{Key, Plan, Row, reached_end, stop_reading};
 use crate::error::{Error, Result};
 
-use super::apply::{WriteContext, now};
-use super::compare::{Ends, LOOKED_UP, rows_of};
 use super::diff::difference;
 use super::event::{Event, Events};
-use super::held::{Held, named_key};
-use super::hidden::{hidden_keys, other_source};
+use super::find::compare::{LOOKED_UP, rows_of};
+use super::find::work::Work;
+use super::guard::hidden::{hidden_keys, other_source};
 use super::job::TableJob;
-use super::refused::MOST_HELD;
-use super::sources::Source;
-use super::work::Work;
+use super::record::sources::Source;
+use super::sides::Sides;
+use super::write::apply::{WriteContext, now};
+use super::write::held::{Held, named_key};
+use super::write::refused::MOST_HELD;
 
 /// How many keys a dry run lists per table.
 pub const DRY_RUN_ROWS: usize = 20;
 
 pub(super) fn report_changes(
-    ends: &mut Ends<'_>,
+    sides: &mut Sides<'_>,
     job: &mut TableJob<'_>,
     writing: &mut WriteContext<'_>,
 ) -> Result<()> {
     if let Some(since) = job.since.clone() {
-        add_newer_rows(ends, job, since.as_deref())?;
+        add_newer_rows(sides, job, since.as_deref())?;
     }
-    if job.pair.plan(1).filter.is_some() && !job.pair.plan(1).is_multiset() {
-        reclassify_hidden(ends, job, writing.sources.rival(job.pair))?;
+    if job.pair.plan_b().filter.is_some() && !job.pair.plan_b().is_multiset() {
+        reclassify_hidden(sides, job, writing.sources.rival(job.pair))?;
     }
-    let (plan, events) = (job.pair.plan(0), &mut *writing.events);
+    let (plan, events) = (job.pair.plan_a(), &mut *writing.events);
     let mut reporter = KeyReporter { table: job.pair.name(), plan, events, shown: 0 };
     job.work.each_put(&mut |key, difference| reporter.report(&key, difference))?;
     job.work.each_delete(&mut |key| reporter.report(&key, Difference::OnlyInB))?;
-    let shown = ends.0.read(plan, job.work.ranges(), &mut |key, _| {
+    let shown = sides.a.read(plan, job.work.ranges(), &mut |key, _| {
         if reporter.shown >= DRY_RUN_ROWS {
             return Err(stop_reading());
         }
@@ -47,7 +48,7 @@ pub(super) fn report_changes(
 /// Finds the apparent inserts whose keys B has outside the condition. They are updates, or are held if the table has a
 /// `rival` source.
 fn reclassify_hidden(
-    ends: &mut Ends<'_>,
+    sides: &mut Sides<'_>,
     job: &mut TableJob<'_>,
     rival: Option<&Source>,
 ) -> Result<()> {
@@ -56,7 +57,7 @@ fn reclassify_hidden(
     found.each_delete(&mut |key| job.work.add_row(&key, Difference::OnlyInB))?;
     let mut classify = |group: Vec<(Key, Difference)>| {
         let keys: Vec<Key> = group.iter().map(|(key, _)| key.clone()).collect();
-        let hidden = hidden_keys(ends.1, pair.plan(1), &keys)?;
+        let hidden = hidden_keys(sides.b, pair.plan_b(), &keys)?;
         for (key, difference) in group {
             match (hidden.contains(&key), rival) {
                 (false, _) => job.work.add_row(&key, difference)?,
@@ -72,8 +73,9 @@ fn reclassify_hidden(
         if group.len() < LOOKED_UP { Ok(()) } else { classify(std::mem::take(&mut group)) }
     };
     found.each_put(&mut add)?;
-    ends.0
-        .read(pair.plan(0), found.ranges(), &mut |key, _| add(key.to_vec(), Difference::OnlyInA))?;
+    sides.a.read(pair.plan_a(), found.ranges(), &mut |key, _| {
+        add(key.to_vec(), Difference::OnlyInA)
+    })?;
     classify(group)
 }
 
@@ -107,17 +109,21 @@ impl KeyReporter<'_, '_> {
 }
 
 /// Adds the rows above the mark that differ in B. A real round writes them without comparing.
-fn add_newer_rows(ends: &mut Ends<'_>, job: &mut TableJob<'_>, since: Option<&[u8]>) -> Result<()> {
+fn add_newer_rows(
+    sides: &mut Sides<'_>,
+    job: &mut TableJob<'_>,
+    since: Option<&[u8]>,
+) -> Result<()> {
     let mut known = HashSet::new();
     job.work.each_put(&mut |key, _| {
         known.insert(key);
         Ok(())
     })?;
-    let (a, b) = (&mut *ends.0, &mut *ends.1);
+    let (a, b) = (&mut *sides.a, &mut *sides.b);
     let mut group: Vec<(Key, Row)> = Vec::new();
     let mut add = |group: &mut Vec<(Key, Row)>| {
         let keys: Vec<Key> = group.iter().map(|(key, _)| key.clone()).collect();
-        let of_b = rows_of(b, job.pair.plan(1), &keys)?;
+        let of_b = rows_of(b, job.pair.plan_b(), &keys)?;
         for (key, row) in group.drain(..) {
             if let Some(how) = difference(Some(&row), of_b.get(&key)) {
                 job.work.add_row(&key, how)?;
@@ -125,7 +131,7 @@ fn add_newer_rows(ends: &mut Ends<'_>, job: &mut TableJob<'_>, since: Option<&[u
         }
         Ok(())
     };
-    a.since(job.pair.plan(0), since, false, &mut |key, row| {
+    a.since(job.pair.plan_a(), since, false, &mut |key, row| {
         if !known.contains(key) && !job.walk.as_ref().is_some_and(|walk| walk.contains(key)) {
             group.push((key.to_vec(), row.to_vec()));
         }

@@ -7,15 +7,15 @@ use crate::endpoint::chunk::Difference;
 use crate::endpoint::{Applied, Endpoint, Engine, Key, Range};
 use crate::error::Result;
 
-use super::apply::{TableWriter, WriteContext};
-use super::compare::Totals;
-use super::deferred::Deferred;
 use super::event::{Event, Events};
-use super::held::Held;
+use super::find::compare::Totals;
+use super::find::work::Work;
 use super::pair::Pair;
-use super::parents::{Parent, parents_of};
-use super::position::SyncPosition;
-use super::work::Work;
+use super::pair::parents::{Parent, parents_of};
+use super::record::position::SyncPosition;
+use super::write::apply::{TableWriter, WriteContext};
+use super::write::blocked::deferred::Deferred;
+use super::write::held::Held;
 
 pub(super) struct TableJob<'p> {
     pub pair: &'p Pair,

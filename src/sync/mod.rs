@@ -20,9 +20,12 @@
 //!   Here: B's rows above A's maximum are looked up in A; row 3 is there, and is written over.
 //! ```
 //!
-//! [`compare`] narrows; [`work`] keeps what was found until it is applied; [`apply`] writes in batches that tune
-//! themselves ([`tuner`]) and holds the rows that cannot be written ([`held`]); `deferred` brings in rows that refer to
-//! each other; `recent` finds what is new; [`mod@diff`] and [`run`] are the two commands.
+//! [`mod@diff`] and [`run`] are the two commands, and `log` follows a source by its log instead. The folders are the
+//! stages of a round, which pass one `job` for each table along:
+//!
+//! ```text
+//!   pair ─▶ find ─▶ guard ─▶ write ─▶ record          repeat: the next round, after a pause or an error
+//! ```
 //!
 //! # What is left out
 //!
@@ -30,65 +33,34 @@
 //! writers, one on each side, are another matter: B's own changes are overwritten. Of A's schema changes, `--create` follows
 //! only new tables and columns.
 
-pub mod apply;
 pub mod compare;
-mod create;
-mod cycle;
-mod deadlock;
-mod deferred;
 pub mod diff;
 mod dry_run;
 pub mod event;
-mod fill;
-pub(crate) mod finished;
-mod give_way;
+mod find;
 mod guard;
-pub mod held;
-mod hidden;
-mod identity;
-mod indexes;
 mod job;
-pub mod keep;
-pub mod key_collisions;
 pub(crate) mod log;
-mod long_reads;
-mod look;
-pub(crate) mod loops;
 pub mod options;
-mod outgrown_key;
 pub mod pair;
-mod parents;
-mod pause;
-pub mod position;
-mod prepare;
-mod questions;
-mod rate;
-mod recent;
-mod refused;
-mod relink;
-pub(crate) mod reporter;
-mod retry;
+pub(crate) mod record;
+pub(crate) mod repeat;
 pub mod run;
-mod shadows;
-mod site;
-mod source_check;
-mod sources;
-mod stamp;
-pub mod tuner;
-mod unequal_keys;
-mod version_scan;
-pub mod versions;
-mod walk;
-pub mod work;
+pub(crate) mod sides;
+mod write;
 
 pub use diff::{DiffReport, RowDifference, TableDiff, diff};
 #[allow(deprecated, reason = "the released name stays available")]
 pub use dry_run::{DRY_RUN_ROWS, FORESEEN};
 pub use event::Event;
+pub use find::{versions, work};
+pub use guard::key_collisions;
+pub use guard::pause::Paused;
 pub use options::{DiffOptions, MaxDelete, SyncOptions};
 pub use pair::{NotCompared, Pair, Selection};
-pub use pause::Paused;
+pub use record::{keep, position};
 pub use run::{SyncReport, TableReport, sync_once};
+pub use write::{apply, held, tuner};
 
 /// Use [`key_collisions`].
 #[deprecated(note = "renamed to `key_collisions`")]

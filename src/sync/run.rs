@@ -17,30 +17,31 @@ use crate::endpoint::survey::Measure;
 use crate::endpoint::{Applied, Endpoint, Engine, Range, Summary};
 use crate::error::Result;
 
-use super::apply::{OnWait, WriteContext};
-use super::compare::{Ends, Totals, both};
-use super::cycle::Cycle;
-use super::deferred::write_order;
 use super::dry_run::report_changes;
 use super::event::{Event, Events};
-use super::fill::{put, remove};
-use super::give_way::{self, UnreportedWrites};
-use super::guard::{guard, would_stop};
-use super::held::Held;
+use super::find::compare::Totals;
+use super::find::look::look;
+use super::find::questions::ask;
+use super::find::versions;
+use super::find::work::Counts;
+use super::guard::deletes::{guard, would_stop};
+use super::guard::pause::{Paused, Pauses};
+use super::guard::source_check;
 use super::job::TableJob;
-use super::keep::StateStore;
-use super::look::look;
 use super::options::SyncOptions;
+use super::pair::prepare::prepare;
 use super::pair::{NotCompared, Pair};
-use super::pause::{Paused, Pauses};
-use super::prepare::prepare;
-use super::questions::ask;
-use super::rate::Rate;
-use super::relink::{complete, unlink};
-use super::retry::{release_equal, retry_held};
-use super::source_check;
-use super::versions;
-use super::work::Counts;
+use super::record::keep::StateStore;
+use super::repeat::give_way::{self, UnreportedWrites};
+use super::sides::{Ends, Side, Sides};
+use super::write::apply::{OnWait, WriteContext};
+use super::write::blocked::cycle::Cycle;
+use super::write::blocked::deferred::write_order;
+use super::write::blocked::relink::{complete, unlink};
+use super::write::fill::{put, remove};
+use super::write::held::Held;
+use super::write::rate::Rate;
+use super::write::retry::{release_equal, retry_held};
 
 /// The maximum of rounds if B keeps differing after it was written.
 const ROUNDS: usize = 3;
@@ -135,11 +136,11 @@ pub fn sync_once(
     stop: &AtomicBool,
     events: &mut Events<'_>,
 ) -> Result<SyncReport> {
-    sync_reporting_waits(ends, options, stop, events, &|_, _| {})
+    sync_reporting_waits(&mut Sides::of(ends), options, stop, events, &|_, _| {})
 }
 
 pub(super) fn sync_reporting_waits(
-    ends: &mut Ends<'_>,
+    sides: &mut Sides<'_>,
     options: &SyncOptions,
     stop: &AtomicBool,
     events: &mut Events<'_>,
@@ -147,21 +148,21 @@ pub(super) fn sync_reporting_waits(
 ) -> Result<SyncReport> {
     let mut pauses = Pauses::new(options);
     let mut unreported = UnreportedWrites::default();
-    let mut attempt = |ends: &mut Ends<'_>, pauses: &mut Pauses| {
-        give_way::retry(ends, stop, events, on_wait, |ends, events| {
+    let mut attempt = |sides: &mut Sides<'_>, pauses: &mut Pauses| {
+        give_way::retry(sides, stop, events, on_wait, |sides, events| {
             give_way::until_sorted(|| {
-                round(ends, RunContext { options, stop, on_wait }, pauses, &mut unreported, events)
+                round(sides, RunContext { options, stop, on_wait }, pauses, &mut unreported, events)
             })
         })
     };
-    let mut report = pauses.run(ends, options, &mut attempt)?;
+    let mut report = pauses.run(sides, options, &mut attempt)?;
     report.rounds = 1;
     // Repeat if another program writes to B, or B alters the written rows.
     while !options.dry_run
         && report.rounds < ROUNDS
         && (unfinished(&report) || pauses.must_catch_up)
     {
-        let next = pauses.run(ends, options, &mut attempt)?;
+        let next = pauses.run(sides, options, &mut attempt)?;
         report.paused = next.paused;
         for next in next.tables {
             let Some(table) = report.tables.iter_mut().find(|table| table.table == next.table)
@@ -200,51 +201,51 @@ struct RunContext<'a> {
 }
 
 fn round(
-    ends: &mut Ends<'_>,
+    sides: &mut Sides<'_>,
     RunContext { options, stop, on_wait }: RunContext<'_>,
     pauses: &mut Pauses,
     unreported: &mut UnreportedWrites,
     events: &mut Events<'_>,
 ) -> Result<SyncReport> {
-    let rate = Rate::apply_to(ends, options.limit_rate);
-    let pairs = prepare(ends, options, pauses, events, |_, _| Ok(()))?;
-    let mut keep = StateStore::for_sync(ends, options)?;
-    keep.preload(ends.1)?;
+    let rate = Rate::apply_to(sides, options.limit_rate);
+    let pairs = prepare(sides, options, pauses, events, |_, _| Ok(()))?;
+    let mut keep = StateStore::for_sync(sides, options)?;
+    keep.preload(sides.b)?;
     if !options.dry_run {
-        keep.ensure_loaded_unfinished(ends.1)?;
+        keep.ensure_loaded_unfinished(sides.b)?;
     }
-    let log_removals = keep.log_removals(ends.1, &pairs.pairs)?;
+    let log_removals = keep.log_removals(sides.b, &pairs.pairs)?;
     let resets_log = !log_removals.is_empty() && !options.dry_run;
     if resets_log {
-        keep.write(ends.1, pairs.pairs[0].plan(1), &log_removals)?;
+        keep.write(sides.b, pairs.pairs[0].plan_b(), &log_removals)?;
     }
     let mut jobs = Vec::new();
     let ordered: Vec<&Pair> =
         write_order(&pairs.pairs).into_iter().map(|at| &pairs.pairs[at]).collect();
     for at in 0..ordered.len() {
-        let kept = keep.load(ends.1, ordered[at])?;
-        jobs.push(TableJob::new(&ordered, at, kept, ends.1.engine()));
+        let kept = keep.load(sides.b, ordered[at])?;
+        jobs.push(TableJob::new(&ordered, at, kept, sides.b.engine()));
     }
     let mut writing = WriteContext::new(options, stop, events, keep);
     writing.rate = rate;
     writing.on_wait = on_wait;
     pauses.apply(&mut jobs);
-    writing.sources = source_check::load(ends, &mut jobs, &mut writing)?;
-    let done = in_snapshot(ends, &mut jobs, &mut writing, pauses);
-    let ended = both(ends, |end, _| end.end());
+    writing.sources = source_check::load(sides, &mut jobs, &mut writing)?;
+    let done = in_snapshot(sides, &mut jobs, &mut writing, pauses);
+    let ended = sides.both(|end, _| end.end());
     unreported.add(&jobs);
     done?;
     ended?;
     if resets_log {
         // A running `--log` has begun again meanwhile, and this round may have replaced its rows with older ones.
-        writing.keep.write(ends.1, pairs.pairs[0].plan(1), &log_removals)?;
+        writing.keep.write(sides.b, pairs.pairs[0].plan_b(), &log_removals)?;
     }
-    super::indexes::build(ends.1, &pairs.pairs, &mut writing)?;
+    super::pair::indexes::build(sides.b, &pairs.pairs, &mut writing)?;
     if options.prove && !options.dry_run {
-        prove(ends.1, &mut jobs, options)?;
+        prove(sides.b, &mut jobs, options)?;
     }
     unreported.move_into(&mut jobs);
-    let tables = jobs.into_iter().map(|job| job.report(ends.1)).collect();
+    let tables = jobs.into_iter().map(|job| job.report(sides.b)).collect();
     let only_b = pairs.only_b.iter().map(|table| table.name.clone()).collect();
     let paused = pauses.report(source_check::vanished(&writing.sources, &pairs.only_b));
     Ok(SyncReport { tables, rounds: 0, only_b, paused, not_synced: pairs.not_compared.clone() })
@@ -273,56 +274,56 @@ impl TableJob<'_> {
 }
 
 fn in_snapshot(
-    ends: &mut Ends<'_>,
+    sides: &mut Sides<'_>,
     jobs: &mut [TableJob<'_>],
     writing: &mut WriteContext<'_>,
     pauses: &mut Pauses,
 ) -> Result<()> {
-    let is_long = look(ends, jobs, writing)?;
-    let guarded = guard(ends, jobs, writing, pauses);
+    let is_long = look(sides, jobs, writing)?;
+    let guarded = guard(sides, jobs, writing, pauses);
     if writing.options.dry_run {
-        jobs.iter_mut().try_for_each(|job| report_changes(ends, job, writing))?;
+        jobs.iter_mut().try_for_each(|job| report_changes(sides, job, writing))?;
         return would_stop(guarded, writing.events);
     }
     guarded?;
-    if is_long && let Some(warning) = ends.0.snapshot_warning()? {
+    if is_long && let Some(warning) = sides.a.snapshot_warning()? {
         (writing.events)(Event::Note(&warning));
     }
-    ends.1.end()?;
-    source_check::record(ends.1, jobs, writing)?;
+    sides.b.end()?;
+    source_check::record(sides.b, jobs, writing)?;
     // The first writes may remove the evidence of a restore, which an interrupted round would need again.
     let void = jobs.iter().filter(|job| job.went_back && job.must_begin_anew());
-    writing.save_positions(ends.1, void.map(|job| (job.pair, job.position.unknown())))?;
-    write_differences(ends, jobs, writing)?;
+    writing.save_positions(sides.b, void.map(|job| (job.pair, job.position.unknown())))?;
+    write_differences(sides, jobs, writing)?;
     for job in jobs.iter_mut() {
-        versions::check_counts(ends.1, job, writing.events)?;
+        versions::check_counts(sides.b, job, writing.events)?;
     }
     let unsaved = jobs.iter().filter(|job| job.is_position_unsaved);
-    writing.save_positions(ends.1, unsaved.map(|job| (job.pair, job.position.clone())))?;
+    writing.save_positions(sides.b, unsaved.map(|job| (job.pair, job.position.clone())))?;
     jobs.iter().for_each(|job| job.report_held(writing.events));
     Ok(())
 }
 
 /// Writes each job's work in batches, and retries the held rows.
 pub(super) fn write_differences(
-    ends: &mut Ends<'_>,
+    sides: &mut Sides<'_>,
     jobs: &mut [TableJob<'_>],
     writing: &mut WriteContext<'_>,
 ) -> Result<()> {
-    let mut cycles = Cycle::all(jobs, ends.1.engine());
+    let mut cycles = Cycle::all(jobs, sides.b.engine());
     for at in 0..jobs.len() {
         if let Some(cycle) = cycles.iter_mut().find(|cycle| cycle.tables.start == at) {
-            cycle.put(ends, jobs, writing)?;
+            cycle.put(sides, jobs, writing)?;
         }
-        put(ends, jobs, at, writing)?;
-        complete(ends.1, jobs, at, writing)?;
+        put(sides, jobs, at, writing)?;
+        complete(sides.b, jobs, at, writing)?;
     }
-    unlink(ends.1, jobs)?;
+    unlink(sides.b, jobs)?;
     for job in jobs.iter_mut().rev() {
-        remove(ends.1, job, writing)?;
+        remove(sides.b, job, writing)?;
     }
-    retry_held(ends, jobs, writing)?;
-    release_equal(ends, jobs, writing)?;
+    retry_held(sides, jobs, writing)?;
+    release_equal(sides, jobs, writing)?;
     cycles.iter().for_each(|cycle| cycle.explain(jobs, writing.events));
     Ok(())
 }
@@ -345,11 +346,11 @@ fn prove(b: &mut dyn Endpoint, jobs: &mut [TableJob<'_>], options: &SyncOptions)
     b.begin()?;
     let questions: Vec<_> =
         jobs.iter().map(|job| (job.pair, Measure::range(&Range::ALL))).collect();
-    let mut answers = ask(b, 1, &questions)?;
+    let mut answers = ask(b, Side::B, &questions)?;
     for job in jobs {
         let Summary { rows, digest, .. } = answers.take();
         if let Some(totals) = &mut job.totals {
-            (totals.rows[1], totals.digests[1]) = (rows, digest);
+            (totals.rows[Side::B], totals.digests[Side::B]) = (rows, digest);
         }
     }
     b.end()

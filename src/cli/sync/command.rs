@@ -20,10 +20,10 @@ use crate::endpoint::sqlite::Access;
 use crate::error::{Error, Kind};
 use crate::net::{discreet, redact};
 use crate::reloading::Reloading;
-use crate::sync::compare::Ends;
-use crate::sync::finished::undo_finish;
-use crate::sync::loops::refuse_alias;
-use crate::sync::reporter::SiteReporter;
+use crate::sync::pair::loops::refuse_alias;
+use crate::sync::record::finished::undo_finish;
+use crate::sync::record::reporter::SiteReporter;
+use crate::sync::sides::Sides;
 use crate::sync::{Event, SyncOptions, SyncReport, sync_once};
 
 /// How often `--follow` counts B's rows of the tables that have not changed in A.
@@ -69,7 +69,7 @@ impl SyncCommand {
         // Asking a server for its identity would cost each run a round trip.
         let are_files = a.sqlite_connection().is_some() && b.sqlite_connection().is_some();
         if are_files && !self.options.dry_run {
-            refuse_alias(&mut (&mut *a, &mut *b), &self.options.selection)?;
+            refuse_alias(&mut Sides { a: &mut *a, b: &mut *b }, &self.options.selection)?;
         }
         Ok((a, b))
     }
@@ -118,10 +118,10 @@ impl SyncCommand {
             }
             _ => progress.show(&event),
         };
-        let ends: &mut Ends<'_> = &mut (opened.0.as_mut(), opened.1.as_mut());
+        let sides: &mut Sides<'_> = &mut Sides { a: &mut *opened.0, b: &mut *opened.1 };
         let report = match reporter {
-            Some(reporter) => reporter.round(ends, &self.options, stop, &mut show),
-            None => sync_once(ends, &self.options, stop, &mut show),
+            Some(reporter) => reporter.round(sides, &self.options, stop, &mut show),
+            None => sync_once(&mut (sides.a, sides.b), &self.options, stop, &mut show),
         };
         progress.clear();
         held.iter().filter_map(|(table, count)| more_held(table, *count)).for_each(note);
@@ -146,7 +146,8 @@ impl SyncCommand {
 
     pub(super) fn undo_finish(&self) -> crate::error::Result<Exit> {
         let mut opened = self.open(KeptEndpoints::default(), &mut None)?;
-        let was_finished = undo_finish(&mut (opened.0.as_mut(), opened.1.as_mut()), &self.options)?;
+        let was_finished =
+            undo_finish(&mut Sides { a: &mut *opened.0, b: &mut *opened.1 }, &self.options)?;
         match (self.json, was_finished) {
             (true, _) => print_line(json!({"type": "undo_finish", "was_finished": was_finished}))?,
             (false, true) => {
@@ -241,10 +242,10 @@ impl SyncCommand {
         log: &mut FollowLog,
         stop: &AtomicBool,
     ) -> crate::error::Result<()> {
-        let mut ends = self.open(std::mem::take(kept), reporter)?;
+        let mut sides = self.open(std::mem::take(kept), reporter)?;
         let mut progress = Progress::new(true);
-        let report = self.round(&mut ends, reporter, &mut progress, Some(log), stop)?;
-        *kept = KeptEndpoints::without_files(ends);
+        let report = self.round(&mut sides, reporter, &mut progress, Some(log), stop)?;
+        *kept = KeptEndpoints::without_files(sides);
         log.print_round(&report)?;
         Ok(())
     }

@@ -11,16 +11,17 @@ use crate::codes;
 use crate::endpoint::watch::{Cause, Followed, Watch};
 use crate::endpoint::{Endpoint, Engine};
 use crate::error::{Error, Kind, Result};
-use crate::sync::apply::WriteContext;
-use crate::sync::compare::Ends;
-use crate::sync::deferred::write_order;
 use crate::sync::event::Event;
+use crate::sync::guard::pause::{Paused, Pauses};
+use crate::sync::guard::source_check;
+use crate::sync::guard::unequal_keys::may_reset_columns;
 use crate::sync::job::TableJob;
+use crate::sync::pair::indexes;
+use crate::sync::pair::prepare::prepare;
 use crate::sync::pair::{NotCompared, Pair, Pairs};
-use crate::sync::pause::{Paused, Pauses};
-use crate::sync::prepare::prepare;
-use crate::sync::unequal_keys::may_reset_columns;
-use crate::sync::{indexes, source_check};
+use crate::sync::sides::Sides;
+use crate::sync::write::apply::WriteContext;
+use crate::sync::write::blocked::deferred::write_order;
 
 /// The tables that are followed. Paused tables have no pair.
 #[derive(Default)]
@@ -54,11 +55,11 @@ impl Requests {
 
 /// Whether every change compares the table in one piece, because a key does not identify a row of A.
 pub(super) fn is_read_whole(pair: &Pair) -> bool {
-    pair.plan(0).is_multiset() || may_reset_columns(pair)
+    pair.plan_a().is_multiset() || may_reset_columns(pair)
 }
 
 pub(super) fn followed(pair: &Pair) -> Followed {
-    Followed { table: pair.a.clone(), plan: pair.plan(0).clone() }
+    Followed { table: pair.a.clone(), plan: pair.plan_a().clone() }
 }
 
 pub(super) struct Describer<'d, 'w> {
@@ -80,8 +81,8 @@ impl Describer<'_, '_> {
         if self.has_synced && self.pause_unfollowable(&found.pairs, &mut pauses)? {
             found = self.pair(&mut pauses)?;
         }
-        let mut ends: Ends<'_> = (self.watch.source(), &mut *self.b);
-        self.saved.reload(&mut ends, options)?;
+        let mut sides = Sides { a: self.watch.source(), b: &mut *self.b };
+        self.saved.reload(&mut sides, options)?;
         let pairs: Vec<Pair> =
             write_order(&found.pairs).into_iter().map(|at| found.pairs[at].clone()).collect();
         if self.previous.pairs.is_empty() {
@@ -91,7 +92,11 @@ impl Describer<'_, '_> {
         let mut states = self.load_states(&pairs)?;
         let rules = self.check_sources(&pairs, &pauses)?;
         self.postpone_new_indexes(&pairs, &mut states)?;
-        schemas::warn(&mut (self.watch.source(), &mut *self.b), &pairs, self.writing.events)?;
+        schemas::warn(
+            &mut Sides { a: self.watch.source(), b: &mut *self.b },
+            &pairs,
+            self.writing.events,
+        )?;
         self.warn_of_triggers(&pairs);
         let relations = self.follow(&pairs)?;
         let tables = FollowedTables {
@@ -107,14 +112,14 @@ impl Describer<'_, '_> {
 
     /// Fails if no table is left. That ends the watch, which could not confirm any log without rounds.
     fn pair(&mut self, pauses: &mut Pauses) -> Result<Pairs> {
-        let mut ends: Ends<'_> = (self.watch.source(), &mut *self.b);
+        let mut sides = Sides { a: self.watch.source(), b: &mut *self.b };
         let prepared =
-            prepare(&mut ends, self.writing.options, pauses, self.writing.events, |b, found| {
+            prepare(&mut sides, self.writing.options, pauses, self.writing.events, |b, found| {
                 forget_incomplete(b, found, self.saved, self.requests)
             });
         let cause = match prepared {
             Ok(found) if found.pairs.is_empty() => {
-                let what = format!("{} has no table to follow", ends.0.address());
+                let what = format!("{} has no table to follow", sides.a.address());
                 Error::invalid(codes::NO_SUCH_TABLE, what)
                     .hint("check the address, --tables and --exclude")
             }
@@ -185,8 +190,8 @@ impl Describer<'_, '_> {
 
     /// A state file has no stamps, but a new B at least shows by its empty tables. An error counts as a doubt.
     fn is_empty_in_b(&mut self, pair: &Pair) -> bool {
-        !matches!(self.b.nth_key(pair.plan(1), None, 1), Ok(Some(_)))
-            && !matches!(self.watch.source().nth_key(pair.plan(0), None, 1), Ok(None))
+        !matches!(self.b.nth_key(pair.plan_b(), None, 1), Ok(Some(_)))
+            && !matches!(self.watch.source().nth_key(pair.plan_a(), None, 1), Ok(None))
     }
 
     /// Records this source in B, and warns of other sources.
@@ -194,16 +199,16 @@ impl Describer<'_, '_> {
         let all: Vec<&Pair> = pairs.iter().collect();
         let job = |at| TableJob::new(&all, at, Default::default(), self.b.engine());
         let mut jobs: Vec<_> = (0..all.len()).map(job).collect();
-        let mut ends: Ends<'_> = (self.watch.source(), &mut *self.b);
+        let mut sides = Sides { a: self.watch.source(), b: &mut *self.b };
         self.saved.lend(self.writing, |writing| {
-            writing.sources = source_check::load(&mut ends, &mut jobs, writing)?;
-            source_check::record(ends.1, &jobs, writing)
+            writing.sources = source_check::load(&mut sides, &mut jobs, writing)?;
+            source_check::record(sides.b, &jobs, writing)
         })?;
         let rules = |job: &TableJob<'_>| WriteRules {
             parents: job.parents.iter().map(|parent| parent.at).collect(),
             may_delete: !pauses.is_parent(job.pair.name()),
             // Another source may start at any time before the next description.
-            checks_hidden_rows: job.pair.plan(1).filter.is_some() && self.b.site().is_none(),
+            checks_hidden_rows: job.pair.plan_b().filter.is_some() && self.b.site().is_none(),
         };
         Ok(jobs.iter().map(rules).collect())
     }
@@ -213,12 +218,12 @@ impl Describer<'_, '_> {
         if !options.create || self.b.site().is_some() {
             return Ok(());
         }
-        let mut ends: Ends<'_> = (self.watch.source(), &mut *self.b);
-        let new = new_indexes::find(&mut ends, pairs, states)?;
-        for note in indexes::postpone(&mut ends, &new, options)? {
+        let mut sides = Sides { a: self.watch.source(), b: &mut *self.b };
+        let new = new_indexes::find(&mut sides, pairs, states)?;
+        for note in indexes::postpone(&mut sides, &new, options)? {
             (self.writing.events)(Event::Note(&note));
         }
-        if new.is_empty() { Ok(()) } else { self.saved.reload(&mut ends, options) }
+        if new.is_empty() { Ok(()) } else { self.saved.reload(&mut sides, options) }
     }
 
     /// Pairing has named the triggers. SQLite's are disabled while a sync writes.
@@ -234,7 +239,11 @@ impl Describer<'_, '_> {
 
     fn follow(&mut self, pairs: &[Pair]) -> Result<Relations> {
         let cascades = self.watch.unlogged_cascades()?;
-        let relations = Relations::new(pairs, &mut (self.watch.source(), &mut *self.b), cascades)?;
+        let relations = Relations::new(
+            pairs,
+            &mut Sides { a: self.watch.source(), b: &mut *self.b },
+            cascades,
+        )?;
         let mut tables: Vec<Followed> = pairs.iter().map(followed).collect();
         tables.extend_from_slice(relations.watched());
         for warning in self.watch.follow(&tables)?.iter().chain(relations.warnings()) {

@@ -10,14 +10,15 @@ use crate::endpoint::chunk::Difference;
 use crate::endpoint::survey::Measure;
 use crate::endpoint::{Endpoint, Range};
 use crate::error::{Error, Result};
-use crate::sync::compare::{Ends, Found, LOOKED_UP, compare};
-use crate::sync::hidden::hidden_keys;
+use crate::sync::find::compare::{Found, LOOKED_UP, compare};
+use crate::sync::find::questions::ask;
+use crate::sync::guard::hidden::hidden_keys;
+use crate::sync::guard::key_collisions::refuse_collisions;
+use crate::sync::guard::outgrown_key::displaced_rows;
+use crate::sync::guard::unequal_keys::lossy_update;
 use crate::sync::job::TableJob;
-use crate::sync::key_collisions::refuse_collisions;
 use crate::sync::options::SyncOptions;
-use crate::sync::outgrown_key::displaced_rows;
-use crate::sync::questions::ask;
-use crate::sync::unequal_keys::lossy_update;
+use crate::sync::sides::{Side, Sides};
 
 /// Adds the differences of a slice to the job, apart from the keys that the round writes anyway.
 pub(super) fn compare_slice(
@@ -30,21 +31,26 @@ pub(super) fn compare_slice(
     // The comparison borrows `fetched` for its rows, so the keys are taken out meanwhile.
     let mut table = fetched.tables.insert(at, Default::default()).expect("the slice was read");
     let mut overlapping = Vec::new();
-    compare(&mut (&mut ReadOnly(fetched), &mut *b), job.pair, slice, &mut |mut found| {
-        table.differences += match &found {
-            Found::Rows(rows) => rows.len() as u64,
-            Found::OnlyInA(_, rows) => *rows,
-        };
-        match &mut found {
-            Found::Rows(rows) => rows.retain(|(key, _)| !table.has_key(key)),
-            Found::OnlyInA(range, _) if table.has_key_in(range) => {
-                overlapping.push(range.clone());
-                return Ok(());
+    compare(
+        &mut Sides { a: &mut ReadOnly(fetched), b: &mut *b },
+        job.pair,
+        slice,
+        &mut |mut found| {
+            table.differences += match &found {
+                Found::Rows(rows) => rows.len() as u64,
+                Found::OnlyInA(_, rows) => *rows,
+            };
+            match &mut found {
+                Found::Rows(rows) => rows.retain(|(key, _)| !table.has_key(key)),
+                Found::OnlyInA(range, _) if table.has_key_in(range) => {
+                    overlapping.push(range.clone());
+                    return Ok(());
+                }
+                Found::OnlyInA(..) => {}
             }
-            Found::OnlyInA(..) => {}
-        }
-        job.work.add(found)
-    })?;
+            job.work.add(found)
+        },
+    )?;
     for range in &overlapping {
         fetched.rows.each(at, range, &mut |key, _| {
             if table.has_key(key) { Ok(()) } else { job.work.add_row(key, Difference::OnlyInA) }
@@ -52,7 +58,7 @@ pub(super) fn compare_slice(
     }
     if slice.upto.is_some() {
         let started = Instant::now();
-        ask(b, 1, &[(job.pair, Measure::NthKey(slice.after.clone(), 1))])?;
+        ask(b, Side::B, &[(job.pair, Measure::NthKey(slice.after.clone(), 1))])?;
         table.cost.fixed += started.elapsed();
     }
     fetched.tables.insert(at, table);
@@ -61,14 +67,14 @@ pub(super) fn compare_slice(
 
 /// Why the differences of a slice must not be written, if that is so.
 pub(super) fn refusal(
-    ends: &mut Ends<'_>,
+    sides: &mut Sides<'_>,
     job: &mut TableJob<'_>,
     state: &mut TableState,
     options: &SyncOptions,
 ) -> Result<Option<Error>> {
     if job.work.counts.only_in_a > 0 {
         // This sees only the rows of this round. B itself refuses a key that collides with one of another slice.
-        match refuse_collisions(ends.0, job.pair) {
+        match refuse_collisions(sides.a, job.pair) {
             Err(error) if error.code() == codes::KEYS_COLLIDE => return Ok(Some(error)),
             checked => checked?,
         }
@@ -76,11 +82,11 @@ pub(super) fn refusal(
     if job.work.counts.only_in_b == 0 {
         return Ok(None);
     }
-    if let Some(cause) = displaced_rows(ends, job)? {
+    if let Some(cause) = displaced_rows(sides, job)? {
         return Ok(Some(cause));
     }
-    match too_many_deletes(ends.1, job, 0, state, options)? {
-        None => lossy_update(ends, job),
+    match too_many_deletes(sides.b, job, 0, state, options)? {
+        None => lossy_update(sides, job),
         cause => Ok(cause),
     }
 }
@@ -98,7 +104,7 @@ pub(super) fn too_many_deletes(
     }
     let rows = match state.pass.rows_of_b {
         Some(rows) => rows,
-        None => ask(b, 1, &[(job.pair, Measure::Count)])?.take().rows,
+        None => ask(b, Side::B, &[(job.pair, Measure::Count)])?.take().rows,
     };
     state.pass.rows_of_b = Some(rows);
     let deletes = state.pass.deletes + stale_deletes + job.work.counts.only_in_b;
@@ -137,7 +143,7 @@ pub(super) fn add_keys(
             Ok(())
         })?;
         // B deletes by key alone, but its row with that key may be outside the condition.
-        let hidden = hidden_keys(b, job.pair.plan(1), &gone)?;
+        let hidden = hidden_keys(b, job.pair.plan_b(), &gone)?;
         for key in gone.iter().filter(|key| !hidden.contains(*key)) {
             job.work.add_row(key, Difference::OnlyInB)?;
         }

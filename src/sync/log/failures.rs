@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use crate::codes;
 use crate::error::{Error, Result};
-use crate::sync::pause::{Paused, Pauses, is_rejected_statement};
+use crate::sync::guard::pause::{Paused, Pauses, is_rejected_statement};
 
 /// Consecutive failures after which a table is paused.
 const MAX_FAILURES: u32 = 3;

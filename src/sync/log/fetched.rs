@@ -72,7 +72,7 @@ impl<'p> Fetched<'p> {
             let started = Instant::now();
             let bytes_before = self.rows.bytes();
             table.cost.rows = 0;
-            a.read(self.pairs[at].plan(0), std::slice::from_ref(&slice), &mut |key, row| {
+            a.read(self.pairs[at].plan_a(), std::slice::from_ref(&slice), &mut |key, row| {
                 table.cost.rows += 1;
                 self.rows.insert(at, key, row)
             })?;
@@ -91,7 +91,7 @@ impl<'p> Fetched<'p> {
             let unread: Vec<Key> =
                 keys.iter().filter(|key| !table.is_in_slice(key)).cloned().collect();
             if !unread.is_empty() {
-                a.rows(self.pairs[at].plan(0), &unread, &mut |key, row| {
+                a.rows(self.pairs[at].plan_a(), &unread, &mut |key, row| {
                     self.rows.insert(at, key, row)
                 })?;
             }
@@ -110,7 +110,7 @@ impl<'p> Fetched<'p> {
     }
 
     fn index_of(&self, plan: &Plan) -> usize {
-        let is_it = |at: &usize| self.pairs[*at].plan(0).table == plan.table;
+        let is_it = |at: &usize| self.pairs[*at].plan_a().table == plan.table;
         self.tables.keys().copied().find(is_it).expect("the round has read the table")
     }
 
@@ -123,7 +123,7 @@ impl<'p> Fetched<'p> {
         sink: &mut Sink<'_>,
     ) -> Result<()> {
         assert_eq!(self.tables[&at].slice, Some(Range::ALL), "{} was read whole", plan.table);
-        let own = self.pairs[at].plan(0);
+        let own = self.pairs[at].plan_a();
         let place = |column: &PlannedColumn| {
             own.columns.iter().position(|it| it == column).expect("the column is synced")
         };
@@ -152,7 +152,7 @@ impl RowSource for Fetched<'_> {
 
     fn rows(&mut self, plan: &Plan, keys: &[Key], sink: &mut Sink<'_>) -> Result<()> {
         let at = self.index_of(plan);
-        if plan != self.pairs[at].plan(0) {
+        if plan != self.pairs[at].plan_a() {
             return self.rows_by_other_key(at, plan, keys, sink);
         }
         self.rows.each_of(at, keys, |key, row| {

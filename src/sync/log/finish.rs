@@ -85,7 +85,7 @@ impl CutOver {
         // These problems should not show only after a long comparison.
         let mut problems = plan_moves(follower, &counters)?.problems;
         let tables = follower.tables.clone();
-        for difference in schemas::compare(&mut follower.ends(), &tables.pairs)? {
+        for difference in schemas::compare(&mut follower.sides(), &tables.pairs)? {
             match difference.breaks_writes {
                 true => problems.push(difference.text),
                 false => self.schema_differences.push(difference.text),

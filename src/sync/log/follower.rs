@@ -19,16 +19,16 @@ use crate::codes;
 use crate::endpoint::watch::{Begun, Cause, CheckpointUpdate, Watch};
 use crate::endpoint::{Applied, Endpoint};
 use crate::error::{Error, Result};
-use crate::sync::apply::WriteContext;
-use crate::sync::compare::Ends;
 use crate::sync::event::Events;
-use crate::sync::give_way::is_contention;
-use crate::sync::indexes;
-use crate::sync::keep::StateStore;
+use crate::sync::guard::pause::{Pauses, is_rejected_statement};
 use crate::sync::options::SyncOptions;
-use crate::sync::pause::{Pauses, is_rejected_statement};
-use crate::sync::rate::Rate;
-use crate::sync::sources::Sources;
+use crate::sync::pair::indexes;
+use crate::sync::record::keep::StateStore;
+use crate::sync::record::sources::Sources;
+use crate::sync::repeat::give_way::is_contention;
+use crate::sync::sides::Sides;
+use crate::sync::write::apply::WriteContext;
+use crate::sync::write::rate::Rate;
 
 /// The result of [`Follower::round`].
 #[derive(Debug, Default)]
@@ -107,7 +107,7 @@ impl Follower {
         let mut options = SyncOptions { pause_tables: true, ..options.clone() };
         options.selection.versions.clear();
         Follower {
-            rate: Rate::apply_to(&mut (watch.source(), &mut *b), options.limit_rate),
+            rate: Rate::apply_to(&mut Sides { a: watch.source(), b: &mut *b }, options.limit_rate),
             request_for_all: options.compare_all.then_some(Cause::TargetChanged),
             watch,
             b,
@@ -141,8 +141,8 @@ impl Follower {
         &mut *self.b
     }
 
-    pub fn ends(&mut self) -> Ends<'_> {
-        (self.watch.source(), &mut *self.b)
+    pub fn sides(&mut self) -> Sides<'_> {
+        Sides { a: self.watch.source(), b: &mut *self.b }
     }
 
     /// Whether the last error came from B, so that the rounds can go on after [`Self::replace_target`]. That keeps a
@@ -170,7 +170,7 @@ impl Follower {
     /// Records the cut-over, after which no sync from this A writes to B.
     pub(super) fn record_finished(&mut self) -> Result<()> {
         let tables = self.tables.clone();
-        self.in_target(|saved, b| saved.store.record_finished(b, tables.pairs[0].plan(1)))
+        self.in_target(|saved, b| saved.store.record_finished(b, tables.pairs[0].plan_b()))
     }
 
     /// Whether B equals the last snapshot, apart from held rows and paused tables.
@@ -292,7 +292,7 @@ impl Follower {
     /// Does what is due before the snapshot.
     fn prepare(&mut self, writing: &mut WriteContext<'_>) -> Result<()> {
         if self.saved.is_none() {
-            let mut saved = SavedState::open(&mut self.ends(), writing.options)?;
+            let mut saved = SavedState::open(&mut self.sides(), writing.options)?;
             if let Some(slot) = self.watch.named_slot()? {
                 saved.claim_slot(&mut *self.b, &slot, self.history.slot.is_some())?;
                 self.claimed_slot =

@@ -9,9 +9,9 @@ use super::fetched::Fetched;
 use super::follower::Follower;
 use crate::endpoint::{Endpoint, Key};
 use crate::error::Result;
-use crate::sync::held::show_key;
-use crate::sync::hidden::hidden_keys;
+use crate::sync::guard::hidden::hidden_keys;
 use crate::sync::job::TableJob;
+use crate::sync::write::held::show_key;
 
 const MAX_KEPT: usize = 10;
 
@@ -23,7 +23,7 @@ pub(super) fn find(
     job: &TableJob<'_>,
     known: &[Key],
 ) -> Result<Vec<Key>> {
-    let plan = job.pair.plan(1);
+    let plan = job.pair.plan_b();
     let mut keys = known.to_vec();
     // The keys of refused rows are unknown, and B may hide older versions of those rows.
     let table = fetched.tables.get(&at).filter(|_| plan.filter.is_some() && job.refused == 0);
@@ -51,7 +51,7 @@ pub(super) fn find(
 pub(super) fn remaining(follower: &mut Follower) -> Result<Vec<String>> {
     let mut problems = Vec::new();
     for (pair, state) in follower.tables.pairs.iter().zip(follower.states.all()) {
-        let hidden = hidden_keys(&mut *follower.b, pair.plan(1), &state.hidden_writes)?;
+        let hidden = hidden_keys(&mut *follower.b, pair.plan_b(), &state.hidden_writes)?;
         problems.extend(hidden.iter().min().map(|key| describe(pair.name(), key)));
     }
     Ok(problems)

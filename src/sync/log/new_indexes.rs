@@ -3,22 +3,22 @@
 use super::state::TableStates;
 use crate::endpoint::Table;
 use crate::error::Result;
-use crate::sync::compare::Ends;
-use crate::sync::create::detailed;
-use crate::sync::indexes::PendingIndex;
 use crate::sync::pair::Pair;
+use crate::sync::pair::create::detailed;
+use crate::sync::pair::indexes::PendingIndex;
+use crate::sync::sides::Sides;
 
 /// Returns each index only once, so that an index that you drop in B stays dropped. The indexes that a table has when
 /// it is first seen are not new: B's table was either created with them, or designed by the user.
 pub(super) fn find(
-    ends: &mut Ends<'_>,
+    sides: &mut Sides<'_>,
     pairs: &[Pair],
     states: &mut TableStates,
 ) -> Result<Vec<PendingIndex>> {
     // Without columns, A does not scan the rows for their narrowest types.
     let tables = pairs.iter().map(|pair| Table { columns: Vec::new(), ..pair.a.clone() });
     let mut new = Vec::new();
-    for (at, mut table) in detailed(ends, tables.collect())?.into_iter().enumerate() {
+    for (at, mut table) in detailed(sides, tables.collect())?.into_iter().enumerate() {
         let indexes = PendingIndex::take_all(&mut table);
         let hashes = Some(indexes.iter().map(PendingIndex::columns_hash).collect());
         if let Some(known) = &states[at].indexes {

@@ -11,6 +11,7 @@ use super::state::TableStates;
 use crate::endpoint::watch::{Cause, Change, Changes, Watch};
 use crate::endpoint::{Endpoint, Key};
 use crate::error::Result;
+use crate::sync::sides::Sides;
 
 pub(super) struct RoundReader<'r, 't> {
     pub watch: &'r mut dyn Watch,
@@ -47,7 +48,7 @@ impl<'t> RoundReader<'_, 't> {
         if self.relations.may_have_cascaded(&changes) {
             fragile = self.stall_limit.run(self.watch, |a| {
                 self.relations.add_cascades(
-                    &mut (a, &mut *self.b),
+                    &mut Sides { a, b: &mut *self.b },
                     pairs,
                     self.states,
                     &mut changes,
@@ -62,7 +63,7 @@ impl<'t> RoundReader<'_, 't> {
         if self.states.unfinished().next().is_some() {
             self.stall_limit.run(self.watch, |a| {
                 self.relations.complete(
-                    &mut (a, &mut *self.b),
+                    &mut Sides { a, b: &mut *self.b },
                     pairs,
                     self.states,
                     &mut fetched,

@@ -4,12 +4,12 @@
 
 use crate::codes;
 use crate::error::{Error, Kind, Result};
-use crate::sync::compare::Ends;
-use crate::sync::keep::StateStore;
 use crate::sync::options::SyncOptions;
+use crate::sync::record::keep::StateStore;
+use crate::sync::sides::Sides;
 
 /// Fails if A follows B's log for one of the selected tables, and has not been cut over to.
-pub(super) fn refuse((a, b): &mut Ends<'_>, options: &SyncOptions) -> Result<()> {
+pub(super) fn refuse(Sides { a, b }: &mut Sides<'_>, options: &SyncOptions) -> Result<()> {
     for file in std::iter::once(None).chain(options.state_file.as_deref().map(Some)) {
         let opposite = StateStore::open((b.address(), a.address()), file, true)?;
         let prefix = opposite.log_prefix();

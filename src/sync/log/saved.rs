@@ -20,12 +20,12 @@ use crate::endpoint::watch::{Checkpoint, NamedSlot};
 use crate::endpoint::{Endpoint, Plan};
 use crate::error::{Error, Result};
 use crate::quoting;
-use crate::sync::apply::{WriteContext, as_text};
-use crate::sync::compare::Ends;
-use crate::sync::keep::{StateEntries, StateStore, parse};
 use crate::sync::options::SyncOptions;
 use crate::sync::pair::{Pair, Selection};
-use crate::sync::stamp::{Stamp, target_changed};
+use crate::sync::record::keep::{StateEntries, StateStore, parse};
+use crate::sync::record::stamp::{Stamp, target_changed};
+use crate::sync::sides::Sides;
+use crate::sync::write::apply::{WriteContext, as_text};
 
 pub(super) struct SavedState {
     pub store: StateStore,
@@ -37,11 +37,11 @@ pub(super) struct SavedState {
 }
 
 impl SavedState {
-    pub fn open(ends: &mut Ends<'_>, options: &SyncOptions) -> Result<SavedState> {
-        let mut store = StateStore::for_sync(ends, options)?;
-        store.preload(ends.1)?;
-        store.ensure_loaded_unfinished(ends.1)?;
-        reversed::refuse(ends, options)?;
+    pub fn open(sides: &mut Sides<'_>, options: &SyncOptions) -> Result<SavedState> {
+        let mut store = StateStore::for_sync(sides, options)?;
+        store.preload(sides.b)?;
+        store.ensure_loaded_unfinished(sides.b)?;
+        reversed::refuse(sides, options)?;
         let Selection { tables, exclude, filters, columns, .. } = &options.selection;
         let selection = xxh3_64(as_text(&(tables, exclude, filters, columns))?.as_bytes());
         let folder = format!("{}{:08x}/", store.log_prefix(), selection as u32);
@@ -50,10 +50,10 @@ impl SavedState {
             return Ok(saved);
         }
         let prefix = format!("{}stamp/", saved.folder);
-        let stamps = saved.store.entries(ends.1, &prefix)?;
+        let stamps = saved.store.entries(sides.b, &prefix)?;
         let stamp = Stamp::after(prefix, &stamps);
         if !stamp.is_continued() {
-            let void = saved.store.entries(ends.1, &saved.folder)?;
+            let void = saved.store.entries(sides.b, &saved.folder)?;
             saved.was_void = !void.is_empty();
             saved.takeover.extend(void.into_iter().map(|(name, _)| (name, None)));
         }
@@ -91,9 +91,9 @@ quoting::command("syncline release URL --slot {}", &[&name])
     }
 
     /// Reads the entries again. `--create` adds some through a store of its own.
-    pub fn reload(&mut self, ends: &mut Ends<'_>, options: &SyncOptions) -> Result<()> {
-        let mut store = StateStore::for_sync(ends, options)?;
-        store.preload(ends.1)?;
+    pub fn reload(&mut self, sides: &mut Sides<'_>, options: &SyncOptions) -> Result<()> {
+        let mut store = StateStore::for_sync(sides, options)?;
+        store.preload(sides.b)?;
         store.stamp = self.store.stamp.take();
         self.store = store;
         Ok(())
@@ -176,7 +176,7 @@ quoting::command("syncline release URL --slot {}", &[&name])
             return Ok(());
         }
         match pairs.first().filter(|_| needs_table(b)) {
-            Some(pair) => self.store.write(b, pair.plan(1), &entries)?,
+            Some(pair) => self.store.write(b, pair.plan_b(), &entries)?,
             None => self.store.write(b, &Plan::without_table(), &entries)?,
         }
         self.takeover.clear();

@@ -3,25 +3,25 @@
 use crate::endpoint::ddl::{SchemaDifference, schema_differences};
 use crate::endpoint::{Endpoint, Table};
 use crate::error::{Kind, Result};
-use crate::sync::compare::Ends;
 use crate::sync::event::{Event, Events};
-use crate::sync::give_way::is_contention;
 use crate::sync::pair::Pair;
+use crate::sync::repeat::give_way::is_contention;
+use crate::sync::sides::Sides;
 
 /// A site's tables differ on purpose, and are not compared.
-pub(super) fn compare(ends: &mut Ends<'_>, pairs: &[Pair]) -> Result<Vec<SchemaDifference>> {
-    if ends.1.site().is_some() {
+pub(super) fn compare(sides: &mut Sides<'_>, pairs: &[Pair]) -> Result<Vec<SchemaDifference>> {
+    if sides.b.site().is_some() {
         return Ok(Vec::new());
     }
-    let in_a = with_definitions(ends.0, pairs.iter().map(|pair| &pair.a))?;
-    let in_b = with_definitions(ends.1, pairs.iter().map(|pair| &pair.b))?;
+    let in_a = with_definitions(sides.a, pairs.iter().map(|pair| &pair.a))?;
+    let in_b = with_definitions(sides.b, pairs.iter().map(|pair| &pair.b))?;
     let copy_of = |name: &str| in_b.iter().find(|table| table.name.eq_ignore_ascii_case(name));
     Ok(in_a.iter().zip(&in_b).flat_map(|(a, b)| schema_differences(a, b, &copy_of)).collect())
 }
 
 /// A table that is locked, dropped or unreadable must not stop the rounds. The next description tries again.
-pub(super) fn warn(ends: &mut Ends<'_>, pairs: &[Pair], events: &mut Events<'_>) -> Result<()> {
-    let differences = match compare(ends, pairs) {
+pub(super) fn warn(sides: &mut Sides<'_>, pairs: &[Pair], events: &mut Events<'_>) -> Result<()> {
+    let differences = match compare(sides, pairs) {
         Err(error)
             if is_contention(&error) || matches!(error.kind(), Kind::Invalid | Kind::Forbidden) =>
         {

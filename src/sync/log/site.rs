@@ -12,7 +12,7 @@ use crate::endpoint::registry::ownership::Claim;
 use crate::endpoint::watch::Cause;
 use crate::error::{Error, Result};
 use crate::sync::options::SyncOptions;
-use crate::sync::reporter::SiteReporter;
+use crate::sync::record::reporter::SiteReporter;
 
 const INTERVAL: Duration = Duration::from_secs(10);
 

@@ -10,8 +10,8 @@ use super::state::{TableState, TableStates};
 use crate::endpoint::watch::Cause;
 use crate::endpoint::{Endpoint, Range};
 use crate::error::Result;
-use crate::sync::apply::now;
 use crate::sync::pair::Pair;
+use crate::sync::write::apply::now;
 
 /// Tables per round. Each one costs several round trips to B.
 const MAX_TABLES: usize = 64;
@@ -115,12 +115,12 @@ impl Slicer {
         }
         let after = state.pass.cursor.as_ref();
         // The last slice has no end, so that B's rows behind A's last row are compared too.
-        let upto = a.nth_key(pair.plan(0), after, self.size(pair))?;
+        let upto = a.nth_key(pair.plan_a(), after, self.size(pair))?;
         let is_last = upto.is_none();
         let cost = fetched.read_slice(a, at, Range { after: after.cloned(), upto })?;
         if !is_last {
             let started = Instant::now();
-            a.nth_key(pair.plan(0), after, 1)?;
+            a.nth_key(pair.plan_a(), after, 1)?;
             cost.fixed = started.elapsed();
         }
         Ok(is_last)

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use crate::codes;
 use crate::endpoint::watch::Cause;
 use crate::endpoint::{Key, Range, hex_key};
-use crate::sync::held::Held;
-use crate::sync::pause::Paused;
+use crate::sync::guard::pause::Paused;
+use crate::sync::write::held::Held;
 
 /// The saved state of one table.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

@@ -3,8 +3,8 @@
 use super::follower::Follower;
 use super::state::TableState;
 use crate::endpoint::watch::Cause;
+use crate::sync::guard::pause::Paused;
 use crate::sync::pair::Pair;
-use crate::sync::pause::Paused;
 use crate::sync::run::{SyncReport, TableReport};
 
 /// A comparison that has not ended.

@@ -2,14 +2,14 @@
 
 use crate::endpoint::{Batch, Key, Row, reached_end, stop_reading};
 use crate::error::Result;
-use crate::sync::apply::WriteContext;
-use crate::sync::compare::Ends;
-use crate::sync::fill::wanted;
-use crate::sync::held::fingerprint;
-use crate::sync::hidden::take_contested;
+use crate::sync::guard::hidden::take_contested;
 use crate::sync::job::TableJob;
-use crate::sync::keep::StateEntries;
-use crate::sync::retry::{blocked_by, missing_parents};
+use crate::sync::record::keep::StateEntries;
+use crate::sync::sides::Sides;
+use crate::sync::write::apply::WriteContext;
+use crate::sync::write::fill::wanted;
+use crate::sync::write::held::fingerprint;
+use crate::sync::write::retry::{blocked_by, missing_parents};
 
 const MAX_ROWS: u64 = 20_000;
 
@@ -22,7 +22,7 @@ struct TableWrite {
 
 /// Writes the jobs' work and `state`. Returns false, with nothing written, if the round needs ordinary batches.
 pub(super) fn write(
-    ends: &mut Ends<'_>,
+    sides: &mut Sides<'_>,
     jobs: &mut [TableJob<'_>],
     mut state: StateEntries,
     writing: &mut WriteContext<'_>,
@@ -31,7 +31,7 @@ pub(super) fn write(
     if super::audit::writes_apart() {
         return Ok(false);
     }
-    let Some((mut writes, bytes)) = collect(ends, jobs, writing)? else { return Ok(false) };
+    let Some((mut writes, bytes)) = collect(sides, jobs, writing)? else { return Ok(false) };
     for write in &writes {
         let job = &jobs[write.job];
         let released = write.keys().filter(|key| job.held.contains_key(*key));
@@ -39,11 +39,11 @@ pub(super) fn write(
     }
     state.extend(writing.keep.next_stamp());
     let in_b = if writing.keep.is_file() { &[] } else { &state[..] };
-    if !attempt(ends, jobs, &writes, in_b)? {
+    if !attempt(sides, jobs, &writes, in_b)? {
         // A new row may need a unique value of a deleted one.
         let puts = writes.partition_point(|write| write.deletes.is_empty());
         writes.rotate_left(puts);
-        if puts == 0 || puts == writes.len() || !attempt(ends, jobs, &writes, in_b)? {
+        if puts == 0 || puts == writes.len() || !attempt(sides, jobs, &writes, in_b)? {
             return Ok(false);
         }
     }
@@ -60,7 +60,7 @@ impl TableWrite {
 
 /// The puts with parents first, then the deletes with children first, and their size.
 fn collect(
-    ends: &mut Ends<'_>,
+    sides: &mut Sides<'_>,
     jobs: &mut [TableJob<'_>],
     writing: &mut WriteContext<'_>,
 ) -> Result<Option<(Vec<TableWrite>, usize)>> {
@@ -70,7 +70,7 @@ fn collect(
     let mut writes = Vec::new();
     let mut bytes = 0;
     for job in 0..jobs.len() {
-        let Some(puts) = collect_puts(ends, jobs, job, &mut bytes, writing)? else {
+        let Some(puts) = collect_puts(sides, jobs, job, &mut bytes, writing)? else {
             return Ok(None);
         };
         writes.push(TableWrite { job, puts, deletes: Vec::new() });
@@ -93,17 +93,17 @@ fn collect(
 
 /// Leaves out unchanged held rows, which are retried separately. `None` if the rows are too large, or one must be held.
 fn collect_puts(
-    ends: &mut Ends<'_>,
+    sides: &mut Sides<'_>,
     jobs: &mut [TableJob<'_>],
     at: usize,
     bytes: &mut usize,
     writing: &mut WriteContext<'_>,
 ) -> Result<Option<Vec<(Key, Row)>>> {
-    let missing = missing_parents(ends.1, jobs, at)?;
+    let missing = missing_parents(sides.b, jobs, at)?;
     let job = &mut jobs[at];
-    let plan = job.pair.plan(0);
+    let plan = job.pair.plan_a();
     let mut puts = Vec::new();
-    let read = wanted(ends.0, plan, &mut job.work, None, None, &mut |key, row| {
+    let read = wanted(sides.a, plan, &mut job.work, None, None, &mut |key, row| {
         if !writing.options.force_retry
             && job.held.get(key).is_some_and(|held| held.row == fingerprint(row))
         {
@@ -117,7 +117,8 @@ fn collect_puts(
         Ok(())
     });
     if !reached_end(read)?
-        || job.checks_hidden_rows && take_contested(ends.1, job.pair, &mut puts, writing)?.is_some()
+        || job.checks_hidden_rows
+            && take_contested(sides.b, job.pair, &mut puts, writing)?.is_some()
     {
         return Ok(None);
     }
@@ -125,20 +126,20 @@ fn collect_puts(
 }
 
 fn attempt(
-    ends: &mut Ends<'_>,
+    sides: &mut Sides<'_>,
     jobs: &mut [TableJob<'_>],
     writes: &[TableWrite],
     state: &[(String, Option<String>)],
 ) -> Result<bool> {
     let mut batches = Vec::new();
     for TableWrite { job, puts, deletes } in writes {
-        batches.push(Batch { plan: jobs[*job].pair.plan(1), puts, deletes, state: &[] });
+        batches.push(Batch { plan: jobs[*job].pair.plan_b(), puts, deletes, state: &[] });
     }
     let Some(last) = batches.last_mut() else { return Ok(false) };
     last.state = state;
     let result = match &batches[..] {
-        [batch] => ends.1.apply(batch).map(|applied| Some(vec![applied])),
-        batches => ends.1.apply_together(batches),
+        [batch] => sides.b.apply(batch).map(|applied| Some(vec![applied])),
+        batches => sides.b.apply_together(batches),
     };
     let applied = match result {
         Ok(Some(applied)) => applied,

@@ -13,17 +13,17 @@ use super::{hidden_writes, together};
 use crate::endpoint::watch::{Cause, CheckpointUpdate};
 use crate::endpoint::{Applied, Endpoint};
 use crate::error::Result;
-use crate::sync::apply::{WriteContext, now, too_many_held};
-use crate::sync::compare::Ends;
 use crate::sync::event::Event;
+use crate::sync::find::work::Work;
+use crate::sync::guard::pause::Paused;
 use crate::sync::job::TableJob;
-use crate::sync::keep::StateEntries;
 use crate::sync::pair::Pair;
-use crate::sync::pause::Paused;
-use crate::sync::position::SyncPosition;
-use crate::sync::retry::{release_equal, retry_held};
+use crate::sync::record::keep::StateEntries;
+use crate::sync::record::position::SyncPosition;
 use crate::sync::run::write_differences;
-use crate::sync::work::Work;
+use crate::sync::sides::Sides;
+use crate::sync::write::apply::{WriteContext, now, too_many_held};
+use crate::sync::write::retry::{release_equal, retry_held};
 
 /// If it fails, `states` may be ahead of B and must be loaded again.
 pub(super) struct RoundWriter<'r, 't, 'w> {
@@ -78,7 +78,7 @@ impl<'t> RoundWriter<'_, 't, '_> {
             after.clear();
         } else {
             self.save(&[before, precautions].concat())?;
-            self.with_ends(|ends, writing| write_differences(ends, &mut jobs, writing))?;
+            self.with_sides(|sides, writing| write_differences(sides, &mut jobs, writing))?;
             self.states.unsaved.extend(fragile);
             #[cfg(feature = "planted")]
             crate::planted::pause("written");
@@ -94,9 +94,9 @@ impl<'t> RoundWriter<'_, 't, '_> {
     }
 
     fn unblock(&mut self, places: &[usize], jobs: &mut [TableJob<'_>]) -> Result<()> {
-        let mut ends: Ends<'_> = (&mut ReadOnly(self.fetched), &mut *self.b);
-        if self.relations.unblock(&mut ends, &self.tables.pairs, places, jobs)? {
-            self.with_ends(|ends, writing| release_equal(ends, jobs, writing))?;
+        let mut sides = Sides { a: &mut ReadOnly(self.fetched), b: &mut *self.b };
+        if self.relations.unblock(&mut sides, &self.tables.pairs, places, jobs)? {
+            self.with_sides(|sides, writing| release_equal(sides, jobs, writing))?;
         }
         Ok(())
     }
@@ -118,9 +118,12 @@ impl<'t> RoundWriter<'_, 't, '_> {
         self.saved.write(self.b, &self.tables.pairs, entries)
     }
 
-    fn with_ends<T>(&mut self, write: impl FnOnce(&mut Ends<'_>, &mut WriteContext<'_>) -> T) -> T {
+    fn with_sides<T>(
+        &mut self,
+        write: impl FnOnce(&mut Sides<'_>, &mut WriteContext<'_>) -> T,
+    ) -> T {
         self.saved.lend(self.writing, |writing| {
-            write(&mut (&mut ReadOnly(self.fetched), &mut *self.b), writing)
+            write(&mut Sides { a: &mut ReadOnly(self.fetched), b: &mut *self.b }, writing)
         })
     }
 
@@ -198,8 +201,8 @@ impl<'t> RoundWriter<'_, 't, '_> {
         let mut cause = None;
         if let Some(slice) = job.walk.clone() {
             compare_slice(self.b, self.fetched, at, &slice, job)?;
-            let mut ends: Ends<'_> = (&mut ReadOnly(self.fetched), &mut *self.b);
-            cause = refusal(&mut ends, job, &mut state, self.writing.options)?;
+            let mut sides = Sides { a: &mut ReadOnly(self.fetched), b: &mut *self.b };
+            cause = refusal(&mut sides, job, &mut state, self.writing.options)?;
             state.refusal = None;
         }
         if cause.is_none() && stale_deletes > 0 {
@@ -263,12 +266,12 @@ impl<'t> RoundWriter<'_, 't, '_> {
         if self.saved.store.is_file() {
             self.save(before)?;
         }
-        self.with_ends(|ends, writing| {
-            if !together::write(ends, jobs, [&before[..], after].concat(), writing)? {
+        self.with_sides(|sides, writing| {
+            if !together::write(sides, jobs, [&before[..], after].concat(), writing)? {
                 return Ok(false);
             }
-            retry_held(ends, jobs, writing)?;
-            release_equal(ends, jobs, writing)?;
+            retry_held(sides, jobs, writing)?;
+            release_equal(sides, jobs, writing)?;
             Ok(true)
         })
     }

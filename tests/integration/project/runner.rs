@@ -25,7 +25,7 @@ fn an_unknown_path_and_the_core_select_everything() {
 fn a_change_selects_its_tests_and_the_linters_of_its_language() {
     let cases: [(&str, &[&str], &[&str]); 5] = [
         (
-            "src/sync/position.rs",
+            "src/sync/record/position.rs",
             &["integration:sync", "logs", "planted:early-mark", "lint:rust"],
             &["django", "lint:python"],
         ),

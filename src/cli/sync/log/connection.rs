@@ -21,7 +21,8 @@ use crate::sync::log::site::FollowedSite;
 use crate::sync::log::{
     CutOver, Finished, Follower, RoundSummary, RunHistory, SlotOrigin, ensure_no_open_writer,
 };
-use crate::sync::loops::refuse_alias;
+use crate::sync::pair::loops::refuse_alias;
+use crate::sync::sides::Sides;
 
 const RETENTION_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -71,7 +72,7 @@ impl<'a> Connection<'a> {
             let mut b = self.open_target()?;
             // B's address may lead to A by now, as after a change in DNS.
             let selection = &self.sync.options.selection;
-            refuse_alias(&mut (self.follower().watch().source(), &mut *b), selection)
+            refuse_alias(&mut Sides { a: self.follower().watch().source(), b: &mut *b }, selection)
                 .inspect_err(|_| self.follower = None)?;
             self.follower().replace_target(b);
         }
@@ -91,7 +92,7 @@ impl<'a> Connection<'a> {
         }
         let mut b = self.open_target()?;
         refuse_same(watch.source(), &*b)?;
-        refuse_alias(&mut (watch.source(), &mut *b), &self.sync.options.selection)?;
+        refuse_alias(&mut Sides { a: watch.source(), b: &mut *b }, &self.sync.options.selection)?;
         // Once the names have proved to be spelled correctly, an excluded table may be dropped.
         let options = SyncOptions {
             allow_unknown_excludes: self.history.has_synced,

@@ -13,8 +13,9 @@ use super::links::{CascadeGraph, CascadeLink, ChildLookup, Triggered};
 use crate::endpoint::Key;
 use crate::endpoint::watch::{Cause, Change, ChangedKeys, Changes};
 use crate::error::Result;
-use crate::sync::compare::{Ends, LOOKED_UP, rows_of};
+use crate::sync::find::compare::{LOOKED_UP, rows_of};
 use crate::sync::pair::Pair;
+use crate::sync::sides::Sides;
 
 /// The generations of children that are looked up. One statement cascades through at most 15.
 const MAX_GENERATIONS: usize = 64;
@@ -25,7 +26,7 @@ type Generation = BTreeMap<String, Vec<Key>>;
 /// Adds the cascades' effects to `changes`. Returns the tables that gained keys from B.
 pub(super) fn add(
     graph: &CascadeGraph,
-    ends: &mut Ends<'_>,
+    sides: &mut Sides<'_>,
     pairs: &[Pair],
     states: &TableStates,
     changes: &mut Changes,
@@ -39,7 +40,7 @@ pub(super) fn add(
     let mut search = CascadeSearch { graph, pairs, triggered, changes, budget, extended };
     let mut generation = search.first_generation(states);
     for _ in 0..MAX_GENERATIONS {
-        generation = search.next_generation(ends, generation)?;
+        generation = search.next_generation(sides, generation)?;
     }
     for table in generation.keys() {
         search.compare(table);
@@ -89,7 +90,11 @@ impl CascadeSearch<'_> {
         generation
     }
 
-    fn next_generation(&mut self, ends: &mut Ends<'_>, parents: Generation) -> Result<Generation> {
+    fn next_generation(
+        &mut self,
+        sides: &mut Sides<'_>,
+        parents: Generation,
+    ) -> Result<Generation> {
         let (graph, pairs) = (self.graph, self.pairs);
         let mut children = Generation::new();
         for (table, keys) in parents {
@@ -101,9 +106,9 @@ impl CascadeSearch<'_> {
                     if self.is_compared(child) {
                         break;
                     }
-                    let tuples = self.vacated(ends, (link, lookup), triggered, keys)?;
-                    let plan = pairs[lookup.child].plan(1);
-                    lookup.columns.find(ends.1, plan, &tuples, &mut |key| {
+                    let tuples = self.vacated(sides, (link, lookup), triggered, keys)?;
+                    let plan = pairs[lookup.child].plan_b();
+                    lookup.columns.find(sides.b, plan, &tuples, &mut |key| {
                         if self.insert(child, &key) {
                             self.extended.insert(lookup.child);
                             children.entry(child.clone()).or_default().push(key);
@@ -118,7 +123,7 @@ impl CascadeSearch<'_> {
     /// The referenced values that these changed parents may have given up, even for a moment.
     fn vacated(
         &self,
-        ends: &mut Ends<'_>,
+        sides: &mut Sides<'_>,
         (link, lookup): (&CascadeLink, &ChildLookup),
         triggered: Triggered,
         keys: &[Key],
@@ -131,9 +136,9 @@ impl CascadeSearch<'_> {
         let (mut gone, others): (Vec<Key>, Vec<Key>) =
             keys.iter().cloned().partition(|key| counts_updates || logged.replaced.contains(key));
         if let Some(parent) = lookup.copied_parent.map(|at| &self.pairs[at]) {
-            gone.extend(missing_in_a(ends, parent, others)?);
+            gone.extend(missing_in_a(sides, parent, others)?);
             if !link.refers_to_key {
-                let tuples = lookup.parent_columns.by_keys(ends.1, parent.plan(1), &gone)?;
+                let tuples = lookup.parent_columns.by_keys(sides.b, parent.plan_b(), &gone)?;
                 return Ok(tuples.into_values().collect());
             }
         }
@@ -178,12 +183,12 @@ impl CascadeSearch<'_> {
 }
 
 /// A changed row that is missing without a logged delete was deleted by a cascade.
-fn missing_in_a(ends: &mut Ends<'_>, pair: &Pair, mut keys: Vec<Key>) -> Result<Vec<Key>> {
+fn missing_in_a(sides: &mut Sides<'_>, pair: &Pair, mut keys: Vec<Key>) -> Result<Vec<Key>> {
     #[cfg(feature = "planted")]
     if crate::planted("log-cascade-gone") {
         return Ok(Vec::new());
     }
-    let present = rows_of(ends.0, &pair.plan(0).only_key(), &keys)?;
+    let present = rows_of(sides.a, &pair.plan_a().only_key(), &keys)?;
     keys.retain(|key| !present.contains_key(key));
     Ok(keys)
 }

@@ -24,9 +24,10 @@ use super::columns::{SearchBudget, Tuple};
 use super::ties::{Tie, TieKind, Ties};
 use crate::endpoint::{Key, Range};
 use crate::error::Result;
-use crate::sync::compare::{Ends, LOOKED_UP, compare};
+use crate::sync::find::compare::{LOOKED_UP, compare};
+use crate::sync::find::work::{Spool, Work};
 use crate::sync::pair::Pair;
-use crate::sync::work::{Spool, Work};
+use crate::sync::sides::Sides;
 
 /// The longest chain that is followed row by row. Each step costs several round trips inside the snapshot.
 const MAX_STEPS: usize = 100;
@@ -42,7 +43,7 @@ pub(in crate::sync::log) struct Reading {
 
 pub(super) fn complete<'p>(
     ties: &Ties,
-    ends: &mut Ends<'_>,
+    sides: &mut Sides<'_>,
     pairs: &'p [Pair],
     states: &TableStates,
     fetched: &mut Fetched<'p>,
@@ -59,10 +60,10 @@ pub(super) fn complete<'p>(
     while !search.pending.is_empty() {
         for (at, Reading { keys, slice, .. }) in take(&mut search.pending) {
             if let Some(slice) = slice {
-                search.follow_slice(ends, at, ties.of(at), slice)?;
+                search.follow_slice(sides, at, ties.of(at), slice)?;
             }
             for keys in Vec::from_iter(keys).chunks(LOOKED_UP) {
-                ties.of(at).iter().try_for_each(|tie| search.follow_keys(ends, at, tie, keys))?;
+                ties.of(at).iter().try_for_each(|tie| search.follow_keys(sides, at, tie, keys))?;
             }
         }
         search.step += 1;
@@ -95,17 +96,17 @@ impl TieSearch<'_, '_> {
 
     fn follow_slice(
         &mut self,
-        ends: &mut Ends<'_>,
+        sides: &mut Sides<'_>,
         at: usize,
         ties: &[Tie],
         slice: Range,
     ) -> Result<()> {
-        self.fetched.read_slice(ends.0, at, slice.clone())?;
+        self.fetched.read_slice(sides.a, at, slice.clone())?;
         let mut constraints = Vec::new();
         for tie in ties {
             if tie.kind == TieKind::Ancestor {
-                self.follow_range(ends, at, tie, std::slice::from_ref(&slice))?;
-            } else if self.may_find_rows(ends, tie)? {
+                self.follow_range(sides, at, tie, std::slice::from_ref(&slice))?;
+            } else if self.may_find_rows(sides, tie)? {
                 constraints.push(tie);
             }
         }
@@ -113,33 +114,33 @@ impl TieSearch<'_, '_> {
             return Ok(());
         }
         let mut work = Work::new();
-        let mut sides: Ends<'_> = (&mut ReadOnly(&mut *self.fetched), &mut *ends.1);
-        compare(&mut sides, &self.pairs[at], &slice, &mut |found| work.add(found))?;
+        let mut in_slice = Sides { a: &mut ReadOnly(&mut *self.fetched), b: &mut *sides.b };
+        compare(&mut in_slice, &self.pairs[at], &slice, &mut |found| work.add(found))?;
         let mut differing = Spool::new();
         work.each_put(&mut |key, _| differing.push(&key))?;
         work.each_delete(&mut |key| differing.push(&key))?;
         for tie in constraints {
-            in_groups(&mut differing, |keys| self.follow_keys(ends, at, tie, keys))?;
+            in_groups(&mut differing, |keys| self.follow_keys(sides, at, tie, keys))?;
             if tie.kind != TieKind::Child {
-                self.follow_range(ends, at, tie, work.ranges())?;
+                self.follow_range(sides, at, tie, work.ranges())?;
             }
         }
         Ok(())
     }
 
     /// Spares a first load the search for stale rows, of which an empty B has none.
-    fn may_find_rows(&self, ends: &mut Ends<'_>, tie: &Tie) -> Result<bool> {
+    fn may_find_rows(&self, sides: &mut Sides<'_>, tie: &Tie) -> Result<bool> {
         let Some(remaining) = self.remaining(tie.table) else { return Ok(false) };
-        let plan = self.pairs[tie.table].plan(1);
+        let plan = self.pairs[tie.table].plan_b();
         Ok(tie.kind == TieKind::Parent
             || plan.is_multiset()
-            || ends.1.nth_key(plan, remaining.after.as_ref(), 1)?.is_some())
+            || sides.b.nth_key(plan, remaining.after.as_ref(), 1)?.is_some())
     }
 
     /// Follows a tie from all of A's rows in these parts of a slice.
     fn follow_range(
         &mut self,
-        ends: &mut Ends<'_>,
+        sides: &mut Sides<'_>,
         at: usize,
         tie: &Tie,
         ranges: &[Range],
@@ -147,20 +148,20 @@ impl TieSearch<'_, '_> {
         if self.remaining(tie.table).is_none() {
             return Ok(());
         }
-        let plan = self.pairs[at].plan(0);
+        let plan = self.pairs[at].plan_a();
         let mut tuples = Spool::new();
         for range in ranges {
             self.fetched.rows.each(at, range, &mut |_, row| {
                 tie.own.in_values(&plan.values(row)?).map_or(Ok(()), |tuple| tuples.push(&tuple))
             })?;
         }
-        in_groups(&mut tuples, |tuples| self.add_rows(ends, tie, tuples))
+        in_groups(&mut tuples, |tuples| self.add_rows(sides, tie, tuples))
     }
 
     /// Follows a tie from those of these rows whose tied columns differ between A and B.
     fn follow_keys(
         &mut self,
-        ends: &mut Ends<'_>,
+        sides: &mut Sides<'_>,
         at: usize,
         tie: &Tie,
         keys: &[Key],
@@ -169,24 +170,24 @@ impl TieSearch<'_, '_> {
             return Ok(());
         }
         let pair = &self.pairs[at];
-        let in_a = tie.own.by_keys(ends.0, pair.plan(0), keys)?;
-        let mut in_b = || tie.own.by_keys(ends.1, pair.plan(1), keys);
+        let in_a = tie.own.by_keys(sides.a, pair.plan_a(), keys)?;
+        let mut in_b = || tie.own.by_keys(sides.b, pair.plan_b(), keys);
         let (mut tuples, other) = match tie.kind {
             TieKind::Ancestor => (in_a, Default::default()),
             TieKind::Parent | TieKind::Rival => (in_a, in_b()?),
             TieKind::Child => (in_b()?, in_a),
         };
         tuples.retain(|key, tuple| other.get(key) != Some(&*tuple));
-        self.add_rows(ends, tie, &Vec::from_iter(tuples.into_values()))
+        self.add_rows(sides, tie, &Vec::from_iter(tuples.into_values()))
     }
 
     /// Adds the waiting rows that have one of these tuples to the round.
-    fn add_rows(&mut self, ends: &mut Ends<'_>, tie: &Tie, tuples: &[Tuple]) -> Result<()> {
+    fn add_rows(&mut self, sides: &mut Sides<'_>, tie: &Tie, tuples: &[Tuple]) -> Result<()> {
         let Some(remaining) = self.remaining(tie.table).filter(|_| !tuples.is_empty()) else {
             return Ok(());
         };
         let pair = &self.pairs[tie.table];
-        if pair.plan(0).is_multiset() {
+        if pair.plan_a().is_multiset() {
             self.add_rest(tie.table);
             return Ok(());
         }
@@ -209,9 +210,9 @@ impl TieSearch<'_, '_> {
             self.pending.entry(tie.table).or_default().keys.insert(key);
         };
         if is_in_b {
-            tie.columns.find(ends.1, pair.plan(1), tuples, &mut add)?;
+            tie.columns.find(sides.b, pair.plan_b(), tuples, &mut add)?;
         } else {
-            tie.columns.find(ends.0, pair.plan(0), tuples, &mut add)?;
+            tie.columns.find(sides.a, pair.plan_a(), tuples, &mut add)?;
         }
         if is_too_much {
             self.add_rest(tie.table);

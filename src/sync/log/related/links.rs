@@ -87,7 +87,7 @@ impl CascadeGraph {
     ) {
         let Cascade { child: name, key, .. } = cascade;
         let watched = self.watched.iter().find(|it| it.table.name == key.parent);
-        let Some(plan) = parent.map(|at| pairs[at].plan(0)).or(watched.map(|it| &it.plan)) else {
+        let Some(plan) = parent.map(|at| pairs[at].plan_a()).or(watched.map(|it| &it.plan)) else {
             self.warnings.push(format!(
                 "{name}: only the walk finds cascades from {}, which is in another database or may not be read",
                 key.parent
@@ -175,7 +175,7 @@ fn child_lookup(
     child: usize,
     needs_copy: bool,
 ) -> std::result::Result<ChildLookup, &'static str> {
-    let plan = pairs[child].plan(0);
+    let plan = pairs[child].plan_a();
     if plan.is_multiset() || parent_plan.is_multiset() {
         return Err("one of these tables has no key");
     }
@@ -215,7 +215,7 @@ fn decides_membership(pair: &Pair, columns: &[String]) -> bool {
     if crate::planted("log-cascade-key") {
         return false;
     }
-    let plan = pair.plan(0);
+    let plan = pair.plan_a();
     let filter = plan.filter.as_deref().unwrap_or_default().to_lowercase();
     let generated = pair.a.columns.iter().filter(|it| it.generated).map(|it| &it.name);
     plan.columns[..plan.key].iter().any(|column| has_name(columns, &column.name))

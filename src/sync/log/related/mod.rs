@@ -20,9 +20,9 @@ use super::fetched::Fetched;
 use super::state::TableStates;
 use crate::endpoint::watch::{Cascade, Changes, Followed};
 use crate::error::Result;
-use crate::sync::compare::Ends;
 use crate::sync::job::TableJob;
 use crate::sync::pair::Pair;
+use crate::sync::sides::Sides;
 
 /// The relations between the followed tables. Every call must pass the same `pairs`.
 #[derive(Default)]
@@ -33,9 +33,9 @@ pub(super) struct Relations {
 }
 
 impl Relations {
-    pub fn new(pairs: &[Pair], ends: &mut Ends<'_>, cascades: Vec<Cascade>) -> Result<Relations> {
-        let cascades = CascadeGraph::new(ends.0, pairs, cascades)?;
-        let ties = Ties::new(pairs, ends.1.engine(), &cascades);
+    pub fn new(pairs: &[Pair], sides: &mut Sides<'_>, cascades: Vec<Cascade>) -> Result<Relations> {
+        let cascades = CascadeGraph::new(sides.a, pairs, cascades)?;
+        let ties = Ties::new(pairs, sides.b.engine(), &cascades);
         Ok(Relations { cascades, ties, reinserter: Reinserter::default() })
     }
 
@@ -62,35 +62,35 @@ impl Relations {
     /// only partly written may destroy the references by which those keys were found.
     pub fn add_cascades(
         &self,
-        ends: &mut Ends<'_>,
+        sides: &mut Sides<'_>,
         pairs: &[Pair],
         states: &TableStates,
         changes: &mut Changes,
     ) -> Result<Vec<usize>> {
-        cascades::add(&self.cascades, ends, pairs, states, changes)
+        cascades::add(&self.cascades, sides, pairs, states, changes)
     }
 
     /// Adds the waiting rows without which B would refuse `readings`. `fetched` has the rows of the slices.
     pub fn complete<'p>(
         &self,
-        ends: &mut Ends<'_>,
+        sides: &mut Sides<'_>,
         pairs: &'p [Pair],
         states: &TableStates,
         fetched: &mut Fetched<'p>,
         readings: &mut BTreeMap<usize, Reading>,
     ) -> Result<()> {
-        closure::complete(&self.ties, ends, pairs, states, fetched, readings)
+        closure::complete(&self.ties, sides, pairs, states, fetched, readings)
     }
 
     /// Writes held rows that only wait for each other. `places` has the index in `pairs` of each job. Returns whether
     /// B was changed.
     pub fn unblock(
         &mut self,
-        ends: &mut Ends<'_>,
+        sides: &mut Sides<'_>,
         pairs: &[Pair],
         places: &[usize],
         jobs: &mut [TableJob<'_>],
     ) -> Result<bool> {
-        self.reinserter.run(&self.ties, ends, pairs, places, jobs)
+        self.reinserter.run(&self.ties, sides, pairs, places, jobs)
     }
 }

@@ -15,10 +15,11 @@ use super::ties::{TieKind, Ties};
 use crate::codes;
 use crate::endpoint::{Batch, Endpoint, Engine, Key, Row};
 use crate::error::Result;
-use crate::sync::compare::{Ends, LOOKED_UP};
+use crate::sync::find::compare::LOOKED_UP;
+use crate::sync::guard::unequal_keys::unsynced_columns;
 use crate::sync::job::TableJob;
 use crate::sync::pair::Pair;
-use crate::sync::unequal_keys::unsynced_columns;
+use crate::sync::sides::Sides;
 
 type KeysByTable = BTreeMap<usize, BTreeSet<Key>>;
 
@@ -40,27 +41,27 @@ impl Reinserter {
     pub fn run(
         &mut self,
         ties: &Ties,
-        ends: &mut Ends<'_>,
+        sides: &mut Sides<'_>,
         pairs: &[Pair],
         places: &[usize],
         jobs: &mut [TableJob<'_>],
     ) -> Result<bool> {
-        if ends.1.engine() != Engine::Postgres {
+        if sides.b.engine() != Engine::Postgres {
             return Ok(false);
         }
         let held = self.untried(places, jobs);
         if held.values().map(BTreeSet::len).sum::<usize>() < 2 {
             return Ok(false);
         }
-        let Some(all) = with_descendants(ties, ends.1, pairs, &held)? else { return Ok(false) };
-        let Some(tables) = read_rows(ends, pairs, &held, all)? else { return Ok(false) };
+        let Some(all) = with_descendants(ties, sides.b, pairs, &held)? else { return Ok(false) };
+        let Some(tables) = read_rows(sides, pairs, &held, all)? else { return Ok(false) };
         let batch =
-            |at: usize| Batch { plan: pairs[at].plan(1), puts: &[], deletes: &[], state: &[] };
+            |at: usize| Batch { plan: pairs[at].plan_b(), puts: &[], deletes: &[], state: &[] };
         let deletes =
             tables.iter().rev().map(|(at, it)| Batch { deletes: &it.deletes, ..batch(*at) });
         let puts = tables.iter().map(|(at, it)| Batch { puts: &it.puts, ..batch(*at) });
         // Whatever the error, the rows stay held for their original reasons.
-        if !matches!(ends.1.apply_together(&Vec::from_iter(deletes.chain(puts))), Ok(Some(_))) {
+        if !matches!(sides.b.apply_together(&Vec::from_iter(deletes.chain(puts))), Ok(Some(_))) {
             return Ok(false);
         }
         for (at, job) in places.iter().zip(jobs) {
@@ -113,7 +114,7 @@ fn with_descendants(
     let mut budget = SearchBudget::default();
     while let Some((at, keys)) = pending.pop_first() {
         let pair = &pairs[at];
-        if pair.plan(1).is_multiset()
+        if pair.plan_b().is_multiset()
             || !pair.b.triggers.is_empty()
             || !unsynced_columns(pair).is_empty()
         {
@@ -121,9 +122,9 @@ fn with_descendants(
         }
         let keys = Vec::from_iter(keys);
         for tie in ties.of(at).iter().filter(|tie| tie.kind == TieKind::Child) {
-            let child = pairs[tie.table].plan(1);
+            let child = pairs[tie.table].plan_b();
             for keys in keys.chunks(LOOKED_UP).filter(|_| !child.is_multiset()) {
-                let tuples = Vec::from_iter(tie.own.by_keys(b, pair.plan(1), keys)?.into_values());
+                let tuples = Vec::from_iter(tie.own.by_keys(b, pair.plan_b(), keys)?.into_values());
                 tie.columns.find(b, child, &tuples, &mut |key| {
                     if budget.admits(&key) && all.entry(tie.table).or_default().insert(key.clone())
                     {
@@ -138,7 +139,7 @@ fn with_descendants(
 
 /// `None` if the rows do not fit in memory.
 fn read_rows(
-    ends: &mut Ends<'_>,
+    sides: &mut Sides<'_>,
     pairs: &[Pair],
     held: &KeysByTable,
     all: KeysByTable,
@@ -155,10 +156,10 @@ fn read_rows(
         };
         let held = held.get(&at);
         if let Some(keys) = held {
-            ends.0.rows(pairs[at].plan(0), &Vec::from_iter(keys.iter().cloned()), &mut put)?;
+            sides.a.rows(pairs[at].plan_a(), &Vec::from_iter(keys.iter().cloned()), &mut put)?;
         }
         for keys in Vec::from_iter(keys).chunks(LOOKED_UP) {
-            ends.1.rows(pairs[at].plan(1), keys, &mut |key, row| {
+            sides.b.rows(pairs[at].plan_b(), keys, &mut |key, row| {
                 table.deletes.push(key.to_vec());
                 if held.is_some_and(|held| held.contains(key)) { Ok(()) } else { put(key, row) }
             })?;

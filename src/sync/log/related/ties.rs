@@ -6,7 +6,7 @@ use super::columns::ColumnSet;
 use super::links::CascadeGraph;
 use crate::endpoint::{Engine, ForeignKey};
 use crate::sync::pair::Pair;
-use crate::sync::parents::place_of;
+use crate::sync::pair::parents::place_of;
 
 /// What the other row is to the written row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,7 +41,7 @@ impl Ties {
         let mut ties = Ties::default();
         let pairs: Vec<&Pair> = pairs.iter().collect();
         for (at, pair) in pairs.iter().enumerate() {
-            let plan = pair.plan(1);
+            let plan = pair.plan_b();
             for unique in pair.b.keys().filter_map(|names| ColumnSet::named(plan, names)) {
                 if !(0..plan.key).all(|position| unique.0.contains(&position)) {
                     ties.add(TieKind::Rival, (at, &unique), (at, &unique));
@@ -79,8 +79,8 @@ impl Ties {
 
     fn add_foreign_key(&mut self, pairs: &[&Pair], child: usize, key: &ForeignKey) {
         if let Some(parent) = place_of(pairs, key)
-            && let Some(referring) = ColumnSet::named(pairs[child].plan(1), &key.columns)
-            && let Some(referenced) = ColumnSet::named(pairs[parent].plan(1), &key.parent_columns)
+            && let Some(referring) = ColumnSet::named(pairs[child].plan_b(), &key.columns)
+            && let Some(referenced) = ColumnSet::named(pairs[parent].plan_b(), &key.parent_columns)
         {
             self.add(TieKind::Parent, (child, &referring), (parent, &referenced));
             self.add(TieKind::Child, (parent, &referenced), (child, &referring));

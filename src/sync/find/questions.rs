@@ -1,0 +1,43 @@
+//! Asks an endpoint about many tables at once.
+
+use crate::endpoint::survey::Measure;
+use crate::endpoint::{Endpoint, Probe, Summary};
+use crate::error::Result;
+
+use crate::sync::pair::Pair;
+use crate::sync::sides::{Side, Sides};
+
+pub(in crate::sync) type Question<'p> = (&'p Pair, Measure);
+
+/// The answers, in the order of the questions.
+pub(in crate::sync) struct Answers(std::vec::IntoIter<Summary>);
+
+impl Answers {
+    pub fn take(&mut self) -> Summary {
+        self.0.next().expect("an endpoint answers every probe")
+    }
+}
+
+pub(in crate::sync) fn ask(
+    end: &mut dyn Endpoint,
+    side: Side,
+    questions: &[Question<'_>],
+) -> Result<Answers> {
+    let probes: Vec<Probe<'_>> = questions
+        .iter()
+        .map(|(pair, measure)| Probe { plan: pair.plan_of(side), measure: measure.clone() })
+        .collect();
+    let answers = match probes.is_empty() {
+        true => Vec::new(),
+        false => end.survey(&probes).map_err(|error| side.name_in(error))?,
+    };
+    Ok(Answers(answers.into_iter()))
+}
+
+/// Asks A and B at the same time.
+pub(in crate::sync) fn ask_both(
+    sides: &mut Sides<'_>,
+    questions: &[Vec<Question<'_>>; 2],
+) -> Result<(Answers, Answers)> {
+    sides.both(|end, side| ask(end, side, &questions[side]))
+}

@@ -1,0 +1,105 @@
+//! Decides how far a version column can be relied on, and notices when it has missed a change.
+
+use crate::endpoint::survey::Measure;
+use crate::endpoint::{Endpoint, Horizon, Type};
+use crate::error::Result;
+
+use super::questions::ask;
+pub use super::version_scan::{VersionScan, b_went_back, look};
+use crate::sync::event::{Event, Events};
+use crate::sync::job::TableJob;
+use crate::sync::pair::Pair;
+use crate::sync::record::position::SyncPosition;
+use crate::sync::sides::Side;
+
+/// A table of at most this many rows is compared in full as soon as the counts show a deleted row.
+pub(in crate::sync) const TINY: u64 = 10_000;
+/// Counting the rows that match a condition reads their keys, which is too costly for larger tables.
+const MAX_COUNTED_WITH_FILTER: u64 = 50_000;
+/// Rounds of full comparison after the version column missed a change.
+const DOUBTED: u32 = 20;
+/// Larger tables are neither counted nor compared whole for that: the walk has to do.
+const SMALL: u64 = 1_000_000;
+
+fn is_small(pair: &Pair) -> bool {
+    [&pair.a, &pair.b].iter().all(|table| table.rows.is_none_or(|rows| rows <= SMALL))
+}
+
+/// Whether a recently missed change calls for a full comparison.
+pub(in crate::sync) fn are_doubted(pair: &Pair, kept: &SyncPosition) -> bool {
+    kept.doubted > 0 && is_small(pair)
+}
+
+/// Whether rounds count the table's rows.
+pub(in crate::sync) fn is_counted(pair: &Pair) -> bool {
+    match pair.plan_a().filter {
+        Some(_) => pair.a.rows.is_none_or(|rows| rows <= MAX_COUNTED_WITH_FILTER),
+        // B's size is no reason to skip the count: A may just have lost most of its rows.
+        None => pair.a.rows.is_none_or(|rows| rows <= SMALL),
+    }
+}
+
+/// Compares the row counts after the writes, and schedules a full comparison if they call for one.
+pub(in crate::sync) fn check_counts(
+    b: &mut dyn Endpoint,
+    job: &mut TableJob<'_>,
+    events: &mut Events<'_>,
+) -> Result<()> {
+    let (Some(of_a), Some(of_b)) = (job.rows_of_a, job.rows_in_b()) else { return Ok(()) };
+    if job.is_whole() || job.is_doubted || job.refused > 0 {
+        return Ok(());
+    }
+    let held = job.held.len() as u64;
+    // A new row may wait for the unique value of a row that A has deleted.
+    let waits = job.held.iter().any(|(key, held)| held.waits && !job.before.contains_key(key));
+    // A batch that was repeated after a lost response reports too few inserts, so B is counted again.
+    if of_a > of_b + held
+        && of_a > ask(b, Side::B, &[(job.pair, Measure::Count)])?.take().rows + held
+    {
+        doubt(job, events);
+        job.is_position_unsaved = true;
+    } else if of_a <= TINY && (of_b > of_a || waits) {
+        job.position.doubted = job.position.doubted.max(1);
+        job.is_doubted = true;
+        job.is_position_unsaved = true;
+    }
+    Ok(())
+}
+
+/// Warns that the version column missed a change, and schedules full comparisons from now on.
+pub(in crate::sync) fn doubt(job: &mut TableJob<'_>, events: &mut Events<'_>) {
+    let (plan, was_doubted) = (job.pair.plan_a(), job.position.doubted > 0);
+    job.position.doubted = DOUBTED;
+    job.is_doubted = !job.is_whole() && is_small(job.pair);
+    let Some(column) = plan.version.map(|at| &plan.columns[at].name).filter(|_| !was_doubted)
+    else {
+        return;
+    };
+    let then = match is_small(job.pair) {
+        true => format!("all rows are compared in the next {DOUBTED} rounds"),
+        false => {
+            "such rows are synced only by the full comparison that --walk schedules".to_owned()
+        }
+    };
+    events(Event::Note(&format!(
+        "{}: some rows differed although their {column} had not increased; {then}. Either another \
+         program writes to B, or {column} does not increase across the whole table with every insert \
+         and update (a per-row counter does not). In that case, leave out --version-column",
+        job.pair.name()
+    )));
+}
+
+/// The horizon for this version column. A timestamp is often taken before its transaction gets a number or a lock, so
+/// only the overlap covers it.
+pub fn horizon_of(pair: &Pair, of_snapshot: Horizon) -> Horizon {
+    let plan = pair.plan_a();
+    let version = plan.version.and_then(|at| pair.a.column(&plan.columns[at].name));
+    match version.map(|column| column.kind) {
+        Some(Type::Timestamp { .. } | Type::Timestamptz { .. } | Type::Date) => Horizon::Untold,
+        _ => of_snapshot,
+    }
+}
+
+/// Use [`VersionScan`].
+#[deprecated(note = "renamed to `VersionScan`")]
+pub type Plan = VersionScan;

@@ -1,0 +1,275 @@
+//! Pauses the tables that cannot be synced, so that `--follow` can continue with the others.
+//!
+//! A pause is not stored. Every call of [`crate::sync::sync_once`] begins with all tables and finds the causes again, so a
+//! table resumes as soon as its cause is gone. If a cause appears during the round, the round starts again without
+//! that table. The code that writes rows therefore never sees a paused table.
+//!
+//! - A table that refers to a paused table is paused too, because its new rows may lack their parents.
+//! - A table that a paused table refers to postpones its deletes, because the paused table may still need those rows.
+//! - While the delete guard pauses a table, all tables postpone their deletes, because A may be the wrong database.
+
+use serde::{Deserialize, Serialize};
+
+use crate::codes;
+use crate::endpoint::{Range, Table};
+use crate::error::{Error, Result};
+
+use super::key_collisions::refuse_collisions;
+use crate::sync::find::compare::totals;
+use crate::sync::job::TableJob;
+use crate::sync::options::SyncOptions;
+use crate::sync::pair::{Pair, Pairs};
+use crate::sync::sides::Sides;
+
+/// How often a round starts again after a rejected statement. Each step of a migration can cause one.
+const MAX_RESTARTS: usize = 10;
+
+/// A table that a round left out.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Paused {
+    /// The table's name.
+    pub table: String,
+    /// A stable error code.
+    pub code: String,
+    /// Why the table is paused.
+    pub reason: String,
+    /// What the user can do.
+    pub hint: String,
+}
+
+impl Paused {
+    pub(in crate::sync) fn new(table: &str, cause: &Error) -> Paused {
+        Paused {
+            table: table.to_owned(),
+            code: cause.code().to_owned(),
+            reason: cause.message().to_owned(),
+            hint: cause.hint_text().to_owned(),
+        }
+    }
+}
+
+/// The paused tables of one call of [`crate::sync::sync_once`].
+pub(in crate::sync) struct Pauses {
+    is_enabled: bool,
+    causes: Vec<(String, Error)>,
+    /// The tables that paused tables refer to, directly or not.
+    parents: Vec<String>,
+    /// The next round must look for the deletes that were postponed.
+    pub must_catch_up: bool,
+    /// Whether [`Self::leave_out`] has failed because all tables are paused.
+    pub is_total: bool,
+}
+
+impl Pauses {
+    pub fn new(options: &SyncOptions) -> Pauses {
+        Pauses {
+            is_enabled: options.pause_tables && !options.dry_run,
+            causes: Vec::new(),
+            parents: Vec::new(),
+            must_catch_up: !options.pause_tables,
+            is_total: false,
+        }
+    }
+
+    /// Pauses a table. Returns the error instead if the sync does not pause tables.
+    pub fn refuse(&mut self, table: &str, cause: Error) -> Result<()> {
+        if !self.is_enabled {
+            return Err(cause);
+        }
+        if !self.contains(table) {
+            self.causes.push((table.to_owned(), cause));
+        }
+        Ok(())
+    }
+
+    pub fn contains(&self, table: &str) -> bool {
+        self.causes.iter().any(|(name, _)| name == table)
+    }
+
+    /// Whether a paused table refers to this table, directly or not.
+    pub fn is_parent(&self, table: &str) -> bool {
+        self.parents.iter().any(|name| name == table)
+    }
+
+    /// Lists the paused tables. Those that have `vanished` from A are reported, but affect no other table.
+    pub fn report(&self, vanished: Vec<Paused>) -> Vec<Paused> {
+        let paused = self.causes.iter().map(|(table, cause)| Paused::new(table, cause));
+        let is_new = |vanished: &Paused| self.is_enabled && !self.contains(&vanished.table);
+        paused.chain(vanished.into_iter().filter(is_new)).collect()
+    }
+
+    /// Runs a round, and starts it again whenever it fails after pausing another table.
+    pub fn run<T>(
+        &mut self,
+        sides: &mut Sides<'_>,
+        options: &SyncOptions,
+        mut round: impl FnMut(&mut Sides<'_>, &mut Pauses) -> Result<T>,
+    ) -> Result<T> {
+        let mut restarts = 0;
+        let mut has_retried_forbidden = false;
+        loop {
+            match round(sides, self) {
+                Err(error) if error.code() == codes::TABLE_PAUSED => {}
+                Err(error)
+                    if self.is_enabled
+                        && restarts < MAX_RESTARTS
+                        && is_rejected_statement(&error) =>
+                {
+                    // Either a migration ran during the round, or a condition names a column that is gone.
+                    restarts += 1;
+                    self.probe(sides, options, |pair| pair.plan_a().filter.is_some())?;
+                }
+                Err(error) if self.is_enabled && error.code() == codes::ENDPOINT_FORBIDDEN => {
+                    if let Some(table) = error.table().filter(|table| !self.contains(table)) {
+                        self.refuse(table, error.duplicate())?;
+                        continue;
+                    }
+                    // A migration may have created a table without granting SELECT on it.
+                    let paused = self.causes.len();
+                    self.probe(sides, options, |_| true)?;
+                    if self.causes.len() == paused {
+                        if has_retried_forbidden {
+                            return Err(error);
+                        }
+                        // The privilege may have been granted just before the probe.
+                        has_retried_forbidden = true;
+                    }
+                }
+                Err(error) if self.is_enabled && error.code() == codes::KEYS_COLLIDE => {
+                    self.pause_colliding(sides, options, error)?;
+                }
+                result => return result,
+            }
+        }
+    }
+
+    /// Pauses the table whose keys collide. A gateway's error names the table only in its message, so this reads
+    /// the tables that the message mentions one by one.
+    fn pause_colliding(
+        &mut self,
+        sides: &mut Sides<'_>,
+        options: &SyncOptions,
+        error: Error,
+    ) -> Result<()> {
+        let (pairs, _) = options.selection.pair_leniently(sides.a, sides.b)?;
+        for pair in &pairs.pairs {
+            let is_mentioned = |table: &Table| error.message().contains(&table.name);
+            if self.contains(pair.name()) || !(is_mentioned(&pair.a) || is_mentioned(&pair.b)) {
+                continue;
+            }
+            sides.both(|end, _| end.begin())?;
+            let checked =
+                refuse_collisions(sides.a, pair).and_then(|()| totals(sides, pair, &Range::ALL));
+            sides.both(|end, _| end.end())?;
+            match checked {
+                Err(cause) if cause.code() == codes::KEYS_COLLIDE => {
+                    return self.refuse(pair.name(), cause);
+                }
+                checked => checked?,
+            };
+        }
+        // The rows have been corrected meanwhile, so the next round will succeed.
+        Err(Error::retry(codes::ENDPOINT_CONFLICT, error.message().to_owned())
+            .hint(error.hint_text().to_owned()))
+    }
+
+    /// Ends the round if one of its tables was paused, so that [`Self::run`] starts it again.
+    pub fn restart_if_paused(&self, jobs: &[TableJob<'_>]) -> Result<()> {
+        match jobs.iter().find(|job| self.contains(job.pair.name())) {
+            Some(job) => Err(table_paused(format!("{} was paused", job.pair.name()))),
+            None => Ok(()),
+        }
+    }
+
+    /// Reads one key of each suspected table, and pauses the tables that cannot be read.
+    fn probe(
+        &mut self,
+        sides: &mut Sides<'_>,
+        options: &SyncOptions,
+        is_suspect: fn(&Pair) -> bool,
+    ) -> Result<()> {
+        let (pairs, _) = options.selection.pair_leniently(sides.a, sides.b)?;
+        for pair in pairs.pairs.iter().filter(|pair| is_suspect(pair)) {
+            match sides.both(|end, side| end.nth_key(pair.plan_of(side), None, 1)) {
+                Err(error)
+                    if is_rejected_statement(&error)
+                        || error.code() == codes::ENDPOINT_FORBIDDEN =>
+                {
+                    self.refuse(pair.name(), error)?;
+                }
+                probed => drop(probed?),
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the paused tables and their children from `pairs`. Returns the first cause if no table is left.
+    ///
+    /// `unpaired` are B's descriptions of the paused tables that have no pair.
+    pub fn leave_out(&mut self, pairs: &mut Pairs, mut unpaired: Vec<Table>) -> Result<()> {
+        while let Some((child, parent)) = self.next_child(&pairs.pairs) {
+            self.refuse(
+                child,
+                table_paused(format!("{child} refers to the paused table {parent}")),
+            )?;
+        }
+        let paused = pairs.pairs.extract_if(.., |pair| self.contains(pair.name()));
+        unpaired.extend(paused.map(|pair| pair.b));
+        if pairs.pairs.is_empty() && !self.causes.is_empty() {
+            self.is_total = true;
+            return Err(self.causes.remove(0).1);
+        }
+        self.parents = ancestors(unpaired.iter().collect(), &pairs.pairs);
+        Ok(())
+    }
+
+    /// A running table that refers to a paused one, and the name of the latter.
+    fn next_child<'p>(&self, pairs: &'p [Pair]) -> Option<(&'p str, String)> {
+        pairs.iter().filter(|pair| !self.contains(pair.name())).find_map(|pair| {
+            let mut paused = self.causes.iter().map(|(name, _)| name);
+            let parent =
+                paused.find(|name| refers_to(&pair.a, name) || refers_to(&pair.b, name))?;
+            Some((pair.name(), parent.clone()))
+        })
+    }
+
+    /// Decides which tables may delete rows, and which must be compared in full to find their postponed deletes.
+    pub fn apply(&mut self, jobs: &mut [TableJob<'_>]) {
+        let is_guarded =
+            self.causes.iter().any(|(_, cause)| cause.code() == codes::TOO_MANY_DELETES);
+        for job in jobs {
+            job.may_delete = !is_guarded && !self.is_parent(job.pair.name());
+            if self.must_catch_up && job.may_delete && job.kept.postponed {
+                job.kept = job.kept.unknown();
+                job.position = job.kept.clone();
+            }
+        }
+    }
+}
+
+/// MySQL's endpoint has a code of its own for an unknown table or column.
+pub(in crate::sync) fn is_rejected_statement(error: &Error) -> bool {
+    matches!(error.code(), codes::ENDPOINT_STATEMENT | codes::STATEMENT_REFUSED)
+}
+
+fn refers_to(child: &Table, parent: &str) -> bool {
+    child.foreign_keys.iter().any(|key| key.parent.eq_ignore_ascii_case(parent))
+}
+
+/// The names of the pairs that `children` refer to in B, directly or not.
+fn ancestors<'t>(mut children: Vec<&'t Table>, pairs: &'t [Pair]) -> Vec<String> {
+    let mut names = Vec::new();
+    while let Some(child) = children.pop() {
+        for pair in pairs {
+            if refers_to(child, &pair.b.name) && !names.contains(&pair.a.name) {
+                names.push(pair.a.name.clone());
+                children.push(&pair.b);
+            }
+        }
+    }
+    names
+}
+
+fn table_paused(message: String) -> Error {
+    Error::invalid(codes::TABLE_PAUSED, message).hint("both tables resume together")
+}

@@ -1,0 +1,127 @@
+//! Creates plain indexes after the load, which is faster than maintaining them row by row.
+//!
+//! Each index is recorded in the sync's state before its table or column is created, and the record is removed once the
+//! index exists. So the next run completes an interrupted one, and an index that you drop later stays dropped.
+
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::codes;
+use crate::endpoint::table::{Index, is_meant};
+use crate::endpoint::{Endpoint, Plan, Table};
+use crate::error::{Error, Kind, Result};
+
+use super::Pair;
+use crate::sync::event::Event;
+use crate::sync::options::SyncOptions;
+use crate::sync::record::keep::{StateStore, parse};
+use crate::sync::sides::Sides;
+use crate::sync::write::apply::WriteContext;
+
+/// An index that B is going to get.
+#[derive(Serialize, Deserialize)]
+pub(in crate::sync) struct PendingIndex {
+    table: String,
+    index: Index,
+}
+
+impl PendingIndex {
+    /// Removes the plain indexes from a description, so that the table is created without them.
+    pub fn take_all(table: &mut Table) -> Vec<PendingIndex> {
+        let indexes = table.details.take().unwrap_or_default().indexes;
+        indexes.into_iter().map(|index| PendingIndex { table: table.name.clone(), index }).collect()
+    }
+
+    /// Identifies the index within its table, whatever the index is called.
+    pub fn columns_hash(&self) -> u32 {
+        let columns =
+            serde_json::to_vec(&self.index.columns).expect("names and flags can be serialized");
+        xxh3_128(&columns) as u32
+    }
+
+    pub fn covers_any(&self, names: &[String]) -> bool {
+        self.index.columns.iter().any(|column| names.contains(&column.name))
+    }
+
+    fn left_out(&self, b: &dyn Endpoint, reason: &str) -> String {
+        let PendingIndex { table, index } = self;
+        format!(
+            "{table}: not carried over: an index ({}): {reason}",
+            index.statement(table, b.engine())
+        )
+    }
+
+    fn create(&self, b: &mut dyn Endpoint, table: &Table) -> Result<()> {
+        let mut index = self.index.clone();
+        for part in &mut index.columns {
+            let Some(column) = table.column(&part.name) else {
+                return Err(Error::invalid(
+                    codes::NO_SUCH_COLUMN,
+                    format!("B has no column {}", part.name),
+                ));
+            };
+            part.name.clone_from(&column.name);
+        }
+        match b.add_index(&table.name, &index) {
+            // A's name for the index may be taken in B, or be too long.
+            Err(error) if error.kind() == Kind::Invalid => {
+                b.add_index(&table.name, &Index::with_generated_name(&table.name, index.columns))
+            }
+            added => added,
+        }
+    }
+}
+
+/// Records the indexes for [`build`]. Returns notes for the user.
+pub(in crate::sync) fn postpone(
+    sides: &mut Sides<'_>,
+    pending: &[PendingIndex],
+    options: &SyncOptions,
+) -> Result<Vec<String>> {
+    if options.dry_run || pending.is_empty() {
+        let announce =
+            |it: &PendingIndex| format!("would create the index {} on {}", it.index.name, it.table);
+        return Ok(pending.iter().map(announce).collect());
+    }
+    let mut store = StateStore::for_sync(sides, options)?;
+    let entry = |pending: &PendingIndex| {
+        let text = serde_json::to_string(pending).expect("names and flags can be serialized");
+        (format!("{}{:032x}", store.index_prefix(), xxh3_128(text.as_bytes())), Some(text))
+    };
+    let entries: Vec<_> = pending.iter().map(entry).collect();
+    match store.write(sides.b, &Plan::without_table(), &entries) {
+        // A gateway of 0.3.0 neither saves state without a table, nor creates indexes.
+        Err(error) if error.code() == codes::NOT_HERE => {
+            Ok(pending.iter().map(|pending| pending.left_out(sides.b, error.message())).collect())
+        }
+        written => written.map(|()| Vec::new()),
+    }
+}
+
+/// Creates the recorded indexes of the tables that this round has loaded. An index that B refuses is named and skipped.
+pub(in crate::sync) fn build(
+    b: &mut dyn Endpoint,
+    pairs: &[Pair],
+    writing: &mut WriteContext<'_>,
+) -> Result<()> {
+    if !writing.options.create || writing.options.dry_run || b.site().is_some() {
+        return Ok(());
+    }
+    for (name, text) in writing.keep.entries(b, &writing.keep.index_prefix())? {
+        let pending: PendingIndex = parse(&text)?;
+        let names: Vec<&str> = pairs.iter().map(|pair| &*pair.b.name).collect();
+        let Some(pair) = pairs.iter().find(|pair| is_meant(&pending.table, &pair.b.name, &names))
+        else {
+            continue;
+        };
+        writing.check_stop()?;
+        match pending.create(b, &pair.b) {
+            Err(error) if error.kind() == Kind::Invalid => {
+                (writing.events)(Event::Note(&pending.left_out(b, error.message())));
+            }
+            created => created?,
+        }
+        writing.keep.write(b, pair.plan_b(), &[(name, None)])?;
+    }
+    Ok(())
+}

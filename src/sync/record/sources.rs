@@ -1,0 +1,112 @@
+//! Records which sources have been synced into each table of B.
+//!
+//! The state has an entry `source/ID/TABLE` for each source and table. It is written before the source's first row.
+//! A source is an address on a machine, because branch offices often use the same path or private IP address.
+//!
+//! An entry with this sync's address and condition, but from another machine, is reported and then replaced. It covers
+//! the same rows, so there are no rows to protect, and a container may have a new host name in every run.
+//!
+//! Left out: which source wrote a particular row. `--site` records that.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::endpoint::Endpoint;
+use crate::error::{Kind, Result};
+
+use super::keep::{StateStore, parse, whole_path};
+use crate::sync::pair::Pair;
+
+/// The start of the entries' names.
+const PREFIX: &str = "source/";
+
+/// A database that is synced into B.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Source {
+    /// A hash of the machine's ID, its host name and the address.
+    pub id: String,
+    address: String,
+    host: String,
+}
+
+impl Source {
+    /// The source under `--site`. A site has a state of its own, and the registry of sites detects a second source.
+    pub fn of_site() -> Source {
+        Source { id: "site".to_owned(), ..Source::default() }
+    }
+
+    /// The source that this machine reaches at `address`.
+    pub fn of(address: &str) -> Source {
+        let address = whole_path(address);
+        let host = crate::net::host_name();
+        let machine = std::fs::read_to_string("/etc/machine-id").unwrap_or_default();
+        let hash = xxh3_64(format!("{} {host} {address}", machine.trim()).as_bytes());
+        Source { id: format!("{hash:016x}"), address, host }
+    }
+}
+
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} on {}", self.address, self.host)
+    }
+}
+
+#[derive(PartialEq, Serialize, Deserialize)]
+pub(in crate::sync) struct SourceEntry {
+    pub source: Source,
+    /// The table's name in B.
+    pub table: String,
+    filter: Option<String>,
+}
+
+impl SourceEntry {
+    pub fn name(&self) -> String {
+        format!("{PREFIX}{}/{}", self.source.id, self.table)
+    }
+
+    pub fn covers_same_rows(&self, other: &SourceEntry) -> bool {
+        self.source.address == other.source.address && self.filter == other.filter
+    }
+}
+
+/// This sync's source, and the recorded ones.
+#[derive(Default)]
+pub(in crate::sync) struct Sources {
+    pub own: Source,
+    pub entries: Vec<SourceEntry>,
+}
+
+impl Sources {
+    /// Reads the entries of B and of the state file.
+    pub fn read(&mut self, b: &mut dyn Endpoint, keep: &StateStore) -> Result<()> {
+        let mut entries = match b.state(PREFIX) {
+            Err(error) if keep.is_file() && error.kind() == Kind::Forbidden => Vec::new(),
+            entries => entries?,
+        };
+        if keep.is_file() {
+            entries.extend(keep.entries(b, PREFIX)?);
+        }
+        self.entries = entries.iter().map(|(_, text)| parse(text)).collect::<Result<_>>()?;
+        Ok(())
+    }
+
+    pub fn own_entry(&self, pair: &Pair) -> SourceEntry {
+        SourceEntry {
+            source: self.own.clone(),
+            table: pair.b.name.clone(),
+            filter: pair.plan_b().filter.clone(),
+        }
+    }
+
+    pub fn others<'s>(&'s self, pair: &'s Pair) -> impl Iterator<Item = &'s SourceEntry> {
+        self.entries.iter().filter(|entry| entry.table == pair.b.name && entry.source != self.own)
+    }
+
+    /// Another source that may have written the rows outside this sync's condition.
+    pub fn rival<'s>(&'s self, pair: &'s Pair) -> Option<&'s Source> {
+        let own = self.own_entry(pair);
+        self.others(pair).find(|other| !other.covers_same_rows(&own)).map(|other| &other.source)
+    }
+}

@@ -1,0 +1,92 @@
+//! Starts over after another session's lock or schema change got in the way.
+//!
+//! The endpoints fail rather than risk a deadlock with the application. We then end both snapshots, which releases our
+//! locks, and try again after a pause.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use crate::codes;
+use crate::endpoint::sort::OUT_OF_ORDER;
+use crate::endpoint::{Applied, Engine};
+use crate::error::{Error, Result};
+
+use crate::sync::event::{Event, Events};
+use crate::sync::job::TableJob;
+use crate::sync::sides::Sides;
+use crate::sync::write::apply::{OnWait, interrupted};
+
+/// The pauses between attempts, about a minute in all.
+const PAUSE_MILLIS: [u64; 10] = [100, 500, 1000, 2000, 4000, 8000, 10_000, 10_000, 10_000, 10_000];
+const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// Shorter waits are normal during a migration, and are not reported.
+const REPORT_AFTER: Duration = Duration::from_secs(2);
+
+/// Counts the rows written to each table across attempts, because only the last attempt produces a report.
+#[derive(Default)]
+pub(in crate::sync) struct UnreportedWrites(HashMap<String, Applied>);
+
+impl UnreportedWrites {
+    pub fn add(&mut self, jobs: &[TableJob<'_>]) {
+        for job in jobs {
+            *self.0.entry(job.pair.name().to_owned()).or_default() += job.applied;
+        }
+    }
+
+    pub fn move_into(&mut self, jobs: &mut [TableJob<'_>]) {
+        for job in jobs {
+            job.applied = self.0.remove(job.pair.name()).unwrap_or_default();
+        }
+    }
+}
+
+pub(in crate::sync) fn is_contention(error: &Error) -> bool {
+    matches!(error.code(), codes::ENDPOINT_BUSY | codes::ENDPOINT_CONFLICT)
+}
+
+/// Repeats `attempt` once for each table that an endpoint turns out to have to sort. A first copy learns that only
+/// while it writes, since it takes no digests before.
+pub(in crate::sync) fn until_sorted<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+    let mut seen = HashSet::new();
+    loop {
+        match attempt() {
+            // The message names the table.
+            Err(error)
+                if error.code() == OUT_OF_ORDER && seen.insert(error.message().to_owned()) => {}
+            result => return result,
+        }
+    }
+}
+
+/// Repeats `attempt` while it fails because of another session.
+pub(in crate::sync) fn retry<T>(
+    sides: &mut Sides<'_>,
+    stop: &AtomicBool,
+    events: &mut Events<'_>,
+    on_wait: OnWait<'_>,
+    mut attempt: impl FnMut(&mut Sides<'_>, &mut Events<'_>) -> Result<T>,
+) -> Result<T> {
+    // SQLite reports a lock only after it has waited for its full timeout.
+    let has_server = sides.a.engine() != Engine::Sqlite || sides.b.engine() != Engine::Sqlite;
+    let first_attempt = Instant::now();
+    for pause in PAUSE_MILLIS.map(Duration::from_millis) {
+        let error = match attempt(sides, events) {
+            Err(error) if has_server && is_contention(&error) => error,
+            result => return result,
+        };
+        sides.both(|end, _| end.end())?;
+        events(Event::Note(&format!("{}; trying again", error.message())));
+        if first_attempt.elapsed() >= REPORT_AFTER {
+            on_wait(sides.b, &error);
+        }
+        let started = Instant::now();
+        while started.elapsed() < pause {
+            if stop.load(Ordering::Relaxed) {
+                return Err(interrupted());
+            }
+            std::thread::sleep(STOP_CHECK_INTERVAL);
+        }
+    }
+    attempt(sides, events)
+}

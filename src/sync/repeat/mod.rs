@@ -1,0 +1,3 @@
+//! Repeats rounds.
+
+pub(super) mod give_way;

@@ -1,0 +1,233 @@
+//! Isolates the rows that B refuses, as long as they are few.
+//!
+//! ```text
+//!   a batch is refused ─▶ its halves ─▶ … ─▶ one row: held, and the rest is there
+//!   … because parents are missing ─▶ one look at B tells which rows: all held at once
+//!   … and again, and again ─▶ the cause is not single rows: skipped and reported
+//! ```
+//!
+//! Isolating one row takes about ten batches. So the budget is [`MAX_BISECTED`] rows, plus one for every ten that B
+//! accepts. After that, refused batches are skipped whole, and retried at the end if the budget has grown. A batch with
+//! a transient error, such as a unique value of a row yet to be deleted, is held whole instead, because held rows are
+//! retried together.
+
+use std::time::Duration;
+
+use crate::codes;
+use crate::endpoint::{Key, Row};
+use crate::error::{Error, Result};
+
+use super::apply::{SubBatch, TableWriter, as_text, now};
+use super::held::{Held, is_transient};
+use crate::sync::event::Event;
+use crate::sync::find::work::Spool;
+use crate::sync::pair::Pair;
+use crate::sync::pair::parents::orphans;
+
+/// The initial budget of rows to isolate.
+const MAX_BISECTED: u64 = 300;
+/// After so many locked rows without a successful write, the whole table counts as locked.
+const MAX_CONSECUTIVE_LOCKED: u32 = 4;
+/// Refused rows after which the user is warned.
+const WARN_AFTER: u64 = 50;
+/// Held rows per table; further ones are skipped.
+pub(in crate::sync) const MOST_HELD: u64 = 10_000;
+/// Held rows per write of the state.
+const SAVE_EVERY: usize = 500;
+
+/// What B refused of one table in one run.
+#[derive(Default)]
+pub(in crate::sync) struct RefusedRows {
+    /// Rows that were found one by one.
+    pub found: u64,
+    /// Those among them that count towards the warning: permanent errors and unique conflicts.
+    notable: u64,
+    /// Rows that B took.
+    pub taken: u64,
+    /// Rows that were found locked since the last successful write.
+    pub consecutive_locked: u32,
+    skipped: Option<Spool>,
+    /// Rows that were skipped.
+    pub rows: u64,
+    /// The error of the last skipped batch.
+    pub why: String,
+}
+
+impl RefusedRows {
+    fn are_too_many(&self) -> bool {
+        self.found >= (MAX_BISECTED + self.taken / 10).min(MOST_HELD)
+    }
+}
+
+impl TableWriter<'_, '_> {
+    /// Finds the rows for which a batch was refused, holds them, and writes the others.
+    pub(in crate::sync) fn isolate_refused(
+        &mut self,
+        part: SubBatch<'_>,
+        error: Error,
+        pauses: &[Duration],
+    ) -> Result<()> {
+        if part.puts.len() > 1 && error.code() == codes::PARENT_MISSING && !self.parents.is_empty()
+        {
+            let plan = self.pair.plan_b();
+            let is_orphan = orphans(self.b, &self.parents, (self.at, plan), part.puts)?;
+            if is_orphan.contains(&true) {
+                return self.hold_orphans(part, &is_orphan, &error, pauses);
+            }
+        }
+        match part.len() > 1 && self.refused.are_too_many() {
+            true if is_transient(&error) => self.hold_all(part, &error),
+            true => self.skip(part, &error),
+            false => self.halve_or_hold(part, error, pauses),
+        }
+    }
+
+    fn hold_orphans(
+        &mut self,
+        part: SubBatch<'_>,
+        is_orphan: &[bool],
+        error: &Error,
+        pauses: &[Duration],
+    ) -> Result<()> {
+        let rows = part.puts.iter().cloned().zip(is_orphan);
+        let (lost, others): (Vec<_>, Vec<_>) = rows.partition(|(_, is_orphan)| **is_orphan);
+        let lost: Vec<(Key, Row)> = lost.into_iter().map(|(row, _)| row).collect();
+        let mut others: Vec<(Key, Row)> = others.into_iter().map(|(row, _)| row).collect();
+        // Let B confirm the prediction with one of the rows.
+        let position = self.position.take();
+        self.write_with(SubBatch { puts: &lost[..1], deletes: &[] }, pauses)?;
+        if self.held.contains_key(&lost[0].0) {
+            self.hold_all(SubBatch { puts: &lost[1..], deletes: &[] }, error)?;
+        } else {
+            self.parents = [].into();
+            others.extend_from_slice(&lost[1..]);
+        }
+        self.position = position.filter(|_| self.is_whole());
+        match others.is_empty() {
+            true => Ok(()),
+            false => self.write_with(SubBatch { puts: &others, deletes: part.deletes }, pauses),
+        }
+    }
+
+    pub(in crate::sync) fn hold_all(&mut self, part: SubBatch<'_>, error: &Error) -> Result<()> {
+        if (self.held.len() + part.len()) as u64 > MOST_HELD {
+            return self.skip(part, error);
+        }
+        part.puts.iter().try_for_each(|(key, row)| self.hold(key.clone(), Some(row), error))?;
+        part.deletes.iter().try_for_each(|key| self.hold(key.clone(), None, error))
+    }
+
+    fn halve_or_hold(
+        &mut self,
+        part: SubBatch<'_>,
+        error: Error,
+        pauses: &[Duration],
+    ) -> Result<()> {
+        if part.len() > 1 {
+            let (first, second) = part.halves();
+            let position = self.position.take();
+            self.write_with(first, pauses)?;
+            self.position = position.filter(|_| self.is_whole());
+            return self.write_with(second, pauses);
+        }
+        let row = part.puts.first().map(|(_, row)| &row[..]);
+        let Some(key) = part.keys().next().cloned() else { return Err(error) };
+        self.refused.consecutive_locked += u32::from(error.code() == codes::ENDPOINT_BUSY);
+        if self.refused.consecutive_locked >= MAX_CONSECUTIVE_LOCKED {
+            return Err(locked_in_b(self.pair, &error));
+        }
+        self.refused.found += 1;
+        let is_new_conflict = error.code() == codes::VALUE_TAKEN && !self.held.contains_key(&key);
+        let is_notable = is_new_conflict || !is_transient(&error);
+        self.refused.notable += u64::from(is_notable);
+        if is_notable && self.refused.notable == WARN_AFTER {
+            let (table, why) = (self.pair.name(), error.message());
+            let note = format!(
+                "{table}: B has refused {WARN_AFTER} rows by now, the last one because: {why}"
+            );
+            (self.writing.events)(Event::Note(&note));
+        }
+        self.hold(key, row, &error)
+    }
+
+    /// Spools a refused batch after the budget is spent.
+    fn skip(&mut self, part: SubBatch<'_>, error: &Error) -> Result<()> {
+        self.position = None;
+        let skipped = self.refused.skipped.get_or_insert_with(Spool::new);
+        let deletes = part.deletes.iter().map(|key| (true, key, &[][..]));
+        let rows = part.puts.iter().map(|(key, row)| (false, key, &row[..])).chain(deletes);
+        // Rows that are being retried are held already.
+        for (is_delete, key, row) in rows.filter(|(_, key, _)| !self.held.contains_key(*key)) {
+            skipped.push_row(is_delete, key, row)?;
+            self.refused.rows += 1;
+        }
+        error.message().clone_into(&mut self.refused.why);
+        Ok(())
+    }
+
+    /// Retries the skipped rows, if B accepted enough of the others.
+    pub(in crate::sync) fn retry_skipped(&mut self) -> Result<()> {
+        if self.refused.are_too_many() {
+            return Ok(());
+        }
+        let Some(mut skipped) = self.refused.skipped.take() else { return Ok(()) };
+        self.refused.rows = 0;
+        let mut gone = Vec::new();
+        skipped.each_row(&mut |is_delete, key, row| {
+            if !is_delete {
+                return self.put_whole(key, row);
+            }
+            gone.push(key.to_vec());
+            Ok(())
+        })?;
+        self.remove(&gone)
+    }
+
+    /// The NOT NULL column that only B has, if the error is about its missing value.
+    fn unfilled_column(&self, error: &Error) -> Option<&String> {
+        let message = error.message();
+        let is_named = |name: &str| {
+            message.contains(&format!("null value in column \"{name}\""))
+                || message.contains(&format!("'{name}' doesn't have a default value"))
+                || message
+                    .ends_with(&format!("NOT NULL constraint failed: {}.{name}", self.pair.b.name))
+        };
+        self.pair.agreement.only_b.iter().find(|name| is_named(name))
+    }
+
+    /// Holds a row. The record is saved with the next batch.
+    pub(in crate::sync) fn hold(
+        &mut self,
+        key: Key,
+        row: Option<&[u8]>,
+        error: &Error,
+    ) -> Result<()> {
+        let mut held = Held::new(self.pair.name(), &key, row, error, now());
+        if let Some(column) = self.unfilled_column(error) {
+            held.reason += &format!(
+                "; A has no column {column}: drop it in B or give it a default, and sync with --force-retry"
+            );
+        }
+        let is_same = |old: &Held| old.row == held.row && old.reason == held.reason;
+        if self.held.get(&key).is_some_and(is_same) {
+            return Ok(());
+        }
+        let name = self.writing.keep.held_name(self.pair, &key);
+        self.unsaved.push((name, Some(as_text(&held)?)));
+        self.held.insert(key, held);
+        if self.unsaved.len() < SAVE_EVERY { Ok(()) } else { self.save_held() }
+    }
+
+    pub(in crate::sync) fn save_held(&mut self) -> Result<()> {
+        let unsaved = std::mem::take(&mut self.unsaved);
+        match unsaved.is_empty() {
+            true => Ok(()),
+            false => self.writing.keep.write(self.b, self.pair.plan_b(), &unsaved),
+        }
+    }
+}
+
+pub(in crate::sync) fn locked_in_b(pair: &Pair, cause: &Error) -> Error {
+    let message = format!("{} is locked in B: {}", pair.name(), cause.message());
+    Error::retry(codes::ENDPOINT_BUSY, message).hint(cause.hint_text().to_owned())
+}
