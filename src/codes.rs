@@ -1013,6 +1013,9 @@ codes! {
     ROWS_INVALID, area: Backing, retry: No,
         "rows in the backing database do not fit the schema",
         "nothing was done: correct those rows in the backing database first";
+    ROW_IN_TRANSIT, area: Sync, retry: Yes,
+        "a large row is being sent in pieces, between the other rows",
+        "wait; the row is written when all of it has arrived";
     ROW_MISSING, area: Replication, retry: No,
         "a row that must exist is missing from this copy",
         "`syncline verify` recounts this copy";
@@ -1280,8 +1283,8 @@ codes! {
         "too few members or voters are ready, or would be left",
         "start or add a node first, or lower the level with `syncline cluster set`";
     TOO_MANY_DELETES, area: Sync, retry: No,
-        "more rows would be deleted than --max-delete allows; a single run writes nothing, while --follow and --log pause the table and postpone deletes",
-        "check A with --dry-run or `syncline diff`; if the deletions are intended, run once with --yes and without --follow, or restart --log with --yes, or raise --max-delete";
+        "more rows would be deleted than --max-delete allows; a single run writes nothing, while --follow and --log pause the table and postpone deletes, and by default updates too",
+        "check A with --dry-run or `syncline diff`; if the deletions are intended, approve a site's with `syncline sites --approve`, or run once with --yes and without --follow, or restart --log with --yes, or raise --max-delete";
     TOO_MANY_HELD, area: Sync, retry: No,
         "too many rows of a table could not be written",
         "the cause probably affects the whole table: compare its definitions on both sides";

@@ -1,7 +1,6 @@
 //! Arguments, formatting and progress output that `diff` and `sync` share.
 
 use std::io::{IsTerminal, Write};
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -10,10 +9,8 @@ use super::exit::{Exit, Failure};
 use super::output::{error_json, note, print_line, printable};
 use crate::codes;
 use crate::config::units;
-use crate::endpoint::open::{none_yet, open, open_target, path_of};
-use crate::endpoint::site::{Site, SiteView};
-use crate::endpoint::sqlite::Access;
-use crate::endpoint::{Endpoint, SkippedKind, Traffic};
+use crate::endpoint::site::Site;
+use crate::endpoint::{SkippedKind, Traffic};
 use crate::error::{Error, Result};
 use crate::quoting;
 use crate::sync::{Event, NotCompared, Selection};
@@ -114,97 +111,6 @@ fn not_a_pair(entry: &str, by: char, what: &str) -> Error {
         .hint(format!("write {what}"))
 }
 
-pub type EndpointPair = (Box<dyn Endpoint>, Box<dyn Endpoint>);
-
-/// The endpoints that stay open between two rounds.
-#[derive(Default)]
-pub struct KeptEndpoints {
-    a: Option<Box<dyn Endpoint>>,
-    b: Option<Box<dyn Endpoint>>,
-}
-
-impl KeptEndpoints {
-    /// Closes SQLite files, because a restore may replace them. An open connection would keep reading the old file. It
-    /// would also keep the application from removing its WAL, which SQLite would then apply to the restored file.
-    pub fn without_files((a, b): EndpointPair) -> KeptEndpoints {
-        let [a, b] = [a, b].map(|end| (!end.address().starts_with("sqlite:")).then_some(end));
-        KeptEndpoints { a, b }
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.a.is_none() && self.b.is_none()
-    }
-}
-
-/// Opens A for reading and B with `b_access`.
-///
-/// With `is_new`, a missing file B is treated as empty and is not created.
-pub fn open_both(
-    a: &str,
-    b: &str,
-    site: Option<&Site>,
-    b_access: Access,
-    is_new: bool,
-) -> Result<EndpointPair> {
-    open_missing(KeptEndpoints::default(), a, b, site, b_access, is_new)
-}
-
-/// Like [`open_both`], but reuses the endpoints in `kept`.
-pub fn open_missing(
-    kept: KeptEndpoints,
-    a: &str,
-    b: &str,
-    site: Option<&Site>,
-    b_access: Access,
-    is_new: bool,
-) -> Result<EndpointPair> {
-    let a = kept
-        .a
-        .map_or_else(|| open(a, Access::Read), Ok)
-        .map_err(|error| error_of_side("A", &error))?;
-    let b = match kept.b.map_or_else(|| open_b(b, b_access, site), Ok) {
-        Err(error) if is_new && error.code() == codes::ENDPOINT_NOT_FOUND => {
-            none_yet(b).ok_or(error).map(|empty| match site {
-                Some(site) => Box::new(SiteView::owning(empty, site)),
-                None => empty,
-            })
-        }
-        opened => opened,
-    };
-    let b = b.map_err(|error| error_of_side("B", &error))?;
-    refuse_same(&*a, &*b)?;
-    Ok((a, b))
-}
-
-/// Opens B, and tells the user if that has created a file.
-pub fn open_b(address: &str, access: Access, site: Option<&Site>) -> Result<Box<dyn Endpoint>> {
-    let missing = path_of(address).map(Path::new).filter(|file| !file.exists());
-    let b = open_target(address, access, site)?;
-    if let Some(file) = missing.and_then(|file| file.canonicalize().ok()) {
-        note(format_args!("created the SQLite file {}", file.display()));
-    }
-    Ok(b)
-}
-
-pub fn refuse_same(a: &dyn Endpoint, b: &dyn Endpoint) -> Result<()> {
-    if a.address() != b.address() {
-        return Ok(());
-    }
-    Err(Error::invalid(codes::SAME_ENDPOINT, format!("A and B are both {}", a.address()))
-        .hint("name two different databases"))
-}
-
-/// Says which side could not be opened.
-pub fn error_of_side(side: &str, error: &Error) -> Error {
-    Error::new(error.kind(), error.code(), format!("{side}: {}", error.message()))
-        .hint(error.hint_text().to_owned())
-}
-
-/// Whether [`open_both`] failed to open A.
-pub fn is_error_of_a(error: &Error) -> bool {
-    error.message().starts_with("A: ")
-}
-
 /// Converts an error to a failure, and prints it as a JSON line if asked. Exit code 1 means "different", so an error
 /// must not use it.
 pub fn refused(error: Error, json: bool) -> Failure {
@@ -219,12 +125,6 @@ pub fn refused(error: Error, json: bool) -> Failure {
         }
         failure => failure,
     }
-}
-
-/// What both sides sent and received.
-pub fn traffic(opened: &EndpointPair) -> Traffic {
-    let (a, b) = (opened.0.traffic(), opened.1.traffic());
-    Traffic { bytes: a.bytes + b.bytes, round_trips: a.round_trips + b.round_trips }
 }
 
 /// Formats the elapsed time and the network traffic.

@@ -3,9 +3,7 @@
 use clap::Args;
 use serde_json::{Map, Value as Json, json};
 
-use super::comparison::{
-    Progress, SelectionArgs, cost, counted, not_compared, number, open_both, refused, traffic,
-};
+use super::comparison::{Progress, SelectionArgs, cost, counted, not_compared, number, refused};
 use super::exit::{Exit, Outcome};
 use super::output::{json_value, print, print_line, shown};
 use super::proxy::ProxyArgs;
@@ -14,7 +12,7 @@ use super::target;
 use crate::change::Value;
 use crate::endpoint::Traffic;
 use crate::endpoint::chunk::Difference;
-use crate::endpoint::sqlite::Access;
+use crate::sync::repeat::open::OpenSides;
 use crate::sync::{DiffOptions, DiffReport, NotCompared, RowDifference, TableDiff, diff};
 
 #[derive(Debug, Args)]
@@ -54,20 +52,20 @@ fn compare(arguments: &DiffArgs) -> crate::error::Result<Exit> {
     let selection = arguments.selected.selection(&[])?;
     let (a, b) = target::sides(&arguments.a, &arguments.b, arguments.database.as_deref())?;
     let [a, b] = arguments.proxy.apply([&a, &b])?;
-    let mut opened = open_both(&a, &b, arguments.selected.site.as_ref(), Access::Read, false)?;
+    let mut opened = OpenSides::to_compare(&a, &b, arguments.selected.site.as_ref())?;
     let mut options = DiffOptions { selection, rows: arguments.rows, ..DiffOptions::default() };
     options.looks.extend(arguments.settle);
     let mut progress = Progress::new(arguments.json);
-    let report = diff(&mut (opened.0.as_mut(), opened.1.as_mut()), &options, &mut |event| {
+    let report = diff(&mut opened.ends(), &options, &mut |event| {
         progress.show(&event);
     });
     progress.clear();
     let report = report?;
     match arguments.json {
-        true => print(&lines(&report, progress.began(), traffic(&opened)))?,
+        true => print(&lines(&report, progress.began(), opened.traffic()))?,
         false => {
             print(&text(&report, arguments))?;
-            print_line(cost(progress.began(), traffic(&opened)))?;
+            print_line(cost(progress.began(), opened.traffic()))?;
         }
     }
     Ok(if report.equal() { Exit::Yes } else { Exit::No })

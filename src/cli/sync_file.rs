@@ -13,7 +13,7 @@ use super::new_path;
 use super::output::note;
 use super::proxy::{ProxyArgs, with_proxy};
 use super::sync::{
-    DEFAULT_EVERY, LogCommand, SyncCommand, delete_limit, serve_metrics, without_secrets,
+    DEFAULT_EVERY, DeleteLimits, GivenLimit, follow, follow_log, serve_metrics, without_secrets,
 };
 use crate::codes;
 use crate::config::{Address, units};
@@ -22,8 +22,11 @@ use crate::endpoint::watch::WatchOptions;
 use crate::error::{Error, Result};
 use crate::net::proxy::Proxy;
 use crate::reloading::{self, Reloading, SecretFile};
+use crate::sync::SyncOptions;
 use crate::sync::log::monitor::Monitor;
-use crate::sync::{MaxDelete, SyncOptions};
+use crate::sync::repeat::errors::GiveUp;
+use crate::sync::repeat::log::LogTask;
+use crate::sync::repeat::task::SyncTask;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -52,12 +55,19 @@ struct RawSync {
     overlap: Option<String>,
     walk: Option<String>,
     state: Option<std::path::PathBuf>,
-    max_delete: Option<String>,
+    max_delete: Option<OneOrMore>,
     yes: bool,
     create: bool,
     constraints: bool,
     limit_rate: Option<String>,
     proxy: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(untagged, expecting = "a string, or a list of strings")]
+enum OneOrMore {
+    One(String),
+    More(Vec<String>),
 }
 
 /// One resolved `[[sync]]` table.
@@ -76,11 +86,11 @@ impl ResolvedSync {
     /// Retries after errors, because other syncs share the process.
     fn serve(self, monitor: Monitor, json: bool, stop: &AtomicBool) -> Outcome {
         let ResolvedSync { a, b, site, every, options, watch } = self;
-        let sync = SyncCommand { a, b, site, options, json };
-        let Some(watch) = watch else { return sync.serve(every, stop) };
-        let command = LogCommand { sync, watch, every, finish: false, monitor };
+        let sync = SyncTask { a, b, site, options };
+        let Some(watch) = watch else { return follow(sync, every, GiveUp::Never, json, stop) };
+        let task = LogTask { sync, watch, every, finish: false, monitor };
         // The other syncs continue, so the message cannot wait for the end of the process.
-        Ok(command.run(stop, |_| true).unwrap_or_else(Failure::report))
+        Ok(follow_log(&task, GiveUp::Never, json, stop).unwrap_or_else(Failure::report))
     }
 }
 
@@ -166,7 +176,17 @@ fn resolve(file: &Path, raw: RawSync) -> Result<ResolvedSync> {
             invalid(file, format!("limit_rate = {text:?}: write a size a second, such as 1MiB/s"))
         })
     });
-    let max_delete = raw.max_delete.as_deref().map(str::parse::<MaxDelete>).transpose();
+    let limits = match raw.max_delete {
+        None => Vec::new(),
+        Some(OneOrMore::One(limit)) => vec![limit],
+        Some(OneOrMore::More(limits)) => limits,
+    };
+    let given: Vec<GivenLimit> = limits
+        .iter()
+        .map(|text| text.parse().map_err(|e| invalid(file, e)))
+        .collect::<Result<_>>()?;
+    let limits =
+        DeleteLimits { given: &given, yes: raw.yes, is_unattended: !raw.log || raw.site.is_some() };
     let selected = SelectionArgs {
         tables: raw.tables,
         exclude: raw.exclude,
@@ -186,11 +206,9 @@ fn resolve(file: &Path, raw: RawSync) -> Result<ResolvedSync> {
             constraints: raw.constraints,
             overlap: time("overlap", raw.overlap.as_ref(), defaults.overlap)?,
             walk_within: time("walk", raw.walk.as_ref(), defaults.walk_within)?,
-            max_delete: delete_limit(max_delete.map_err(|e| invalid(file, e))?, raw.yes),
-            yes: raw.yes,
             limit_rate: limit.transpose()?,
             state_file: raw.state,
-            ..defaults
+            ..limits.into_options()
         },
     })
 }
@@ -280,7 +298,7 @@ mod tests {
         .unwrap();
         assert_eq!(syncs.len(), 2);
         assert_eq!(syncs[0].every, Duration::from_secs(5));
-        assert_eq!(syncs[0].options.max_delete, MaxDelete::Rows(3));
+        assert_eq!(syncs[0].options.max_delete, crate::sync::MaxDelete::Rows(3));
         assert_eq!(syncs[0].options.selection.versions, [("t".into(), "v".into())]);
         assert_eq!(syncs[0].options.selection.filters, [("t".into(), "v > 3".into())]);
     }

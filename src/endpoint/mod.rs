@@ -367,6 +367,13 @@ pub trait Endpoint: Send {
         Ok(None)
     }
 
+    /// The time by the database's own clock, in seconds of Unix time. A file has this machine's clock.
+    #[doc(hidden)]
+    fn current_time(&mut self) -> Result<u64> {
+        let since_1970 = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
+        Ok(since_1970.map_or(0, |since| since.as_secs()))
+    }
+
     /// Identifies this database, and for a mirror also the application's file. Empty if the endpoint cannot tell.
     #[doc(hidden)]
     fn identities(&mut self) -> Result<Vec<DatabaseIdentity>> {

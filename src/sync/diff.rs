@@ -16,12 +16,13 @@ use crate::error::Result;
 
 use super::event::{Event, Events};
 use super::find::compare::{Found, LOOKED_UP, Totals, compare, rows_of_both};
-use super::find::long_reads::is_long;
+use super::find::snapshot::Snapshot;
+use super::guard::unreadable::{is_unreadable, locate};
 use super::options::DiffOptions;
 use super::pair::central;
 use super::pair::shadows;
 use super::pair::{NotCompared, Pair, Pairs};
-use super::repeat::give_way;
+use super::repeat::give_way::{self, Patience};
 use super::sides::{Ends, Sides};
 use super::write::held::show_key;
 
@@ -119,9 +120,15 @@ pub fn diff(
     events: &mut Events<'_>,
 ) -> Result<DiffReport> {
     let stop = AtomicBool::new(false);
-    give_way::retry(&mut Sides::of(ends), &stop, events, &|_, _| {}, |sides, events| {
-        diff_once(sides, options, events)
-    })
+    let sides = &mut Sides::of(ends);
+    let compare =
+        |sides: &mut Sides<'_>, events: &mut Events<'_>| diff_once(sides, options, events);
+    match give_way::retry(sides, &stop, Patience::Long, events, &|_, _| {}, compare) {
+        Err(error) if is_unreadable(&error) => {
+            Err(locate(sides, &options.selection, |_| false)?.unwrap_or(error))
+        }
+        report => report,
+    }
 }
 
 fn diff_once(
@@ -138,16 +145,8 @@ fn diff_once(
         events(Event::Note(&warning));
     }
     estimate(sides, &pairs, events);
-    if is_long(sides, pairs.pairs.iter()) {
-        sides.both(|end, _| end.begin_apart())?;
-        let warnings = sides.both(|end, _| end.snapshot_warning())?;
-        for warning in [warnings.0, warnings.1].iter().flatten() {
-            events(Event::Note(warning));
-        }
-    } else {
-        sides.both(|end, _| end.begin())?;
-    }
-    let report = diff_pairs(sides, &pairs, options, events);
+    let first = first_looks(sides, &pairs, options, events);
+    let report = first.and_then(|first| recheck(sides, &pairs, first, options));
     let ended = sides.both(|end, _| end.end());
     let report = report?;
     ended?;
@@ -179,28 +178,53 @@ fn size(pairs: &Pairs) -> Event<'static> {
     }
 }
 
-fn diff_pairs(
+/// Compares all tables, in one snapshot of each side.
+fn first_looks(
     sides: &mut Sides<'_>,
     pairs: &Pairs,
     options: &DiffOptions,
     events: &mut Events<'_>,
+) -> Result<(Vec<TableComparison>, Instant)> {
+    let began = Instant::now();
+    let (mut of_a, mut of_b) =
+        sides.both(|end, side| Snapshot::for_diff(end, side, &pairs.pairs))?;
+    of_a.check_lock(sides.a, false, events)?;
+    of_b.check_lock(sides.b, false, events)?;
+    let mut compare_all = |sides: &mut Sides<'_>| -> Result<Vec<TableComparison>> {
+        let mut looks = Vec::new();
+        for pair in &pairs.pairs {
+            events(Event::Comparing { table: pair.name() });
+            let look = first_look(sides, pair)?;
+            events(Event::Compared { table: pair.name(), differing: look.counts.values().sum() });
+            looks.push(look);
+        }
+        for (pair, look) in pairs.pairs.iter().zip(&mut looks) {
+            look.again(sides, pair, options)?;
+        }
+        Ok(looks)
+    };
+    let looks = of_a.with(sides.a, |a| of_b.with(sides.b, |b| compare_all(&mut Sides { a, b })))?;
+    Ok((looks, began))
+}
+
+/// Reads the differing rows again after each pause. `began` is the time of the first snapshots.
+fn recheck(
+    sides: &mut Sides<'_>,
+    pairs: &Pairs,
+    (mut first, mut began): (Vec<TableComparison>, Instant),
+    options: &DiffOptions,
 ) -> Result<DiffReport> {
-    let (mut first, mut began) = (Vec::new(), Instant::now());
-    for pair in &pairs.pairs {
-        events(Event::Comparing { table: pair.name() });
-        let look = first_look(sides, pair)?;
-        events(Event::Compared { table: pair.name(), differing: look.counts.values().sum() });
-        first.push(look);
-    }
-    for pause in std::iter::once(None).chain(options.looks.iter().map(Some)) {
+    for pause in &options.looks {
         if first.iter().all(|look| look.keys.is_empty()) {
             break;
         }
-        if let Some(pause) = pause {
-            std::thread::sleep(pause.saturating_sub(began.elapsed()));
-            began = Instant::now();
-            sides.both(|end, _| end.begin())?;
-        }
+        std::thread::sleep(pause.saturating_sub(began.elapsed()));
+        began = Instant::now();
+        sides.both(|end, _| {
+            end.end()?;
+            // A recheck needs no snapshot, so a SQLite file is locked only during each lookup.
+            if end.engine() == Engine::Sqlite { Ok(()) } else { end.begin().map(drop) }
+        })?;
         for (pair, look) in pairs.pairs.iter().zip(&mut first) {
             look.again(sides, pair, options)?;
         }

@@ -26,8 +26,8 @@ pub(super) fn report_changes(
     job: &mut TableJob<'_>,
     writing: &mut WriteContext<'_>,
 ) -> Result<()> {
-    if let Some(since) = job.since.clone() {
-        add_newer_rows(sides, job, since.as_deref())?;
+    if let Some(from) = job.trust.new_rows().map(|new| new.from.clone()) {
+        add_newer_rows(sides, job, Some(&from))?;
     }
     if job.pair.plan_b().filter.is_some() && !job.pair.plan_b().is_multiset() {
         reclassify_hidden(sides, job, writing.sources.rival(job.pair))?;
@@ -80,12 +80,11 @@ fn reclassify_hidden(
 }
 
 fn would_hold(job: &mut TableJob<'_>, key: Key, cause: &Error) {
-    if (job.held.len() as u64) < MOST_HELD || job.held.contains_key(&key) {
+    if (job.held.rows.len() as u64) < MOST_HELD || job.held.rows.contains_key(&key) {
         let held = Held::new(job.pair.name(), &key, None, cause, now());
-        job.held.insert(key, held);
+        job.held.rows.insert(key, held);
     } else {
-        job.refused += 1;
-        cause.message().clone_into(&mut job.why_refused);
+        job.outcome.skip(1, cause.message().to_owned());
     }
 }
 
@@ -132,7 +131,7 @@ fn add_newer_rows(
         Ok(())
     };
     a.since(job.pair.plan_a(), since, false, &mut |key, row| {
-        if !known.contains(key) && !job.walk.as_ref().is_some_and(|walk| walk.contains(key)) {
+        if !known.contains(key) && !job.scan.covers(key) {
             group.push((key.to_vec(), row.to_vec()));
         }
         if group.len() >= LOOKED_UP { add(&mut group) } else { Ok(()) }

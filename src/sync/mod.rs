@@ -41,12 +41,13 @@ mod find;
 mod guard;
 mod job;
 pub(crate) mod log;
+mod memory;
 pub mod options;
 pub mod pair;
-pub(crate) mod record;
+mod record;
 pub(crate) mod repeat;
 pub mod run;
-pub(crate) mod sides;
+mod sides;
 mod write;
 
 pub use diff::{DiffReport, RowDifference, TableDiff, diff};

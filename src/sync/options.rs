@@ -84,11 +84,16 @@ pub struct SyncOptions {
     pub overlap: Duration,
     /// The limit on deletes per table.
     pub max_delete: MaxDelete,
+    /// Tables with a limit of their own, instead of `max_delete`.
+    pub max_delete_by_table: Vec<(String, MaxDelete)>,
+    /// Use the guard for syncs that nobody watches. A table without a limit of its own may then also lose a few rows
+    /// each day. While the guard pauses a table, all tables postpone their updates too, and only new rows go on.
+    pub unattended_guard: bool,
     /// Ignore `max_delete`.
     pub yes: bool,
     /// Bytes per second on each connection. If neither endpoint has a connection, bytes of written rows per second.
     pub limit_rate: Option<u64>,
-    /// Held rows are tried again though they have not changed.
+    /// Retry all held rows now, whatever that costs.
     pub force_retry: bool,
     /// How long a batch should take, unless the latency to B calls for longer batches.
     pub batch_target: Duration,
@@ -120,6 +125,8 @@ impl Default for SyncOptions {
             constraints: false,
             overlap: Duration::from_secs(600),
             max_delete: MaxDelete::Percent(20.0),
+            max_delete_by_table: Vec::new(),
+            unattended_guard: false,
             yes: false,
             limit_rate: None,
             force_retry: false,

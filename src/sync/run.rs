@@ -1,38 +1,43 @@
 //! One round of sync: compare, write, verify.
 //!
 //! ```text
-//!  look       recent rows, new rows, ranges ─▶ work                           look
-//!  guard      too many deletes? nothing more is written
-//!  put        tables in the order of parents, in batches                      fill
+//!  look       recent rows, new rows, ranges ─▶ work                           find
+//!  guard      too many deletes? then nothing is written, or only new rows     guard
+//!  put        tables in the order of parents, in batches                      write
 //!  remove     tables in the order of children
-//!  try again  what is held, as long as something of it goes in                retry
+//!  try again  what is held and due, as long as something of it goes in
 //!  prove      B's digest beside that of A's snapshot
 //! ```
 //!
 //! All of A is read in one snapshot: whatever is written there meanwhile is the next round's.
 
 use std::sync::atomic::AtomicBool;
+use std::time::Instant;
 
 use crate::endpoint::survey::Measure;
 use crate::endpoint::{Applied, Endpoint, Engine, Range, Summary};
 use crate::error::Result;
 
 use super::dry_run::report_changes;
-use super::event::{Event, Events};
+use super::event::Events;
 use super::find::compare::Totals;
 use super::find::look::look;
 use super::find::questions::ask;
+use super::find::snapshot::{FileReading, Snapshot};
+use super::find::surplus;
 use super::find::versions;
 use super::find::work::Counts;
-use super::guard::deletes::{guard, would_stop};
+use super::guard::deletes::{guard, record_losses, would_stop};
 use super::guard::pause::{Paused, Pauses};
 use super::guard::source_check;
-use super::job::TableJob;
+use super::job::{Outcome, Saving, Scan, TableJob, Trust};
+use super::memory::SyncMemory;
 use super::options::SyncOptions;
 use super::pair::prepare::prepare;
-use super::pair::{NotCompared, Pair};
+use super::pair::{NotCompared, Pair, Pairs, indexes};
+use super::record::filled;
 use super::record::keep::StateStore;
-use super::repeat::give_way::{self, UnreportedWrites};
+use super::repeat::give_way::{self, Patience, UnreportedWrites};
 use super::sides::{Ends, Side, Sides};
 use super::write::apply::{OnWait, WriteContext};
 use super::write::blocked::cycle::Cycle;
@@ -41,7 +46,8 @@ use super::write::blocked::relink::{complete, unlink};
 use super::write::fill::{put, remove};
 use super::write::held::Held;
 use super::write::rate::Rate;
-use super::write::retry::{release_equal, retry_held};
+use super::write::retry::retry_held;
+use super::write::schedule::Due;
 
 /// The maximum of rounds if B keeps differing after it was written.
 const ROUNDS: usize = 3;
@@ -90,6 +96,8 @@ pub struct TableReport {
     pub columns_central: Vec<String>,
     /// Rows that were found only in B, and were not deleted because another table is paused.
     pub postponed_deletes: u64,
+    /// Rows that differ, and were not updated because the delete guard has paused a table.
+    pub postponed_updates: u64,
 }
 
 impl TableReport {
@@ -136,23 +144,44 @@ pub fn sync_once(
     stop: &AtomicBool,
     events: &mut Events<'_>,
 ) -> Result<SyncReport> {
-    sync_reporting_waits(&mut Sides::of(ends), options, stop, events, &|_, _| {})
+    let context = RunContext { options, stop, on_wait: &|_, _| {} };
+    sync_with_memory(&mut Sides::of(ends), context, &mut SyncMemory::default(), events)
 }
 
-pub(super) fn sync_reporting_waits(
+/// Like [`sync_once`], for a process that has synced before.
+pub(super) fn sync_with_memory(
     sides: &mut Sides<'_>,
-    options: &SyncOptions,
-    stop: &AtomicBool,
+    context: RunContext<'_>,
+    memory: &mut SyncMemory,
     events: &mut Events<'_>,
-    on_wait: OnWait<'_>,
 ) -> Result<SyncReport> {
-    let mut pauses = Pauses::new(options);
-    let mut unreported = UnreportedWrites::default();
+    let began = Instant::now();
+    let mut pauses = Pauses::new(context.options);
+    memory.obstacles.recall(&mut pauses)?;
+    memory.guard.waiting.clear();
+    let report = rounds(sides, context, &mut pauses, memory, events);
+    memory.obstacles.update(&pauses, began);
+    report
+}
+
+fn rounds(
+    sides: &mut Sides<'_>,
+    context: RunContext<'_>,
+    pauses: &mut Pauses,
+    memory: &mut SyncMemory,
+    events: &mut Events<'_>,
+) -> Result<SyncReport> {
+    let RunContext { options, stop, on_wait } = context;
+    let patience = if pauses.is_enabled() { Patience::Short } else { Patience::Long };
+    let mut run = Run {
+        context,
+        memory,
+        unreported: UnreportedWrites::default(),
+        reading: FileReading::Excerpt,
+    };
     let mut attempt = |sides: &mut Sides<'_>, pauses: &mut Pauses| {
-        give_way::retry(sides, stop, events, on_wait, |sides, events| {
-            give_way::until_sorted(|| {
-                round(sides, RunContext { options, stop, on_wait }, pauses, &mut unreported, events)
-            })
+        give_way::retry(sides, stop, patience, events, on_wait, |sides, events| {
+            give_way::until_sorted(|| run.round(sides, pauses, events))
         })
     };
     let mut report = pauses.run(sides, options, &mut attempt)?;
@@ -171,6 +200,7 @@ pub(super) fn sync_reporting_waits(
                 continue;
             };
             table.postponed_deletes = next.postponed_deletes;
+            table.postponed_updates = next.postponed_updates;
             table.applied += next.applied;
             (table.held, table.totals) = (next.held, next.totals.or(table.totals));
             table.compared_at = next.compared_at;
@@ -186,7 +216,7 @@ fn unfinished(report: &SyncReport) -> bool {
     let changed = |table: &TableReport| {
         table.held.is_empty()
             && table.put_aside == 0
-            && table.postponed_deletes == 0
+            && table.postponed_deletes + table.postponed_updates == 0
             && table.totals.is_some_and(|totals| !totals.equal())
     };
     report.tables.iter().any(|table| changed(table) || table.is_doubted)
@@ -194,119 +224,200 @@ fn unfinished(report: &SyncReport) -> bool {
 
 /// What the caller passes to every round of a run.
 #[derive(Clone, Copy)]
-struct RunContext<'a> {
-    options: &'a SyncOptions,
-    stop: &'a AtomicBool,
-    on_wait: OnWait<'a>,
+pub(super) struct RunContext<'a> {
+    pub options: &'a SyncOptions,
+    pub stop: &'a AtomicBool,
+    pub on_wait: OnWait<'a>,
 }
 
-fn round(
-    sides: &mut Sides<'_>,
-    RunContext { options, stop, on_wait }: RunContext<'_>,
-    pauses: &mut Pauses,
-    unreported: &mut UnreportedWrites,
-    events: &mut Events<'_>,
-) -> Result<SyncReport> {
-    let rate = Rate::apply_to(sides, options.limit_rate);
-    let pairs = prepare(sides, options, pauses, events, |_, _| Ok(()))?;
-    let mut keep = StateStore::for_sync(sides, options)?;
-    keep.preload(sides.b)?;
-    if !options.dry_run {
-        keep.ensure_loaded_unfinished(sides.b)?;
+/// What the attempts and rounds of one run share.
+struct Run<'r> {
+    context: RunContext<'r>,
+    memory: &'r mut SyncMemory,
+    unreported: UnreportedWrites,
+    reading: FileReading,
+}
+
+impl Run<'_> {
+    fn round(
+        &mut self,
+        sides: &mut Sides<'_>,
+        pauses: &mut Pauses,
+        events: &mut Events<'_>,
+    ) -> Result<SyncReport> {
+        loop {
+            let reading = self.reading;
+            match self.attempt(sides, pauses, events) {
+                Err(_) if self.reading != reading => {}
+                report => return report,
+            }
+        }
     }
-    let log_removals = keep.log_removals(sides.b, &pairs.pairs)?;
-    let resets_log = !log_removals.is_empty() && !options.dry_run;
-    if resets_log {
-        keep.write(sides.b, pairs.pairs[0].plan_b(), &log_removals)?;
+
+    fn attempt(
+        &mut self,
+        sides: &mut Sides<'_>,
+        pauses: &mut Pauses,
+        events: &mut Events<'_>,
+    ) -> Result<SyncReport> {
+        let RunContext { options, stop, on_wait } = self.context;
+        let rate = Rate::apply_to(sides, options.limit_rate);
+        let mut pairs = prepare(sides, options, pauses, events, |_, _| Ok(()))?;
+        pairs.pairs =
+            write_order(&pairs.pairs).into_iter().map(|at| pairs.pairs[at].clone()).collect();
+        let mut keep = StateStore::for_sync(sides, options)?;
+        keep.preload(sides.b)?;
+        if !options.dry_run {
+            keep.ensure_loaded_unfinished(sides.b)?;
+        }
+        let mut writing = WriteContext::new(options, stop, events, keep);
+        writing.rate = rate;
+        writing.on_wait = on_wait;
+        writing.memory = std::mem::take(self.memory);
+        let report = self.sync_tables(sides, &pairs, &mut writing, pauses);
+        *self.memory = writing.memory;
+        report
     }
-    let mut jobs = Vec::new();
-    let ordered: Vec<&Pair> =
-        write_order(&pairs.pairs).into_iter().map(|at| &pairs.pairs[at]).collect();
-    for at in 0..ordered.len() {
-        let kept = keep.load(sides.b, ordered[at])?;
-        jobs.push(TableJob::new(&ordered, at, kept, sides.b.engine()));
+
+    /// `pairs` are in write order.
+    fn sync_tables(
+        &mut self,
+        sides: &mut Sides<'_>,
+        pairs: &Pairs,
+        writing: &mut WriteContext<'_>,
+        pauses: &mut Pauses,
+    ) -> Result<SyncReport> {
+        let options = writing.options;
+        let log_removals = writing.keep.log_removals(sides.b, &pairs.pairs)?;
+        let resets_log = !log_removals.is_empty() && !options.dry_run;
+        if resets_log {
+            writing.keep.write(sides.b, pairs.pairs[0].plan_b(), &log_removals)?;
+        }
+        let mut jobs = Vec::new();
+        let ordered = Vec::from_iter(&pairs.pairs);
+        for at in 0..ordered.len() {
+            let kept = writing.keep.load(sides.b, ordered[at])?;
+            jobs.push(TableJob::new(&ordered, at, kept, sides.b.engine()));
+        }
+        pauses.apply(&mut jobs);
+        writing.sources = source_check::load(sides, &mut jobs, writing)?;
+        let done = self.in_snapshot(sides, &pairs.pairs, &mut jobs, writing, pauses);
+        let ended = sides.both(|end, _| end.end());
+        self.unreported.add(&jobs);
+        done?;
+        ended?;
+        if resets_log {
+            // A running `--log` has begun again meanwhile, and this round may have replaced its rows with older ones.
+            writing.keep.write(sides.b, pairs.pairs[0].plan_b(), &log_removals)?;
+        }
+        indexes::build(sides.b, &pairs.pairs, writing)?;
+        filled::update(sides.b, &pairs.pairs, writing)?;
+        if options.prove && !options.dry_run {
+            prove(sides.b, &mut jobs, options)?;
+        }
+        self.unreported.move_into(&mut jobs);
+        let tables = jobs.into_iter().map(|job| job.report(sides.b)).collect();
+        let only_b = pairs.only_b.iter().map(|table| table.name.clone()).collect();
+        let paused = pauses.report(source_check::vanished(&writing.sources, &pairs.only_b));
+        Ok(SyncReport { tables, rounds: 0, only_b, paused, not_synced: pairs.not_compared.clone() })
     }
-    let mut writing = WriteContext::new(options, stop, events, keep);
-    writing.rate = rate;
-    writing.on_wait = on_wait;
-    pauses.apply(&mut jobs);
-    writing.sources = source_check::load(sides, &mut jobs, &mut writing)?;
-    let done = in_snapshot(sides, &mut jobs, &mut writing, pauses);
-    let ended = sides.both(|end, _| end.end());
-    unreported.add(&jobs);
-    done?;
-    ended?;
-    if resets_log {
-        // A running `--log` has begun again meanwhile, and this round may have replaced its rows with older ones.
-        writing.keep.write(sides.b, pairs.pairs[0].plan_b(), &log_removals)?;
+
+    fn in_snapshot(
+        &mut self,
+        sides: &mut Sides<'_>,
+        tables: &[Pair],
+        jobs: &mut [TableJob<'_>],
+        writing: &mut WriteContext<'_>,
+        pauses: &mut Pauses,
+    ) -> Result<()> {
+        let options = writing.options;
+        let mut snapshot = Snapshot::for_round(sides, jobs, options, self.reading)?;
+        snapshot.check_lock(
+            sides.a,
+            options.pause_tables || sides.b.site().is_some(),
+            writing.events,
+        )?;
+        let facts = snapshot.facts();
+        writing.memory.retries.begin_round();
+        let done = snapshot.with(sides.a, |a| {
+            let sides = &mut Sides { a, b: &mut *sides.b };
+            look(sides, jobs, facts, writing)?;
+            let guarded = guard(sides, jobs, writing, pauses);
+            if options.dry_run {
+                jobs.iter_mut().try_for_each(|job| report_changes(sides, job, writing))?;
+                return would_stop(guarded, writing.events);
+            }
+            guarded?;
+            write_and_record(sides, tables, jobs, writing)
+        });
+        if snapshot.was_too_small() {
+            self.reading = FileReading::Copy;
+        }
+        done
     }
-    super::pair::indexes::build(sides.b, &pairs.pairs, &mut writing)?;
-    if options.prove && !options.dry_run {
-        prove(sides.b, &mut jobs, options)?;
-    }
-    unreported.move_into(&mut jobs);
-    let tables = jobs.into_iter().map(|job| job.report(sides.b)).collect();
-    let only_b = pairs.only_b.iter().map(|table| table.name.clone()).collect();
-    let paused = pauses.report(source_check::vanished(&writing.sources, &pairs.only_b));
-    Ok(SyncReport { tables, rounds: 0, only_b, paused, not_synced: pairs.not_compared.clone() })
 }
 
 impl TableJob<'_> {
     fn report(self, b: &dyn Endpoint) -> TableReport {
-        let mut held: Vec<Held> = self.held.into_values().collect();
+        let mut held: Vec<Held> = self.held.rows.into_values().collect();
         held.sort_by(|a, b| a.key.cmp(&b.key));
+        let Outcome { applied, skipped, postponed_deletes, postponed_updates, needs_another_round } =
+            self.outcome;
         TableReport {
             table: self.pair.name().to_owned(),
             found: self.work.counts,
-            applied: self.applied,
+            applied,
             held,
-            totals: self.totals,
+            totals: self.scan.totals(),
             compared_at: self.position.compared_at,
-            put_aside: self.refused,
-            why_put_aside: self.why_refused,
-            is_doubted: self.is_doubted,
+            put_aside: skipped.as_ref().map_or(0, |skipped| skipped.rows),
+            why_put_aside: skipped.map(|skipped| skipped.why).unwrap_or_default(),
+            is_doubted: needs_another_round,
             columns_only_b: self.pair.agreement.only_b.clone(),
             columns_computed: self.pair.computed(),
             columns_central: self.pair.central_columns(b),
-            postponed_deletes: self.postponed_deletes,
+            postponed_deletes,
+            postponed_updates,
         }
     }
 }
 
-fn in_snapshot(
+fn write_and_record(
     sides: &mut Sides<'_>,
+    tables: &[Pair],
     jobs: &mut [TableJob<'_>],
     writing: &mut WriteContext<'_>,
-    pauses: &mut Pauses,
 ) -> Result<()> {
-    let is_long = look(sides, jobs, writing)?;
-    let guarded = guard(sides, jobs, writing, pauses);
-    if writing.options.dry_run {
-        jobs.iter_mut().try_for_each(|job| report_changes(sides, job, writing))?;
-        return would_stop(guarded, writing.events);
-    }
-    guarded?;
-    if is_long && let Some(warning) = sides.a.snapshot_warning()? {
-        (writing.events)(Event::Note(&warning));
-    }
     sides.b.end()?;
     source_check::record(sides.b, jobs, writing)?;
     // The first writes may remove the evidence of a restore, which an interrupted round would need again.
-    let void = jobs.iter().filter(|job| job.went_back && job.must_begin_anew());
+    let void =
+        jobs.iter().filter(|job| matches!(job.trust, Trust::Restored) && job.must_begin_anew());
     writing.save_positions(sides.b, void.map(|job| (job.pair, job.position.unknown())))?;
-    write_differences(sides, jobs, writing)?;
+    write_differences(sides, tables, jobs, writing)?;
     for job in jobs.iter_mut() {
         versions::check_counts(sides.b, job, writing.events)?;
+        surplus::check_after_writes(job, writing.memory.retries.due == Due::All);
+        record_losses(job, writing);
+        if job.outcome.needs_another_round {
+            writing.memory.retries.wake_waiting();
+        }
     }
-    let unsaved = jobs.iter().filter(|job| job.is_position_unsaved);
-    writing.save_positions(sides.b, unsaved.map(|job| (job.pair, job.position.clone())))?;
+    let unsaved = jobs.iter().filter(|job| matches!(job.saving, Saving::AtEnd)).map(|job| {
+        (
+            job.pair,
+            if job.has_unwritten_rows() { job.position.unknown() } else { job.position.clone() },
+        )
+    });
+    writing.save_positions(sides.b, unsaved)?;
     jobs.iter().for_each(|job| job.report_held(writing.events));
     Ok(())
 }
 
-/// Writes each job's work in batches, and retries the held rows.
+/// Writes each job's work in batches, and retries the held rows. `tables` are all tables of the sync, in write order.
 pub(super) fn write_differences(
     sides: &mut Sides<'_>,
+    tables: &[Pair],
     jobs: &mut [TableJob<'_>],
     writing: &mut WriteContext<'_>,
 ) -> Result<()> {
@@ -322,8 +433,7 @@ pub(super) fn write_differences(
     for job in jobs.iter_mut().rev() {
         remove(sides.b, job, writing)?;
     }
-    retry_held(sides, jobs, writing)?;
-    release_equal(sides, jobs, writing)?;
+    retry_held(sides, tables, jobs, writing)?;
     cycles.iter().for_each(|cycle| cycle.explain(jobs, writing.events));
     Ok(())
 }
@@ -333,11 +443,14 @@ fn prove(b: &mut dyn Endpoint, jobs: &mut [TableJob<'_>], options: &SyncOptions)
     // On a server, a write can change any other table. The list of triggers lacks rules, triggers on partitions and
     // those that MySQL hides, so only --follow relies on it: its next round compares the tables again.
     let may_change_others = |job: &TableJob<'_>| {
-        job.applied.written() > 0 && (!options.pause_tables || !job.pair.b.triggers.is_empty())
+        job.outcome.applied.written() > 0
+            && (!options.pause_tables || !job.pair.b.triggers.is_empty())
     };
     let checks_all = b.engine() != Engine::Sqlite && jobs.iter().any(may_change_others);
     let unproved = |job: &&mut TableJob<'_>| {
-        job.totals.is_some_and(|totals| checks_all || job.applied.written() > 0 || !totals.equal())
+        job.scan.totals().is_some_and(|totals| {
+            checks_all || job.outcome.applied.written() > 0 || !totals.equal()
+        })
     };
     let jobs: Vec<_> = jobs.iter_mut().filter(unproved).collect();
     if jobs.is_empty() {
@@ -349,7 +462,7 @@ fn prove(b: &mut dyn Endpoint, jobs: &mut [TableJob<'_>], options: &SyncOptions)
     let mut answers = ask(b, Side::B, &questions)?;
     for job in jobs {
         let Summary { rows, digest, .. } = answers.take();
-        if let Some(totals) = &mut job.totals {
+        if let Scan::Whole(Some(totals)) | Scan::FirstLoad(Some(totals)) = &mut job.scan {
             (totals.rows[Side::B], totals.digests[Side::B]) = (rows, digest);
         }
     }

@@ -100,6 +100,10 @@ pub(super) fn authorize_call(context: &SessionContext, call: &Call) -> Result<()
             | Operation::Claim(..)
             | Operation::Report(..)
             | Operation::Release(_) => Ok(()),
+            Operation::Approve(_) | Operation::Acknowledge(..) => Err(who.denied_to_site(
+                "decide for the centre",
+                "use a token without --site, or connect to the central database itself",
+            )),
             Operation::Forget(_) | Operation::Retire(..) => Err(who.denied_to_site(
                 "remove its site from the list",
                 "use a token without --site, or connect to the central database itself",

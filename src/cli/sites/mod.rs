@@ -1,5 +1,6 @@
 //! `sites`: lists the sites that sync into a central database, with problems first.
 
+mod decide;
 mod obstacles;
 mod retire;
 
@@ -47,6 +48,14 @@ pub struct SitesArgs {
     /// With --delete-rows: does not ask.
     #[arg(long, requires = "delete_rows", conflicts_with_all = ["release", "max_age"])]
     yes: bool,
+    /// Lets the site make the deletes and updates that its delete guard has stopped, and prints their numbers. The approval
+    /// is valid for a day, and only for the source that has asked.
+    #[arg(long, requires = "site", conflicts_with_all = ["release", "forget", "max_age", "acknowledge"])]
+    approve: bool,
+    /// Accepts that sites no longer fill this table or column, so that it is no problem any more. Without --site, this
+    /// applies to all sites that report it now.
+    #[arg(long, value_name = "TABLE[.COLUMN]", conflicts_with_all = ["release", "forget", "max_age"])]
+    acknowledge: Option<String>,
     #[command(flatten)]
     proxy: ProxyArgs,
     /// Prints one JSON object per line.
@@ -60,6 +69,8 @@ pub fn run(arguments: &SitesArgs) -> Outcome {
     let arguments = &SitesArgs { b, ..arguments.clone() };
     let done = match &arguments.site {
         Some(site) if arguments.delete_rows => return retire::run(arguments, site),
+        Some(site) if arguments.approve => decide::approve(arguments, site),
+        _ if arguments.acknowledge.is_some() => decide::acknowledge(arguments),
         Some(site) if arguments.release || arguments.forget => change(arguments, site),
         _ => list(arguments),
     };
@@ -119,8 +130,16 @@ fn list(arguments: &SitesArgs) -> Result<Exit> {
         let which = arguments.site.as_ref().map_or("any site".to_owned(), Site::to_string);
         print_line(format_args!("{} has no record of {which}", b.address()))?;
     } else {
-        let headings =
-            ["SITE", "STATE", "LAST ROUND", "LAST COMPARISON", "HELD", "PAUSED", "LAST ERROR"];
+        let headings = [
+            "SITE",
+            "STATE",
+            "LAST ROUND",
+            "LAST COMPARISON",
+            "HELD",
+            "PAUSED",
+            "LAST ERROR",
+            "RELEASE",
+        ];
         let rows: Vec<_> = sites.iter().map(|site| site.row(now)).collect();
         print(&table::align(&headings, &rows))?;
         for site in &sites {
@@ -153,6 +172,7 @@ impl ListedSite {
             number(record.held_rows()),
             record.paused_tables().count().to_string(),
             error,
+            printable(record.release.as_deref().unwrap_or("unknown")),
         ]
     }
 
@@ -192,7 +212,14 @@ impl ListedSite {
                 held => format!("has {}", counted(held as usize, "held row")),
             };
             lines.push(format!("{} {state}: {}", table.table, table.reason));
+            if table.unfilled {
+                let command =
+                    quoting::command("syncline sites B --acknowledge {}", &[&table.table]);
+                lines.push(format!("if that is intended, run `{command}`"));
+            }
         }
+        lines.extend(record.progress.iter().map(|progress| format!("is sending {progress}")));
+        lines.extend(decide::question(record, now));
         lines
     }
 
@@ -215,6 +242,9 @@ impl ListedSite {
             "paused": record.paused_tables().collect::<Vec<_>>(),
             "tables": record.tables().collect::<Vec<_>>(),
             "last_error": error,
+            "release": record.release,
+            "waiting": record.questions.waiting().collect::<Vec<_>>(),
+            "progress": record.progress,
             "refused_sources": refused.collect::<Vec<_>>(),
         })
     }

@@ -1,7 +1,8 @@
 //! `sync`: makes one database equal to another, once or continuously.
 
+mod changes;
 mod command;
-mod follow_log;
+mod delete_limits;
 mod log;
 mod report;
 
@@ -12,7 +13,6 @@ use clap::{ArgGroup, Args};
 
 use super::comparison::{SelectionArgs, duration, refused};
 use super::exit::Outcome;
-use super::output::note;
 use super::proxy::ProxyArgs;
 use super::runtime::stop_on_signals;
 use super::{new_path, sync_file, target};
@@ -20,11 +20,14 @@ use crate::config::{Address, units};
 use crate::endpoint::watch::WatchOptions;
 use crate::error::Error;
 use crate::reloading::Reloading;
+use crate::sync::SyncOptions;
 use crate::sync::log::monitor::Monitor;
-use crate::sync::{MaxDelete, SyncOptions};
-use command::is_transient;
-pub(super) use command::{SyncCommand, without_secrets};
-pub(super) use log::{DEFAULT_EVERY, LogCommand, serve_metrics};
+use crate::sync::repeat::errors::GiveUp;
+use crate::sync::repeat::log::LogTask;
+use crate::sync::repeat::task::SyncTask;
+pub(super) use command::{follow, without_secrets};
+pub(super) use delete_limits::{DeleteLimits, GivenLimit};
+pub(super) use log::{DEFAULT_EVERY, follow_log, serve_metrics};
 
 /// Arguments that would have no effect with `--config`.
 const CONFLICTS_WITH_CONFIG: [&str; 27] = [
@@ -136,9 +139,11 @@ pub struct SyncArgs {
     /// Keeps the position in this file, and makes no table in B for it.
     #[arg(long, value_name = "FILE")]
     pub state: Option<PathBuf>,
-    /// Stops before more of a table than this is deleted: a number of rows, or a share. The default is 20%.
-    #[arg(long, value_name = "20%")]
-    pub max_delete: Option<MaxDelete>,
+    /// Stops before more of a table than this is deleted: a number of rows, or a share. TABLE=LIMIT gives one table its own
+    /// limit, and may be given several times. The default is 20%; with --follow or --site, a table may also lose 100 rows
+    /// a day, but not more than half of a table of over 20 rows.
+    #[arg(long, value_name = "[TABLE=]LIMIT")]
+    pub max_delete: Vec<GivenLimit>,
     /// Deletes rows without the limit of --max-delete.
     #[arg(long)]
     pub yes: bool,
@@ -148,7 +153,7 @@ pub struct SyncArgs {
     pub limit_rate: Option<u64>,
     #[command(flatten)]
     proxy: ProxyArgs,
-    /// Tries held rows again although they have not changed.
+    /// Retries all held rows now, including the large ones.
     #[arg(long)]
     pub force_retry: bool,
     /// Prints one JSON object per line.
@@ -167,31 +172,22 @@ fn rate(text: &str) -> Result<u64, String> {
         .ok_or_else(|| "write a size a second, such as 1MiB/s".into())
 }
 
-/// Applies the default, and warns if `--yes` overrides a limit that the user has set.
-pub(super) fn delete_limit(given: Option<MaxDelete>, yes: bool) -> MaxDelete {
-    if let Some(limit) = given.filter(|_| yes) {
-        note(format_args!(
-            "warning: --max-delete {limit} has no effect, because --yes allows all deletes"
-        ));
-    }
-    given.unwrap_or(SyncOptions::default().max_delete)
-}
-
 impl SyncArgs {
     fn options(&self) -> crate::error::Result<SyncOptions> {
+        let is_unattended = self.follow || self.selected.site.is_some();
+        let limits = DeleteLimits { given: &self.max_delete, yes: self.yes, is_unattended };
         Ok(SyncOptions {
             selection: self.selected.selection(&self.versions)?,
             dry_run: self.dry_run,
             create: self.create,
             constraints: self.constraints,
             overlap: self.overlap,
-            max_delete: delete_limit(self.max_delete, self.yes),
-            yes: self.yes,
+
             limit_rate: self.limit_rate,
             force_retry: self.force_retry,
             walk_within: self.walk,
             state_file: self.state.clone(),
-            ..SyncOptions::default()
+            ..limits.into_options()
         })
     }
 }
@@ -208,15 +204,15 @@ pub fn run(arguments: &SyncArgs) -> Outcome {
     let options = arguments.options().map_err(refuse)?;
     new_path::check_sync("", &b, arguments.state.as_deref()).map_err(refuse)?;
     let [a, b] = arguments.proxy.apply([&a, &b]).map_err(refuse)?;
-    let job = SyncCommand {
+    let json = arguments.json;
+    let task = SyncTask {
         a: Reloading::new(a),
         b: Reloading::new(b),
         site: arguments.selected.site.clone(),
         options,
-        json: arguments.json,
     };
     if arguments.undo_finish {
-        return job.undo_finish().map_err(refuse);
+        return command::undo_finish(&task, json).map_err(refuse);
     }
     if arguments.log || arguments.finish {
         let monitor = Monitor::default();
@@ -225,11 +221,11 @@ pub fn run(arguments: &SyncArgs) -> Outcome {
         }
         let SyncArgs { slot, publication, every, finish, .. } = arguments;
         let watch = WatchOptions { slot: slot.clone(), publication: publication.clone() };
-        let command = LogCommand { sync: job, watch, every: *every, finish: *finish, monitor };
-        return command.run(&stop, is_transient);
+        let task = LogTask { sync: task, watch, every: *every, finish: *finish, monitor };
+        return follow_log(&task, GiveUp::IfLasting, json, &stop);
     }
     match arguments.follow {
-        false => job.once(&stop).map_err(refuse),
-        true => job.follow(arguments.every, &stop, is_transient),
+        false => command::once(&task, json, &stop).map_err(refuse),
+        true => follow(task, arguments.every, GiveUp::IfLasting, json, &stop),
     }
 }

@@ -32,6 +32,9 @@ pub(super) fn sentence(table: &TableReport) -> String {
     if table.postponed_deletes > 0 {
         parts.push(format!("{} postponed", counted(table.postponed_deletes as usize, "delete")));
     }
+    if table.postponed_updates > 0 {
+        parts.push(format!("{} postponed", counted(table.postponed_updates as usize, "update")));
+    }
     if table.put_aside > 0 {
         parts.push(format!("{} refused", number(table.put_aside)));
     }
@@ -49,6 +52,7 @@ pub(super) fn table_line(table: &TableReport) -> Json {
         "inserted": table.applied.inserted, "updated": table.applied.updated, "deleted": table.applied.deleted,
         "held": table.held.len(), "equal": table.totals.map(|totals| totals.equal()),
         "refused_together": table.put_aside, "postponed_deletes": table.postponed_deletes,
+        "postponed_updates": table.postponed_updates,
         "columns_only_in_b": table.columns_only_b,
         "columns_not_compared": ([&table.columns_computed[..], &table.columns_central].concat()),
     });
@@ -155,7 +159,7 @@ fn verdict(report: &SyncReport, options: &SyncOptions) -> String {
             counted(held + aside as usize, "row")
         ),
         () if held > 0 => format!(
-            "{} held; all other rows arrived. A held row is retried when it changes, or with --force-retry\n", counted(held, "row")
+            "{} held; all other rows arrived. Later runs retry the held rows\n", counted(held, "row")
         ),
         () if proved => proof(report, options),
         () if report.done() && !options.selection.columns.is_empty() => {

@@ -24,6 +24,8 @@ pub mod form;
 mod json;
 pub(super) mod moment;
 
+pub(crate) use moment::unix_time;
+
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use crate::change::{Digest, Value, ValueRef};

@@ -11,7 +11,7 @@
 //! no form. A timestamp without a zone is one in UTC, as SQLite's own functions take it. Left out: years before 1 and
 //! after 9999, and `infinity`: they stay as they were written.
 
-use crate::change::calendar::{add_days, parse_date};
+use crate::change::calendar::{add_days, parse_date, unix_seconds};
 
 /// A timestamp, in UTC.
 pub(super) fn moment(text: &str, digits: u8) -> Option<String> {
@@ -26,6 +26,14 @@ pub(super) fn moment(text: &str, digits: u8) -> Option<String> {
     let date = add_days(parse_date(&date)?, minutes.div_euclid(1440))?;
     let minutes = minutes.rem_euclid(1440);
     Some(format!("{date} {:02}:{:02}{}", minutes / 60, minutes % 60, &clock[5..]))
+}
+
+/// The whole seconds from 1970 to a date or a timestamp.
+pub(crate) fn unix_time(text: &str) -> Option<i64> {
+    let moment = moment(text, 9)?;
+    let (date, clock) = moment.split_once(' ')?;
+    let seconds: i64 = clock.get(6..8)?.parse().ok()?;
+    Some(unix_seconds(parse_date(date)?) + i64::from(minutes_of(clock)?) * 60 + seconds)
 }
 
 /// A date. Behind it may stand its first moment, as some drivers write dates, and nothing else.

@@ -224,6 +224,10 @@ impl Endpoint for MysqlEndpoint {
         super::registry::answer(self, request)
     }
 
+    fn current_time(&mut self) -> Result<u64> {
+        super::registry::RecordStore::clock(self)
+    }
+
     fn server_instance(&mut self) -> Result<Option<String>> {
         registry::server_instance(&mut self.session)
     }

@@ -391,6 +391,10 @@ impl Endpoint for PostgresEndpoint {
         Ok(rows.iter().map(|row| DatabaseIdentity::new(row.get(0), row.get(1))).collect())
     }
 
+    fn current_time(&mut self) -> Result<u64> {
+        super::registry::RecordStore::clock(self)
+    }
+
     fn server_instance(&mut self) -> Result<Option<String>> {
         registry::server_instance(self.session()?)
     }

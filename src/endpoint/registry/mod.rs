@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   sync --site    Claim ─▶ the round ─▶ Report       a second source is refused before it writes
-//!   sites          List, Release, Forget
+//!   sites          List, Release, Forget, Approve, Acknowledge
 //! ```
 //!
 //! Requests are answered where the database connection is, so each costs one round trip to a gateway. A record is an
@@ -11,8 +11,10 @@
 //!
 //! Every time in a record comes from B's clock. Sites send only durations, and their text is cut to a fixed length.
 //!
-//! [`ownership`] decides which source may write, [`syncs`] keeps the last rounds, and [`record`] judges a site's health.
+//! [`ownership`] decides which source may write, [`syncs`] keeps the last rounds, [`approval`] answers the delete
+//! guard, and [`record`] judges a site's health.
 
+pub(crate) mod approval;
 pub(crate) mod ownership;
 pub(crate) mod record;
 pub(super) mod request;
@@ -74,7 +76,8 @@ pub(super) fn answer(
         Operation::List(site) => list(store, site.as_ref()).map(reply),
         Operation::Claim(site, claim) => update(store, site, |record, now| {
             record.is_forgotten = false;
-            ClaimReply { verdict: record.ownership.claim(claim, now) }
+            let verdict = record.ownership.claim(claim, now);
+            ClaimReply { verdict, approved: record.questions.approved(&claim.source.instance, now) }
         }),
         Operation::Report(site, report) => {
             update(store, site, |record, now| record.report(report, now))
@@ -86,6 +89,14 @@ pub(super) fn answer(
         Operation::Forget(site) => {
             require_record(store, site)?;
             update(store, site, |record, _| record.forget())
+        }
+        Operation::Approve(site) => {
+            require_record(store, site)?;
+            update(store, site, SiteRecord::approve)
+        }
+        Operation::Acknowledge(site, name) => {
+            require_record(store, site)?;
+            update(store, site, |record, _| record.acknowledge(name))
         }
         Operation::Obstacles(site) => {
             let records = list(store, site.as_ref())?.sites;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::approval::{Questions, WaitingChanges};
 use super::ownership::{Ownership, push_bounded};
 use super::syncs::{FinishedRound, SyncRecord, TableProblem, record_round};
 use super::text::bounded;
@@ -29,6 +30,17 @@ pub(crate) struct SiteRecord {
     /// The site is not listed until it syncs again.
     #[serde(default)]
     pub is_forgotten: bool,
+    /// The release of Syncline that has reported last.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub release: Option<String>,
+    #[serde(default, skip_serializing_if = "Questions::is_empty")]
+    pub questions: Questions,
+    /// The unfilled tables and columns that no longer count as problems.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    acknowledged: Vec<String>,
+    /// What the present round is sending.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub progress: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,6 +64,16 @@ pub(crate) struct SiteReport {
     pub selection: String,
     pub lease_seconds: u64,
     pub outcome: RoundOutcome,
+    #[serde(default = "last_release_without_name")]
+    pub release: String,
+    /// The changes that wait for the delete guard.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub waiting: Vec<WaitingChanges>,
+}
+
+/// No earlier release has sites.
+fn last_release_without_name() -> String {
+    "0.4.0".to_owned()
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -62,6 +84,8 @@ pub(crate) enum RoundOutcome {
         code: String,
         message: String,
     },
+    /// The round goes on, and is sending a large row. Only a gateway that takes rows in pieces gets this.
+    Sending(String),
     /// The sync is exiting.
     Stopped,
 }
@@ -76,6 +100,10 @@ impl SiteRecord {
             is_failing: false,
             failed_syncs: Vec::new(),
             is_forgotten: false,
+            release: None,
+            questions: Questions::default(),
+            acknowledged: Vec::new(),
+            progress: None,
         }
     }
 
@@ -94,6 +122,14 @@ impl SiteRecord {
             self.is_forgotten = false;
         }
         let selection = bounded(&report.selection);
+        self.progress = None;
+        if let Some(owner) = self.ownership.owner.as_ref().filter(|_| is_owner) {
+            self.release = Some(bounded(&report.release));
+            // Another failure does not answer the guard's question.
+            if matches!(report.outcome, RoundOutcome::Finished(_)) || !report.waiting.is_empty() {
+                self.questions.record(&selection, &owner.instance, &report.waiting);
+            }
+        }
         match &report.outcome {
             RoundOutcome::Finished(round) if is_owner => {
                 self.failed_syncs.retain(|sync| !round.selects_all && sync.selection != selection);
@@ -102,6 +138,7 @@ impl SiteRecord {
                     self.ownership.record_comparison(hash);
                 }
                 record_round(&mut self.syncs, selection, round, now);
+                self.forget_filled();
             }
             // This source lost the site during its round, and may have overwritten the owner's rows.
             RoundOutcome::Finished(_) => self.ownership.require_comparison(),
@@ -114,8 +151,36 @@ impl SiteRecord {
                 push_bounded(&mut self.failed_syncs, FailedSync { selection, error });
                 self.is_failing = true;
             }
+            RoundOutcome::Sending(progress) => self.progress = Some(bounded(progress)),
             RoundOutcome::Stopped => {}
         }
+    }
+
+    /// Returns the approved changes, of which there are none if the owner has asked nothing.
+    pub fn approve(&mut self, now: u64) -> Vec<WaitingChanges> {
+        let Some(owner) = &self.ownership.owner else { return Vec::new() };
+        self.questions.approve(&owner.instance, now)
+    }
+
+    /// Returns whether the site has reported this table or column as unfilled.
+    pub fn acknowledge(&mut self, name: &str) -> bool {
+        let problem =
+            self.all_tables().find(|it| it.unfilled && it.table.eq_ignore_ascii_case(name));
+        let Some(name) = problem.map(|problem| problem.table.clone()) else { return false };
+        if !self.acknowledged.contains(&name) {
+            self.acknowledged.push(name);
+        }
+        true
+    }
+
+    /// What is filled again needs a new acknowledgement the next time. A paused table does not report its columns.
+    fn forget_filled(&mut self) {
+        let mut acknowledged = std::mem::take(&mut self.acknowledged);
+        acknowledged.retain(|name| {
+            let table = name.rsplit_once('.').map_or(&**name, |(table, _)| table);
+            self.all_tables().any(|it| it.table == *name || it.paused && it.table == table)
+        });
+        self.acknowledged = acknowledged;
     }
 
     /// The oldest of the syncs' last rounds that ended without an error.
@@ -128,8 +193,13 @@ impl SiteRecord {
         self.syncs.iter().map(|sync| sync.last_comparison).min().flatten()
     }
 
-    pub fn tables(&self) -> impl Iterator<Item = &TableProblem> {
+    fn all_tables(&self) -> impl Iterator<Item = &TableProblem> {
         self.syncs.iter().flat_map(|sync| &sync.tables)
+    }
+
+    /// The tables and columns with problems that nobody has acknowledged.
+    pub fn tables(&self) -> impl Iterator<Item = &TableProblem> {
+        self.all_tables().filter(|it| !(it.unfilled && self.acknowledged.contains(&it.table)))
     }
 
     /// The newest error from which its sync has not recovered.

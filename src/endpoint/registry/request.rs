@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::approval::WaitingChanges;
 use super::ownership::{Claim, Verdict};
 use super::record::{SiteRecord, SiteReport};
 use crate::codes;
@@ -28,6 +29,10 @@ pub(crate) enum Operation {
     Release(Site),
     /// Removes the site's record. Its rows stay.
     Forget(Site),
+    /// Approves the changes that wait for the site's delete guard, and returns them.
+    Approve(Site),
+    /// Accepts that the site no longer fills this table or `TABLE.COLUMN`. Returns whether the site has reported that.
+    Acknowledge(Site, String),
     /// Lists the central constraints that hold rows of one site, or of any site.
     Obstacles(Option<Site>),
     /// One step of deleting the site's rows.
@@ -42,6 +47,8 @@ impl Operation {
             Operation::Claim(site, _)
             | Operation::Report(site, _)
             | Operation::Release(site)
+            | Operation::Approve(site)
+            | Operation::Acknowledge(site, _)
             | Operation::Retire(site, _)
             | Operation::Forget(site) => Some(site),
         }
@@ -55,6 +62,8 @@ impl Operation {
     pub fn audited(&self) -> Option<&'static str> {
         match self {
             Operation::Release(_) => Some("site_release"),
+            Operation::Approve(_) => Some("site_approve"),
+            Operation::Acknowledge(..) => Some("site_acknowledge"),
             Operation::Forget(_) | Operation::Retire(_, Step::Finish) => Some("site_forget"),
             Operation::Retire(_, Step::Start) => Some("site_delete_rows"),
             Operation::Retire(_, Step::Preview | Step::Delete { .. }) | Operation::Obstacles(_) => {
@@ -75,6 +84,8 @@ pub(crate) struct SiteList {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ClaimReply {
     pub verdict: Verdict,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub approved: Vec<WaitingChanges>,
 }
 
 pub(crate) fn unsupported(address: &str) -> Error {

@@ -25,6 +25,9 @@ pub(crate) struct TableProblem {
     pub held: u64,
     pub paused: bool,
     pub reason: String,
+    /// The site no longer fills this table, or this `TABLE.COLUMN`, which a person at the centre can acknowledge.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unfilled: bool,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -111,6 +114,7 @@ pub(crate) fn bounded_tables(tables: &[TableProblem]) -> Vec<TableProblem> {
             others.table = "(other tables)".into();
             others.held = others.held.saturating_add(table.held);
             others.paused |= table.paused;
+            others.unfilled &= table.unfilled;
         } else {
             let reason = bounded(&table.reason);
             out.push(TableProblem { table: bounded(&table.table), reason, ..*table });

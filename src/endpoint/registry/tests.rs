@@ -38,6 +38,8 @@ fn finish(record: &mut SiteRecord, process: &str, round: FinishedRound, now: u64
             selection: String::new(),
             lease_seconds: 0,
             outcome,
+            release: "0.5.0".into(),
+            waiting: Vec::new(),
         },
         now,
     );
@@ -101,7 +103,8 @@ fn a_record_stays_small_and_printable() {
     for n in 0..200 {
         claim(record, &format!("{n}{text}"), 0);
     }
-    let table = TableProblem { table: text.clone(), held: 2, paused: false, reason: text };
+    let table =
+        TableProblem { table: text.clone(), held: 2, paused: false, reason: text, unfilled: false };
     finish(record, "a", FinishedRound { tables: vec![table; 500], ..Default::default() }, 0);
     assert_eq!(record.held_rows(), 1000);
     let stored = serde_json::to_string(record).unwrap();

@@ -110,6 +110,15 @@ fn file_id(path: &Path) -> Option<(u64, u64)> {
     path.metadata().ok().map(|file| (file.dev(), file.ino()))
 }
 
+/// The size of the endpoint's database, if it is a local SQLite file that nobody can write while it is read.
+pub(crate) fn bytes_locked_by_readers(endpoint: &mut dyn Endpoint) -> Result<Option<u64>> {
+    let Some(connection) = endpoint.sqlite_connection() else { return Ok(None) };
+    if !snapshot_copy::blocks_writers(connection).map_err(failed)? {
+        return Ok(None);
+    }
+    snapshot_copy::size(connection).map(Some).map_err(failed)
+}
+
 impl SqliteEndpoint {
     /// Opens a file. One that is to be written may be new.
     pub fn open(path: &Path, access: Access) -> Result<SqliteEndpoint> {

@@ -1,6 +1,6 @@
 //! A snapshot of a file that does not keep other programs from writing to it.
 //!
-//! Without a write-ahead log SQLite lets no program commit while another one reads. A read that takes long reads a copy
+//! Without a write-ahead log SQLite lets no program commit while another one reads. A reader that may have to wait reads a copy
 //! instead. The copy is taken in steps, between which other programs can write; SQLite begins again if they did, and the
 //! last attempt is made in one step.
 
@@ -24,13 +24,20 @@ pub(super) fn blocks_writers(connection: &Connection) -> rusqlite::Result<bool> 
     Ok(mode != "wal" && mode != "memory")
 }
 
-/// Copies a file into the directory for temporary files. The copy has no name there: it goes with its connection.
+pub(super) fn size(connection: &Connection) -> rusqlite::Result<u64> {
+    let sql = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size";
+    connection.query_row(sql, [], |row| row.get(0)).map(i64::unsigned_abs)
+}
+
+/// Copies a file into the directory for temporary files, or else beside the original. The copy has no name there: it
+/// goes with its connection.
 pub(super) fn copy(from: &Connection, timeout: Duration) -> rusqlite::Result<Connection> {
-    let directory = std::env::temp_dir();
-    if !has_room(from, &directory)? {
-        return Err(failure(ffi::SQLITE_FULL));
-    }
-    let file = NamedTempFile::new_in(&directory).map_err(|_| failure(ffi::SQLITE_CANTOPEN))?;
+    let bytes = size(from)?;
+    let beside = from.path().and_then(|path| Path::new(path).parent()).map(Path::to_owned);
+    let directories = std::iter::once(std::env::temp_dir()).chain(beside);
+    let mut roomy = directories.filter(|directory| has_room(directory, bytes));
+    let file = roomy.find_map(|directory| NamedTempFile::new_in(directory).ok());
+    let file = file.ok_or_else(|| failure(ffi::SQLITE_FULL))?;
     let mut copy = Connection::open(file.path())?;
     drop(file);
     copy.execute_batch("PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF")?;
@@ -39,11 +46,9 @@ pub(super) fn copy(from: &Connection, timeout: Duration) -> rusqlite::Result<Con
 }
 
 /// Whether the copy leaves half of the free space to others.
-fn has_room(from: &Connection, directory: &Path) -> rusqlite::Result<bool> {
-    let sql = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size";
-    let bytes: i64 = from.query_row(sql, [], |row| row.get(0))?;
+fn has_room(directory: &Path, bytes: u64) -> bool {
     let free = statvfs(directory).map(|about| about.f_bavail.saturating_mul(about.f_frsize));
-    Ok(free.is_ok_and(|free| free / 2 >= bytes.unsigned_abs()))
+    free.is_ok_and(|free| free / 2 >= bytes)
 }
 
 fn failure(code: i32) -> rusqlite::Error {

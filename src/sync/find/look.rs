@@ -9,16 +9,21 @@ use crate::endpoint::survey::Measure;
 use crate::endpoint::{Endpoint, Engine, PlannedColumn, Range, Summary, Type};
 use crate::error::{Kind, Result};
 
-use super::compare::{Found, Totals, find_differences, totals};
-use super::long_reads::{is_long, is_long_write};
+use super::compare::{Found, Totals, find_differences, rows_of, totals};
 use super::questions::{Question, ask, ask_both};
 use super::recent;
-use super::versions::{TINY, are_doubted};
+use super::snapshot::SnapshotFacts;
+use super::surplus;
+use super::versions::{CHEAP_ROWS, is_counted};
 use super::walk;
+use super::work::Work;
+use crate::endpoint::chunk::Difference;
 use crate::sync::event::Event;
 use crate::sync::guard::key_collisions::refuse_collisions;
+use crate::sync::guard::limit::DeleteLimit;
 use crate::sync::guard::source_check;
-use crate::sync::job::TableJob;
+use crate::sync::job::{Scan, TableJob};
+use crate::sync::options::SyncOptions;
 use crate::sync::pair::Pair;
 use crate::sync::sides::{Side, Sides};
 use crate::sync::write::apply::{WriteContext, now};
@@ -26,45 +31,20 @@ use crate::sync::write::blocked::cycle::Cycle;
 use crate::sync::write::blocked::relink::complete;
 use crate::sync::write::fill::put;
 
-/// Begins the snapshots, and fills each job's `work`. Returns whether A was asked for a snapshot that lets other
-/// programs write meanwhile.
+/// Fills each job's `work`. A's snapshot has begun.
 pub(in crate::sync) fn look(
     sides: &mut Sides<'_>,
     jobs: &mut [TableJob<'_>],
-    writing: &mut WriteContext<'_>,
-) -> Result<bool> {
-    let whole = jobs.iter().filter(|job| !job.kept.is_known() || are_doubted(job.pair, &job.kept));
-    if !is_long(sides, whole.map(|job| job.pair)) {
-        let horizon = sides.a.begin()?;
-        recent::check(sides, jobs, horizon, writing.options)?;
-        let blocks_writers = sides.a.snapshot_warning()?.is_some();
-        let whole =
-            jobs.iter().filter(|job| walk::needs_whole(job, writing.options)).map(|job| job.pair);
-        if !(blocks_writers && (is_long(sides, whole) || is_long_write(sides.a, jobs)?)) {
-            send_and_compare(sides, jobs, writing)?;
-            if !(blocks_writers && is_long_write(sides.a, jobs)?) {
-                return Ok(false);
-            }
-        }
-        jobs.iter_mut().for_each(TableJob::begin_again);
-    }
-    let horizon = sides.a.begin_apart()?;
-    recent::check(sides, jobs, horizon, writing.options)?;
-    send_and_compare(sides, jobs, writing)?;
-    Ok(true)
-}
-
-fn send_and_compare(
-    sides: &mut Sides<'_>,
-    jobs: &mut [TableJob<'_>],
+    snapshot: SnapshotFacts,
     writing: &mut WriteContext<'_>,
 ) -> Result<()> {
     let options = writing.options;
+    recent::check(sides, jobs, snapshot.horizon, options)?;
     if !options.dry_run && (options.pause_tables || options.yes) {
         put_new_rows(sides, jobs, writing)?;
     }
     walk::plan(sides, jobs, options)?;
-    let Err(error) = compare_ranges(sides, jobs, writing) else { return Ok(()) };
+    let Err(error) = compare_ranges(sides, jobs, snapshot, writing) else { return Ok(()) };
     if !options.dry_run && error.kind() == Kind::Unavailable && error.code() != codes::ENDPOINT_BUSY
     {
         // The first error is the one to report.
@@ -73,13 +53,44 @@ fn send_and_compare(
     Err(error)
 }
 
+/// Compares all rows of each table in which the round would update or delete any, so that the job's counts are those of
+/// the whole table. A table that only gains rows keeps its position.
+pub(in crate::sync) fn count_all_changes(
+    sides: &mut Sides<'_>,
+    jobs: &mut [TableJob<'_>],
+) -> Result<()> {
+    for job in jobs.iter_mut().filter(|job| !job.scan.is_whole()) {
+        let counts = job.work.counts;
+        if counts.changed + counts.only_in_b > 0 || has_new_version_of_old_row(sides, job)? {
+            job.work = Work::new();
+            walk::advance(job, Scan::Whole(None));
+            compare_range(sides, job, None)?;
+        }
+    }
+    Ok(())
+}
+
+fn has_new_version_of_old_row(sides: &mut Sides<'_>, job: &TableJob<'_>) -> Result<bool> {
+    let Some(new) = job.trust.new_rows() else { return Ok(false) };
+    if new.count > CHEAP_ROWS {
+        // So many lookups cost more than a comparison.
+        return Ok(true);
+    }
+    let mut keys = Vec::new();
+    sides.a.since(job.pair.plan_a(), Some(&new.from), false, &mut |key, _| {
+        keys.push(key.to_vec());
+        Ok(())
+    })?;
+    Ok(!rows_of(sides.b, &job.pair.plan_b().only_key(), &keys)?.is_empty())
+}
+
 /// After the connection broke during the comparison: shortens the walk's next steps, and writes the new rows.
 fn salvage(
     sides: &mut Sides<'_>,
     jobs: &mut [TableJob<'_>],
     writing: &mut WriteContext<'_>,
 ) -> Result<()> {
-    if !jobs.iter().any(|job| job.is_trusted) {
+    if !jobs.iter().any(|job| job.trust.is_confirmed()) {
         return Ok(());
     }
     sides.b.end()?;
@@ -101,7 +112,10 @@ fn put_new_rows(
     jobs: &mut [TableJob<'_>],
     writing: &mut WriteContext<'_>,
 ) -> Result<()> {
-    if jobs.iter().all(|job| job.since.is_none()) {
+    if jobs.iter().all(|job| job.trust.new_rows().is_none()) {
+        return Ok(());
+    }
+    if writing.options.unattended_guard && is_guard_likely(sides, jobs, writing.options)? {
         return Ok(());
     }
     source_check::record(sides.b, jobs, writing)?;
@@ -109,17 +123,17 @@ fn put_new_rows(
     for at in 0..jobs.len() {
         let job = &mut jobs[at];
         let is_in_cycle = cycles.iter().any(|cycle| cycle.tables.contains(&at))
-            || job.deferred.parents.iter().any(|parent| *parent > at);
-        if job.since.is_none() || is_in_cycle {
+            || job.links.deferred.parents.iter().any(|parent| *parent > at);
+        if job.trust.new_rows().is_none() || is_in_cycle || would_be_paused(job, writing.options) {
             continue;
         }
         put(sides, jobs, at, writing)?;
         complete(sides.b, jobs, at, writing)?;
         let job = &mut jobs[at];
         // If rows were skipped, the table's ordinary turn tries all new rows again.
-        if std::mem::take(&mut job.refused) == 0 {
-            job.since = None;
-            if job.recent.is_empty() {
+        if job.outcome.skipped.take().is_none() {
+            job.trust.forget_new_rows();
+            if !job.trust.has_recent() {
                 job.kept = job.position.clone();
             }
         }
@@ -127,20 +141,59 @@ fn put_new_rows(
     Ok(())
 }
 
+/// Whether B's surplus alone trips the guard.
+fn would_be_paused(job: &TableJob<'_>, options: &SyncOptions) -> bool {
+    let Some((a, b)) = job.counted.a.zip(job.rows_in_b()) else { return false };
+    !DeleteLimit::of(job.pair, options).allows(b.saturating_sub(a), b, job.kept.losses, now())
+}
+
+/// Whether the guard is pausing a table, or the row counts show that it is about to. New versions may be updates, which
+/// must then wait in all tables.
+fn is_guard_likely(
+    sides: &mut Sides<'_>,
+    jobs: &mut [TableJob<'_>],
+    options: &SyncOptions,
+) -> Result<bool> {
+    if options.yes {
+        return Ok(false);
+    }
+    let is_uncounted = |job: &TableJob<'_>| {
+        !job.trust.is_confirmed() && job.counted.b.is_none() && is_counted(job.pair)
+    };
+    let uncounted = || {
+        jobs.iter().filter(|job| is_uncounted(job)).map(|job| (job.pair, Measure::Count)).collect()
+    };
+    let (mut of_a, mut of_b) = ask_both(sides, &[uncounted(), uncounted()])?;
+    for job in jobs.iter_mut().filter(|job| is_uncounted(job)) {
+        job.counted.a = Some(of_a.take().rows);
+        job.count_b(of_b.take().rows);
+    }
+    Ok(jobs.iter().any(|job| job.kept.is_guarded || would_be_paused(job, options)))
+}
+
 fn compare_ranges(
     sides: &mut Sides<'_>,
     jobs: &mut [TableJob<'_>],
+    snapshot: SnapshotFacts,
     writing: &mut WriteContext<'_>,
 ) -> Result<()> {
-    if jobs.iter().any(|job| job.walk.is_some() || !job.recent.is_empty()) {
+    if jobs.iter().any(|job| job.scan.range().is_some() || job.trust.has_recent()) {
         sides.b.begin()?;
     }
     let surveyed = survey_ranges(sides, jobs, writing.options.dry_run)?;
     for (job, surveyed) in jobs.iter_mut().zip(surveyed) {
         (writing.events)(Event::Comparing { table: job.pair.name() });
-        compare_table(sides, job, surveyed)?;
-        if walk::extend_for_guard(sides, job, writing.options)? {
-            compare_table(sides, job, None)?;
+        compare_range(sides, job, surveyed)?;
+        let has_all_deletes = surplus::search_if_due(sides, job, snapshot, writing.options)?;
+        for (key, difference) in job.trust.take_recent() {
+            let is_found =
+                job.scan.covers(&key) || has_all_deletes && difference == Difference::OnlyInB;
+            if !is_found {
+                job.work.add_row(&key, difference)?;
+            }
+        }
+        if job.scan.is_first_load() || job.work.counts.only_in_a > 0 {
+            refuse_collisions(sides.a, job.pair)?;
         }
         let differing = job.work.counts.all();
         (writing.events)(Event::Compared { table: job.pair.name(), differing });
@@ -157,10 +210,12 @@ fn survey_ranges(
     let mut questions: [Vec<Question<'_>>; 2] = Default::default();
     let mut surveyed = Vec::new();
     for job in jobs.iter_mut() {
-        let Some(range) = &job.walk else { continue };
-        let may_fill = job.is_whole() && !is_dry_run && may_fill(job.pair);
-        if job.is_whole() && is_compared_alone(sides, job.pair) {
-            job.is_first = may_fill && sides.b.nth_key(job.pair.plan_b(), None, 1)?.is_none();
+        let Some(range) = job.scan.range() else { continue };
+        let may_fill = job.scan.is_whole() && !is_dry_run && may_fill(job.pair);
+        if job.scan.is_whole() && is_compared_alone(sides, job.pair) {
+            if may_fill && sides.b.nth_key(job.pair.plan_b(), None, 1)?.is_none() {
+                job.scan = Scan::FirstLoad(None);
+            }
             continue;
         }
         // A's digest is not needed if B turns out to be empty.
@@ -178,7 +233,7 @@ fn survey_ranges(
     for (at, may_fill) in surveyed {
         let in_b = of_b.take();
         match may_fill {
-            true if in_b.rows == 0 => jobs[at].is_first = true,
+            true if in_b.rows == 0 => jobs[at].scan = Scan::FirstLoad(None),
             true => postponed.push((at, in_b)),
             false => totals[at] = Some(paired(of_a.take(), &in_b)),
         }
@@ -196,34 +251,30 @@ fn survey_ranges(
 fn is_compared_alone(sides: &Sides<'_>, pair: &Pair) -> bool {
     let is_direct = |end: &dyn Endpoint| end.sends_every_row() && end.engine() != Engine::Sqlite;
     let has_gateway = !sides.a.sends_every_row() || !sides.b.sends_every_row();
-    let is_large = pair.a.rows.max(pair.b.rows).is_some_and(|rows| rows > TINY);
+    let is_large = pair.a.rows.max(pair.b.rows).is_some_and(|rows| rows > CHEAP_ROWS);
     is_large && (!has_gateway || is_direct(sides.b))
 }
 
-fn compare_table(
+/// Adds the differences in the job's scan to its work.
+fn compare_range(
     sides: &mut Sides<'_>,
     job: &mut TableJob<'_>,
     surveyed: Option<Totals>,
 ) -> Result<()> {
-    if job.is_first {
+    let Some(range) = job.scan.range().cloned() else { return Ok(()) };
+    if job.scan.is_first_load() {
         job.work.add(Found::OnlyInA(Range::ALL, job.pair.a.rows.unwrap_or(0)))?;
-    } else if let Some(range) = &job.walk {
-        let totals = surveyed.map_or_else(|| totals(sides, job.pair, range), Ok)?;
-        find_differences(sides, job.pair, range, totals, &mut |found| job.work.add(found))?;
-        job.totals = job.is_whole().then_some(totals);
-    }
-    if job.walk.as_ref().is_some_and(|range| range.upto.is_none()) {
-        job.position.compared_at = Some(now());
-    }
-    for (key, difference) in std::mem::take(&mut job.recent) {
-        if !job.walks_over(&key) {
-            job.work.add_row(&key, difference)?;
+    } else {
+        let totals = surveyed.map_or_else(|| totals(sides, job.pair, &range), Ok)?;
+        find_differences(sides, job.pair, &range, totals, &mut |found| job.work.add(found))?;
+        if job.scan.is_whole() {
+            job.scan = Scan::Whole(Some(totals));
         }
     }
-    match job.is_first || job.work.counts.only_in_a > 0 {
-        true => refuse_collisions(sides.a, job.pair),
-        false => Ok(()),
+    if range.upto.is_none() {
+        job.position.compared_at = Some(now());
     }
+    Ok(())
 }
 
 /// Whether B's table may be empty, and could then be filled without comparing. Keys that are converted to another type

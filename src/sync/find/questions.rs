@@ -1,7 +1,7 @@
 //! Asks an endpoint about many tables at once.
 
 use crate::endpoint::survey::Measure;
-use crate::endpoint::{Endpoint, Probe, Summary};
+use crate::endpoint::{Endpoint, Plan, Probe, Summary};
 use crate::error::Result;
 
 use crate::sync::pair::Pair;
@@ -40,4 +40,10 @@ pub(in crate::sync) fn ask_both(
     questions: &[Vec<Question<'_>>; 2],
 ) -> Result<(Answers, Answers)> {
     sides.both(|end, side| ask(end, side, &questions[side]))
+}
+
+/// Counts the rows of one table.
+pub(in crate::sync) fn count(end: &mut dyn Endpoint, plan: &Plan) -> Result<u64> {
+    let answers = end.survey(&[Probe { plan, measure: Measure::Count }])?;
+    Ok(Answers(answers.into_iter()).take().rows)
 }

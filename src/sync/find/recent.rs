@@ -11,7 +11,8 @@
 //! - An equal row is a *witness*: A and B share their history up to that version, so a restore of either side can only
 //!   have undone later changes, which are all in the list.
 //! - If rows differ and there is no witness, the position is void, and the table is compared in full.
-//! - If A's row has a lower version than B's, A was restored. That voids the positions of all tables.
+//! - If A's row has a lower version than B's, A was restored. That voids the positions of all tables, as does a clock
+//!   that has gone back.
 //!
 //! Left out: a restore that only undoes deletes, or after which every recent row was written again. The row counts and
 //! the walk find those differences.
@@ -23,14 +24,18 @@ use crate::endpoint::survey::{ListedRow, MAX_LISTED, Measure};
 use crate::endpoint::{Endpoint, Horizon, Key, Summary};
 use crate::error::Result;
 
+use super::clock::{Dating, SourceClock};
 use super::compare::{LOOKED_UP, rows_of};
 use super::questions::{Question, ask, ask_both};
-use super::versions::{TINY, horizon_of, is_counted};
+use super::versions::{CHEAP_ROWS, horizon_of, is_counted};
 use super::walk;
-use crate::sync::job::TableJob;
+use crate::sync::job::{NewRows, TableJob, Trust};
 use crate::sync::options::SyncOptions;
 use crate::sync::sides::{Side, Sides};
 use crate::sync::write::apply::now;
+
+/// Seconds by which this machine's clock may step back without a comparison.
+const CLOCK_TOLERANCE: u64 = 60;
 
 /// What A alone says about a table with a version column.
 struct Source {
@@ -41,6 +46,7 @@ struct Source {
     has_changed: bool,
     /// Where the recent rows begin in this round.
     from: Option<Key>,
+    dating: Dating,
 }
 
 /// Checks all tables that have a version column, and advances their positions in memory.
@@ -51,20 +57,29 @@ pub(in crate::sync) fn check(
     options: &SyncOptions,
 ) -> Result<()> {
     let sources = read_sources(sides.a, jobs)?;
-    let is_void = options.compare_all || check_known(sides, jobs, &sources, options)?;
+    let has_clock_gone_back = jobs.iter().any(|job| job.kept.walked_at > now() + CLOCK_TOLERANCE);
+    let is_void =
+        options.compare_all || has_clock_gone_back || check_known(sides, jobs, &sources, options)?;
     for source in sources {
         let job = &mut jobs[source.at];
-        if is_void {
+        if is_void || matches!(source.dating, Dating::PositionAhead) {
             job.void_position();
         }
+        if job.position.go_back_to(source.newest.as_ref()) && !job.trust.is_confirmed() {
+            job.trust = Trust::Restored;
+        }
         let horizon = horizon_of(job.pair, horizon);
-        job.went_back |= job.position.go_back_to(source.newest.as_ref());
         job.position.ripen(now(), horizon, options.overlap.as_secs());
-        if let Some(newest) = &source.newest {
-            job.position.saw(newest, now(), horizon);
+        let next_mark = match &source.dating {
+            Dating::Past => source.newest.as_ref(),
+            Dating::Ahead(last_past) => last_past.as_ref(),
+            Dating::PositionAhead => None,
+        };
+        if let Some(version) = next_mark {
+            job.position.saw(version, now(), horizon);
         }
         job.position.newest = source.newest;
-        job.rows_of_a = source.rows;
+        job.counted.a = source.rows;
     }
     Ok(())
 }
@@ -80,16 +95,15 @@ fn read_sources(a: &mut dyn Endpoint, jobs: &[TableJob<'_>]) -> Result<Vec<Sourc
     }
     let mut answers = ask(a, Side::A, &questions)?;
     let mut sources = Vec::new();
+    let mut clock = SourceClock::default();
     for job in versioned() {
         let kept = &job.kept;
         let newest = answers.take().key;
         let rows = is_counted(job.pair).then(|| answers.take().rows);
         let has_changed = newest != kept.highest_version() || rows != kept.rows;
-        let from = match has_changed && kept.recent_from.is_some() {
-            true => kept.mark.clone().min(kept.recent_from.clone()),
-            false => kept.mark.clone(),
-        };
-        sources.push(Source { at: job.at, newest, rows, has_changed, from });
+        let from = if has_changed { kept.lowest_recent() } else { kept.mark.clone() };
+        let dating = clock.date(a, job, newest.as_ref())?;
+        sources.push(Source { at: job.at, newest, rows, has_changed, from, dating });
     }
     Ok(sources)
 }
@@ -121,7 +135,9 @@ fn check_known(
     for (source, counts_b) in known {
         let job = &mut jobs[source.at];
         let recent = (of_a.take(), of_b.take());
-        job.rows_of_b = counts_b.then(|| of_b.take().rows.saturating_sub(job.applied.inserted));
+        if counts_b {
+            job.count_b(of_b.take().rows);
+        }
         if check_table(sides, job, source, recent, options)? {
             return Ok(true);
         }
@@ -146,7 +162,7 @@ fn check_table(
     let found = if (of_a.rows, of_a.digest) == (of_b.rows, of_b.digest) {
         Findings { has_witness: of_a.rows > 0, first_new: of_a.key, ..Findings::default() }
     } else if of_a.rows.max(of_b.rows) <= most_listed {
-        compare_listed(sides, job, source.from.as_ref())?
+        compare_listed(sides, job, source)?
     } else if source.rows.is_none()
         && job.kept.mark.is_some()
         && (1..rows / 10).contains(&of_b.rows)
@@ -167,24 +183,15 @@ fn check_table(
         return Ok(false);
     }
     // Without a witness, A may be another database whose versions happen to be higher.
-    let overwrites_much = of_a.newer > 0 && (rows <= TINY || of_a.newer > rows / 5);
-    if !found.has_witness && overwrites_much || may_trip_guard(job, rows, of_a.newer, options) {
+    let overwrites_much = of_a.newer > 0 && (rows <= CHEAP_ROWS || of_a.newer > rows / 5);
+    if !found.has_witness && overwrites_much {
         return Ok(false);
     }
-    job.is_trusted = true;
-    job.since = found.first_new.map(Some);
-    job.recent = found.differences;
-    add_held_rows(sides, job, options)?;
+    let mut recent = found.differences;
+    recent.extend(changed_held_rows(sides, job, options)?);
+    let new = found.first_new.map(|from| NewRows { from, count: of_a.newer });
+    job.trust = Trust::Confirmed { new, recent };
     Ok(false)
-}
-
-/// Whether the row counts suggest more deletes than `--max-delete` allows. The guard must then see all deletes at once,
-/// because the walk would pass them in small steps.
-fn may_trip_guard(job: &TableJob<'_>, rows_of_a: u64, new: u64, options: &SyncOptions) -> bool {
-    let Some(rows_of_b) = job.rows_in_b() else { return false };
-    // Each new row may be an insert that hides a delete. A tiny table is cheap enough to find that out.
-    let hidden = if rows_of_a <= TINY { new } else { 0 };
-    options.max_delete.exceeded_by((rows_of_b + hidden).saturating_sub(rows_of_a), rows_of_b)
 }
 
 #[derive(Default)]
@@ -198,29 +205,31 @@ struct Findings {
 }
 
 /// Compares the rows from a version on, one by one. Held rows are known to differ, and prove nothing.
-fn compare_listed(
-    sides: &mut Sides<'_>,
-    job: &TableJob<'_>,
-    from: Option<&Key>,
-) -> Result<Findings> {
+fn compare_listed(sides: &mut Sides<'_>, job: &TableJob<'_>, source: &Source) -> Result<Findings> {
+    let from = source.from.as_ref();
     let listed = ask(sides.b, Side::B, &[(job.pair, Measure::List(from.cloned()))])?.take().listed;
     let mut of_b: HashMap<&[u8], &ListedRow> = listed.iter().map(|row| (&row.0[..], row)).collect();
-    of_b.retain(|key, _| !job.held.contains_key(*key));
+    of_b.retain(|key, _| !job.held.rows.contains_key(*key));
     let (plan, synced) = (job.pair.plan_a(), job.kept.highest_version());
+    // A row that is dated ahead says nothing about the versions below it.
+    let last_witness = match &source.dating {
+        Dating::Ahead(last_past) => synced.clone().min(last_past.clone()),
+        Dating::Past | Dating::PositionAhead => synced.clone(),
+    };
     let mut found = Findings::default();
     let mut compare = |key: &[u8], row: &[u8], in_b: Option<&ListedRow>| {
         let version = plan.version_of(row)?;
         if let Some(ListedRow(_, version_in_b, hash)) = in_b {
             if *hash == plan.hash(row).0 as u64 {
                 // An interrupted round may have written new rows in any order, so those are no witnesses.
-                found.has_witness |= version <= synced;
+                found.has_witness |= version <= last_witness;
                 return Ok(());
             }
             found.is_restored |= version.is_some() && version < *version_in_b;
         }
         if version > synced {
             found.first_new = found.first_new.take().into_iter().chain(version).min();
-        } else if !job.held.contains_key(key) {
+        } else if !job.held.rows.contains_key(key) {
             let how = if in_b.is_some() { Difference::Changed } else { Difference::OnlyInA };
             found.differences.push((key.to_vec(), how));
         }
@@ -237,20 +246,21 @@ fn compare_listed(
     Ok(found)
 }
 
-/// Adds the held rows that must be retried although their versions are old. Rows that wait are retried in any case.
-fn add_held_rows(
+/// The held rows that must be written although their versions are old. Rows that wait are retried in any case.
+fn changed_held_rows(
     sides: &mut Sides<'_>,
-    job: &mut TableJob<'_>,
+    job: &TableJob<'_>,
     options: &SyncOptions,
-) -> Result<()> {
+) -> Result<Vec<(Key, Difference)>> {
+    let mut changed = Vec::new();
     let (plan, synced) = (job.pair.plan_a(), job.kept.highest_version());
-    let mut refused: HashMap<_, _> = job.held.iter().filter(|(_, held)| !held.waits).collect();
+    let mut refused: HashMap<_, _> = job.held.rows.iter().filter(|(_, held)| !held.waits).collect();
     let keys: Vec<Key> = refused.keys().map(|key| (*key).clone()).collect();
     for keys in keys.chunks(LOOKED_UP) {
         sides.a.rows(plan, keys, &mut |key, row| {
             let is_same = refused.remove(&key.to_vec()).is_some_and(|held| held.is_same(row));
             if (options.force_retry || !is_same) && plan.version_of(row)? <= synced {
-                job.recent.push((key.to_vec(), Difference::Changed));
+                changed.push((key.to_vec(), Difference::Changed));
             }
             Ok(())
         })?;
@@ -259,7 +269,7 @@ fn add_held_rows(
     let gone: Vec<Key> = refused.into_keys().cloned().collect();
     for keys in gone.chunks(LOOKED_UP) {
         let in_b = rows_of(sides.b, &job.pair.plan_b().only_key(), keys)?;
-        job.recent.extend(in_b.into_keys().map(|key| (key, Difference::OnlyInB)));
+        changed.extend(in_b.into_keys().map(|key| (key, Difference::OnlyInB)));
     }
-    Ok(())
+    Ok(changed)
 }

@@ -1,19 +1,17 @@
 //! Decides how far a version column can be relied on, and notices when it has missed a change.
 
-use crate::endpoint::survey::Measure;
 use crate::endpoint::{Endpoint, Horizon, Type};
 use crate::error::Result;
 
-use super::questions::ask;
+use super::questions::count;
 pub use super::version_scan::{VersionScan, b_went_back, look};
 use crate::sync::event::{Event, Events};
-use crate::sync::job::TableJob;
+use crate::sync::job::{Saving, TableJob};
 use crate::sync::pair::Pair;
 use crate::sync::record::position::SyncPosition;
-use crate::sync::sides::Side;
 
-/// A table of at most this many rows is compared in full as soon as the counts show a deleted row.
-pub(in crate::sync) const TINY: u64 = 10_000;
+/// Comparing this many rows costs about as much as a round trip.
+pub(super) const CHEAP_ROWS: u64 = 10_000;
 /// Counting the rows that match a condition reads their keys, which is too costly for larger tables.
 const MAX_COUNTED_WITH_FILTER: u64 = 50_000;
 /// Rounds of full comparison after the version column missed a change.
@@ -39,29 +37,21 @@ pub(in crate::sync) fn is_counted(pair: &Pair) -> bool {
     }
 }
 
-/// Compares the row counts after the writes, and schedules a full comparison if they call for one.
+/// Compares the row counts after the writes, and schedules a full comparison if B lacks rows.
 pub(in crate::sync) fn check_counts(
     b: &mut dyn Endpoint,
     job: &mut TableJob<'_>,
     events: &mut Events<'_>,
 ) -> Result<()> {
-    let (Some(of_a), Some(of_b)) = (job.rows_of_a, job.rows_in_b()) else { return Ok(()) };
-    if job.is_whole() || job.is_doubted || job.refused > 0 {
+    let (Some(of_a), Some(of_b)) = (job.counted.a, job.rows_in_b()) else { return Ok(()) };
+    if job.scan.is_whole() || job.outcome.needs_another_round || job.has_unwritten_rows() {
         return Ok(());
     }
-    let held = job.held.len() as u64;
-    // A new row may wait for the unique value of a row that A has deleted.
-    let waits = job.held.iter().any(|(key, held)| held.waits && !job.before.contains_key(key));
+    let held = job.held.rows.len() as u64;
     // A batch that was repeated after a lost response reports too few inserts, so B is counted again.
-    if of_a > of_b + held
-        && of_a > ask(b, Side::B, &[(job.pair, Measure::Count)])?.take().rows + held
-    {
+    if of_a > of_b + held && of_a > count(b, job.pair.plan_b())? + held {
         doubt(job, events);
-        job.is_position_unsaved = true;
-    } else if of_a <= TINY && (of_b > of_a || waits) {
-        job.position.doubted = job.position.doubted.max(1);
-        job.is_doubted = true;
-        job.is_position_unsaved = true;
+        job.saving = Saving::AtEnd;
     }
     Ok(())
 }
@@ -70,7 +60,7 @@ pub(in crate::sync) fn check_counts(
 pub(in crate::sync) fn doubt(job: &mut TableJob<'_>, events: &mut Events<'_>) {
     let (plan, was_doubted) = (job.pair.plan_a(), job.position.doubted > 0);
     job.position.doubted = DOUBTED;
-    job.is_doubted = !job.is_whole() && is_small(job.pair);
+    job.outcome.needs_another_round = !job.scan.is_whole() && is_small(job.pair);
     let Some(column) = plan.version.map(|at| &plan.columns[at].name).filter(|_| !was_doubted)
     else {
         return;

@@ -144,6 +144,15 @@ impl Work {
         std::mem::take(&mut self.counts.only_in_b)
     }
 
+    /// Forgets the updates, and returns their number.
+    pub(in crate::sync) fn discard_updates(&mut self) -> Result<u64> {
+        let mut inserts = Spool::new();
+        self.puts
+            .each(&mut |record| if record[0] == 1 { inserts.push(&record) } else { Ok(()) })?;
+        self.puts = inserts;
+        Ok(std::mem::take(&mut self.counts.changed))
+    }
+
     /// The ranges of which B has no row, in ascending order.
     pub fn ranges(&self) -> &[Range] {
         &self.ranges

@@ -1,21 +1,24 @@
-//! Checks a round's deletes before any of them is applied, and postpones them while a table is paused.
+//! Checks a round's deletes before any of them is applied, and postpones writes while a table is paused.
 
-use crate::codes;
-use crate::endpoint::Endpoint;
-use crate::endpoint::survey::Measure;
-use crate::error::{Error, Kind, Result};
-
+use super::limit::DeleteLimit;
 use super::outgrown_key::displaced_rows;
 use super::pause::Pauses;
 use super::unequal_keys::lossy_update;
+use crate::codes;
+use crate::endpoint::Endpoint;
+use crate::endpoint::registry::approval::WaitingChanges;
+use crate::error::Result;
 use crate::sync::event::{Event, Events};
-use crate::sync::find::questions::ask;
-use crate::sync::job::TableJob;
+use crate::sync::find::look::count_all_changes;
+use crate::sync::find::questions::count;
+use crate::sync::job::{Permit, Saving, TableJob, Trust};
 use crate::sync::options::SyncOptions;
+use crate::sync::record::position::{Losses, SyncPosition};
 use crate::sync::sides::{Side, Sides};
-use crate::sync::write::apply::WriteContext;
+use crate::sync::write::apply::{WriteContext, now};
 
-/// Ends the round if a table would lose too many rows, or the values of columns that are not synced.
+/// Decides what each table may write. Ends the round if a table would lose too many rows, or the values of columns that
+/// are not synced, unless the other writes can go on without those.
 pub(in crate::sync) fn guard(
     sides: &mut Sides<'_>,
     jobs: &mut [TableJob<'_>],
@@ -25,71 +28,160 @@ pub(in crate::sync) fn guard(
     for job in jobs.iter_mut().filter(|job| job.work.counts.only_in_b > 0) {
         if let Some(cause) = displaced_rows(sides, job)? {
             pauses.refuse(job.pair.name(), cause)?;
-            continue;
         }
-        let cause = match too_many_deletes(sides.b, job, writing.options)? {
-            Some(cause) => Some(cause),
-            None => lossy_update(sides, job)?,
-        };
-        if let Some(cause) = cause {
+    }
+    check_deletes(sides, jobs, writing, pauses)?;
+    for job in jobs.iter_mut().filter(|job| job.work.counts.only_in_b > 0) {
+        if !pauses.contains(job.pair.name())
+            && let Some(cause) = lossy_update(sides, job)?
+        {
             pauses.refuse(job.pair.name(), cause)?;
         }
     }
-    for job in jobs.iter().filter(|job| pauses.contains(job.pair.name())) {
-        // Without a position, every later round compares the whole table, and finds these deletes again.
-        if job.kept != job.kept.unknown() {
-            sides.b.end()?;
-            writing.save_position(sides.b, job.pair, &job.kept.unknown())?;
-        }
+    for job in jobs.iter_mut().filter(|job| pauses.contains(job.pair.name())) {
+        forget_position(sides.b, job, false, writing)?;
     }
     pauses.restart_if_paused(jobs)?;
     jobs.iter_mut().for_each(postpone_deletes);
-    pauses.must_catch_up = jobs.iter().any(|job| job.may_delete && job.position.postponed);
+    pauses.must_catch_up = jobs.iter().any(|job| job.may_delete() && job.position.postponed);
+    Ok(())
+}
+
+/// Applies `--max-delete`.
+fn check_deletes(
+    sides: &mut Sides<'_>,
+    jobs: &mut [TableJob<'_>],
+    writing: &mut WriteContext<'_>,
+    pauses: &mut Pauses,
+) -> Result<()> {
+    let options = writing.options;
+    let mut excessive = find_excessive(sides.b, jobs, pauses, options)?;
+    if !excessive.is_empty() && options.unattended_guard {
+        count_all_changes(sides, jobs)?;
+        excessive = find_excessive(sides.b, jobs, pauses, options)?;
+    }
+    // Under an explicit limit, --follow goes on updating the other tables.
+    let all_wait = !excessive.is_empty() && (options.unattended_guard || !options.pause_tables);
+    let is_waiting = |job: &&TableJob<'_>| {
+        let counts = job.work.counts;
+        excessive.contains(&job.at) || all_wait && counts.only_in_b + counts.changed > 0
+    };
+    let dialogue = &mut writing.memory.guard;
+    let is_approved = jobs.iter().filter(is_waiting).all(|job| {
+        dialogue.covers(&changes(job), DeleteLimit::of(job.pair, options), job.kept.losses, now())
+    });
+    if is_approved {
+        jobs.iter_mut().for_each(|job| job.position.is_guarded = false);
+        pauses.guarded.clear();
+        return Ok(());
+    }
+    dialogue.waiting = jobs.iter().filter(is_waiting).map(changes).collect();
+
+    let (effect, remedy) = match (options.pause_tables, options.unattended_guard) {
+        (false, _) => ("nothing of this round was written", "pass --yes or a larger --max-delete"),
+        (true, false) => ("no table deletes rows until this is resolved", RUN_ONCE),
+        (true, true) => ("no table deletes or updates rows until this is resolved", RUN_ONCE),
+    };
+    let refusals = excessive.iter().map(|at| {
+        let limit = DeleteLimit::of(jobs[*at].pair, options);
+        let WaitingChanges { table, rows, deletes, .. } = changes(&jobs[*at]);
+        let what = format!("{deletes} of {rows} rows of {table} would be deleted");
+        (table, limit.refusal(&what, effect, sides.b.site(), remedy))
+    });
+    let refusals: Vec<_> = refusals.collect();
+    // Without a centre, only a person at this machine can answer, so a sync that has no table left ends.
+    let has_no_table = excessive.len() == jobs.len() && sides.b.site().is_none();
+    if !(options.unattended_guard && pauses.is_enabled()) || has_no_table {
+        return refusals.into_iter().try_for_each(|(table, cause)| pauses.refuse(&table, cause));
+    }
+    pauses.guarded = refusals;
+    for job in jobs {
+        job.permit = Permit::OnlyInserts;
+        job.outcome.postponed_deletes += job.work.discard_deletes();
+        job.outcome.postponed_updates += job.work.discard_updates()?;
+        if job.outcome.postponed_deletes + job.outcome.postponed_updates > 0 {
+            forget_position(sides.b, job, excessive.contains(&job.at), writing)?;
+        }
+    }
+    Ok(())
+}
+
+const RUN_ONCE: &str = "run the sync once with --yes and without --follow";
+
+/// The tables that would lose too many rows, by their index.
+fn find_excessive(
+    b: &mut dyn Endpoint,
+    jobs: &mut [TableJob<'_>],
+    pauses: &Pauses,
+    options: &SyncOptions,
+) -> Result<Vec<usize>> {
+    let mut excessive = Vec::new();
+    for job in jobs.iter_mut().filter(|job| !options.yes && !pauses.contains(job.pair.name())) {
+        let deletes = job.work.counts.only_in_b;
+        if let Some(totals) = job.scan.totals() {
+            job.count_b(totals.rows[Side::B]);
+        } else if deletes > 0 && job.counted.b.is_none() {
+            job.count_b(count(b, job.pair.plan_b())?);
+        }
+        let rows = job.rows_in_b().unwrap_or(0);
+        if !DeleteLimit::of(job.pair, options).allows(deletes, rows, job.kept.losses, now()) {
+            excessive.push(job.at);
+        }
+    }
+    Ok(excessive)
+}
+
+fn changes(job: &TableJob<'_>) -> WaitingChanges {
+    WaitingChanges {
+        table: job.pair.name().to_owned(),
+        rows: job.rows_in_b().unwrap_or(0),
+        deletes: job.work.counts.only_in_b,
+        updates: job.work.counts.changed,
+    }
+}
+
+/// Without a position, every later round compares the whole table, and finds the changes again that this one leaves out.
+fn forget_position(
+    b: &mut dyn Endpoint,
+    job: &mut TableJob<'_>,
+    is_guarded: bool,
+    writing: &mut WriteContext<'_>,
+) -> Result<()> {
+    let unknown = SyncPosition { is_guarded, ..job.kept.unknown() };
+    if job.kept != unknown {
+        b.end()?;
+        writing.save_position(b, job.pair, &unknown)?;
+    }
+    job.position = unknown.clone();
+    job.kept = unknown;
+    job.trust = Trust::Unconfirmed;
     Ok(())
 }
 
 /// The walk moves on past postponed deletes, so the position records that a full comparison must find them again.
 fn postpone_deletes(job: &mut TableJob<'_>) {
-    if !job.may_delete {
-        job.postponed_deletes += job.work.discard_deletes();
-        job.position.postponed |= job.postponed_deletes > 0;
-    } else if job.is_whole() {
+    if !job.may_delete() {
+        job.outcome.postponed_deletes += job.work.discard_deletes();
+        job.position.postponed |= job.outcome.postponed_deletes > 0;
+    } else if job.scan.is_whole() {
         job.position.postponed = false;
     }
 }
 
-fn too_many_deletes(
-    b: &mut dyn Endpoint,
-    job: &TableJob<'_>,
-    options: &SyncOptions,
-) -> Result<Option<Error>> {
-    if options.yes {
-        return Ok(None);
+/// After the writes: counts the deletes towards the day's allowance, unless a person has approved them.
+pub(in crate::sync) fn record_losses(job: &mut TableJob<'_>, writing: &WriteContext<'_>) {
+    let deleted = job.outcome.applied.deleted;
+    if deleted > 0
+        && matches!(DeleteLimit::of(job.pair, writing.options), DeleteLimit::WithAllowance(_))
+    {
+        let rows = job.rows_in_b().unwrap_or(0) + deleted;
+        let is_approved = writing.memory.guard.approved_deletes(job.pair.name(), rows) > 0;
+        job.position.losses =
+            (!is_approved).then(|| Losses::after(job.kept.losses, deleted, rows, now()));
     }
-    let rows = match job.totals.map(|totals| totals.rows[Side::B]).or(job.rows_of_b) {
-        Some(rows) => rows,
-        None => ask(b, Side::B, &[(job.pair, Measure::Count)])?.take().rows,
-    };
-    let deletes = job.work.counts.only_in_b;
-    if !options.max_delete.exceeded_by(deletes, rows) {
-        return Ok(None);
+    if (job.position.losses, job.position.is_guarded) != (job.kept.losses, job.kept.is_guarded) {
+        job.saving = Saving::AtEnd;
     }
-    let (effect, hint) = match options.pause_tables {
-        true => (
-            "no table deletes rows until this is resolved",
-            "check with --dry-run; if the deletions are intended, run the sync once with --yes and without --follow",
-        ),
-        false => (
-            "nothing of this round was written",
-            "check with --dry-run; if the deletions are intended, pass --yes or a larger --max-delete",
-        ),
-    };
-    let what = format!(
-        "{deletes} of {rows} rows of {} would be deleted, more than --max-delete {}; {effect}",
-        job.pair.name(),
-        options.max_delete
-    );
-    Ok(Some(Error::new(Kind::Diverged, codes::TOO_MANY_DELETES, what).hint(hint)))
 }
 
 /// A dry run reports the guard's refusal as a note.

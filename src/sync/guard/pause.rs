@@ -1,28 +1,37 @@
 //! Pauses the tables that cannot be synced, so that `--follow` can continue with the others.
 //!
 //! A pause is not stored. Every call of [`crate::sync::sync_once`] begins with all tables and finds the causes again, so a
-//! table resumes as soon as its cause is gone. If a cause appears during the round, the round starts again without
-//! that table. The code that writes rows therefore never sees a paused table.
+//! table resumes as soon as its cause is gone. Only the causes that take long to find are remembered for a while
+//! ([`Obstacles`]). If a cause appears during the round, the round starts again without that table.
 //!
 //! - A table that refers to a paused table is paused too, because its new rows may lack their parents.
 //! - A table that a paused table refers to postpones its deletes, because the paused table may still need those rows.
 //! - While the delete guard pauses a table, all tables postpone their deletes, because A may be the wrong database.
+//!   An unattended guard also postpones all updates. Its tables stay in the round, for their new rows.
+
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 
 use crate::codes;
-use crate::endpoint::{Range, Table};
+use crate::endpoint::{Engine, Range, Table};
 use crate::error::{Error, Result};
 
 use super::key_collisions::refuse_collisions;
+use super::unreadable::{is_unreadable, locate};
+use crate::backoff::Backoff;
 use crate::sync::find::compare::totals;
-use crate::sync::job::TableJob;
+use crate::sync::job::{Permit, TableJob};
 use crate::sync::options::SyncOptions;
 use crate::sync::pair::{Pair, Pairs};
+use crate::sync::repeat::give_way::{has_server, is_contention, locked_in};
 use crate::sync::sides::Sides;
 
 /// How often a round starts again after a rejected statement. Each step of a migration can cause one.
 const MAX_RESTARTS: usize = 10;
+const FIRST_OBSTACLE_PAUSE: Duration = Duration::from_secs(2);
+const MAX_OBSTACLE_PAUSE: Duration = Duration::from_secs(60);
 
 /// A table that a round left out.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,6 +61,8 @@ impl Paused {
 pub(in crate::sync) struct Pauses {
     is_enabled: bool,
     causes: Vec<(String, Error)>,
+    /// The tables that an unattended guard has paused.
+    pub guarded: Vec<(String, Error)>,
     /// The tables that paused tables refer to, directly or not.
     parents: Vec<String>,
     /// The next round must look for the deletes that were postponed.
@@ -65,10 +76,15 @@ impl Pauses {
         Pauses {
             is_enabled: options.pause_tables && !options.dry_run,
             causes: Vec::new(),
+            guarded: Vec::new(),
             parents: Vec::new(),
             must_catch_up: !options.pause_tables,
             is_total: false,
         }
+    }
+
+    pub fn is_enabled(&self) -> bool {
+        self.is_enabled
     }
 
     /// Pauses a table. Returns the error instead if the sync does not pause tables.
@@ -93,7 +109,8 @@ impl Pauses {
 
     /// Lists the paused tables. Those that have `vanished` from A are reported, but affect no other table.
     pub fn report(&self, vanished: Vec<Paused>) -> Vec<Paused> {
-        let paused = self.causes.iter().map(|(table, cause)| Paused::new(table, cause));
+        let paused =
+            self.causes.iter().chain(&self.guarded).map(|(table, cause)| Paused::new(table, cause));
         let is_new = |vanished: &Paused| self.is_enabled && !self.contains(&vanished.table);
         paused.chain(vanished.into_iter().filter(is_new)).collect()
     }
@@ -110,6 +127,7 @@ impl Pauses {
         loop {
             match round(sides, self) {
                 Err(error) if error.code() == codes::TABLE_PAUSED => {}
+                Err(error) if self.is_total => return Err(error),
                 Err(error)
                     if self.is_enabled
                         && restarts < MAX_RESTARTS
@@ -138,6 +156,25 @@ impl Pauses {
                 Err(error) if self.is_enabled && error.code() == codes::KEYS_COLLIDE => {
                     self.pause_colliding(sides, options, error)?;
                 }
+                Err(error) if is_unreadable(&error) => {
+                    let cause = locate(sides, &options.selection, |table| self.contains(table))?;
+                    let Some(cause) = cause else { return Err(error) };
+                    let table = cause.table().expect("the table was found").to_owned();
+                    self.refuse(&table, cause)?;
+                }
+                Err(error)
+                    if self.is_enabled
+                        && restarts < MAX_RESTARTS
+                        && is_contention(&error)
+                        && has_server(sides) =>
+                {
+                    let paused = self.causes.len();
+                    match error.table() {
+                        Some(table) => self.refuse(table, error.duplicate())?,
+                        None => self.probe(sides, options, |_| true)?,
+                    }
+                    restarts += usize::from(self.causes.len() == paused);
+                }
                 result => return result,
             }
         }
@@ -157,7 +194,7 @@ impl Pauses {
             if self.contains(pair.name()) || !(is_mentioned(&pair.a) || is_mentioned(&pair.b)) {
                 continue;
             }
-            sides.both(|end, _| end.begin())?;
+            sides.both(|end, _| end.begin_apart())?;
             let checked =
                 refuse_collisions(sides.a, pair).and_then(|()| totals(sides, pair, &Range::ALL));
             sides.both(|end, _| end.end())?;
@@ -190,10 +227,20 @@ impl Pauses {
     ) -> Result<()> {
         let (pairs, _) = options.selection.pair_leniently(sides.a, sides.b)?;
         for pair in pairs.pairs.iter().filter(|pair| is_suspect(pair)) {
-            match sides.both(|end, side| end.nth_key(pair.plan_of(side), None, 1)) {
+            let probed = sides.both(|end, side| match end.nth_key(pair.plan_of(side), None, 1) {
+                // A lock in SQLite is on the whole file.
+                Err(error)
+                    if error.code() == codes::ENDPOINT_BUSY && end.engine() != Engine::Sqlite =>
+                {
+                    Err(locked_in(side, pair, &error))
+                }
+                probed => probed,
+            });
+            match probed {
                 Err(error)
                     if is_rejected_statement(&error)
-                        || error.code() == codes::ENDPOINT_FORBIDDEN =>
+                        || error.code() == codes::ENDPOINT_FORBIDDEN
+                        || error.code() == codes::ENDPOINT_BUSY && error.table().is_some() =>
                 {
                     self.refuse(pair.name(), error)?;
                 }
@@ -217,7 +264,8 @@ impl Pauses {
         unpaired.extend(paused.map(|pair| pair.b));
         if pairs.pairs.is_empty() && !self.causes.is_empty() {
             self.is_total = true;
-            return Err(self.causes.remove(0).1);
+            let (table, cause) = &self.causes[0];
+            return Err(cause.duplicate().with_table(table));
         }
         self.parents = ancestors(unpaired.iter().collect(), &pairs.pairs);
         Ok(())
@@ -238,10 +286,49 @@ impl Pauses {
         let is_guarded =
             self.causes.iter().any(|(_, cause)| cause.code() == codes::TOO_MANY_DELETES);
         for job in jobs {
-            job.may_delete = !is_guarded && !self.is_parent(job.pair.name());
-            if self.must_catch_up && job.may_delete && job.kept.postponed {
+            if is_guarded || self.is_parent(job.pair.name()) {
+                job.permit = Permit::NoDeletes;
+            }
+            if self.must_catch_up && job.may_delete() && job.kept.postponed {
                 job.kept = job.kept.unknown();
                 job.position = job.kept.clone();
+            }
+        }
+    }
+}
+
+/// The tables that were locked or unreadable. Finding that out takes seconds, so they are tried at growing intervals.
+#[derive(Default)]
+pub(in crate::sync) struct Obstacles(HashMap<String, Obstacle>);
+
+struct Obstacle {
+    cause: Error,
+    retry_at: Instant,
+    pauses: Backoff,
+}
+
+impl Obstacles {
+    /// Pauses the tables whose next try is not due.
+    pub fn recall(&self, pauses: &mut Pauses) -> Result<()> {
+        let mut waiting = self.0.iter().filter(|(_, obstacle)| obstacle.retry_at > Instant::now());
+        waiting.try_for_each(|(table, obstacle)| pauses.refuse(table, obstacle.cause.duplicate()))
+    }
+
+    /// Remembers the causes of a run that `began` then.
+    pub fn update(&mut self, pauses: &Pauses, began: Instant) {
+        self.0.retain(|table, _| pauses.contains(table));
+        for (table, cause) in &pauses.causes {
+            if !is_contention(cause) && !is_unreadable(cause) {
+                continue;
+            }
+            let obstacle = self.0.entry(table.clone()).or_insert_with(|| Obstacle {
+                cause: cause.duplicate(),
+                retry_at: began,
+                pauses: Backoff::new(FIRST_OBSTACLE_PAUSE, MAX_OBSTACLE_PAUSE),
+            });
+            if obstacle.retry_at <= began {
+                obstacle.cause = cause.duplicate();
+                obstacle.retry_at = Instant::now() + obstacle.pauses.next_pause();
             }
         }
     }

@@ -28,13 +28,13 @@ pub(in crate::sync) fn load(
         let is_new = !sources.entries.contains(&sources.own_entry(job.pair));
         let plan = job.pair.plan_b();
         // A new source checks too, because another one may start during its first load.
-        job.checks_hidden_rows = plan.filter.is_some()
+        job.links.checks_hidden_rows = plan.filter.is_some()
             && sides.b.site().is_none()
             && !plan.is_multiset()
             && (is_new || sources.rival(job.pair).is_some());
         if let Some(other) = sources.others(job.pair).next() {
             (writing.events)(Event::Note(&second_source(job.pair, &other.source)));
-        } else if job.checks_hidden_rows && writing.keep.is_file() {
+        } else if job.links.checks_hidden_rows && writing.keep.is_file() {
             (writing.events)(Event::Note(&format!(
                 "{}: with --state, B does not record this source, so another source could overwrite its rows \
                      despite --where; use --site if there are several",
@@ -53,7 +53,7 @@ pub(in crate::sync) fn vanished(sources: &Sources, only_b: &[Table]) -> Vec<Paus
     let pause = |table: &Table| {
         let what = format!("A no longer has the table {}; its rows stay in B", table.name);
         let cause = Error::invalid(codes::MISSING_TABLE, what)
-            .hint("if the table was dropped on purpose, drop it in B too unless other sources use it, or leave it out with --exclude");
+            .hint("if the table was dropped on purpose, drop it in B too unless other sources use it, or leave it out with --exclude; for a site, `syncline sites --acknowledge` at the centre accepts it");
         Paused::new(&table.name, &cause)
     };
     only_b.iter().filter(was_synced).map(pause).collect()

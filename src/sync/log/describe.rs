@@ -19,6 +19,7 @@ use crate::sync::job::TableJob;
 use crate::sync::pair::indexes;
 use crate::sync::pair::prepare::prepare;
 use crate::sync::pair::{NotCompared, Pair, Pairs};
+use crate::sync::record::filled;
 use crate::sync::sides::Sides;
 use crate::sync::write::apply::WriteContext;
 use crate::sync::write::blocked::deferred::write_order;
@@ -202,10 +203,11 @@ impl Describer<'_, '_> {
         let mut sides = Sides { a: self.watch.source(), b: &mut *self.b };
         self.saved.lend(self.writing, |writing| {
             writing.sources = source_check::load(&mut sides, &mut jobs, writing)?;
-            source_check::record(sides.b, &jobs, writing)
+            source_check::record(sides.b, &jobs, writing)?;
+            filled::update(sides.b, pairs, writing)
         })?;
         let rules = |job: &TableJob<'_>| WriteRules {
-            parents: job.parents.iter().map(|parent| parent.at).collect(),
+            parents: job.links.parents.iter().map(|parent| parent.at).collect(),
             may_delete: !pauses.is_parent(job.pair.name()),
             // Another source may start at any time before the next description.
             checks_hidden_rows: job.pair.plan_b().filter.is_some() && self.b.site().is_none(),

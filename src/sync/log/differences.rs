@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use super::fetched::Fetched;
-use super::read_only::ReadOnly;
+use super::guard::too_many_deletes;
 use super::state::TableState;
 use crate::codes;
 use crate::endpoint::chunk::Difference;
@@ -12,6 +12,7 @@ use crate::endpoint::{Endpoint, Range};
 use crate::error::{Error, Result};
 use crate::sync::find::compare::{Found, LOOKED_UP, compare};
 use crate::sync::find::questions::ask;
+use crate::sync::find::read_only::ReadOnly;
 use crate::sync::guard::hidden::hidden_keys;
 use crate::sync::guard::key_collisions::refuse_collisions;
 use crate::sync::guard::outgrown_key::displaced_rows;
@@ -79,46 +80,19 @@ pub(super) fn refusal(
             checked => checked?,
         }
     }
-    if job.work.counts.only_in_b == 0 {
-        return Ok(None);
-    }
-    if let Some(cause) = displaced_rows(sides, job)? {
+    let deletes = job.work.counts.only_in_b;
+    if deletes > 0
+        && let Some(cause) = displaced_rows(sides, job)?
+    {
         return Ok(Some(cause));
     }
-    match too_many_deletes(sides.b, job, 0, state, options)? {
-        None => lossy_update(sides, job),
-        cause => Ok(cause),
+    // The counts may show deletes that this slice has not reached.
+    if (deletes > 0 || state.pass.counted_deletes > 0)
+        && let Some(cause) = too_many_deletes(sides.b, job.pair, deletes, state, options)?
+    {
+        return Ok(Some(cause));
     }
-}
-
-/// The deletes of a pass add up, or a mass delete would pass the guard slice by slice.
-pub(super) fn too_many_deletes(
-    b: &mut dyn Endpoint,
-    job: &TableJob<'_>,
-    stale_deletes: u64,
-    state: &mut TableState,
-    options: &SyncOptions,
-) -> Result<Option<Error>> {
-    if options.yes || !state.counts_deletes() {
-        return Ok(None);
-    }
-    let rows = match state.pass.rows_of_b {
-        Some(rows) => rows,
-        None => ask(b, Side::B, &[(job.pair, Measure::Count)])?.take().rows,
-    };
-    state.pass.rows_of_b = Some(rows);
-    let deletes = state.pass.deletes + stale_deletes + job.work.counts.only_in_b;
-    if !options.max_delete.exceeded_by(deletes, rows) {
-        return Ok(None);
-    }
-    let what = format!(
-        "a comparison would delete at least {deletes} of {rows} rows of {}, more than --max-delete {}; \
-         no comparison deletes rows until this is resolved",
-        job.pair.name(),
-        options.max_delete
-    );
-    let hint = "check with `syncline diff`; if the deletions are intended, restart the sync with --yes or a larger --max-delete";
-    Ok(Some(Error::diverged(codes::TOO_MANY_DELETES, what).hint(hint)))
+    if deletes > 0 { lossy_update(sides, job) } else { Ok(None) }
 }
 
 /// Adds the keys that need no comparison to the job. No row in `protected` is deleted.
@@ -135,8 +109,8 @@ pub(super) fn add_keys(
         fetched.rows.each_of(at, keys, |key, row| {
             if row.is_some() {
                 job.work.add_row(key, Difference::Changed)?;
-            } else if !job.may_delete {
-                job.postponed_deletes += 1;
+            } else if !job.may_delete() {
+                job.outcome.postponed_deletes += 1;
             } else if !protected.is_some_and(|range| range.contains(key)) {
                 gone.push(key.clone());
             }

@@ -23,6 +23,7 @@ impl TableFailures {
                 error.code(),
                 codes::ENDPOINT_FORBIDDEN
                     | codes::KEYS_COLLIDE
+                    | codes::ROW_REFUSED
                     | codes::NO_SUCH_TABLE
                     | codes::NO_SUCH_COLUMN
             );

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, HashSet};
 use std::time::Instant;
 
-use super::read_only::RowSource;
-use super::row_store::RowStore;
 use super::slice_size::SliceCost;
 use crate::endpoint::{Endpoint, Engine, Key, Plan, PlannedColumn, Range, Sink, canon};
 use crate::error::Result;
+use crate::sync::find::read_only::RowSource;
+use crate::sync::find::row_store::RowStore;
 use crate::sync::pair::Pair;
 
 /// Keys per request to A.

@@ -154,7 +154,9 @@ fn gaps(report: &SyncReport) -> Vec<String> {
             let why = why.strip_prefix(&format!("{name}: ")).unwrap_or(why);
             let example = if refused > 1 { ", for example" } else { "" };
             gaps.push(format!("{name}: B refuses {refused} of its rows{example}: {why}"));
-        } else if table.postponed_deletes > 0 || table.totals.is_some_and(|it| !it.equal()) {
+        } else if table.postponed_deletes + table.postponed_updates > 0
+            || table.totals.is_some_and(|it| !it.equal())
+        {
             gaps.push(format!("{name} differs"));
         }
     }

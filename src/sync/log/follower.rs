@@ -21,14 +21,19 @@ use crate::endpoint::{Applied, Endpoint};
 use crate::error::{Error, Result};
 use crate::sync::event::Events;
 use crate::sync::guard::pause::{Pauses, is_rejected_statement};
+use crate::sync::memory::SyncMemory;
 use crate::sync::options::SyncOptions;
 use crate::sync::pair::indexes;
 use crate::sync::record::keep::StateStore;
 use crate::sync::record::sources::Sources;
 use crate::sync::repeat::give_way::is_contention;
-use crate::sync::sides::Sides;
+use crate::sync::sides::{Side, Sides};
 use crate::sync::write::apply::WriteContext;
 use crate::sync::write::rate::Rate;
+use crate::sync::write::schedule::Due;
+
+/// How long a large row may delay the log's next changes.
+const UPLOAD_TURN: Duration = Duration::from_secs(3);
 
 /// The result of [`Follower::round`].
 #[derive(Debug, Default)]
@@ -59,6 +64,52 @@ pub(crate) enum SlotOrigin {
     ThisRun,
 }
 
+/// What the next round has to do before it can read.
+enum Stage {
+    /// Start the watch.
+    Unstarted,
+    /// Describe the tables, and load their states.
+    Undescribed(SavedState),
+    Described(SavedState, Relations),
+}
+
+impl Stage {
+    /// Any change of a schema, and any doubt about the states in memory, leads here.
+    fn describe_again(&mut self) {
+        *self = match std::mem::replace(self, Stage::Unstarted) {
+            Stage::Described(saved, _) => Stage::Undescribed(saved),
+            earlier => earlier,
+        };
+    }
+
+    fn described(&mut self, relations: Relations) {
+        let Stage::Undescribed(saved) = std::mem::replace(self, Stage::Unstarted) else {
+            unreachable!("only undescribed tables are described");
+        };
+        *self = Stage::Described(saved, relations);
+    }
+
+    fn saved(&mut self) -> &mut SavedState {
+        match self {
+            Stage::Undescribed(saved) | Stage::Described(saved, _) => saved,
+            Stage::Unstarted => unreachable!("the watch has started"),
+        }
+    }
+
+    fn relations(&mut self) -> &mut Relations {
+        let Stage::Described(_, relations) = self else { unreachable!("the tables are described") };
+        relations
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Progress {
+    /// Once no comparison is pending, one more round retries the held rows, checks B's stamps and builds the indexes.
+    NeedsClosingRound,
+    /// That round and all later ones were written.
+    Closed,
+}
+
 /// Follows one connection to a source.
 pub(crate) struct Follower {
     pub history: RunHistory,
@@ -66,29 +117,24 @@ pub(crate) struct Follower {
     claimed_slot: Option<SlotOrigin>,
     watch: Box<dyn Watch>,
     pub(super) b: Box<dyn Endpoint>,
-    options: Arc<SyncOptions>,
-    /// `None` until the watch has started.
-    saved: Option<SavedState>,
+    pub(super) options: Arc<SyncOptions>,
+    stage: Stage,
+    progress: Progress,
+    /// The side that an error would come from. While that is B, an error leaves the watch intact.
+    pub(super) in_use: Side,
     pub(super) tables: Arc<FollowedTables>,
     pub(super) states: TableStates,
-    /// `None` if the tables must be described, and their states loaded, before the next round.
-    relations: Option<Relations>,
     requests: Requests,
     /// Why the next round must compare every table.
     request_for_all: Option<Cause>,
     pub(super) failures: TableFailures,
-    /// Once no comparison is pending, one more round retries the held rows, checks B's stamps and builds the indexes.
-    needs_closing_round: bool,
-    /// Whether the last round was not written.
-    is_behind: bool,
-    /// Whether only B is in use, so that an error leaves the watch intact.
-    is_in_target: bool,
     schedule: RoundSchedule,
     slicer: Slicer,
     stall_limit: StallLimit,
     batch_sizes: HashMap<String, usize>,
     sources: Sources,
     rate: Rate,
+    pub(super) memory: SyncMemory,
     /// What all rounds have written, by table.
     pub(super) applied: HashMap<String, Applied>,
     /// The tables in which a round has found a difference or written a row, since the cut-over last took this set.
@@ -114,20 +160,19 @@ impl Follower {
             options: Arc::new(options),
             history,
             claimed_slot: None,
-            saved: None,
+            stage: Stage::Unstarted,
+            progress: Progress::NeedsClosingRound,
+            in_use: Side::A,
             tables: Arc::default(),
             states: TableStates::default(),
-            relations: None,
             requests: Requests::default(),
             failures: TableFailures::default(),
-            needs_closing_round: true,
-            is_behind: true,
-            is_in_target: false,
             schedule: RoundSchedule::new(),
             slicer: Slicer::default(),
             stall_limit: StallLimit::default(),
             batch_sizes: HashMap::new(),
             sources: Sources::default(),
+            memory: SyncMemory { upload_turn: Some(UPLOAD_TURN), ..SyncMemory::default() },
             applied: HashMap::new(),
             differed: BTreeSet::new(),
         }
@@ -148,13 +193,13 @@ impl Follower {
     /// Whether the last error came from B, so that the rounds can go on after [`Self::replace_target`]. That keeps a
     /// temporary slot, and saves a comparison of everything.
     pub fn can_continue(&self) -> bool {
-        self.is_in_target
+        self.in_use == Side::B
     }
 
     pub fn replace_target(&mut self, b: Box<dyn Endpoint>) {
         self.b = b;
         self.b.limit_rate(self.options.limit_rate);
-        self.relations = None;
+        self.stage.describe_again();
     }
 
     /// Makes the next round begin a comparison of every table.
@@ -175,8 +220,7 @@ impl Follower {
 
     /// Whether B equals the last snapshot, apart from held rows and paused tables.
     pub fn is_settled(&self) -> bool {
-        !self.is_behind
-            && !self.needs_closing_round
+        self.progress == Progress::Closed
             && self.request_for_all.is_none()
             && self.requests.0.is_empty()
     }
@@ -187,7 +231,7 @@ impl Follower {
         if crate::planted::is_stepped() {
             return Ok(true);
         }
-        self.is_in_target = false;
+        self.in_use = Side::A;
         self.schedule_walk();
         let until_round = self.schedule.until_round(!self.states.held.is_empty());
         if !self.is_settled() || !self.slicer.due.is_empty() || until_round.is_zero() {
@@ -206,11 +250,13 @@ impl Follower {
         let options = self.options.clone();
         let mut writing = WriteContext::new(&options, stop, events, StateStore::placeholder());
         self.swap_shared(&mut writing);
-        self.is_behind = true;
-        self.is_in_target = false;
+        self.in_use = Side::A;
         let result = self.attempt(&mut writing);
         self.swap_shared(&mut writing);
-        if self.saved.as_ref().is_some_and(SavedState::has_taken_over) {
+        if !result.as_ref().is_ok_and(|summary| summary.is_written) {
+            self.progress = Progress::NeedsClosingRound;
+        }
+        if !matches!(self.stage, Stage::Unstarted) && self.stage.saved().has_taken_over() {
             self.history.slot = self.history.slot.or(self.claimed_slot);
         }
         result.or_else(|error| self.give_way(error))
@@ -219,18 +265,19 @@ impl Follower {
     /// Exchanges the parts of a write context that outlive the round.
     fn swap_shared(&mut self, writing: &mut WriteContext<'_>) {
         std::mem::swap(&mut self.rate, &mut writing.rate);
+        std::mem::swap(&mut self.memory, &mut writing.memory);
         std::mem::swap(&mut self.sources, &mut writing.sources);
     }
 
     /// Abandons the round. Returns the error if the next round would not fare better.
     fn give_way(&mut self, error: Error) -> Result<RoundSummary> {
-        if self.saved.is_none() {
+        if matches!(self.stage, Stage::Unstarted) {
             return Err(error);
         }
         if self.watch.abandon().is_err()
             || matches!(error.code(), codes::TARGET_CHANGED | codes::SYNC_REPLACED)
         {
-            self.is_in_target = false;
+            self.in_use = Side::A;
             return Err(error);
         }
         if error.code() == codes::KEYS_OUT_OF_ORDER {
@@ -239,7 +286,7 @@ impl Follower {
                 self.requests.add(table, Cause::Unexplained);
             }
         } else if self.failures.record(&error) {
-            self.relations = None;
+            self.stage.describe_again();
         } else if !is_contention(&error) {
             return Err(error);
         }
@@ -250,8 +297,17 @@ impl Follower {
         writing.check_stop()?;
         self.prepare(writing)?;
         let tables = self.tables.clone();
-        let is_closing = self.needs_closing_round && !self.states.is_comparing();
-        let retries_held = is_closing || self.schedule.is_retry_due();
+        let needs_closing = self.progress == Progress::NeedsClosingRound;
+        let is_closing = needs_closing && !self.states.is_comparing();
+        let retries_held =
+            is_closing || self.schedule.is_retry_due() || writing.memory.rows_in_transit > 0;
+        // This schedule decides when the held rows are read, and those that wait are then retried.
+        let retries = &mut writing.memory.retries;
+        retries.wake_waiting();
+        retries.begin_round();
+        if !retries_held {
+            retries.due = Due::Waiting;
+        }
         #[cfg(feature = "planted")]
         crate::planted::pause("idle");
         let started = Instant::now();
@@ -270,6 +326,7 @@ impl Follower {
         if input.fetched.tables.values().any(|table| table.slice.is_some()) {
             self.in_target(|saved, b| saved.store.ensure_unfinished(b))?;
         }
+        self.count_surplus(&input)?;
         let output = self.write(&tables, &mut input, update, writing)?;
         self.watch.confirm()?;
         self.history.has_synced = true;
@@ -280,9 +337,9 @@ impl Follower {
         if is_closing {
             self.close(writing)?;
         }
-        self.needs_closing_round =
-            was_comparing || self.states.is_comparing() || self.needs_closing_round && !is_closing;
-        self.is_behind = false;
+        let is_open = was_comparing || self.states.is_comparing() || needs_closing && !is_closing;
+        self.progress = if is_open { Progress::NeedsClosingRound } else { Progress::Closed };
+        self.ask_guard(&mut writing.memory.guard);
         #[cfg(feature = "planted")]
         self.audit(&input);
         let RoundOutput { written, repaired, .. } = output;
@@ -291,7 +348,7 @@ impl Follower {
 
     /// Does what is due before the snapshot.
     fn prepare(&mut self, writing: &mut WriteContext<'_>) -> Result<()> {
-        if self.saved.is_none() {
+        if matches!(self.stage, Stage::Unstarted) {
             let mut saved = SavedState::open(&mut self.sides(), writing.options)?;
             if let Some(slot) = self.watch.named_slot()? {
                 saved.claim_slot(&mut *self.b, &slot, self.history.slot.is_some())?;
@@ -302,22 +359,26 @@ impl Follower {
             if let Some(cause) = cause.filter(|_| !saved.was_void) {
                 self.compare_all(cause);
             }
-            self.saved = Some(saved);
+            self.stage = Stage::Undescribed(saved);
         }
         let is_review = self.schedule.take_review();
         if is_review {
-            self.relations = None;
+            self.stage.describe_again();
         }
-        if self.schedule.take_verification() || self.relations.is_none() {
+        let is_described = matches!(self.stage, Stage::Described(..));
+        if self.schedule.take_verification() || !is_described {
             self.in_target(|saved, b| saved.verify(b))?;
         }
-        if self.relations.is_none() {
+        if !is_described {
             self.describe(is_review, writing)?;
         }
         if let Some(cause) = self.request_for_all.take() {
             for pair in &self.tables.pairs {
                 self.requests.add(pair.name(), cause);
             }
+            self.retry_refused();
+        }
+        if self.take_approval(&writing.memory.guard) {
             self.retry_refused();
         }
         self.schedule_walk();
@@ -328,9 +389,9 @@ impl Follower {
         &mut self,
         work: impl FnOnce(&mut SavedState, &mut dyn Endpoint) -> Result<()>,
     ) -> Result<()> {
-        self.is_in_target = true;
-        work(self.saved.as_mut().expect("the watch has started"), &mut *self.b)?;
-        self.is_in_target = false;
+        self.in_use = Side::B;
+        work(self.stage.saved(), &mut *self.b)?;
+        self.in_use = Side::A;
         Ok(())
     }
 
@@ -343,7 +404,7 @@ impl Follower {
         let describer = Describer {
             watch: &mut *self.watch,
             b: &mut *self.b,
-            saved: self.saved.as_mut().expect("the watch has started"),
+            saved: self.stage.saved(),
             writing,
             requests: &mut self.requests,
             previous: &self.tables,
@@ -354,8 +415,8 @@ impl Follower {
         self.requests.0.retain(|table, _| tables.by_name.contains_key(table));
         self.tables = Arc::new(tables);
         self.states = states;
-        self.relations = Some(relations);
-        self.needs_closing_round = true;
+        self.stage.described(relations);
+        self.progress = Progress::NeedsClosingRound;
         self.slicer.due.clear();
         self.retry_refused();
         // An excluded table may be dropped while the sync runs.
@@ -375,7 +436,7 @@ impl Follower {
         retries_held: bool,
     ) -> Result<Option<(RoundInput<'t>, CheckpointUpdate)>> {
         let Begun::Changes(changes) = self.watch.begin()? else {
-            self.relations = None;
+            self.stage.describe_again();
             return Ok(None);
         };
         #[cfg(feature = "planted")]
@@ -385,7 +446,7 @@ impl Follower {
             b: &mut *self.b,
             tables,
             states: &mut self.states,
-            relations: self.relations.as_mut().expect("the tables are described"),
+            relations: self.stage.relations(),
             slicer: &self.slicer,
             stall_limit: &mut self.stall_limit,
             retries_held,
@@ -410,19 +471,19 @@ impl Follower {
         update: CheckpointUpdate,
         writing: &mut WriteContext<'_>,
     ) -> Result<RoundOutput> {
+        let saved = self.stage.saved();
         let writer = RoundWriter {
-            relations: self.relations.as_mut().expect("the tables are described"),
             b: &mut *self.b,
             tables,
             states: &mut self.states,
-            saved: self.saved.as_mut().expect("the watch has started"),
+            saved,
             fetched: &mut input.fetched,
             writing,
             batch_sizes: &mut self.batch_sizes,
         };
         writer.write(update, &input.fragile).inspect_err(|_| {
-            self.is_in_target = true;
-            self.relations = None;
+            self.in_use = Side::B;
+            self.stage.describe_again();
         })
     }
 
@@ -452,7 +513,7 @@ impl Follower {
     fn close(&mut self, writing: &mut WriteContext<'_>) -> Result<()> {
         let tables = self.tables.clone();
         for (at, state) in self.states.all().iter().enumerate() {
-            let is_due = state.postponed_deletes > 0
+            let is_due = state.postponed_deletes + state.postponed_updates > 0
                 && state.comparison.is_none()
                 && state.refusal.is_none();
             if is_due && tables.rules[at].may_delete && !self.states.is_guarded() {

@@ -26,16 +26,17 @@ pub(super) fn find(
     let plan = job.pair.plan_b();
     let mut keys = known.to_vec();
     // The keys of refused rows are unknown, and B may hide older versions of those rows.
-    let table = fetched.tables.get(&at).filter(|_| plan.filter.is_some() && job.refused == 0);
+    let table =
+        fetched.tables.get(&at).filter(|_| plan.filter.is_some() && job.outcome.skipped.is_none());
     let Some(table) = table else { return Ok(keys) };
     for key in &table.keys {
-        if !job.held.contains_key(key) && fetched.rows.get(at, key)?.is_some() {
+        if !job.held.rows.contains_key(key) && fetched.rows.get(at, key)?.is_some() {
             keys.push(key.clone());
         }
     }
-    if let Some(slice) = job.walk.as_ref().filter(|_| table.differences > 0) {
+    if let Some(slice) = job.scan.range().filter(|_| table.differences > 0) {
         fetched.rows.each(at, slice, &mut |key, _| {
-            if !job.held.contains_key(key) {
+            if !job.held.rows.contains_key(key) {
                 keys.push(key.to_vec());
             }
             Ok(())

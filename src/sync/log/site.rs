@@ -66,7 +66,7 @@ impl FollowedSite {
 
     fn claim(&mut self, follower: &mut Follower) -> Result<()> {
         let claim = self.claim.clone().expect("the source was identified");
-        let acquired = self.reporter.acquire(follower.target(), &claim);
+        let acquired = self.reporter.acquire(&mut *follower.b, &claim, &mut follower.memory);
         if acquired.as_ref().is_err_and(is_refusal) && self.has_unreported_round {
             // This report makes the new owner compare the rows that we may have overwritten.
             self.reporter.report_lost_site(follower.target())?;
@@ -102,7 +102,7 @@ impl FollowedSite {
         let report = follower.report();
         let compare_all = self.owes_comparison && follower.is_settled() && report.paused.is_empty();
         let options = SyncOptions { compare_all, ..self.options.clone() };
-        self.reporter.report_round(follower.target(), &report, &options)?;
+        self.reporter.report_round(&mut *follower.b, &report, &options, &follower.memory)?;
         self.owes_comparison &= !compare_all;
         self.has_unreported_round = false;
         self.reported_problems = problems(follower);

@@ -5,11 +5,11 @@ use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::read_only::{ReadOnly, RowSource};
 use crate::codes;
 use crate::endpoint::watch::Watch;
 use crate::endpoint::{Endpoint, Engine, Key, Plan, Range, Sink};
 use crate::error::{Error, Result};
+use crate::sync::find::read_only::{ReadOnly, RowSource};
 
 const MIN_LIMIT: Duration = Duration::from_secs(2);
 const MAX_LIMIT: Duration = Duration::from_secs(64);

@@ -8,6 +8,7 @@ use crate::codes;
 use crate::endpoint::watch::Cause;
 use crate::endpoint::{Key, Range, hex_key};
 use crate::sync::guard::pause::Paused;
+use crate::sync::record::position::Losses;
 use crate::sync::write::held::Held;
 
 /// The saved state of one table.
@@ -25,6 +26,10 @@ pub(super) struct TableState {
     pub rows: u64,
     /// Deletes that were left out while a table was paused. A comparison must find them again.
     pub postponed_deletes: u64,
+    /// The same for updates, which wait for an unattended guard.
+    pub postponed_updates: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub losses: Option<Losses>,
     /// Some keys of written rows that `--where` hides in B.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub hidden_writes: Vec<Key>,
@@ -61,6 +66,14 @@ pub(super) struct Pass {
     pub deletes: u64,
     /// B's rows before the first of those deletes.
     pub rows_of_b: Option<u64>,
+    /// The deletes that the row counts let expect.
+    #[serde(default)]
+    pub counted_deletes: u64,
+    /// The deletes at which the guard has stopped the pass.
+    #[serde(default)]
+    pub refused_deletes: u64,
+    #[serde(default)]
+    pub approved_deletes: u64,
 }
 
 impl TableState {
@@ -96,7 +109,12 @@ impl TableState {
         if slice.upto.is_some() {
             return;
         }
-        self.rows = std::mem::take(&mut self.pass).rows;
+        let pass = std::mem::take(&mut self.pass);
+        self.rows = pass.rows;
+        if pass.deletes > 0 {
+            let losses = Losses::after(self.losses, pass.deletes, pass.rows_of_b.unwrap_or(0), now);
+            self.losses = (pass.approved_deletes == 0).then_some(losses);
+        }
         self.compared_at = Some(now);
         self.comparison = self.comparison.and_then(|it| it.next).map(Comparison::new);
     }

@@ -75,6 +75,7 @@ impl Follower {
             held,
             compared_at: self.states[at].compared_at,
             postponed_deletes: self.states[at].postponed_deletes,
+            postponed_updates: self.states[at].postponed_updates,
             columns_only_b: pair.agreement.only_b.clone(),
             columns_computed: pair.computed(),
             columns_central: pair.central_columns(&*self.b),

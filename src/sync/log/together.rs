@@ -3,12 +3,13 @@
 use crate::endpoint::{Batch, Key, Row, reached_end, stop_reading};
 use crate::error::Result;
 use crate::sync::guard::hidden::take_contested;
-use crate::sync::job::TableJob;
+use crate::sync::job::{Permit, TableJob};
 use crate::sync::record::keep::StateEntries;
 use crate::sync::sides::Sides;
 use crate::sync::write::apply::WriteContext;
 use crate::sync::write::fill::wanted;
 use crate::sync::write::held::fingerprint;
+use crate::sync::write::large::is_large;
 use crate::sync::write::retry::{blocked_by, missing_parents};
 
 const MAX_ROWS: u64 = 20_000;
@@ -34,7 +35,7 @@ pub(super) fn write(
     let Some((mut writes, bytes)) = collect(sides, jobs, writing)? else { return Ok(false) };
     for write in &writes {
         let job = &jobs[write.job];
-        let released = write.keys().filter(|key| job.held.contains_key(*key));
+        let released = write.keys().filter(|key| job.held.rows.contains_key(*key));
         state.extend(released.map(|key| (writing.keep.held_name(job.pair, key), None)));
     }
     state.extend(writing.keep.next_stamp());
@@ -64,7 +65,9 @@ fn collect(
     jobs: &mut [TableJob<'_>],
     writing: &mut WriteContext<'_>,
 ) -> Result<Option<(Vec<TableWrite>, usize)>> {
-    if jobs.iter().map(|job| job.work.counts.all()).sum::<u64>() > MAX_ROWS {
+    if jobs.iter().map(|job| job.work.counts.all()).sum::<u64>() > MAX_ROWS
+        || jobs.iter().any(|job| job.permit == Permit::OnlyInserts)
+    {
         return Ok(None);
     }
     let mut writes = Vec::new();
@@ -78,7 +81,7 @@ fn collect(
     for job in jobs.iter_mut().rev() {
         let mut deletes = Vec::new();
         job.work.each_delete(&mut |key| {
-            if !job.held.get(&key).is_some_and(|held| held.waits && held.row.is_empty()) {
+            if !job.held.rows.get(&key).is_some_and(|held| held.waits && held.row.is_empty()) {
                 deletes.push(key);
             }
             Ok(())
@@ -103,21 +106,25 @@ fn collect_puts(
     let job = &mut jobs[at];
     let plan = job.pair.plan_a();
     let mut puts = Vec::new();
+    let takes_pieces = !sides.b.sends_every_row();
     let read = wanted(sides.a, plan, &mut job.work, None, None, &mut |key, row| {
         if !writing.options.force_retry
-            && job.held.get(key).is_some_and(|held| held.row == fingerprint(row))
+            && job.held.rows.get(key).is_some_and(|held| held.row == fingerprint(row))
         {
             return Ok(());
         }
         *bytes += key.len() + row.len();
-        if *bytes > writing.rate.batch_bytes || blocked_by(&missing, plan, key, row)?.is_some() {
+        if *bytes > writing.rate.batch_bytes
+            || takes_pieces && is_large(row)
+            || blocked_by(&missing, plan, key, row)?.is_some()
+        {
             return Err(stop_reading());
         }
         puts.push((key.to_vec(), row.to_vec()));
         Ok(())
     });
     if !reached_end(read)?
-        || job.checks_hidden_rows
+        || job.links.checks_hidden_rows
             && take_contested(sides.b, job.pair, &mut puts, writing)?.is_some()
     {
         return Ok(None);
@@ -148,9 +155,9 @@ fn attempt(
     };
     for (write, applied) in writes.iter().zip(applied) {
         let job = &mut jobs[write.job];
-        job.applied += applied;
+        job.outcome.applied += applied;
         for key in write.keys() {
-            job.held.remove(key);
+            job.held.rows.remove(key);
         }
     }
     Ok(true)

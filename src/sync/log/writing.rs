@@ -3,10 +3,9 @@
 use std::collections::{BTreeSet, HashMap};
 
 use super::describe::FollowedTables;
-use super::differences::{add_keys, compare_slice, refusal, too_many_deletes};
+use super::differences::{add_keys, compare_slice, refusal};
 use super::fetched::Fetched;
-use super::read_only::ReadOnly;
-use super::related::Relations;
+use super::guard::too_many_deletes;
 use super::saved::SavedState;
 use super::state::{TableState, TableStates};
 use super::{hidden_writes, together};
@@ -14,23 +13,23 @@ use crate::endpoint::watch::{Cause, CheckpointUpdate};
 use crate::endpoint::{Applied, Endpoint};
 use crate::error::Result;
 use crate::sync::event::Event;
+use crate::sync::find::read_only::ReadOnly;
 use crate::sync::find::work::Work;
 use crate::sync::guard::pause::Paused;
-use crate::sync::job::TableJob;
+use crate::sync::job::{Permit, Scan, TableJob};
 use crate::sync::pair::Pair;
 use crate::sync::record::keep::StateEntries;
 use crate::sync::record::position::SyncPosition;
 use crate::sync::run::write_differences;
 use crate::sync::sides::Sides;
 use crate::sync::write::apply::{WriteContext, now, too_many_held};
-use crate::sync::write::retry::{release_equal, retry_held};
+use crate::sync::write::retry::retry_held;
 
 /// If it fails, `states` may be ahead of B and must be loaded again.
 pub(super) struct RoundWriter<'r, 't, 'w> {
     pub b: &'r mut dyn Endpoint,
     pub tables: &'t FollowedTables,
     pub states: &'r mut TableStates,
-    pub relations: &'r mut Relations,
     pub saved: &'r mut SavedState,
     pub fetched: &'r mut Fetched<'t>,
     pub writing: &'r mut WriteContext<'w>,
@@ -71,19 +70,19 @@ impl<'t> RoundWriter<'_, 't, '_> {
         let mut after = self.saved.checkpoint_entries(floor);
         after.extend(self.take_unsaved()?);
 
-        if jobs.iter().all(|job| job.work.counts.all() == 0 && job.readable_held().next().is_none())
+        if jobs.iter().all(|job| job.work.counts.all() == 0 && job.held.readable().next().is_none())
         {
             after = [before, after].concat();
         } else if self.write_together(&mut jobs, &before, &after)? {
             after.clear();
         } else {
             self.save(&[before, precautions].concat())?;
-            self.with_sides(|sides, writing| write_differences(sides, &mut jobs, writing))?;
+            let tables = &self.tables.pairs;
+            self.with_sides(|sides, writing| write_differences(sides, tables, &mut jobs, writing))?;
             self.states.unsaved.extend(fragile);
             #[cfg(feature = "planted")]
             crate::planted::pause("written");
         }
-        self.unblock(&places, &mut jobs)?;
         for ((at, job), cause) in places.into_iter().zip(jobs).zip(causes) {
             self.record_hidden_writes(at, &job)?;
             self.finish_job(at, job, cause, &mut output);
@@ -91,14 +90,6 @@ impl<'t> RoundWriter<'_, 't, '_> {
         after.extend(self.take_unsaved()?);
         self.save(&after)?;
         Ok(output)
-    }
-
-    fn unblock(&mut self, places: &[usize], jobs: &mut [TableJob<'_>]) -> Result<()> {
-        let mut sides = Sides { a: &mut ReadOnly(self.fetched), b: &mut *self.b };
-        if self.relations.unblock(&mut sides, &self.tables.pairs, places, jobs)? {
-            self.with_sides(|sides, writing| release_equal(sides, jobs, writing))?;
-        }
-        Ok(())
     }
 
     fn record_hidden_writes(&mut self, at: usize, job: &TableJob<'_>) -> Result<()> {
@@ -162,15 +153,17 @@ impl<'t> RoundWriter<'_, 't, '_> {
             let held = self.states.held.remove(at).unwrap_or_default();
             let mut job = TableJob::new(&touched, jobs.len(), (position, held), self.b.engine());
             let table = self.fetched.tables.get(at);
-            job.unread = job
+            job.held.unread = job
                 .held
+                .rows
                 .keys()
                 .filter(|key| !table.is_some_and(|it| it.knows(key)))
                 .cloned()
                 .collect();
-            job.walk = table.and_then(|table| table.slice.clone());
-            job.may_delete = rules[*at].may_delete;
-            job.checks_hidden_rows = rules[*at].checks_hidden_rows;
+            job.scan =
+                table.and_then(|table| table.slice.clone()).map_or(Scan::Nothing, Scan::Slice);
+            job.permit = if rules[*at].may_delete { Permit::All } else { Permit::NoDeletes };
+            job.links.checks_hidden_rows = rules[*at].checks_hidden_rows;
             jobs.push(job);
         }
         (places.into_iter().collect(), jobs)
@@ -194,24 +187,25 @@ impl<'t> RoundWriter<'_, 't, '_> {
     /// A refused slice is dropped from the job.
     fn compare_one(&mut self, at: usize, job: &mut TableJob<'_>) -> Result<()> {
         let stale_deletes = self.stale_deletes(at);
-        if job.walk.is_none() && stale_deletes == 0 {
+        if job.scan.range().is_none() && stale_deletes == 0 {
             return Ok(());
         }
         let mut state = self.states[at].clone();
         let mut cause = None;
-        if let Some(slice) = job.walk.clone() {
+        if let Some(slice) = job.scan.range().cloned() {
             compare_slice(self.b, self.fetched, at, &slice, job)?;
             let mut sides = Sides { a: &mut ReadOnly(self.fetched), b: &mut *self.b };
             cause = refusal(&mut sides, job, &mut state, self.writing.options)?;
             state.refusal = None;
         }
         if cause.is_none() && stale_deletes > 0 {
-            cause = too_many_deletes(self.b, job, stale_deletes, &mut state, self.writing.options)?;
+            let found = stale_deletes + job.work.counts.only_in_b;
+            cause = too_many_deletes(self.b, job.pair, found, &mut state, self.writing.options)?;
         }
         if let Some(cause) = cause {
             state.refusal = Some(Paused::new(job.pair.name(), &cause));
             job.work = Work::new();
-            job.walk = None;
+            job.scan = Scan::Nothing;
         }
         self.states.update(at, |old| *old = state);
         Ok(())
@@ -224,14 +218,19 @@ impl<'t> RoundWriter<'_, 't, '_> {
         job: &mut TableJob<'_>,
         output: &mut RoundOutput,
     ) -> Result<()> {
+        let options = self.writing.options;
+        if options.unattended_guard && self.states.is_guarded() {
+            job.permit = Permit::OnlyInserts;
+        }
         let is_guarded = self.states[at].counts_deletes() && self.states.is_guarded();
         let stale_deletes = self.stale_deletes(at);
-        if stale_deletes > 0 && self.states[at].counts_deletes() && job.may_delete && !is_guarded {
+        if stale_deletes > 0 && self.states[at].counts_deletes() && job.may_delete() && !is_guarded
+        {
             self.states.update(at, |state| state.pass.deletes += stale_deletes);
         }
-        if let Some(slice) = &job.walk {
-            if is_guarded || !job.may_delete {
-                job.postponed_deletes += job.work.discard_deletes();
+        if let Some(slice) = job.scan.range() {
+            if is_guarded || !job.may_delete() {
+                job.outcome.postponed_deletes += job.work.discard_deletes();
             }
             let found = job.work.counts;
             if self.states[at].comparison.is_none() && found.all() > 0 {
@@ -241,6 +240,7 @@ impl<'t> RoundWriter<'_, 't, '_> {
             self.states.update(at, |state| {
                 if slice.after.is_none() && state.comparison.is_some() {
                     state.postponed_deletes = 0;
+                    state.postponed_updates = 0;
                 }
                 if state.counts_deletes() {
                     state.pass.deletes += found.only_in_b;
@@ -251,8 +251,9 @@ impl<'t> RoundWriter<'_, 't, '_> {
         // The keys beyond the cursor include the children of the rows that a comparison wanted to delete.
         let protected = self.states[at].waiting().filter(|_| is_guarded);
         add_keys(self.b, self.fetched, at, protected.as_ref(), job)?;
-        if job.postponed_deletes > 0 {
-            self.states.update(at, |state| state.postponed_deletes += job.postponed_deletes);
+        if job.outcome.postponed_deletes > 0 {
+            self.states
+                .update(at, |state| state.postponed_deletes += job.outcome.postponed_deletes);
         }
         Ok(())
     }
@@ -266,12 +267,12 @@ impl<'t> RoundWriter<'_, 't, '_> {
         if self.saved.store.is_file() {
             self.save(before)?;
         }
+        let tables = &self.tables.pairs;
         self.with_sides(|sides, writing| {
             if !together::write(sides, jobs, [&before[..], after].concat(), writing)? {
                 return Ok(false);
             }
-            retry_held(sides, jobs, writing)?;
-            release_equal(sides, jobs, writing)?;
+            retry_held(sides, tables, jobs, writing)?;
             Ok(true)
         })
     }
@@ -286,15 +287,19 @@ impl<'t> RoundWriter<'_, 't, '_> {
     ) {
         let name = job.pair.name();
         job.report_held(self.writing.events);
-        if job.applied.written() > 0 {
-            output.written.push((name.to_owned(), job.applied));
+        if job.outcome.applied.written() > 0 {
+            output.written.push((name.to_owned(), job.outcome.applied));
         }
         if let Some(size) = job.position.batch {
             self.batch_sizes.insert(name.to_owned(), size);
         }
-        if job.refused > 0 {
+        if job.outcome.postponed_updates > 0 {
+            self.states
+                .update(at, |state| state.postponed_updates += job.outcome.postponed_updates);
+        }
+        if let Some(skipped) = &job.outcome.skipped {
             // The rows may only wait for another table, so the first repetition follows without a pause.
-            let error = too_many_held(name, job.refused, &job.why_refused);
+            let error = too_many_held(name, skipped.rows, &skipped.why);
             self.states.update(at, |state| {
                 state.compare(Cause::Refused);
                 if cause == Some(Cause::Refused) && state.refusal.is_none() {
@@ -302,10 +307,13 @@ impl<'t> RoundWriter<'_, 't, '_> {
                 }
             });
         }
-        output.has_refusals |=
-            job.held.iter().any(|(key, held)| !held.waits && !job.before.contains_key(key));
-        if !job.held.is_empty() {
-            self.states.held.insert(at, job.held);
+        output.has_refusals |= job
+            .held
+            .rows
+            .iter()
+            .any(|(key, held)| !held.waits && !job.held.before.contains_key(key));
+        if !job.held.rows.is_empty() {
+            self.states.held.insert(at, job.held.rows);
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::codes;
-use crate::endpoint::{Endpoint, Table};
+use crate::endpoint::{Endpoint, Engine, Table};
 use crate::error::{Error, Kind, Result};
 use crate::spelling::is_near_miss;
 
@@ -62,7 +62,7 @@ pub(in crate::sync) fn prepare(
     }
     pauses.leave_out(&mut pairs, mismatched)?;
     central::ignore_central_schema(sides.b, &options.selection, &mut pairs)?;
-    warn(warnings, &pairs, options, events);
+    warn(warnings, &pairs, pauses, options, events);
     estimate(sides, &pairs, events);
     Ok(pairs)
 }
@@ -182,6 +182,21 @@ fn add_columns(
         }
         match create::columns(sides, pair, options, events) {
             Ok(()) => has_added = true,
+            // A long report on the table keeps out its ALTER TABLE.
+            Err(error)
+                if error.code() == codes::ENDPOINT_BUSY && sides.b.engine() != Engine::Sqlite =>
+            {
+                let what = format!(
+                    "{} in B cannot get the column {} while another session uses the table: {}",
+                    pair.name(),
+                    pair.agreement.only_a.join(", "),
+                    error.message()
+                );
+                pauses.refuse(
+                    pair.name(),
+                    Error::retry(error.code(), what).hint(error.hint_text().to_owned()),
+                )?;
+            }
             Err(error) => refuse_table(pauses, pair.name(), error)?,
         }
     }
@@ -208,8 +223,23 @@ fn refuse_still_missing(pairs: &Pairs, pauses: &mut Pauses) -> Result<()> {
 }
 
 /// Reports B's warnings, and those about the options.
-fn warn(mut warnings: Vec<String>, pairs: &Pairs, options: &SyncOptions, events: &mut Events<'_>) {
+fn warn(
+    mut warnings: Vec<String>,
+    pairs: &Pairs,
+    pauses: &Pauses,
+    options: &SyncOptions,
+    events: &mut Events<'_>,
+) {
     warnings.extend(options.selection.warnings(pairs));
+    for (table, limit) in
+        options.max_delete_by_table.iter().filter(|(table, _)| !pauses.contains(table))
+    {
+        if !pairs.pairs.iter().any(|pair| pair.name().eq_ignore_ascii_case(table)) {
+            warnings.push(format!(
+                "the limit of {limit} for {table} has no effect: that table is not synced"
+            ));
+        }
+    }
     for pair in pairs.pairs.iter().filter(|pair| pair.plan_a().version.is_none()) {
         warnings.extend(unequal_keys::warning(pair));
         let name = pair.name();

@@ -48,6 +48,28 @@ pub struct SyncPosition {
     pub walk_limit: Option<u64>,
     /// When the last full comparison or pass of the walk ended, in seconds of Unix time.
     pub compared_at: Option<u64>,
+    /// B probably has rows that A has deleted, and no search has looked for them yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_surplus: bool,
+    /// The time that has paid for the searches so far, in seconds of Unix time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub searches_paid_until: Option<u64>,
+    /// The delete guard has paused the table.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_guarded: bool,
+    /// The table's deletes of the last day.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub losses: Option<Losses>,
+}
+
+/// The deletes of one table, for a day from the first one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Losses {
+    /// The first delete, in seconds of Unix time.
+    pub(crate) since: u64,
+    pub(crate) deleted: u64,
+    /// The most rows that B had before one of the deletes.
+    pub(crate) most_rows: u64,
 }
 
 /// A version that is not safe yet.
@@ -63,10 +85,10 @@ pub struct Pending {
 }
 
 impl SyncPosition {
-    /// A reset position, which keeps only the batch size, `doubted` and `compared_at`.
+    /// A reset position, which no longer says anything about the rows in B.
     pub fn unknown(&self) -> SyncPosition {
-        let SyncPosition { batch, doubted, compared_at, .. } = *self;
-        SyncPosition { batch, doubted, compared_at, ..SyncPosition::default() }
+        let SyncPosition { batch, doubted, compared_at, is_guarded, losses, .. } = *self;
+        SyncPosition { batch, doubted, compared_at, is_guarded, losses, ..SyncPosition::default() }
     }
 
     /// Whether the position says that B has some of A's versions.
@@ -78,6 +100,14 @@ impl SyncPosition {
     pub(in crate::sync) fn highest_version(&self) -> Option<Key> {
         let pending = self.pending.as_ref().map(|pending| &pending.version);
         self.newest.as_ref().max(self.mark.as_ref()).max(pending).cloned()
+    }
+
+    /// The lowest version whose rows a round may read again.
+    pub(in crate::sync) fn lowest_recent(&self) -> Option<Key> {
+        match &self.recent_from {
+            Some(from) => self.mark.clone().min(Some(from.clone())),
+            None => self.mark.clone(),
+        }
     }
 
     /// Makes the pending version the mark, if it is safe by now.

@@ -12,6 +12,7 @@ use crate::background::{Background, StopGuard};
 use crate::codes;
 use crate::endpoint::Endpoint;
 use crate::endpoint::open::{none_yet, open_site};
+use crate::endpoint::registry::approval::{WaitingChanges, bounded_changes};
 use crate::endpoint::registry::ownership::{Claim, Verdict};
 use crate::endpoint::registry::record::{RoundOutcome, SiteReport};
 use crate::endpoint::registry::syncs::{
@@ -27,8 +28,9 @@ use crate::sync::SyncOptions;
 use crate::sync::SyncReport;
 use crate::sync::TableReport;
 use crate::sync::event::{Event, Events};
+use crate::sync::memory::SyncMemory;
 use crate::sync::pair::Selection;
-use crate::sync::run::sync_reporting_waits;
+use crate::sync::run::{RunContext, sync_with_memory};
 use crate::sync::sides::Sides;
 use crate::sync::write::apply::now;
 
@@ -36,6 +38,8 @@ const LEASE: Duration = Duration::from_secs(120);
 const RENEW_EVERY: Duration = Duration::from_secs(45);
 /// How long an exiting sync tries to end its lease.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(3);
+
+const MAX_KEY_CHARS: usize = 40;
 
 /// Errors of the link to B, or of a shutdown. Reporting them would only wait for the same link.
 const NOT_REPORTED: [&str; 4] =
@@ -64,27 +68,30 @@ impl SiteReporter {
     }
 
     /// Runs [`crate::sync::sync_once`], unless the site belongs to another source.
-    pub fn round(
+    pub(in crate::sync) fn round(
         &mut self,
         sides: &mut Sides<'_>,
         options: &SyncOptions,
         stop: &AtomicBool,
+        memory: &mut SyncMemory,
         events: &mut Events<'_>,
     ) -> Result<SyncReport> {
         let claim =
-            self.new_claim(sides.a).inspect_err(|error| self.report_error(sides.b, error))?;
-        let compare_all = self.acquire(sides.b, &claim)? || options.compare_all;
+            self.new_claim(sides.a).inspect_err(|error| self.report_error(sides.b, error, &[]))?;
+        let compare_all = self.acquire(sides.b, &claim, memory)? || options.compare_all;
 
         #[cfg(feature = "planted")]
         let compare_all = compare_all && !crate::planted("clone-not-repaired");
         let options = SyncOptions { compare_all, ..options.clone() };
         let renewal = self.keep_renewing(claim);
         let on_wait = |b: &mut dyn Endpoint, error: &Error| self.report_wait(b, error);
-        let result = sync_reporting_waits(sides, &options, stop, events, &on_wait);
+        let context = RunContext { options: &options, stop, on_wait: &on_wait };
+        let result = sync_with_memory(sides, context, memory, events);
         drop(renewal);
 
-        let report = result.inspect_err(|error| self.report_error(sides.b, error))?;
-        if let Err(error) = self.report_round(sides.b, &report, &options) {
+        let report =
+            result.inspect_err(|error| self.report_error(sides.b, error, &memory.guard.waiting))?;
+        if let Err(error) = self.report_round(sides.b, &report, &options, memory) {
             events(Event::Note(&format!("`syncline sites` may not show this round: {error}")));
         }
         Ok(report)
@@ -100,11 +107,19 @@ impl SiteReporter {
         })
     }
 
-    /// Takes the site's lease, and returns whether B demands that all rows are compared.
-    pub(in crate::sync) fn acquire(&mut self, b: &mut dyn Endpoint, claim: &Claim) -> Result<bool> {
-        match self.claim(b, claim)?.verdict {
+    /// Takes the site's lease, and leaves the centre's approval in `memory`. Returns whether B demands that all rows are
+    /// compared.
+    pub(in crate::sync) fn acquire(
+        &mut self,
+        b: &mut dyn Endpoint,
+        claim: &Claim,
+        memory: &mut SyncMemory,
+    ) -> Result<bool> {
+        let reply = self.claim(b, claim)?;
+        match reply.verdict {
             Verdict::Granted { compare_all } => {
                 self.has_lease = true;
+                memory.guard.approved = reply.approved;
                 Ok(compare_all)
             }
             Verdict::Wait { .. } => Err(busy(&self.site)),
@@ -117,13 +132,14 @@ impl SiteReporter {
         b: &mut dyn Endpoint,
         report: &SyncReport,
         options: &SyncOptions,
+        memory: &SyncMemory,
     ) -> Result<()> {
-        self.report(b, outcome(report, options))
+        self.report(b, outcome(report, options, &memory.unfilled), &memory.guard.waiting)
     }
 
     /// Reports that rounds were written, although the site may already have had another owner.
     pub(in crate::sync) fn report_lost_site(&mut self, b: &mut dyn Endpoint) -> Result<()> {
-        self.report(b, RoundOutcome::Finished(FinishedRound::default()))
+        self.report(b, RoundOutcome::Finished(FinishedRound::default()), &[])
     }
 
     pub(in crate::sync) fn is_reported(error: &Error) -> bool {
@@ -157,34 +173,47 @@ impl SiteReporter {
         thread.ok().map(Background::detach)
     }
 
-    fn report(&mut self, b: &mut dyn Endpoint, outcome: RoundOutcome) -> Result<()> {
-        let lease_seconds = self.every.map_or(0, |every| every.saturating_add(LEASE).as_secs());
-        let report = SiteReport {
+    fn new_report(&self, lease_seconds: u64, outcome: RoundOutcome) -> SiteReport {
+        SiteReport {
             process: self.process.clone(),
             selection: self.selection.clone(),
             lease_seconds,
             outcome,
+            release: env!("CARGO_PKG_VERSION").to_owned(),
+            waiting: Vec::new(),
+        }
+    }
+
+    fn report(
+        &mut self,
+        b: &mut dyn Endpoint,
+        outcome: RoundOutcome,
+        waiting: &[WaitingChanges],
+    ) -> Result<()> {
+        let lease_seconds = self.every.map_or(0, |every| every.saturating_add(LEASE).as_secs());
+        let report = SiteReport {
+            waiting: bounded_changes(waiting),
+            ..self.new_report(lease_seconds, outcome)
         };
         Operation::Report(self.site.clone(), report).send::<()>(b)?;
         self.has_lease &= lease_seconds > 0;
         Ok(())
     }
 
-    /// Reports an error that the round is still retrying. The round continues, so even a single run keeps its lease.
+    /// Reports what the round is waiting for. The round continues, so even a single run keeps its lease.
     fn report_wait(&self, b: &mut dyn Endpoint, error: &Error) {
-        let report = SiteReport {
-            process: self.process.clone(),
-            selection: self.selection.clone(),
-            lease_seconds: LEASE.as_secs(),
-            outcome: failed(error.code(), error.message()),
+        let outcome = match error.code() {
+            codes::ROW_IN_TRANSIT => RoundOutcome::Sending(bounded(error.message())),
+            code => failed(code, error.message()),
         };
-        let _ = Operation::Report(self.site.clone(), report).send::<()>(b);
+        let _ = Operation::Report(self.site.clone(), self.new_report(LEASE.as_secs(), outcome))
+            .send::<()>(b);
     }
 
     /// The caller prints the error. If B does not get it, the site becomes overdue instead.
-    fn report_error(&mut self, b: &mut dyn Endpoint, error: &Error) {
+    fn report_error(&mut self, b: &mut dyn Endpoint, error: &Error, waiting: &[WaitingChanges]) {
         if Self::is_reported(error) {
-            let _ = self.report(b, failed(error.code(), error.message()));
+            let _ = self.report(b, failed(error.code(), error.message()), waiting);
         }
     }
 
@@ -194,7 +223,7 @@ impl SiteReporter {
         if none_yet(&address).is_none()
             && let Ok(mut b) = open_site(&address, Access::Write, &self.site)
         {
-            let _ = self.report(&mut *b, failed(error.code(), error.message()));
+            let _ = self.report(&mut *b, failed(error.code(), error.message()), &[]);
         }
     }
 }
@@ -207,13 +236,7 @@ impl Drop for SiteReporter {
         }
         let site = self.site.clone();
         let address = self.b.get();
-        let process = self.process.clone();
-        let report = SiteReport {
-            process,
-            selection: self.selection.clone(),
-            lease_seconds: 0,
-            outcome: RoundOutcome::Stopped,
-        };
+        let report = self.new_report(0, RoundOutcome::Stopped);
         let (finished, wait) = mpsc::channel();
         let thread = Background::spawn("site-lease", move |_| {
             if let Ok(mut b) = open_site(&address, Access::Write, &site) {
@@ -258,24 +281,42 @@ fn restriction(selection: &Selection, table: &str) -> String {
     of_table.map(|(_, text)| text).collect::<Vec<_>>().join(",")
 }
 
-fn outcome(report: &SyncReport, options: &SyncOptions) -> RoundOutcome {
+/// `unfilled` are the central columns that the site has stopped filling.
+fn outcome(report: &SyncReport, options: &SyncOptions, unfilled: &[String]) -> RoundOutcome {
     if report.tables.is_empty() && report.paused.is_empty() {
         return failed(codes::SITE_EMPTY, "A has no table to sync");
     }
+    let problem = |table: &str, reason: &str| TableProblem {
+        table: table.to_owned(),
+        held: 0,
+        paused: false,
+        reason: reason.to_owned(),
+        unfilled: false,
+    };
     let mut problems = Vec::new();
     for paused in &report.paused {
         let reason = format!("{} ({})", paused.reason, paused.code);
-        problems.push(TableProblem { table: paused.table.clone(), held: 0, paused: true, reason });
+        let unfilled = report.only_b.contains(&paused.table);
+        problems.push(TableProblem { paused: true, unfilled, ..problem(&paused.table, &reason) });
     }
-    problems.extend(report.tables.iter().filter_map(table_problem));
     let is_paused = |table: &String| report.paused.iter().any(|paused| paused.table == *table);
+    for table in &report.tables {
+        let held = table.held.len() as u64 + table.put_aside;
+        if let Some(reason) = why_unequal(table).filter(|_| held > 0 || !is_paused(&table.table)) {
+            problems.push(TableProblem { held, ..problem(&table.table, &reason) });
+        }
+    }
     for table in report.only_b.iter().filter(|table| !is_paused(table)) {
-        let reason = "A no longer has it; use --exclude if it was dropped on purpose".to_owned();
-        problems.push(TableProblem { table: table.clone(), held: 0, paused: false, reason });
+        problems.push(TableProblem {
+            unfilled: true,
+            ..problem(table, "A no longer has it, and its rows stay in B")
+        });
     }
     for skipped in report.left_out() {
-        let reason = "it cannot be synced; use --exclude if you do not need its rows".to_owned();
-        problems.push(TableProblem { table: skipped.name.clone(), held: 0, paused: false, reason });
+        problems.push(problem(
+            &skipped.name,
+            "it cannot be synced; use --exclude if you do not need its rows",
+        ));
     }
 
     let selection = &options.selection;
@@ -284,10 +325,16 @@ fn outcome(report: &SyncReport, options: &SyncOptions) -> RoundOutcome {
     for table in synced.chain(problems.iter().map(|problem| &problem.table)) {
         coverage.add(table, &restriction(selection, table));
     }
-    let compared_all = options.compare_all && report.paused.is_empty();
+    for column in unfilled {
+        let reason = "A no longer has this column, so B keeps the values that it had then";
+        problems.push(TableProblem { unfilled: true, ..problem(column, reason) });
+    }
+    // A table that A no longer has cannot be compared, and must not keep the others from counting as compared.
+    let has_all_tables = report.paused.iter().all(|paused| report.only_b.contains(&paused.table));
+    let compared_all = options.compare_all && has_all_tables;
     // `None` sorts first, so one table that was never compared makes the result `None`.
     let compared_at = report.tables.iter().map(|table| table.compared_at).min().flatten();
-    let compared_at = compared_at.filter(|_| report.paused.is_empty());
+    let compared_at = compared_at.filter(|_| has_all_tables);
     RoundOutcome::Finished(FinishedRound {
         comparison_age: compared_at.and_then(|at| now().checked_sub(at)),
         compared_selection: compared_all.then(|| text_hash(&selection_name(selection))),
@@ -297,20 +344,29 @@ fn outcome(report: &SyncReport, options: &SyncOptions) -> RoundOutcome {
     })
 }
 
-fn table_problem(table: &TableReport) -> Option<TableProblem> {
-    let reason = if let Some(row) = table.held.first() {
-        format!("key {}: {} ({})", row.shown, row.reason, row.code)
+fn why_unequal(table: &TableReport) -> Option<String> {
+    // The row that is being sent has the progress in its reason.
+    let sending = table
+        .held
+        .iter()
+        .filter(|row| row.code == codes::ROW_IN_TRANSIT)
+        .min_by_key(|row| row.since);
+    if let Some(row) = sending.or(table.held.first()) {
+        // The centre needs the database's message, which a long key must not push out of the report.
+        let key: String = row.shown.chars().take(MAX_KEY_CHARS).collect();
+        let cut = if key.len() < row.shown.len() { "…" } else { "" };
+        Some(format!("key {key}{cut}: {} ({})", row.reason, row.code))
     } else if table.put_aside > 0 {
-        table.why_put_aside.clone()
+        Some(table.why_put_aside.clone())
+    } else if table.postponed_updates > 0 {
+        Some("its updates wait for a paused table".to_owned())
     } else if table.postponed_deletes > 0 {
-        "its deletes wait for a paused table".to_owned()
+        Some("its deletes wait for a paused table".to_owned())
     } else if table.totals.is_some_and(|totals| !totals.equal()) {
-        "another program or a trigger changes its rows in B".to_owned()
+        Some("another program or a trigger changes its rows in B".to_owned())
     } else {
-        return None;
-    };
-    let held = table.held.len() as u64 + table.put_aside;
-    Some(TableProblem { table: table.table.clone(), held, paused: false, reason })
+        None
+    }
 }
 
 fn busy(site: &Site) -> Error {

@@ -14,11 +14,14 @@ use crate::error::{Error, Result};
 
 use crate::sync::event::{Event, Events};
 use crate::sync::job::TableJob;
-use crate::sync::sides::Sides;
+use crate::sync::pair::Pair;
+use crate::sync::sides::{Side, Sides};
 use crate::sync::write::apply::{OnWait, interrupted};
 
 /// The pauses between attempts, about a minute in all.
 const PAUSE_MILLIS: [u64; 10] = [100, 500, 1000, 2000, 4000, 8000, 10_000, 10_000, 10_000, 10_000];
+/// The first of those, a few seconds in all.
+const SHORT_PAUSES: usize = 4;
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// Shorter waits are normal during a migration, and are not reported.
 const REPORT_AFTER: Duration = Duration::from_secs(2);
@@ -30,19 +33,40 @@ pub(in crate::sync) struct UnreportedWrites(HashMap<String, Applied>);
 impl UnreportedWrites {
     pub fn add(&mut self, jobs: &[TableJob<'_>]) {
         for job in jobs {
-            *self.0.entry(job.pair.name().to_owned()).or_default() += job.applied;
+            *self.0.entry(job.pair.name().to_owned()).or_default() += job.outcome.applied;
         }
     }
 
     pub fn move_into(&mut self, jobs: &mut [TableJob<'_>]) {
         for job in jobs {
-            job.applied = self.0.remove(job.pair.name()).unwrap_or_default();
+            job.outcome.applied = self.0.remove(job.pair.name()).unwrap_or_default();
         }
     }
 }
 
 pub(in crate::sync) fn is_contention(error: &Error) -> bool {
     matches!(error.code(), codes::ENDPOINT_BUSY | codes::ENDPOINT_CONFLICT)
+}
+
+/// Another session's lock on one table.
+pub(in crate::sync) fn locked_in(side: Side, pair: &Pair, cause: &Error) -> Error {
+    let message = format!("{} is locked in {side:?}: {}", pair.name(), cause.message());
+    Error::retry(codes::ENDPOINT_BUSY, message)
+        .hint(cause.hint_text().to_owned())
+        .with_table(pair.name())
+}
+
+/// SQLite reports a lock only after it has waited for its full timeout, and its lock is on the whole file.
+pub(in crate::sync) fn has_server(sides: &Sides<'_>) -> bool {
+    sides.a.engine() != Engine::Sqlite || sides.b.engine() != Engine::Sqlite
+}
+
+/// How long [`retry`] waits for another session.
+#[derive(Clone, Copy, PartialEq)]
+pub(in crate::sync) enum Patience {
+    Long,
+    /// The caller can pause the table that is in the way, so that the others go on.
+    Short,
 }
 
 /// Repeats `attempt` once for each table that an endpoint turns out to have to sort. A first copy learns that only
@@ -63,16 +87,20 @@ pub(in crate::sync) fn until_sorted<T>(mut attempt: impl FnMut() -> Result<T>) -
 pub(in crate::sync) fn retry<T>(
     sides: &mut Sides<'_>,
     stop: &AtomicBool,
+    patience: Patience,
     events: &mut Events<'_>,
     on_wait: OnWait<'_>,
     mut attempt: impl FnMut(&mut Sides<'_>, &mut Events<'_>) -> Result<T>,
 ) -> Result<T> {
-    // SQLite reports a lock only after it has waited for its full timeout.
-    let has_server = sides.a.engine() != Engine::Sqlite || sides.b.engine() != Engine::Sqlite;
+    let pauses =
+        if patience == Patience::Short { &PAUSE_MILLIS[..SHORT_PAUSES] } else { &PAUSE_MILLIS };
     let first_attempt = Instant::now();
-    for pause in PAUSE_MILLIS.map(Duration::from_millis) {
+    for pause in pauses.iter().copied().map(Duration::from_millis) {
         let error = match attempt(sides, events) {
-            Err(error) if has_server && is_contention(&error) => error,
+            Err(error) if patience == Patience::Short && error.table().is_some() => {
+                return Err(error);
+            }
+            Err(error) if has_server(sides) && is_contention(&error) => error,
             result => return result,
         };
         sides.both(|end, _| end.end())?;

@@ -1,3 +1,13 @@
-//! Repeats rounds.
+//! Repeats rounds: opens the two sides, waits between rounds, and reconnects after errors.
+//!
+//! A [`task::SyncTask`] names the sides. `polling` runs its rounds at an interval, and `log` as A's log demands. Both ask
+//! `errors` whether to try again, and tell an observer what has happened, so the command line only prints. Within one
+//! run, `give_way` starts a round over after another session's lock.
 
+mod connection;
+pub(crate) mod errors;
 pub(super) mod give_way;
+pub(crate) mod log;
+pub(crate) mod open;
+pub(crate) mod polling;
+pub(crate) mod task;

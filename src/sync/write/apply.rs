@@ -7,27 +7,33 @@
 //! A batch with a unique conflict is not halved at once, because a later batch may change the conflicting row. Such
 //! batches are collected and retried together at the end.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::codes;
-use crate::endpoint::{Applied, Batch, Endpoint, Engine, Key, Row};
+use crate::endpoint::{Applied, Batch, Endpoint, Engine, Key, Plan, Row};
 use crate::error::{Error, Kind, Result};
 
 use super::blocked::deferred::Deferred;
 use super::held::{Fault, Held, fault, fingerprint};
 use super::rate::Rate;
-use super::refused::{RefusedRows, locked_in_b};
+use super::refused::RefusedRows;
+use super::schedule::{Due, is_costly};
 use super::tuner::{MOST_BYTES, Tuner};
 use crate::sync::event::{Event, Events};
+use crate::sync::find::compare::{LOOKED_UP, rows_of};
+use crate::sync::job::Permit;
+use crate::sync::memory::SyncMemory;
 use crate::sync::options::SyncOptions;
 use crate::sync::pair::Pair;
 use crate::sync::pair::parents::Parent;
 use crate::sync::record::keep::StateStore;
 use crate::sync::record::position::SyncPosition;
 use crate::sync::record::sources::Sources;
+use crate::sync::repeat::give_way::locked_in;
+use crate::sync::sides::Side;
 
 /// The backoff after a transient error.
 const PAUSES: [Duration; 3] =
@@ -57,6 +63,7 @@ pub struct WriteContext<'a> {
     pub keep: StateStore,
     pub(in crate::sync) sources: Sources,
     pub(in crate::sync) rate: Rate,
+    pub(in crate::sync) memory: SyncMemory,
     pub(in crate::sync) on_wait: OnWait<'a>,
 }
 
@@ -70,7 +77,16 @@ impl<'a> WriteContext<'a> {
     ) -> WriteContext<'a> {
         let sources = Sources::default();
         let rate = Rate::new(options.limit_rate);
-        WriteContext { options, stop, events, keep, sources, rate, on_wait: &|_, _| {} }
+        WriteContext {
+            options,
+            stop,
+            events,
+            keep,
+            sources,
+            rate,
+            memory: SyncMemory::default(),
+            on_wait: &|_, _| {},
+        }
     }
 
     /// Keeps a table's position, in a transaction of its own.
@@ -147,6 +163,9 @@ pub struct TableWriter<'t, 'a> {
     pub(in crate::sync) defers: bool,
     /// Rows outside the table's condition may belong to another source.
     pub(in crate::sync) checks_hidden_rows: bool,
+    pub(in crate::sync) permit: Permit,
+    /// The updates that the permit has kept out.
+    pub(in crate::sync) postponed_updates: u64,
     /// Saved with the first batch, to invalidate the old position.
     anew: Option<SyncPosition>,
     /// Saved with the last batch, to record that all rows arrived.
@@ -170,6 +189,7 @@ pub(in crate::sync) struct WriteOutcome {
     pub held: HashMap<Key, Held>,
     pub refused: RefusedRows,
     pub deferred: Deferred,
+    pub postponed_updates: u64,
     /// The tuned batch size.
     pub batch: usize,
 }
@@ -201,6 +221,8 @@ impl<'t, 'a> TableWriter<'t, 'a> {
             deferred,
             defers: true,
             checks_hidden_rows: false,
+            permit: Permit::All,
+            postponed_updates: 0,
             anew: None,
             position: None,
             is_position_kept,
@@ -245,13 +267,13 @@ impl<'t, 'a> TableWriter<'t, 'a> {
         }
         self.save_held()?;
         let batch = self.tuner.size();
-        let TableWriter { applied, held, refused, deferred, .. } = self;
-        Ok(WriteOutcome { applied, held, refused, deferred, batch })
+        let TableWriter { applied, held, refused, deferred, postponed_updates, .. } = self;
+        Ok(WriteOutcome { applied, held, refused, deferred, postponed_updates, batch })
     }
 
-    /// Whether no row is deferred or skipped.
+    /// Whether no row is deferred, skipped or postponed.
     pub(in crate::sync) fn is_whole(&self) -> bool {
-        self.deferred.count == 0 && self.refused.rows == 0
+        self.deferred.count == 0 && self.refused.rows == 0 && self.postponed_updates == 0
     }
 
     /// The position to keep with the first rows that are written.
@@ -261,8 +283,17 @@ impl<'t, 'a> TableWriter<'t, 'a> {
 
     /// Buffers a row, unless it is held and unchanged.
     pub fn put(&mut self, key: &[u8], row: &[u8]) -> Result<()> {
-        let held = self.held.get(key);
-        if !self.writing.options.force_retry && held.is_some_and(|held| held.is_same(row)) {
+        // The retries decide when such a row is sent again.
+        let is_unchanged = self.held.get(key).filter(|held| held.row == fingerprint(row));
+        let may_go_in_now = |held: &Held| {
+            held.waits && !is_costly(row) && self.writing.memory.retries.due != Due::Nothing
+        };
+        if !self.writing.options.force_retry
+            && is_unchanged.is_some_and(|held| !may_go_in_now(held))
+        {
+            return Ok(());
+        }
+        if self.put_large(key, row)? {
             return Ok(());
         }
         self.put_whole(key, row)
@@ -270,6 +301,10 @@ impl<'t, 'a> TableWriter<'t, 'a> {
 
     /// Puts a row, held or not.
     pub(in crate::sync) fn put_whole(&mut self, key: &[u8], row: &[u8]) -> Result<()> {
+        if row.len() >= self.writing.rate.batch_bytes {
+            // Finding a refused row among others would send this one again and again.
+            self.flush()?;
+        }
         self.bytes += key.len() + row.len();
         self.buffer.push((key.to_vec(), row.to_vec()));
         if self.buffer.len() >= self.tuner.size() || self.bytes >= self.writing.rate.batch_bytes {
@@ -299,6 +334,7 @@ impl<'t, 'a> TableWriter<'t, 'a> {
         self.bytes = 0;
         let rows = std::mem::take(&mut self.buffer);
         let rows = self.hold_hidden(rows)?;
+        let rows = self.postpone_updates(rows)?;
         let part = SubBatch { puts: &rows, deletes: &[] };
         match rows.is_empty() && self.position.is_none() {
             true => Ok(()),
@@ -313,6 +349,19 @@ impl<'t, 'a> TableWriter<'t, 'a> {
                 Ok(())
             }
         }
+    }
+
+    /// Returns the rows that the permit allows.
+    fn postpone_updates(&mut self, mut rows: Vec<(Key, Row)>) -> Result<Vec<(Key, Row)>> {
+        if self.permit == Permit::OnlyInserts {
+            let keys: Vec<Key> = rows.iter().map(|(key, _)| key.clone()).collect();
+            let existing = existing_keys(self.b, self.pair, &keys)?;
+            rows.retain(|(key, _)| !existing.contains(key));
+            self.postponed_updates +=
+                existing.iter().filter(|key| !self.held.contains_key(*key)).count() as u64;
+            self.position = self.position.take().filter(|_| self.is_whole());
+        }
+        Ok(rows)
     }
 
     /// Removes rows; those without a key all at once, because each batch reads the whole table to find its own.
@@ -358,7 +407,7 @@ impl<'t, 'a> TableWriter<'t, 'a> {
             if pause.is_none() && error.code() == codes::ENDPOINT_BUSY {
                 pause = lock_pauses_left.next();
                 if pause.is_some() {
-                    (self.writing.on_wait)(self.b, &locked_in_b(self.pair, &error));
+                    (self.writing.on_wait)(self.b, &locked_in(Side::B, self.pair, &error));
                 }
             }
             match pause {
@@ -440,6 +489,23 @@ impl<'t, 'a> TableWriter<'t, 'a> {
         }
         Ok(state)
     }
+}
+
+/// Those of the keys that B has, whether or not their rows match the table's condition.
+pub(in crate::sync) fn existing_keys(
+    b: &mut dyn Endpoint,
+    pair: &Pair,
+    keys: &[Key],
+) -> Result<HashSet<Key>> {
+    let mut existing = HashSet::new();
+    // A row without a key is never updated.
+    if !pair.plan_b().is_multiset() {
+        let plan = Plan { filter: None, ..pair.plan_b().only_key() };
+        for keys in keys.chunks(LOOKED_UP) {
+            existing.extend(rows_of(b, &plan, keys)?.into_keys());
+        }
+    }
+    Ok(existing)
 }
 
 pub(in crate::sync) fn too_many_held(table: &str, rows: u64, why: &str) -> Error {

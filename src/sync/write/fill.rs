@@ -15,7 +15,7 @@ use super::retry::{blocked_by, missing_parents};
 use crate::sync::find::compare::{LOOKED_UP, Totals};
 use crate::sync::find::versions;
 use crate::sync::find::work::Work;
-use crate::sync::job::TableJob;
+use crate::sync::job::{NewRows, Saving, Scan, TableJob, Trust};
 use crate::sync::sides::Sides;
 
 /// Keyless rows per delete. Each delete scans the whole table.
@@ -88,25 +88,33 @@ pub(in crate::sync) fn put(
 ) -> Result<()> {
     let job = &mut jobs[at];
     let counts = job.work.counts;
-    if !job.is_first && job.since.is_none() && counts.only_in_a + counts.changed == 0 {
-        job.is_position_unsaved = is_position_due(job);
+    if !job.scan.is_first_load()
+        && job.trust.new_rows().is_none()
+        && counts.only_in_a + counts.changed == 0
+    {
+        job.saving = if is_position_due(job) { Saving::AtEnd } else { Saving::Done };
         return Ok(());
     }
     let waits = missing_parents(sides.b, jobs, at)?;
     let job = &mut jobs[at];
     let plan = job.pair.plan_a();
-    let of = job.since.is_none().then_some(counts.only_in_a + counts.changed);
+    let of = job.trust.new_rows().is_none().then_some(counts.only_in_a + counts.changed);
     let mut writer = job.writer(sides.b, writing, of);
     if job.must_begin_anew() {
         writer.begin_anew(job.position.unknown());
     }
     let (mut rows, mut digest, mut missed) = (0, Digest::default(), 0);
     // Rows below this version should already be in B.
-    let mark = job.kept.mark.clone().filter(|_| !job.went_back);
-    let (a, work, since) = (&mut *sides.a, &mut job.work, job.since.as_ref());
-    let walk = job.walk.as_ref();
+    let mark = match job.trust {
+        Trust::Restored => None,
+        Trust::Unconfirmed | Trust::Confirmed { .. } => {
+            job.kept.mark.clone().min(job.position.mark.clone())
+        }
+    };
+    let (a, work, since) = (&mut *sides.a, &mut job.work, job.trust.new_rows());
+    let walk = job.scan.range();
     pump(|sink| wanted(a, plan, work, since, walk, sink), &mut |key, row| {
-        if job.is_first {
+        if job.scan.is_first_load() {
             rows += 1;
             digest += plan.hash(row);
         }
@@ -117,22 +125,26 @@ pub(in crate::sync) fn put(
             Some(why) => writer.hold_back(key, row, &why),
         }
     })?;
-    if job.is_first {
+    if job.scan.is_first_load() {
         job.work.counts.only_in_a = rows;
-        job.totals = Some(Totals { rows: [rows, 0], digests: [digest, Digest::default()] });
+        job.scan =
+            Scan::FirstLoad(Some(Totals { rows: [rows, 0], digests: [digest, Digest::default()] }));
     }
     if missed > 0 {
         versions::doubt(job, writer.writing.events);
     }
     let at = is_position_due(job).then(|| job.position.clone());
     job.finish_writer(writer, at.clone())?;
-    job.due = at;
+    job.saving = match at {
+        Some(at) if job.links.deferred.count > 0 => Saving::WithDeferred(Box::new(at)),
+        _ => Saving::Done,
+    };
     Ok(())
 }
 
 /// Whether the position must be saved as soon as the job's inserts and updates are written.
 fn is_position_due(job: &TableJob<'_>) -> bool {
-    let is_complete = job.work.counts.only_in_b == 0 && job.recent.is_empty();
+    let is_complete = job.work.counts.only_in_b == 0 && !job.trust.has_recent();
     let has_versions = job.position.is_known() || job.kept.is_known();
     is_complete && has_versions && (job.position != job.kept || job.must_begin_anew())
 }
@@ -147,7 +159,7 @@ pub(in crate::sync) fn wanted(
     a: &mut dyn Endpoint,
     plan: &Plan,
     work: &mut Work,
-    since: Option<&Option<Key>>,
+    new: Option<&NewRows>,
     walk: Option<&Range>,
     sink: &mut Sink<'_>,
 ) -> Result<()> {
@@ -165,9 +177,9 @@ pub(in crate::sync) fn wanted(
     if !keys.is_empty() {
         a.rows(plan, &keys, sink)?;
     }
-    let Some(since) = since else { return Ok(()) };
+    let Some(new) = new else { return Ok(()) };
     // The comparison has already found the new rows in its range.
-    a.since(plan, since.as_deref(), false, &mut |key, row| {
+    a.since(plan, Some(&new.from), false, &mut |key, row| {
         if walk.is_some_and(|walk| walk.contains(key)) { Ok(()) } else { sink(key, row) }
     })
 }
@@ -196,7 +208,7 @@ pub(in crate::sync) fn remove(
         false => job.work.each_delete(&mut remove)?,
     }
     writer.remove(&keys)?;
-    let is_all = job.pair.plan_a().version.is_some() && job.refused == 0;
+    let is_all = job.pair.plan_a().version.is_some() && !job.has_unwritten_rows();
     let at = is_all.then(|| job.position.clone());
     job.finish_writer(writer, at)
 }

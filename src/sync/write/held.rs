@@ -1,4 +1,4 @@
-//! Held rows: rows that B refused, recorded with the reason until they change or the user forces a retry.
+//! Held rows: rows that B refused, recorded with the reason until a retry succeeds.
 
 use serde::{Deserialize, Serialize};
 
@@ -22,9 +22,9 @@ pub struct Held {
     pub code: String,
     /// What the database said.
     pub reason: String,
-    /// It waits for another row or another session's lock, and is retried in every round.
+    /// It waits for another row or another session's lock, so it is retried more often than other rows.
     pub waits: bool,
-    /// Since when, in seconds of Unix time.
+    /// Since when, in seconds of Unix time. For a large row, this is its last attempt.
     pub since: u64,
 }
 
@@ -48,7 +48,7 @@ impl Held {
         hex::bytes(&self.key)
     }
 
-    /// Whether the row is unchanged and was refused for good, so a retry is pointless.
+    /// Whether the row is unchanged and waits for nothing, so that only a change in B can let it in.
     pub fn is_same(&self, row: &[u8]) -> bool {
         !self.waits && self.row == fingerprint(row)
     }

@@ -19,10 +19,12 @@ use crate::error::{Error, Result};
 
 use super::apply::{SubBatch, TableWriter, as_text, now};
 use super::held::{Held, is_transient};
+use super::schedule::is_costly;
 use crate::sync::event::Event;
 use crate::sync::find::work::Spool;
-use crate::sync::pair::Pair;
 use crate::sync::pair::parents::orphans;
+use crate::sync::repeat::give_way::locked_in;
+use crate::sync::sides::Side;
 
 /// The initial budget of rows to isolate.
 const MAX_BISECTED: u64 = 300;
@@ -134,11 +136,11 @@ impl TableWriter<'_, '_> {
         let Some(key) = part.keys().next().cloned() else { return Err(error) };
         self.refused.consecutive_locked += u32::from(error.code() == codes::ENDPOINT_BUSY);
         if self.refused.consecutive_locked >= MAX_CONSECUTIVE_LOCKED {
-            return Err(locked_in_b(self.pair, &error));
+            return Err(locked_in(Side::B, self.pair, &error));
         }
         self.refused.found += 1;
-        let is_new_conflict = error.code() == codes::VALUE_TAKEN && !self.held.contains_key(&key);
-        let is_notable = is_new_conflict || !is_transient(&error);
+        let is_notable = !self.held.contains_key(&key)
+            && (error.code() == codes::VALUE_TAKEN || !is_transient(&error));
         self.refused.notable += u64::from(is_notable);
         if is_notable && self.refused.notable == WARN_AFTER {
             let (table, why) = (self.pair.name(), error.message());
@@ -204,13 +206,17 @@ impl TableWriter<'_, '_> {
     ) -> Result<()> {
         let mut held = Held::new(self.pair.name(), &key, row, error, now());
         if let Some(column) = self.unfilled_column(error) {
-            held.reason += &format!(
-                "; A has no column {column}: drop it in B or give it a default, and sync with --force-retry"
-            );
+            held.reason +=
+                &format!("; A has no column {column}: drop it in B or give it a default");
         }
-        let is_same = |old: &Held| old.row == held.row && old.reason == held.reason;
-        if self.held.get(&key).is_some_and(is_same) {
-            return Ok(());
+        match self.held.get(&key).filter(|old| old.row == held.row) {
+            // The rows that are being sent keep their order.
+            Some(old) if old.code == codes::ROW_IN_TRANSIT && old.code == held.code => {
+                held.since = old.since
+            }
+            // A costly row records each attempt, because the next one is counted from there.
+            Some(old) if old.reason == held.reason && !row.is_some_and(is_costly) => return Ok(()),
+            _ => {}
         }
         let name = self.writing.keep.held_name(self.pair, &key);
         self.unsaved.push((name, Some(as_text(&held)?)));
@@ -225,9 +231,4 @@ impl TableWriter<'_, '_> {
             false => self.writing.keep.write(self.b, self.pair.plan_b(), &unsaved),
         }
     }
-}
-
-pub(in crate::sync) fn locked_in_b(pair: &Pair, cause: &Error) -> Error {
-    let message = format!("{} is locked in B: {}", pair.name(), cause.message());
-    Error::retry(codes::ENDPOINT_BUSY, message).hint(cause.hint_text().to_owned())
 }

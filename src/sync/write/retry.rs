@@ -1,19 +1,26 @@
-//! Retries held rows, and releases those that no longer differ.
+//! Retries held rows with A's current values, and releases those that no longer differ. [`super::schedule`] says when.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::hash::{BuildHasher, RandomState};
+use std::time::{Duration, Instant};
 
+use super::apply::{WriteContext, existing_keys, now};
+use super::blocked::unblock;
+use super::held::{Held, fingerprint, show_key};
+use super::schedule::{Cost, Due, is_costly, is_paid_for};
 use crate::codes;
 use crate::endpoint::{Endpoint, Engine, Key, Plan};
 use crate::error::{Error, Kind, Result};
-
-use super::apply::WriteContext;
-use super::blocked::deadlock::free_unique_values;
-use super::held::{Held, show_key};
-use crate::sync::find::compare::{LOOKED_UP, rows_of_both};
+use crate::sync::find::compare::{LOOKED_UP, Rows, rows_of};
 use crate::sync::guard::hidden::hidden_keys;
-use crate::sync::job::TableJob;
+use crate::sync::job::{Permit, TableJob};
+use crate::sync::pair::Pair;
 use crate::sync::pair::parents::Parent;
 use crate::sync::sides::Sides;
+
+/// Once B has refused this much again, each further table gets only one try in this round.
+const MAX_WASTED_TIME: Duration = Duration::from_secs(2);
+const MAX_WASTED_BYTES: u64 = 256 << 10;
 
 /// Parents of one foreign key that could not be written, and are not in B.
 pub(in crate::sync) struct MissingParents {
@@ -47,8 +54,10 @@ pub(in crate::sync) fn missing_parents(
     at: usize,
 ) -> Result<Vec<MissingParents>> {
     let mut missing = Vec::new();
-    for parent in jobs[at].parents.iter().filter(|parent| !jobs[parent.at].held.is_empty()) {
-        let held = &jobs[parent.at].held;
+    for parent in
+        jobs[at].links.parents.iter().filter(|parent| !jobs[parent.at].held.rows.is_empty())
+    {
+        let held = &jobs[parent.at].held.rows;
         let contested = held.iter().filter(|(_, held)| held.code == codes::OTHER_SOURCE);
         let mut keys: HashSet<Key> = contested.map(|(key, _)| key.clone()).collect();
         if b.engine() == Engine::Sqlite {
@@ -62,84 +71,266 @@ pub(in crate::sync) fn missing_parents(
     Ok(missing)
 }
 
-/// Retries each table's held rows together: they may have conflicted with each other, or their parents may have
-/// arrived.
+/// Retries the held rows that are due, and releases those that no longer differ. `tables` are all tables of the sync.
 pub(in crate::sync) fn retry_held(
     sides: &mut Sides<'_>,
+    tables: &[Pair],
     jobs: &mut [TableJob<'_>],
     writing: &mut WriteContext<'_>,
 ) -> Result<()> {
-    retry_while_rows_arrive(sides, jobs, writing)?;
-    if free_unique_values(sides, jobs)? {
-        retry_while_rows_arrive(sides, jobs, writing)?;
+    if jobs.iter().all(|job| job.held.readable().next().is_none()) {
+        return Ok(());
+    }
+    let held_rows =
+        |jobs: &[TableJob<'_>]| jobs.iter().map(|job| job.held.rows.len()).sum::<usize>();
+    let (started, held_before) = (Instant::now(), held_rows(jobs));
+    let mut retry = Retry {
+        sides,
+        due: writing.memory.retries.due,
+        writing,
+        bytes: 0,
+        costly: BTreeSet::new(),
+    };
+    if retry.due == Due::All {
+        retry.refused(jobs)?;
+    }
+    retry.waiting(jobs)?;
+    if retry.due != Due::Nothing {
+        while unblock(retry.sides, tables, jobs, &mut retry.writing.memory.unblocked)? {
+            retry.release_equal(jobs)?;
+            let before = held_rows(jobs);
+            retry.waiting(jobs)?;
+            if held_rows(jobs) >= before {
+                break;
+            }
+        }
+    }
+    retry.release_equal(jobs)?;
+    // Rows that went in have used the line well.
+    let failed = held_rows(jobs) as f64 / held_before as f64;
+    let cost = Cost { time: started.elapsed().mul_f64(failed.min(1.0)), bytes: retry.bytes };
+    if retry.costly(jobs)? {
+        // Their children have waited for them.
+        retry.due = Due::Waiting;
+        retry.waiting(jobs)?;
+    }
+    let has_new_refusal = jobs.iter().any(|job| job.held.added().any(|held| !held.waits));
+    let WriteContext { memory, options, .. } = writing;
+    let held = jobs.iter().flat_map(|job| job.held.rows.values());
+    memory.rows_in_transit = held.filter(|held| held.code == codes::ROW_IN_TRANSIT).count();
+    if has_new_refusal || held_rows(jobs) < held_before {
+        memory.retries.reset();
+    }
+    if held_rows(jobs) > 0 {
+        memory.retries.finish_round(cost, options);
     }
     Ok(())
 }
 
-fn retry_while_rows_arrive(
-    sides: &mut Sides<'_>,
-    jobs: &mut [TableJob<'_>],
-    writing: &mut WriteContext<'_>,
-) -> Result<()> {
-    loop {
-        let before: usize = jobs.iter().map(|job| job.held.len()).sum();
-        // If B refused too many rows, conflicts among them are not the cause.
-        for at in (0..jobs.len()).filter(|at| jobs[*at].refused == 0).collect::<Vec<_>>() {
-            let waits = missing_parents(sides.b, jobs, at)?;
-            let job = &mut jobs[at];
-            let plan = job.pair.plan_a();
-            let is_new =
-                |key: &Key, held: &Held| job.before.get(key).is_none_or(|b| b.row != held.row);
-            let again = job.readable_held().filter(|(key, held)| held.waits || is_new(key, held));
-            let keys: Vec<Key> = again.map(|(key, _)| key.clone()).collect();
-            if keys.is_empty() {
-                continue;
-            }
-            let mut writer = job.writer(sides.b, writing, None);
-            let mut gone: HashSet<Key> = keys.iter().cloned().collect();
-            sides.a.rows(plan, &keys, &mut |key, row| {
-                gone.remove(key);
-                match blocked_by(&waits, plan, key, row)? {
-                    None => writer.put_again(key, row),
-                    Some(_) => Ok(()),
+/// The retries of one round.
+struct Retry<'r, 's, 'w> {
+    sides: &'r mut Sides<'s>,
+    writing: &'r mut WriteContext<'w>,
+    due: Due,
+    /// The bytes of the rows that B has refused again.
+    bytes: u64,
+    /// The costly rows that are due, oldest first: when they were held, their job and their key.
+    costly: BTreeSet<(u64, usize, Key)>,
+}
+
+impl Retry<'_, '_, '_> {
+    /// Tries the rows that B has refused in earlier rounds: one at a time while they fail, and in growing groups while
+    /// they go in.
+    fn refused(&mut self, jobs: &mut [TableJob<'_>]) -> Result<()> {
+        let mut wasted = Duration::ZERO;
+        for at in 0..jobs.len() {
+            let mut keys = &refused_in_fair_order(&jobs[at])[..];
+            let mut size = 1;
+            while let Some(group) =
+                keys.split_off(..size.min(keys.len())).filter(|it| !it.is_empty())
+            {
+                let started = Instant::now();
+                self.send(jobs, at, group)?;
+                if group.iter().all(|key| !jobs[at].held.rows.contains_key(key)) {
+                    size = (size * 4).min(LOOKED_UP);
+                    continue;
                 }
-            })?;
-            writer.flush()?;
-            if job.may_delete {
-                let mut gone: Vec<Key> = gone.into_iter().collect();
-                // B deletes by key alone, but its row with a held key may be outside the condition.
-                let hidden = hidden_keys(writer.b, job.pair.plan_b(), &gone)?;
-                gone.retain(|key| !hidden.contains(key));
-                writer.remove(&gone)?;
+                size = 1;
+                wasted += started.elapsed();
+                if wasted >= MAX_WASTED_TIME || self.bytes >= MAX_WASTED_BYTES {
+                    break;
+                }
             }
-            job.finish_writer(writer, None)?;
         }
-        let after: usize = jobs.iter().map(|job| job.held.len()).sum();
-        if after >= before {
+        Ok(())
+    }
+
+    /// Retries each table's waiting rows together, as long as any go in: they may have conflicted with each other, or
+    /// their parents may have arrived.
+    fn waiting(&mut self, jobs: &mut [TableJob<'_>]) -> Result<()> {
+        loop {
+            let before: usize = jobs.iter().map(|job| job.held.rows.len()).sum();
+            for at in 0..jobs.len() {
+                let job = &jobs[at];
+                // If B refused too many rows, conflicts among them are not the cause.
+                if job.outcome.skipped.is_some() {
+                    continue;
+                }
+                let is_due = |(key, held): &(&Key, &Held)| {
+                    job.held.is_fresh(key)
+                        || held.code == codes::ROW_IN_TRANSIT
+                        || held.waits && self.due != Due::Nothing
+                };
+                let keys: Vec<Key> =
+                    job.held.readable().filter(is_due).map(|(key, _)| key.clone()).collect();
+                let gone = self.send(jobs, at, &keys)?;
+                self.remove(&mut jobs[at], gone)?;
+            }
+            if jobs.iter().map(|job| job.held.rows.len()).sum::<usize>() >= before {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Writes A's current rows, except for the costly ones. Returns the keys that A no longer has.
+    fn send(&mut self, jobs: &mut [TableJob<'_>], at: usize, keys: &[Key]) -> Result<Vec<Key>> {
+        if keys.is_empty() {
+            return Ok(Vec::new());
+        }
+        let missing = missing_parents(self.sides.b, jobs, at)?;
+        let job = &mut jobs[at];
+        let plan = job.pair.plan_a();
+        let fresh: HashSet<&Key> = keys.iter().filter(|key| job.held.is_fresh(key)).collect();
+        let mut gone: HashSet<&Key> = keys.iter().collect();
+        let mut sent = Vec::new();
+        let mut writer = job.writer(self.sides.b, self.writing, None);
+        self.sides.a.rows(plan, keys, &mut |key, row| {
+            let key = key.to_vec();
+            gone.remove(&key);
+            if blocked_by(&missing, plan, &key, row)?.is_some() {
+                return Ok(());
+            }
+            if !is_costly(row) {
+                writer.put_again(&key, row)?;
+                sent.push((key, row.len() as u64));
+            } else if let Some(held) = writer.held.get(&key) {
+                let was_never_sent =
+                    matches!(&*held.code, codes::ROW_IN_TRANSIT | codes::PARENT_HELD)
+                        || held.row != fingerprint(row);
+                if was_never_sent
+                    || held.waits && fresh.contains(&key)
+                    || is_paid_for(held, row, writer.writing.options, now())
+                {
+                    self.costly.insert((held.since, at, key));
+                }
+            }
+            Ok(())
+        })?;
+        job.finish_writer(writer, None)?;
+        let refused = sent.iter().filter(|(key, _)| job.held.rows.contains_key(key));
+        self.bytes += refused.map(|(_, bytes)| bytes).sum::<u64>();
+        Ok(gone.into_iter().cloned().collect())
+    }
+
+    /// Deletes the waiting rows that A no longer has.
+    fn remove(&mut self, job: &mut TableJob<'_>, mut gone: Vec<Key>) -> Result<()> {
+        if gone.is_empty() || !job.may_delete() {
             return Ok(());
         }
+        // B deletes by key alone, but its row with a held key may be outside the condition.
+        let hidden = hidden_keys(self.sides.b, job.pair.plan_b(), &gone)?;
+        gone.retain(|key| !hidden.contains(key));
+        let mut writer = job.writer(self.sides.b, self.writing, None);
+        writer.remove(&gone)?;
+        job.finish_writer(writer, None)
+    }
+
+    /// Sends the costly rows one by one, until the turn ends. Returns whether any went in.
+    fn costly(&mut self, jobs: &mut [TableJob<'_>]) -> Result<bool> {
+        let turn_ends = self.writing.memory.upload_turn.map(|turn| Instant::now() + turn);
+        let mut has_written = false;
+        while let Some((_, at, key)) = self.costly.pop_first() {
+            let job = &mut jobs[at];
+            let keys = std::slice::from_ref(&key);
+            if !job.held.rows.contains_key(&key)
+                || job.permit == Permit::OnlyInserts
+                    && !existing_keys(self.sides.b, job.pair, keys)?.is_empty()
+            {
+                continue;
+            }
+            let Some(row) = rows_of(self.sides.a, job.pair.plan_a(), keys)?.remove(&key) else {
+                continue;
+            };
+            let mut writer = job.writer(self.sides.b, self.writing, None);
+            if writer.continue_upload(&key, &row, turn_ends)? {
+                writer.put_again(&key, &row)?;
+            }
+            job.finish_writer(writer, None)?;
+            has_written |= !job.held.rows.contains_key(&key);
+            if turn_ends.is_some_and(|end| Instant::now() >= end) {
+                break;
+            }
+        }
+        Ok(has_written)
+    }
+
+    /// Releases held rows that are now equal on both sides, because A changed or an operator repaired B. A costly row
+    /// is not fetched from B, and waits for its retry instead.
+    fn release_equal(&mut self, jobs: &mut [TableJob<'_>]) -> Result<()> {
+        for job in jobs.iter_mut() {
+            let is_due = |key: &&Key| self.due != Due::Nothing || job.held.is_fresh(key);
+            let keys: Vec<Key> =
+                job.held.readable().map(|(key, _)| key).filter(is_due).cloned().collect();
+            let mut equal = Vec::new();
+            for keys in keys.chunks(LOOKED_UP) {
+                let mut in_a = HashMap::new();
+                self.sides.a.rows(job.pair.plan_a(), keys, &mut |key, row| {
+                    in_a.insert(key.to_vec(), (!is_costly(row)).then(|| row.to_vec()));
+                    Ok(())
+                })?;
+                let cheap: Vec<Key> =
+                    keys.iter().filter(|key| in_a.get(*key) != Some(&None)).cloned().collect();
+                let in_b = if cheap.is_empty() {
+                    Rows::new()
+                } else {
+                    rows_of(self.sides.b, job.pair.plan_b(), &cheap)?
+                };
+                equal.extend(
+                    cheap
+                        .into_iter()
+                        .filter(|key| in_a.get(key).and_then(Option::as_ref) == in_b.get(key)),
+                );
+            }
+            let name = |key: &Key| (self.writing.keep.held_name(job.pair, key), None);
+            let state: Vec<_> = equal.iter().map(name).collect();
+            if !state.is_empty() {
+                self.writing.keep.write(self.sides.b, job.pair.plan_b(), &state)?;
+                for key in &equal {
+                    job.held.rows.remove(key);
+                }
+            }
+        }
+        Ok(())
     }
 }
 
-/// Releases held rows that are now equal on both sides, because A changed or an operator repaired B.
-pub(in crate::sync) fn release_equal(
-    sides: &mut Sides<'_>,
-    jobs: &mut [TableJob<'_>],
-    writing: &mut WriteContext<'_>,
-) -> Result<()> {
-    for job in jobs.iter_mut().filter(|job| !job.held.is_empty()) {
-        let mut agreed = Vec::new();
-        let keys: Vec<Key> = job.readable_held().map(|(key, _)| key.clone()).collect();
-        for group in keys.chunks(LOOKED_UP) {
-            let (a, b) = rows_of_both(sides, job.pair, group)?;
-            agreed.extend(group.iter().filter(|key| a.get(*key) == b.get(*key)));
-        }
-        let name = |key: &&Key| (writing.keep.held_name(job.pair, key), None);
-        let state: Vec<_> = agreed.iter().map(name).collect();
-        if !state.is_empty() {
-            writing.keep.write(sides.b, job.pair.plan_b(), &state)?;
-            agreed.into_iter().for_each(|key| drop(job.held.remove(key)));
-        }
-    }
-    Ok(())
+/// The rows that earlier rounds have held for good. Each reason has a row near the front, in an order that changes from
+/// one call to the next, so that many hopeless rows cannot keep the others from their turn.
+fn refused_in_fair_order(job: &TableJob<'_>) -> Vec<Key> {
+    let mut by_reason: HashMap<String, usize> = HashMap::new();
+    let is_refused = |(key, held): &(&Key, &Held)| {
+        !held.waits && !held.row.is_empty() && !job.held.is_fresh(key)
+    };
+    let mut refused: Vec<_> = job.held.readable().filter(is_refused).collect();
+    let random = RandomState::new();
+    refused.sort_by_cached_key(|(key, _)| random.hash_one(key));
+    let ranked = refused.into_iter().map(|(key, held)| {
+        let rank =
+            by_reason.entry(held.reason.replace(|c: char| c.is_ascii_digit(), "")).or_default();
+        *rank += 1;
+        (*rank, key.clone())
+    });
+    let mut ranked: Vec<(usize, Key)> = ranked.collect();
+    ranked.sort_by_key(|(rank, _)| *rank);
+    ranked.into_iter().map(|(_, key)| key).collect()
 }

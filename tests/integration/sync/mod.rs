@@ -28,4 +28,6 @@ mod servers;
 mod site_scope;
 #[cfg(feature = "postgres")]
 mod slow_links;
+#[cfg(all(feature = "mysql", feature = "postgres"))]
+mod unattended;
 mod values;

@@ -8,14 +8,15 @@ use serde_json::{Value as Json, json};
 use crate::background::{Background, StopSignal};
 use crate::cli::comparison::{Progress, counted, number};
 use crate::cli::output::{note, print_line, printable, size};
-use crate::cli::sync::command::{SyncCommand, without_secrets};
-use crate::cli::sync::follow_log::FollowLog;
+use crate::cli::sync::changes::FollowLog;
+use crate::cli::sync::command::without_secrets;
 use crate::cli::sync::report::{HELD_SHOWN, leftovers};
 use crate::endpoint::Applied;
 use crate::endpoint::watch::Cause;
 use crate::error::{Error, Result};
 use crate::sync::log::monitor::{Activity, LogStatus, Monitor};
 use crate::sync::log::{Finished, Follower, PendingComparison, RoundSummary};
+use crate::sync::repeat::log::{LogObserver, LogTask};
 use crate::sync::{Event, SyncReport, TableReport};
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -68,14 +69,12 @@ pub(super) struct Printer {
 }
 
 impl Printer {
-    pub fn start(
-        sync: &SyncCommand,
-        every: Duration,
-        monitor: &Monitor,
-    ) -> std::io::Result<Printer> {
+    pub fn start(task: &LogTask, json: bool) -> std::io::Result<Printer> {
+        let LogTask { sync, every, monitor, .. } = task;
+        let every = *every;
         let a = without_secrets(&sync.a.get());
         let b = without_secrets(&sync.b.get());
-        let lines = Lines { a: a.clone(), b: b.clone(), json: sync.json };
+        let lines = Lines { a: a.clone(), b: b.clone(), json };
         let ticker = Background::spawn("status", {
             let (lines, monitor) = (lines.clone(), monitor.clone());
             move |stop| tick(&lines, &monitor, every.saturating_add(STALL_INTERVAL), &stop)
@@ -83,8 +82,8 @@ impl Printer {
         let selection = &sync.options.selection;
         Ok(Printer {
             lines,
-            tables: FollowLog::new(a, b, sync.json),
-            progress: Progress::new(sync.json),
+            tables: FollowLog::new(a, b, json),
+            progress: Progress::new(json),
             monitor: monitor.clone(),
             ticker,
             is_partial: !selection.filters.is_empty() || !selection.columns.is_empty(),
@@ -98,7 +97,7 @@ impl Printer {
         })
     }
 
-    pub fn note(&mut self, text: impl std::fmt::Display) {
+    fn note(&mut self, text: impl std::fmt::Display) {
         self.progress.clear();
         self.lines.note(text);
     }
@@ -108,50 +107,6 @@ impl Printer {
             self.notes.clear();
         }
         self.notes.insert(text.to_owned())
-    }
-
-    pub fn print_event(&mut self, event: &Event<'_>) {
-        let is_shown = match event {
-            Event::Note(text) => self.is_new(text),
-            Event::Held { .. } => {
-                self.held_shown += 1;
-                self.lines.json || self.held_shown <= HELD_SHOWN
-            }
-            _ => false,
-        };
-        if is_shown {
-            self.progress.show(event);
-        }
-    }
-
-    pub fn print_round(&mut self, round: &RoundSummary, follower: &Follower) -> Result<()> {
-        self.print_comparisons(&round.begun)?;
-        for (table, rows) in &round.repaired {
-            self.note(format_args!(
-                "warning: {}: repaired {} that differed without a change in the log",
-                printable(table),
-                counted(*rows as usize, "row")
-            ));
-            self.lines.print_json("repaired", json!({"table": table, "rows": rows}))?;
-        }
-        let unprinted = self.unprinted.get_or_insert_default();
-        for (table, applied) in &round.written {
-            *unprinted.entry(table.clone()).or_default() += *applied;
-        }
-        if !round.is_written {
-            return Ok(());
-        }
-        self.last_error.clear();
-        let status = self.monitor.status();
-        if status.state == Activity::Following && std::mem::take(&mut self.must_announce) {
-            self.print_summary(follower.report())?;
-            self.note(caught_up(&status));
-        }
-        self.print_if_due(follower)?;
-        if let Some(line) = progress_line(&status.comparing) {
-            self.progress.status(&line);
-        }
-        self.print_new_state(&status)
     }
 
     fn print_comparisons(&mut self, begun: &[(String, Cause)]) -> Result<()> {
@@ -175,13 +130,6 @@ impl Printer {
         Ok(())
     }
 
-    pub fn print_if_due(&mut self, follower: &Follower) -> Result<()> {
-        if self.unprinted.is_some() && Instant::now() >= self.next_summary {
-            self.print_summary(follower.report())?;
-        }
-        Ok(())
-    }
-
     fn print_summary(&mut self, mut report: SyncReport) -> Result<()> {
         let unprinted = self.unprinted.take().unwrap_or_default();
         for table in &mut report.tables {
@@ -200,8 +148,70 @@ impl Printer {
         Ok(())
     }
 
-    /// Prints an error unless it repeats the previous one. Returns whether it was printed.
-    pub fn print_retry(&mut self, error: &Error) -> Result<bool> {
+    /// Prints the remaining rows and ends the status lines, so that the result or the error is the last line.
+    pub fn close(&mut self) -> Result<()> {
+        self.ticker.join();
+        self.progress.clear();
+        let mut unprinted = self.unprinted.take().into_iter().flatten();
+        unprinted.try_for_each(|(table, applied)| {
+            self.tables.print_table(&TableReport { table, applied, ..TableReport::default() })
+        })
+    }
+}
+
+impl LogObserver for Printer {
+    fn event(&mut self, event: &Event<'_>) {
+        let is_shown = match event {
+            Event::Note(text) => self.is_new(text),
+            Event::Held { .. } => {
+                self.held_shown += 1;
+                self.lines.json || self.held_shown <= HELD_SHOWN
+            }
+            _ => false,
+        };
+        if is_shown {
+            self.progress.show(event);
+        }
+    }
+
+    fn round(&mut self, round: &RoundSummary, follower: &Follower) -> Result<()> {
+        self.print_comparisons(&round.begun)?;
+        for (table, rows) in &round.repaired {
+            self.note(format_args!(
+                "warning: {}: repaired {} that differed without a change in the log",
+                printable(table),
+                counted(*rows as usize, "row")
+            ));
+            self.lines.print_json("repaired", json!({"table": table, "rows": rows}))?;
+        }
+        let unprinted = self.unprinted.get_or_insert_default();
+        for (table, applied) in &round.written {
+            *unprinted.entry(table.clone()).or_default() += *applied;
+        }
+        if !round.is_written {
+            return Ok(());
+        }
+        self.last_error.clear();
+        let status = self.monitor.status();
+        if status.state == Activity::Following && std::mem::take(&mut self.must_announce) {
+            self.print_summary(follower.report())?;
+            self.note(caught_up(&status));
+        }
+        self.idle(follower)?;
+        if let Some(line) = progress_line(&status.comparing) {
+            self.progress.status(&line);
+        }
+        self.print_new_state(&status)
+    }
+
+    fn idle(&mut self, follower: &Follower) -> Result<()> {
+        if self.unprinted.is_some() && Instant::now() >= self.next_summary {
+            self.print_summary(follower.report())?;
+        }
+        Ok(())
+    }
+
+    fn retry(&mut self, error: &Error) -> Result<bool> {
         let text = error.duplicate().hint(without_rerun(error.hint_text())).to_string();
         if text == self.last_error {
             return Ok(false);
@@ -213,7 +223,7 @@ impl Printer {
         Ok(true)
     }
 
-    pub fn print_finished(&mut self, finished: &Finished, follower: &Follower) -> Result<()> {
+    fn finished(&mut self, finished: &Finished, follower: &Follower) -> Result<()> {
         let report = follower.report();
         let leftovers = leftovers(&report);
         self.print_summary(report)?;
@@ -243,14 +253,8 @@ impl Printer {
         ))
     }
 
-    /// Prints the remaining rows and ends the status lines, so that the result or the error is the last line.
-    pub fn close(&mut self) -> Result<()> {
-        self.ticker.join();
-        self.progress.clear();
-        let mut unprinted = self.unprinted.take().into_iter().flatten();
-        unprinted.try_for_each(|(table, applied)| {
-            self.tables.print_table(&TableReport { table, applied, ..TableReport::default() })
-        })
+    fn slot_kept(&mut self, note: &str) {
+        self.note(note);
     }
 }
 

@@ -8,7 +8,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::state::TableStates;
-use super::columns::{SearchBudget, Tuple};
 use super::links::{CascadeGraph, CascadeLink, ChildLookup, Triggered};
 use crate::endpoint::Key;
 use crate::endpoint::watch::{Cause, Change, ChangedKeys, Changes};
@@ -16,6 +15,7 @@ use crate::error::Result;
 use crate::sync::find::compare::{LOOKED_UP, rows_of};
 use crate::sync::pair::Pair;
 use crate::sync::sides::Sides;
+use crate::sync::write::blocked::columns::{SearchBudget, Tuple};
 
 /// The generations of children that are looked up. One statement cascades through at most 15.
 const MAX_GENERATIONS: usize = 64;

@@ -18,16 +18,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
 use super::super::fetched::Fetched;
-use super::super::read_only::ReadOnly;
 use super::super::state::TableStates;
-use super::columns::{SearchBudget, Tuple};
 use super::ties::{Tie, TieKind, Ties};
 use crate::endpoint::{Key, Range};
 use crate::error::Result;
 use crate::sync::find::compare::{LOOKED_UP, compare};
+use crate::sync::find::read_only::ReadOnly;
 use crate::sync::find::work::{Spool, Work};
 use crate::sync::pair::Pair;
 use crate::sync::sides::Sides;
+use crate::sync::write::blocked::columns::{SearchBudget, Tuple};
 
 /// The longest chain that is followed row by row. Each step costs several round trips inside the snapshot.
 const MAX_STEPS: usize = 100;

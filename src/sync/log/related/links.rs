@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use super::columns::ColumnSet;
 use crate::endpoint::agree::{Wishes, agree};
 use crate::endpoint::ddl::parent_of;
 use crate::endpoint::watch::{Cascade, Change, Changes, DeleteAction, Followed};
 use crate::endpoint::{Endpoint, Plan, PlannedColumn, Table, Type};
 use crate::error::Result;
 use crate::sync::pair::Pair;
+use crate::sync::write::blocked::columns::ColumnSet;
 
 /// A cascade that can reach a synced table.
 pub(super) struct CascadeLink {

@@ -1,26 +1,22 @@
 //! Finds the rows that a round needs besides those that the log names and those of its slices.
 //!
 //! A's foreign keys may have changed rows that the log omits (`links`, `cascades`). And B's constraints tie the round's
-//! rows to rows that still wait for a comparison (`ties`, `closure`), or to each other (`reinsert`).
+//! rows to rows that still wait for a comparison (`ties`, `closure`).
 
 mod cascades;
 mod closure;
-mod columns;
 mod links;
-mod reinsert;
 mod ties;
 
 use std::collections::BTreeMap;
 
 pub(super) use self::closure::Reading;
 use self::links::CascadeGraph;
-use self::reinsert::Reinserter;
 use self::ties::Ties;
 use super::fetched::Fetched;
 use super::state::TableStates;
 use crate::endpoint::watch::{Cascade, Changes, Followed};
 use crate::error::Result;
-use crate::sync::job::TableJob;
 use crate::sync::pair::Pair;
 use crate::sync::sides::Sides;
 
@@ -29,14 +25,13 @@ use crate::sync::sides::Sides;
 pub(super) struct Relations {
     cascades: CascadeGraph,
     ties: Ties,
-    reinserter: Reinserter,
 }
 
 impl Relations {
     pub fn new(pairs: &[Pair], sides: &mut Sides<'_>, cascades: Vec<Cascade>) -> Result<Relations> {
         let cascades = CascadeGraph::new(sides.a, pairs, cascades)?;
         let ties = Ties::new(pairs, sides.b.engine(), &cascades);
-        Ok(Relations { cascades, ties, reinserter: Reinserter::default() })
+        Ok(Relations { cascades, ties })
     }
 
     /// Tables that are not synced, but whose changes can cascade to a synced table.
@@ -80,17 +75,5 @@ impl Relations {
         readings: &mut BTreeMap<usize, Reading>,
     ) -> Result<()> {
         closure::complete(&self.ties, sides, pairs, states, fetched, readings)
-    }
-
-    /// Writes held rows that only wait for each other. `places` has the index in `pairs` of each job. Returns whether
-    /// B was changed.
-    pub fn unblock(
-        &mut self,
-        sides: &mut Sides<'_>,
-        pairs: &[Pair],
-        places: &[usize],
-        jobs: &mut [TableJob<'_>],
-    ) -> Result<bool> {
-        self.reinserter.run(&self.ties, sides, pairs, places, jobs)
     }
 }

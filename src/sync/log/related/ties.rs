@@ -2,11 +2,10 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::columns::ColumnSet;
 use super::links::CascadeGraph;
-use crate::endpoint::{Engine, ForeignKey};
+use crate::endpoint::Engine;
 use crate::sync::pair::Pair;
-use crate::sync::pair::parents::place_of;
+use crate::sync::write::blocked::columns::{ColumnSet, Reference};
 
 /// What the other row is to the written row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,10 +46,13 @@ impl Ties {
                     ties.add(TieKind::Rival, (at, &unique), (at, &unique));
                 }
             }
-            // A SQLite file is written without enforcing its foreign keys.
-            for key in pair.b.foreign_keys.iter().filter(|_| b != Engine::Sqlite) {
-                ties.add_foreign_key(&pairs, at, key);
-            }
+        }
+        // A SQLite file is written without enforcing its foreign keys.
+        for Reference { child, referring, parent, referenced } in
+            Reference::all(&pairs).iter().filter(|_| b != Engine::Sqlite)
+        {
+            ties.add(TieKind::Parent, (*child, referring), (*parent, referenced));
+            ties.add(TieKind::Child, (*parent, referenced), (*child, referring));
         }
         for lookup in cascades.links.iter().filter_map(|link| link.lookup.as_ref()) {
             let Some(parent) = lookup.copied_parent else { continue };
@@ -74,16 +76,6 @@ impl Ties {
                 let parents = self.of(at).iter().filter(|tie| tie.kind == TieKind::Parent);
                 pending.extend(parents.map(|tie| tie.table));
             }
-        }
-    }
-
-    fn add_foreign_key(&mut self, pairs: &[&Pair], child: usize, key: &ForeignKey) {
-        if let Some(parent) = place_of(pairs, key)
-            && let Some(referring) = ColumnSet::named(pairs[child].plan_b(), &key.columns)
-            && let Some(referenced) = ColumnSet::named(pairs[parent].plan_b(), &key.parent_columns)
-        {
-            self.add(TieKind::Parent, (child, &referring), (parent, &referenced));
-            self.add(TieKind::Child, (parent, &referenced), (child, &referring));
         }
     }
 

@@ -16,12 +16,12 @@ use super::deferred::takes_null;
 use crate::sync::event::{Event, Events};
 use crate::sync::find::compare::LOOKED_UP;
 use crate::sync::guard::hidden::take_contested;
-use crate::sync::job::TableJob;
+use crate::sync::job::{Permit, TableJob};
 use crate::sync::pair::Pair;
 use crate::sync::pair::parents::place_of;
 use crate::sync::repeat::give_way::is_contention;
 use crate::sync::sides::Sides;
-use crate::sync::write::apply::WriteContext;
+use crate::sync::write::apply::{WriteContext, existing_keys};
 use crate::sync::write::fill::wanted;
 use crate::sync::write::held::{Fault, Held, fault};
 
@@ -110,9 +110,9 @@ impl Cycle {
         let jobs: Vec<_> = self.members(jobs).into_iter().map(|at| &jobs[at]).collect();
         let is_stuck = |job: &&TableJob<'_>| {
             let is_new = |(key, held): (&Key, &Held)| {
-                held.code == codes::PARENT_MISSING && !job.before.contains_key(key)
+                held.code == codes::PARENT_MISSING && !job.held.before.contains_key(key)
             };
-            job.held.iter().any(is_new)
+            job.held.rows.iter().any(is_new)
         };
         if jobs.iter().any(is_stuck) {
             let names = jobs.iter().map(|job| job.pair.name()).collect::<Vec<_>>().join(", ");
@@ -137,9 +137,17 @@ fn put_together(
     let mut bytes = 0;
     let mut rows =
         jobs.iter_mut().map(|job| read(sides.a, job, &mut bytes)).collect::<Result<Vec<_>>>()?;
-    for (job, rows) in jobs.iter().zip(&mut rows).filter(|(job, _)| job.checks_hidden_rows) {
+    for (job, rows) in jobs.iter().zip(&mut rows).filter(|(job, _)| job.links.checks_hidden_rows) {
         // The table's ordinary turn holds these rows.
         take_contested(sides.b, job.pair, rows, writing)?;
+    }
+    for (job, rows) in
+        jobs.iter().zip(&mut rows).filter(|(job, _)| job.permit == Permit::OnlyInserts)
+    {
+        // The table's ordinary turn postpones these rows.
+        let keys: Vec<Key> = rows.iter().map(|(key, _)| key.clone()).collect();
+        let existing = existing_keys(sides.b, job.pair, &keys)?;
+        rows.retain(|(key, _)| !existing.contains(key));
     }
     if rows.iter().filter(|rows| !rows.is_empty()).count() < 2 {
         return Ok(());
@@ -157,7 +165,7 @@ fn put_together(
     }
     let applied = sides.b.apply_together(&batches)?.unwrap_or_default();
     for (at, applied) in owners.into_iter().zip(applied) {
-        jobs[at].applied += applied;
+        jobs[at].outcome.applied += applied;
     }
     Ok(())
 }
@@ -172,7 +180,7 @@ fn read(
     if plan.is_multiset() {
         return Ok(rows);
     }
-    wanted(a, plan, &mut job.work, job.since.as_ref(), job.walk.as_ref(), &mut |key, row| {
+    wanted(a, plan, &mut job.work, job.trust.new_rows(), job.scan.range(), &mut |key, row| {
         *bytes += size_of::<(Key, Row)>() + key.len() + row.len();
         if *bytes <= MAX_BYTES {
             rows.push((key.to_vec(), row.to_vec()));

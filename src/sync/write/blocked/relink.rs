@@ -8,7 +8,7 @@ use crate::error::{Error, Kind, Result};
 
 use super::deferred::Deferred;
 use crate::sync::find::compare::{LOOKED_UP, rows_of};
-use crate::sync::job::TableJob;
+use crate::sync::job::{Permit, Saving, TableJob};
 use crate::sync::pair::Pair;
 use crate::sync::pair::parents::{ChildKeys, add_descendants};
 use crate::sync::write::apply::{WriteContext, apply_batch};
@@ -25,7 +25,7 @@ pub(in crate::sync) fn complete(
     writing: &mut WriteContext<'_>,
 ) -> Result<()> {
     for job in jobs.iter_mut().take(written + 1) {
-        if job.deferred.is_due_after(written) {
+        if job.links.deferred.is_due_after(written) {
             complete_one(b, job, writing)?;
         }
     }
@@ -37,17 +37,23 @@ fn complete_one(
     job: &mut TableJob<'_>,
     writing: &mut WriteContext<'_>,
 ) -> Result<()> {
-    let emptied = job.deferred.emptied();
-    let mut deferred = std::mem::replace(&mut job.deferred, emptied);
+    let emptied = job.links.deferred.emptied();
+    let mut deferred = std::mem::replace(&mut job.links.deferred, emptied);
     let mut writer = job.writer(b, writing, Some(deferred.count));
     writer.defers = false;
     // These rows were checked before they were deferred. Their placeholders may be outside the condition.
     writer.checks_hidden_rows = false;
+    writer.permit = Permit::All;
     deferred.each(&mut |_, key, row| writer.put_whole(key, row))?;
-    let (due, before) = (job.due.take(), job.applied.updated);
+    let due = match std::mem::replace(&mut job.saving, Saving::Done) {
+        Saving::WithDeferred(position) if !job.has_unwritten_rows() => Some(*position),
+        Saving::WithDeferred(_) | Saving::Done | Saving::AtEnd => None,
+    };
+    let before = job.outcome.applied.updated;
     job.finish_writer(writer, due)?;
     // New rows were already counted as inserts.
-    job.applied.updated = before.max(job.applied.updated.saturating_sub(deferred.new));
+    job.outcome.applied.updated =
+        before.max(job.outcome.applied.updated.saturating_sub(deferred.new));
     remove_incomplete(b, job, &mut deferred, writing)
 }
 
@@ -62,7 +68,7 @@ fn remove_incomplete(
     let pair = job.pair;
     let mut lost = HashSet::new();
     deferred.each(&mut |is_new, key, _| {
-        if is_new && job.held.contains_key(key) {
+        if is_new && job.held.rows.contains_key(key) {
             lost.insert(key.to_vec());
         }
         Ok(())
@@ -86,10 +92,10 @@ fn remove_incomplete(
     job.finish_writer(writer, None)?;
     let lost: Vec<Key> = lost.into_iter().collect();
     for keys in lost.chunks(LOOKED_UP) {
-        unlink_rows(b, pair, &job.deferred, keys)?;
+        unlink_rows(b, pair, &job.links.deferred, keys)?;
     }
     let gone = remove(b, pair, &lost)?;
-    job.applied.inserted = job.applied.inserted.saturating_sub(gone);
+    job.outcome.applied.inserted = job.outcome.applied.inserted.saturating_sub(gone);
     Ok(())
 }
 
@@ -106,7 +112,7 @@ fn add_new_descendants(
                 return Ok(());
             }
             let values = job.pair.plan_b().values(row)?;
-            let own = job.parents.iter().filter(|parent| parent.at == job.at);
+            let own = job.links.parents.iter().filter(|parent| parent.at == job.at);
             for parent in own.filter_map(|parent| parent.key_in(&values)) {
                 children.entry(parent).or_default().push(key.to_vec());
                 references += 1;
@@ -162,11 +168,11 @@ pub(in crate::sync) fn unless_refused(applied: Result<Applied>) -> Result<Option
 pub(in crate::sync) fn unlink(b: &mut dyn Endpoint, jobs: &mut [TableJob<'_>]) -> Result<()> {
     for at in 0..jobs.len() {
         let go = |parent: &usize| jobs[*parent].work.counts.only_in_b > 0;
-        if jobs[at].work.counts.only_in_b == 0 || !jobs[at].deferred.parents.iter().any(go) {
+        if jobs[at].work.counts.only_in_b == 0 || !jobs[at].links.deferred.parents.iter().any(go) {
             continue;
         }
         let job = &mut jobs[at];
-        let (pair, deferred) = (job.pair, &job.deferred);
+        let (pair, deferred) = (job.pair, &job.links.deferred);
         let mut unlink = |keys: &[Key]| unlink_rows(b, pair, deferred, keys);
         let mut keys = Vec::new();
         job.work.each_delete(&mut |key| {

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use rusqlite::backup::Progress;
 use rusqlite::{Connection, MAIN_DB};
 
-use super::rows::{Row, TABLES, query};
-use crate::support::{PATIENCE, Random};
+use super::rows::{Row, TABLES, query, select_migrated, select_notes, select_tickets};
+use crate::support::Random;
 
 /// All sites use the same ids and the same unique values. `visits` has no key, and has duplicate rows.
 const SCHEMA: &str = "
@@ -15,12 +16,18 @@ const SCHEMA: &str = "
     CREATE TABLE orders (id INTEGER PRIMARY KEY, mark TEXT,
         customer INTEGER REFERENCES customers (id) ON DELETE CASCADE, quantity INTEGER, version INTEGER);
     CREATE TABLE visits (id INTEGER, mark TEXT);
-    CREATE TABLE files (id INTEGER PRIMARY KEY, body BLOB)";
+    CREATE TABLE files (id INTEGER PRIMARY KEY, body BLOB);
+    CREATE TABLE notes (id INTEGER PRIMARY KEY, mark TEXT);
+    CREATE TABLE tickets (id INTEGER PRIMARY KEY, mark TEXT, seat INTEGER, day INTEGER);
+    CREATE UNIQUE INDEX seats ON tickets (seat)";
 
 const MIGRATION: &str = "
     ALTER TABLE orders ADD COLUMN discount INTEGER;
     CREATE TABLE refunds (id INTEGER PRIMARY KEY, mark TEXT,
         customer INTEGER REFERENCES customers (id) ON DELETE SET NULL);
+    ALTER TABLE notes RENAME TO memos;
+    DROP INDEX seats;
+    CREATE UNIQUE INDEX seats ON tickets (seat, day);
     PRAGMA user_version = 1";
 
 const CUSTOMERS: u32 = 20;
@@ -31,6 +38,7 @@ pub const REFUSED_ORDER: u32 = 1000;
 pub struct Application {
     site: String,
     file: PathBuf,
+    journal_mode: &'static str,
     database: Connection,
     random: Random,
     /// Numbers the marks. Unlike `version`, a restore does not reset it.
@@ -46,14 +54,14 @@ pub struct Application {
     pub removed: BTreeSet<Row>,
 }
 
-fn open(file: &Path) -> Connection {
+/// Any statement that meets "database is locked" fails the test.
+fn open(file: &Path, journal_mode: &str) -> Connection {
     let database = Connection::open(file).unwrap();
-    database.busy_timeout(PATIENCE).unwrap();
-    database
-        .execute_batch(
-            "PRAGMA synchronous = OFF; PRAGMA journal_mode = WAL; PRAGMA foreign_keys = ON",
-        )
-        .unwrap();
+    database.busy_timeout(Duration::from_secs(5)).unwrap();
+    let settings = format!(
+        "PRAGMA synchronous = OFF; PRAGMA journal_mode = {journal_mode}; PRAGMA foreign_keys = ON"
+    );
+    database.execute_batch(&settings).unwrap();
     database
 }
 
@@ -67,12 +75,13 @@ pub fn create_probe(file: &Path) {
 }
 
 impl Application {
-    pub fn create(site: &str, file: &Path, seed: u64) -> Application {
-        let database = open(file);
+    pub fn create(site: &str, file: &Path, journal_mode: &'static str, seed: u64) -> Application {
+        let database = open(file, journal_mode);
         database.execute_batch(SCHEMA).unwrap();
         Application {
             site: site.to_owned(),
             file: file.to_owned(),
+            journal_mode,
             database,
             random: Random::new(seed),
             writes: 0,
@@ -88,6 +97,7 @@ impl Application {
     pub fn write_first_rows(&mut self) {
         let mut statements: Vec<_> = (0..CUSTOMERS).map(|id| self.upsert_customer(id)).collect();
         statements.extend((0..ORDERS / 2).map(|id| self.upsert_order(id)));
+        statements.extend([self.upsert_note(0), self.upsert_ticket(0)]);
         self.commit(&statements.join(";"));
     }
 
@@ -100,7 +110,7 @@ impl Application {
         let customer = self.random.below(CUSTOMERS);
         let order = self.random.below(ORDERS);
         let mark = self.next_mark();
-        match self.random.below(20) {
+        match self.random.below(23) {
             // Half of the customers are never deleted, so that even a long run has rows that must stay.
             0 => format!("DELETE FROM customers WHERE id = {}", customer / 2),
             1..=3 => format!("DELETE FROM orders WHERE id = {order}"),
@@ -109,6 +119,8 @@ impl Application {
             7..=10 => self.upsert_customer(customer),
             11 | 12 if self.is_upgraded => self.upsert_refund(order),
             13 | 14 if self.is_upgraded => self.set_discount(&format!("id = {order}")),
+            20 => self.upsert_note(customer),
+            21 | 22 => self.upsert_ticket(customer),
             _ => self.upsert_order(order),
         }
     }
@@ -141,6 +153,17 @@ impl Application {
         )
     }
 
+    fn upsert_note(&mut self, id: u32) -> String {
+        let table = if self.is_upgraded { "memos" } else { "notes" };
+        format!("REPLACE INTO {table} VALUES ({id}, {})", self.next_mark())
+    }
+
+    /// After the upgrade, all tickets have the same seat, on different days.
+    fn upsert_ticket(&mut self, id: u32) -> String {
+        let seat = if self.is_upgraded { 0 } else { id };
+        format!("REPLACE INTO tickets VALUES ({id}, {}, {seat}, {id})", self.next_mark())
+    }
+
     fn upsert_refund(&mut self, id: u32) -> String {
         format!("REPLACE INTO refunds VALUES ({id}, {}, {})", self.next_mark(), self.any_customer())
     }
@@ -164,12 +187,13 @@ impl Application {
         self.database.execute("INSERT INTO files VALUES (1, ?)", [body]).unwrap();
     }
 
-    /// Installs the application's next release, which adds a column and a table.
+    /// Installs the application's next release, which adds a column and a table, renames a table, and widens a unique key.
     pub fn upgrade(&mut self) {
         self.is_upgraded = true;
         let refund = self.upsert_refund(0);
+        let ticket = self.upsert_ticket(1);
         let discounts = self.set_discount("id % 7 = 0");
-        self.commit(&format!("{MIGRATION}; {refund}; {discounts}"));
+        self.commit(&format!("{MIGRATION}; {refund}; {discounts}; {ticket}"));
     }
 
     pub fn back_up(&mut self) {
@@ -194,8 +218,22 @@ impl Application {
         let copy = self.file.with_extension("new");
         std::fs::copy(self.file.with_extension("backup"), &copy).unwrap();
         std::fs::rename(copy, &self.file).unwrap();
-        self.database = open(&self.file);
+        self.database = open(&self.file, self.journal_mode);
         self.continue_after_restore();
+    }
+
+    /// Replaces the file with a new installation, which has other customers under the same ids, and no orders.
+    pub fn reinstall(&mut self) {
+        assert!(
+            !self.is_upgraded && self.journal_mode == "DELETE",
+            "the running sync leaves no file behind"
+        );
+        let new = self.file.with_extension("new");
+        self.database = open(&new, self.journal_mode);
+        let customers: Vec<_> = (0..CUSTOMERS).map(|id| self.upsert_customer(id)).collect();
+        self.commit(&format!("{SCHEMA}; {}", customers.join(";")));
+        std::fs::rename(new, &self.file).unwrap();
+        self.database = open(&self.file, self.journal_mode);
     }
 
     /// The application now reuses versions for other contents, and migrates again if the backup has the old schema.
@@ -211,9 +249,19 @@ impl Application {
         self.database.query_row("PRAGMA user_version", [], |row| row.get(0)).unwrap()
     }
 
-    /// The result of a query about the new column or table. It is empty before the migration.
-    pub fn query_new_schema(&self, sql: &str) -> String {
-        if self.has_new_schema() { query(&self.database, sql) } else { String::new() }
+    /// The rows of the columns and tables that the migration adds or changes.
+    pub fn migrated_rows(&self) -> Vec<Row> {
+        let site = format!("'{}'", self.site);
+        let of_release =
+            if self.has_new_schema() { select_migrated(&site) } else { select_notes(&site) };
+        Row::parse_all(&query(
+            &self.database,
+            &format!("{} UNION ALL {of_release}", select_tickets(&site)),
+        ))
+    }
+
+    pub fn is_upgraded(&self) -> bool {
+        self.is_upgraded
     }
 
     fn commit(&mut self, sql: &str) {

@@ -101,6 +101,12 @@ impl Centre {
         self.sql(&sql);
     }
 
+    /// While the audit table is away, every write of a site fails in its trigger.
+    pub fn break_triggers(&self, is_broken: bool) {
+        let (from, to) = if is_broken { ("audit", "audit_away") } else { ("audit_away", "audit") };
+        self.sql(&format!("ALTER TABLE {from} RENAME TO {to}"));
+    }
+
     pub fn audited(&self, action: &str) -> Vec<Row> {
         Row::parse_all(&self.sql(&format!("SELECT line FROM audit WHERE action = '{action}'")))
     }

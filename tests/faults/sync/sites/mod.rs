@@ -4,10 +4,15 @@
 //! start of the test to its end.
 //!
 //! 1. All sites start at once with `--create`. The centre then adds columns and a constraint of its own.
-//! 2. The applications write and delete at random. At random steps, each site takes a backup, restores it, and has its
-//!    `sync` killed. Half of the sites migrate their schema, a third write a row that the centre refuses, and one
-//!    writes a row of 50 MB. The gateway is killed too.
+//! 2. The applications write and delete at random, half of them in SQLite's default journal mode. At random steps, each
+//!    site takes a backup, restores it, and has its `sync` killed. Half of the sites migrate their schema, a third write
+//!    a row that the centre refuses, and one writes a row of 50 MB. The gateway is killed too, and the centre's triggers
+//!    fail for five seconds.
 //! 3. The writes stop. Each site's rows must become equal to its application's, except for the row listed as held.
+//! 4. One site is reinstalled. Its central rows must stay until the centre approves.
+//!
+//! No site gets a command after its start, other than the same one after a kill. An operator at the centre approves what
+//! the delete guard asks, and acknowledges the renamed table.
 //!
 //! [`isolation`] checks the states in between. The databases' own clients read all rows that are compared.
 
@@ -24,15 +29,17 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::support::thin_line::{BYTES_A_SECOND, Noticed};
-use crate::support::{PATIENCE, Random, is_long, scenario_size, sized};
+use crate::support::{PATIENCE, Random, is_long, scenario_size, sized, wait_until};
 use application::{REFUSED_ORDER, create_probe};
 use centre::{Centre, md5};
 use processes::{Gateway, Site, create_site_token};
-use rows::{Row, select_migrated};
+use rows::{Row, select_migrated, select_notes, select_tickets};
 
 const STEP: Duration = Duration::from_secs(1);
 /// Each site has each of its faults once in this many steps.
 const STEPS_PER_CYCLE: usize = 36;
+/// It has a rollback journal, and does not upgrade.
+const REINSTALLED_SITE: usize = 2;
 /// These bytes take at least three connections to cross the line.
 const FEWEST_RANDOM_BYTES: usize = 450_000;
 
@@ -113,6 +120,9 @@ fn run(centre: Centre, Size { sites, cycles, random_bytes }: Size) {
     let files = world.centre.sql("SELECT concat_ws(' ', site, id, md5(body)) FROM files");
     assert_eq!(files, format!("{} 1 {}\n", world.sites[0].name, md5(&file)));
     assert_eq!(world.differences(), [""; 0]);
+    world.reinstall(REINSTALLED_SITE);
+    world.wait_for("the reinstalled site", PATIENCE, World::differences);
+    world.wait_for("the list of problems", PATIENCE, World::needlessly_listed);
     world.check_history(&reviewed);
 }
 
@@ -202,7 +212,10 @@ impl World {
         let gateway = Gateway::start(folder.path(), &centre.url);
         let sites: Vec<_> = names
             .zip(tokens)
-            .map(|(name, token)| Site::start(folder.path(), name, token, &gateway, random.number()))
+            .zip(["WAL", "DELETE", "DELETE", "WAL"].into_iter().cycle())
+            .map(|((name, token), mode)| {
+                Site::start(folder.path(), name, token, &gateway, mode, random.number())
+            })
             .collect();
         let breakers = sites.iter().map(|site| keep_breaking(site, random.number())).collect();
         World {
@@ -223,8 +236,12 @@ impl World {
             .map(|number| schedule(number, is_first, &mut self.random))
             .collect();
         let gateway_kills = [4 + self.random.below(8), 16 + self.random.below(12)];
+        let central_fault = self.random.below(STEPS_PER_CYCLE - 5);
         for step in 0..STEPS_PER_CYCLE {
             let began = Instant::now();
+            if step == central_fault || step == central_fault + 5 {
+                self.centre.break_triggers(step == central_fault);
+            }
             for (site, events) in self.sites.iter_mut().zip(&schedules) {
                 site.application.write_at_random();
                 for (_, event) in events.iter().filter(|(due, _)| *due == step) {
@@ -247,6 +264,38 @@ impl World {
         }
     }
 
+    /// The guard must keep the site's central rows, including those that the new database would overwrite.
+    fn reinstall(&mut self, number: usize) {
+        let mut before = self.sites[number].application.rows.clone();
+        before.retain(|row| !is_refused(row));
+        self.sites[number].application.reinstall();
+        let site = format!("site={}", self.sites[number].name);
+        wait_until("the reinstalled site asks", || self.waiting_sites().contains(&site));
+        let after = self.centre.rows();
+        assert_eq!(
+            Vec::from_iter(before.iter().filter(|row| !after.contains(row))),
+            Vec::<&Row>::new()
+        );
+    }
+
+    /// The sites whose delete guard waits for the centre.
+    fn waiting_sites(&self) -> Vec<String> {
+        let listed = self.gateway.sites(&[]).into_iter();
+        let waiting =
+            listed.filter(|entry| entry["waiting"].as_array().is_some_and(|it| !it.is_empty()));
+        waiting.map(|entry| format!("site={}", entry["site"].as_str().unwrap())).collect()
+    }
+
+    /// The problems that `syncline sites` shows although all rows are equal or rightly held.
+    fn needlessly_listed(&mut self) -> Vec<String> {
+        self.gateway.sites(&["--acknowledge", "notes"]);
+        let mut listed = self.gateway.sites(&[]);
+        listed.retain(|entry| {
+            entry["problems"].as_array().is_some_and(|all| all.iter().any(|it| it != "held"))
+        });
+        listed.iter().map(ToString::to_string).collect()
+    }
+
     fn take_sample(&mut self) {
         let sample = self.centre.rows();
         isolation::check_samples(&self.sites, &self.sample, &sample);
@@ -263,6 +312,9 @@ impl World {
             for site in &mut self.sites {
                 site.sync.assert_running();
             }
+            for site in self.waiting_sites() {
+                self.gateway.sites(&["--site", &site, "--approve"]);
+            }
             let missing = missing(self);
             if missing.is_empty() {
                 return eprintln!("waited {:.0?} for {what}", began.elapsed());
@@ -278,7 +330,7 @@ impl World {
     }
 
     fn missing_tables(&mut self) -> Vec<String> {
-        let tables = ["customers", "orders", "visits", "files"].into_iter();
+        let tables = ["customers", "orders", "visits", "files", "notes", "tickets"].into_iter();
         tables.filter(|table| !self.centre.has_column(table, "site")).map(String::from).collect()
     }
 
@@ -294,18 +346,24 @@ impl World {
     fn differences(&mut self) -> Vec<String> {
         self.take_sample();
         let mut central = self.sample.clone();
-        if self.centre.has_column("refunds", "site") && self.centre.has_column("orders", "discount")
-        {
+        central.extend(Row::parse_all(&self.centre.sql(&select_tickets("site"))));
+        let is_migrated = [("refunds", "site"), ("memos", "site"), ("orders", "discount")];
+        if is_migrated.iter().all(|(table, column)| self.centre.has_column(table, column)) {
             central.extend(Row::parse_all(&self.centre.sql(&select_migrated("site"))));
         }
+        // The rows of the renamed table stay at the centre.
+        let has_notes = |row: &Row| {
+            self.sites.iter().any(|it| it.name == row.site && !it.application.is_upgraded())
+        };
+        central.extend(
+            Row::parse_all(&self.centre.sql(&select_notes("site"))).into_iter().filter(has_notes),
+        );
         let mut surplus = BTreeMap::<Row, i64>::new();
         for row in central {
             *surplus.entry(row).or_default() += 1;
         }
-        for Site { name, application, .. } in &self.sites {
-            let migrated = Row::parse_all(
-                &application.query_new_schema(&select_migrated(&format!("'{name}'"))),
-            );
+        for Site { application, .. } in &self.sites {
+            let migrated = application.migrated_rows();
             for row in application.rows.iter().chain(&migrated).filter(|row| !is_refused(row)) {
                 *surplus.entry(row.clone()).or_default() -= 1;
             }
@@ -316,7 +374,7 @@ impl World {
 
     /// The sites for which `syncline sites` does not count exactly the refused rows.
     fn wrongly_listed(&mut self) -> Vec<String> {
-        let listed = self.gateway.list_sites();
+        let listed = self.gateway.sites(&[]);
         let mut wrong = Vec::new();
         for site in &self.sites {
             let refused = site.application.rows.iter().filter(|row| is_refused(row)).count();

@@ -88,7 +88,7 @@ pub fn create_site_token(folder: &Path, site: &str) -> String {
 
 impl Gateway {
     pub fn start(folder: &Path, database: &str) -> Gateway {
-        let operator_token = create_token(folder, &["operator", "--scope", "*:replicate"]);
+        let operator_token = create_token(folder, &["operator", "--scope", "*:replicate,ddl"]);
         let ports = Ports::reserve(1);
         let address = ports.address(0);
         let config =
@@ -109,10 +109,11 @@ impl Gateway {
         });
     }
 
-    /// The output of `syncline sites --json`.
-    pub fn list_sites(&self) -> Vec<Json> {
+    /// The output of `syncline sites --json`, as the operator at the centre runs it.
+    pub fn sites(&self, options: &[&str]) -> Vec<Json> {
         let mut sites = command(&["sites", &format!("http://{}", self.address), "--json"]);
-        let output = sites.env("SYNCLINE_TOKEN", &self.operator_token).output().unwrap();
+        let output =
+            sites.args(options).env("SYNCLINE_TOKEN", &self.operator_token).output().unwrap();
         let lines = String::from_utf8(output.stdout).unwrap();
         lines.lines().map(|line| serde_json::from_str(line).expect(line)).collect()
     }
@@ -127,17 +128,23 @@ pub struct Site {
 }
 
 impl Site {
-    pub fn start(folder: &Path, name: String, token: String, gateway: &Gateway, seed: u64) -> Site {
+    pub fn start(
+        folder: &Path,
+        name: String,
+        token: String,
+        gateway: &Gateway,
+        journal_mode: &'static str,
+        seed: u64,
+    ) -> Site {
         let file = folder.join(format!("{name}.db"));
-        let application = Application::create(&name, &file, seed);
+        let application = Application::create(&name, &file, journal_mode, seed);
         let line = ThinLine::to(gateway.address);
         line.is_thin.store(true, Ordering::SeqCst);
         *line.recording.lock().unwrap() = Some(Vec::new());
 
         // All sites share one machine, so a larger fleet syncs less often.
         let every = crate::support::scenario_size("4s", "4s", "20s");
-        let mut sync =
-            command(&["sync", "--create", "--follow", "--every", every, "--max-delete", "10000"]);
+        let mut sync = command(&["sync", "--create", "--follow", "--every", every]);
         sync.args(["--version-column", "orders=version", "--walk", "8s"]);
         sync.arg(file).arg(format!("http://127.0.0.1:{}", line.port));
         sync.arg(format!("--site=site={name}")).env("SYNCLINE_TOKEN", &token);

@@ -27,12 +27,23 @@ impl Table {
     }
 }
 
-/// Selects the lines of the column and the table that the migration adds.
+/// Selects the lines of the column and the tables that the migration adds.
 pub fn select_migrated(site: &str) -> String {
     format!(
         "SELECT concat_ws(' ', {site}, 'discounts', id, discount) FROM orders WHERE discount IS NOT NULL \
-         UNION ALL SELECT concat_ws(' ', {site}, 'refunds', id, mark, customer) FROM refunds"
+         UNION ALL SELECT concat_ws(' ', {site}, 'refunds', id, mark, customer) FROM refunds \
+         UNION ALL SELECT concat_ws(' ', {site}, 'memos', id, mark) FROM memos"
     )
+}
+
+/// Selects the lines of the table that the migration renames.
+pub fn select_notes(site: &str) -> String {
+    format!("SELECT concat_ws(' ', {site}, 'notes', id, mark) FROM notes")
+}
+
+/// Selects the lines of the table whose unique key the migration widens.
+pub fn select_tickets(site: &str) -> String {
+    format!("SELECT concat_ws(' ', {site}, 'tickets', id, mark, seat, day) FROM tickets")
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -61,6 +61,7 @@ fn write_syncs_only_its_own_site_and_changes_no_schema() {
         "sites B",
         "sites B --site site=south --release",
         "sites B --site site=north --forget",
+        "sites B --site site=north --approve",
         "sites B --site site=north --forget --delete-rows --yes",
     ] {
         company.expect(2, refused, "AUTH_SITE");

@@ -5,12 +5,11 @@
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
-use crate::cli::comparison::{error_of_side, is_error_of_a, open_b, refuse_same};
-use crate::cli::sync::command::SyncCommand;
+use super::open::{Target, error_of_side, is_error_of_a, open_b, refuse_same};
+use super::task::SyncTask;
 use crate::codes;
 use crate::endpoint::Endpoint;
 use crate::endpoint::open::{drop_slot, open_watch};
-use crate::endpoint::sqlite::Access;
 use crate::endpoint::watch::WatchOptions;
 use crate::error::{Error, Result};
 use crate::quoting;
@@ -22,12 +21,12 @@ use crate::sync::log::{
     CutOver, Finished, Follower, RoundSummary, RunHistory, SlotOrigin, ensure_no_open_writer,
 };
 use crate::sync::pair::loops::refuse_alias;
-use crate::sync::sides::Sides;
+use crate::sync::sides::{Side, Sides};
 
 const RETENTION_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) struct Connection<'a> {
-    sync: &'a SyncCommand,
+    sync: &'a SyncTask,
     watch: &'a WatchOptions,
     monitor: &'a Monitor,
     follower: Option<Follower>,
@@ -41,7 +40,7 @@ pub(super) struct Connection<'a> {
 impl<'a> Connection<'a> {
     /// `every` is `None` for a run that ends by itself.
     pub fn new(
-        sync: &'a SyncCommand,
+        sync: &'a SyncTask,
         watch: &'a WatchOptions,
         every: Option<Duration>,
         monitor: &'a Monitor,
@@ -60,16 +59,16 @@ impl<'a> Connection<'a> {
     }
 
     /// Opens the sides that are not open. After any error, call this before anything that uses the follower.
-    pub fn open(&mut self) -> Result<()> {
+    pub fn open(&mut self, events: &mut Events<'_>) -> Result<()> {
         if self.follower.is_none() {
-            self.follower = Some(self.new_follower()?);
+            self.follower = Some(self.new_follower(events)?);
         } else {
             // This comes first, because the retained log matters most while B is unreachable.
             self.measure_retention()?;
             if !self.must_reopen_target {
                 return Ok(());
             }
-            let mut b = self.open_target()?;
+            let mut b = self.open_target(events)?;
             // B's address may lead to A by now, as after a change in DNS.
             let selection = &self.sync.options.selection;
             refuse_alias(&mut Sides { a: self.follower().watch().source(), b: &mut *b }, selection)
@@ -81,8 +80,8 @@ impl<'a> Connection<'a> {
         Ok(())
     }
 
-    fn new_follower(&mut self) -> Result<Follower> {
-        let of_a = |error| error_of_side("A", &error);
+    fn new_follower(&mut self, events: &mut Events<'_>) -> Result<Follower> {
+        let of_a = |error| error_of_side(Side::A, &error);
         let mut watch = open_watch(&self.sync.a.get(), self.watch).map_err(of_a)?;
         if self.watch.slot.is_some() {
             self.monitor.record_retention(watch.retention().map_err(of_a)?);
@@ -90,7 +89,7 @@ impl<'a> Connection<'a> {
         if let Some(site) = &mut self.site {
             site.identify(watch.source()).map_err(of_a)?;
         }
-        let mut b = self.open_target()?;
+        let mut b = self.open_target(events)?;
         refuse_same(watch.source(), &*b)?;
         refuse_alias(&mut Sides { a: watch.source(), b: &mut *b }, &self.sync.options.selection)?;
         // Once the names have proved to be spelled correctly, an excluded table may be dropped.
@@ -101,9 +100,8 @@ impl<'a> Connection<'a> {
         Ok(Follower::new(watch, b, &options, self.history))
     }
 
-    fn open_target(&self) -> Result<Box<dyn Endpoint>> {
-        open_b(&self.sync.b.get(), Access::Write, self.sync.site.as_ref())
-            .map_err(|error| error_of_side("B", &error))
+    fn open_target(&self, events: &mut Events<'_>) -> Result<Box<dyn Endpoint>> {
+        open_b(&self.sync.b.get(), self.sync.site.as_ref(), Target::Write, events)
     }
 
     fn measure_retention(&mut self) -> Result<()> {

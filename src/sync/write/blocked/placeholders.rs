@@ -53,7 +53,7 @@ pub(in crate::sync) fn free_unique_values(
     sides: &mut Sides<'_>,
     jobs: &[TableJob<'_>],
 ) -> Result<bool> {
-    let held = || jobs.iter().flat_map(|job| job.held.values());
+    let held = || jobs.iter().flat_map(|job| job.held.rows.values());
     if held().count() < 2 || !held().any(|held| held.code == codes::VALUE_TAKEN) {
         return Ok(false);
     }
@@ -62,7 +62,9 @@ pub(in crate::sync) fn free_unique_values(
     let mut waits = find_waits(&in_a, &in_b);
     waits.retain(|Wait { row, .. }| {
         let job = &jobs[row.0];
-        job.refused == 0 && job.held[&row.1].waits && (job.may_delete || in_a.contains_key(row))
+        job.outcome.skipped.is_none()
+            && job.held.rows[&row.1].waits
+            && (job.may_delete() || in_a.contains_key(row))
     });
     keep_deadlocked(&mut waits);
 
@@ -92,11 +94,11 @@ fn read_links(
     for job in jobs {
         let plan = job.pair.plan_of(side);
         let unique_keys = unique_keys(job.pair);
-        let keys: Vec<Key> = job.readable_held().map(|(key, _)| key.clone()).collect();
+        let keys: Vec<Key> = job.held.readable().map(|(key, _)| key.clone()).collect();
         for keys in keys.chunks(LOOKED_UP) {
             end.rows(plan, keys, &mut |key, row| {
                 let values = plan.values(row)?;
-                let parents = job.parents.iter();
+                let parents = job.links.parents.iter();
                 let parents = parents.filter_map(|it| Some((it.at, it.key_in(&values)?))).collect();
                 let mut unique = Vec::new();
                 for (index, columns) in unique_keys.iter().enumerate() {
@@ -105,7 +107,7 @@ fn read_links(
                         unique.push((job.at, index, canon::hash(&value)));
                     }
                 }
-                if job.held.contains_key(key) {
+                if job.held.rows.contains_key(key) {
                     links.insert((job.at, key.to_vec()), Links { parents, unique });
                 }
                 Ok(())

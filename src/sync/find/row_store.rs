@@ -15,7 +15,7 @@ const ROW_OVERHEAD: usize = 112;
 
 /// Tables are identified by their index in the write order.
 #[derive(Default)]
-pub(super) struct RowStore {
+pub(in crate::sync) struct RowStore {
     /// Empty once there is a file.
     memory: BTreeMap<usize, BTreeMap<Key, Row>>,
     file: Option<Connection>,

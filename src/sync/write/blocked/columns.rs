@@ -10,9 +10,11 @@ use crate::endpoint::canon::{self, form};
 use crate::endpoint::table::is_meant;
 use crate::endpoint::{Endpoint, Key, Plan};
 use crate::error::Result;
+use crate::sync::pair::Pair;
+use crate::sync::pair::parents::place_of;
 
 /// The values of some columns of one row, encoded like a key. A row with a NULL in those columns has no tuple.
-pub(super) type Tuple = Vec<u8>;
+pub(in crate::sync) type Tuple = Vec<u8>;
 
 /// The memory that a key takes in a set, apart from its bytes.
 const KEY_OVERHEAD: usize = 64;
@@ -21,7 +23,7 @@ const MAX_FOUND_BYTES: usize = 16 << 20;
 
 /// Counts the memory of found keys or rows.
 #[derive(Default)]
-pub(super) struct SearchBudget {
+pub(in crate::sync) struct SearchBudget {
     bytes: usize,
 }
 
@@ -39,7 +41,7 @@ impl SearchBudget {
 
 /// Positions in a table's plan, which are the same in A and B.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct ColumnSet(pub Vec<usize>);
+pub(in crate::sync) struct ColumnSet(pub Vec<usize>);
 
 impl ColumnSet {
     /// `None` unless all of the columns are synced.
@@ -132,5 +134,30 @@ impl ColumnSet {
         let moved = self.0.iter().filter_map(|old| kept.iter().position(|it| it == old)).collect();
         let columns = kept.iter().map(|position| plan.columns[*position].clone()).collect();
         (Plan { columns, key: key.0.len(), version: None, ..plan.clone() }, ColumnSet(moved))
+    }
+}
+
+/// One of B's foreign keys between two synced tables, which are given by their index.
+pub(in crate::sync) struct Reference {
+    pub child: usize,
+    pub referring: ColumnSet,
+    pub parent: usize,
+    pub referenced: ColumnSet,
+}
+
+impl Reference {
+    /// The foreign keys whose columns are all synced.
+    pub fn all(pairs: &[&Pair]) -> Vec<Reference> {
+        let keys = pairs
+            .iter()
+            .enumerate()
+            .flat_map(|(child, pair)| pair.b.foreign_keys.iter().map(move |key| (child, key)));
+        let references = keys.filter_map(|(child, key)| {
+            let parent = place_of(pairs, key)?;
+            let referring = ColumnSet::named(pairs[child].plan_b(), &key.columns)?;
+            let referenced = ColumnSet::named(pairs[parent].plan_b(), &key.parent_columns)?;
+            Some(Reference { child, referring, parent, referenced })
+        });
+        references.collect()
     }
 }

@@ -8,13 +8,25 @@ use crate::endpoint::{
 use crate::error::{Error, Result};
 
 /// The rows of one snapshot. The methods are those of [`Endpoint`].
-pub(super) trait RowSource: Send {
+pub(in crate::sync) trait RowSource: Send {
     fn engine(&self) -> Engine;
     fn read(&mut self, plan: &Plan, ranges: &[Range], sink: &mut Sink<'_>) -> Result<()>;
     fn rows(&mut self, plan: &Plan, keys: &[Key], sink: &mut Sink<'_>) -> Result<()>;
+
+    fn since(&mut self, _: &Plan, _: Option<&[u8]>, _: bool, _: &mut Sink<'_>) -> Result<()> {
+        unsupported()
+    }
+
+    fn newest(&mut self, _: &Plan) -> Result<Option<Key>> {
+        unsupported()
+    }
+
+    fn count(&mut self, _: &Plan) -> Result<Option<u64>> {
+        Ok(None)
+    }
 }
 
-pub(super) struct ReadOnly<'s>(pub &'s mut dyn RowSource);
+pub(in crate::sync) struct ReadOnly<'s>(pub &'s mut dyn RowSource);
 
 fn unsupported<T>() -> Result<T> {
     Err(Error::invalid(codes::NOT_HERE, "a round's snapshot is read only by keys and ranges"))
@@ -50,20 +62,31 @@ impl Endpoint for ReadOnly<'_> {
         unsupported()
     }
 
+    /// The snapshot stays the same.
     fn begin(&mut self) -> Result<Horizon> {
-        unsupported()
+        Ok(if self.engine() == Engine::Sqlite { Horizon::Serial } else { Horizon::Untold })
     }
 
     fn end(&mut self) -> Result<()> {
-        unsupported()
+        Ok(())
     }
 
-    fn since(&mut self, _: &Plan, _: Option<&[u8]>, _: bool, _: &mut Sink<'_>) -> Result<()> {
-        unsupported()
+    fn since(
+        &mut self,
+        plan: &Plan,
+        version: Option<&[u8]>,
+        strict: bool,
+        sink: &mut Sink<'_>,
+    ) -> Result<()> {
+        self.0.since(plan, version, strict, sink)
     }
 
-    fn newest(&mut self, _: &Plan) -> Result<Option<Key>> {
-        unsupported()
+    fn newest(&mut self, plan: &Plan) -> Result<Option<Key>> {
+        self.0.newest(plan)
+    }
+
+    fn count(&mut self, plan: &Plan) -> Result<Option<u64>> {
+        self.0.count(plan)
     }
 
     fn apply(&mut self, _: &Batch<'_>) -> Result<Applied> {

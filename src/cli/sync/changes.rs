@@ -31,7 +31,7 @@ pub(super) struct FollowLog {
     json: bool,
     pub notes: Notes,
     paused: Vec<Paused>,
-    /// The tables whose postponed deletes were reported during the current pause.
+    /// The tables whose postponed changes were reported during the current pause.
     postponing: HashSet<String>,
 }
 
@@ -59,8 +59,8 @@ impl FollowLog {
 
     /// Prints nothing if the table has not changed.
     pub fn print_table(&mut self, table: &TableReport) -> Result<()> {
-        let began_postponing =
-            table.postponed_deletes > 0 && self.postponing.insert(table.table.clone());
+        let began_postponing = table.postponed_deletes + table.postponed_updates > 0
+            && self.postponing.insert(table.table.clone());
         if table.applied.written() == 0 && !began_postponing {
             return Ok(());
         }

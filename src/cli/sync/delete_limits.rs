@@ -1,0 +1,78 @@
+//! `--max-delete` and `--yes`, on the command line and in a configuration file.
+
+use std::fmt;
+use std::str::FromStr;
+
+use crate::cli::output::note;
+use crate::sync::{MaxDelete, SyncOptions};
+
+/// `LIMIT`, or `TABLE=LIMIT`.
+#[derive(Debug, Clone)]
+pub struct GivenLimit {
+    table: Option<String>,
+    limit: MaxDelete,
+}
+
+impl FromStr for GivenLimit {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<GivenLimit, String> {
+        match text.rsplit_once('=') {
+            Some((table, _)) if table.trim().is_empty() => {
+                Err(format!("{text}: write TABLE=LIMIT, such as cart=100%"))
+            }
+            Some((table, limit)) => {
+                Ok(GivenLimit { table: Some(table.trim().to_owned()), limit: limit.parse()? })
+            }
+            None => Ok(GivenLimit { table: None, limit: text.parse()? }),
+        }
+    }
+}
+
+impl fmt::Display for GivenLimit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.table {
+            Some(table) => write!(f, "{table}={}", self.limit),
+            None => self.limit.fmt(f),
+        }
+    }
+}
+
+pub(in crate::cli) struct DeleteLimits<'l> {
+    pub given: &'l [GivenLimit],
+    pub yes: bool,
+    /// The sync polls, or is a site's.
+    pub is_unattended: bool,
+}
+
+impl DeleteLimits<'_> {
+    /// The default options with these limits. Warns of a limit that has no effect.
+    pub fn into_options(self) -> SyncOptions {
+        let mut options = SyncOptions {
+            yes: self.yes,
+            unattended_guard: self.is_unattended,
+            ..SyncOptions::default()
+        };
+        for (at, given) in self.given.iter().enumerate() {
+            if self.yes {
+                note(format_args!(
+                    "warning: --max-delete {given} has no effect, because --yes allows all deletes"
+                ));
+            } else if let Some(later) =
+                self.given[at + 1..].iter().find(|it| it.table == given.table)
+            {
+                note(format_args!(
+                    "warning: --max-delete {given} has no effect, because {later} is given later"
+                ));
+            }
+            match &given.table {
+                Some(table) => options.max_delete_by_table.push((table.clone(), given.limit)),
+                None => {
+                    options.max_delete = given.limit;
+                    options.unattended_guard = false;
+                }
+            }
+        }
+        options
+    }
+}

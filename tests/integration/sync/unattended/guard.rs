@@ -1,0 +1,148 @@
+//! The delete guard, and its approval from the centre.
+
+use serde_json::json;
+
+use super::{Shop, numbers, sql};
+use crate::support::{postgres, wait_until};
+
+const APPROVE: &str = "--site shop=north --approve";
+
+fn shop_schema(price: u32, orders: u32) -> String {
+    format!(
+        "CREATE TABLE products (id integer PRIMARY KEY, price integer, v integer); CREATE TABLE orders (id integer PRIMARY KEY);
+         CREATE TABLE cart (id integer PRIMARY KEY); INSERT INTO cart SELECT i FROM {};
+         INSERT INTO products SELECT i, {price}, i FROM {}; INSERT INTO orders SELECT i FROM {} WHERE i <= {orders}",
+        numbers(1, 6), numbers(1, 500), numbers(1, 1000)
+    )
+}
+
+fn synced_shop(options: &str) -> Shop {
+    let shop = Shop::new(&shop_schema(25, 1000)).behind_gateway();
+    shop.sync(0, options);
+    shop
+}
+
+fn wait_for_question(shop: &Shop, expected: serde_json::Value) {
+    wait_until("the site asks", || shop.record()["waiting"] == expected);
+}
+
+#[test]
+fn a_small_table_loses_rows_without_a_question_unless_the_limit_is_explicit() {
+    let shop = synced_shop("");
+    shop.at_site("DELETE FROM cart WHERE id <= 2; DELETE FROM orders WHERE id = 1000");
+    assert!(shop.sync(4, "--max-delete 20%").contains("TOO_MANY_DELETES"));
+    assert_eq!((shop.count("cart"), shop.count("orders")), (6, 1000));
+    shop.sync(0, "");
+    assert_eq!((shop.count("cart"), shop.count("orders")), (4, 999));
+}
+
+#[test]
+fn the_deletes_of_a_day_add_up_across_runs_and_a_busy_table_can_have_its_own_limit() {
+    let shop = Shop::new(&format!(
+        "CREATE TABLE jobs (id INTEGER PRIMARY KEY); INSERT INTO jobs SELECT i FROM {}",
+        numbers(1, 250)
+    ));
+    shop.sync(0, "");
+    shop.at_site("DELETE FROM jobs WHERE id <= 60");
+    shop.sync(0, "");
+    shop.at_site("DELETE FROM jobs WHERE id <= 120");
+    shop.sync(4, "");
+    assert!(shop.sync(4, "--max-delete job=100%").contains("for job has no effect"));
+    assert_eq!(shop.count("jobs"), 190);
+    shop.sync(0, "--max-delete jobs=100%");
+    assert_eq!(shop.count("jobs"), 130);
+}
+
+/// The updates have new versions, so a round would send them before it compares the other tables.
+#[test]
+fn updates_wait_in_every_table_and_new_rows_go_on_until_the_centre_approves() {
+    let options = "--version-column products=v";
+    let shop = synced_shop(options);
+    shop.at_site("DELETE FROM orders WHERE id > 100; UPDATE products SET price = 0, v = v + 500 WHERE id <= 50");
+    let _sync = shop.follow(options);
+    wait_for_question(
+        &shop,
+        json!([
+            {"table": "orders", "rows": 1000, "deletes": 900, "updates": 0},
+            {"table": "products", "rows": 500, "deletes": 0, "updates": 50},
+        ]),
+    );
+    shop.at_site("INSERT INTO orders VALUES (2000); INSERT INTO products VALUES (501, 7, 2000); DELETE FROM cart WHERE id = 1");
+    shop.wait_for("orders", 1001);
+    shop.wait_for("products", 501);
+    assert_eq!((shop.count("products WHERE price = 25"), shop.count("cart")), (500, 6));
+    let listed = shop.sites(1, "");
+    assert!(
+        listed.contains("orders waits with 900 deletes") && listed.contains("--approve"),
+        "{listed}"
+    );
+
+    assert!(shop.sites(0, APPROVE).contains("900"));
+    shop.wait_until_ok();
+    assert_eq!(
+        [shop.count("orders"), shop.count("products WHERE price = 0"), shop.count("cart")],
+        [101, 50, 5]
+    );
+    shop.sites(1, APPROVE);
+}
+
+#[test]
+fn an_approval_covers_only_its_counts_and_its_source_and_only_once() {
+    let shop = synced_shop("");
+    shop.at_site("DELETE FROM orders WHERE id > 700");
+    shop.sync(4, "");
+    shop.sites(0, APPROVE);
+    shop.at_site("DELETE FROM orders WHERE id > 400");
+    shop.sync(4, "");
+    shop.sites(0, APPROVE);
+    shop.at_site("UPDATE products SET price = 0");
+    shop.sync(4, "");
+    shop.sites(0, APPROVE);
+
+    // A reinstalled site has the same changes, but nobody has approved them for that database.
+    let reinstalled = shop.directory.path().join("new.db").display().to_string();
+    sql(&reinstalled, &shop_schema(0, 400));
+    std::fs::rename(reinstalled, &shop.site).unwrap();
+    shop.sync(4, "");
+    assert_eq!((shop.count("orders"), shop.count("products WHERE price = 25")), (1000, 500));
+    shop.sites(0, APPROVE);
+    shop.sync(0, "");
+    assert_eq!((shop.count("orders"), shop.count("products WHERE price = 25")), (400, 0));
+
+    shop.at_site("DELETE FROM orders WHERE id > 100");
+    shop.sync(4, "");
+}
+
+#[test]
+#[ignore = "it follows a server's log: ./test --ci"]
+fn a_site_that_follows_its_log_waits_for_the_centre_too() {
+    let Some(server) = postgres::Server::own() else { return };
+    server.sql("postgres", "ALTER SYSTEM SET wal_level = logical");
+    server.order("stop");
+    server.order("start");
+    let mut shop = Shop::new("");
+    shop.site = server.database();
+    let at_site = |sql: &str| server.sql(crate::support::mariadb::name_in(&shop.site), sql);
+    at_site(&shop_schema(25, 1000));
+    let sync = shop.follow("--log");
+    shop.wait_until_ok();
+    drop(sync);
+
+    at_site("DROP TABLE products, orders, cart");
+    at_site(&shop_schema(0, 100));
+    let _sync = shop.follow("--log");
+    wait_for_question(
+        &shop,
+        json!([
+            {"table": "orders", "rows": 1000, "deletes": 900, "updates": 0},
+            {"table": "products", "rows": 500, "deletes": 0, "updates": 500},
+        ]),
+    );
+    at_site("INSERT INTO products VALUES (501, 7, 2000)");
+    shop.wait_for("products", 501);
+    assert_eq!((shop.count("orders"), shop.count("products WHERE price = 25")), (1000, 500));
+    shop.sites(0, APPROVE);
+    shop.wait_for("orders", 100);
+    shop.wait_for("products WHERE price = 0", 500);
+    shop.wait_until_ok();
+}
