@@ -1688,7 +1688,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__diff)
-            opts="-h --database --tables --exclude --where --columns --site --rows --settle --types --json --help"
+            opts="-h --database --tables --exclude --where --columns --site --proxy --rows --settle --types --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1715,6 +1715,10 @@ _syncline() {
                     return 0
                     ;;
                 --site)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --proxy)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
@@ -1944,7 +1948,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__gateway)
-            opts="-c -h --listen --config --read-only --log-format --help"
+            opts="-c -h --listen --config --read-only --tables --exclude --log-format --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1959,6 +1963,14 @@ _syncline() {
                     return 0
                     ;;
                 -c)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --tables)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --exclude)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
@@ -3510,7 +3522,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__sites)
-            opts="-h --max-age --site --release --forget --json --help"
+            opts="-h --max-age --site --release --forget --delete-rows --yes --approve --acknowledge --proxy --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -3521,6 +3533,14 @@ _syncline() {
                     return 0
                     ;;
                 --site)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --acknowledge)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --proxy)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
@@ -3550,7 +3570,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__sync)
-            opts="-c -h --database --config --tables --exclude --where --columns --site --follow --log --slot --publication --finish --undo-finish --metrics-listen --every --dry-run --create --version-column --overlap --walk --state --max-delete --yes --limit-rate --force-retry --json --help"
+            opts="-c -h --database --config --tables --exclude --where --columns --site --follow --log --slot --publication --finish --undo-finish --metrics-listen --every --dry-run --create --constraints --version-column --overlap --walk --state --max-delete --yes --limit-rate --proxy --force-retry --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -3625,6 +3645,10 @@ _syncline() {
                     return 0
                     ;;
                 --limit-rate)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --proxy)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;

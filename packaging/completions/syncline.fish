@@ -302,6 +302,7 @@ complete -c syncline -n "__fish_syncline_using_subcommand diff" -l exclude -d 'N
 complete -c syncline -n "__fish_syncline_using_subcommand diff" -l where -d 'Only rows of a table for which an SQL condition holds, on both sides: --where \'orders:year >= 2024\'. If you give several for one table, all of them must hold' -r
 complete -c syncline -n "__fish_syncline_using_subcommand diff" -l columns -d 'Only these columns of a table (and its key), separated by commas: --columns orders.state,orders.total' -r
 complete -c syncline -n "__fish_syncline_using_subcommand diff" -l site -d 'Treats A as one of many sites: only the rows of B with this value are read and written. The column exists only in B, where it is part of every key' -r
+complete -c syncline -n "__fish_syncline_using_subcommand diff" -l proxy -d 'Connects to http(s) addresses through this HTTP proxy: http://HOST:PORT, with a login before the host if it needs one. With `env`, the variables https_proxy, http_proxy, all_proxy and no_proxy decide' -r
 complete -c syncline -n "__fish_syncline_using_subcommand diff" -l rows -d 'How many differing rows of a table are printed; 0: all' -r
 complete -c syncline -n "__fish_syncline_using_subcommand diff" -l settle -d 'Rechecks differences after this time, for a B that follows A with a delay' -r
 complete -c syncline -n "__fish_syncline_using_subcommand diff" -l types -d 'Prints the type as which each column was compared'
@@ -322,16 +323,18 @@ complete -c syncline -n "__fish_syncline_using_subcommand sync" -l version-colum
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l overlap -d 'How long a transaction may stay open after taking a version (detected automatically on PostgreSQL)' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l walk -d 'The period over which a table is fully compared, a part in each round, with --log or a version column' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l state -d 'Keeps the position in this file, and makes no table in B for it' -r -F
-complete -c syncline -n "__fish_syncline_using_subcommand sync" -l max-delete -d 'Stops before more of a table than this is deleted: a number of rows, or a share. The default is 20%' -r
+complete -c syncline -n "__fish_syncline_using_subcommand sync" -l max-delete -d 'Stops before more of a table than this is deleted: a number of rows, or a share. TABLE=LIMIT gives one table its own limit, and may be given several times. The default is 20%; with --follow or --site, a table may also lose 100 rows a day, but not more than half of a table of over 20 rows' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l limit-rate -d 'The maximum traffic of each connection, both directions together, such as 1MiB/s. Between two files, the rate at which rows are written' -r
+complete -c syncline -n "__fish_syncline_using_subcommand sync" -l proxy -d 'Connects to http(s) addresses through this HTTP proxy: http://HOST:PORT, with a login before the host if it needs one. With `env`, the variables https_proxy, http_proxy, all_proxy and no_proxy decide' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l follow -d 'Repeats until it is stopped. A table that cannot be synced is paused while the others continue'
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l log -d 'Follows the log of PostgreSQL, MySQL, MariaDB or a node until it is stopped, and reads only the rows that changed'
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l finish -d 'Cuts over after you have stopped the application: catches up, compares all rows, moves the sequences, and checks that nobody wrote to A meanwhile. Implies --log, and drops the slot on success'
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l undo-finish -d 'Only removes the record of --finish, for example after a rehearsal, and exits. The next sync undoes B\'s own writes'
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l dry-run -d 'Writes nothing; says what would change'
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l create -d 'Adds the tables and columns that B lacks. Never drops anything'
+complete -c syncline -n "__fish_syncline_using_subcommand sync" -l constraints -d 'With --create and --site: new central tables also get A\'s unique keys and foreign keys, which then bind all sites'
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l yes -d 'Deletes rows without the limit of --max-delete'
-complete -c syncline -n "__fish_syncline_using_subcommand sync" -l force-retry -d 'Tries held rows again although they have not changed'
+complete -c syncline -n "__fish_syncline_using_subcommand sync" -l force-retry -d 'Retries all held rows now, including the large ones'
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l json -d 'Prints one JSON object per line'
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand token; and not __fish_seen_subcommand_from create list revoke help" -s h -l help -d 'Print help'
@@ -361,6 +364,8 @@ complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen
 complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
 complete -c syncline -n "__fish_syncline_using_subcommand gateway" -l listen -d 'Where diff and sync connect' -r
 complete -c syncline -n "__fish_syncline_using_subcommand gateway" -s c -l config -d 'A configuration file. A gateway uses `[tls]`, `[auth]`, `[limits]`, node.listen and node.hosts' -r -F
+complete -c syncline -n "__fish_syncline_using_subcommand gateway" -l tables -d 'Serves only these tables, separated by commas. Clients cannot see, read, write or create any other' -r
+complete -c syncline -n "__fish_syncline_using_subcommand gateway" -l exclude -d 'Does not serve this table; may be given several times, or with commas' -r
 complete -c syncline -n "__fish_syncline_using_subcommand gateway" -l log-format -d 'How log lines are written' -r -f -a "text\t'For people'
 json\t'Prints one JSON object per line'"
 complete -c syncline -n "__fish_syncline_using_subcommand gateway" -l read-only -d 'Refuses all writes'
@@ -477,8 +482,13 @@ complete -c syncline -n "__fish_syncline_using_subcommand init" -l json -d 'Prin
 complete -c syncline -n "__fish_syncline_using_subcommand init" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand sites" -l max-age -d 'A site is overdue if it has finished no round within this time' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sites" -l site -d 'Only this site' -r
+complete -c syncline -n "__fish_syncline_using_subcommand sites" -l acknowledge -d 'Accepts that sites no longer fill this table or column, so that it is no problem any more. Without --site, this applies to all sites that report it now' -r
+complete -c syncline -n "__fish_syncline_using_subcommand sites" -l proxy -d 'Connects to http(s) addresses through this HTTP proxy: http://HOST:PORT, with a login before the host if it needs one. With `env`, the variables https_proxy, http_proxy, all_proxy and no_proxy decide' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sites" -l release -d 'Lets the next source that syncs take over the site, as after a move. Stop the old source first'
-complete -c syncline -n "__fish_syncline_using_subcommand sites" -l forget -d 'Removes a retired site from the list. Its rows stay in B'
+complete -c syncline -n "__fish_syncline_using_subcommand sites" -l forget -d 'Removes a retired site from the list. Its rows stay in B, unless you add --delete-rows'
+complete -c syncline -n "__fish_syncline_using_subcommand sites" -l delete-rows -d 'With --forget: also deletes the site\'s rows and saved state, after a preview and a question'
+complete -c syncline -n "__fish_syncline_using_subcommand sites" -l yes -d 'With --delete-rows: does not ask'
+complete -c syncline -n "__fish_syncline_using_subcommand sites" -l approve -d 'Lets the site make the deletes and updates that its delete guard has stopped, and prints their numbers. The approval is valid for a day, and only for the source that has asked'
 complete -c syncline -n "__fish_syncline_using_subcommand sites" -l json -d 'Prints one JSON object per line'
 complete -c syncline -n "__fish_syncline_using_subcommand sites" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand run" -l mirror -d 'The application\'s SQLite file. A missing file is restored, or created if the backup is empty' -r

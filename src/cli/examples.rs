@@ -548,6 +548,10 @@ const ROWS: &[Row] = &[
         address: "no node is contacted. Give the central database, or the URL of its gateway.",
         examples: &[
             ("Check that every site has synced within ten minutes", "central.db --max-age 10m"),
+            (
+                "Approve the deletes that a site waits with",
+                "central.db --site site=north --approve",
+            ),
             ("Let a site move to another machine", "central.db --site site=north --release"),
             (
                 "Retire a site and delete its rows",

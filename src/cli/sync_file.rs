@@ -208,7 +208,7 @@ fn resolve(file: &Path, raw: RawSync) -> Result<ResolvedSync> {
             walk_within: time("walk", raw.walk.as_ref(), defaults.walk_within)?,
             limit_rate: limit.transpose()?,
             state_file: raw.state,
-            ..limits.into_options()
+            ..limits.into_options()?
         },
     })
 }

@@ -18,6 +18,7 @@ use super::write::held::Held;
 use crate::endpoint::chunk::Difference;
 use crate::endpoint::{Applied, Endpoint, Engine, Key, Range};
 use crate::error::Result;
+use super::guard::permit::Permit;
 
 pub(super) struct TableJob<'p> {
     pub pair: &'p Pair,
@@ -95,16 +96,6 @@ pub(super) struct RowCounts {
     pub a: Option<u64>,
     /// Without the round's own writes.
     pub b: Option<u64>,
-}
-
-/// The writes that the guard allows.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Permit {
-    All,
-    /// A paused table may still need the rows.
-    NoDeletes,
-    /// A may be the wrong database.
-    OnlyInserts,
 }
 
 pub(super) struct HeldRows {

@@ -1,11 +1,16 @@
 //! What a process remembers from one round to the next. None of it is needed for a correct result.
 
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use super::guard::limit::GuardDialogue;
-use super::guard::pause::Obstacles;
-use super::write::blocked::Attempted;
+use super::guard::obstacles::Obstacles;
+use crate::endpoint::Key;
 use super::write::schedule::RetrySchedule;
+
+/// The held rows that were deleted and inserted in vain, so that a hopeless row neither costs time nor blocks later ones. By
+/// table: the key and the hash of A's row.
+pub(super) type Attempted = HashMap<String, HashSet<(Key, String)>>;
 
 #[derive(Default)]
 pub(crate) struct SyncMemory {

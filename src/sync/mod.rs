@@ -34,6 +34,7 @@
 //! only new tables and columns.
 
 pub mod compare;
+mod contention;
 pub mod diff;
 mod dry_run;
 pub mod event;

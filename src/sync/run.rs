@@ -157,10 +157,12 @@ pub(super) fn sync_with_memory(
 ) -> Result<SyncReport> {
     let began = Instant::now();
     let mut pauses = Pauses::new(context.options);
-    memory.obstacles.recall(&mut pauses)?;
+    for (table, cause) in memory.obstacles.waiting(began) {
+pauses.refuse(table, cause.duplicate())?;
+}
     memory.guard.waiting.clear();
     let report = rounds(sides, context, &mut pauses, memory, events);
-    memory.obstacles.update(&pauses, began);
+    memory.obstacles.update(pauses.causes(), began);
     report
 }
 

@@ -1,9 +1,12 @@
 //! `--max-delete` and `--yes`, on the command line and in a configuration file.
 
+use std::collections::HashSet;
 use std::fmt;
 use std::str::FromStr;
 
 use crate::cli::output::note;
+use crate::codes;
+use crate::error::Error;
 use crate::sync::{MaxDelete, SyncOptions};
 
 /// `LIMIT`, or `TABLE=LIMIT`.
@@ -46,23 +49,26 @@ pub(in crate::cli) struct DeleteLimits<'l> {
 }
 
 impl DeleteLimits<'_> {
-    /// The default options with these limits. Warns of a limit that has no effect.
-    pub fn into_options(self) -> SyncOptions {
+    /// The default options with these limits. Warns if `--yes` overrides one.
+    pub fn into_options(self) -> Result<SyncOptions, Error> {
         let mut options = SyncOptions {
             yes: self.yes,
             unattended_guard: self.is_unattended,
             ..SyncOptions::default()
         };
-        for (at, given) in self.given.iter().enumerate() {
+        let mut seen = HashSet::new();
+        for given in self.given {
+            if !seen.insert(given.table.as_deref().map(str::to_ascii_lowercase)) {
+                let what = format!(
+                    "--max-delete is given multiple times for {}",
+                    given.table.as_deref().unwrap_or("all tables")
+                );
+                return Err(Error::invalid(codes::ARGUMENT_INVALID, what)
+                    .hint("give one limit for all tables, and at most one for each table"));
+            }
             if self.yes {
                 note(format_args!(
                     "warning: --max-delete {given} has no effect, because --yes allows all deletes"
-                ));
-            } else if let Some(later) =
-                self.given[at + 1..].iter().find(|it| it.table == given.table)
-            {
-                note(format_args!(
-                    "warning: --max-delete {given} has no effect, because {later} is given later"
                 ));
             }
             match &given.table {
@@ -73,6 +79,6 @@ impl DeleteLimits<'_> {
                 }
             }
         }
-        options
+        Ok(options)
     }
 }

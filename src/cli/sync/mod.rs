@@ -187,7 +187,7 @@ impl SyncArgs {
             force_retry: self.force_retry,
             walk_within: self.walk,
             state_file: self.state.clone(),
-            ..limits.into_options()
+            ..limits.into_options()?
         })
     }
 }

@@ -88,7 +88,11 @@ impl Excerpt {
             Ok(())
         });
         end.end()?;
-        Ok(reached_end(read).map_err(|error| side.name_in(error))?.then_some(excerpt))
+        match reached_end(read) {
+            // The endpoint has learned that it must sort, which takes long.
+            Err(error) if error.code() == codes::KEYS_OUT_OF_ORDER => Ok(None),
+            read => Ok(read.map_err(|error| side.name_in(error))?.then_some(excerpt)),
+        }
     }
 
     fn miss<T>(&mut self) -> Result<T> {

@@ -1,5 +1,7 @@
 //! Checks a round's deletes before any of them is applied, and postpones writes while a table is paused.
 
+use std::collections::HashSet;
+
 use super::limit::DeleteLimit;
 use super::outgrown_key::displaced_rows;
 use super::pause::Pauses;
@@ -11,7 +13,8 @@ use crate::error::Result;
 use crate::sync::event::{Event, Events};
 use crate::sync::find::look::count_all_changes;
 use crate::sync::find::questions::count;
-use crate::sync::job::{Permit, Saving, TableJob, Trust};
+use crate::sync::job::{Saving, TableJob, Trust};
+use super::permit::Permit;
 use crate::sync::options::SyncOptions;
 use crate::sync::record::position::{Losses, SyncPosition};
 use crate::sync::sides::{Side, Sides};
@@ -89,8 +92,8 @@ fn check_deletes(
         (table, limit.refusal(&what, effect, sides.b.site(), remedy))
     });
     let refusals: Vec<_> = refusals.collect();
-    // Without a centre, only a person at this machine can answer, so a sync that has no table left ends.
-    let has_no_table = excessive.len() == jobs.len() && sides.b.site().is_none();
+    // Without a centre, only a person at this machine can answer, so a sync that has no other table ends.
+    let has_no_table = sides.b.site().is_none() && reach_all_tables(&excessive, jobs);
     if !(options.unattended_guard && pauses.is_enabled()) || has_no_table {
         return refusals.into_iter().try_for_each(|(table, cause)| pauses.refuse(&table, cause));
     }
@@ -104,6 +107,17 @@ fn check_deletes(
         }
     }
     Ok(())
+}
+
+/// Whether every table is one of these, or refers to one, directly or not.
+fn reach_all_tables(tables: &[usize], jobs: &[TableJob<'_>]) -> bool {
+    let mut reached: HashSet<usize> = tables.iter().copied().collect();
+    for job in jobs {
+        if job.links.parents.iter().any(|parent| reached.contains(&parent.at)) {
+            reached.insert(job.at);
+        }
+    }
+    reached.len() == jobs.len()
 }
 
 const RUN_ONCE: &str = "run the sync once with --yes and without --follow";

@@ -34,8 +34,11 @@ pub(in crate::sync) enum DeleteLimit {
 
 impl DeleteLimit {
     pub fn of(pair: &Pair, options: &SyncOptions) -> DeleteLimit {
-        let mut own = options.max_delete_by_table.iter().rev();
-        match own.find(|(table, _)| table.eq_ignore_ascii_case(pair.name())) {
+        match options
+            .max_delete_by_table
+            .iter()
+            .find(|(table, _)| table.eq_ignore_ascii_case(pair.name()))
+        {
             _ if options.yes => DeleteLimit::Off,
             Some((_, limit)) => DeleteLimit::Exact(*limit),
             None if options.unattended_guard => DeleteLimit::WithAllowance(options.max_delete),

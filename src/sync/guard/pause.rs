@@ -2,15 +2,13 @@
 //!
 //! A pause is not stored. Every call of [`crate::sync::sync_once`] begins with all tables and finds the causes again, so a
 //! table resumes as soon as its cause is gone. Only the causes that take long to find are remembered for a while
-//! ([`Obstacles`]). If a cause appears during the round, the round starts again without that table.
+//! (`obstacles`). If a cause appears during the round, the round starts again without that table.
 //!
 //! - A table that refers to a paused table is paused too, because its new rows may lack their parents.
 //! - A table that a paused table refers to postpones its deletes, because the paused table may still need those rows.
 //! - While the delete guard pauses a table, all tables postpone their deletes, because A may be the wrong database.
 //!   An unattended guard also postpones all updates. Its tables stay in the round, for their new rows.
 
-use std::collections::HashMap;
-use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 
@@ -20,18 +18,16 @@ use crate::error::{Error, Result};
 
 use super::key_collisions::refuse_collisions;
 use super::unreadable::{is_unreadable, locate};
-use crate::backoff::Backoff;
 use crate::sync::find::compare::totals;
-use crate::sync::job::{Permit, TableJob};
+use crate::sync::job::{TableJob};
+use super::permit::Permit;
 use crate::sync::options::SyncOptions;
 use crate::sync::pair::{Pair, Pairs};
-use crate::sync::repeat::give_way::{has_server, is_contention, locked_in};
+use crate::sync::contention::{has_server, is_contention, locked_in};
 use crate::sync::sides::Sides;
 
 /// How often a round starts again after a rejected statement. Each step of a migration can cause one.
 const MAX_RESTARTS: usize = 10;
-const FIRST_OBSTACLE_PAUSE: Duration = Duration::from_secs(2);
-const MAX_OBSTACLE_PAUSE: Duration = Duration::from_secs(60);
 
 /// A table that a round left out.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,7 +79,11 @@ impl Pauses {
         }
     }
 
-    pub fn is_enabled(&self) -> bool {
+    pub fn causes(&self) -> &[(String, Error)] {
+&self.causes
+}
+
+pub fn is_enabled(&self) -> bool {
         self.is_enabled
     }
 
@@ -292,43 +292,6 @@ impl Pauses {
             if self.must_catch_up && job.may_delete() && job.kept.postponed {
                 job.kept = job.kept.unknown();
                 job.position = job.kept.clone();
-            }
-        }
-    }
-}
-
-/// The tables that were locked or unreadable. Finding that out takes seconds, so they are tried at growing intervals.
-#[derive(Default)]
-pub(in crate::sync) struct Obstacles(HashMap<String, Obstacle>);
-
-struct Obstacle {
-    cause: Error,
-    retry_at: Instant,
-    pauses: Backoff,
-}
-
-impl Obstacles {
-    /// Pauses the tables whose next try is not due.
-    pub fn recall(&self, pauses: &mut Pauses) -> Result<()> {
-        let mut waiting = self.0.iter().filter(|(_, obstacle)| obstacle.retry_at > Instant::now());
-        waiting.try_for_each(|(table, obstacle)| pauses.refuse(table, obstacle.cause.duplicate()))
-    }
-
-    /// Remembers the causes of a run that `began` then.
-    pub fn update(&mut self, pauses: &Pauses, began: Instant) {
-        self.0.retain(|table, _| pauses.contains(table));
-        for (table, cause) in &pauses.causes {
-            if !is_contention(cause) && !is_unreadable(cause) {
-                continue;
-            }
-            let obstacle = self.0.entry(table.clone()).or_insert_with(|| Obstacle {
-                cause: cause.duplicate(),
-                retry_at: began,
-                pauses: Backoff::new(FIRST_OBSTACLE_PAUSE, MAX_OBSTACLE_PAUSE),
-            });
-            if obstacle.retry_at <= began {
-                obstacle.cause = cause.duplicate();
-                obstacle.retry_at = Instant::now() + obstacle.pauses.next_pause();
             }
         }
     }

@@ -26,7 +26,7 @@ use crate::sync::options::SyncOptions;
 use crate::sync::pair::indexes;
 use crate::sync::record::keep::StateStore;
 use crate::sync::record::sources::Sources;
-use crate::sync::repeat::give_way::is_contention;
+use crate::sync::contention::is_contention;
 use crate::sync::sides::{Side, Sides};
 use crate::sync::write::apply::WriteContext;
 use crate::sync::write::rate::Rate;

@@ -48,6 +48,7 @@ mod stall;
 mod state;
 mod status;
 mod together;
+mod unattended;
 mod writing;
 
 pub(crate) use finish::{CutOver, Finished, ensure_no_open_writer};

@@ -5,7 +5,7 @@ use crate::endpoint::{Endpoint, Table};
 use crate::error::{Kind, Result};
 use crate::sync::event::{Event, Events};
 use crate::sync::pair::Pair;
-use crate::sync::repeat::give_way::is_contention;
+use crate::sync::contention::is_contention;
 use crate::sync::sides::Sides;
 
 /// A site's tables differ on purpose, and are not compared.

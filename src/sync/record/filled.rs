@@ -48,7 +48,10 @@ pub(in crate::sync) fn update(
         return Ok(());
     }
 
-    let saved: HashMap<String, String> = writing.keep.entries(b, PREFIX)?.into_iter().collect();
+    // A site that fills every column needs no history.
+    let has_gaps = pairs.iter().any(|pair| pair.plan_b().columns.len() < pair.b.columns.len());
+    let saved = if has_gaps { writing.keep.entries(b, PREFIX)? } else { Vec::new() };
+    let saved: HashMap<String, String> = saved.into_iter().collect();
     let mut unfilled = Unfilled { schemas, columns: Vec::new() };
     let mut entries = Vec::new();
     for (pair, (_, central)) in pairs.iter().zip(&columns) {

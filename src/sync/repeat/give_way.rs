@@ -7,16 +7,15 @@ use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::codes;
 use crate::endpoint::sort::OUT_OF_ORDER;
-use crate::endpoint::{Applied, Engine};
-use crate::error::{Error, Result};
+use crate::endpoint::Applied;
+use crate::error::Result;
 
 use crate::sync::event::{Event, Events};
 use crate::sync::job::TableJob;
-use crate::sync::pair::Pair;
-use crate::sync::sides::{Side, Sides};
+use crate::sync::sides::Sides;
 use crate::sync::write::apply::{OnWait, interrupted};
+use crate::sync::contention::{has_server, is_contention};
 
 /// The pauses between attempts, about a minute in all.
 const PAUSE_MILLIS: [u64; 10] = [100, 500, 1000, 2000, 4000, 8000, 10_000, 10_000, 10_000, 10_000];
@@ -42,23 +41,6 @@ impl UnreportedWrites {
             job.outcome.applied = self.0.remove(job.pair.name()).unwrap_or_default();
         }
     }
-}
-
-pub(in crate::sync) fn is_contention(error: &Error) -> bool {
-    matches!(error.code(), codes::ENDPOINT_BUSY | codes::ENDPOINT_CONFLICT)
-}
-
-/// Another session's lock on one table.
-pub(in crate::sync) fn locked_in(side: Side, pair: &Pair, cause: &Error) -> Error {
-    let message = format!("{} is locked in {side:?}: {}", pair.name(), cause.message());
-    Error::retry(codes::ENDPOINT_BUSY, message)
-        .hint(cause.hint_text().to_owned())
-        .with_table(pair.name())
-}
-
-/// SQLite reports a lock only after it has waited for its full timeout, and its lock is on the whole file.
-pub(in crate::sync) fn has_server(sides: &Sides<'_>) -> bool {
-    sides.a.engine() != Engine::Sqlite || sides.b.engine() != Engine::Sqlite
 }
 
 /// How long [`retry`] waits for another session.

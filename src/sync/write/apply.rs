@@ -24,7 +24,7 @@ use super::schedule::{Due, is_costly};
 use super::tuner::{MOST_BYTES, Tuner};
 use crate::sync::event::{Event, Events};
 use crate::sync::find::compare::{LOOKED_UP, rows_of};
-use crate::sync::job::Permit;
+use crate::sync::guard::permit::Permit;
 use crate::sync::memory::SyncMemory;
 use crate::sync::options::SyncOptions;
 use crate::sync::pair::Pair;
@@ -32,7 +32,7 @@ use crate::sync::pair::parents::Parent;
 use crate::sync::record::keep::StateStore;
 use crate::sync::record::position::SyncPosition;
 use crate::sync::record::sources::Sources;
-use crate::sync::repeat::give_way::locked_in;
+use crate::sync::contention::locked_in;
 use crate::sync::sides::Side;
 
 /// The backoff after a transient error.
@@ -178,8 +178,10 @@ pub struct TableWriter<'t, 'a> {
     conflicting_bytes: usize,
     /// The conflicting rows are being retried, and must not be collected again.
     together: bool,
-    /// What was done.
-    pub applied: Applied,
+    /// The pauses before a batch is repeated after a transient error.
+pauses: &'static [Duration],
+/// What was done.
+pub applied: Applied,
     done: u64,
     of: Option<u64>,
 }
@@ -231,8 +233,9 @@ impl<'t, 'a> TableWriter<'t, 'a> {
             conflicting,
             conflicting_bytes,
             together,
-            applied,
-            done,
+pauses: &PAUSES,
+applied,
+done,
             of,
         }
     }
@@ -321,6 +324,11 @@ impl<'t, 'a> TableWriter<'t, 'a> {
         if self.bytes >= self.writing.rate.batch_bytes { self.flush() } else { Ok(()) }
     }
 
+    /// Makes a failing batch hold its rows at once. A retry must not keep the round waiting, because another follows.
+    pub(in crate::sync) fn never_pause(&mut self) {
+        self.pauses = &[];
+    }
+
     /// Holds a row that must wait for another one.
     pub fn hold_back(&mut self, key: &[u8], row: &[u8], why: &Error) -> Result<()> {
         match self.held.get(key).is_some_and(|held| held.waits && held.row == fingerprint(row)) {
@@ -378,7 +386,7 @@ impl<'t, 'a> TableWriter<'t, 'a> {
     }
 
     pub(in crate::sync) fn write(&mut self, part: SubBatch<'_>) -> Result<()> {
-        self.write_with(part, &PAUSES)
+        self.write_with(part, self.pauses)
     }
 
     pub(in crate::sync) fn write_with(

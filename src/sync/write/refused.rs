@@ -23,7 +23,7 @@ use super::schedule::is_costly;
 use crate::sync::event::Event;
 use crate::sync::find::work::Spool;
 use crate::sync::pair::parents::orphans;
-use crate::sync::repeat::give_way::locked_in;
+use crate::sync::contention::locked_in;
 use crate::sync::sides::Side;
 
 /// The initial budget of rows to isolate.

@@ -1,7 +1,6 @@
 //! Retries held rows with A's current values, and releases those that no longer differ. [`super::schedule`] says when.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};
 
 use super::apply::{WriteContext, existing_keys, now};
@@ -13,14 +12,17 @@ use crate::endpoint::{Endpoint, Engine, Key, Plan};
 use crate::error::{Error, Kind, Result};
 use crate::sync::find::compare::{LOOKED_UP, Rows, rows_of};
 use crate::sync::guard::hidden::hidden_keys;
-use crate::sync::job::{Permit, TableJob};
+use crate::sync::job::{TableJob};
+use crate::sync::guard::permit::Permit;
 use crate::sync::pair::Pair;
 use crate::sync::pair::parents::Parent;
 use crate::sync::sides::Sides;
 
-/// Once B has refused this much again, each further table gets only one try in this round.
-const MAX_WASTED_TIME: Duration = Duration::from_secs(2);
-const MAX_WASTED_BYTES: u64 = 256 << 10;
+/// Once B has refused rows again for this long, each further reason gets only one try in this round.
+const MAX_WASTED_TIME: Duration = Duration::from_millis(250);
+const MAX_WASTED_BYTES: u64 = 32 << 10;
+/// The reasons of one table that a round tries.
+const MAX_REASONS: usize = 8;
 
 /// Parents of one foreign key that could not be written, and are not in B.
 pub(in crate::sync) struct MissingParents {
@@ -144,8 +146,9 @@ impl Retry<'_, '_, '_> {
     fn refused(&mut self, jobs: &mut [TableJob<'_>]) -> Result<()> {
         let mut wasted = Duration::ZERO;
         for at in 0..jobs.len() {
-            let mut keys = &refused_in_fair_order(&jobs[at])[..];
-            let mut size = 1;
+            for keys in refused_by_reason(&jobs[at]) {
+let mut keys = &keys[..];
+let mut size = 1;
             while let Some(group) =
                 keys.split_off(..size.min(keys.len())).filter(|it| !it.is_empty())
             {
@@ -158,9 +161,10 @@ impl Retry<'_, '_, '_> {
                 size = 1;
                 wasted += started.elapsed();
                 if wasted >= MAX_WASTED_TIME || self.bytes >= MAX_WASTED_BYTES {
-                    break;
-                }
-            }
+break;
+}
+}
+}
         }
         Ok(())
     }
@@ -204,8 +208,9 @@ impl Retry<'_, '_, '_> {
         let mut gone: HashSet<&Key> = keys.iter().collect();
         let mut sent = Vec::new();
         let mut writer = job.writer(self.sides.b, self.writing, None);
-        self.sides.a.rows(plan, keys, &mut |key, row| {
-            let key = key.to_vec();
+        writer.never_pause();
+self.sides.a.rows(plan, keys, &mut |key, row| {
+let key = key.to_vec();
             gone.remove(&key);
             if blocked_by(&missing, plan, &key, row)?.is_some() {
                 return Ok(());
@@ -241,7 +246,8 @@ impl Retry<'_, '_, '_> {
         let hidden = hidden_keys(self.sides.b, job.pair.plan_b(), &gone)?;
         gone.retain(|key| !hidden.contains(key));
         let mut writer = job.writer(self.sides.b, self.writing, None);
-        writer.remove(&gone)?;
+        writer.never_pause();
+writer.remove(&gone)?;
         job.finish_writer(writer, None)
     }
 
@@ -314,23 +320,13 @@ impl Retry<'_, '_, '_> {
     }
 }
 
-/// The rows that earlier rounds have held for good. Each reason has a row near the front, in an order that changes from
-/// one call to the next, so that many hopeless rows cannot keep the others from their turn.
-fn refused_in_fair_order(job: &TableJob<'_>) -> Vec<Key> {
-    let mut by_reason: HashMap<String, usize> = HashMap::new();
-    let is_refused = |(key, held): &(&Key, &Held)| {
-        !held.waits && !held.row.is_empty() && !job.held.is_fresh(key)
-    };
-    let mut refused: Vec<_> = job.held.readable().filter(is_refused).collect();
-    let random = RandomState::new();
-    refused.sort_by_cached_key(|(key, _)| random.hash_one(key));
-    let ranked = refused.into_iter().map(|(key, held)| {
-        let rank =
-            by_reason.entry(held.reason.replace(|c: char| c.is_ascii_digit(), "")).or_default();
-        *rank += 1;
-        (*rank, key.clone())
-    });
-    let mut ranked: Vec<(usize, Key)> = ranked.collect();
-    ranked.sort_by_key(|(rank, _)| *rank);
-    ranked.into_iter().map(|(_, key)| key).collect()
+/// The rows that B has refused in earlier rounds, in groups that probably have one cause each. The choice and the order
+/// are random, so that hopeless rows cannot keep the others from their turn.
+fn refused_by_reason(job: &TableJob<'_>) -> Vec<Vec<Key>> {
+    let is_refused = |(key, held): &(&Key, &Held)| !held.waits && !held.row.is_empty() && !job.held.is_fresh(key);
+    let mut by_reason: HashMap<String, HashSet<&Key>> = HashMap::new();
+    for (key, held) in job.held.readable().filter(is_refused) {
+        by_reason.entry(held.reason.replace(|c: char| c.is_ascii_digit(), "")).or_default().insert(key);
+    }
+    by_reason.into_values().take(MAX_REASONS).map(|keys| keys.into_iter().cloned().collect()).collect()
 }

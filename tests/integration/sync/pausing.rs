@@ -154,7 +154,7 @@ fn a_column_that_vanishes_during_a_round_keeps_its_values() {
 fn a_single_run_and_a_follow_without_running_tables_exit() {
     let place = Place::with(SHOP);
     place.sql("a.db", &format!("{TRIP_GUARD}; INSERT INTO users VALUES (3)"));
-    let follow = ["--follow", "--tables", "carts,items", "--json"];
+    let follow = ["--follow", "--tables", "carts,items", "--max-delete", "20%", "--json"];
     place.sync(&[]).exits(4);
     assert_eq!(place.sync(&follow).exits(4).lines()[0]["code"], "TOO_MANY_DELETES");
     place.sql("a.db", "ALTER TABLE carts ADD note TEXT");
@@ -165,9 +165,11 @@ fn a_single_run_and_a_follow_without_running_tables_exit() {
 
 #[test]
 fn a_pause_and_its_end_are_reported_once() {
-    for arguments in ["a.db b.db --follow --every 20ms --exclude scratch", "-c sync.toml"] {
+    for arguments in
+        ["a.db b.db --follow --every 20ms --max-delete 20% --exclude scratch", "-c sync.toml"]
+    {
         let place = Place::with(SHOP);
-        let config = "[[sync]]\na = 'a.db'\nb = 'b.db'\nevery = '20ms'\nexclude = ['scratch']";
+        let config = "[[sync]]\na = 'a.db'\nb = 'b.db'\nevery = '20ms'\nmax_delete = '20%'\nexclude = ['scratch']";
         std::fs::write(place.file("sync.toml"), config).unwrap();
         place.sql("a.db", TRIP_GUARD);
         place.sql("a.db", "CREATE TABLE scratch (id); DELETE FROM sales WHERE id = 1");

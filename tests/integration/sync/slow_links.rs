@@ -263,12 +263,13 @@ fn the_walk_takes_its_share_of_the_time() {
             .is_empty()
     });
     place.sql("b.db", "UPDATE _syncline_sync SET value = json_set(value, '$.compared_at', 1) WHERE name LIKE '%/position/%'");
-    sql("DELETE FROM t WHERE id IN (1000, 5000, 11000)");
-    for (hours, deleted, is_complete) in [(0, 0, false), (9, 1, false), (9, 1, false), (9, 1, true)]
+    // Only the walk finds a row without a version.
+    sql("UPDATE t SET version = NULL WHERE id IN (1000, 5000, 11000)");
+    for (hours, updated, is_complete) in [(0, 0, false), (9, 1, false), (9, 1, false), (9, 1, true)]
     {
         place.sql("b.db", &let_time_pass(hours * 3600));
         let table = link.try_round(&options).unwrap().tables.remove(0);
-        assert_eq!((table.applied.deleted, table.compared_at > Some(1)), (deleted, is_complete));
+        assert_eq!((table.applied.updated, table.compared_at > Some(1)), (updated, is_complete));
     }
 }
 
@@ -311,8 +312,10 @@ fn new_rows_arrive_before_the_comparison() {
         "CREATE TABLE p (id INTEGER PRIMARY KEY); ALTER TABLE t ADD p INTEGER REFERENCES p (id)",
     );
     let gateway = Gateway::start(Path::new(&b), &[]);
-    let (mut link, options) =
-        (Link::new(&place, &gateway.url, Some("site=north")), following(&["t"]));
+    let (mut link, options) = (
+        Link::new(&place, &gateway.url, Some("site=north")),
+        SyncOptions { constraints: true, ..following(&["t"]) },
+    );
     link.round(&options);
     place.sql(
         "a.db",

@@ -21,12 +21,14 @@ mod placeholders;
 mod reinsert;
 pub(in crate::sync) mod relink;
 
-pub(in crate::sync) use reinsert::Attempted;
+
 
 use crate::error::Result;
-use crate::sync::job::{Permit, TableJob};
+use crate::sync::job::{TableJob};
+use crate::sync::guard::permit::Permit;
 use crate::sync::pair::Pair;
 use crate::sync::sides::Sides;
+use crate::sync::memory::Attempted;
 
 /// Changes B so that held rows no longer wait for each other. Returns whether B was changed.
 pub(in crate::sync) fn unblock(

@@ -8,7 +8,7 @@
 //! Left out: tables with triggers or unsynced columns, where reinserting a row is not the same as updating it. And MySQL
 //! as B, which may hide triggers and cascading foreign keys from its user. The rows then stay held.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::columns::{Reference, SearchBudget};
 use crate::codes;
@@ -20,16 +20,10 @@ use crate::sync::job::TableJob;
 use crate::sync::pair::Pair;
 use crate::sync::sides::Sides;
 use crate::sync::write::apply::existing_keys;
+use crate::sync::memory::Attempted;
 
 /// By the table's index among all tables of the sync.
 type KeysByTable = BTreeMap<usize, BTreeSet<Key>>;
-
-/// The held rows that have been tried, so that a hopeless row neither costs time nor blocks later ones.
-#[derive(Default)]
-pub(in crate::sync) struct Attempted(
-    /// By table: the key and the hash of A's row.
-    HashMap<String, HashSet<(Key, String)>>,
-);
 
 #[derive(Default)]
 struct Replacement {
@@ -55,7 +49,7 @@ pub(super) fn replace(
     };
     let mut held = KeysByTable::new();
     for job in jobs.iter().filter(|job| !job.held.rows.is_empty()) {
-        let keys = attempted.take_untried(job);
+        let keys = take_untried(attempted, job);
         if !keys.is_empty() {
             held.insert(place(job), keys);
         }
@@ -84,26 +78,25 @@ pub(super) fn replace(
                 (true, false) => applied.updated += 1,
                 (false, false) => applied.inserted += 1,
             }
-            attempted.0.entry(job.pair.name().to_owned()).or_default().remove(&(key.clone(), row));
+            attempted.entry(job.pair.name().to_owned()).or_default().remove(&(key.clone(), row));
         }
     }
     Ok(true)
 }
 
-impl Attempted {
+
     /// The rows that a constraint holds back, that the round has read, and that are new since the last attempt.
-    fn take_untried(&mut self, job: &TableJob<'_>) -> BTreeSet<Key> {
+    fn take_untried(attempted: &mut Attempted, job: &TableJob<'_>) -> BTreeSet<Key> {
         let constraints = [codes::PARENT_MISSING, codes::CASCADE_REFUSED, codes::VALUE_TAKEN];
         if !job.may_delete() || job.links.checks_hidden_rows {
             return BTreeSet::new();
         }
-        let tried = self.0.entry(job.pair.name().to_owned()).or_default();
+        let tried = attempted.entry(job.pair.name().to_owned()).or_default();
         tried.retain(|(key, row)| job.held.rows.get(key).is_some_and(|held| held.row == *row));
         let untried = job.held.readable().filter(|(key, held)| {
             constraints.contains(&&*held.code) && tried.insert(((*key).clone(), held.row.clone()))
         });
         untried.map(|(key, _)| key.clone()).collect()
-    }
 }
 
 /// Whether B has any of these rows. Rows that B lacks block no other.

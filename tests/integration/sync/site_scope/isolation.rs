@@ -56,7 +56,8 @@ fn conditions_and_the_delete_guard_see_only_the_site() {
         centre.run(0, "sync", &a, &["--site", "site=a"]);
         centre.run(0, "diff", &a, &["--site", "site=a", "--where", "t:id = 1) OR (id > 1"]);
         centre.source("a", "DELETE FROM t");
-        let text = centre.run(4, "sync", &a, &["--site", "site=a", "--json"]);
+        let text =
+            centre.run(4, "sync", &a, &["--site", "site=a", "--max-delete", "20%", "--json"]);
         assert!(text.contains("TOO_MANY_DELETES"), "{text}");
         assert_eq!(centre.rows("count(*)", "t"), ["502"]);
     }

@@ -2,7 +2,8 @@
 
 use serde_json::json;
 
-use super::{Shop, numbers, sql};
+use super::{Shop, numbers, run, sql};
+use crate::support::program::command;
 use crate::support::{postgres, wait_until};
 
 const APPROVE: &str = "--site shop=north --approve";
@@ -145,4 +146,15 @@ fn a_site_that_follows_its_log_waits_for_the_centre_too() {
     shop.wait_for("orders", 100);
     shop.wait_for("products WHERE price = 0", 500);
     shop.wait_until_ok();
+}
+
+#[test]
+fn a_follower_without_a_centre_ends_when_the_guard_has_stopped_its_only_table() {
+    let shop = Shop::new(&shop_schema(25, 1000));
+    let sync = |options: &[&str]| {
+        command(&[&["sync", &shop.site, &shop.centre, "--tables", "orders"], options].concat())
+    };
+    run(0, sync(&["--create"]));
+    shop.at_site("DELETE FROM orders WHERE id > 100");
+    assert!(run(4, sync(&["--follow"])).contains("TOO_MANY_DELETES"));
 }

@@ -38,7 +38,7 @@ fn a_lock_at_the_centre_stops_only_its_table() {
                 shop.at_site(&format!("{change} INSERT INTO staff (id) VALUES (1); INSERT INTO visits VALUES (1)"));
                 let _sync = shop.follow("");
                 shop.wait_for("visits", 1);
-                wait_until("the table is listed", || shop.record()["paused"] == serde_json::json!(["staff"]));
+                wait_until("the table is listed", || shop.record()["tables"][0]["table"] == "staff");
                 shop.at_site("INSERT INTO visits VALUES (2)");
                 shop.wait_for("visits", 2);
                 drop(report);
