@@ -22,4 +22,3 @@ pub(super) fn locked_in(side: Side, pair: &Pair, cause: &Error) -> Error {
 pub(super) fn has_server(sides: &Sides<'_>) -> bool {
     sides.a.engine() != Engine::Sqlite || sides.b.engine() != Engine::Sqlite
 }
-

@@ -9,6 +9,7 @@ use std::rc::Rc;
 use super::event::{Event, Events};
 use super::find::compare::Totals;
 use super::find::work::Work;
+use super::guard::permit::Permit;
 use super::pair::Pair;
 use super::pair::parents::{Parent, parents_of};
 use super::record::position::SyncPosition;
@@ -18,7 +19,6 @@ use super::write::held::Held;
 use crate::endpoint::chunk::Difference;
 use crate::endpoint::{Applied, Endpoint, Engine, Key, Range};
 use crate::error::Result;
-use super::guard::permit::Permit;
 
 pub(super) struct TableJob<'p> {
     pub pair: &'p Pair,

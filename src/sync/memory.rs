@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::guard::limit::GuardDialogue;
 use super::guard::obstacles::Obstacles;
-use crate::endpoint::Key;
 use super::write::schedule::RetrySchedule;
+use crate::endpoint::Key;
 
 /// The held rows that were deleted and inserted in vain, so that a hopeless row neither costs time nor blocks later ones. By
 /// table: the key and the hash of A's row.

@@ -158,8 +158,8 @@ pub(super) fn sync_with_memory(
     let began = Instant::now();
     let mut pauses = Pauses::new(context.options);
     for (table, cause) in memory.obstacles.waiting(began) {
-pauses.refuse(table, cause.duplicate())?;
-}
+        pauses.refuse(table, cause.duplicate())?;
+    }
     memory.guard.waiting.clear();
     let report = rounds(sides, context, &mut pauses, memory, events);
     memory.obstacles.update(pauses.causes(), began);

@@ -32,7 +32,9 @@ impl Obstacles {
     /// Remembers the paused tables of a run that `began` then.
     pub fn update(&mut self, causes: &[(String, Error)], began: Instant) {
         let mut before = std::mem::take(&mut self.0);
-        for (table, cause) in causes.iter().filter(|(_, cause)| is_contention(cause) || is_unreadable(cause)) {
+        for (table, cause) in
+            causes.iter().filter(|(_, cause)| is_contention(cause) || is_unreadable(cause))
+        {
             let mut obstacle = before.remove(table).unwrap_or_else(|| Obstacle {
                 cause: cause.duplicate(),
                 retry_at: began,

@@ -9,7 +9,6 @@
 //! - While the delete guard pauses a table, all tables postpone their deletes, because A may be the wrong database.
 //!   An unattended guard also postpones all updates. Its tables stay in the round, for their new rows.
 
-
 use serde::{Deserialize, Serialize};
 
 use crate::codes;
@@ -17,13 +16,13 @@ use crate::endpoint::{Engine, Range, Table};
 use crate::error::{Error, Result};
 
 use super::key_collisions::refuse_collisions;
-use super::unreadable::{is_unreadable, locate};
-use crate::sync::find::compare::totals;
-use crate::sync::job::{TableJob};
 use super::permit::Permit;
+use super::unreadable::{is_unreadable, locate};
+use crate::sync::contention::{has_server, is_contention, locked_in};
+use crate::sync::find::compare::totals;
+use crate::sync::job::TableJob;
 use crate::sync::options::SyncOptions;
 use crate::sync::pair::{Pair, Pairs};
-use crate::sync::contention::{has_server, is_contention, locked_in};
 use crate::sync::sides::Sides;
 
 /// How often a round starts again after a rejected statement. Each step of a migration can cause one.
@@ -80,10 +79,10 @@ impl Pauses {
     }
 
     pub fn causes(&self) -> &[(String, Error)] {
-&self.causes
-}
+        &self.causes
+    }
 
-pub fn is_enabled(&self) -> bool {
+    pub fn is_enabled(&self) -> bool {
         self.is_enabled
     }
 

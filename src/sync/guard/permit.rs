@@ -9,4 +9,3 @@ pub(in crate::sync) enum Permit {
     /// A may be the wrong database.
     OnlyInserts,
 }
-

@@ -1,6 +1,6 @@
 //! The delete guard for comparisons, which go through a table in slices. `guard::limit` has the rules.
 //!
-//! The deletes of a pass add up, or a mass delete would pass the guard slice by slice. 
+//! The deletes of a pass add up, or a mass delete would pass the guard slice by slice.
 
 use super::state::TableState;
 use crate::endpoint::Endpoint;
@@ -44,4 +44,3 @@ pub(super) fn too_many_deletes(
         format!("a comparison would delete at least {deletes} of {rows} rows of {}", pair.name());
     Ok(Some(limit.refusal(&what, effect, b.site(), remedy)))
 }
-

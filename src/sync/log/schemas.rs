@@ -3,9 +3,9 @@
 use crate::endpoint::ddl::{SchemaDifference, schema_differences};
 use crate::endpoint::{Endpoint, Table};
 use crate::error::{Kind, Result};
+use crate::sync::contention::is_contention;
 use crate::sync::event::{Event, Events};
 use crate::sync::pair::Pair;
-use crate::sync::contention::is_contention;
 use crate::sync::sides::Sides;
 
 /// A site's tables differ on purpose, and are not compared.

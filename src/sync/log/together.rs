@@ -3,8 +3,8 @@
 use crate::endpoint::{Batch, Key, Row, reached_end, stop_reading};
 use crate::error::Result;
 use crate::sync::guard::hidden::take_contested;
-use crate::sync::job::{TableJob};
 use crate::sync::guard::permit::Permit;
+use crate::sync::job::TableJob;
 use crate::sync::record::keep::StateEntries;
 use crate::sync::sides::Sides;
 use crate::sync::write::apply::WriteContext;

@@ -7,15 +7,15 @@ use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::endpoint::sort::OUT_OF_ORDER;
 use crate::endpoint::Applied;
+use crate::endpoint::sort::OUT_OF_ORDER;
 use crate::error::Result;
 
+use crate::sync::contention::{has_server, is_contention};
 use crate::sync::event::{Event, Events};
 use crate::sync::job::TableJob;
 use crate::sync::sides::Sides;
 use crate::sync::write::apply::{OnWait, interrupted};
-use crate::sync::contention::{has_server, is_contention};
 
 /// The pauses between attempts, about a minute in all.
 const PAUSE_MILLIS: [u64; 10] = [100, 500, 1000, 2000, 4000, 8000, 10_000, 10_000, 10_000, 10_000];

@@ -22,6 +22,7 @@ use super::rate::Rate;
 use super::refused::RefusedRows;
 use super::schedule::{Due, is_costly};
 use super::tuner::{MOST_BYTES, Tuner};
+use crate::sync::contention::locked_in;
 use crate::sync::event::{Event, Events};
 use crate::sync::find::compare::{LOOKED_UP, rows_of};
 use crate::sync::guard::permit::Permit;
@@ -32,7 +33,6 @@ use crate::sync::pair::parents::Parent;
 use crate::sync::record::keep::StateStore;
 use crate::sync::record::position::SyncPosition;
 use crate::sync::record::sources::Sources;
-use crate::sync::contention::locked_in;
 use crate::sync::sides::Side;
 
 /// The backoff after a transient error.
@@ -179,9 +179,9 @@ pub struct TableWriter<'t, 'a> {
     /// The conflicting rows are being retried, and must not be collected again.
     together: bool,
     /// The pauses before a batch is repeated after a transient error.
-pauses: &'static [Duration],
-/// What was done.
-pub applied: Applied,
+    pauses: &'static [Duration],
+    /// What was done.
+    pub applied: Applied,
     done: u64,
     of: Option<u64>,
 }
@@ -233,9 +233,9 @@ impl<'t, 'a> TableWriter<'t, 'a> {
             conflicting,
             conflicting_bytes,
             together,
-pauses: &PAUSES,
-applied,
-done,
+            pauses: &PAUSES,
+            applied,
+            done,
             of,
         }
     }

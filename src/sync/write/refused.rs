@@ -20,10 +20,10 @@ use crate::error::{Error, Result};
 use super::apply::{SubBatch, TableWriter, as_text, now};
 use super::held::{Held, is_transient};
 use super::schedule::is_costly;
+use crate::sync::contention::locked_in;
 use crate::sync::event::Event;
 use crate::sync::find::work::Spool;
 use crate::sync::pair::parents::orphans;
-use crate::sync::contention::locked_in;
 use crate::sync::sides::Side;
 
 /// The initial budget of rows to isolate.

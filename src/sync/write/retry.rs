@@ -12,8 +12,8 @@ use crate::endpoint::{Endpoint, Engine, Key, Plan};
 use crate::error::{Error, Kind, Result};
 use crate::sync::find::compare::{LOOKED_UP, Rows, rows_of};
 use crate::sync::guard::hidden::hidden_keys;
-use crate::sync::job::{TableJob};
 use crate::sync::guard::permit::Permit;
+use crate::sync::job::TableJob;
 use crate::sync::pair::Pair;
 use crate::sync::pair::parents::Parent;
 use crate::sync::sides::Sides;
@@ -147,24 +147,24 @@ impl Retry<'_, '_, '_> {
         let mut wasted = Duration::ZERO;
         for at in 0..jobs.len() {
             for keys in refused_by_reason(&jobs[at]) {
-let mut keys = &keys[..];
-let mut size = 1;
-            while let Some(group) =
-                keys.split_off(..size.min(keys.len())).filter(|it| !it.is_empty())
-            {
-                let started = Instant::now();
-                self.send(jobs, at, group)?;
-                if group.iter().all(|key| !jobs[at].held.rows.contains_key(key)) {
-                    size = (size * 4).min(LOOKED_UP);
-                    continue;
+                let mut keys = &keys[..];
+                let mut size = 1;
+                while let Some(group) =
+                    keys.split_off(..size.min(keys.len())).filter(|it| !it.is_empty())
+                {
+                    let started = Instant::now();
+                    self.send(jobs, at, group)?;
+                    if group.iter().all(|key| !jobs[at].held.rows.contains_key(key)) {
+                        size = (size * 4).min(LOOKED_UP);
+                        continue;
+                    }
+                    size = 1;
+                    wasted += started.elapsed();
+                    if wasted >= MAX_WASTED_TIME || self.bytes >= MAX_WASTED_BYTES {
+                        break;
+                    }
                 }
-                size = 1;
-                wasted += started.elapsed();
-                if wasted >= MAX_WASTED_TIME || self.bytes >= MAX_WASTED_BYTES {
-break;
-}
-}
-}
+            }
         }
         Ok(())
     }
@@ -209,8 +209,8 @@ break;
         let mut sent = Vec::new();
         let mut writer = job.writer(self.sides.b, self.writing, None);
         writer.never_pause();
-self.sides.a.rows(plan, keys, &mut |key, row| {
-let key = key.to_vec();
+        self.sides.a.rows(plan, keys, &mut |key, row| {
+            let key = key.to_vec();
             gone.remove(&key);
             if blocked_by(&missing, plan, &key, row)?.is_some() {
                 return Ok(());
@@ -247,7 +247,7 @@ let key = key.to_vec();
         gone.retain(|key| !hidden.contains(key));
         let mut writer = job.writer(self.sides.b, self.writing, None);
         writer.never_pause();
-writer.remove(&gone)?;
+        writer.remove(&gone)?;
         job.finish_writer(writer, None)
     }
 
@@ -323,10 +323,19 @@ writer.remove(&gone)?;
 /// The rows that B has refused in earlier rounds, in groups that probably have one cause each. The choice and the order
 /// are random, so that hopeless rows cannot keep the others from their turn.
 fn refused_by_reason(job: &TableJob<'_>) -> Vec<Vec<Key>> {
-    let is_refused = |(key, held): &(&Key, &Held)| !held.waits && !held.row.is_empty() && !job.held.is_fresh(key);
+    let is_refused = |(key, held): &(&Key, &Held)| {
+        !held.waits && !held.row.is_empty() && !job.held.is_fresh(key)
+    };
     let mut by_reason: HashMap<String, HashSet<&Key>> = HashMap::new();
     for (key, held) in job.held.readable().filter(is_refused) {
-        by_reason.entry(held.reason.replace(|c: char| c.is_ascii_digit(), "")).or_default().insert(key);
+        by_reason
+            .entry(held.reason.replace(|c: char| c.is_ascii_digit(), ""))
+            .or_default()
+            .insert(key);
     }
-    by_reason.into_values().take(MAX_REASONS).map(|keys| keys.into_iter().cloned().collect()).collect()
+    by_reason
+        .into_values()
+        .take(MAX_REASONS)
+        .map(|keys| keys.into_iter().cloned().collect())
+        .collect()
 }

@@ -90,8 +90,9 @@ impl RetrySchedule {
     /// Records a round's retries, after which rows are still held.
     pub(super) fn finish_round(&mut self, cost: Cost, options: &SyncOptions) {
         if cost.time > FREE.time || cost.bytes > FREE.bytes {
-            let pause =
-                (cost.time * TIME_MULTIPLE).min(MAX_PAUSE).max(Duration::from_secs(cost.bytes / BYTES_PER_SECOND));
+            let pause = (cost.time * TIME_MULTIPLE)
+                .min(MAX_PAUSE)
+                .max(Duration::from_secs(cost.bytes / BYTES_PER_SECOND));
             self.waiting_at = Instant::now() + pause.min(options.walk_within);
         }
         if self.due == Due::All {

@@ -13,14 +13,14 @@ use crate::endpoint::{Batch, Endpoint, Engine, ForeignKey, Key, Row};
 use crate::error::{Error, Result};
 
 use super::deferred::takes_null;
+use crate::sync::contention::is_contention;
 use crate::sync::event::{Event, Events};
 use crate::sync::find::compare::LOOKED_UP;
 use crate::sync::guard::hidden::take_contested;
-use crate::sync::job::{TableJob};
 use crate::sync::guard::permit::Permit;
+use crate::sync::job::TableJob;
 use crate::sync::pair::Pair;
 use crate::sync::pair::parents::place_of;
-use crate::sync::contention::is_contention;
 use crate::sync::sides::Sides;
 use crate::sync::write::apply::{WriteContext, existing_keys};
 use crate::sync::write::fill::wanted;

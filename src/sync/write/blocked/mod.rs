@@ -21,14 +21,12 @@ mod placeholders;
 mod reinsert;
 pub(in crate::sync) mod relink;
 
-
-
 use crate::error::Result;
-use crate::sync::job::{TableJob};
 use crate::sync::guard::permit::Permit;
+use crate::sync::job::TableJob;
+use crate::sync::memory::Attempted;
 use crate::sync::pair::Pair;
 use crate::sync::sides::Sides;
-use crate::sync::memory::Attempted;
 
 /// Changes B so that held rows no longer wait for each other. Returns whether B was changed.
 pub(in crate::sync) fn unblock(

@@ -17,10 +17,10 @@ use crate::error::Result;
 use crate::sync::find::compare::LOOKED_UP;
 use crate::sync::guard::unequal_keys::unsynced_columns;
 use crate::sync::job::TableJob;
+use crate::sync::memory::Attempted;
 use crate::sync::pair::Pair;
 use crate::sync::sides::Sides;
 use crate::sync::write::apply::existing_keys;
-use crate::sync::memory::Attempted;
 
 /// By the table's index among all tables of the sync.
 type KeysByTable = BTreeMap<usize, BTreeSet<Key>>;
@@ -84,19 +84,18 @@ pub(super) fn replace(
     Ok(true)
 }
 
-
-    /// The rows that a constraint holds back, that the round has read, and that are new since the last attempt.
-    fn take_untried(attempted: &mut Attempted, job: &TableJob<'_>) -> BTreeSet<Key> {
-        let constraints = [codes::PARENT_MISSING, codes::CASCADE_REFUSED, codes::VALUE_TAKEN];
-        if !job.may_delete() || job.links.checks_hidden_rows {
-            return BTreeSet::new();
-        }
-        let tried = attempted.entry(job.pair.name().to_owned()).or_default();
-        tried.retain(|(key, row)| job.held.rows.get(key).is_some_and(|held| held.row == *row));
-        let untried = job.held.readable().filter(|(key, held)| {
-            constraints.contains(&&*held.code) && tried.insert(((*key).clone(), held.row.clone()))
-        });
-        untried.map(|(key, _)| key.clone()).collect()
+/// The rows that a constraint holds back, that the round has read, and that are new since the last attempt.
+fn take_untried(attempted: &mut Attempted, job: &TableJob<'_>) -> BTreeSet<Key> {
+    let constraints = [codes::PARENT_MISSING, codes::CASCADE_REFUSED, codes::VALUE_TAKEN];
+    if !job.may_delete() || job.links.checks_hidden_rows {
+        return BTreeSet::new();
+    }
+    let tried = attempted.entry(job.pair.name().to_owned()).or_default();
+    tried.retain(|(key, row)| job.held.rows.get(key).is_some_and(|held| held.row == *row));
+    let untried = job.held.readable().filter(|(key, held)| {
+        constraints.contains(&&*held.code) && tried.insert(((*key).clone(), held.row.clone()))
+    });
+    untried.map(|(key, _)| key.clone()).collect()
 }
 
 /// Whether B has any of these rows. Rows that B lacks block no other.

@@ -8,8 +8,8 @@ use crate::error::{Error, Kind, Result};
 
 use super::deferred::Deferred;
 use crate::sync::find::compare::{LOOKED_UP, rows_of};
-use crate::sync::job::{Saving, TableJob};
 use crate::sync::guard::permit::Permit;
+use crate::sync::job::{Saving, TableJob};
 use crate::sync::pair::Pair;
 use crate::sync::pair::parents::{ChildKeys, add_descendants};
 use crate::sync::write::apply::{WriteContext, apply_batch};
