@@ -69,6 +69,11 @@ impl Layout {
         !(self.key.contains(&column) || self.has_rowid && column == 0)
     }
 
+    /// Whether the table has a key of its own beside the replicated rowid.
+    pub fn has_rowid_beside_key(&self) -> bool {
+        self.has_rowid && self.key != [0]
+    }
+
     pub fn key_of(&self, row: &[Value]) -> Vec<Value> {
         self.key.iter().map(|column| row[*column].clone()).collect()
     }

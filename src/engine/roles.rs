@@ -183,10 +183,14 @@ impl Database {
             // This node has the role, but takes no writes. The error says why.
             self.confirm()?.wait()?;
         }
-        for caveat in &caveats {
+        self.log_caveats(&caveats);
+        Ok((self.position(), caveats))
+    }
+
+    pub(super) fn log_caveats(&self, caveats: &[String]) {
+        for caveat in caveats {
             tracing::warn!(database = %self.options().name, "acknowledged writes may be lost: {caveat}");
         }
-        Ok((self.position(), caveats))
     }
 
     /// The last commit that this reader has undone and still holds.

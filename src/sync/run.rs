@@ -301,7 +301,7 @@ impl Run<'_> {
             let kept = writing.keep.load(sides.b, ordered[at])?;
             jobs.push(TableJob::new(&ordered, at, kept, sides.b.engine()));
         }
-        pauses.apply(&mut jobs);
+        pauses.apply(&mut jobs, &writing.memory.guard.stopped);
         writing.sources = source_check::load(sides, &mut jobs, writing)?;
         let done = self.in_snapshot(sides, &pairs.pairs, &mut jobs, writing, pauses);
         let ended = sides.both(|end, _| end.end());

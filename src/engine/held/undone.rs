@@ -217,7 +217,7 @@ pub(super) fn row_hazards(
         let seen = row.old.filter(|old| !written.contains(&key(old)));
         written.extend(row.old.into_iter().chain(row.new).map(key));
         // A replay renumbers the rows of a table that has a key of its own.
-        let first = usize::from(layout.has_rowid && layout.key != [0]);
+        let first = usize::from(layout.has_rowid_beside_key());
         if seen
             .is_none_or(|seen| row.current.as_ref().is_some_and(|it| it[first..] == seen[first..]))
         {

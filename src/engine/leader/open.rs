@@ -57,7 +57,7 @@ pub(crate) fn open(database: &Database) -> Result<()> {
     }
     // The configuration has changed to `leader`. Record that only after the promotion, so a failed one is repeated.
     if wants_to_lead && !leads && !file.configured_to_lead {
-        promote(database, options.take_over)?;
+        database.log_caveats(&promote(database, options.take_over)?);
         shared.membership.change(options, |state| {
             state.file.configured_to_lead = true;
             Ok(())

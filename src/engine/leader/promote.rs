@@ -372,7 +372,8 @@ pub(crate) fn resolve(database: &Database, keep: Keep) -> Result<()> {
         step_down(database)?;
     }
     if keep == Keep::Node {
-        return take_lead(database, LossPolicy::KeepOwn).map(drop);
+        database.log_caveats(&take_lead(database, LossPolicy::KeepOwn)?);
+        return Ok(());
     }
     database.with_follower(move |follower| {
         // This copy is about to undo commits that it has confirmed, so its old id must no longer vouch for them.

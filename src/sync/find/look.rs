@@ -130,8 +130,11 @@ fn put_new_rows(
         put(sides, jobs, at, writing)?;
         complete(sides.b, jobs, at, writing)?;
         let job = &mut jobs[at];
-        // If rows were skipped, the table's ordinary turn tries all new rows again.
-        if job.outcome.skipped.take().is_none() {
+        if job.has_unwritten_rows() {
+            // The table's ordinary turn tries all new rows again.
+            job.outcome.skipped = None;
+            job.outcome.postponed_updates = 0;
+        } else {
             job.trust.forget_new_rows();
             if !job.trust.has_recent() {
                 job.kept = job.position.clone();

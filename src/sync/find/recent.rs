@@ -57,7 +57,8 @@ pub(in crate::sync) fn check(
     options: &SyncOptions,
 ) -> Result<()> {
     let sources = read_sources(sides.a, jobs)?;
-    let has_clock_gone_back = jobs.iter().any(|job| job.kept.walked_at > now() + CLOCK_TOLERANCE);
+    let has_clock_gone_back =
+        jobs.iter().any(|job| job.kept.is_known() && job.kept.walked_at > now() + CLOCK_TOLERANCE);
     let is_void =
         options.compare_all || has_clock_gone_back || check_known(sides, jobs, &sources, options)?;
     for source in sources {

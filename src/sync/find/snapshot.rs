@@ -124,7 +124,9 @@ impl Snapshot {
         is_unattended: bool,
         events: &mut Events<'_>,
     ) -> Result<()> {
-        if matches!(self, Snapshot::Excerpt(_)) || end.sqlite_connection().is_none() {
+        // A warning alone is not worth a round trip to a gateway.
+        let may_be_locked = end.sqlite_connection().is_some() || is_unattended;
+        if matches!(self, Snapshot::Excerpt(_)) || !may_be_locked {
             return Ok(());
         }
         match end.snapshot_warning()? {

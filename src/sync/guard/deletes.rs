@@ -70,6 +70,7 @@ fn check_deletes(
         excessive.contains(&job.at) || all_wait && counts.only_in_b + counts.changed > 0
     };
     let dialogue = &mut writing.memory.guard;
+    dialogue.stopped.retain(|table| pauses.contains(table));
     let is_approved = jobs.iter().filter(is_waiting).all(|job| {
         dialogue.covers(&changes(job), DeleteLimit::of(job.pair, options), job.kept.losses, now())
     });
@@ -97,6 +98,7 @@ fn check_deletes(
     if !(options.unattended_guard && pauses.is_enabled()) || has_no_table {
         return refusals.into_iter().try_for_each(|(table, cause)| pauses.refuse(&table, cause));
     }
+    dialogue.stopped.extend(refusals.iter().map(|(table, _)| table.clone()));
     pauses.guarded = refusals;
     for job in jobs {
         job.permit = Permit::OnlyInserts;

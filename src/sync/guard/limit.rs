@@ -108,6 +108,8 @@ impl Losses {
 pub(in crate::sync) struct GuardDialogue {
     /// The changes that wait for the guard after the last round.
     pub waiting: Vec<WaitingChanges>,
+    /// The tables that the guard had stopped when it last saw them.
+    pub stopped: Vec<String>,
     /// The changes that a person has approved.
     pub approved: Vec<WaitingChanges>,
 }
@@ -177,8 +179,10 @@ mod tests {
             deletes,
             updates,
         };
-        let dialogue =
-            GuardDialogue { waiting: Vec::new(), approved: vec![changes("orders", 1000, 600, 10)] };
+        let dialogue = GuardDialogue {
+            approved: vec![changes("orders", 1000, 600, 10)],
+            ..GuardDialogue::default()
+        };
         for (waiting, is_covered) in [
             (changes("orders", 1000, 600, 10), true),
             (changes("orders", 1002, 603, 14), true),

@@ -281,11 +281,17 @@ impl Pauses {
     }
 
     /// Decides which tables may delete rows, and which must be compared in full to find their postponed deletes.
-    pub fn apply(&mut self, jobs: &mut [TableJob<'_>]) {
+    ///
+    /// `stopped` are the tables that an unattended guard has stopped before. If such a table is now paused for another
+    /// reason, the guard cannot look at it, and A may still be the wrong database.
+    pub fn apply(&mut self, jobs: &mut [TableJob<'_>], stopped: &[String]) {
+        let hides_guard = stopped.iter().any(|table| self.contains(table));
         let is_guarded =
             self.causes.iter().any(|(_, cause)| cause.code() == codes::TOO_MANY_DELETES);
         for job in jobs {
-            if is_guarded || self.is_parent(job.pair.name()) {
+            if hides_guard {
+                job.permit = Permit::OnlyInserts;
+            } else if is_guarded || self.is_parent(job.pair.name()) {
                 job.permit = Permit::NoDeletes;
             }
             if self.must_catch_up && job.may_delete() && job.kept.postponed {

@@ -234,7 +234,11 @@ impl Follower {
         self.in_use = Side::A;
         self.schedule_walk();
         let until_round = self.schedule.until_round(!self.states.held.is_empty());
-        if !self.is_settled() || !self.slicer.due.is_empty() || until_round.is_zero() {
+        if !self.is_settled()
+            || !self.slicer.due.is_empty()
+            || self.memory.rows_in_transit > 0
+            || until_round.is_zero()
+        {
             return Ok(true);
         }
         self.watch.wait(limit.min(until_round))

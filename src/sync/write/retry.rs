@@ -81,6 +81,7 @@ pub(in crate::sync) fn retry_held(
     writing: &mut WriteContext<'_>,
 ) -> Result<()> {
     if jobs.iter().all(|job| job.held.readable().next().is_none()) {
+        writing.memory.rows_in_transit = 0;
         return Ok(());
     }
     let held_rows =
@@ -118,8 +119,7 @@ pub(in crate::sync) fn retry_held(
     }
     let has_new_refusal = jobs.iter().any(|job| job.held.added().any(|held| !held.waits));
     let WriteContext { memory, options, .. } = writing;
-    let held = jobs.iter().flat_map(|job| job.held.rows.values());
-    memory.rows_in_transit = held.filter(|held| held.code == codes::ROW_IN_TRANSIT).count();
+
     if has_new_refusal || held_rows(jobs) < held_before {
         memory.retries.reset();
     }
@@ -255,6 +255,7 @@ impl Retry<'_, '_, '_> {
     fn costly(&mut self, jobs: &mut [TableJob<'_>]) -> Result<bool> {
         let turn_ends = self.writing.memory.upload_turn.map(|turn| Instant::now() + turn);
         let mut has_written = false;
+        self.writing.memory.rows_in_transit = 0;
         while let Some((_, at, key)) = self.costly.pop_first() {
             let job = &mut jobs[at];
             let keys = std::slice::from_ref(&key);
@@ -274,6 +275,10 @@ impl Retry<'_, '_, '_> {
             job.finish_writer(writer, None)?;
             has_written |= !job.held.rows.contains_key(&key);
             if turn_ends.is_some_and(|end| Instant::now() >= end) {
+                let is_unfinished =
+                    job.held.rows.get(&key).is_some_and(|held| held.code == codes::ROW_IN_TRANSIT);
+                self.writing.memory.rows_in_transit =
+                    self.costly.len() + usize::from(is_unfinished);
                 break;
             }
         }

@@ -81,3 +81,45 @@ fn a_rolling_upgrade_can_begin_with_the_clients_of_a_gateway() {
         assert!(text.contains("GATEWAY_VERSION"), "{text}");
     }
 }
+
+/// The gateway is upgraded first, and then the site, which must not send its rows again.
+#[test]
+fn a_rolling_upgrade_of_a_site_takes_its_state_over() {
+    let previous = previous_version().unwrap_or(PROGRAM.into());
+    let setup = Setup::with_gateway(PROGRAM.as_ref());
+    if !setup.run(&previous, 0, &["sync", "--help"]).contains("--site") {
+        return eprintln!("skipped: that release has no sites");
+    }
+    let site = Connection::open(setup.directory.path().join("a.db")).unwrap();
+    let load = "CREATE TABLE t (id INTEGER PRIMARY KEY, body BLOB, v INTEGER);
+        WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 3000)
+        INSERT INTO t SELECT i, randomblob(150), i FROM n";
+    site.execute_batch(load).unwrap();
+    let sync = |program: &OsStr| -> serde_json::Value {
+        let arguments = [
+            "sync",
+            "a.db",
+            &setup.url,
+            "--site=site=north",
+            "--create",
+            "--version-column=t=v",
+            "--json",
+        ];
+        let text = setup.run(program, 0, &arguments);
+        serde_json::from_str(text.lines().find(|line| line.contains(r#""summary""#)).unwrap())
+            .unwrap()
+    };
+    assert_eq!(sync(&previous)["inserted"], 3000);
+    for (id, program) in
+        (3001..).zip([previous.as_os_str(), PROGRAM.as_ref(), previous.as_os_str()])
+    {
+        site.execute("INSERT INTO t VALUES (?1, x'00', ?1)", [id]).unwrap();
+        let summary = sync(program);
+        assert_eq!(summary["inserted"], 1);
+        assert!(
+            summary["equal"] == false && summary["bytes"].as_u64().unwrap() < 20_000,
+            "nothing is compared in full: {summary}"
+        );
+        setup.run(PROGRAM.as_ref(), 0, &["sites", &setup.url]);
+    }
+}

@@ -72,7 +72,14 @@ pub(in crate::api::gateway) fn check_call(
             }
             Operation::Retire(..) => check.all_tables_of_sites(),
             // The others reach only the records of sites, and `ServedTables` filters the obstacles.
-            _ => Ok(()),
+            Operation::List(_)
+            | Operation::Claim(..)
+            | Operation::Report(..)
+            | Operation::Release(_)
+            | Operation::Forget(_)
+            | Operation::Approve(_)
+            | Operation::Acknowledge(..)
+            | Operation::Obstacles(_) => Ok(()),
         },
     }
 }

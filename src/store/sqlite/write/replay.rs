@@ -96,8 +96,7 @@ impl SqliteStore {
         if !table.by_rowid || self.schema.has_virtual {
             return Ok(row);
         }
-        let Some(layout) = self.layout(&table.name)?.filter(|it| it.has_rowid && it.key != [0])
-        else {
+        let Some(layout) = self.layout(&table.name)?.filter(|it| it.has_rowid_beside_key()) else {
             return Ok(row);
         };
         if let Some(old) = &mut row.before {

@@ -158,3 +158,17 @@ fn a_follower_without_a_centre_ends_when_the_guard_has_stopped_its_only_table() 
     shop.at_site("DELETE FROM orders WHERE id > 100");
     assert!(run(4, sync(&["--follow"])).contains("TOO_MANY_DELETES"));
 }
+
+#[test]
+fn updates_go_on_waiting_when_the_stopped_table_is_paused_for_another_reason() {
+    let shop = synced_shop("");
+    shop.at_site("DELETE FROM orders; UPDATE products SET price = 0");
+    let _sync = shop.follow("");
+    wait_until("the guard stops", || shop.record()["paused"] == json!(["orders"]));
+    shop.at_site("ALTER TABLE orders ADD shop TEXT; INSERT INTO products VALUES (501, 7, 501)");
+    wait_until("the other reason shows", || {
+        shop.record()["tables"].to_string().contains("SITE_COLUMN")
+    });
+    shop.wait_for("products", 501);
+    assert_eq!(shop.count("products WHERE price = 25"), 500);
+}
