@@ -90,7 +90,9 @@ pub fn not_compared(skipped: &[NotCompared], columns: &[(&str, &[String], &[Stri
     }
     for skipped in skipped.iter().filter(|s| s.kind.has_own_rows()) {
         let advice = match skipped.kind {
-            SkippedKind::UnreadableTable => "grant USAGE on the schema, or use --exclude",
+            SkippedKind::UnreadableTable => {
+                "grant USAGE on the schema or correct the name, or use --exclude"
+            }
             SkippedKind::HiddenColumns => "grant SELECT on the whole table, or use --columns",
             SkippedKind::HiddenTables => "grant SELECT on the whole database, or use --tables",
             _ => "--exclude leaves it out",

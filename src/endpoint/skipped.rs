@@ -26,7 +26,7 @@ pub enum SkippedKind {
     ForeignTable,
     /// A table of a module's in SQLite, for full-text search for instance. It may hold the only copy of its rows.
     VirtualTable,
-    /// A PostgreSQL table in a schema on which the user lacks USAGE.
+    /// A PostgreSQL table in a schema on which the user lacks USAGE, or a SQLite table with a name that is not UTF-8.
     UnreadableTable,
     /// A MySQL table with columns that the user may not read. Its visible columns are compared.
     HiddenColumns,
@@ -71,7 +71,9 @@ impl fmt::Display for SkippedKind {
             SkippedKind::MaterializedView => "materialized view",
             SkippedKind::ForeignTable => "foreign table",
             SkippedKind::VirtualTable => "virtual table",
-            SkippedKind::UnreadableTable => "table of a schema without USAGE",
+            SkippedKind::UnreadableTable => {
+                "table of a schema without USAGE, or with a name that is not UTF-8"
+            }
             SkippedKind::HiddenColumns => "table with unreadable columns",
             SkippedKind::HiddenTables => "possibly incomplete list of tables",
         })

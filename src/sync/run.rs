@@ -211,6 +211,7 @@ fn rounds(
         }
         report.rounds += 1;
     }
+    pauses.finish()?;
     Ok(report)
 }
 
@@ -303,6 +304,9 @@ impl Run<'_> {
         }
         pauses.apply(&mut jobs, &writing.memory.guard.stopped);
         writing.sources = source_check::load(sides, &mut jobs, writing)?;
+        if options.unattended_guard && !jobs.is_empty() {
+            writing.sources.find_missing(&pairs.only_b);
+        }
         let done = self.in_snapshot(sides, &pairs.pairs, &mut jobs, writing, pauses);
         let ended = sides.both(|end, _| end.end());
         self.unreported.add(&jobs);

@@ -472,7 +472,7 @@ fn catalogue(connection: &Connection) -> rusqlite::Result<Vec<SourceObject>> {
     )?;
     let entry = |row: &rusqlite::Row<'_>| {
         let (kind, name) = (row.get(0)?, row.get(1)?);
-        let LossySql { sql, keeps_meaning } = row.get(3)?;
+        let LossySql { sql, keeps_meaning, .. } = row.get(3)?;
         Ok(SourceObject { kind, name, table: row.get(2)?, sql, is_readable: keeps_meaning })
     };
     statement.query_map([], entry)?.collect()

@@ -38,17 +38,24 @@ pub(super) fn virtual_tables(connection: &Connection) -> Result<Vec<VirtualTable
     Ok(described)
 }
 
-/// The names of the application's tables that have pages.
+/// The names of the application's tables that have pages, and can be named in SQL.
 fn stored_tables(connection: &Connection) -> Result<Vec<String>> {
-    let mut names = texts(
-        connection,
-        "SELECT name FROM pragma_table_list WHERE schema = 'main' AND type IN ('table', 'shadow') \
-         AND name NOT LIKE 'sqlite\\_%' ESCAPE '\\' AND name NOT LIKE '\\_syncline\\_%' ESCAPE '\\' \
-         ORDER BY name",
-        &[],
-    )?;
-    names.retain(|name| !is_system_table(name));
-    Ok(names)
+    Ok(stored_tables_by_encoding(connection)?.0)
+}
+
+/// Also returns the tables whose name, or a column's name, is not UTF-8.
+fn stored_tables_by_encoding(connection: &Connection) -> Result<(Vec<String>, Vec<String>)> {
+    let sql = "SELECT t.name, t.name || coalesce((SELECT group_concat(name) FROM pragma_table_xinfo(t.name)), '') \
+               FROM pragma_table_list t WHERE schema = 'main' AND t.type IN ('table', 'shadow') \
+               AND t.name NOT LIKE 'sqlite\\_%' ESCAPE '\\' AND t.name NOT LIKE '\\_syncline\\_%' ESCAPE '\\' \
+               ORDER BY t.name";
+    let (mut valid, mut invalid) = (Vec::new(), Vec::new());
+    for (name, all_names) in rows::<(LossySql, LossySql)>(connection, sql, &[])? {
+        if !is_system_table(&name.sql) {
+            if all_names.is_exact { &mut valid } else { &mut invalid }.push(name.sql);
+        }
+    }
+    Ok((valid, invalid))
 }
 
 /// Each virtual table's name and CREATE statement.
@@ -58,7 +65,7 @@ pub(super) fn virtual_statements(connection: &Connection) -> Result<Vec<(String,
     rows(connection, sql, &[])
 }
 
-/// Views and virtual tables.
+/// Views, virtual tables, and tables with a name that is not UTF-8.
 pub(super) fn skipped(connection: &Connection) -> Result<Vec<Skipped>> {
     let of = |kind, name: &str| {
         let sql = "SELECT name FROM pragma_table_list WHERE schema = 'main' AND type = ? \
@@ -67,7 +74,10 @@ pub(super) fn skipped(connection: &Connection) -> Result<Vec<Skipped>> {
         Ok(names.into_iter().map(move |name| Skipped { name, kind }))
     };
     let views = of(SkippedKind::View, "view")?;
-    Ok(views.chain(of(SkippedKind::VirtualTable, "virtual")?).collect())
+    let (_, unreadable) = stored_tables_by_encoding(connection)?;
+    let unreadable =
+        unreadable.into_iter().map(|name| Skipped { name, kind: SkippedKind::UnreadableTable });
+    Ok(views.chain(of(SkippedKind::VirtualTable, "virtual")?).chain(unreadable).collect())
 }
 
 /// All rows of a query, as tuples.

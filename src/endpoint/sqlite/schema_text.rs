@@ -7,6 +7,8 @@ use crate::sqlite_format::sql::tokens;
 /// A statement in which U+FFFD replaces any invalid bytes.
 pub(crate) struct LossySql {
     pub sql: String,
+    /// No byte was replaced.
+    pub is_exact: bool,
     /// False if a byte was replaced outside comments. Such a statement must not be run.
     pub keeps_meaning: bool,
 }
@@ -15,8 +17,9 @@ impl FromSql for LossySql {
     fn column_result(value: ValueRef<'_>) -> FromSqlResult<LossySql> {
         let bytes = value.as_bytes()?;
         let sql = String::from_utf8_lossy(bytes).into_owned();
-        let keeps_meaning = sql.as_bytes() == bytes
-            || !tokens(&sql).any(|token| token.text.contains(char::REPLACEMENT_CHARACTER));
-        Ok(LossySql { sql, keeps_meaning })
+        let is_exact = sql.as_bytes() == bytes;
+        let keeps_meaning =
+            is_exact || !tokens(&sql).any(|token| token.text.contains(char::REPLACEMENT_CHARACTER));
+        Ok(LossySql { sql, is_exact, keeps_meaning })
     }
 }

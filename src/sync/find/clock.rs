@@ -3,8 +3,8 @@
 //! A row that is dated ahead would otherwise become the mark, and all changes until that date would lie below the mark.
 //! Such a row stays among the recent rows instead, which every round checks.
 //!
-//! A version is a time if it is a date or a timestamp, or a number that looks like seconds, milliseconds or
-//! microseconds of Unix time. A counter can look like that too, so a number counts only if it has jumped over the clock.
+//! A version is a time if it is a date or a timestamp, also as `YYYYMMDDhhmmss`, or a number that looks like Unix time,
+//! a Julian day or .NET's ticks. A counter can look like that too, so a number counts only if it has jumped over the clock.
 //!
 //! Left out: a timestamp without a zone may be in UTC or in this machine's zone, and the later of the two clocks counts.
 
@@ -20,6 +20,10 @@ use crate::sync::job::TableJob;
 const PLAUSIBLE_SECONDS: std::ops::Range<i64> = 1_000_000_000..10_000_000_000;
 /// The numbers of a counter are closer to each other than this, if they are read as seconds.
 const MIN_JUMP: i64 = 60;
+
+const JULIAN_DAY_OF_1970: f64 = 2_440_587.5;
+const SECONDS_FROM_YEAR_1_TO_1970: i64 = 62_135_596_800;
+const TICKS_PER_SECOND: i64 = 10_000_000;
 
 /// How a table's versions relate to A's clock.
 pub(super) enum Dating {
@@ -39,14 +43,36 @@ enum Time {
 
 impl Time {
     fn of(version: &[u8]) -> Option<Time> {
-        let number = match canon::decode_key(version).ok()?.pop()? {
-            Value::Text(text) => return unix_time(&text).map(Time::Text),
-            Value::Integer(number) => number,
-            Value::Real(number) => number as i64,
-            Value::Null | Value::Blob(_) => return None,
-        };
-        let mut seconds = [1, 1_000, 1_000_000].into_iter().map(|unit| number / unit);
-        seconds.find(|seconds| PLAUSIBLE_SECONDS.contains(seconds)).map(Time::Number)
+        match canon::decode_key(version).ok()?.pop()? {
+            Value::Text(text) => {
+                unix_time(&text).map(Time::Text).or_else(|| Time::of_integer(text.parse().ok()?))
+            }
+            Value::Integer(number) => Time::of_integer(number),
+            Value::Real(number) => Time::of_integer(number as i64)
+                .or_else(|| Time::if_plausible(((number - JULIAN_DAY_OF_1970) * 86_400.0) as i64)),
+            Value::Null | Value::Blob(_) => None,
+        }
+    }
+
+    fn of_integer(number: i64) -> Option<Time> {
+        let unix = [1, 1_000, 1_000_000, 1_000_000_000].map(|unit| number / unit);
+        let ticks = number / TICKS_PER_SECOND - SECONDS_FROM_YEAR_1_TO_1970;
+        unix.into_iter()
+            .chain([ticks])
+            .find_map(Time::if_plausible)
+            .or_else(|| Time::of_digits(number))
+    }
+
+    fn of_digits(number: i64) -> Option<Time> {
+        let digits =
+            Some(number.to_string()).filter(|digits| digits.len() == "YYYYMMDDhhmmss".len())?;
+        let [year, month, day, hour, minute, second] =
+            [0..4, 4..6, 6..8, 8..10, 10..12, 12..14].map(|part| &digits[part]);
+        unix_time(&format!("{year}-{month}-{day} {hour}:{minute}:{second}")).map(Time::Text)
+    }
+
+    fn if_plausible(seconds: i64) -> Option<Time> {
+        PLAUSIBLE_SECONDS.contains(&seconds).then_some(Time::Number(seconds))
     }
 
     fn seconds(self) -> i64 {

@@ -40,7 +40,8 @@ pub(in crate::sync) fn look(
 ) -> Result<()> {
     let options = writing.options;
     recent::check(sides, jobs, snapshot.horizon, options)?;
-    if !options.dry_run && (options.pause_tables || options.yes) {
+    let may_write_early = options.yes || options.pause_tables && writing.sources.missing.is_empty();
+    if !options.dry_run && may_write_early {
         put_new_rows(sides, jobs, writing)?;
     }
     walk::plan(sides, jobs, options)?;
@@ -171,7 +172,7 @@ fn is_guard_likely(
         job.counted.a = Some(of_a.take().rows);
         job.count_b(of_b.take().rows);
     }
-    Ok(jobs.iter().any(|job| job.kept.is_guarded || would_be_paused(job, options)))
+    Ok(jobs.iter().any(|job| job.kept.guarded_rows.is_some() || would_be_paused(job, options)))
 }
 
 fn compare_ranges(

@@ -42,7 +42,7 @@ pub(in crate::sync) fn guard(
         }
     }
     for job in jobs.iter_mut().filter(|job| pauses.contains(job.pair.name())) {
-        forget_position(sides.b, job, false, writing)?;
+        forget_position(sides.b, job, job.kept.guarded_rows, writing)?;
     }
     pauses.restart_if_paused(jobs)?;
     jobs.iter_mut().for_each(postpone_deletes);
@@ -58,10 +58,14 @@ fn check_deletes(
     pauses: &mut Pauses,
 ) -> Result<()> {
     let options = writing.options;
-    let mut excessive = find_excessive(sides.b, jobs, pauses, options)?;
+    let has_lost_table = !writing.sources.missing.is_empty();
+    if has_lost_table && options.unattended_guard {
+        count_all_changes(sides, jobs)?;
+    }
+    let mut excessive = find_excessive(sides.b, jobs, pauses, options, has_lost_table)?;
     if !excessive.is_empty() && options.unattended_guard {
         count_all_changes(sides, jobs)?;
-        excessive = find_excessive(sides.b, jobs, pauses, options)?;
+        excessive = find_excessive(sides.b, jobs, pauses, options, has_lost_table)?;
     }
     // Under an explicit limit, --follow goes on updating the other tables.
     let all_wait = !excessive.is_empty() && (options.unattended_guard || !options.pause_tables);
@@ -75,7 +79,7 @@ fn check_deletes(
         dialogue.covers(&changes(job), DeleteLimit::of(job.pair, options), job.kept.losses, now())
     });
     if is_approved {
-        jobs.iter_mut().for_each(|job| job.position.is_guarded = false);
+        jobs.iter_mut().for_each(|job| job.position.guarded_rows = None);
         pauses.guarded.clear();
         return Ok(());
     }
@@ -88,24 +92,34 @@ fn check_deletes(
     };
     let refusals = excessive.iter().map(|at| {
         let limit = DeleteLimit::of(jobs[*at].pair, options);
-        let WaitingChanges { table, rows, deletes, .. } = changes(&jobs[*at]);
-        let what = format!("{deletes} of {rows} rows of {table} would be deleted");
+        let WaitingChanges { table, rows, deletes, updates } = changes(&jobs[*at]);
+let what = if limit.allows(deletes, rows, jobs[*at].kept.losses, now()) {
+let (lost, rows) = (deletes + updates, jobs[*at].kept.guarded_rows.unwrap_or(rows));
+format!("A has lost rows or a table, and {lost} of {rows} rows of {table} would be deleted or overwritten")
+} else {
+format!("{deletes} of {rows} rows of {table} would be deleted")
+};
         (table, limit.refusal(&what, effect, sides.b.site(), remedy))
     });
     let refusals: Vec<_> = refusals.collect();
+    if options.unattended_guard && !options.dry_run {
+        for job in jobs.iter_mut().filter(|job| excessive.contains(&job.at)) {
+            forget_position(sides.b, job, job.kept.guarded_rows.or(job.rows_in_b()), writing)?;
+        }
+    }
     // Without a centre, only a person at this machine can answer, so a sync that has no other table ends.
     let has_no_table = sides.b.site().is_none() && reach_all_tables(&excessive, jobs);
     if !(options.unattended_guard && pauses.is_enabled()) || has_no_table {
         return refusals.into_iter().try_for_each(|(table, cause)| pauses.refuse(&table, cause));
     }
-    dialogue.stopped.extend(refusals.iter().map(|(table, _)| table.clone()));
+    writing.memory.guard.stopped.extend(refusals.iter().map(|(table, _)| table.clone()));
     pauses.guarded = refusals;
     for job in jobs {
         job.permit = Permit::OnlyInserts;
         job.outcome.postponed_deletes += job.work.discard_deletes();
         job.outcome.postponed_updates += job.work.discard_updates()?;
         if job.outcome.postponed_deletes + job.outcome.postponed_updates > 0 {
-            forget_position(sides.b, job, excessive.contains(&job.at), writing)?;
+            forget_position(sides.b, job, job.kept.guarded_rows, writing)?;
         }
     }
     Ok(())
@@ -130,17 +144,23 @@ fn find_excessive(
     jobs: &mut [TableJob<'_>],
     pauses: &Pauses,
     options: &SyncOptions,
+    has_lost_table: bool,
 ) -> Result<Vec<usize>> {
     let mut excessive = Vec::new();
     for job in jobs.iter_mut().filter(|job| !options.yes && !pauses.contains(job.pair.name())) {
-        let deletes = job.work.counts.only_in_b;
+        let (deletes, updates) = (job.work.counts.only_in_b, job.work.counts.changed);
+        let is_suspect = has_lost_table || job.kept.guarded_rows.is_some();
         if let Some(totals) = job.scan.totals() {
             job.count_b(totals.rows[Side::B]);
-        } else if deletes > 0 && job.counted.b.is_none() {
+        } else if (deletes > 0 || is_suspect && updates > 0) && job.counted.b.is_none() {
             job.count_b(count(b, job.pair.plan_b())?);
         }
         let rows = job.rows_in_b().unwrap_or(0);
-        if !DeleteLimit::of(job.pair, options).allows(deletes, rows, job.kept.losses, now()) {
+        let (limit, losses) = (DeleteLimit::of(job.pair, options), job.kept.losses);
+        let old_rows = job.kept.guarded_rows.unwrap_or(rows);
+        if !limit.allows(deletes, rows, losses, now())
+            || is_suspect && !limit.allows_from_suspect(deletes + updates, old_rows, losses, now())
+        {
             excessive.push(job.at);
         }
     }
@@ -160,10 +180,10 @@ fn changes(job: &TableJob<'_>) -> WaitingChanges {
 fn forget_position(
     b: &mut dyn Endpoint,
     job: &mut TableJob<'_>,
-    is_guarded: bool,
+    guarded_rows: Option<u64>,
     writing: &mut WriteContext<'_>,
 ) -> Result<()> {
-    let unknown = SyncPosition { is_guarded, ..job.kept.unknown() };
+    let unknown = SyncPosition { guarded_rows, ..job.kept.unknown() };
     if job.kept != unknown {
         b.end()?;
         writing.save_position(b, job.pair, &unknown)?;
@@ -195,7 +215,8 @@ pub(in crate::sync) fn record_losses(job: &mut TableJob<'_>, writing: &WriteCont
         job.position.losses =
             (!is_approved).then(|| Losses::after(job.kept.losses, deleted, rows, now()));
     }
-    if (job.position.losses, job.position.is_guarded) != (job.kept.losses, job.kept.is_guarded) {
+    if (job.position.losses, job.position.guarded_rows) != (job.kept.losses, job.kept.guarded_rows)
+    {
         job.saving = Saving::AtEnd;
     }
 }

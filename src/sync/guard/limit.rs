@@ -60,6 +60,19 @@ impl DeleteLimit {
         }
     }
 
+    /// The rule once A is suspected to be the wrong database. New rows in A that reuse the missing keys turn deletes into
+    /// updates, so both count. `rows` must not include the rows that have arrived since the stop.
+    pub fn allows_from_suspect(
+        self,
+        deletes_and_updates: u64,
+        rows: u64,
+        losses: Option<Losses>,
+        now: u64,
+    ) -> bool {
+        !matches!(self, DeleteLimit::WithAllowance(_))
+            || self.allows(deletes_and_updates, rows, losses, now)
+    }
+
     /// Whether `deletes` of `rows` rows are the `approved` ones, and no more than a busy table adds meanwhile.
     pub fn allows_beyond(self, approved: u64, deletes: u64, rows: u64) -> bool {
         let (DeleteLimit::Exact(limit) | DeleteLimit::WithAllowance(limit)) = self else {

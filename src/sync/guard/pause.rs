@@ -55,6 +55,8 @@ impl Paused {
 /// The paused tables of one call of [`crate::sync::sync_once`].
 pub(in crate::sync) struct Pauses {
     is_enabled: bool,
+    /// A site's single run has met a locked or unreadable table. It syncs the other tables before it fails.
+    fails_at_end: bool,
     causes: Vec<(String, Error)>,
     /// The tables that an unattended guard has paused.
     pub guarded: Vec<(String, Error)>,
@@ -70,6 +72,7 @@ impl Pauses {
     pub fn new(options: &SyncOptions) -> Pauses {
         Pauses {
             is_enabled: options.pause_tables && !options.dry_run,
+            fails_at_end: false,
             causes: Vec::new(),
             guarded: Vec::new(),
             parents: Vec::new(),
@@ -88,13 +91,23 @@ impl Pauses {
 
     /// Pauses a table. Returns the error instead if the sync does not pause tables.
     pub fn refuse(&mut self, table: &str, cause: Error) -> Result<()> {
-        if !self.is_enabled {
+        let is_obstacle =
+            is_contention(&cause) || is_unreadable(&cause) || cause.code() == codes::TABLE_PAUSED;
+        if !(self.is_enabled || self.fails_at_end && is_obstacle) {
             return Err(cause);
         }
         if !self.contains(table) {
             self.causes.push((table.to_owned(), cause));
         }
         Ok(())
+    }
+
+    /// Fails with the first cause, if a single run has left a table out.
+    pub fn finish(&self) -> Result<()> {
+        match self.causes.first().filter(|_| self.fails_at_end) {
+            Some((table, cause)) => Err(cause.duplicate().with_table(table)),
+            None => Ok(()),
+        }
     }
 
     pub fn contains(&self, table: &str) -> bool {
@@ -123,6 +136,8 @@ impl Pauses {
     ) -> Result<T> {
         let mut restarts = 0;
         let mut has_retried_forbidden = false;
+        let is_single_run_of_site =
+            !self.is_enabled && !options.dry_run && sides.b.site().is_some();
         loop {
             match round(sides, self) {
                 Err(error) if error.code() == codes::TABLE_PAUSED => {}
@@ -159,18 +174,23 @@ impl Pauses {
                     let cause = locate(sides, &options.selection, |table| self.contains(table))?;
                     let Some(cause) = cause else { return Err(error) };
                     let table = cause.table().expect("the table was found").to_owned();
+                    self.fails_at_end = is_single_run_of_site;
                     self.refuse(&table, cause)?;
                 }
                 Err(error)
-                    if self.is_enabled
+                    if (self.is_enabled || is_single_run_of_site)
                         && restarts < MAX_RESTARTS
                         && is_contention(&error)
                         && has_server(sides) =>
                 {
+                    self.fails_at_end = is_single_run_of_site;
                     let paused = self.causes.len();
                     match error.table() {
                         Some(table) => self.refuse(table, error.duplicate())?,
                         None => self.probe(sides, options, |_| true)?,
+                    }
+                    if self.causes.len() == paused && is_single_run_of_site {
+                        return Err(error);
                     }
                     restarts += usize::from(self.causes.len() == paused);
                 }

@@ -22,7 +22,7 @@ pub(in crate::sync) fn load(
         Some(_) => Source::of_site(),
         None => Source::of(sides.a.address()),
     };
-    let mut sources = Sources { own, entries: Vec::new() };
+    let mut sources = Sources { own, ..Sources::default() };
     sources.read(sides.b, &writing.keep)?;
     for job in jobs {
         let is_new = !sources.entries.contains(&sources.own_entry(job.pair));
@@ -59,7 +59,7 @@ pub(in crate::sync) fn vanished(sources: &Sources, only_b: &[Table]) -> Vec<Paus
     only_b.iter().filter(was_synced).map(pause).collect()
 }
 
-/// Saves this source's missing entries. B is not contacted if there are none.
+/// Saves this source's new and changed entries. B is not contacted if there are none.
 pub(in crate::sync) fn record(
     b: &mut dyn Endpoint,
     jobs: &[TableJob<'_>],
@@ -74,6 +74,9 @@ pub(in crate::sync) fn record(
             state.extend(replaced.map(|other| (other.name(), None)));
             state.push((own.name(), Some(as_text(&own)?)));
         }
+    }
+    for entry in &sources.missing {
+        state.push((entry.name(), Some(as_text(entry)?)));
     }
     if state.is_empty() {
         return Ok(());

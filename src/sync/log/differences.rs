@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use super::fetched::Fetched;
-use super::guard::too_many_deletes;
+use super::guard::{still_stopped, too_many_deletes};
 use super::state::TableState;
 use crate::codes;
 use crate::endpoint::chunk::Difference;
@@ -90,6 +90,9 @@ pub(super) fn refusal(
     if (deletes > 0 || state.pass.counted_deletes > 0)
         && let Some(cause) = too_many_deletes(sides.b, job.pair, deletes, state, options)?
     {
+        return Ok(Some(cause));
+    }
+    if let Some(cause) = still_stopped(sides.b, job, state, options) {
         return Ok(Some(cause));
     }
     if deletes > 0 { lossy_update(sides, job) } else { Ok(None) }

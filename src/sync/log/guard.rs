@@ -7,6 +7,7 @@ use crate::endpoint::Endpoint;
 use crate::error::{Error, Result};
 use crate::sync::find::questions::count;
 use crate::sync::guard::limit::DeleteLimit;
+use crate::sync::job::TableJob;
 use crate::sync::options::SyncOptions;
 use crate::sync::pair::Pair;
 use crate::sync::write::apply::now;
@@ -35,12 +36,35 @@ pub(super) fn too_many_deletes(
         return Ok(None);
     }
     state.pass.refused_deletes = deletes;
+    let what =
+        format!("a comparison would delete at least {deletes} of {rows} rows of {}", pair.name());
+    Ok(Some(refusal(b, limit, &what, options)))
+}
+
+/// The refusal, if the guard has stopped the job's slice, and the missing rows have not come back.
+pub(super) fn still_stopped(
+    b: &dyn Endpoint,
+    job: &TableJob<'_>,
+    state: &TableState,
+    options: &SyncOptions,
+) -> Option<Error> {
+    let (pass, found) = (&state.pass, job.work.counts);
+    let rows =
+        pass.rows_of_b.filter(|_| state.has_too_many_deletes() && pass.approved_deletes == 0)?;
+    let lost = (pass.deletes + found.only_in_b).max(pass.counted_deletes) + found.changed;
+    let limit = DeleteLimit::of(job.pair, options);
+    let what = format!(
+        "a comparison would delete or overwrite at least {lost} of {rows} rows of {}",
+        job.pair.name()
+    );
+    (!limit.allows_from_suspect(lost, rows, state.losses, now()))
+        .then(|| refusal(b, limit, &what, options))
+}
+
+fn refusal(b: &dyn Endpoint, limit: DeleteLimit, what: &str, options: &SyncOptions) -> Error {
     let effect = match options.unattended_guard {
         true => "no table deletes or updates rows until this is resolved",
         false => "no comparison deletes rows until this is resolved",
     };
-    let remedy = "restart the sync with --yes or a larger --max-delete";
-    let what =
-        format!("a comparison would delete at least {deletes} of {rows} rows of {}", pair.name());
-    Ok(Some(limit.refusal(&what, effect, b.site(), remedy)))
+    limit.refusal(what, effect, b.site(), "restart the sync with --yes or a larger --max-delete")
 }

@@ -34,7 +34,10 @@ impl Follower {
             let in_b = count(&mut *self.b, pair.plan_b())?;
             self.in_use = Side::A;
             let in_a = if in_b == 0 { 0 } else { count(self.watch().source(), pair.plan_a())? };
-            state.pass.rows_of_b = Some(in_b + state.pass.deletes);
+            // The rows that have arrived since a stop must not make the deletes look smaller.
+            if !state.has_too_many_deletes() {
+                state.pass.rows_of_b = Some(in_b + state.pass.deletes);
+            }
             state.pass.counted_deletes = state.pass.deletes + in_b.saturating_sub(in_a);
             if let Some(cause) = too_many_deletes(&mut *self.b, pair, 0, &mut state, &options)? {
                 state.refusal = Some(Paused::new(pair.name(), &cause));
@@ -51,11 +54,13 @@ impl Follower {
         }
         let changes = self.tables.pairs.iter().zip(self.states.all()).map(|(pair, state)| {
             let refused = if state.has_too_many_deletes() { state.pass.refused_deletes } else { 0 };
+            let rows = state.pass.rows_of_b.unwrap_or(state.rows + state.postponed_deletes);
             WaitingChanges {
                 table: pair.name().to_owned(),
-                rows: state.pass.rows_of_b.unwrap_or(state.rows + state.postponed_deletes),
+                rows,
                 deletes: refused.max(state.postponed_deletes),
-                updates: state.postponed_updates,
+                // A row that is updated twice is counted twice.
+                updates: state.postponed_updates.min(rows.max(1)),
             }
         });
         changes.enumerate().filter(|(_, it)| it.deletes + it.updates > 0).collect()

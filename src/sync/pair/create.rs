@@ -143,6 +143,7 @@ pub(in crate::sync) fn related_groups(tables: &[Table]) -> Vec<Vec<Table>> {
 }
 
 /// Treats each version column that only A has as an ordinary column, so that the tables pair and the column is added.
+/// A site also does without a version column that only its centre has, because an upgrade may have renamed the column.
 pub(in crate::sync) fn without_missing_versions(
     sides: &mut Sides<'_>,
     selection: &Selection,
@@ -158,10 +159,13 @@ pub(in crate::sync) fn without_missing_versions(
         let is_of_table = |listed: &String| {
             listed.rsplit_once('.').is_some_and(|(table, _)| table.eq_ignore_ascii_case(name))
         };
-        if !of_a.iter().any(has_column) || of_b.iter().any(has_column) {
-            changed.versions.push((name.clone(), column.clone()));
-        } else if selection.columns.iter().any(is_of_table) {
-            changed.columns.push(format!("{name}.{column}"));
+        match (of_a.iter().any(has_column), of_b.iter().any(has_column)) {
+            (true, false) if selection.columns.iter().any(is_of_table) => {
+                changed.columns.push(format!("{name}.{column}"))
+            }
+            (true, false) => {}
+            (false, true) if sides.b.site().is_some() => {}
+            _ => changed.versions.push((name.clone(), column.clone())),
         }
     }
     Ok(changed)

@@ -243,10 +243,14 @@ fn warn(
     for pair in pairs.pairs.iter().filter(|pair| pair.plan_a().version.is_none()) {
         warnings.extend(unequal_keys::warning(pair));
         let name = pair.name();
-        if options.selection.versions.iter().any(|(table, _)| table.eq_ignore_ascii_case(name)) {
+        let mut versions = options.selection.versions.iter();
+        if let Some((_, column)) = versions.find(|(table, _)| table.eq_ignore_ascii_case(name)) {
+            let cause = match pair.a.column(column) {
+                Some(_) => "without a key that A and B have in common".to_owned(),
+                None => format!("because A no longer has the column {column}"),
+            };
             warnings.push(format!(
-                "{name}: --version-column has no effect without a key that A and B have in common; \
-                 every round compares all rows"
+                "{name}: --version-column has no effect {cause}; every round compares all rows"
             ));
         }
     }

@@ -54,9 +54,9 @@ pub struct SyncPosition {
     /// The time that has paid for the searches so far, in seconds of Unix time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub searches_paid_until: Option<u64>,
-    /// The delete guard has paused the table.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_guarded: bool,
+    /// B's number of rows when the delete guard stopped the table, for as long as the stop lasts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub guarded_rows: Option<u64>,
     /// The table's deletes of the last day.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub losses: Option<Losses>,
@@ -87,8 +87,15 @@ pub struct Pending {
 impl SyncPosition {
     /// A reset position, which no longer says anything about the rows in B.
     pub fn unknown(&self) -> SyncPosition {
-        let SyncPosition { batch, doubted, compared_at, is_guarded, losses, .. } = *self;
-        SyncPosition { batch, doubted, compared_at, is_guarded, losses, ..SyncPosition::default() }
+        let SyncPosition { batch, doubted, compared_at, guarded_rows, losses, .. } = *self;
+        SyncPosition {
+            batch,
+            doubted,
+            compared_at,
+            guarded_rows,
+            losses,
+            ..SyncPosition::default()
+        }
     }
 
     /// Whether the position says that B has some of A's versions.

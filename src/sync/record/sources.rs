@@ -13,7 +13,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::endpoint::Endpoint;
+use crate::endpoint::{Endpoint, Table};
 use crate::error::{Kind, Result};
 
 use super::keep::{StateStore, parse, whole_path};
@@ -53,12 +53,15 @@ impl fmt::Display for Source {
     }
 }
 
-#[derive(PartialEq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(in crate::sync) struct SourceEntry {
     pub source: Source,
     /// The table's name in B.
     pub table: String,
     filter: Option<String>,
+    /// The source no longer has the table, and the delete guard has seen a round without it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_gone: bool,
 }
 
 impl SourceEntry {
@@ -76,6 +79,8 @@ impl SourceEntry {
 pub(in crate::sync) struct Sources {
     pub own: Source,
     pub entries: Vec<SourceEntry>,
+    /// The new entries for the tables that this round is the first to miss in A.
+    pub missing: Vec<SourceEntry>,
 }
 
 impl Sources {
@@ -97,7 +102,19 @@ impl Sources {
             source: self.own.clone(),
             table: pair.b.name.clone(),
             filter: pair.plan_b().filter.clone(),
+            is_gone: false,
         }
+    }
+
+    /// `only_b` are the tables that A lacks.
+    pub fn find_missing(&mut self, only_b: &[Table]) {
+        let is_missing = |entry: &&SourceEntry| {
+            entry.source == self.own
+                && !entry.is_gone
+                && only_b.iter().any(|table| table.name == entry.table)
+        };
+        let gone = |entry: &SourceEntry| SourceEntry { is_gone: true, ..entry.clone() };
+        self.missing = self.entries.iter().filter(is_missing).map(gone).collect();
     }
 
     pub fn others<'s>(&'s self, pair: &'s Pair) -> impl Iterator<Item = &'s SourceEntry> {

@@ -7,6 +7,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use crate::codes;
 use crate::endpoint::Applied;
 use crate::endpoint::sort::OUT_OF_ORDER;
 use crate::error::Result;
@@ -21,6 +22,7 @@ use crate::sync::write::apply::{OnWait, interrupted};
 const PAUSE_MILLIS: [u64; 10] = [100, 500, 1000, 2000, 4000, 8000, 10_000, 10_000, 10_000, 10_000];
 /// The first of those, a few seconds in all.
 const SHORT_PAUSES: usize = 4;
+const SHORT_PATIENCE: Duration = Duration::from_secs(5);
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// Shorter waits are normal during a migration, and are not reported.
 const REPORT_AFTER: Duration = Duration::from_secs(2);
@@ -80,6 +82,15 @@ pub(in crate::sync) fn retry<T>(
     for pause in pauses.iter().copied().map(Duration::from_millis) {
         let error = match attempt(sides, events) {
             Err(error) if patience == Patience::Short && error.table().is_some() => {
+                return Err(error);
+            }
+            // An endpoint may itself have waited for the lock.
+            Err(error)
+                if patience == Patience::Short
+                    && error.code() == codes::ENDPOINT_BUSY
+                    && first_attempt.elapsed() >= SHORT_PATIENCE =>
+            {
+                sides.both(|end, _| end.end())?;
                 return Err(error);
             }
             Err(error) if has_server(sides) && is_contention(&error) => error,

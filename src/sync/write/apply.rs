@@ -538,7 +538,7 @@ impl<'r> SubBatch<'r> {
         self.puts.len() + self.deletes.len()
     }
 
-    fn bytes(self) -> usize {
+    pub fn bytes(self) -> usize {
         self.puts.iter().map(|(key, row)| key.len() + row.len()).sum()
     }
 

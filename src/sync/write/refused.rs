@@ -37,6 +37,17 @@ pub(in crate::sync) const MOST_HELD: u64 = 10_000;
 /// Held rows per write of the state.
 const SAVE_EVERY: usize = 500;
 
+/// Sending a row of this size again costs more than a round trip.
+const MAX_BISECTED_ROW_BYTES: usize = 16 << 10;
+
+/// The halves of a refused batch, or its single rows if they are large.
+fn split(part: SubBatch<'_>) -> Vec<SubBatch<'_>> {
+    if part.deletes.is_empty() && part.bytes() / part.len() > MAX_BISECTED_ROW_BYTES {
+        return part.puts.chunks(1).map(|puts| SubBatch { puts, deletes: &[] }).collect();
+    }
+    <[_; 2]>::from(part.halves()).to_vec()
+}
+
 /// What B refused of one table in one run.
 #[derive(Default)]
 pub(in crate::sync) struct RefusedRows {
@@ -126,11 +137,12 @@ impl TableWriter<'_, '_> {
         pauses: &[Duration],
     ) -> Result<()> {
         if part.len() > 1 {
-            let (first, second) = part.halves();
+            let mut pieces = split(part);
+            let last = pieces.pop().expect("a batch has rows");
             let position = self.position.take();
-            self.write_with(first, pauses)?;
+            pieces.into_iter().try_for_each(|piece| self.write_with(piece, pauses))?;
             self.position = position.filter(|_| self.is_whole());
-            return self.write_with(second, pauses);
+            return self.write_with(last, pauses);
         }
         let row = part.puts.first().map(|(_, row)| &row[..]);
         let Some(key) = part.keys().next().cloned() else { return Err(error) };

@@ -88,6 +88,59 @@ fn updates_wait_in_every_table_and_new_rows_go_on_until_the_centre_approves() {
 }
 
 #[test]
+fn new_rows_do_not_end_a_stop_but_the_missing_rows_do() {
+    let shop = synced_shop("");
+    shop.at_site("DELETE FROM orders WHERE id > 700; UPDATE products SET price = 0");
+    shop.sync(4, "");
+    shop.at_site(&format!(
+        "DELETE FROM products WHERE id > 100; INSERT INTO orders SELECT i FROM {}",
+        numbers(701, 1000)
+    ));
+    shop.sync(4, "");
+    shop.at_site(&format!("INSERT INTO products SELECT i, 0, 0 FROM {}", numbers(101, 480)));
+    assert!(
+        shop.sync(4, "").contains("500 of 500 rows of products would be deleted or overwritten")
+    );
+
+    let _sync = shop.follow("");
+    shop.at_site(&format!("INSERT INTO products SELECT i, 0, 0 FROM {}", numbers(1001, 4000)));
+    shop.wait_for("products", 3500);
+    shop.at_site("INSERT INTO cart VALUES (7)");
+    shop.wait_for("cart", 7);
+    assert_eq!(shop.count("products WHERE price = 25"), 500);
+
+    shop.at_site(&format!(
+        "REPLACE INTO products SELECT i, iif(i = 1, 26, 25), i FROM {}",
+        numbers(1, 500)
+    ));
+    shop.wait_for("products WHERE price = 26", 1);
+    shop.wait_until_ok();
+}
+
+#[test]
+fn a_site_that_has_lost_a_table_overwrites_no_other_until_the_centre_approves() {
+    let options = "--version-column products=v";
+    let shop = synced_shop(options);
+    shop.at_site("DROP TABLE orders; UPDATE products SET price = 0, v = v + 500");
+    shop.sync(4, options);
+    let sync = shop.follow(options);
+    shop.at_site("INSERT INTO cart VALUES (7)");
+    shop.wait_for("cart", 7);
+    shop.at_site("INSERT INTO cart VALUES (8)");
+    shop.wait_for("cart", 8);
+    assert_eq!(shop.count("products WHERE price = 25"), 500);
+    shop.sites(0, APPROVE);
+    shop.wait_for("products WHERE price = 0", 500);
+
+    wait_until("the site no longer asks", || {
+        shop.record()["waiting"].as_array().is_none_or(Vec::is_empty)
+    });
+    shop.at_site("UPDATE products SET price = 1, v = v + 500");
+    shop.wait_for("products WHERE price = 1", 500);
+    drop(sync);
+}
+
+#[test]
 fn an_approval_covers_only_its_counts_and_its_source_and_only_once() {
     let shop = synced_shop("");
     shop.at_site("DELETE FROM orders WHERE id > 700");
@@ -141,9 +194,13 @@ fn a_site_that_follows_its_log_waits_for_the_centre_too() {
     );
     at_site("INSERT INTO products VALUES (501, 7, 2000)");
     shop.wait_for("products", 501);
-    assert_eq!((shop.count("orders"), shop.count("products WHERE price = 25")), (1000, 500));
+    at_site(&format!("INSERT INTO orders SELECT i FROM {}", numbers(2001, 7000)));
+    shop.wait_for("orders", 6000);
+    // The guard looks at a stopped table again after pauses that grow from a second.
+    std::thread::sleep(std::time::Duration::from_secs(12));
+    assert_eq!((shop.count("orders"), shop.count("products WHERE price = 25")), (6000, 500));
     shop.sites(0, APPROVE);
-    shop.wait_for("orders", 100);
+    shop.wait_for("orders", 5100);
     shop.wait_for("products WHERE price = 0", 500);
     shop.wait_until_ok();
 }

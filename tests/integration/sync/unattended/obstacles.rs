@@ -66,11 +66,24 @@ fn a_byte_that_is_not_utf8_pauses_its_table_and_names_its_row() {
     shop.at_site(r"INSERT INTO notes SELECT i, CASE i WHEN 37 THEN E'caf\351' END FROM generate_series(1, 50) i; INSERT INTO sales VALUES (1)");
     let named = "the row with the key 37 of notes cannot be read from A";
     assert!(shop.sync(2, "").contains(named));
+    assert_eq!(shop.count("sales"), 1);
+    shop.at_site("INSERT INTO sales VALUES (2)");
     let _sync = shop.follow("");
-    shop.wait_for("sales", 1);
+    shop.wait_for("sales", 2);
     wait_until("the row is named", || {
         shop.record()["tables"].to_string().contains(named) && shop.log().contains(named)
     });
     shop.at_site("UPDATE notes SET body = 'cafe'");
     shop.wait_for("notes", 50);
+}
+
+#[test]
+fn a_name_that_is_not_utf8_leaves_only_its_table_out() {
+    let shop = Shop::new(
+        "CREATE TABLE sales (id INTEGER PRIMARY KEY); INSERT INTO sales VALUES (1); CREATE TABLE sizes (id INTEGER PRIMARY KEY, width)",
+    );
+    shop.at_site("PRAGMA writable_schema = ON; UPDATE sqlite_schema SET sql = replace(sql, 'width', CAST(x'6772f6737365' AS TEXT))");
+    assert!(shop.sync(1, "").contains("sizes"));
+    assert_eq!(shop.count("sales"), 1);
+    shop.sync(0, "--exclude sizes");
 }

@@ -41,6 +41,19 @@ fn behind_line(mut shop: Shop) -> (Shop, std::sync::Arc<ThinLine>) {
 }
 
 #[test]
+fn a_refused_batch_of_wide_rows_is_not_sent_again_for_each_halving() {
+    let shop = Shop::new(&format!(
+        "CREATE TABLE files (id INTEGER PRIMARY KEY, body BLOB); INSERT INTO files SELECT i, randomblob(50000) FROM {}",
+        numbers(1, 40)
+    ));
+    shop.at_centre("CREATE TABLE files (shop TEXT NOT NULL, id INTEGER NOT NULL, body BLOB CHECK (length(body) < 9), PRIMARY KEY (shop, id))");
+    let (shop, line) = behind_line(shop.behind_gateway());
+    shop.sync(1, "");
+    let sent = line.bytes.load(SeqCst);
+    assert!(sent < 5 * 2_000_000, "{sent}");
+}
+
+#[test]
 fn a_large_refused_row_is_not_sent_at_every_start() {
     let shop = Shop::new("CREATE TABLE files (id INTEGER PRIMARY KEY, body BLOB)");
     shop.at_centre("CREATE TABLE files (shop TEXT NOT NULL, id INTEGER NOT NULL, body BLOB CHECK (length(body) < 9), PRIMARY KEY (shop, id))");

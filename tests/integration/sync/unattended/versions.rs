@@ -4,24 +4,32 @@ use super::{Shop, numbers};
 
 #[test]
 fn a_row_that_is_dated_ahead_hides_no_later_update() {
-    for (kind, at) in [("DATETIME", "datetime"), ("TEXT", "datetime"), ("INTEGER", "unixepoch")] {
+    for (kind, at) in [
+        ("DATETIME", "datetime("),
+        ("TEXT", "datetime("),
+        ("INTEGER", "unixepoch("),
+        ("REAL", "julianday("),
+        ("INTEGER", "strftime('%Y%m%d%H%M%S', "),
+        ("TEXT", "strftime('%Y%m%d%H%M%S', "),
+        ("INTEGER", "621355968000000000 + 10000000 * unixepoch("),
+    ] {
         let shop = Shop::new(&format!(
             "CREATE TABLE orders (id INTEGER PRIMARY KEY, state TEXT, changed {kind});
-             INSERT INTO orders SELECT i, 'open', {at}('now', '-9 days', i || ' seconds') FROM {}",
+             INSERT INTO orders SELECT i, 'open', {at}'now', '-9 days', i || ' seconds') FROM {}",
             numbers(1, 2000)
         ))
         .behind_gateway();
         let options = "--version-column orders=changed --overlap 0s";
         shop.sync(0, options);
-        shop.at_site(&format!("UPDATE orders SET changed = {at}('now', '+10 years') WHERE id = 5"));
+        shop.at_site(&format!("UPDATE orders SET changed = {at}'now', '+10 years') WHERE id = 5"));
         for _ in 0..3 {
             shop.sync(0, options);
         }
         shop.at_site(&format!(
-            "UPDATE orders SET state = 'paid', changed = {at}('now') WHERE id BETWEEN 1001 AND 1050"
+            "UPDATE orders SET state = 'paid', changed = {at}'now') WHERE id BETWEEN 1001 AND 1050"
         ));
         shop.sync(0, options);
-        assert_eq!(shop.count("orders WHERE state = 'paid'"), 50, "{kind}");
+        assert_eq!(shop.count("orders WHERE state = 'paid'"), 50, "{kind} {at}");
     }
 }
 
@@ -106,4 +114,17 @@ fn an_excluded_table_may_be_dropped_on_both_sides() {
     shop.at_centre("DROP TABLE faxes");
     shop.sync(0, "--exclude faxes");
     assert_eq!(shop.count("orders"), 1);
+}
+
+#[test]
+fn a_site_goes_on_without_a_version_column_that_an_upgrade_has_renamed() {
+    let shop = Shop::new(
+        "CREATE TABLE orders (id INTEGER PRIMARY KEY, v INTEGER); INSERT INTO orders VALUES (1, 1)",
+    );
+    let options = "--version-column orders=v";
+    shop.sync(0, options);
+    shop.at_site("ALTER TABLE orders RENAME v TO version; INSERT INTO orders VALUES (2, 2)");
+    assert!(shop.sync(0, options).contains("A no longer has the column v"));
+    assert_eq!(shop.count("orders WHERE version = id"), 2);
+    shop.sync(2, "--version-column orders=misspelled");
 }
