@@ -35,8 +35,8 @@ macro_rules! pass_on {
         fn tables(&mut self) -> Result<Vec<Table>> {
             self.inner.tables()
         }
-        fn end(&mut self) -> Result<()> {
-            self.inner.end()
+        fn begin(&mut self) -> Result<Horizon> {
+            self.inner.begin()
         }
         fn read(&mut self, plan: &Plan, ranges: &[Range], sink: &mut Sink<'_>) -> Result<()> {
             self.inner.read(plan, ranges, sink)
@@ -77,21 +77,18 @@ macro_rules! pass_on {
     };
 }
 
-/// B, into which a row arrives between two looks.
+/// B, into which a row arrives when the first snapshot ends.
 struct Arriving {
     inner: MemoryEndpoint,
     plan: Plan,
     row: Option<(Key, Row)>,
-    looks: usize,
 }
 
 impl Endpoint for Arriving {
     pass_on!();
-    fn begin(&mut self) -> Result<Horizon> {
-        self.looks += 1;
-        if self.looks == 2
-            && let Some(row) = self.row.take()
-        {
+    fn end(&mut self) -> Result<()> {
+        self.inner.end()?;
+        if let Some(row) = self.row.take() {
             self.inner.apply(&Batch {
                 plan: &self.plan,
                 puts: &[row],
@@ -99,7 +96,7 @@ impl Endpoint for Arriving {
                 state: &[],
             })?;
         }
-        self.inner.begin()
+        Ok(())
     }
     fn apply(&mut self, batch: &Batch<'_>) -> Result<Applied> {
         self.inner.apply(batch)
@@ -128,8 +125,8 @@ fn all(endpoint: &mut dyn Endpoint, plan: &Plan) -> Rows {
 
 impl<E: Endpoint> Endpoint for Watched<E> {
     pass_on!();
-    fn begin(&mut self) -> Result<Horizon> {
-        self.inner.begin()
+    fn end(&mut self) -> Result<()> {
+        self.inner.end()
     }
     fn apply(&mut self, batch: &Batch<'_>) -> Result<Applied> {
         let crash = match &mut self.crash {
@@ -480,8 +477,7 @@ fn rows_on_their_way_are_no_difference() {
     let b = history.b.inner.snapshot();
     let key = |id: i64| syncline::endpoint::canon::encode_key([Value::Integer(id).as_ref()]);
     let row = arrives[&key(7)].clone();
-    let mut b =
-        Arriving { inner: b, plan: history.plan.clone(), row: Some((key(7), row)), looks: 0 };
+    let mut b = Arriving { inner: b, plan: history.plan.clone(), row: Some((key(7), row)) };
     let mut quiet = |_: Event<'_>| {};
     let report = diff(&mut (&mut history.a, &mut b), &DiffOptions::default(), &mut quiet).unwrap();
     let table = &report.tables[0];

@@ -9,6 +9,7 @@ use crate::support::{mariadb, postgres, wait_until};
 const ORDERS: &str = "CREATE TABLE orders (id INTEGER PRIMARY KEY, total INTEGER, v INTEGER); INSERT INTO orders VALUES (1, 1, 1)";
 
 #[test]
+#[ignore = "it waits for retries: ./test --ci"]
 fn rows_arrive_after_a_central_constraint_is_dropped() {
     let centres = [
         postgres::Server::get().map(|it| it.database()),
