@@ -7,6 +7,7 @@ from contextlib import closing
 from urllib.request import ProxyHandler, build_opener
 
 from harness import assert_equal, only_in, wait_equal, wait_until
+from test_targets import wait_rows
 
 TABLE = "CREATE TABLE t (id integer PRIMARY KEY, n integer)"
 ROWS = "INSERT INTO t VALUES (1, 1), (2, 2)"
@@ -197,3 +198,71 @@ def test_the_new_owner_of_a_site_repairs_what_the_old_one_wrote_last(scene):
 def test_a_cut_over_gives_up_on_an_unreachable_source(scene):
     result = scene.run("sync", f"postgres://nobody@127.0.0.1:{scene.port()}/gone", "b.db", "--finish", code=2)
     assert "ENDPOINT_UNREACHABLE" in result.stderr
+
+
+def install(a, table, item, rows):
+    a.sql(
+        f"DROP TABLE IF EXISTS {table}; CREATE TABLE {table} (id integer PRIMARY KEY, item text);"
+        f"INSERT INTO {table} SELECT i, '{item}' FROM generate_series(1, {rows}) i"
+    )
+
+
+def follow_site(scene, *tables):
+    a, b = scene.database("postgres"), scene.database("sqlite")
+    for table in tables:
+        install(a, table, "old", 500)
+    wait_status(scene.follow(a, b, "--site", "site=north", "--create"), state="following")
+    return a, b
+
+
+def wait_for_question(scene, b):
+    wait_until("the site asks", lambda: "waits with" in scene.run("sites", b, code=None).stdout)
+
+
+def test_an_approval_does_not_cover_the_next_reinstall(scene):
+    a, b = follow_site(scene, "orders")
+    install(a, "orders", "new", 3)
+    wait_for_question(scene, b)
+    scene.run("sites", b, "--site", "site=north", "--approve")
+    wait_rows(b, "SELECT count(*) FROM orders", [(3,)])
+    a.sql("INSERT INTO orders SELECT i, 'new' FROM generate_series(4, 500) i")
+    wait_rows(b, "SELECT count(*) FROM orders", [(500,)])
+    wait_until("the site is healthy", lambda: scene.run("sites", b, code=None).returncode == 0)
+    install(a, "orders", "third", 3)
+    wait_for_question(scene, b)
+    assert b.sql("SELECT count(*) FROM orders WHERE item = 'new'") == [(500,)]
+
+
+def test_a_reinstall_that_lacks_a_table_overwrites_no_other_until_it_is_approved(scene):
+    a, b = follow_site(scene, "orders", "products")
+    a.sql("DROP TABLE orders")
+    install(a, "products", "new", 500)
+    wait_for_question(scene, b)
+    assert b.sql("SELECT count(*) FROM products WHERE item = 'old'") == [(500,)]
+    scene.run("sites", b, "--site", "site=north", "--approve")
+    wait_rows(b, "SELECT count(*) FROM products WHERE item = 'new'", [(500,)])
+
+
+def test_a_table_that_stays_locked_at_a_site_stops_only_itself(scene):
+    a, b = scene.database("postgres"), scene.database("sqlite")
+    for table in ("orders", "products"):
+        install(a, table, "old", 1)
+    sync = scene.follow(a, b, "--site", "site=north", "--create")
+    wait_status(sync, state="following")
+    with closing(a.connect()) as holder:
+        sync.process.send_signal(signal.SIGSTOP)
+        a.sql("UPDATE orders SET item = 'new'; UPDATE products SET item = 'new'")
+        holder.sql("BEGIN; LOCK orders")
+        sync.process.send_signal(signal.SIGCONT)
+        wait_rows(b, "SELECT item FROM products", [("new",)])
+    wait_rows(b, "SELECT item FROM orders", [("new",)])
+
+
+def test_a_single_run_of_a_site_syncs_the_tables_that_it_may_read(scene):
+    a, b = scene.database("postgres"), scene.database("sqlite")
+    for table in ("aa", "mm", "zz"):
+        install(a, table, "old", 1)
+    user = f"reader_{a.name}"
+    a.sql(f"CREATE USER {user}; GRANT SELECT ON aa, zz TO {user}")
+    assert "mm" in scene.run("sync", a.url_as(user), b, "--site", "site=north", "--create", code=2).stderr
+    assert b.sql("SELECT count(*) FROM aa UNION ALL SELECT count(*) FROM zz") == [(1,), (1,)]

@@ -51,6 +51,8 @@ impl PinnedTables {
         let Err(error) = session.batch(&locks) else { return Ok(()) };
         session.rollback()?;
         if error.code() == codes::ENDPOINT_BUSY {
+            // The next snapshot may not need the locked table, because the caller has paused it.
+            self.lock_first.clear();
             self.has_failed = true;
             return Err(error);
         }

@@ -58,7 +58,12 @@ fn check_deletes(
     pauses: &mut Pauses,
 ) -> Result<()> {
     let options = writing.options;
-    let has_lost_table = !writing.sources.missing.is_empty();
+    // A table that can no longer be synced may hide that its rows are gone.
+    let unsyncable = pauses.unsyncable();
+    let is_new = |table: &String| {
+        !writing.memory.guard.unsyncable.contains(table) && writing.sources.has_own(table)
+    };
+    let has_lost_table = !writing.sources.missing.is_empty() || unsyncable.iter().any(is_new);
     if has_lost_table && options.unattended_guard {
         count_all_changes(sides, jobs)?;
     }
@@ -81,6 +86,7 @@ fn check_deletes(
     if is_approved {
         jobs.iter_mut().for_each(|job| job.position.guarded_rows = None);
         pauses.guarded.clear();
+        dialogue.unsyncable = unsyncable;
         return Ok(());
     }
     dialogue.waiting = jobs.iter().filter(is_waiting).map(changes).collect();
@@ -93,12 +99,15 @@ fn check_deletes(
     let refusals = excessive.iter().map(|at| {
         let limit = DeleteLimit::of(jobs[*at].pair, options);
         let WaitingChanges { table, rows, deletes, updates } = changes(&jobs[*at]);
-let what = if limit.allows(deletes, rows, jobs[*at].kept.losses, now()) {
-let (lost, rows) = (deletes + updates, jobs[*at].kept.guarded_rows.unwrap_or(rows));
-format!("A has lost rows or a table, and {lost} of {rows} rows of {table} would be deleted or overwritten")
-} else {
-format!("{deletes} of {rows} rows of {table} would be deleted")
-};
+        let what = if limit.allows(deletes, rows, jobs[*at].kept.losses, now()) {
+            let (lost, rows) = (deletes + updates, jobs[*at].kept.guarded_rows.unwrap_or(rows));
+            format!(
+                "A has lost rows or a table, and {lost} of {rows} rows of {table} \
+                 would be deleted or overwritten"
+            )
+        } else {
+            format!("{deletes} of {rows} rows of {table} would be deleted")
+        };
         (table, limit.refusal(&what, effect, sides.b.site(), remedy))
     });
     let refusals: Vec<_> = refusals.collect();

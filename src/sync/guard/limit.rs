@@ -123,6 +123,8 @@ pub(in crate::sync) struct GuardDialogue {
     pub waiting: Vec<WaitingChanges>,
     /// The tables that the guard had stopped when it last saw them.
     pub stopped: Vec<String>,
+    /// The tables that could not be synced when the guard last let a round pass.
+    pub unsyncable: Vec<String>,
     /// The changes that a person has approved.
     pub approved: Vec<WaitingChanges>,
 }

@@ -85,14 +85,28 @@ impl Pauses {
         &self.causes
     }
 
+    /// The tables that are paused for more than a passing lock, other than by the delete guard.
+    pub fn unsyncable(&self) -> Vec<String> {
+        let is_passing = |cause: &Error| {
+            is_contention(cause)
+                || matches!(cause.code(), codes::TABLE_PAUSED | codes::TOO_MANY_DELETES)
+        };
+        self.causes
+            .iter()
+            .filter(|(_, cause)| !is_passing(cause))
+            .map(|(table, _)| table.clone())
+            .collect()
+    }
+
     pub fn is_enabled(&self) -> bool {
         self.is_enabled
     }
 
     /// Pauses a table. Returns the error instead if the sync does not pause tables.
     pub fn refuse(&mut self, table: &str, cause: Error) -> Result<()> {
-        let is_obstacle =
-            is_contention(&cause) || is_unreadable(&cause) || cause.code() == codes::TABLE_PAUSED;
+        let is_obstacle = is_contention(&cause)
+            || is_unreadable(&cause)
+            || matches!(cause.code(), codes::TABLE_PAUSED | codes::ENDPOINT_FORBIDDEN);
         if !(self.is_enabled || self.fails_at_end && is_obstacle) {
             return Err(cause);
         }
@@ -151,7 +165,11 @@ impl Pauses {
                     restarts += 1;
                     self.probe(sides, options, |pair| pair.plan_a().filter.is_some())?;
                 }
-                Err(error) if self.is_enabled && error.code() == codes::ENDPOINT_FORBIDDEN => {
+                Err(error)
+                    if (self.is_enabled || is_single_run_of_site)
+                        && error.code() == codes::ENDPOINT_FORBIDDEN =>
+                {
+                    self.fails_at_end = is_single_run_of_site;
                     if let Some(table) = error.table().filter(|table| !self.contains(table)) {
                         self.refuse(table, error.duplicate())?;
                         continue;

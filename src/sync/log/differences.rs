@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use super::fetched::Fetched;
-use super::guard::{still_stopped, too_many_deletes};
+use super::guard::{too_many_changes, too_many_deletes};
 use super::state::TableState;
 use crate::codes;
 use crate::endpoint::chunk::Difference;
@@ -72,6 +72,7 @@ pub(super) fn refusal(
     job: &mut TableJob<'_>,
     state: &mut TableState,
     options: &SyncOptions,
+    is_table_missing: bool,
 ) -> Result<Option<Error>> {
     if job.work.counts.only_in_a > 0 {
         // This sees only the rows of this round. B itself refuses a key that collides with one of another slice.
@@ -90,9 +91,10 @@ pub(super) fn refusal(
     if (deletes > 0 || state.pass.counted_deletes > 0)
         && let Some(cause) = too_many_deletes(sides.b, job.pair, deletes, state, options)?
     {
+        state.pass.refused_updates = state.pass.updates + job.work.counts.changed;
         return Ok(Some(cause));
     }
-    if let Some(cause) = still_stopped(sides.b, job, state, options) {
+    if let Some(cause) = too_many_changes(sides.b, job, state, options, is_table_missing) {
         return Ok(Some(cause));
     }
     if deletes > 0 { lossy_update(sides, job) } else { Ok(None) }

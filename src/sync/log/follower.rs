@@ -70,7 +70,7 @@ enum Stage {
     Unstarted,
     /// Describe the tables, and load their states.
     Undescribed(SavedState),
-    Described(SavedState, Relations),
+    Described(SavedState, Box<Relations>),
 }
 
 impl Stage {
@@ -86,7 +86,7 @@ impl Stage {
         let Stage::Undescribed(saved) = std::mem::replace(self, Stage::Unstarted) else {
             unreachable!("only undescribed tables are described");
         };
-        *self = Stage::Described(saved, relations);
+        *self = Stage::Described(saved, Box::new(relations));
     }
 
     fn saved(&mut self) -> &mut SavedState {
@@ -289,7 +289,9 @@ impl Follower {
             if let Some(table) = error.table() {
                 self.requests.add(table, Cause::Unexplained);
             }
-        } else if self.failures.record(&error) {
+        } else if self.failures.record(&error)
+            || self.b.site().is_some() && self.failures.record_lock(&error)
+        {
             self.stage.describe_again();
         } else if !is_contention(&error) {
             return Err(error);

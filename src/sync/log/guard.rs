@@ -41,24 +41,32 @@ pub(super) fn too_many_deletes(
     Ok(Some(refusal(b, limit, &what, options)))
 }
 
-/// The refusal, if the guard has stopped the job's slice, and the missing rows have not come back.
-pub(super) fn still_stopped(
+/// The refusal, if A may be the wrong database, and the pass would delete or overwrite too many rows. That is so after a
+/// stop, until the missing rows are back, and in a comparison while a table `is_missing` from A or cannot be synced.
+pub(super) fn too_many_changes(
     b: &dyn Endpoint,
     job: &TableJob<'_>,
-    state: &TableState,
+    state: &mut TableState,
     options: &SyncOptions,
+    is_missing: bool,
 ) -> Option<Error> {
-    let (pass, found) = (&state.pass, job.work.counts);
-    let rows =
-        pass.rows_of_b.filter(|_| state.has_too_many_deletes() && pass.approved_deletes == 0)?;
-    let lost = (pass.deletes + found.only_in_b).max(pass.counted_deletes) + found.changed;
+    let is_suspect = state.has_too_many_deletes()
+        || is_missing && state.comparison.is_some() && state.counts_deletes();
+    let (pass, found) = (&mut state.pass, job.work.counts);
+    let rows = pass.rows_of_b.filter(|_| is_suspect && !pass.is_approved)?;
+    let deletes = (pass.deletes + found.only_in_b).max(pass.counted_deletes);
+    let updates = pass.updates + found.changed;
     let limit = DeleteLimit::of(job.pair, options);
+    if limit.allows_from_suspect(deletes + updates, rows, state.losses, now()) {
+        return None;
+    }
+    (pass.refused_deletes, pass.refused_updates) = (deletes, updates);
     let what = format!(
-        "a comparison would delete or overwrite at least {lost} of {rows} rows of {}",
+        "a comparison would delete or overwrite at least {} of {rows} rows of {}",
+        deletes + updates,
         job.pair.name()
     );
-    (!limit.allows_from_suspect(lost, rows, state.losses, now()))
-        .then(|| refusal(b, limit, &what, options))
+    Some(refusal(b, limit, &what, options))
 }
 
 fn refusal(b: &dyn Endpoint, limit: DeleteLimit, what: &str, options: &SyncOptions) -> Error {

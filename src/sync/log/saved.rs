@@ -78,7 +78,7 @@ impl SavedState {
                 format!("the slot {name} exists, and this sync has no record of creating it");
             return Err(Error::invalid(codes::LOG_UNAVAILABLE, what).hint(format!(
                 "choose another name; or, if no other program or sync needs the slot, drop it with `{}`",
-quoting::command("syncline release URL --slot {}", &[&name])
+                quoting::command("syncline release URL --slot {}", &[&name])
             )));
         }
         self.takeover.push((entry, Some(String::new())));

@@ -103,6 +103,10 @@ impl FollowedSite {
         let compare_all = self.owes_comparison && follower.is_settled() && report.paused.is_empty();
         let options = SyncOptions { compare_all, ..self.options.clone() };
         self.reporter.report_round(&mut *follower.b, &report, &options, &follower.memory)?;
+        if follower.memory.guard.waiting.is_empty() {
+            // This report has ended the approval at the centre, and the next claim may be seconds away.
+            follower.memory.guard.approved.clear();
+        }
         self.owes_comparison &= !compare_all;
         self.has_unreported_round = false;
         self.reported_problems = problems(follower);

@@ -74,6 +74,15 @@ pub(super) struct Pass {
     pub refused_deletes: u64,
     #[serde(default)]
     pub approved_deletes: u64,
+    /// The updates so far, which count while A may be the wrong database.
+    #[serde(default)]
+    pub updates: u64,
+    /// The updates at which the guard has stopped the pass.
+    #[serde(default)]
+    pub refused_updates: u64,
+    /// Whether a person has approved what the guard had stopped.
+    #[serde(default)]
+    pub is_approved: bool,
 }
 
 impl TableState {
@@ -99,6 +108,7 @@ impl TableState {
         }
         self.pass.cursor = None;
         self.pass.rows = 0;
+        self.pass.updates = 0;
     }
 
     /// Records a slice that has been compared and written.

@@ -53,14 +53,17 @@ impl Follower {
             return Vec::new();
         }
         let changes = self.tables.pairs.iter().zip(self.states.all()).map(|(pair, state)| {
-            let refused = if state.has_too_many_deletes() { state.pass.refused_deletes } else { 0 };
+            let (deletes, updates) = match state.has_too_many_deletes() {
+                true => (state.pass.refused_deletes, state.pass.refused_updates),
+                false => (0, 0),
+            };
             let rows = state.pass.rows_of_b.unwrap_or(state.rows + state.postponed_deletes);
             WaitingChanges {
                 table: pair.name().to_owned(),
                 rows,
-                deletes: refused.max(state.postponed_deletes),
+                deletes: deletes.max(state.postponed_deletes),
                 // A row that is updated twice is counted twice.
-                updates: state.postponed_updates.min(rows.max(1)),
+                updates: updates.max(state.postponed_updates).min(rows.max(1)),
             }
         });
         changes.enumerate().filter(|(_, it)| it.deletes + it.updates > 0).collect()
@@ -83,8 +86,12 @@ impl Follower {
         let mut has_more = false;
         for (at, changes) in waiting {
             let approved = dialogue.approved_deletes(&changes.table, changes.rows);
-            if approved > self.states[at].pass.approved_deletes {
-                self.states.update(at, |state| state.pass.approved_deletes = approved);
+            let pass = &self.states[at].pass;
+            if approved > pass.approved_deletes || !pass.is_approved {
+                self.states.update(at, |state| {
+                    state.pass.approved_deletes = approved;
+                    state.pass.is_approved = true;
+                });
                 has_more = true;
             }
         }

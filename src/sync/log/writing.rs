@@ -196,7 +196,8 @@ impl<'t> RoundWriter<'_, 't, '_> {
         if let Some(slice) = job.scan.range().cloned() {
             compare_slice(self.b, self.fetched, at, &slice, job)?;
             let mut sides = Sides { a: &mut ReadOnly(self.fetched), b: &mut *self.b };
-            cause = refusal(&mut sides, job, &mut state, self.writing.options)?;
+            let is_table_missing = !self.tables.paused.is_empty();
+            cause = refusal(&mut sides, job, &mut state, self.writing.options, is_table_missing)?;
             state.refusal = None;
         }
         if cause.is_none() && stale_deletes > 0 {
@@ -245,6 +246,7 @@ impl<'t> RoundWriter<'_, 't, '_> {
                 }
                 if state.counts_deletes() {
                     state.pass.deletes += found.only_in_b;
+                    state.pass.updates += found.changed;
                 }
                 state.advance(slice, rows, now());
             });

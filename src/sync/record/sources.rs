@@ -106,6 +106,13 @@ impl Sources {
         }
     }
 
+    /// Whether this source has been synced into the table.
+    pub fn has_own(&self, table: &str) -> bool {
+        self.entries
+            .iter()
+            .any(|entry| entry.source == self.own && entry.table.eq_ignore_ascii_case(table))
+    }
+
     /// `only_b` are the tables that A lacks.
     pub fn find_missing(&mut self, only_b: &[Table]) {
         let is_missing = |entry: &&SourceEntry| {

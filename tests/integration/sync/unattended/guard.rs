@@ -229,3 +229,15 @@ fn updates_go_on_waiting_when_the_stopped_table_is_paused_for_another_reason() {
     shop.wait_for("products", 501);
     assert_eq!(shop.count("products WHERE price = 25"), 500);
 }
+
+#[test]
+fn a_table_that_cannot_be_synced_does_not_hide_a_reinstall() {
+    let shop = synced_shop("");
+    shop.at_site(
+        "UPDATE products SET price = 1; DROP TABLE orders;
+         CREATE TABLE orders (id integer, line integer, PRIMARY KEY (id, line)); INSERT INTO orders VALUES (1, 1)",
+    );
+    let _follow = shop.follow("");
+    wait_until("the site asks", || shop.record()["waiting"][0]["updates"] == 500);
+    assert_eq!(shop.count("products WHERE price = 25"), 500);
+}
