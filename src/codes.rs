@@ -728,6 +728,9 @@ codes! {
     LOG_UNAVAILABLE, area: Sync, retry: No,
         "`sync --log` cannot read the source's log: a setting or a right is missing, or this kind of source has no log",
         "run the statements that the message lists, or poll with `sync --follow`";
+    LOG_UNDECODABLE, area: Sync, retry: Yes,
+        "PostgreSQL cannot decode a record of its log, such as a huge value",
+        "nothing: sync replaces its slot, and compares the tables";
     LOSS_POSSIBLE, area: Replication, retry: No,
         "the operation could lose acknowledged writes",
         "start the nodes that are down or fix what the message names, or repeat with --accept-loss";

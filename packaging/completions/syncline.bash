@@ -3570,7 +3570,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__sync)
-            opts="-c -h --database --config --tables --exclude --where --columns --site --follow --log --slot --publication --finish --undo-finish --metrics-listen --every --dry-run --create --constraints --version-column --overlap --walk --state --max-delete --yes --limit-rate --proxy --force-retry --json --help"
+            opts="-c -h --database --config --tables --exclude --where --columns --site --follow --log --slot --publication --ignore-statements --finish --undo-finish --metrics-listen --every --dry-run --create --constraints --version-column --overlap --walk --state --max-delete --yes --limit-rate --proxy --force-retry --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -3613,6 +3613,10 @@ _syncline() {
                     return 0
                     ;;
                 --publication)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --ignore-statements)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;

@@ -317,6 +317,7 @@ complete -c syncline -n "__fish_syncline_using_subcommand sync" -l columns -d 'O
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l site -d 'Treats A as one of many sites: only the rows of B with this value are read and written. The column exists only in B, where it is part of every key' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l slot -d 'With --log: creates or uses this permanent replication slot of PostgreSQL, so that a restart needs no comparison' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l publication -d 'With --log: reads this publication of PostgreSQL with pgoutput, instead of using test_decoding' -r
+complete -c syncline -n "__fish_syncline_using_subcommand sync" -l ignore-statements -d 'With --log: ignores the statements in MySQL\'s log that write this table, instead of comparing every table' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l metrics-listen -d 'With --log: serves Prometheus metrics at http://ADDR/metrics, without authentication' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l every -d 'The pause between two rounds. With --log, the default is 10ms' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l version-column -d 'A column that grows with every insert and update across the whole table: a number from one sequence, or the time of the change. A per-row counter (an optimistic lock) does not qualify. May be given several times' -r

@@ -105,7 +105,7 @@ fn lines(report: &DiffReport, began: std::time::Instant, traffic: Traffic) -> St
     lines.push(json!({
         "type": "summary", "equal": report.equal(), "tables": report.tables.len(),
         "differing_rows": differing, "tables_only_in_a": report.only_a, "tables_only_in_b": report.only_b,
-        "not_compared": not_compared,
+        "not_compared": not_compared, "missing_constraints": report.missing_constraints,
         "seconds": began.elapsed().as_secs_f64(), "bytes": traffic.bytes, "round_trips": traffic.round_trips,
     }));
     lines.iter().map(|line| format!("{line}\n")).collect()
@@ -202,6 +202,10 @@ fn different(report: &DiffReport) -> String {
     match columns.sum::<usize>() {
         0 => {}
         columns => parts.push(format!("{} on one side only", counted(columns, "column"))),
+    }
+    if !report.missing_constraints.is_empty() {
+        let names = report.missing_constraints.join(", ");
+        parts.push(format!("and B lacks the constraints {names} until a sync completes its load"));
     }
     format!("different: {}\n", parts.join(", "))
 }

@@ -51,6 +51,7 @@ struct RawSync {
     log: bool,
     slot: Option<String>,
     publication: Option<String>,
+    ignore_statements: Vec<String>,
     every: Option<String>,
     overlap: Option<String>,
     walk: Option<String>,
@@ -130,9 +131,13 @@ fn read(file: &Path) -> Result<Vec<ResolvedSync>> {
 }
 
 fn watch_options(file: &Path, raw: &RawSync) -> Result<Option<WatchOptions>> {
-    let options = WatchOptions { slot: raw.slot.clone(), publication: raw.publication.clone() };
+    let options = WatchOptions {
+        slot: raw.slot.clone(),
+        publication: raw.publication.clone(),
+        ignored_statements: raw.ignore_statements.clone(),
+    };
     if !raw.log && options != WatchOptions::default() {
-        return Err(invalid(file, "slot and publication need log = true"));
+        return Err(invalid(file, "slot, publication and ignore_statements need log = true"));
     }
     if raw.log && (!raw.version_column.is_empty() || raw.overlap.is_some()) {
         return Err(invalid(file, "version_column and overlap have no effect with log = true"));

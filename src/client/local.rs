@@ -73,7 +73,7 @@ impl LocalProbe {
     }
 
     fn connect_with_tls(&self) -> io::Result<impl Read + Write> {
-        let config = client_config(Verification::Nothing, None).map_err(io::Error::other)?;
+        let config = client_config(Verification::Nothing, None, None).map_err(io::Error::other)?;
         let tls = ClientConnection::new(Arc::new(config), self.address.ip().into());
         Ok(StreamOwned::new(tls.map_err(io::Error::other)?, self.connect()?))
     }

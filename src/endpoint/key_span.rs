@@ -23,7 +23,10 @@ impl KeySpan {
         keys: impl ExactSizeIterator<Item = &'k Key> + Clone,
     ) -> Option<KeySpan> {
         let count = keys.len() as u64;
-        if keys.len() < MIN_KEYS || plan.key != 1 || plan.columns[0].agreed != Type::Integer {
+        if keys.len() < MIN_KEYS
+            || plan.key != 1
+            || !matches!(plan.columns[0].agreed, Type::Integer | Type::Number { .. })
+        {
             return None;
         }
         let first = integer(keys.clone().min()?)?;

@@ -33,6 +33,7 @@ pub mod ddl;
 pub mod digests;
 mod early_stop;
 mod engine;
+pub(crate) mod exact;
 pub(crate) mod hex_key;
 pub mod http;
 pub(crate) mod identity;
@@ -43,6 +44,8 @@ pub mod memory;
 pub mod mysql;
 pub mod open;
 pub mod order;
+#[cfg(any(feature = "mysql", feature = "postgres"))]
+mod page;
 pub mod plan;
 #[cfg(feature = "postgres")]
 pub mod postgres;
@@ -209,6 +212,13 @@ pub trait Endpoint: Send {
     /// What kind of database.
     fn engine(&self) -> Engine;
 
+    /// Whether the endpoint knows what release 0.5.0 has added to plans and descriptions: [`Type::Number`],
+    /// [`Type::Document`], and the details with which `--create` keeps a table's behaviour.
+    #[doc(hidden)]
+    fn knows_exact_types(&self) -> bool {
+        false
+    }
+
     /// The site to whose rows this endpoint is limited, if any.
     fn site(&self) -> Option<&site::Site> {
         None
@@ -280,6 +290,25 @@ pub trait Endpoint: Send {
     fn nth_key(&mut self, plan: &Plan, after: Option<&Key>, n: usize) -> Result<Option<Key>> {
         let range = [Range { after: after.cloned(), upto: None }];
         nth_of(n, |sink| self.read(plan, &range, sink))
+    }
+
+    /// Reads the rows after a key in order, at least one and at most `n`. Returns the last key, or `None` if the read has
+    /// reached the table's end.
+    #[doc(hidden)]
+    fn read_next(
+        &mut self,
+        plan: &Plan,
+        after: Option<&Key>,
+        n: usize,
+        sink: &mut Sink<'_>,
+    ) -> Result<Option<Key>> {
+        read_in_two_steps(self, plan, after, n, sink)
+    }
+
+    /// Drops the indexes with which `make` has given these tables the order of their keys.
+    #[doc(hidden)]
+    fn drop_order_indexes(&mut self, _tables: &[String]) -> Result<()> {
+        Ok(())
     }
 
     /// Answers small questions about many tables, in their order. A remote endpoint sends them together.
@@ -440,6 +469,19 @@ pub trait Endpoint: Send {
     fn traffic(&self) -> Traffic {
         Traffic::default()
     }
+}
+
+/// Finds the page's end first, which reads each key twice.
+fn read_in_two_steps<E: Endpoint + ?Sized>(
+    end: &mut E,
+    plan: &Plan,
+    after: Option<&Key>,
+    n: usize,
+    sink: &mut Sink<'_>,
+) -> Result<Option<Key>> {
+    let range = Range { after: after.cloned(), upto: end.nth_key(plan, after, n)? };
+    end.read(plan, std::slice::from_ref(&range), sink)?;
+    Ok(range.upto)
 }
 
 /// Use [`stop_reading`].

@@ -81,6 +81,9 @@ pub(crate) fn open_target(
 pub(crate) fn open_watch(address: &str, options: &WatchOptions) -> Result<Box<dyn Watch>> {
     let unavailable = |message| Error::invalid(codes::LOG_UNAVAILABLE, message);
     match address.split_once(':').map_or("", |(scheme, _)| scheme) {
+scheme if !options.ignored_statements.is_empty() && !matches!(scheme, "mysql" | "mariadb") => {
+Err(unavailable("only MySQL and MariaDB log statements").hint("leave out --ignore-statements"))
+}
         #[cfg(feature = "postgres")]
         "postgres" | "postgresql" => super::postgres::watch::open(address, options),
         #[cfg(not(feature = "postgres"))]
@@ -90,7 +93,7 @@ pub(crate) fn open_watch(address: &str, options: &WatchOptions) -> Result<Box<dy
                 .hint("leave out --slot and --publication"))
         }
         #[cfg(feature = "mysql")]
-        "mysql" | "mariadb" => super::mysql::watch::open(address),
+        "mysql" | "mariadb" => super::mysql::watch::open(address, options),
         #[cfg(not(feature = "mysql"))]
         "mysql" | "mariadb" => Err(left_out("mysql")),
         "http" | "https" => Ok(Box::new(NodeWatch::open(remote(address, Access::Read, None)?)?)),

@@ -118,6 +118,15 @@ impl Plan {
         canon::hash(row)
     }
 
+    /// The key of a row whose first columns have these canonical values.
+    pub(crate) fn key_of<'v>(&self, values: impl IntoIterator<Item = &'v Value>) -> Vec<u8> {
+        let mut key = Vec::new();
+        for (column, value) in self.columns[..self.key].iter().zip(values) {
+            canon::put_key_as(&mut key, value.as_ref(), column.agreed);
+        }
+        key
+    }
+
     /// The values of a row in this plan's order.
     pub fn values(&self, row: &[u8]) -> Result<Vec<Value>> {
         canon::decode_row(row, self.columns.len())

@@ -135,7 +135,7 @@ fn spellings(
         let values = keys.values(row)?;
         let agreed = values.iter().zip(of_key).map(|(v, c)| form::conform(v.as_ref(), c.agreed));
         let agreed: Vec<Value> = agreed.map(|value| value.into_owned()).collect();
-        if canon::encode_key(agreed.iter().map(Value::as_ref)) == key {
+        if plan.key_of(&agreed) == key {
             found.push(shown(&values));
         }
         Ok(())

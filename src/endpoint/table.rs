@@ -62,6 +62,17 @@ pub enum Type {
     Uuid,
     /// Text of a JSON document with sorted keys, without blanks, and with its numbers as decimals are.
     Json,
+    /// A decimal number whose keys are in numeric order: a 64-bit integer where that is possible, and otherwise text.
+    /// Columns are only compared as this type; none is described as it.
+    Number {
+        /// Zeros at the end of the fraction count, because B can keep them.
+        keeps_scale: bool,
+    },
+    /// Like `Json`, but 10.0 is not 10. Columns are only compared as this type; none is described as it.
+    Document {
+        /// All zeros at the end of a fraction count, because B can keep them.
+        keeps_scale: bool,
+    },
 }
 
 impl Type {
@@ -109,7 +120,9 @@ impl fmt::Display for Type {
         match self {
             Type::Stored => f.write_str("as stored"),
             Type::Integer => f.write_str("integer"),
-            Type::Decimal { .. } | Type::Fixed { .. } => f.write_str("decimal"),
+            Type::Decimal { .. } | Type::Fixed { .. } | Type::Number { .. } => {
+                f.write_str("decimal")
+            }
             Type::Real { single: false } => f.write_str("real"),
             Type::Real { single: true } => f.write_str("real (32 bits)"),
             Type::Text { padded: false } => f.write_str("text"),
@@ -124,7 +137,7 @@ impl fmt::Display for Type {
             Type::Time { digits: 6 } => f.write_str("time"),
             Type::Time { digits } => write!(f, "time ({digits} digits)"),
             Type::Uuid => f.write_str("uuid"),
-            Type::Json => f.write_str("json"),
+            Type::Json | Type::Document { .. } => f.write_str("json"),
         }
     }
 }
@@ -209,6 +222,47 @@ pub struct TableDetails {
     pub(crate) indexes: Vec<Index>,
     /// Descriptions of features that `--create` never copies, such as inheritance or a partial index.
     pub(crate) unsupported: Vec<String>,
+    /// The types of PostgreSQL columns that are not built in.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) types: Vec<UserType>,
+    #[serde(default)]
+    pub(crate) fidelity: Fidelity,
+    /// The names of constraints that B cannot give them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) taken_names: Vec<String>,
+}
+
+/// How closely a new table follows its source. The sync chooses, and B's endpoint writes the statements.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Fidelity {
+    /// Wide types, and keys in byte order: for tables that sites share, and all that a gateway of 0.4.0 creates.
+    #[default]
+    Shared,
+    /// Also the behaviour that any server of B's engine can give.
+    Portable,
+    /// Also names, collations and user-defined types, which a particular server may refuse.
+    Full,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct UserType {
+    /// Like a table's name.
+    pub name: String,
+    /// As [`Column::declared`] has it, without the brackets of an array.
+    pub declared: String,
+    pub definition: TypeDefinition,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum TypeDefinition {
+    /// The labels, in their order.
+    Enum(Vec<String>),
+    /// The base type, and what follows it in CREATE DOMAIN.
+    Domain(String, String),
+    /// The extension of the same name.
+    Extension,
 }
 
 /// A plain index: a B-tree that is not unique, covers all rows, and has no expressions.
@@ -228,6 +282,10 @@ impl Table {
     /// The key, if there is one, and the other unique keys.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &Vec<String>> {
         std::iter::once(&self.key).chain(&self.unique).filter(|key| !key.is_empty())
+    }
+
+    pub(crate) fn fidelity(&self) -> Fidelity {
+        self.details.as_ref().map_or(Fidelity::Shared, |details| details.fidelity)
     }
 
     /// The plain indexes, if the table has its details.

@@ -16,7 +16,7 @@
 //! `forward` passes a client's request to another node. It chooses the error codes itself, so that all routes agree.
 
 pub(crate) mod aws;
-#[cfg(any(feature = "kafka", feature = "nats"))]
+#[cfg(any(feature = "kafka", feature = "mysql", feature = "nats", feature = "postgres"))]
 mod client_certificate;
 pub(crate) mod cluster_folder;
 pub(crate) mod forward;
@@ -32,13 +32,15 @@ pub mod postgres;
 pub(crate) mod proxy;
 pub(crate) mod rate;
 mod redact;
+#[cfg(any(feature = "mysql", feature = "postgres"))]
+pub(crate) mod silence;
 pub(crate) mod stop;
 mod trust;
 mod url;
 pub(crate) mod verification;
 mod wait;
 
-#[cfg(any(feature = "kafka", feature = "nats"))]
+#[cfg(any(feature = "kafka", feature = "mysql", feature = "nats", feature = "postgres"))]
 pub(crate) use client_certificate::present_certificate;
 pub(crate) use host::host_name;
 pub use peers::Peers;

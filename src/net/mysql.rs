@@ -6,13 +6,13 @@
 //! | not given, another machine | yes | yes |
 //! | `disable` | no | |
 //! | `require` | yes | yes, but on this machine |
+//! | `verify-ca` | yes | the certificate, against `sslrootcert` alone |
 //! | `verify-full` | yes | yes |
 //!
 //! The words are those of PostgreSQL's URLs. `sslrootcert` names a file of certificates to trust besides those
-//! that the driver brings.
+//! that the driver brings. MySQL's own words, such as `ssl-mode=VERIFY_CA&ssl-ca=FILE`, mean the same.
 //!
-//! Left out: Unix sockets, client certificates, and checking a certificate without its name (the driver says
-//! that it can, and cannot).
+//! Left out: Unix sockets, and TLS that is used only if the server offers it.
 
 use std::fmt;
 use std::panic::AssertUnwindSafe;
@@ -20,13 +20,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use mysql_async::{Conn, Opts, OptsBuilder, ServerError, SslOpts, UrlError};
+use mysql_async::{ClientIdentity, Conn, Opts, OptsBuilder, ServerError, SslOpts, UrlError};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, RootCertStore};
 
-use super::verification::{Verification, client_config};
-use super::{run_blocking, trust, url};
+use super::verification::{Verification, client_config, config_trusting};
+use super::{present_certificate, run_blocking, url};
 use crate::codes;
 use crate::error::{Error, Result};
 
@@ -38,10 +38,67 @@ const PACKET: usize = 1 << 30;
 /// The server's error for a wrong user or password. A locked account has other codes.
 const ACCESS_DENIED: u16 = 1045;
 
+/// The driver skips the check of the name by looking for this word in the error's text. Today that text has the expected
+/// name in place of the word, so we expect the word as the name. If the driver changes, `verify-ca` fails safely.
+const ANY_NAME: &str = "NotValidForName";
+/// The settings of ORMs and other drivers for their pools, caches and sessions, in lower case and without `-` or `_`.
+const IGNORED: &str = "charset characterencoding encoding collation useunicode parsetime loc timezone servertimezone \
+    serverversion connectionlimit pooltimeout sockettimeout statementcachesize pool poolsize reconnect autoreconnect \
+    multistatements interpolateparams allowpublickeyretrieval rewritebatchedstatements cacheprepstmts \
+    zerodatetimebehavior readtimeout writetimeout";
+
 /// A database on a server.
 #[derive(Clone)]
 pub struct MysqlPlace {
     options: Opts,
+    /// The files of the client's certificate and of its key.
+    identity: Option<(PathBuf, PathBuf)>,
+    limit: Duration,
+}
+
+#[derive(Default)]
+struct UrlParameters {
+    mode: Option<String>,
+    roots: Option<PathBuf>,
+    certificate: Option<PathBuf>,
+    key: Option<PathBuf>,
+    connect_timeout: Option<Duration>,
+}
+
+impl UrlParameters {
+    fn read(query: &str) -> Result<UrlParameters> {
+        let mut read = UrlParameters::default();
+        for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
+            let (name, value) = parameter.split_once('=').unwrap_or((parameter, ""));
+            let refused = || invalid_url(url::refusal(name, query));
+            let path =
+                || url::decoded(value).map(|path| Some(PathBuf::from(path))).map_err(invalid_url);
+            match (&*name.to_ascii_lowercase().replace(['-', '_'], ""), value) {
+                ("sslmode", _) => read.mode = Some(value.to_ascii_lowercase().replace('_', "-")),
+                ("ssl" | "tls" | "usessl", "true") => _ = read.mode.get_or_insert("require".into()),
+                ("ssl" | "tls" | "usessl", "false") => {
+                    _ = read.mode.get_or_insert("disable".into())
+                }
+                ("sslrootcert" | "sslca", _) => read.roots = path()?,
+                ("sslcert", _) => read.certificate = path()?,
+                ("sslkey", _) => read.key = path()?,
+                ("connecttimeout", _) => {
+                    // Connector/J's `connectTimeout` counts milliseconds.
+                    let unit = if name == "connectTimeout" {
+                        Duration::from_millis
+                    } else {
+                        Duration::from_secs
+                    };
+                    let count = value.parse::<u32>().map_err(|_| refused())?;
+                    read.connect_timeout = (count > 0).then(|| unit(count.into()));
+                }
+                ("sslaccept", "strict") => {}
+                (other, _) if url::is_listed(IGNORED, other) => {}
+                _ => return Err(refused()),
+            }
+        }
+        Ok(read)
+    }
 }
 
 impl fmt::Debug for MysqlPlace {
@@ -73,24 +130,12 @@ impl MysqlPlace {
         if base.matches('@').count() > 1 {
             return Err(invalid_url("an @ in a user's name or password is written %40"));
         }
-        let (mut mode, mut roots) = (None, None);
-        for parameter in parameters.split('&').filter(|p| !p.is_empty()) {
-            match parameter.split_once('=') {
-                Some(("sslmode", value)) => mode = Some(value),
-                Some(("sslrootcert", value)) => {
-                    roots = Some(PathBuf::from(url::decoded(value).map_err(invalid_url)?))
-                }
-                _ if parameters.contains('@') => {
-                    return Err(invalid_url(
-                        "it has an unknown parameter, or a ? in a password that is not written %3F",
-                    ));
-                }
-                _ => {
-                    let name = parameter.split('=').next().unwrap_or_default();
-                    return Err(invalid_url(format_args!("it has a parameter {name:?}")));
-                }
-            }
+        let UrlParameters { mode, roots, certificate, key, connect_timeout } =
+            UrlParameters::read(parameters)?;
+        if certificate.is_some() != key.is_some() {
+            return Err(invalid_url("sslcert and sslkey must be given together"));
         }
+        let identity = certificate.zip(key);
         let options = Opts::from_url(&format!("mysql://{base}")).map_err(|error| match error {
             // The parser's other errors may contain a part of the password.
             UrlError::Invalid => invalid_url("it must name a host and a database"),
@@ -99,18 +144,26 @@ impl MysqlPlace {
         if options.db_name().is_none_or(str::is_empty) || options.ip_or_hostname().is_empty() {
             return Err(invalid_url("it must name a host and a database"));
         }
-        let tls = encryption(mode, url::is_here(options.ip_or_hostname()), roots)?;
+        let for_driver = identity
+            .clone()
+            .map(|(certificate, key)| ClientIdentity::new(certificate.into(), key.into()));
+        let tls = encryption(mode.as_deref(), url::is_here(options.ip_or_hostname()), roots)?
+            .map(|tls| tls.with_client_identity(for_driver));
         let options = OptsBuilder::from_opts(options)
             .ssl_opts(tls)
             .prefer_socket(false)
             .client_found_rows(true)
             .max_allowed_packet(Some(PACKET))
             .tcp_keepalive(Some(KEEP_ALIVE));
-        Ok(MysqlPlace { options: options.into() })
+        Ok(MysqlPlace {
+            options: options.into(),
+            identity,
+            limit: connect_timeout.unwrap_or(LIMIT),
+        })
     }
 
     pub(crate) fn limit(&self) -> Duration {
-        LIMIT
+        self.limit
     }
 
     pub(crate) fn options(&self) -> &Opts {
@@ -120,19 +173,11 @@ impl MysqlPlace {
     /// The driver's TLS rules, for a connection that does not use the driver. `None` means no encryption.
     pub(crate) fn tls_config(&self) -> std::io::Result<Option<ClientConfig>> {
         let Some(tls) = self.options.ssl_opts() else { return Ok(None) };
-        if tls.accept_invalid_certs() {
-            return client_config(Verification::Nothing, None)
-                .map(Some)
-                .map_err(std::io::Error::other);
+        let mut config = server_checks(tls)?;
+        if let Some((certificate, key)) = &self.identity {
+            present_certificate(&mut config, certificate, key).map_err(std::io::Error::other)?;
         }
-        let mut roots = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
-        for file in tls.root_certs() {
-            let bytes = run_blocking(file.read())?;
-            // The file is either PEM or DER.
-            roots.add_parsable_certificates(CertificateDer::pem_slice_iter(&bytes).flatten());
-            roots.add_parsable_certificates([CertificateDer::from(&*bytes)]);
-        }
-        trust::trusting(roots).map(Some).map_err(std::io::Error::other)
+        Ok(Some(config))
     }
 
     /// Logs in, and retries once if the server rejects the password.
@@ -167,16 +212,52 @@ impl MysqlPlace {
     }
 }
 
+fn server_checks(tls: &SslOpts) -> std::io::Result<ClientConfig> {
+    if tls.accept_invalid_certs() {
+        return client_config(Verification::Nothing, None, None).map_err(std::io::Error::other);
+    }
+    let mut roots = RootCertStore::empty();
+    if !tls.disable_built_in_roots() {
+        roots.roots = webpki_roots::TLS_SERVER_ROOTS.to_vec();
+    }
+    for file in tls.root_certs() {
+        let bytes = run_blocking(file.read())?;
+        // The file is either PEM or DER.
+        roots.add_parsable_certificates(CertificateDer::pem_slice_iter(&bytes).flatten());
+        roots.add_parsable_certificates([CertificateDer::from(&*bytes)]);
+    }
+    let check =
+        if tls.skip_domain_validation() { Verification::Certificate } else { Verification::Name };
+    config_trusting(check, Some(roots)).map_err(std::io::Error::other)
+}
+
 fn encryption(mode: Option<&str>, here: bool, roots: Option<PathBuf>) -> Result<Option<SslOpts>> {
-    let roots = roots.into_iter().map(|file| file.into()).collect();
-    let checked = SslOpts::default().with_root_certs(roots);
+    let has_roots = roots.is_some();
+    let checked = SslOpts::default().with_root_certs(roots.into_iter().map(Into::into).collect());
     Ok(match mode {
-        None if here => None,
-        Some("disable") => None,
-        Some("require") if here => Some(checked.with_danger_accept_invalid_certs(true)),
-        None | Some("require" | "verify-full") => Some(checked),
+        None | Some("prefer" | "preferred") if here => None,
+        Some("disable" | "disabled") => None,
+        Some("require" | "required") if here => {
+            Some(checked.with_danger_accept_invalid_certs(true))
+        }
+        None
+        | Some(
+            "prefer" | "preferred" | "require" | "required" | "verify-full" | "verify-identity",
+        ) => Some(checked),
+        // Without the name, any certificate of a public CA would pass.
+        Some("verify-ca") if !has_roots => {
+            return Err(invalid_url(
+                "sslmode=verify-ca needs sslrootcert, such as the ca.pem in the server's data directory",
+            ));
+        }
+        Some("verify-ca") => Some(
+            checked
+                .with_disable_built_in_roots(true)
+                .with_danger_skip_domain_validation(true)
+                .with_danger_tls_hostname_override(Some(ANY_NAME)),
+        ),
         Some(other) => {
-            let known = "disable, require and verify-full";
+            let known = "disable, require, verify-ca and verify-full";
             return Err(invalid_url(format_args!("sslmode may be {known}, not {other:?}")));
         }
     })

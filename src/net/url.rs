@@ -19,6 +19,21 @@ pub(crate) fn decoded(text: &str) -> Result<String, &'static str> {
     Ok(decoded.into_owned())
 }
 
+/// Whether the name is among these, which are separated by spaces.
+#[cfg(any(feature = "mysql", feature = "postgres"))]
+pub(super) fn is_listed(names: &str, name: &str) -> bool {
+    names.split(' ').any(|listed| listed == name)
+}
+
+/// Names a parameter of `query` that is refused, unless the name may be a part of the password.
+#[cfg(any(feature = "mysql", feature = "postgres"))]
+pub(super) fn refusal(name: &str, query: &str) -> String {
+    match query.contains('@') {
+        true => "it has an unknown parameter, or a ? in a password that is not written %3F".into(),
+        false => format!("the parameter {name:?} is not supported, or not with this value"),
+    }
+}
+
 /// Parameters that are shown. Any other may hold a password or a token.
 const SHOWN: [&str; 2] = ["sslmode", "sslrootcert"];
 

@@ -7,13 +7,18 @@ use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, SignatureScheme};
+use rustls::{
+    CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
+};
 
 use super::trust;
 
 /// What is checked of the server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[cfg_attr(not(feature = "postgres"), allow(dead_code, reason = "only PostgreSQL has a choice"))]
+#[cfg_attr(
+    not(feature = "postgres"),
+    allow(dead_code, reason = "only PostgreSQL has every choice")
+)]
 pub(crate) enum Verification {
     /// Nothing: it is on this machine.
     Nothing,
@@ -22,21 +27,37 @@ pub(crate) enum Verification {
     Name,
 }
 
-/// Trusts the certificates in `file`, or else the system's.
+/// Trusts the certificates in `file`, or else the system's. It also trusts those in `also`, if that file can be read.
 pub(crate) fn client_config(
     check: Verification,
     file: Option<&Path>,
+    also: Option<&Path>,
 ) -> Result<ClientConfig, String> {
-    let provider = Arc::new(ring::default_provider());
-    let inner = match check {
-        Verification::Nothing => None,
-        Verification::Certificate | Verification::Name => {
-            let (roots, _) = trust::roots(file)?;
-            let roots = Arc::new(roots);
-            let builder = WebPkiServerVerifier::builder_with_provider(roots, provider.clone());
-            Some(builder.build().map_err(|why| why.to_string())?)
+    if check == Verification::Nothing {
+        return config_trusting(check, None);
+    }
+    let roots = match (trust::roots(file), also.and_then(|also| trust::roots(Some(also)).ok())) {
+        (Ok((mut roots, _)), Some((more, _))) => {
+            roots.extend(more.roots);
+            roots
         }
+        (Err(_), Some((more, _))) => more,
+        (roots, None) => roots?.0,
     };
+    config_trusting(check, Some(roots))
+}
+
+/// Without `roots`, nothing is checked.
+pub(super) fn config_trusting(
+    check: Verification,
+    roots: Option<RootCertStore>,
+) -> Result<ClientConfig, String> {
+    assert_eq!(roots.is_none(), check == Verification::Nothing, "a check needs roots");
+    let provider = Arc::new(ring::default_provider());
+    let builder =
+        |roots| WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone());
+    let inner =
+        roots.map(|roots| builder(roots).build()).transpose().map_err(|why| why.to_string())?;
     let verifier = Verifier { inner, check, provider: provider.clone() };
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

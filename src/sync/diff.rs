@@ -19,9 +19,9 @@ use super::find::compare::{Found, LOOKED_UP, Totals, compare, rows_of_both};
 use super::find::snapshot::Snapshot;
 use super::guard::unreadable::{is_unreadable, locate};
 use super::options::DiffOptions;
-use super::pair::central;
 use super::pair::shadows;
 use super::pair::{NotCompared, Pair, Pairs};
+use super::pair::{bare, central};
 use super::repeat::give_way::{self, Patience};
 use super::sides::{Ends, Sides};
 use super::write::held::show_key;
@@ -40,6 +40,8 @@ pub struct DiffReport {
     pub only_b: Vec<String>,
     /// What was asked for, and cannot be compared.
     pub not_compared: Vec<NotCompared>,
+    /// The constraints that an unfinished `--create` has yet to add to B, as `table.name`.
+    pub missing_constraints: Vec<String>,
 }
 
 impl DiffReport {
@@ -53,7 +55,9 @@ impl DiffReport {
     /// Whether anything differs of what was compared.
     pub fn differs(&self) -> bool {
         let one_sided = !self.only_a.is_empty() || !self.only_b.is_empty();
-        one_sided || !self.tables.iter().all(TableDiff::equal)
+        one_sided
+            || !self.missing_constraints.is_empty()
+            || !self.tables.iter().all(TableDiff::equal)
     }
 }
 
@@ -150,7 +154,7 @@ fn diff_once(
     let ended = sides.both(|end, _| end.end());
     let report = report?;
     ended?;
-    Ok(report)
+    Ok(DiffReport { missing_constraints: bare::missing(sides, &pairs.pairs)?, ..report })
 }
 
 /// Reports the size of the comparison, and warns if every row must cross the network.
@@ -233,7 +237,13 @@ fn recheck(
     let tables = looks.map(|(pair, look)| look.report(pair, sides.b)).collect();
     let names = |tables: &[Table]| tables.iter().map(|table| table.name.clone()).collect();
     let (only_a, only_b) = (names(&pairs.only_a), names(&pairs.only_b));
-    Ok(DiffReport { tables, only_a, only_b, not_compared: pairs.not_compared.clone() })
+    Ok(DiffReport {
+        tables,
+        only_a,
+        only_b,
+        not_compared: pairs.not_compared.clone(),
+        ..DiffReport::default()
+    })
 }
 
 struct TableComparison {

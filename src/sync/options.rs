@@ -84,6 +84,8 @@ pub struct SyncOptions {
     pub overlap: Duration,
     /// The limit on deletes per table.
     pub max_delete: MaxDelete,
+    /// Under `--log`, `max_delete` also applies to the rows that TRUNCATE or a dropped partition removes.
+    pub limits_truncation: bool,
     /// Tables with a limit of their own, instead of `max_delete`.
     pub max_delete_by_table: Vec<(String, MaxDelete)>,
     /// Use the guard for syncs that nobody watches. A table without a limit of its own may then also lose a few rows
@@ -125,6 +127,7 @@ impl Default for SyncOptions {
             constraints: false,
             overlap: Duration::from_secs(600),
             max_delete: MaxDelete::Percent(20.0),
+            limits_truncation: false,
             max_delete_by_table: Vec::new(),
             unattended_guard: false,
             yes: false,

@@ -34,7 +34,7 @@ use super::job::{Outcome, Saving, Scan, TableJob, Trust};
 use super::memory::SyncMemory;
 use super::options::SyncOptions;
 use super::pair::prepare::prepare;
-use super::pair::{NotCompared, Pair, Pairs, indexes};
+use super::pair::{NotCompared, Pair, Pairs, bare, indexes};
 use super::record::filled;
 use super::record::keep::StateStore;
 use super::repeat::give_way::{self, Patience, UnreportedWrites};
@@ -316,6 +316,9 @@ impl Run<'_> {
             // A running `--log` has begun again meanwhile, and this round may have replaced its rows with older ones.
             writing.keep.write(sides.b, pairs.pairs[0].plan_b(), &log_removals)?;
         }
+        if !options.dry_run {
+            constrain(sides, &pairs.pairs, &mut jobs, writing)?;
+        }
         indexes::build(sides.b, &pairs.pairs, writing)?;
         filled::update(sides.b, &pairs.pairs, writing)?;
         if options.prove && !options.dry_run {
@@ -442,6 +445,21 @@ pub(super) fn write_differences(
     retry_held(sides, tables, jobs, writing)?;
     cycles.iter().for_each(|cycle| cycle.explain(jobs, writing.events));
     Ok(())
+}
+
+/// Adds the constraints of tables that were loaded bare. The next round finds the rows that had to go for that.
+fn constrain(
+    sides: &mut Sides<'_>,
+    pairs: &[Pair],
+    jobs: &mut [TableJob<'_>],
+    writing: &mut WriteContext<'_>,
+) -> Result<()> {
+    let pending = bare::pending(sides, pairs)?;
+    bare::constrain(sides, pairs, pending, writing, &mut |b, at, writing| {
+        jobs[at].outcome.needs_another_round = true;
+        jobs[at].scan = Scan::Nothing;
+        writing.keep.forget_positions(b, &pairs[at])
+    })
 }
 
 /// Compares the tables of B that may have changed with what A's snapshot held.

@@ -5,7 +5,8 @@ import sys
 import time
 from pathlib import Path
 
-from harness import MYSQLS, each, sized, wait_until
+from harness import MYSQLS, SERVERS, each, only_in, sized, wait_until
+from test_exact import printed_schema
 
 MANAGE = Path(__file__).parent / "django_site/manage.py"
 # A long phase has several waits, because a busy machine needs longer than the time limit of one.
@@ -89,3 +90,21 @@ def test_a_shop_moves_to_postgres_under_load(scene, engine):
     wanted = {order: state == "paid" for order, state in dict(changes).items() if state != "cancelled"}
     assert dict(b.sql("SELECT id, is_paid FROM shop_order")) == wanted
     return f"{len(changes)} acknowledged writes; the cut-over took {downtime:.1f} s"
+
+
+@only_in("long")
+@each(*((engine, "postgres") for engine in SERVERS), *((engine, engine) for engine in MYSQLS))
+def test_later_migrations_run_on_the_moved_database(scene, source, target):
+    """Django's own migrations of `auth` and `contenttypes` widen, drop and constrain columns."""
+    a, b = scene.database(source), scene.database(target)
+    old, new = Site(scene, a), Site(scene, b)
+    old.manage("migrate", "auth", "0001")
+    a.sql("INSERT INTO auth_group (name) VALUES ('staff')")
+    scene.run("sync", a, b, "--create", "--finish", environment={"SYNCLINE_LOAD_BARE": "1"})
+    for site in (old, new):
+        site.manage("migrate")
+    assert new.manage("dumpdata", "auth") == old.manage("dumpdata", "auth")
+    if source == target:
+        for table in a.tables():
+            assert printed_schema(b, table) == printed_schema(a, table), table
+    new.manage("migrate", "contenttypes", "zero")

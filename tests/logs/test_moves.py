@@ -111,7 +111,7 @@ def test_a_dropped_column_and_a_renamed_parent_fail_before_the_comparison(scene)
     before, error = output.split("B cannot replace A yet")
     assert '"old" DROP NOT NULL' in error and "REFERENCES orders; drop it" in error and "final check" not in before
     b.sql("ALTER TABLE items DROP old")
-    b.sql("ALTER TABLE items DROP CONSTRAINT items_up_fkey")
+    b.sql("ALTER TABLE items DROP CONSTRAINT items_ibfk_1")
     assert_refused(scene, [a, b], "drop it in B too")
     b.sql("DROP TABLE orders")
     finish(scene, a, b)

@@ -97,12 +97,12 @@ def test_a_second_sync_replaces_the_first(scene):
     assert second.is_running()
 
 
-def test_the_guard_lets_logged_deletes_pass_and_stops_a_truncate(scene):
+def test_an_explicit_limit_lets_logged_deletes_pass_and_stops_a_truncate(scene):
     keyless = "CREATE TABLE keyless AS SELECT i % 3 AS n FROM generate_series(1, 20) i"
     child = "ALTER TABLE child ADD FOREIGN KEY (n) REFERENCES t"
     a = scene.database("postgres", table("t", 20), table("child", 20), child, table("u", 20), keyless)
     b = scene.database("postgres")
-    sync = step(scene, a, b, check=False).settle()
+    sync = step(scene, a, b, "--max-delete", "20%", check=False).settle()
     a.sql("TRUNCATE t, child")
     sync.round()
     a.sql("DELETE FROM u; DELETE FROM keyless WHERE n > 0")

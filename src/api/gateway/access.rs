@@ -87,6 +87,9 @@ pub(super) fn authorize_call(context: &SessionContext, call: &Call) -> Result<()
         Call::Survey { request } => refuse_filters(who, &request.plans),
         Call::ApplyTogether { plans, states: _ } => refuse_filters(who, plans),
         Call::Make { tables: _ } | Call::AddColumns { additions: _ } => require(who, Scopes::DDL),
+        Call::DropOrderIndexes { tables: _ } => {
+            Err(who.denied_to_site("drop an index", "use a token without --site"))
+        }
         Call::AddIndex { table: _, index: _ } => {
             Err(who.denied_to_site("add an index to a table", "create the index in B yourself"))
         }

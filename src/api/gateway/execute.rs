@@ -126,6 +126,9 @@ fn run(
         Call::AdvanceCounters { counters } => {
             change_schema(context, reply, || endpoint.advance_counters(&counters))
         }
+        Call::DropOrderIndexes { tables } => {
+            change_schema(context, reply, || endpoint.drop_order_indexes(&tables))
+        }
         Call::State { prefix } => reply.json(&context.served.state(endpoint, &prefix)?),
         Call::Detailed { tables } => reply.json(&endpoint.detailed(tables)?),
         Call::CreateStatements { tables } => reply.json(&endpoint.create_statements(&tables)?),

@@ -76,6 +76,7 @@ impl DeleteLimits<'_> {
                 None => {
                     options.max_delete = given.limit;
                     options.unattended_guard = false;
+                    options.limits_truncation = true;
                 }
             }
         }

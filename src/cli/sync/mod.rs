@@ -30,7 +30,7 @@ pub(super) use delete_limits::{DeleteLimits, GivenLimit};
 pub(super) use log::{DEFAULT_EVERY, follow_log, serve_metrics};
 
 /// Arguments that would have no effect with `--config`.
-const CONFLICTS_WITH_CONFIG: [&str; 27] = [
+const CONFLICTS_WITH_CONFIG: [&str; 28] = [
     "a",
     "b",
     "database",
@@ -43,6 +43,7 @@ const CONFLICTS_WITH_CONFIG: [&str; 27] = [
     "log",
     "slot",
     "publication",
+    "ignore_statements",
     "finish",
     "undo_finish",
     "every",
@@ -103,6 +104,9 @@ pub struct SyncArgs {
     /// With --log: reads this publication of PostgreSQL with pgoutput, instead of using test_decoding.
     #[arg(long, value_name = "NAME", requires = "reads_log")]
     publication: Option<String>,
+    /// With --log: ignores the statements in MySQL's log that write this table, instead of comparing every table.
+    #[arg(long, value_name = "DATABASE.TABLE", value_delimiter = ',', requires = "reads_log")]
+    ignore_statements: Vec<String>,
     /// Cuts over after you have stopped the application: catches up, compares all rows, moves the sequences, and checks
     /// that nobody wrote to A meanwhile. Implies --log, and drops the slot on success.
     #[arg(long, conflicts_with_all = CONFLICTS_WITH_LOG)]
@@ -220,7 +224,11 @@ pub fn run(arguments: &SyncArgs) -> Outcome {
             serve_metrics(address, vec![(1, monitor.clone())])?;
         }
         let SyncArgs { slot, publication, every, finish, .. } = arguments;
-        let watch = WatchOptions { slot: slot.clone(), publication: publication.clone() };
+        let watch = WatchOptions {
+            slot: slot.clone(),
+            publication: publication.clone(),
+            ignored_statements: arguments.ignore_statements.clone(),
+        };
         let task = LogTask { sync: task, watch, every: *every, finish: *finish, monitor };
         return follow_log(&task, GiveUp::IfLasting, json, &stop);
     }

@@ -22,7 +22,7 @@ pub fn is_ready(value: ValueRef<'_>, agreed: Type) -> bool {
         (value, agreed),
         (Null, _)
             | (_, Type::Stored)
-            | (Integer(_), Type::Integer)
+            | (Integer(_), Type::Integer | Type::Number { .. })
             | (Text(_), Type::Text { padded: false })
             | (Real(_), Type::Real { single: false })
             | (Blob(_), Type::Bytes)
@@ -55,16 +55,54 @@ fn conformed(value: ValueRef<'_>, agreed: Type) -> Option<Value> {
         Type::Date => moment::date(text_in(value)?).map(Value::Text),
         Type::Time { digits } => moment::time(text_in(value)?, digits).map(Value::Text),
         Type::Uuid => uuid(value).map(Value::Text),
-        Type::Json => document(value).map(Value::Text),
+        Type::Json => document(value, normal_decimal).map(Value::Text),
+        Type::Document { keeps_scale: true } => document(value, scaled_decimal).map(Value::Text),
+        Type::Document { keeps_scale: false } => {
+            document(value, integer_or_double).map(Value::Text)
+        }
+        Type::Number { keeps_scale } => number(value, keeps_scale),
     }
 }
 
 /// SQLite makes a number of a document that is one.
-fn document(value: ValueRef<'_>) -> Option<String> {
+fn document(value: ValueRef<'_>, number: json::NumberForm) -> Option<String> {
     match value {
-        ValueRef::Integer(_) | ValueRef::Real(_) => json::canonical(&decimal(value)?),
-        other => json::canonical(text_in(other)?),
+        ValueRef::Integer(_) | ValueRef::Real(_) => json::canonical(&decimal(value)?, number),
+        other => json::canonical(text_in(other)?, number),
     }
+}
+
+fn number(value: ValueRef<'_>, keeps_scale: bool) -> Option<Value> {
+    let text = match value {
+        ValueRef::Text(text) if keeps_scale => scaled_decimal(text)?,
+        other => decimal(other)?,
+    };
+    Some(text.parse().map_or(Value::Text(text), Value::Integer))
+}
+
+/// A decimal as PostgreSQL keeps it: like [`normal_decimal`], but with the zeros at the end of its fraction.
+fn scaled_decimal(text: &str) -> Option<String> {
+    let mut scaled = normal_decimal(text)?;
+    let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
+    let scale = fraction_digits(mantissa) as i64 - exponent.parse::<i64>().ok()?;
+    let kept = fraction_digits(&scaled);
+    let missing = usize::try_from(scale).unwrap_or(0).saturating_sub(kept);
+    if missing > 0 && kept == 0 {
+        scaled.push('.');
+    }
+    scaled.extend(std::iter::repeat_n('0', missing));
+    Some(scaled)
+}
+
+fn fraction_digits(text: &str) -> usize {
+    text.split_once('.').map_or(0, |(_, fraction)| fraction.len())
+}
+
+/// A number as MySQL keeps it in a document: as a 64-bit integer, or else as a double, which it prints with a point.
+fn integer_or_double(text: &str) -> Option<String> {
+    let normal = normal_decimal(text)?;
+    let is_integer = text.parse::<i64>().is_ok() || text.parse::<u64>().is_ok();
+    Some(if is_integer || normal.contains('.') { normal } else { normal + ".0" })
 }
 
 fn text_in(value: ValueRef<'_>) -> Option<&str> {
@@ -300,6 +338,32 @@ mod tests {
         assert_eq!(double(0.1), text("0.1"));
         assert_ne!(under(exact, "98765432101234.5678"), double(98_765_432_101_234.56));
         assert_eq!(conform(ValueRef::Integer(-20), exact).into_owned(), text("-20"));
+    }
+
+    #[test]
+    fn exact_types_keep_what_b_can_keep() {
+        let (plain, scaled) =
+            (Type::Number { keeps_scale: false }, Type::Number { keeps_scale: true });
+        assert_eq!(under(plain, "10.00"), Value::Integer(10));
+        assert_eq!(under(plain, "18446744073709551615"), text("18446744073709551615"));
+        for (written, kept) in [
+            ("10.50", "10.50"),
+            ("-0.00", "0.00"),
+            ("1.10e1", "11.0"),
+            ("1e-2", "0.01"),
+            ("nan", "NaN"),
+        ] {
+            assert_eq!(under(scaled, written), text(kept));
+        }
+        let document = r#"{"b": [10.0, 1e2], "a": 1.50, "c": 7}"#;
+        assert_eq!(
+            under(Type::Document { keeps_scale: true }, document),
+            text(r#"{"a":1.50,"b":[10.0,100],"c":7}"#)
+        );
+        assert_eq!(
+            under(Type::Document { keeps_scale: false }, document),
+            text(r#"{"a":1.5,"b":[10.0,100.0],"c":7}"#)
+        );
     }
 
     #[test]

@@ -10,16 +10,19 @@ use serde_json::value::RawValue;
 
 use super::form::normal_decimal;
 
+/// Spells a number inside a document.
+pub(super) type NumberForm = fn(&str) -> Option<String>;
+
 /// The document in its canonical form; none if it is none.
-pub(super) fn canonical(text: &str) -> Option<String> {
+pub(super) fn canonical(text: &str, number: NumberForm) -> Option<String> {
     let mut out = String::with_capacity(text.len());
-    write(&mut out, text.trim(), 0)?;
+    write(&mut out, text.trim(), 0, number)?;
     Some(out)
 }
 
 const DEEPEST: usize = 100;
 
-fn write(out: &mut String, text: &str, depth: usize) -> Option<()> {
+fn write(out: &mut String, text: &str, depth: usize, number: NumberForm) -> Option<()> {
     if depth > DEEPEST {
         return None;
     }
@@ -30,7 +33,7 @@ fn write(out: &mut String, text: &str, depth: usize) -> Option<()> {
             for (i, (name, value)) in members.iter().enumerate() {
                 separate(out, i);
                 write!(out, "{}:", quoted(name)).ok()?;
-                write(out, value.get(), depth + 1)?;
+                write(out, value.get(), depth + 1, number)?;
             }
             out.push('}');
         }
@@ -39,14 +42,15 @@ fn write(out: &mut String, text: &str, depth: usize) -> Option<()> {
             out.push('[');
             for (i, value) in elements.iter().enumerate() {
                 separate(out, i);
-                write(out, value.get(), depth + 1)?;
+                write(out, value.get(), depth + 1, number)?;
             }
             out.push(']');
         }
         b'"' => out.push_str(&quoted(&serde_json::from_str::<String>(text).ok()?)),
         b'-' | b'0'..=b'9' => {
             serde_json::from_str::<&RawValue>(text).ok()?;
-            out.push_str(&normal_decimal(text)?);
+            // SQLite may store a document that is only a number as that number.
+            out.push_str(&if depth == 0 { normal_decimal(text) } else { number(text) }?);
         }
         _ => match text {
             "true" | "false" | "null" => out.push_str(text),
@@ -95,7 +99,9 @@ fn quoted(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::canonical;
+    fn canonical(text: &str) -> Option<String> {
+        super::canonical(text, super::normal_decimal)
+    }
 
     #[test]
     fn documents_have_one_form() {

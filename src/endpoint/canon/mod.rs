@@ -17,9 +17,9 @@
 //! number behind it that tells equal rows apart.
 //!
 //! [`form`] brings what an engine holds into the form that the agreed type asks for.
-//!
-//! Left out: an order of decimals. Their text does not compare as they do; endpoints sort such keys themselves.
+//! The keys of [`Type::Number`] have further forms, which are in `decimal_key`.
 
+mod decimal_key;
 pub mod form;
 mod json;
 pub(super) mod moment;
@@ -30,6 +30,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use crate::change::{Digest, Value, ValueRef};
 use crate::codes;
+use crate::endpoint::table::Type;
 use crate::error::{Error, Result};
 
 /// The hash of a row's bytes.
@@ -174,6 +175,15 @@ pub fn put_key(key: &mut Vec<u8>, value: ValueRef<'_>) {
     }
 }
 
+/// Adds a canonical value of this type to a key.
+#[inline]
+pub fn put_key_as(key: &mut Vec<u8>, value: ValueRef<'_>, agreed: Type) {
+    match (value, agreed) {
+        (ValueRef::Text(text), Type::Number { .. }) if decimal_key::put(key, text) => {}
+        _ => put_key(key, value),
+    }
+}
+
 fn put_integer(key: &mut Vec<u8>, i: i64) {
     key.push(INTEGER);
     key.extend((i as u64 ^ SIGN).to_be_bytes());
@@ -237,9 +247,17 @@ pub fn decode_key(mut key: &[u8]) -> Result<Vec<Value>> {
 fn take_key_value(key: &mut &[u8]) -> Result<Value> {
     Ok(match take(key, 1)?[0] {
         0x05 => Value::Null,
+        decimal_key::MINUS_INFINITY => Value::Text("-Infinity".into()),
+        tag @ (decimal_key::BELOW | decimal_key::ABOVE) => {
+            Value::Text(decimal_key::take_large(key, tag)?)
+        }
         0x0f | 0x11 => Value::Real(unordered(u64::from_be_bytes(take_array(key)?))),
         INTEGER => {
             let floor = (u64::from_be_bytes(take_array(key)?) ^ SIGN) as i64;
+            if let Some(rest) = key.strip_prefix(&[decimal_key::FRACTION]) {
+                *key = rest;
+                return decimal_key::take_fraction(key, floor).map(Value::Text);
+            }
             if key.first() != Some(&BETWEEN) {
                 return Ok(Value::Integer(floor));
             }

@@ -5,7 +5,7 @@
 
 use super::super::{Column, Engine, Table};
 use super::defaults::constant;
-use super::{CarriedColumn, TableDefinition, source_engine};
+use super::{CarriedColumn, TableDefinition, source_engine, types};
 
 /// A column for ALTER TABLE ADD COLUMN.
 pub struct AddedColumn {
@@ -26,7 +26,11 @@ impl AddedColumn {
             let default = default_of(column);
             AddedColumn {
                 column: Column { not_null: column.not_null && default.is_some(), ..column.clone() },
-                carried: CarriedColumn { default, ..CarriedColumn::default() },
+                carried: CarriedColumn {
+                    default,
+                    declared: types::chosen(additions, column, to),
+                    ..CarriedColumn::default()
+                },
                 is_same_engine: source_engine(additions) == Some(to),
             }
         };

@@ -1,11 +1,14 @@
 //! Decides which parts of a table's definition are carried over, and lists the rest.
 
+use super::super::table::Fidelity;
 use super::super::{Column, Engine, ForeignKey, Table, Type};
 use super::allowlist::{has_lost_its_type, is_harmless};
 use super::condition::translated;
 use super::defaults::{DefaultOutcome, DefaultValue, default_for};
+use super::definition::is_plain_index;
 use super::tokens::{DdlToken, closing, listed, name, table_name, tokenize, written};
-use super::{ColumnDefinition, TableDefinition};
+use super::types::{self, is_harmless_in};
+use super::{ColumnDefinition, ConstraintKind, SpecialIndex, TableDefinition};
 
 /// The parts of a table's definition that its copy gets.
 #[derive(Debug)]
@@ -19,10 +22,14 @@ pub struct Carried<'t> {
     columns: Vec<CarriedColumn>,
     /// Conditions on rows.
     pub checks: Vec<String>,
+    /// What precedes each of `checks`: its name, or nothing.
+    check_names: Vec<String>,
     /// Notes about what the copy lacks, apart from `lost_indexes`.
     pub(super) lost: Vec<String>,
     /// The statements of the unique indexes that the copy lacks.
     pub(super) lost_indexes: Vec<String>,
+    /// The unique ones that the copy gets.
+    special_indexes: Vec<SpecialIndex>,
 }
 
 /// What a column gets.
@@ -36,13 +43,27 @@ pub struct CarriedColumn {
     pub generated: Option<String>,
     /// MySQL's `ON UPDATE CURRENT_TIMESTAMP`.
     pub is_touched: bool,
+    /// The column's type in B, where its kind alone would choose another one.
+    pub(crate) declared: Option<String>,
+    /// PostgreSQL's collation.
+    pub(crate) collation: Option<String>,
+    pub(crate) numbering: Numbering,
+}
+
+/// How PostgreSQL numbers a column.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Numbering {
+    #[default]
+    ByDefault,
+    Always,
+    Serial,
 }
 
 impl<'t> Carried<'t> {
     /// For a table in a database of this engine.
     pub fn of(table: &'t Table, to: Engine) -> Carried<'t> {
         let (columns, checks, lost, lost_indexes) = Default::default();
-        let definition = TableDefinition::of(table);
+        let definition = TableDefinition::for_copy(table, to);
         let is_same_engine = definition.as_ref().is_some_and(|definition| definition.engine == to);
         let mut carried = Carried {
             table,
@@ -51,8 +72,10 @@ impl<'t> Carried<'t> {
             is_same_engine,
             columns,
             checks,
+            check_names: Vec::new(),
             lost,
             lost_indexes,
+            special_indexes: Vec::new(),
         };
         for column in &table.columns {
             let made_column = definition
@@ -63,8 +86,8 @@ impl<'t> Carried<'t> {
         }
         if let Some(definition) = &definition {
             carried.take_checks(definition);
-            carried.lose_indexes(definition.engine);
-            definition.unique.iter().for_each(|key| carried.lose_mysql_index(key));
+            carried.take_unique_indexes(definition.engine);
+            definition.unique.iter().for_each(|key| carried.take_mysql_index(key));
         }
         let keys = [&table.key].into_iter().chain(&table.unique);
         let missing: Vec<_> = keys.filter(|key| !carried.has_all(key)).collect();
@@ -93,6 +116,83 @@ impl<'t> Carried<'t> {
         (key, self.table.unique.iter().filter(|key| self.has_all(key)).collect())
     }
 
+    /// Whether the copy gets the names, collations and user-defined types of a table of its own engine.
+    pub(crate) fn is_verbatim(&self) -> bool {
+        self.is_same_engine && self.table.fidelity() == Fidelity::Full
+    }
+
+    /// MySQL's collation for the table's later columns.
+    pub(crate) fn table_collation(&self) -> Option<&str> {
+        self.definition.as_ref().filter(|_| self.is_verbatim())?.collation.as_deref()
+    }
+
+    /// `CONSTRAINT name `, or nothing.
+    fn naming(&self, own: Option<&str>) -> String {
+        self.kept_name(own).map_or(String::new(), |own| format!("CONSTRAINT {own} "))
+    }
+
+    fn kept_name(&self, own: Option<&str>) -> Option<String> {
+        let details = self.table.details.as_ref().filter(|it| it.fidelity == Fidelity::Full)?;
+        own.filter(|own| !details.taken_names.iter().any(|it| it == own))
+            .map(|own| name(own, self.to))
+    }
+
+    /// The clauses of CREATE TABLE for the keys and checks, and the statements for the unique indexes that follow it.
+    pub(crate) fn constraints(&self) -> (Vec<String>, Vec<String>) {
+        let (key, unique) = self.keys();
+        let (mut clauses, mut indexes) = (Vec::new(), Vec::new());
+        for columns in
+            std::iter::once(key).chain(unique.iter().map(|it| &it[..])).filter(|it| !it.is_empty())
+        {
+            let named = self.definition.as_ref().and_then(|it| it.named(false, columns));
+            let (own, list) = (named.map(|it| &*it.name), self.names(columns));
+            // A table without a primary key gets one, unless it is copied verbatim.
+            let is_unique =
+                self.is_verbatim() && named.is_some_and(|it| it.kind != ConstraintKind::Primary);
+            let is_index = self.to == Engine::Postgres
+                && named.is_some_and(|it| it.kind == ConstraintKind::UniqueIndex);
+            match self.kept_name(own) {
+                _ if columns == key && !is_unique => {
+                    let naming =
+                        if self.to == Engine::Mysql { String::new() } else { self.naming(own) };
+                    clauses.push(format!("{naming}PRIMARY KEY ({list})"));
+                }
+                Some(own) if is_index => {
+                    indexes.push(format!(
+                        "CREATE UNIQUE INDEX {own} ON {} ({list})",
+                        table_name(&self.table.name, self.to)
+                    ));
+                }
+                _ => clauses.push(format!("{}UNIQUE ({list})", self.naming(own))),
+            }
+        }
+        for index in &self.special_indexes {
+            match self.to {
+                Engine::Mysql => clauses.push(index.clause()),
+                _ => indexes.push(index.statement(&self.table.name, self.to)),
+            }
+        }
+        let checks = self.check_names.iter().zip(&self.checks);
+        clauses.extend(checks.map(|(naming, check)| format!("{naming}CHECK ({check})")));
+        (clauses, indexes)
+    }
+
+    /// What precedes FOREIGN KEY: the key's name, or nothing.
+    pub(crate) fn reference_naming(&self, key: &ForeignKey) -> String {
+        self.naming(
+            self.definition
+                .as_ref()
+                .and_then(|it| it.named(true, &key.columns))
+                .map(|it| &*it.name),
+        )
+    }
+
+    /// Whether PostgreSQL checks this foreign key only at COMMIT.
+    pub(crate) fn is_deferred(&self, key: &ForeignKey) -> bool {
+        let reference = self.definition.as_ref().and_then(|it| it.reference(&key.columns));
+        self.table.fidelity() != Fidelity::Shared && reference.is_some_and(|it| it.is_deferred)
+    }
+
     /// What a foreign key does with rows whose parent goes, as it is written behind it.
     pub fn actions(&self, key: &ForeignKey) -> String {
         let actions =
@@ -114,12 +214,15 @@ impl<'t> Carried<'t> {
     ) -> CarriedColumn {
         let mut carried = CarriedColumn::default();
         let Some((definition, own)) = definition else { return carried };
-        if has_lost_its_type(column, definition.engine, self.to) {
+        carried.declared = types::chosen(self.table, column, self.to);
+        carried.collation = own.collation.clone().filter(|_| self.is_verbatim());
+        let keeps_type = self.is_same_engine && carried.declared.is_some();
+        if !keeps_type && has_lost_its_type(column, definition.engine, self.to) {
             self.lose_type(column);
         }
         if let Some(expression) = &own.generated {
             let sql = written(expression, self.to);
-            match self.is_same_engine && is_harmless(expression) {
+            match self.is_same_engine && is_harmless_in(self.table, expression) {
                 true => carried.generated = Some(sql),
                 false => self.lose_column(column, &sql),
             }
@@ -147,12 +250,39 @@ impl<'t> Carried<'t> {
                     && column.declared.starts_with("bigint")
                     && self.to != Engine::Sqlite;
             carried.is_numbered = is_integer && (is_key || self.to == Engine::Postgres);
+            carried.numbering = match self.is_verbatim() {
+                true if own.is_always_numbered => Numbering::Always,
+                true if !own.is_numbered && column.not_null && carried.declared.is_none() => {
+                    Numbering::Serial
+                }
+                _ => Numbering::ByDefault,
+            };
             if !carried.is_numbered {
                 self.lost.push(format!(
                     "{}: not carried over: the automatic numbering of {}",
                     self.table.name, column.name
                 ));
             }
+            return carried;
+        }
+        // MySQL prints bytes that are no text, and characters such as emojis, as placeholders.
+        let has = |it| {
+            default.iter().any(|token| matches!(token, DdlToken::Text(text) if text.contains(it)))
+        };
+        if definition.engine == Engine::Mysql && (has('?') || has(char::REPLACEMENT_CHARACTER)) {
+            let (table, own) = (&self.table.name, &column.name);
+            if column.kind == Type::Bytes {
+                self.lost.push(format!(
+                    "{table}: not carried over: the DEFAULT of {own}, which A cannot print"
+                ));
+                return carried;
+            }
+            self.lost.push(format!(
+                "{table}: check the DEFAULT of {own}: A prints some characters as ?"
+            ));
+        }
+        if self.is_verbatim() && !is_harmless(default) && is_harmless_in(self.table, default) {
+            carried.default = Some(DefaultValue::Expression(written(default, self.to)));
             return carried;
         }
         match default_for(default, column, definition.engine, self.to) {
@@ -168,24 +298,35 @@ impl<'t> Carried<'t> {
         carried
     }
 
-    /// Lists partial and expression unique indexes: without them B accepts rows that A would refuse.
-    fn lose_indexes(&mut self, from: Engine) {
+    /// Takes or lists the partial and expression unique indexes: without them B accepts rows that A would refuse.
+    fn take_unique_indexes(&mut self, from: Engine) {
         let table = self.table;
         for sql in table.made_by.iter().skip(1) {
-            if !tokenize(sql, from).is_some_and(|tokens| is_plain_index(&tokens)) {
-                self.lost_indexes.push(sql.clone());
+            if tokenize(sql, from).is_some_and(|tokens| is_plain_index(&tokens)) {
+                continue;
+            }
+            let has_all_columns = self.columns().count() == table.columns.len();
+            match SpecialIndex::of_postgres(table, self.to, sql).filter(|_| has_all_columns) {
+                Some(index) => self.special_indexes.push(index),
+                None => self.lost_indexes.push(sql.clone()),
             }
         }
     }
 
-    /// Lists a unique key of MySQL's if it covers a prefix or an expression.
-    fn lose_mysql_index(&mut self, key: &[DdlToken]) {
+    /// Takes or lists a unique key of MySQL's if it covers a prefix or an expression.
+    fn take_mysql_index(&mut self, key: &[DdlToken]) {
         let open = DdlToken::Sign("(");
         let Some(start) = key.iter().position(|token| *token == open) else { return };
         let Some(end) = closing(key, start) else { return };
         let parts = &key[start + 1..end];
         if !parts.contains(&open) {
             return;
+        }
+        let has_all_columns = self.columns().count() == self.table.columns.len();
+        if let Some(index) =
+            SpecialIndex::of_mysql(self.table, self.to, key).filter(|_| has_all_columns)
+        {
+            return self.special_indexes.push(index);
         }
         let part = |part: &[DdlToken]| match part {
             [DdlToken::Name(column), DdlToken::Sign("("), DdlToken::Number(length), ..]
@@ -227,7 +368,7 @@ impl<'t> Carried<'t> {
     }
 
     fn take_checks(&mut self, definition: &TableDefinition) {
-        for check in &definition.checks {
+        for super::Check { name: own, condition: check } in &definition.checks {
             let mentions = |name: &str| {
                 check
                     .iter()
@@ -249,13 +390,16 @@ impl<'t> Carried<'t> {
                     .references
                     .iter()
                     .any(|r| !r.actions.is_empty() && r.columns.iter().any(changes));
-            let sql = match definition.engine == self.to && is_harmless(check) {
+            let sql = match definition.engine == self.to && is_harmless_in(self.table, check) {
                 _ if is_impossible => None,
                 true => Some(written(check, self.to)),
                 false => translated(check, self.table, definition, self.to),
             };
             match sql {
-                Some(sql) => self.checks.push(sql),
+                Some(sql) => {
+                    self.checks.push(sql);
+                    self.check_names.push(self.naming(own.as_deref()));
+                }
                 None => {
                     let what = format!("CHECK ({})", written(check, self.to));
                     self.lose(&what, &format!("ADD {what}"));
@@ -294,16 +438,4 @@ pub(super) fn is_json_check(check: &[DdlToken]) -> bool {
 /// Whether a sequence of PostgreSQL's gives the value, as in a `serial` column.
 pub(super) fn is_next_number(default: &[DdlToken]) -> bool {
     matches!(default, [word, ..] | [DdlToken::Sign("("), word, ..] if word.is("nextval"))
-}
-
-/// Whether CREATE INDEX covers whole columns of all rows, which makes it one of [`Table::unique`].
-fn is_plain_index(tokens: &[DdlToken]) -> bool {
-    let Some(start) = tokens.iter().position(|token| *token == DdlToken::Sign("(")) else {
-        return false;
-    };
-    let Some(end) = closing(tokens, start) else { return false };
-    let is_modifier =
-        |token: &DdlToken| ["ASC", "DESC", "COLLATE"].iter().any(|word| token.is(word));
-    let is_column = |item: &[DdlToken]| item.get(1).is_none_or(is_modifier);
-    end + 1 == tokens.len() && listed(&tokens[start + 1..end]).into_iter().all(is_column)
 }

@@ -24,11 +24,15 @@ pub fn schema_differences<'t>(
     b: &Table,
     copy_of: &dyn Fn(&str) -> Option<&'t Table>,
 ) -> Vec<SchemaDifference> {
-    let (Some(of_a), Some(of_b)) = (&TableDefinition::of(a), &TableDefinition::of(b)) else {
+    let (Some(of_a), Some(of_b)) = (&mut TableDefinition::of(a), &mut TableDefinition::of(b))
+    else {
         let text = format!("{}: the definitions in A and B could not be compared", a.name);
         return vec![SchemaDifference { text, breaks_writes: false }];
     };
-    let mut comparison = SchemaComparison { a, b, of_a, of_b, to: of_b.engine, found: Vec::new() };
+    let (from, to) = (of_a.engine, of_b.engine);
+    of_a.check_unsigned(a, to);
+    of_b.check_unsigned(b, from);
+    let mut comparison = SchemaComparison { a, b, of_a, of_b, to, found: Vec::new() };
     comparison.columns();
     comparison.unique_keys();
     comparison.missing_foreign_keys(copy_of);
@@ -279,7 +283,7 @@ impl SchemaComparison<'_> {
     fn checks(&mut self) {
         let SchemaComparison { b, to, .. } = *self;
         let [in_a, in_b] = [self.of_a, self.of_b].map(|definition| {
-            let checks = definition.checks.iter().filter(|check| !is_json_check(check));
+            let checks = definition.conditions().filter(|check| !is_json_check(check));
             checks
                 .map(|check| (&check[..], translated(check, b, definition, to)))
                 .collect::<Vec<_>>()

@@ -23,7 +23,7 @@ pub fn check_names(tables: &[Table], to: Engine) -> Result<()> {
     Ok(())
 }
 
-fn is_too_long(name: &str, to: Engine) -> bool {
+pub(super) fn is_too_long(name: &str, to: Engine) -> bool {
     match to {
         Engine::Sqlite => false,
         Engine::Postgres => name.len() > 63,

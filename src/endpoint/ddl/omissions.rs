@@ -1,14 +1,17 @@
 //! Writes the notes that name what `--create` leaves out.
 
 use super::super::sqlite::makes_the_table;
+use super::super::table::Fidelity;
 use super::super::{Column, Engine, ForeignKey, Table};
 use super::allowlist::has_lost_its_type;
+use super::fidelity::constraint_names;
 use super::structure::{are_stored, is_shareable, shared_column};
 use super::tokens::{DdlToken, tokenize, written};
-use super::{AddedColumn, Carried, ColumnDefinition, TableDefinition, source_engine};
+use super::{AddedColumn, Carried, ColumnDefinition, TableDefinition, source_engine, types};
 
 /// Clauses that are never translated, by the keywords that identify them.
-const CLAUSES: [&[&str]; 7] = [
+const CLAUSES: [&[&str]; 8] = [
+    &["NOT", "VALID"],
     &["ON", "CONFLICT"],
     &["INITIALLY", "DEFERRED"],
     &["MATCH", "FULL"],
@@ -29,6 +32,8 @@ pub fn left_out(tables: &[Table], to: Engine) -> Vec<String> {
             notes.extend_from_slice(&carried.lost);
             features.extend(never_translated(table));
             features.extend(lost_in_translation(table, &carried, to));
+            features.retain(|what| !is_kept_after_all(what, table, &carried, to));
+            features.extend(lost_names(table, to));
         }
         notes.extend(
             features.iter().map(|what| format!("{}: not carried over: {what}", table.name)),
@@ -37,11 +42,83 @@ pub fn left_out(tables: &[Table], to: Engine) -> Vec<String> {
     notes
 }
 
+/// Whether the copy has a feature that most copies lack. `what` is the feature's description.
+fn is_kept_after_all(what: &str, table: &Table, carried: &Carried<'_>, to: Engine) -> bool {
+    let keeps_deferral = to == Engine::Postgres && table.fidelity() != Fidelity::Shared;
+    let keeps = |(column, of_it): (&Column, &super::CarriedColumn)| {
+        let is_of_it = what.strip_suffix(&column.name).is_some_and(|rest| rest.ends_with(" of "));
+        let is_kept = what.starts_with("COLLATE ") && of_it.collation.is_some()
+            || what.starts_with("GENERATED ALWAYS ") && carried.is_verbatim();
+        is_of_it && is_kept
+    };
+    let folds_as_before = |key: &Vec<String>| {
+        let is_kept = |(column, of_it): (&Column, &super::CarriedColumn)| {
+            !key.contains(&column.name)
+                || !column.folds_case
+                || carried.is_same_engine && of_it.declared.is_some()
+        };
+        what.starts_with("the case-insensitive comparison")
+            && what.contains(&unique(key))
+            && carried.columns().all(is_kept)
+    };
+    what == "INITIALLY DEFERRED" && keeps_deferral
+        || carried.columns().any(keeps)
+        || table.keys().any(folds_as_before)
+}
+
+/// SQLite's constraints cannot be dropped by name, and MariaDB makes up the names of unnamed checks.
+fn lost_names(table: &Table, to: Engine) -> Option<String> {
+    let details = table.details.as_ref().filter(|_| to != Engine::Sqlite)?;
+    let mut names = if details.fidelity == Fidelity::Full {
+        details.taken_names.clone()
+    } else {
+        constraint_names(table)
+    };
+    names.retain(|name| !name.starts_with("CONSTRAINT_"));
+    (!names.is_empty()).then(|| format!("the names of the constraints {}", names.join(", ")))
+}
+
+/// The features of A's table that its copy lacks, and that [`schema_differences`](super::schema_differences) does not
+/// compare. Both tables need their DDL.
+pub(crate) fn left_behind(a: &Table, b: &Table) -> Vec<String> {
+    let features = |table: &Table| {
+        let definition = TableDefinition::of(table);
+        let mut features = [never_copied(table), never_translated(table)].concat();
+        for column in &table.columns {
+            let own = definition.as_ref().and_then(|it| it.column(&column.name));
+            if own.is_some_and(|it| it.is_touched) {
+                features.push(format!("ON UPDATE CURRENT_TIMESTAMP of {}", column.name));
+            }
+            if column.folds_case && !column.declared.ends_with("_bin")
+                || own.is_some_and(|it| it.folds_case)
+            {
+                features.push(format!("the case-insensitive collation of {}", column.name));
+            }
+        }
+        features
+    };
+    let in_b = features(b);
+    let mut lacking = features(a);
+    lacking.retain(|feature| !in_b.contains(feature));
+    if let Some((from, to)) = source_engine(a).zip(source_engine(b)) {
+        let differs = |column: &&Column| {
+            b.column(&column.name).is_some_and(|copy| copy.declared != column.declared)
+        };
+        for column in
+            a.columns.iter().filter(differs).filter(|column| has_lost_its_type(column, from, to))
+        {
+            let declared = column.declared.split(" COLLATE ").next().unwrap_or_default();
+            lacking.push(format!("the type {declared} of {}", column.name));
+        }
+    }
+    lacking.into_iter().map(|feature| format!("{}: {feature}", a.name)).collect()
+}
+
 /// The same for a table that sites share. The note suggests no statements, because A's would lack the site column.
 pub fn left_out_for_site(table: &Table, to: Engine) -> Option<String> {
     let mut features = of_columns(table, to, true);
     let definition = TableDefinition::of(table);
-    let checks = definition.iter().flat_map(|definition| &definition.checks);
+    let checks = definition.iter().flat_map(TableDefinition::conditions);
     features.extend(checks.map(|check| format!("CHECK ({})", written(check, to))));
     for key in &table.foreign_keys {
         if !are_stored(table, &key.columns) {
@@ -69,8 +146,9 @@ pub fn left_out_of_added_columns(additions: &Table, to: Engine, is_site: bool) -
     let has_new = |names: &[String]| names.iter().any(|name| is_new(name));
     let mut features = of_columns(additions, to, is_site);
     let mentions_new = |tokens: &[DdlToken]| tokens.iter().filter_map(DdlToken::name).any(is_new);
-    let checks = TableDefinition::of(additions).map(|it| it.checks).unwrap_or_default();
-    let checks = checks.iter().filter(|check| mentions_new(check));
+    let definition = TableDefinition::for_copy(additions, to);
+    let checks =
+        definition.iter().flat_map(TableDefinition::conditions).filter(|check| mentions_new(check));
     features.extend(checks.map(|check| format!("CHECK ({})", written(check, to))));
     features.extend(additions.keys().filter(|key| has_new(key)).map(|key| unique(key)));
     features
@@ -104,7 +182,8 @@ fn of_columns(table: &Table, to: Engine, is_site: bool) -> Vec<String> {
     let loses_type = |column: &Column| {
         // A site's column without a trusted type is converted as if it went to another engine.
         let is_converted = is_site && shared_column(column, Some(from), to).declared.is_empty();
-        has_lost_its_type(column, from, if is_converted { Engine::Sqlite } else { to })
+        let is_kept = from == to && types::chosen(table, column, to).is_some();
+        !is_kept && has_lost_its_type(column, from, if is_converted { Engine::Sqlite } else { to })
     };
     let features = [
         listed("NOT NULL of", table, |c| {
@@ -154,7 +233,10 @@ fn never_translated(table: &Table) -> Vec<String> {
     if from == Engine::Mysql {
         // MySQL quotes all names, so a single word is a keyword. It writes some clauses inside comments.
         features.extend(
-            ["COMMENT", "INVISIBLE"].into_iter().filter(|word| has(&[word])).map(String::from),
+            ["COMMENT", "INVISIBLE", "IGNORED", "VIRTUAL"]
+                .into_iter()
+                .filter(|word| has(&[word]))
+                .map(String::from),
         );
         if table.made_by[0]
             .lines()

@@ -21,6 +21,9 @@ pub fn resolve_references(tables: &mut [Table], existing: &[Table], to: Engine) 
                 if source_engine(&child) == Some(Engine::Sqlite) && to != Engine::Sqlite {
                     adopt_types(&key, &mut child, parent);
                 }
+                if source_engine(&child) == Some(Engine::Postgres) && to == Engine::Mysql {
+                    adopt_widths(&key, &mut child, parent);
+                }
             }
             child.foreign_keys.push(key);
         }
@@ -94,6 +97,20 @@ fn adopt_types(key: &ForeignKey, child: &mut Table, parent: &Table) {
             column.kind = referenced.kind;
             column.size = referenced.size;
             column.scale = referenced.scale;
+        }
+    }
+}
+
+/// MySQL requires a referring integer to be exactly as wide as its parent.
+fn adopt_widths(key: &ForeignKey, child: &mut Table, parent: &Table) {
+    for (name, parent_name) in key.columns.iter().zip(&key.parent_columns) {
+        let referenced = parent.column(parent_name).filter(|column| column.kind == Type::Integer);
+        let column = child
+            .columns
+            .iter_mut()
+            .find(|column| column.name == *name && column.kind == Type::Integer);
+        if let Some((column, referenced)) = column.zip(referenced) {
+            column.declared.clone_from(&referenced.declared);
         }
     }
 }

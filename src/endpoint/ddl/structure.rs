@@ -65,7 +65,7 @@ pub fn structure_of(table: &Table, site: &Column, to: Engine) -> Table {
         rows: None,
         bytes: None,
         made_by: vec![cascades(table, &site.name, to)],
-        details: Some(TableDetails { indexes, unsupported: Vec::new() }),
+        details: Some(TableDetails { indexes, ..TableDetails::default() }),
     }
 }
 

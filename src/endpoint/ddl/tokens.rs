@@ -18,9 +18,10 @@ pub enum DdlToken {
 
 /// The longest first.
 const SIGNS: &[&str] = &[
-    "->>", "<=>", "!~~", "::", "<=", ">=", "<>", "!=", "==", "||", "->", "~~", "(", ")", "[", "]",
-    ",", ".", ";", "=", "<", ">", "+", "-", "*", "/", "%", "&", "|", "~", "@", "?", "^", "#", "!",
-    ":",
+    "!~~*", "->>", "<=>", "!~~", "~~*", "!~*", "#>>", "<<=", ">>=", "-|-", "~*", "!~", "#>", "@>",
+    "<@", "?|", "?&", "&&", "@@", "<<", ">>", "::", "<=", ">=", "<>", "!=", "==", "||", "->", "~~",
+    "(", ")", "[", "]", ",", ".", ";", "=", "<", ">", "+", "-", "*", "/", "%", "&", "|", "~", "@",
+    "?", "^", "#", "!", ":",
 ];
 
 impl DdlToken {
@@ -97,7 +98,7 @@ fn token(text: &str, first: char, engine: Engine) -> Option<(DdlToken, usize)> {
             (DdlToken::Text(inside), end + 1)
         }
         // MySQL's literals of bits and bytes.
-        'b' | 'x' if engine == Engine::Mysql && text[1..].starts_with('\'') => {
+        'b' | 'x' | 'X' if engine == Engine::Mysql && text[1..].starts_with('\'') => {
             let (digits, end) = quoted_by(&text[1..], '\'', false)?;
             let token = match first {
                 _ if digits.is_empty() => DdlToken::Text(digits),

@@ -143,6 +143,10 @@ impl Endpoint for HttpEndpoint {
         self.engine
     }
 
+    fn knows_exact_types(&self) -> bool {
+        self.session.borrow().knows_exact_types
+    }
+
     fn tables(&mut self) -> Result<Vec<Table>> {
         if self.is_current() {
             let (tables, skipped) = self.known.catalogue(self.session.get_mut())?;
@@ -297,6 +301,11 @@ impl Endpoint for HttpEndpoint {
     fn advance_counters(&mut self, counters: &[Counter]) -> Result<()> {
         self.end()?;
         self.ask(&Call::AdvanceCounters { counters: counters.to_vec() })
+    }
+
+    fn drop_order_indexes(&mut self, tables: &[String]) -> Result<()> {
+        self.end()?;
+        self.ask_if_known::<()>(&Call::DropOrderIndexes { tables: tables.to_vec() }).map(drop)
     }
 
     fn registry(&mut self, request: &RegistryRequest) -> Result<RegistryReply> {

@@ -43,6 +43,7 @@ pub(super) struct RemoteSession {
     write: bool,
     site: Option<Site>,
     protocol: u32,
+    pub knows_exact_types: bool,
     transport: Transport,
     /// It holds a snapshot there, which is gone with it.
     pub has_snapshot: bool,
@@ -76,6 +77,7 @@ impl RemoteSession {
             write: access == Access::Write,
             site: site.cloned(),
             protocol: PROTOCOL,
+            knows_exact_types: false,
             has_snapshot: false,
         };
         session.close_earlier_sessions();
@@ -131,6 +133,7 @@ impl RemoteSession {
             .hint("upgrade the gateway or its client, whichever is older"));
         }
         self.protocol = protocol;
+        self.knows_exact_types = welcome.knows_exact_types;
         self.session_path = format!("{}/{}", self.gateway_path, welcome.session);
         Ok(welcome.engine)
     }

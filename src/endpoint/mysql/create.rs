@@ -29,10 +29,12 @@ struct ColumnLayout {
     in_row: bool,
     /// Whether another MySQL or MariaDB declares the column.
     is_own: bool,
+    /// Whether it keeps its type and collation even if some servers lack them.
+    is_verbatim: bool,
 }
 
 fn declared(column: &Column, layout: &ColumnLayout, dialect: Dialect) -> String {
-    let own = if layout.is_own { own(column, dialect) } else { None };
+    let own = if layout.is_own { own(column, layout.is_verbatim, dialect) } else { None };
     own.unwrap_or_else(|| written(column, layout, dialect))
 }
 
@@ -42,7 +44,7 @@ fn definition(
     layout: &ColumnLayout,
     dialect: Dialect,
 ) -> String {
-    let declared = declared(column, layout, dialect);
+    let declared = carried.declared.clone().unwrap_or_else(|| declared(column, layout, dialect));
     let name = quoted(&column.name);
     if let Some(expression) = &carried.generated {
         return format!("{name} {declared} GENERATED ALWAYS AS ({expression}) STORED");
@@ -66,10 +68,11 @@ fn definition(
 }
 
 /// The type that another server declares.
-fn own(column: &Column, dialect: Dialect) -> Option<String> {
+fn own(column: &Column, is_verbatim: bool, dialect: Dialect) -> Option<String> {
     let parts = Declared::of(&column.declared);
     let head = column.declared.split(" COLLATE ").next()?;
-    let is_known = parts.is_integer()
+    let is_known = is_verbatim
+        || parts.is_integer()
         || parts.is_text()
         || parts.holds_bytes()
         || ["decimal", "float", "double", "bit", "date", "time", "datetime", "timestamp", "json"]
@@ -77,12 +80,20 @@ fn own(column: &Column, dialect: Dialect) -> Option<String> {
     let declared = own_type(head, Engine::Mysql).filter(|_| is_known)?;
     Some(match parts.collation {
         Some(collation) if parts.is_text() => {
-            let collation = dialect.collation_like(collation);
+            let collation = if is_verbatim && is_name(collation) {
+                collation
+            } else {
+                dialect.collation_like(collation)
+            };
             let charset = collation.split('_').next().unwrap_or_default();
             format!("{declared} CHARACTER SET {charset} COLLATE {collation}")
         }
         _ => declared,
     })
+}
+
+fn is_name(collation: &str) -> bool {
+    collation.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
 }
 
 fn written(column: &Column, layout: &ColumnLayout, dialect: Dialect) -> String {
@@ -99,13 +110,14 @@ fn written(column: &Column, layout: &ColumnLayout, dialect: Dialect) -> String {
     match column.kind {
         Type::Integer => "BIGINT".into(),
         Type::Decimal { .. } if is_unsigned_bigint(column) => "BIGINT UNSIGNED".into(),
-        Type::Decimal { .. } | Type::Fixed { .. } => match (column.size, column.scale.unwrap_or(0))
-        {
-            (Some(size @ 1..=65), scale @ 0..=30) if scale <= size => {
-                format!("DECIMAL({size},{scale})")
+        Type::Decimal { .. } | Type::Fixed { .. } | Type::Number { .. } => {
+            match (column.size, column.scale.unwrap_or(0)) {
+                (Some(size @ 1..=65), scale @ 0..=30) if scale <= size => {
+                    format!("DECIMAL({size},{scale})")
+                }
+                _ => "DECIMAL(65,30)".into(),
             }
-            _ => "DECIMAL(65,30)".into(),
-        },
+        }
         Type::Real { single: true } => "FLOAT".into(),
         Type::Real { single: false } => "DOUBLE".into(),
         Type::Text { .. } | Type::Stored => text(),
@@ -117,7 +129,7 @@ fn written(column: &Column, layout: &ColumnLayout, dialect: Dialect) -> String {
         Type::Time { digits } => format!("TIME({digits})"),
         Type::Uuid if dialect.has_uuid => "UUID".into(),
         Type::Uuid => "BINARY(16)".into(),
-        Type::Json => "JSON".into(),
+        Type::Json | Type::Document { .. } => "JSON".into(),
     }
 }
 
@@ -129,7 +141,11 @@ fn is_unsigned_bigint(column: &Column) -> bool {
 fn reference(key: &ForeignKey, carried: &Carried<'_>) -> String {
     let (parent, columns) = (quoted(&key.parent), list(&key.parent_columns));
     let actions = carried.actions(key);
-    format!("FOREIGN KEY ({}) REFERENCES {parent} ({columns}){actions}", list(&key.columns))
+    format!(
+        "{}FOREIGN KEY ({}) REFERENCES {parent} ({columns}){actions}",
+        carried.reference_naming(key),
+        list(&key.columns)
+    )
 }
 
 /// The statements that make tables like these: parents first, and what closes a cycle in the end.
@@ -195,21 +211,25 @@ fn create_statement(table: &Table, dialect: Dialect) -> String {
     let layout = |column: &Column| {
         let of_keys = keys().filter(|key| key.contains(&column.name));
         let in_key = of_keys.map(|key| longest_in_key(table, key)).min();
-        ColumnLayout { in_key, in_row, is_own: carried.is_same_engine }
+        ColumnLayout {
+            in_key,
+            in_row,
+            is_own: carried.is_same_engine,
+            is_verbatim: carried.is_verbatim(),
+        }
     };
     let columns = carried.columns();
     let mut parts: Vec<String> = columns
         .map(|(column, of_it)| definition(column, of_it, &layout(column), dialect))
         .collect();
-    if !key.is_empty() {
-        parts.push(format!("PRIMARY KEY ({})", list(key)));
-    }
-    parts.extend(unique.iter().map(|key| format!("UNIQUE ({})", list(*key))));
+    parts.extend(carried.constraints().0);
     let type_of = |column: &Column| declared(column, &layout(column), dialect);
     parts.extend(table.indexes().iter().map(|index| index_clause(table, index, type_of)));
-    parts.extend(carried.checks.iter().map(|check| format!("CHECK ({check})")));
+
     parts.extend(foreign.iter().map(|key| reference(key, &carried)));
-    let collation = format!("DEFAULT CHARACTER SET utf8mb4 COLLATE {}", dialect.exact);
+    let collation = carried.table_collation().filter(|it| is_name(it)).unwrap_or(dialect.exact);
+    let charset = collation.split('_').next().unwrap_or_default();
+    let collation = format!("DEFAULT CHARACTER SET {charset} COLLATE {collation}");
     format!(
         "CREATE TABLE {} (\n  {}\n) ENGINE = InnoDB {collation}",
         quoted(&table.name),
@@ -218,7 +238,7 @@ fn create_statement(table: &Table, dialect: Dialect) -> String {
 }
 
 pub(super) fn add_column_statement(table: &str, column: &Column, dialect: Dialect) -> String {
-    let layout = ColumnLayout { in_key: None, in_row: true, is_own: false };
+    let layout = ColumnLayout { in_key: None, in_row: true, is_own: false, is_verbatim: false };
     let definition = definition(column, &CarriedColumn::default(), &layout, dialect);
     format!("ALTER TABLE {} ADD COLUMN {definition}", quoted(table))
 }
@@ -226,7 +246,12 @@ pub(super) fn add_column_statement(table: &str, column: &Column, dialect: Dialec
 pub(super) fn add_columns_statement(additions: &Table, dialect: Dialect) -> Result<String> {
     check_names(std::slice::from_ref(additions), Engine::Mysql)?;
     let clause = |added: AddedColumn| {
-        let layout = ColumnLayout { in_key: None, in_row: true, is_own: added.is_same_engine };
+        let layout = ColumnLayout {
+            in_key: None,
+            in_row: true,
+            is_own: added.is_same_engine,
+            is_verbatim: false,
+        };
         format!("ADD COLUMN {}", definition(&added.column, &added.carried, &layout, dialect))
     };
     let clauses: Vec<String> =

@@ -17,6 +17,7 @@
 //! transactions are read and written anyway, and [`warnings`](crate::endpoint::Endpoint::warnings) tell what that
 //! means. The bytes on the wire, which the driver does not count.
 
+mod activity;
 mod apply;
 mod binlog;
 mod catalogue;
@@ -117,6 +118,10 @@ impl Endpoint for MysqlEndpoint {
         Some(self)
     }
 
+    fn knows_exact_types(&self) -> bool {
+        true
+    }
+
     fn tables(&mut self) -> Result<Vec<Table>> {
         catalogue::tables(&mut self.session)
     }
@@ -156,6 +161,20 @@ impl Endpoint for MysqlEndpoint {
     fn nth_key(&mut self, plan: &Plan, after: Option<&Key>, n: usize) -> Result<Option<Key>> {
         self.pin(plan)?;
         read::nth_key(&mut self.session, &mut self.unordered, plan, after, n)
+    }
+
+    fn read_next(
+        &mut self,
+        plan: &Plan,
+        after: Option<&Key>,
+        n: usize,
+        sink: &mut Sink<'_>,
+    ) -> Result<Option<Key>> {
+        self.pin(plan)?;
+        match read::page(&mut self.session, &mut self.unordered, plan, (after, n), sink)? {
+            Some(end) => Ok(end),
+            None => super::read_in_two_steps(self, plan, after, n, sink),
+        }
     }
 
     fn rows(&mut self, plan: &Plan, keys: &[Key], sink: &mut Sink<'_>) -> Result<()> {

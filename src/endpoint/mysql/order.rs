@@ -5,6 +5,7 @@
 //! bigint, date, datetime(6)     the same     itself                            itself
 //! varchar … utf8mb4_nopad_bin   text         itself                            itself
 //! varchar … utf8mb4_general_ci  text         its UTF-8 bytes (no index)        itself: all that fold to it
+//! bigint unsigned, decimal      number       itself                            itself
 //! bigint unsigned               decimal      its digits as bytes               itself
 //! varchar(36)                   uuid         its bytes without dashes          its usual spellings
 //! datetime(6)                   date, …      us                                reading all of it
@@ -41,6 +42,7 @@ pub(super) fn by(column: &PlannedColumn) -> SortBy {
         Type::Integer | Type::Boolean if declared.is_integer() || declared.word == "bit" => {
             SortBy::Column(name)
         }
+        Type::Number { .. } => SortBy::Column(name),
         Type::Decimal { exact: true } if declared.is_integer() => {
             // With the zero there are no zeros before the digits.
             SortBy::Bytes(format!("CAST({name} + 0 AS BINARY)"))
@@ -77,7 +79,8 @@ pub(super) fn integer_key(plan: &Plan) -> Option<String> {
     let [column] = &plan.columns[..plan.key] else { return None };
     let declared = Declared::of(&column.declared);
     let is_plain = declared.is_integer() && declared.word != "year";
-    (is_plain && column.agreed == Type::Integer).then(|| quoted(&column.name))
+    (is_plain && matches!(column.agreed, Type::Integer | Type::Number { .. }))
+        .then(|| quoted(&column.name))
 }
 
 /// A value to compare such a column with; none if the server could not.
@@ -85,6 +88,7 @@ pub(super) fn bound(column: &PlannedColumn, value: &Value) -> Option<Sql> {
     let declared = Declared::of(&column.declared);
     match (column.agreed, value) {
         (Type::Integer | Type::Boolean, Value::Integer(i)) => Some(Sql::Int(*i)),
+        (Type::Number { .. }, _) => decimal(declared, value).filter(|_| fits(declared, value)),
         (Type::Decimal { .. } | Type::Text { .. }, Value::Text(text)) => Some(Sql::from(text)),
         (Type::Date | Type::Timestamp { .. } | Type::Timestamptz { .. }, Value::Text(text)) => {
             is_moment(text).then(|| Sql::from(text))
@@ -110,7 +114,9 @@ pub(super) fn spellings(column: &PlannedColumn, value: &Value) -> Option<Vec<Sql
                 _ => only(None),
             }
         }
-        (Type::Decimal { .. } | Type::Fixed { .. }, _) if declared.word != "double" => {
+        (Type::Decimal { .. } | Type::Fixed { .. } | Type::Number { .. }, _)
+            if declared.word != "double" =>
+        {
             only(decimal(declared, value))
         }
         (Type::Real { single }, Value::Real(r)) if single == (declared.word == "float") => {
@@ -141,12 +147,30 @@ pub(super) fn float(real: f64, single: bool) -> Sql {
 
 /// A decimal's value for a column of integers or decimals.
 pub(super) fn decimal(declared: Declared<'_>, value: &Value) -> Option<Sql> {
-    let Value::Text(text) = value else { return None };
+    let text = match value {
+        Value::Integer(i) => return Some(Sql::Int(*i)),
+        Value::Text(text) => text,
+        _ => return None,
+    };
     let is_number = text.bytes().all(|b| b.is_ascii_digit() || matches!(b, b'-' | b'.'));
     match declared.word {
         "decimal" => is_number.then(|| Sql::from(text)),
         _ => text.parse().map(Sql::Int).or_else(|_| text.parse().map(Sql::UInt)).ok(),
     }
+}
+
+/// Whether the cast of [`place`] leaves this number as it is.
+fn fits(declared: Declared<'_>, value: &Value) -> bool {
+    let Some(size) = declared.size.filter(|_| declared.word == "decimal") else { return true };
+    let text = match value {
+        Value::Integer(i) => i.to_string(),
+        Value::Text(text) => text.clone(),
+        _ => return false,
+    };
+    let digits = text.trim_start_matches(['-', '0']);
+    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+    let scale = declared.scale.unwrap_or(0);
+    whole.len() as u32 + scale <= size && fraction.len() as u32 <= scale
 }
 
 /// Upper and lower case, with dashes and without, and as bytes.
@@ -198,23 +222,23 @@ fn is_past_month_end(text: &str) -> bool {
 }
 
 /// One column of a key with a value: name or expression, what stands for the value, and the value.
-pub(super) type Term = (String, Option<Sql>);
+pub(super) type Term = (String, String, Option<Sql>);
 
 /// The condition for keys above these values (`up` false: for those up to them), as the optimizer wants it to use
 /// an index. A value that is not known cuts the rest off, which lets through more.
 pub(super) fn beyond(terms: &[Term], up: bool, arguments: &mut Vec<Sql>) -> Option<String> {
-    let [(name, Some(value)), rest @ ..] = terms else { return None };
+    let [(name, place, Some(value)), rest @ ..] = terms else { return None };
     let strict = if up { ">" } else { "<" };
     arguments.push(value.clone());
     if rest.is_empty() {
-        return Some(format!("{name} {} ?", if up { ">" } else { "<=" }));
+        return Some(format!("{name} {} {place}", if up { ">" } else { "<=" }));
     }
     arguments.push(value.clone());
     match beyond(rest, up, arguments) {
-        Some(more) => Some(format!("({name} {strict} ? OR ({name} = ? AND {more}))")),
+        Some(more) => Some(format!("({name} {strict} {place} OR ({name} = {place} AND {more}))")),
         None => {
             arguments.pop();
-            Some(format!("{name} {strict}= ?"))
+            Some(format!("{name} {strict}= {place}"))
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::change::Value;
 use crate::endpoint::chunk::Range;
 use crate::endpoint::key_span::KeySpan;
 use crate::endpoint::sort::{OUT_OF_ORDER, check_ascending, sorted, sorted_apart};
-use crate::endpoint::{Key, Plan, PlannedColumn, Row, Sink, Type, canon, version};
+use crate::endpoint::{Key, Plan, PlannedColumn, Row, Sink, Type, canon, page, version};
 use crate::error::Result;
 
 /// Ranges per query.
@@ -156,8 +156,12 @@ fn inside(
 
 fn terms(plan: &Plan, order: &[String], key: &[u8]) -> Result<Vec<order::Term>> {
     let values = canon::decode_key(key)?;
-    let bounds = plan.columns.iter().zip(&values).map(|(c, value)| order::bound(c, value));
-    Ok(order.iter().cloned().zip(bounds).collect())
+    let columns = order.iter().zip(&plan.columns).zip(&values);
+    Ok(columns
+        .map(|((by, column), value)| {
+            (by.clone(), order::place(column), order::bound(column, value))
+        })
+        .collect())
 }
 
 /// The same for rows that no index finds: the ranges are halved again and again, so that each row is compared with
@@ -175,7 +179,7 @@ fn halved(
     let end = lower.last().and_then(|range| range.upto.as_ref());
     let end = end.map(|end| terms(plan, order, end)).transpose()?;
     // An inexact boundary would send rows of the upper half to the lower one, which would drop them.
-    let exact = end.filter(|terms| terms.iter().all(|(_, value)| value.is_some()));
+    let exact = end.filter(|terms| terms.iter().all(|(_, _, value)| value.is_some()));
     let is_lower = exact.and_then(|terms| order::beyond(&terms, false, arguments));
     let lower = halved(plan, order, lower, arguments)?;
     let upper = halved(plan, order, upper, arguments)?;
@@ -183,6 +187,27 @@ fn halved(
         Some(is_lower) => format!("IF({is_lower}, {lower}, {upper})"),
         None => format!("({lower} OR {upper})"),
     })
+}
+
+/// See [`page::limited`]. Also `None` if the server cannot order the keys.
+pub(super) fn page(
+    session: &mut MysqlSession,
+    unordered: &mut HashSet<String>,
+    plan: &Plan,
+    (after, n): (Option<&Key>, usize),
+    sink: &mut Sink<'_>,
+) -> Result<Option<Option<Key>>> {
+    let order = order_of(plan).filter(|_| !unordered.contains(&plan.table));
+    let Some(order) = order else { return Ok(None) };
+    let (condition, arguments) =
+        within(plan, &order, &[Range { after: after.cloned(), upto: None }])?;
+    let sql = format!("{} ORDER BY {} LIMIT {n}", selection(plan, condition), order.join(", "));
+    let read =
+        page::limited(plan, (after, n), |sink| each(session, plan, &sql, arguments, sink), sink);
+    if read.as_ref().is_err_and(|error| error.code() == OUT_OF_ORDER) {
+        unordered.insert(plan.table.clone());
+    }
+    read
 }
 
 /// Counts keys behind another one, up to the n-th.

@@ -8,11 +8,13 @@
 //!
 //! Left out: pools.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Row as SqlRow, Value as Sql};
 
+use super::activity::ActivityProbe;
 use super::failure::{failed, not_reached, unreachable_at};
 use crate::codes;
 use crate::endpoint::sqlite::Access;
@@ -21,8 +23,6 @@ use crate::net::mysql::MysqlPlace;
 use crate::net::rate::RateLimit;
 use crate::net::wait;
 
-/// How long the server may be silent: it may have to sort a large table before the first row.
-const READ_TIMEOUT: Duration = Duration::from_secs(3600);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Without NO_ZERO_DATE, because other sessions may store such dates, and time as UTC. A reader that pauses does
@@ -53,6 +53,7 @@ pub(super) struct MysqlSession {
     place: MysqlPlace,
     access: Access,
     connection: Option<Conn>,
+    probe: Arc<ActivityProbe>,
     snapshot: Snapshot,
     server: ServerInfo,
     /// The driver owns the socket, so the limit applies to the statements and rows that pass through here.
@@ -65,6 +66,11 @@ impl MysqlSession {
     pub fn open(place: MysqlPlace, access: Access) -> Result<MysqlSession> {
         let server = ServerInfo { is_maria: false, version: (0, 0, 0), packet: 0 };
         let mut session = MysqlSession {
+            probe: Arc::new(ActivityProbe {
+                place: place.clone(),
+                connection_id: 0,
+                is_direct: false,
+            }),
             place,
             access,
             connection: None,
@@ -98,11 +104,17 @@ impl MysqlSession {
             if access == Access::Read {
                 connection.query_drop("SET SESSION TRANSACTION READ ONLY").await?;
             }
-            let asked = "SELECT VERSION(), @@max_allowed_packet";
-            connection.query_first::<(String, u64), _>(asked).await
+            let asked = "SELECT VERSION(), @@max_allowed_packet, CONNECTION_ID()";
+            connection.query_first::<(String, u64, u64), _>(asked).await
         });
         let answer = set.ok_or_else(|| silent(&self.place))?;
-        let (version, packet) = answer.map_err(failed)?.expect("it is one row");
+        let (version, packet, id) = answer.map_err(failed)?.expect("it is one row");
+        let (place, connection_id) = (self.place.clone(), connection.id());
+        self.probe = Arc::new(ActivityProbe {
+            place,
+            connection_id,
+            is_direct: id == u64::from(connection_id),
+        });
         self.server = ServerInfo {
             is_maria: version.contains("MariaDB"),
             version: connection.server_version(),
@@ -113,7 +125,7 @@ impl MysqlSession {
     }
 
     /// The connection, recreated if it was lost.
-    fn connected(&mut self) -> Result<&mut Conn> {
+    fn connected(&mut self) -> Result<(&mut Conn, Arc<ActivityProbe>)> {
         if self.snapshot == Snapshot::Lost {
             let what = "the connection was lost, and the snapshot with it";
             return Err(Error::unavailable(codes::ENDPOINT_LOST, what)
@@ -122,7 +134,7 @@ impl MysqlSession {
         if self.connection.is_none() {
             self.connect()?;
         }
-        Ok(self.connection.as_mut().expect("it was just made"))
+        Ok((self.connection.as_mut().expect("it was just made"), self.probe.clone()))
     }
 
     fn lose(&mut self) {
@@ -154,8 +166,8 @@ impl MysqlSession {
         &mut self,
         question: impl AsyncFnOnce(&mut Conn) -> mysql_async::Result<T>,
     ) -> Result<T> {
-        let connection = self.connected()?;
-        let answer = wait(READ_TIMEOUT, question(connection));
+        let (connection, probe) = self.connected()?;
+        let answer = probe.wait(question(connection));
         self.settled(answer)
     }
 
@@ -205,14 +217,14 @@ impl MysqlSession {
             false => mysql_async::Params::Positional(arguments),
         };
         let rate = self.rate.clone();
-        let connection = self.connected()?;
-        let mut result = match wait(READ_TIMEOUT, connection.exec_iter(sql, arguments)) {
+        let (connection, probe) = self.connected()?;
+        let mut result = match probe.wait(connection.exec_iter(sql, arguments)) {
             Some(Ok(result)) => result,
             Some(Err(error)) => return self.settled(Some(Err(error))),
             None => return self.settled(None),
         };
         loop {
-            match wait(READ_TIMEOUT, result.next()) {
+            match probe.wait(result.next()) {
                 Some(Ok(None)) => return Ok(()),
                 Some(Ok(Some(row))) => {
                     rate.pace(wire_size((0..row.len()).filter_map(|i| row.as_ref(i))));

@@ -124,7 +124,7 @@ impl<'a> MysqlRenderer<'a> {
             let owned = if ready { None } else { Some(form::conform(value, column.agreed)) };
             let value = owned.as_deref().map_or(value, Value::as_ref);
             if i < self.plan.key {
-                canon::put_key(&mut self.key, value);
+                canon::put_key_as(&mut self.key, value, column.agreed);
             }
             canon::put_value(&mut self.row, value);
         }

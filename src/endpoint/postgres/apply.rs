@@ -166,38 +166,71 @@ impl BatchWriter<'_> {
         let columns = self.relation.planned(plan)?;
         let mut work = match plan.is_multiset() {
             true => self.multiset_work()?,
+            false if self.has_only_new_rows()? => return self.append(&columns),
             false => self.keyed_work()?,
         };
         self.guard_changes(&columns, &work.update)?;
         match strategy {
             PostgresStrategy::InPlace => {
-                self.insert(&columns, &work.insert)?;
+                self.insert(&columns, work.insert.iter().map(Ok))?;
                 self.update(&columns, &work.update)?;
                 self.delete(&work.delete)?;
             }
             PostgresStrategy::Reinsert => {
                 self.delete(&work.delete)?;
                 self.put_back(&columns, &work.update)?;
-                self.insert(&columns, &work.insert)?;
+                self.insert(&columns, work.insert.iter().map(Ok))?;
             }
             PostgresStrategy::Placeholders => {
                 self.delete(&work.delete)?;
                 set_placeholders(self.session, self.relation, plan, &mut work.update)?;
                 self.update(&columns, &work.update)?;
-                self.insert(&columns, &work.insert)?;
+                self.insert(&columns, work.insert.iter().map(Ok))?;
             }
         }
         self.verify_stored(&columns, work.written())?;
-        // A central table's sequence belongs to no site, and one site's ids must not use it up.
-        if plan.site.is_none() {
-            self.advance_sequences(&columns, &work)?;
-        }
+        self.advance_sequences(&columns, |place| work.written().map(move |row| &row[place]))?;
         Ok(Applied {
             inserted: work.insert.len() as u64,
             updated: work.update.len() as u64,
             equal: work.equal,
             deleted: work.delete.len() as u64,
         })
+    }
+
+    /// Whether a large batch lies in a range of keys in which the table has no row, as in a first load.
+    fn has_only_new_rows(&mut self) -> Result<bool> {
+        let keys = || self.batch.puts.iter().map(|(key, _)| key).chain(self.batch.deletes);
+        let Some(ends) = keys().min().zip(keys().max()).filter(|_| keys().count() >= MANY) else {
+            return Ok(false);
+        };
+        // Rows that the filter hides count too.
+        let plan = Plan { filter: None, ..self.batch.plan.clone() };
+        let reader = TableReader { relation: self.relation, plan: &plan };
+        Ok(!reader.may_hold(self.session, &[ends.0.clone(), ends.1.clone()])?)
+    }
+
+    /// Inserts all rows of the batch. Each is decoded while the server stores the earlier ones.
+    fn append(&mut self, columns: &[Planned<'_>]) -> Result<Applied> {
+        let Batch { plan, puts, .. } = *self.batch;
+        let mut doubtful = None;
+        let mut numbers = vec![Vec::new(); columns.len()];
+        let rows = puts.iter().map(|(_, row)| {
+            let values = plan.values(row)?;
+            for (at, (column, value)) in columns.iter().zip(&values).enumerate() {
+                if doubtful.is_none() && encode::is_doubtful(*column, value) {
+                    doubtful = Some(values.clone());
+                }
+                if !column.1.sequences.is_empty() {
+                    numbers[at].push(value.clone());
+                }
+            }
+            Ok(values)
+        });
+        self.insert(columns, rows)?;
+        self.verify_stored(columns, &doubtful)?;
+        self.advance_sequences(columns, |place| numbers[place].iter())?;
+        Ok(Applied { inserted: puts.len() as u64, ..Applied::default() })
     }
 
     fn keyed_work(&mut self) -> Result<BatchChanges> {
@@ -207,12 +240,10 @@ impl BatchWriter<'_> {
         let keys: Vec<Key> = keys.cloned().collect();
         let mut there: HashMap<Key, (RowLocation, Row)> = HashMap::with_capacity(keys.len());
         let reader = TableReader { relation: self.relation, plan: &plan };
-        if keys.len() < MANY || reader.may_hold(self.session, &keys)? {
-            reader.places(self.session, &keys, &mut |place, key, row| {
-                there.insert(key.to_vec(), (place, row.to_vec()));
-                Ok(())
-            })?;
-        }
+        reader.places(self.session, &keys, &mut |place, key, row| {
+            there.insert(key.to_vec(), (place, row.to_vec()));
+            Ok(())
+        })?;
         let (insert, update, delete) = Default::default();
         let mut work = BatchChanges { insert, update, delete, equal: 0 };
         for (key, row) in self.batch.puts {
@@ -255,8 +286,13 @@ impl BatchWriter<'_> {
         Ok(BatchChanges { insert, update: Vec::new(), delete, equal: 0 })
     }
 
-    fn insert(&mut self, columns: &[Planned<'_>], rows: &[Vec<Value>]) -> Result<()> {
-        if rows.is_empty() {
+    fn insert<V: AsRef<[Value]>>(
+        &mut self,
+        columns: &[Planned<'_>],
+        rows: impl ExactSizeIterator<Item = Result<V>>,
+    ) -> Result<()> {
+        let count = rows.len();
+        if count == 0 {
             return Ok(());
         }
         let site = self.batch.plan.site.as_ref();
@@ -264,12 +300,12 @@ impl BatchWriter<'_> {
         let names: Vec<_> = names.chain(site.map(|site| &site.column)).cloned().collect();
         let copy = format!("COPY {} ({}) FROM STDIN", self.relation.sql, list(&names));
         let written = self.session.copy_in(&copy, rows, |text, values| {
-            let mut row = encode::row(self.relation, columns, values)?;
+            let mut row = encode::row(self.relation, columns, values?.as_ref())?;
             row.extend(site.map(|site| Some(site.value.clone())));
             encode::add_row(text, &row);
             Ok(())
         })?;
-        self.must_be(written, rows.len())
+        self.must_be(written, count)
     }
 
     /// A trigger or a rule can drop a row silently.
@@ -406,10 +442,18 @@ impl BatchWriter<'_> {
     }
 
     /// Advances the columns' sequences past the written values, never backwards.
-    fn advance_sequences(&mut self, columns: &[Planned<'_>], work: &BatchChanges) -> Result<()> {
+    fn advance_sequences<'v, I: Iterator<Item = &'v Value>>(
+        &mut self,
+        columns: &[Planned<'_>],
+        written: impl Fn(usize) -> I,
+    ) -> Result<()> {
+        // A central table's sequence belongs to no site, and one site's ids must not use it up.
+        if self.batch.plan.site.is_some() {
+            return Ok(());
+        }
         for (place, (_, storage)) in columns.iter().enumerate() {
             for sequence in &storage.sequences {
-                sequences::advance(self.session, sequence, work.written().map(|row| &row[place]))?;
+                sequences::advance(self.session, sequence, written(place))?;
             }
         }
         Ok(())

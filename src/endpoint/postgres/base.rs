@@ -82,7 +82,9 @@ impl Base {
             )
             | (Base::Timestamptz, Type::Timestamptz { digits: kept })
             | (Base::Time, Type::Time { digits: kept }) => digits <= kept,
-            (Base::Float4, Type::Real { .. }) | (Base::Numeric, Type::Fixed { .. }) => true,
+            (Base::Float4, Type::Real { .. })
+            | (Base::Numeric, Type::Fixed { .. })
+            | (Base::Int2 | Base::Int4 | Base::Int8 | Base::Numeric, Type::Number { .. }) => true,
             (Base::Json, _) => false,
             _ => agreed == self.kind(digits),
         }

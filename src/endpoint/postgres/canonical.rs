@@ -16,6 +16,8 @@ use crate::endpoint::canon::{self, form};
 use crate::endpoint::{Key, Plan, Row, Type};
 use crate::error::{Error, Result};
 
+pub(super) const MINUS_ZERO: &str = "-0";
+
 pub(super) struct PostgresRenderer {
     columns: Vec<(Base, Type, bool)>,
     key_columns: usize,
@@ -52,7 +54,7 @@ impl PostgresRenderer {
             let owned = if ready { None } else { Some(form::conform(value, *agreed)) };
             let value = owned.as_deref().map_or(value, |value| value.as_ref());
             if i < self.key_columns {
-                canon::put_key(&mut self.key, value);
+                canon::put_key_as(&mut self.key, value, *agreed);
             }
             canon::put_value(&mut self.row, value);
         }
@@ -81,9 +83,10 @@ fn decode<'a>(
         Base::Int2 => ValueRef::Integer(i16::from_be_bytes(array(bytes)?).into()),
         Base::Int4 => ValueRef::Integer(i32::from_be_bytes(array(bytes)?).into()),
         Base::Int8 => ValueRef::Integer(i64::from_be_bytes(array(bytes)?)),
-        Base::Float4 => ValueRef::Real(form::in_digits(f32::from_be_bytes(array(bytes)?))),
-        Base::Float8 => ValueRef::Real(f64::from_be_bytes(array(bytes)?)),
+        Base::Float4 => real(form::in_digits(f32::from_be_bytes(array(bytes)?)), agreed),
+        Base::Float8 => real(f64::from_be_bytes(array(bytes)?), agreed),
         Base::Text | Base::Json | Base::Other => text(bytes),
+        Base::Char if agreed == Type::Stored => text(bytes),
         Base::Char => match text(bytes) {
             ValueRef::Text(text) => ValueRef::Text(text.trim_end_matches(' ')),
             bytes => bytes,
@@ -107,12 +110,27 @@ fn decode<'a>(
         }
         Base::Numeric => {
             numeric(scratch, bytes).ok_or_else(damaged)?;
-            if matches!(agreed, Type::Text { .. }) {
+            if matches!(agreed, Type::Text { .. } | Type::Number { keeps_scale: true }) {
                 add_zeros(scratch, bytes).ok_or_else(damaged)?;
             }
-            ValueRef::Text(scratch)
+            match agreed {
+                Type::Number { .. } => {
+                    scratch.parse().map_or(ValueRef::Text(scratch), ValueRef::Integer)
+                }
+                _ => ValueRef::Text(scratch),
+            }
         }
     })
+}
+
+/// A canonical real has only one zero, so an exact copy carries minus zero as text.
+fn real(real: f64, agreed: Type) -> ValueRef<'static> {
+    let is_minus_zero = real == 0.0 && real.is_sign_negative();
+    if is_minus_zero && agreed == Type::Stored {
+        ValueRef::Text(MINUS_ZERO)
+    } else {
+        ValueRef::Real(real)
+    }
 }
 
 /// Text that is not UTF-8 (in a database that is not) counts as the bytes that it is.

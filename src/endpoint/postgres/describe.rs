@@ -14,6 +14,7 @@ use tokio_postgres::types::FromSql;
 
 use super::base::Base;
 use super::locks::MAY_LOCK;
+use super::order_index::{IS_BYTEWISE, ORDER_INDEX};
 use super::relation::{ColumnStorage, IncomingKey, Relation};
 use super::sequences;
 use super::session::{SyncSession, quote};
@@ -159,10 +160,11 @@ fn columns(session: &mut SyncSession, of: &mut RelationSet) -> Result<()> {
                 THEN b.typname::text ELSE '' END, \
             coalesce(d.typmod, a.atttypmod), a.attnotnull OR coalesce(d.not_null, false), \
             a.attgenerated <> '', a.attidentity = 'a', coalesce(NOT l.collisdeterministic, false), \
-            coalesce(l.collname IN ('C', 'POSIX') OR l.collprovider = 'd' AND e.datcollate IN ('C', 'POSIX') \
-                AND coalesce(to_jsonb(e) ->> 'datlocprovider', 'c') = 'c', false), \
+            coalesce({IS_BYTEWISE}, false), \
             sequences.settable, \
-            has_column_privilege(a.attrelid, a.attnum, 'SELECT'), b.typtype = 'e', sequences.manual \
+            has_column_privilege(a.attrelid, a.attnum, 'SELECT'), b.typtype = 'e', sequences.manual, \
+            EXISTS (SELECT FROM pg_index i JOIN pg_class x ON x.oid = i.indexrelid WHERE i.indrelid = a.attrelid \
+                AND a.attnum = ANY (i.indkey) AND starts_with(x.relname, '{ORDER_INDEX}')) AS has_order_index \
          FROM pg_attribute a LEFT JOIN d ON d.oid = a.atttypid \
             AND EXISTS (SELECT 1 FROM pg_type x WHERE x.oid = d.base AND x.typtype <> 'd') \
          JOIN pg_type b ON b.oid = coalesce(d.base, a.atttypid) \
@@ -205,6 +207,7 @@ fn column(row: &Row) -> Result<(Column, ColumnStorage)> {
         size,
         scale,
         bytewise: row.get(10),
+        has_order_index: row.get("has_order_index"),
         identity: row.get(8),
         sequences: row.get(11),
         manual_sequence: row.get("manual"),

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use super::describe::unless_dropped;
 use super::session::SyncSession;
-use crate::endpoint::table::{Index, IndexColumn, TableDetails};
+use crate::endpoint::table::{Index, IndexColumn, TableDetails, TypeDefinition, UserType};
 use crate::error::Result;
 
 /// Each query returns a table's OID and the description of one feature.
@@ -48,6 +48,16 @@ pub(super) fn details(session: &mut SyncSession, oids: &str) -> Result<HashMap<u
     for row in session.rows(&sql)? {
         tables.entry(row.get(0)).or_default().unsupported.push(unless_dropped(&row, 1)?);
     }
+    for row in session.rows(&user_types(oids))? {
+        let definition = match row.get(3) {
+            "e" => TypeDefinition::Enum(row.get(4)),
+            "d" => TypeDefinition::Domain(unless_dropped(&row, 5)?, row.get(6)),
+            _ => TypeDefinition::Extension,
+        };
+        let user_type =
+            UserType { name: row.get(1), declared: unless_dropped(&row, 2)?, definition };
+        tables.entry(row.get(0)).or_default().types.push(user_type);
+    }
     for row in session.rows(&indexes(oids))? {
         let details = tables.entry(row.get(0)).or_default();
         let is_plain: bool = unless_dropped(&row, 2)?;
@@ -61,6 +71,24 @@ pub(super) fn details(session: &mut SyncSession, oids: &str) -> Result<HashMap<u
         details.indexes.push(Index { name: row.get(1), columns: columns.collect() });
     }
     Ok(tables)
+}
+
+/// The enums, domains and types of extensions that the tables' columns or their arrays' elements have.
+fn user_types(oids: &str) -> String {
+    format!(
+        "SELECT DISTINCT a.attrelid, concat(nullif(n.nspname, current_schema()) || '.', t.typname), \
+            format_type(t.oid, -1), t.typtype::text, \
+            ARRAY(SELECT enumlabel::text FROM pg_enum WHERE enumtypid = t.oid ORDER BY enumsortorder), \
+            format_type(t.typbasetype, t.typtypmod), \
+            concat_ws(' ', 'DEFAULT (' || t.typdefault || ')', CASE WHEN t.typnotnull THEN 'NOT NULL' END, \
+                (SELECT string_agg(format('CONSTRAINT %I %s', conname, pg_get_constraintdef(oid)), ' ' \
+                    ORDER BY conname) FROM pg_constraint WHERE contypid = t.oid AND contype = 'c')) \
+         FROM pg_attribute a JOIN pg_type t ON a.atttypid IN (t.oid, t.typarray) \
+         JOIN pg_namespace n ON n.oid = t.typnamespace \
+         WHERE a.attrelid IN ({oids}) AND a.attnum > 0 AND NOT a.attisdropped AND t.typtype IN ('e', 'd', 'b') \
+            AND (t.typtype <> 'b' OR t.typcategory <> 'A') AND n.nspname NOT IN ('pg_catalog', 'information_schema') \
+         ORDER BY 1, 2"
+    )
 }
 
 /// In `indoption`, 0 is ASC and 3 is DESC, each with its default order of NULLs.

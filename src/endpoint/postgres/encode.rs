@@ -5,6 +5,7 @@
 //! for texts that it reads as timestamps or documents in its own way: those are read back ([`is_doubtful`]).
 
 use super::base::Base;
+use super::canonical::MINUS_ZERO;
 use super::failure::refused;
 use super::literal::value_text;
 use super::relation::{Planned, Relation};
@@ -74,6 +75,9 @@ fn gives_back((planned, storage): Planned<'_>, value: &Value) -> bool {
         (Base::Int2 | Base::Int4 | Base::Int8, Value::Real(r)) => {
             r.fract() == 0.0 && is(ValueRef::Integer(*r as i64))
         }
+        (Base::Float4 | Base::Float8, Value::Text(text)) if agreed == Type::Stored => {
+            text == MINUS_ZERO
+        }
         (Base::Float8, Value::Text(text)) => text.parse().is_ok_and(|r| is(ValueRef::Real(r))),
         (Base::Float8, value) => matches!(value, Value::Real(_)),
         (Base::Float4, Value::Text(text)) => {
@@ -83,7 +87,9 @@ fn gives_back((planned, storage): Planned<'_>, value: &Value) -> bool {
             matches!(value, Value::Real(r) if r.is_nan() || form::in_digits(*r as f32) == *r)
         }
         (Base::Numeric, Value::Text(text)) => match agreed {
-            Type::Text { .. } => is_own_decimal(text, storage.scale),
+            Type::Text { .. } | Type::Number { keeps_scale: true } => {
+                is_own_decimal(text, storage.scale)
+            }
             _ => form::is_plain_decimal(text),
         },
         (Base::Text | Base::Char | Base::Json, value) if !matches!(value, Value::Text(_)) => {
@@ -119,7 +125,8 @@ pub(super) fn is_doubtful((planned, storage): Planned<'_>, value: &Value) -> boo
             !is_moment(text, "0000-00-00 00:00:00", storage.digits)
         }
         Base::Json => {
-            planned.agreed == Type::Json && !form::conforms(value.as_ref(), planned.agreed)
+            matches!(planned.agreed, Type::Json | Type::Document { .. })
+                && !form::conforms(value.as_ref(), planned.agreed)
         }
         _ => false,
     }
@@ -149,7 +156,7 @@ fn bytes_of(value: &Value, agreed: Type) -> Option<Vec<u8>> {
         (Value::Blob(blob), _) => Some(blob.clone()),
         (Value::Integer(i @ 0..=1), Type::Boolean) => Some(vec![*i as u8]),
         (Value::Text(id), Type::Uuid) => uuid_bytes(id).or_else(|| Some(id.clone().into_bytes())),
-        (Value::Text(text), Type::Json) => Some(text.clone().into_bytes()),
+        (Value::Text(text), Type::Json | Type::Document { .. }) => Some(text.clone().into_bytes()),
         _ => None,
     }
 }

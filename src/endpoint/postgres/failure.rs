@@ -137,7 +137,7 @@ fn not_reached(place: &PostgresPlace, cause: ConnectError) -> Error {
     };
     match cause {
         ConnectError::TimedOut => {
-            unreachable(format!("{place} does not answer within {:?}", place.limit()))
+            unreachable(format!("{place} does not answer within {:?}", place.connect_limit()))
         }
         ConnectError::NoAddress(cause) => {
             unreachable(format!("{place} cannot be reached: {cause}"))

@@ -16,6 +16,7 @@ pub(super) fn ordered((planned, storage): Planned<'_>, quoted: &str) -> Option<S
     let exact = storage.base.is_exact(storage.digits, planned.agreed);
     match storage.base {
         _ if !exact => None,
+        Base::Numeric if matches!(planned.agreed, Type::Number { .. }) => Some(quoted.to_owned()),
         // Their canonical text does not compare as they do.
         Base::Numeric | Base::Json => None,
         Base::Other => Some(format!("{quoted}::text COLLATE \"C\"")),
@@ -43,7 +44,7 @@ pub(super) fn keeps_order((planned, storage): Planned<'_>) -> bool {
 pub(super) fn is_indexed(column: &Planned<'_>) -> bool {
     let storage = column.1;
     match storage.base {
-        Base::Text | Base::Char => storage.bytewise,
+        Base::Text | Base::Char => storage.bytewise || storage.has_order_index,
         base => base != Base::Other,
     }
 }
@@ -51,16 +52,17 @@ pub(super) fn is_indexed(column: &Planned<'_>) -> bool {
 /// Whether the order is that of canonical keys for all values, and an index has it. (Of dates, those before
 /// Christ come out of order.)
 pub(super) fn is_total(column: &Planned<'_>) -> bool {
-    use Base::{Date, Json, Numeric, Time, Timestamp, Timestamptz};
-    is_indexed(column)
-        && !matches!(column.1.base, Date | Time | Timestamp | Timestamptz | Numeric | Json)
+    use Base::{Date, Json, Time, Timestamp, Timestamptz};
+    is_indexed(column) && !matches!(column.1.base, Date | Time | Timestamp | Timestamptz | Json)
 }
 
 /// The value's text for the type [`Base::literal`]; none if the type does not hold it.
 pub(super) fn text(base: Base, value: &Value) -> Option<String> {
     match (base, value) {
         (Base::Bool, Value::Integer(0 | 1)) => Some(value_text(value)),
-        (Base::Int2 | Base::Int4 | Base::Int8, Value::Integer(_)) => Some(value_text(value)),
+        (Base::Int2 | Base::Int4 | Base::Int8 | Base::Numeric, Value::Integer(_)) => {
+            Some(value_text(value))
+        }
         (Base::Float4 | Base::Float8, Value::Integer(_) | Value::Real(_)) => {
             Some(value_text(value))
         }

@@ -37,6 +37,7 @@ mod failure;
 mod guard;
 mod literal;
 mod locks;
+mod order_index;
 mod placeholders;
 mod read;
 mod read_back;
@@ -63,10 +64,10 @@ use super::digests::Leaves;
 use super::registry::{RegistryReply, RegistryRequest};
 use super::site::{Central, SchemaCache, refuse_unscoped};
 use super::sqlite::Access;
-use super::table::Index;
+use super::table::{Fidelity, Index};
 use super::{
     Applied, Batch, Column, Endpoint, Engine, Horizon, Key, Plan, Probe, Sink, Skipped, Summary,
-    Table, Traffic,
+    Table, Traffic, Type,
 };
 use crate::codes;
 use crate::endpoint::identity::DatabaseIdentity;
@@ -239,6 +240,10 @@ impl Endpoint for PostgresEndpoint {
         Some(self)
     }
 
+    fn knows_exact_types(&self) -> bool {
+        true
+    }
+
     fn tables(&mut self) -> Result<Vec<Table>> {
         let relations = describe::relations(self.session()?, None)?;
         Ok(relations.into_iter().map(|relation| relation.table).collect())
@@ -321,6 +326,22 @@ impl Endpoint for PostgresEndpoint {
         self.session()?;
         let reader = TableReader { relation: &relation, plan };
         reader.nth_key(&mut self.session, &mut self.unordered, after, n)
+    }
+
+    fn read_next(
+        &mut self,
+        plan: &Plan,
+        after: Option<&Key>,
+        n: usize,
+        sink: &mut Sink<'_>,
+    ) -> Result<Option<Key>> {
+        let relation = self.readable(plan)?;
+        self.session()?;
+        let reader = TableReader { relation: &relation, plan };
+        match reader.page(&mut self.session, &mut self.unordered, (after, n), sink)? {
+            Some(end) => Ok(end),
+            None => super::read_in_two_steps(self, plan, after, n, sink),
+        }
     }
 
     fn survey(&mut self, probes: &[Probe<'_>]) -> Result<Vec<Summary>> {
@@ -416,7 +437,32 @@ impl Endpoint for PostgresEndpoint {
     }
 
     fn add_columns(&mut self, additions: &Table) -> Result<()> {
-        self.create(&[create::add_columns_statement(additions)?])
+        self.create(&create::add_columns_statements(additions)?)
+    }
+
+    fn make(&mut self, tables: &[Table]) -> Result<()> {
+        let mut statements = create::create_statements(tables)?;
+        let has_text = |table: &&Table| {
+            table
+                .key
+                .iter()
+                .filter_map(|name| table.column(name))
+                .any(|it| matches!(it.kind, Type::Text { .. } | Type::Stored))
+        };
+        let own =
+            tables.iter().filter(|table| table.fidelity() != Fidelity::Shared).filter(has_text);
+        statements.extend(own.map(|table| order_index::create_statement(&table.name, &table.key)));
+        self.create(&statements)
+    }
+
+    fn drop_order_indexes(&mut self, tables: &[String]) -> Result<()> {
+        let relations = describe::relations(self.session()?, None)?;
+        let oids = relations
+            .iter()
+            .filter(|it| tables.contains(&it.table.name))
+            .map(|it| it.oid.to_string());
+        let statements = order_index::drop_statements(self.session()?, &Vec::from_iter(oids))?;
+        if statements.is_empty() { Ok(()) } else { self.create(&statements) }
     }
 
     fn add_index(&mut self, table: &str, index: &Index) -> Result<()> {

@@ -24,7 +24,7 @@ use crate::endpoint::chunk::Range;
 use crate::endpoint::key_span::KeySpan;
 use crate::endpoint::sort::{OUT_OF_ORDER, check_ascending, lies_in, sorted, sorted_apart};
 use crate::endpoint::survey::Measure;
-use crate::endpoint::{Key, Plan, PlannedColumn, Sink, canon, nth_of, version};
+use crate::endpoint::{Key, Plan, PlannedColumn, Sink, canon, nth_of, page, version};
 use crate::error::{Error, Result};
 
 /// Ranges per query.
@@ -148,6 +148,30 @@ impl<'a> TableReader<'a> {
         }
         let range = [Range { after: after.cloned(), upto: None }];
         nth_of(n, |sink| self.ranges(session, unordered, &range, sink))
+    }
+
+    /// See [`page::limited`]. Also `None` if the server cannot order the keys.
+    pub fn page(
+        &self,
+        session: &mut SyncSession,
+        unordered: &mut HashSet<String>,
+        (after, n): (Option<&Key>, usize),
+        sink: &mut Sink<'_>,
+    ) -> Result<Option<Option<Key>>> {
+        let order = self.order()?.filter(|_| !unordered.contains(&self.plan.table));
+        let Some(order) = order else { return Ok(None) };
+        let behind = bounded(&self.columns()?[..self.plan.key], &order, &[(after, ">")])?;
+        let select = format!(
+            "{} ORDER BY {} LIMIT {n}",
+            self.select("", behind.as_slice())?,
+            order.join(", ")
+        );
+        let read =
+            page::limited(self.plan, (after, n), |sink| self.each(session, &select, sink), sink);
+        if read.as_ref().is_err_and(|error| error.code() == OUT_OF_ORDER) {
+            unordered.insert(self.plan.table.clone());
+        }
+        read
     }
 
     /// The statement for the n-th key; none if the server would count others, too.
@@ -469,7 +493,7 @@ fn only_keys(
 /// A condition for these keys, and perhaps a few others. `None` if the table can hold none of them.
 fn among(plan: &Plan, key: &[Planned<'_>], keys: &[Key]) -> Result<Option<String>> {
     if let [(column, storage)] = key
-        && matches!(storage.base, Base::Int2 | Base::Int4 | Base::Int8)
+        && matches!(storage.base, Base::Int2 | Base::Int4 | Base::Int8 | Base::Numeric)
         && let Some(KeySpan { first, last, .. }) = KeySpan::of(plan, keys.iter())
     {
         return Ok(Some(format!("{} BETWEEN {first} AND {last}", quoted(&column.name))));

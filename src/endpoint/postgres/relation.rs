@@ -49,6 +49,8 @@ pub(super) struct ColumnStorage {
     pub scale: Option<u32>,
     /// Texts compare as their bytes do.
     pub bytewise: bool,
+    /// An index of ours has its texts in that order.
+    pub has_order_index: bool,
     /// GENERATED ALWAYS AS IDENTITY.
     pub identity: bool,
     /// The sequences that it uses and the user may set, as SQL names them.

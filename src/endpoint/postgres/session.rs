@@ -38,6 +38,7 @@ use super::cursor;
 use super::failure::{ERRORS, lost};
 use super::locks::LOCK_TIMEOUT;
 use super::tuples::{TupleFields, Tuples};
+use crate::change::quoted;
 use crate::endpoint::Traffic;
 use crate::endpoint::sqlite::Access;
 use crate::error::Result;
@@ -46,7 +47,7 @@ use crate::net::postgres::{
 };
 use crate::net::rate::RateLimit;
 
-/// The longest wait for the next row. TCP keepalive detects a dead server much earlier.
+/// The longest wait for the next row. A silent server is left much earlier.
 const READ_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 /// How long a batch's statement may take on the server; ours waits a little longer.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(120);
@@ -74,7 +75,7 @@ const READ_COMMITTED_READ_ONLY: &str = "READ COMMITTED READ ONLY";
 
 pub(super) struct SyncSession {
     inner: PostgresSession,
-    place: PostgresPlace,
+    pub(super) place: PostgresPlace,
     access: Access,
     open: Option<TransactionKind>,
     /// Statements that undo what another client of a pool has done to [`USER_SETTINGS`].
@@ -129,7 +130,8 @@ fn copy_statement(select: &str) -> String {
 impl SyncSession {
     /// Connects. A session that is only to read can do nothing else.
     pub fn open(place: &PostgresPlace, access: Access) -> Result<SyncSession> {
-        let inner = PostgresSession::open(place, &ERRORS, None)?;
+        let mut inner = PostgresSession::open(place, &ERRORS, None)?;
+        inner.leave_if_silent(place)?;
         let (place, traffic) = (place.clone(), Traffic::default());
         let mut session = SyncSession {
             inner,
@@ -144,6 +146,10 @@ impl SyncSession {
             has_seen_state: false,
         };
         session.resets = session.choose_resets()?;
+        // A pooler would refuse this setting as an option of the login.
+        if let Some(schema) = session.place.schema() {
+            session.resets += &format!("SET LOCAL search_path = {};", quoted(schema));
+        }
         session.is_replica = access == Access::Write && session.is_replica_on_purpose()?;
         Ok(session)
     }

@@ -162,6 +162,10 @@ impl Endpoint for SiteView<'_> {
         Some(&self.site)
     }
 
+    fn knows_exact_types(&self) -> bool {
+        self.inner.knows_exact_types()
+    }
+
     fn tables(&mut self) -> Result<Vec<Table>> {
         let tables = self.inner.tables()?.into_iter();
         Ok(tables.filter_map(|table| without_site_column(table, &self.site)).collect())

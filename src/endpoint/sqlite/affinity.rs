@@ -10,7 +10,7 @@ pub(super) fn compares_as_agreed(plan: &Plan) -> bool {
         matches!(
             (column.agreed, Affinity::of(&column.declared)),
             (Type::Stored, _)
-                | (Type::Integer, Affinity::Integer)
+                | (Type::Integer | Type::Number { .. }, Affinity::Integer)
                 | (Type::Text { padded: false }, Affinity::Text)
                 | (Type::Real { single: false }, Affinity::Real)
                 | (Type::Bytes, Affinity::Blob)

@@ -31,7 +31,7 @@ fn declared(column: &Column) -> String {
         // Only SQLite itself has it so.
         Type::Decimal { exact: false } => column.declared.clone(),
         // Numeric affinity would round it.
-        Type::Decimal { .. } | Type::Fixed { .. } => "TEXT DECIMAL".into(),
+        Type::Decimal { .. } | Type::Fixed { .. } | Type::Number { .. } => "TEXT DECIMAL".into(),
         Type::Real { .. } => "REAL".into(),
         Type::Text { .. } => "TEXT".into(),
         Type::Bytes => "BLOB".into(),
@@ -42,7 +42,7 @@ fn declared(column: &Column) -> String {
         Type::Time { .. } => "TIME".into(),
         Type::Uuid => "TEXT UUID".into(),
         // Of a document that is a number, numeric affinity would make a number.
-        Type::Json => "TEXT JSON".into(),
+        Type::Json | Type::Document { .. } => "TEXT JSON".into(),
     }
 }
 

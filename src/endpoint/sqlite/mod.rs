@@ -189,6 +189,10 @@ impl Endpoint for SqliteEndpoint {
         Some(self)
     }
 
+    fn knows_exact_types(&self) -> bool {
+        true
+    }
+
     fn tables(&mut self) -> Result<Vec<Table>> {
         describe::tables(&self.connection)
     }

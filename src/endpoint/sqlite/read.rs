@@ -96,7 +96,7 @@ impl<'a> SqliteRenderer<'a> {
             let owned = if ready { None } else { Some(form::conform(value, column.agreed)) };
             let value = owned.as_deref().map_or(value, Value::as_ref);
             if i < self.plan.key {
-                canon::put_key(&mut self.key, value);
+                canon::put_key_as(&mut self.key, value, column.agreed);
             }
             canon::put_value(&mut self.row, value);
         }
@@ -107,8 +107,10 @@ impl<'a> SqliteRenderer<'a> {
 /// Whether a column is compared as a number, and text in it is not meant as one: only digits that a number would give
 /// back are the same.
 fn holds_texts(column: &PlannedColumn) -> bool {
-    let is_number =
-        matches!(column.agreed, Type::Decimal { .. } | Type::Fixed { .. } | Type::Real { .. });
+    let is_number = matches!(
+        column.agreed,
+        Type::Decimal { .. } | Type::Fixed { .. } | Type::Number { .. } | Type::Real { .. }
+    );
     is_number && !matches!(Type::meant_by(&column.declared), Type::Decimal { .. })
 }
 
@@ -366,7 +368,7 @@ fn is_spelled_once(column: &PlannedColumn) -> bool {
     let declared = column.declared.to_ascii_uppercase();
     match column.agreed {
         Type::Stored => true,
-        Type::Integer => declared.contains("INT"),
+        Type::Integer | Type::Number { .. } => declared.contains("INT"),
         Type::Text { padded: false } => declared.contains("TEXT") || declared.contains("CHAR"),
         Type::Bytes => declared.contains("BLOB"),
         _ => false,

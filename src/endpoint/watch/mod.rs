@@ -29,6 +29,8 @@ pub(crate) struct WatchOptions {
     pub slot: Option<String>,
     /// A publication of PostgreSQL, which selects `pgoutput` instead of `test_decoding`.
     pub publication: Option<String>,
+    /// Tables of MySQL, as `database.table`, whose logged statements the user declares harmless.
+    pub ignored_statements: Vec<String>,
 }
 
 /// Why a table is compared instead of followed by its keys. Of several causes, the one listed first counts.
@@ -41,7 +43,7 @@ pub(crate) enum Cause {
     LogLost,
     /// The log lacks the witness, or belongs to another server: the source was restored, or has failed over.
     OtherHistory,
-    /// The table was altered or truncated.
+    /// The table was altered or replaced.
     Altered,
     /// The log has a statement or an event whose effects are unknown.
     Unexplained,
@@ -51,6 +53,8 @@ pub(crate) enum Cause {
     Resumed,
     /// `--finish` compares everything.
     Finish,
+    /// The application has truncated the table, or dropped a partition.
+    Truncated,
     /// The log names a change without a usable key.
     NoKey,
     /// The changed keys do not fit in memory.
@@ -148,6 +152,13 @@ pub(crate) struct NamedSlot {
 /// The tables that a watch cannot follow, each with the reason and its fix. A table can have several entries.
 pub(crate) type TableProblems = Vec<(String, String)>;
 
+/// The warning about A's objects of one kind, if it has any.
+#[cfg(any(feature = "mysql", feature = "postgres"))]
+pub(crate) fn not_copied(kind: &str, names: Vec<String>) -> Option<String> {
+    let list = names.join(", ");
+    (!names.is_empty()).then(|| format!("Syncline does not copy A's {kind}: {list}"))
+}
+
 /// A source together with its log.
 ///
 /// The calls come in this order: `start`, `follow`, and then rounds of `wait`, `begin`, `end` and `confirm`. A watch
@@ -198,11 +209,16 @@ pub(crate) trait Watch: Send {
     /// Reads the log to its end, and describes a write to a followed table that was logged since the previous call.
     fn later_write(&mut self) -> Result<Option<String>>;
 
-    /// A warning about data that no table holds, and that a cut-over therefore leaves behind.
-    fn data_outside_tables(&mut self) -> Result<Option<String>> {
-        Ok(None)
+    /// Warnings about what a cut-over leaves behind outside the tables, and about what the watch could not see.
+    fn left_behind(&mut self) -> Result<Vec<String>> {
+        Ok(Vec::new())
     }
 
-    /// Removes what the source keeps for this watch, after a successful cut-over.
+    /// Takes the notes for the user about what the log has shown.
+    fn take_notes(&mut self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Removes what the source keeps for this watch, after a successful cut-over, or if the log cannot be decoded.
     fn release(&mut self) -> Result<()>;
 }

@@ -26,6 +26,9 @@ pub struct Welcome {
     pub session: String,
     /// What kind of database stands behind.
     pub engine: Engine,
+    /// Whether plans may use the types that release 0.5.0 has added.
+    #[serde(default)]
+    pub knows_exact_types: bool,
 }
 
 /// A method of [`super::super::Endpoint`], with what is small of its arguments; the rest comes in frames.
@@ -66,6 +69,7 @@ pub enum Call {
     AdvanceCounters { counters: Vec<Counter> },
     Identities,
     Upload { row: super::upload::RowId, offset: u64 },
+    DropOrderIndexes { tables: Vec<String> },
 }
 
 impl Call {

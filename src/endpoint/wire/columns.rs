@@ -10,7 +10,7 @@
 use super::super::canon::{self, put_varint, take, take_encoded_value, take_varint};
 use super::super::{Key, Plan, Row};
 use super::{Kind, RowsWriter, garbled};
-use crate::change::Value;
+
 use crate::error::Result;
 
 /// The bytes of rows after which a frame ends.
@@ -108,5 +108,5 @@ fn key_of(plan: &Plan, mut row: &[u8]) -> Result<Key> {
         return Ok(canon::hash(row).to_bytes().to_vec());
     }
     let values = (0..plan.key).map(|_| canon::take_value(&mut row)).collect::<Result<Vec<_>>>()?;
-    Ok(canon::encode_key(values.iter().map(Value::as_ref)))
+    Ok(plan.key_of(&values))
 }

@@ -46,7 +46,7 @@ pub(super) fn connect(
         first_success(ordered(place, addresses), share, |address, _| log_in(place, tls, address))
             .await
     });
-    net::wait(place.limit(), attempts).unwrap_or(Err(ConnectError::TimedOut))
+    net::wait(place.time_to_connect(), attempts).unwrap_or(Err(ConnectError::TimedOut))
 }
 
 async fn log_in(
@@ -55,7 +55,9 @@ async fn log_in(
     address: ServerAddress,
 ) -> Result<Connected, ConnectError> {
     let config = address.config(place.config());
-    let (client, connection) = config.connect(tls.clone()).await.map_err(ConnectError::Driver)?;
+    let login = timeout(place.connect_limit(), config.connect(tls.clone())).await;
+    let (client, connection) =
+        login.map_err(|_| ConnectError::TimedOut)?.map_err(ConnectError::Driver)?;
     Ok(Connected { client, connection, address })
 }
 

@@ -2,9 +2,12 @@
 //!
 //! Left out: session settings and transactions, which differ between a store and an endpoint.
 
+mod activity;
 mod address;
 mod cancel;
 mod connect;
+mod parameters;
+mod password_file;
 mod place;
 mod pooler;
 mod reason;

@@ -5,7 +5,7 @@
 //! | not given, this machine | no | | |
 //! | not given, another machine | yes | yes | yes |
 //! | `disable` | no | | |
-//! | `prefer` | if the server can | yes | yes |
+//! | `prefer`, `allow` | if the server can | yes | yes |
 //! | `require`, `verify-full` | yes | yes | yes |
 //! | `verify-ca` | yes | yes | no |
 //!
@@ -13,21 +13,28 @@
 //! between. `sslrootcert` names a file of certificates to trust instead of the system's. This is stricter than libpq,
 //! where `require` encrypts without authenticating the server.
 //!
-//! Left out: client certificates, service files, and `sslmode=allow`.
+//! Libpq's variables supply only the password and the certificates that the URL lacks. They never choose the server, the
+//! database, the user or the TLS mode.
+//!
+//! Left out: service files, and encrypted keys.
 
 use std::fmt;
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use tokio_postgres::Config;
 use tokio_postgres::config::{Host, SslMode};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
+use super::parameters::UrlParameters;
+use super::password_file;
 use super::tls::untrusted;
 use crate::codes;
 use crate::error::{Error, Result};
-use crate::net::url;
 use crate::net::verification::{Verification, client_config};
+use crate::net::{present_certificate, url};
 use crate::reloading::{self, Reloading, SecretFile};
 
 /// The default timeout.
@@ -39,7 +46,14 @@ pub struct PostgresPlace {
     config: Config,
     check: Verification,
     roots: Option<PathBuf>,
+    /// The files of the client's certificate and of its key.
+    identity: Option<(PathBuf, PathBuf)>,
+    schema: Option<String>,
     limit: Duration,
+    /// The URL's `connect_timeout`.
+    connect_timeout: Option<Duration>,
+    /// How often a session of this place, or of a clone, has found the server silent.
+    pub(super) silences: Arc<AtomicU64>,
     /// Set once the URL's file has been read again.
     renewed: Reloading<Option<PostgresPlace>>,
 }
@@ -62,7 +76,8 @@ impl fmt::Display for PostgresPlace {
                 Host::Unix(path) => write!(f, "{comma}{}", path.display())?,
             }
         }
-        write!(f, "/{}", self.config.get_dbname().unwrap_or(""))
+        write!(f, "/{}", self.config.get_dbname().unwrap_or(""))?;
+        self.schema.iter().try_for_each(|schema| write!(f, "?schema={schema}"))
     }
 }
 
@@ -80,20 +95,8 @@ impl PostgresPlace {
         let Some((base, parameters)) = split(url) else {
             return Err(invalid_url("it must begin with postgres://"));
         };
-        let (mut mode, mut roots, mut rest) = (None, None, Vec::new());
-        for parameter in parameters.split('&').filter(|p| !p.is_empty()) {
-            match parameter.split_once('=') {
-                Some(("sslmode", value)) => mode = Some(value),
-                Some(("sslrootcert", value)) => {
-                    roots = Some(PathBuf::from(url::decoded(value).map_err(invalid_url)?))
-                }
-                _ => rest.push(parameter),
-            }
-        }
-        let mark = if rest.is_empty() { "" } else { "?" };
-        // The parser's error may contain a part of the password.
-        let config = format!("{base}{mark}{}", rest.join("&")).parse::<Config>();
-        let mut config = config.map_err(|_| invalid_url("a part of it is not understood"))?;
+        let parameters = UrlParameters::read(parameters).map_err(invalid_url)?;
+        let mut config = driver_config(base, &parameters.for_driver)?;
         if config.get_hosts().is_empty() || config.get_dbname().is_none() {
             return Err(invalid_url("it must name a host and a database"));
         }
@@ -103,13 +106,56 @@ impl PostgresPlace {
         if has_second_host || config.get_hosts().iter().any(is_split) {
             return Err(invalid_url("an @ in a user's name or password is written %40"));
         }
-        let (ssl, check) = encryption(mode, config.get_hosts().iter().all(is_here))?;
+        let (ssl, check) = encryption(parameters.mode, config.get_hosts().iter().all(is_here))?;
         config.ssl_mode(ssl);
         if config.get_application_name().is_none() {
             config.application_name("syncline");
         }
-        let renewed = Reloading::new(None);
-        Ok(PostgresPlace { config, check, roots, limit: LIMIT, renewed }.within(LIMIT))
+        let identity = match (parameters.certificate, parameters.key) {
+            (None, None) => None,
+            (certificate, key) => {
+                let certificate = certificate.or_else(|| variable("PGSSLCERT"));
+                let both = certificate.zip(key.or_else(|| variable("PGSSLKEY")));
+                Some(both.ok_or_else(|| invalid_url("sslcert and sslkey must be given together"))?)
+            }
+        };
+        let mut place = PostgresPlace {
+            connect_timeout: config.get_connect_timeout().copied(),
+            config,
+            check,
+            roots: parameters.roots,
+            identity,
+            schema: parameters.schema,
+            limit: LIMIT,
+            silences: Arc::default(),
+            renewed: Reloading::new(None),
+        };
+        if place.config.get_password().is_none()
+            && let Some(password) = place.stored_password(parameters.password_file)
+        {
+            place.config.password(password);
+        }
+        Ok(place.within(LIMIT))
+    }
+
+    /// The password in `PGPASSWORD`, or else the one for the first host in a password file.
+    fn stored_password(&self, file: Option<PathBuf>) -> Option<String> {
+        if let Some(password) = std::env::var("PGPASSWORD").ok().filter(|it| !it.is_empty()) {
+            return Some(password);
+        }
+        let file = file
+            .or_else(|| variable("PGPASSFILE"))
+            .or_else(|| Some(variable("HOME")?.join(".pgpass")))?;
+        let host = match &self.config.get_hosts()[0] {
+            Host::Tcp(name) => name,
+            Host::Unix(_) => "localhost",
+        };
+        let user =
+            self.config.get_user().map(str::to_owned).or_else(|| std::env::var("USER").ok())?;
+        password_file::look_up(
+            &file,
+            [host, &self.port(0).to_string(), self.config.get_dbname()?, &user],
+        )
     }
 
     /// Follows the file from which the URL was read, if there is one: later connections use its login and TLS settings.
@@ -143,6 +189,7 @@ impl PostgresPlace {
         let limit = limit.max(Duration::from_millis(100));
         self.limit = limit;
         keep_alive(&mut self.config, limit);
+        self.config.connect_timeout(self.connect_timeout.unwrap_or(limit));
         self
     }
 
@@ -154,6 +201,22 @@ impl PostgresPlace {
 
     pub(crate) fn limit(&self) -> Duration {
         self.limit
+    }
+
+    /// The time for the login at one address.
+    pub(crate) fn connect_limit(&self) -> Duration {
+        self.connect_timeout.unwrap_or(self.limit)
+    }
+
+    /// The time for all hosts. As in libpq, each host gets the URL's `connect_timeout`.
+    pub(super) fn time_to_connect(&self) -> Duration {
+        let hosts = self.config.get_hosts().len() as u32;
+        self.connect_timeout.map_or(self.limit, |each| each.saturating_mul(hosts))
+    }
+
+    /// The schema that takes the place of `search_path`, if the URL names one.
+    pub(crate) fn schema(&self) -> Option<&str> {
+        self.schema.as_deref()
     }
 
     /// The port of the URL's host with this index.
@@ -169,7 +232,19 @@ impl PostgresPlace {
 
     /// The TLS settings for a connection that the driver does not make.
     pub(crate) fn tls_config(&self) -> Result<rustls::ClientConfig> {
-        client_config(self.check, self.roots.as_deref()).map_err(untrusted)
+        // A variable that is meant for other programs must not break a URL that works without it.
+        let also_trusted = variable("PGSSLROOTCERT").filter(|_| self.roots.is_none());
+        let mut config = client_config(self.check, self.roots.as_deref(), also_trusted.as_deref())
+            .map_err(untrusted)?;
+        if let Some((certificate, key)) = &self.identity {
+            present_certificate(&mut config, certificate, key)
+                .map_err(|why| invalid_url(format_args!("sslcert or sslkey: {why}")))?;
+        } else if let Some((certificate, key)) = variable("PGSSLCERT").zip(variable("PGSSLKEY"))
+            && let Err(why) = present_certificate(&mut config, &certificate, &key)
+        {
+            tracing::warn!("PGSSLCERT and PGSSLKEY are ignored: {why}");
+        }
+        Ok(config)
     }
 
     /// The same settings, for the driver.
@@ -182,6 +257,25 @@ impl PostgresPlace {
         let message = format!("{self}: {}", error.message());
         Error::new(error.kind(), error.code(), message).hint(error.hint_text()).source(error)
     }
+}
+
+/// The path in an environment variable.
+fn variable(name: &str) -> Option<PathBuf> {
+    std::env::var_os(name).filter(|path| !path.is_empty()).map(PathBuf::from)
+}
+
+/// The parser's own error may contain a part of the password, so this finds the parameter that it refuses.
+fn driver_config(base: &str, parameters: &[String]) -> Result<Config> {
+    let mark = if parameters.is_empty() { "" } else { "?" };
+    let query = parameters.join("&");
+    format!("{base}{mark}{query}").parse().map_err(|_| {
+        let refused =
+            parameters.iter().find(|it| format!("postgres://?{it}").parse::<Config>().is_err());
+        match refused.and_then(|parameter| parameter.split_once('=')) {
+            Some((name, _)) => invalid_url(url::refusal(name, &query)),
+            None => invalid_url("a part of it is not understood"),
+        }
+    })
 }
 
 fn split(url: &str) -> Option<(&str, &str)> {
@@ -204,12 +298,12 @@ fn encryption(mode: Option<&str>, here: bool) -> Result<(SslMode, Verification)>
         None if here => (SslMode::Disable, check),
         None => (SslMode::Require, check),
         Some("disable") => (SslMode::Disable, check),
-        Some("prefer") => (SslMode::Prefer, check),
+        Some("prefer" | "allow") => (SslMode::Prefer, check),
         Some("require") => (SslMode::Require, check),
         Some("verify-ca") => (SslMode::Require, Verification::Certificate),
         Some("verify-full") => (SslMode::Require, Verification::Name),
         Some(other) => {
-            let known = "disable, prefer, require, verify-ca and verify-full";
+            let known = "disable, allow, prefer, require, verify-ca and verify-full";
             return Err(invalid_url(format_args!("sslmode may be {known}, not {other:?}")));
         }
     })
@@ -217,7 +311,7 @@ fn encryption(mode: Option<&str>, here: bool) -> Result<(SslMode, Verification)>
 
 /// Detects a dead peer within the limit.
 fn keep_alive(config: &mut Config, limit: Duration) {
-    config.connect_timeout(limit).tcp_user_timeout(limit).keepalives(true);
+    config.tcp_user_timeout(limit).keepalives(true);
     let second = Duration::from_secs(1);
     config.keepalives_idle(limit.max(second)).keepalives_interval((limit / 4).max(second));
     config.keepalives_retries(3);
@@ -257,6 +351,29 @@ mod tests {
     }
 
     #[test]
+    fn parameters_are_taken_ignored_or_refused_by_name() {
+        let pasted = "schema=App&pgbouncer=true&connection_limit=1&connect_timeout=3&keepalives_count=2\
+            &client_encoding=utf8&gssencmode=disable&sslrootcert=system&target_session_attrs=primary";
+        let place = read(&format!("postgres://u@one.example,two.example/x?{pasted}")).unwrap();
+        assert_eq!((place.schema(), place.connect_limit().as_secs()), (Some("App"), 3));
+        assert_eq!((place.time_to_connect().as_secs(), place.limit()), (6, LIMIT));
+        for refused in [
+            "service=db",
+            "gssencmode=require",
+            "sslcrl=a.pem",
+            "sslpassword=hunter2",
+            "connect_timeout=x",
+        ] {
+            let error = read(&format!("postgres://u@db.example/x?{refused}")).unwrap_err();
+            let (name, _) = refused.split_once('=').unwrap();
+            assert!(
+                error.message().contains(name) && !error.message().contains("hunter2"),
+                "{error}"
+            );
+        }
+    }
+
+    #[test]
     fn nothing_shows_the_password() {
         let place = read("postgres://me:hunter2@db.example:99/x").unwrap();
         assert_eq!(format!("{place} {place:?}"), "db.example:99/x PostgresPlace(db.example:99/x)");
@@ -265,7 +382,7 @@ mod tests {
         for url in [
             "postgres://me:hunter2@h/x?nonsense=1",
             "postgres://me:hunter2@h:port/x",
-            "postgres://me:hunter2@h/x?sslmode=allow",
+            "postgres://me:hunter2@h/x?sslmode=always",
             "postgres://me:hunter2@h",
             "mysql://me:hunter2@h/x",
             "host=h password=hunter2 dbname=x",

@@ -3,7 +3,7 @@
 //! A session that timed out or broke is lost and takes no more calls, because its next response could belong to an
 //! earlier request. An error that the server reports for one statement leaves the session usable.
 
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::task::{Context, Poll, Waker};
@@ -11,14 +11,15 @@ use std::time::Duration;
 
 use futures_util::Stream;
 use tokio::task::JoinHandle;
-use tokio_postgres::{AsyncMessage, Client};
+use tokio_postgres::{AsyncMessage, Client, SimpleQueryMessage};
 
+use super::activity::{ActivityProbe, OWN_PROCESS};
 use super::address::ServerAddress;
 use super::connect::{ConnectError, Connected, connect};
 use super::place::PostgresPlace;
 use super::reason::{DriverResult, is_statement_error};
 use crate::error::{Error, Result};
-use crate::net;
+use crate::net::{self, silence::wait_unless_silent};
 
 /// The caller's errors: a store and an endpoint report the same failure with different codes and hints.
 pub(crate) struct SessionErrors {
@@ -35,6 +36,9 @@ pub(crate) struct PostgresSession {
     driver: JoinHandle<()>,
     pub(super) errors: &'static SessionErrors,
     abandoned: AtomicBool,
+    /// Set whenever the driver wakes up, which it does for a request or when bytes move.
+    has_moved: Arc<AtomicBool>,
+    probe: Option<ActivityProbe>,
     /// Set when the server warns that it has stopped waiting for its synchronous standby, before that COMMIT's response
     /// arrives. Whoever acts on it resets it.
     pub standby_skipped: Arc<AtomicBool>,
@@ -64,9 +68,14 @@ impl PostgresSession {
             connect(place, &place.connector()?).map_err(|cause| (errors.connect)(place, cause))?;
         let standby_skipped = Arc::new(AtomicBool::new(false));
         let skipped = standby_skipped.clone();
+        let has_moved = Arc::new(AtomicBool::new(false));
+        let moved = has_moved.clone();
         let driver = net::spawn(async move {
             // A connection error ends this task, which fails every pending call.
-            let mut next = std::future::poll_fn(|cx| connection.poll_message(cx));
+            let mut next = std::future::poll_fn(|cx| {
+                moved.store(true, Ordering::Relaxed);
+                connection.poll_message(cx)
+            });
             while let Some(Ok(message)) = (&mut next).await {
                 match (message, &notifications) {
                     (AsyncMessage::Notification(n), Some(to)) => {
@@ -85,8 +94,25 @@ impl PostgresSession {
             driver,
             errors,
             abandoned: false.into(),
+            has_moved,
+            probe: None,
             standby_skipped,
         })
+    }
+
+    /// Makes every later wait end early if the server falls silent.
+    pub fn leave_if_silent(&mut self, place: &PostgresPlace) -> Result<()> {
+        let name = place.config().get_application_name().unwrap_or_default();
+        let sql =
+            format!("{OWN_PROCESS} convert_from(decode('{}', 'hex'), 'UTF8')", hex::encode(name));
+        let messages =
+            self.wait(place.connect_limit().max(place.limit()), self.client.simple_query(&sql))?;
+        let process = messages.iter().find_map(|message| match message {
+            SimpleQueryMessage::Row(row) => row.get(0).map(str::to_owned),
+            _ => None,
+        });
+        self.probe = Some(ActivityProbe::new(place, process));
+        Ok(())
     }
 
     pub fn abandon(&self) {
@@ -111,8 +137,17 @@ impl PostgresSession {
         if self.is_lost() {
             return Err(self.fail((self.errors.closed)()));
         }
-        net::wait(limit, call)
-            .ok_or_else(|| self.fail((self.errors.timeout)(limit)))?
+        let answer = match &self.probe {
+            None => net::wait(limit, call).ok_or(limit),
+            Some(probe) => {
+                let shows_life =
+                    || self.has_moved.swap(false, Ordering::Relaxed) || probe.is_working();
+                wait_unless_silent(limit, probe.patience(), pin!(call), shows_life)
+                    .inspect_err(|_| probe.record_silence())
+            }
+        };
+        answer
+            .map_err(|waited| self.fail((self.errors.timeout)(waited)))?
             .map_err(|cause| self.fail((self.errors.call)(cause)))
     }
 

@@ -95,6 +95,9 @@ impl StoreSession {
         let (limit, prepared) = (place.limit(), HashMap::new());
         let mark = format!("syncline.session_{:016x}", getrandom::u64().map_err(unavailable)?);
         let mut session = StoreSession { inner, limit, prepared, version: 0, mark };
+        if let Some(schema) = place.schema() {
+            session.batch(&format!("SET search_path = {}", crate::change::quoted(schema)))?;
+        }
         session.set_up(purpose)?;
         Ok(session)
     }

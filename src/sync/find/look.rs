@@ -287,7 +287,13 @@ fn may_fill(pair: &Pair) -> bool {
     let plan = pair.plan_a();
     let is_own = |column: &PlannedColumn| {
         let own = pair.a.column(&column.name).map(|column| column.kind);
-        column.agreed == Type::Stored || own == Some(column.agreed)
+        match column.agreed {
+            Type::Stored => true,
+            Type::Number { .. } => {
+                matches!(own, Some(Type::Integer | Type::Decimal { exact: true }))
+            }
+            agreed => own == Some(agreed),
+        }
     };
     !plan.is_multiset()
         && plan.columns[..plan.key].iter().all(is_own)

@@ -37,6 +37,16 @@ impl RowStore {
         if self.bytes > MAX_MEMORY_BYTES { self.spill() } else { Ok(()) }
     }
 
+    /// Returns whether there was such a row.
+    pub fn remove(&mut self, at: usize, key: &[u8]) -> Result<bool> {
+        let Some(file) = &self.file else {
+            return Ok(self.memory.get_mut(&at).and_then(|rows| rows.remove(key)).is_some());
+        };
+        let mut delete =
+            file.prepare_cached("DELETE FROM rows WHERE at = ? AND key = ?").map_err(failed)?;
+        Ok(delete.execute(params![at as i64, key]).map_err(failed)? > 0)
+    }
+
     fn spill(&mut self) -> Result<()> {
         let file =
             temporary("CREATE TABLE rows (at INTEGER, key BLOB, row BLOB, PRIMARY KEY (at, key))")?;

@@ -89,10 +89,12 @@ fn still_in_a(
     has_inserts: bool,
 ) -> Result<Option<String>> {
     let plan = pair.plan_a();
+    let columns = places.iter().map(|at| plan.columns[*at].clone()).collect();
+    let by_own_key = Plan { columns, key: places.len(), version: None, ..plan.clone() };
     let mut keys = Vec::new();
     sides.b.rows(pair.plan_b(), deletes, &mut |_, row| {
         let values = plan.values(row)?;
-        keys.push(canon::encode_key(places.iter().map(|at| values[*at].as_ref())));
+        keys.push(by_own_key.key_of(places.iter().map(|at| &values[*at])));
         Ok(())
     })?;
     if has_inserts && !pair.a.key.is_empty() {
@@ -103,8 +105,7 @@ fn still_in_a(
             }
         }
     }
-    let columns = places.iter().map(|at| plan.columns[*at].clone()).collect();
-    let by_own_key = Plan { columns, key: places.len(), version: None, ..plan.clone() };
+
     Ok(rows_of(sides.a, &by_own_key, &keys)?
         .into_keys()
         .min()

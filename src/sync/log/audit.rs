@@ -35,7 +35,12 @@ pub(super) fn snapshot<'a>(
         })?;
         let columns: Vec<&str> = plan.columns.iter().map(|column| column.name.as_str()).collect();
         let decimals: Vec<bool> = (plan.columns.iter())
-            .map(|column| matches!(column.agreed, Type::Decimal { .. } | Type::Fixed { .. }))
+            .map(|column| {
+                matches!(
+                    column.agreed,
+                    Type::Decimal { .. } | Type::Fixed { .. } | Type::Number { .. }
+                )
+            })
             .collect();
         let content = json!({
             "columns": columns, "decimals": decimals, "key": plan.key, "filter": plan.filter, "rows": rows,

@@ -16,9 +16,9 @@ use crate::sync::guard::pause::{Paused, Pauses};
 use crate::sync::guard::source_check;
 use crate::sync::guard::unequal_keys::may_reset_columns;
 use crate::sync::job::TableJob;
-use crate::sync::pair::indexes;
 use crate::sync::pair::prepare::prepare;
 use crate::sync::pair::{NotCompared, Pair, Pairs};
+use crate::sync::pair::{bare, indexes};
 use crate::sync::record::filled;
 use crate::sync::sides::Sides;
 use crate::sync::write::apply::WriteContext;
@@ -93,11 +93,15 @@ impl Describer<'_, '_> {
         let mut states = self.load_states(&pairs)?;
         let rules = self.check_sources(&pairs, &pauses)?;
         self.postpone_new_indexes(&pairs, &mut states)?;
-        schemas::warn(
-            &mut Sides { a: self.watch.source(), b: &mut *self.b },
-            &pairs,
-            self.writing.events,
-        )?;
+        // Bare tables differ on purpose. They are described again when they have their constraints.
+        if bare::pending(&mut Sides { a: self.watch.source(), b: &mut *self.b }, &pairs)?.is_empty()
+        {
+            schemas::warn(
+                &mut Sides { a: self.watch.source(), b: &mut *self.b },
+                &pairs,
+                self.writing.events,
+            )?;
+        }
         self.warn_of_triggers(&pairs);
         let relations = self.follow(&pairs)?;
         let tables = FollowedTables {

@@ -11,7 +11,7 @@ use crate::sync::find::row_store::RowStore;
 use crate::sync::pair::Pair;
 
 /// Keys per request to A.
-const KEYS_PER_READ: usize = 5_000;
+pub(super) const KEYS_PER_READ: usize = 5_000;
 
 /// What was read of one table.
 #[derive(Default)]
@@ -83,6 +83,34 @@ impl<'p> Fetched<'p> {
         Ok(&mut table.cost)
     }
 
+    /// Reads the slice of at most `size` rows after a key.
+    pub fn read_next(
+        &mut self,
+        a: &mut dyn Endpoint,
+        at: usize,
+        after: Option<&Key>,
+        size: usize,
+    ) -> Result<()> {
+        let (plan, mut cost) = (self.pairs[at].plan_a(), SliceCost::default());
+        let (started, bytes_before) = (Instant::now(), self.rows.bytes());
+        // The last slice has no end, so that B's rows behind A's last row are compared too.
+        let upto = a.read_next(plan, after, size, &mut |key, row| {
+            cost.rows += 1;
+            self.rows.insert(at, key, row)
+        })?;
+        cost.bytes = self.rows.bytes() - bytes_before;
+        cost.reading = started.elapsed();
+        if upto.is_some() {
+            let started = Instant::now();
+            a.nth_key(plan, after, 1)?;
+            cost.fixed = started.elapsed();
+        }
+        let table = self.tables.entry(at).or_default();
+        table.slice = Some(Range { after: after.cloned(), upto });
+        table.cost = cost;
+        Ok(())
+    }
+
     /// Reads the rows with these keys, after the table's slice.
     pub fn read_keys(&mut self, a: &mut dyn Endpoint, at: usize, keys: Vec<Key>) -> Result<()> {
         debug_assert!(keys.is_sorted());
@@ -131,7 +159,7 @@ impl<'p> Fetched<'p> {
         let wanted: HashSet<&Key> = keys.iter().collect();
         self.rows.each(at, &Range::ALL, &mut |_, row| {
             let values = own.values(row)?;
-            let key = canon::encode_key(places[..plan.key].iter().map(|at| values[*at].as_ref()));
+            let key = plan.key_of(places.iter().map(|at| &values[*at]));
             if wanted.contains(&key) {
                 sink(&key, &canon::encode_row(places.iter().map(|at| &values[*at])))?;
             }

@@ -34,6 +34,7 @@ pub(crate) struct Finished {
     pub counters: Vec<MovedCounter>,
     pub warnings: Vec<String>,
     pub schema_differences: Vec<String>,
+    pub not_carried_over: Vec<String>,
 }
 
 /// The progress of a cut-over. It is valid only for one [`Follower`], whose watch holds the mark.
@@ -42,8 +43,6 @@ pub(crate) struct CutOver {
     /// A's counters at the mark; `None` before the mark is set.
     counters: Option<Vec<Counter>>,
     repeats: u32,
-    /// Those that do not prevent the cut-over.
-    schema_differences: Vec<String>,
 }
 
 impl CutOver {
@@ -51,6 +50,12 @@ impl CutOver {
     pub fn advance(&mut self, follower: &mut Follower) -> Result<Option<Finished>> {
         if self.counters.is_none() {
             return self.begin(follower).map(|()| None);
+        }
+        // A statement that keeps coming would restart the comparisons for ever.
+        if std::mem::take(&mut follower.has_started_over)
+            && let Some(write) = follower.watch().later_write()?
+        {
+            return Err(still_written(&write));
         }
         if !follower.is_settled() {
             return Ok(None);
@@ -85,14 +90,11 @@ impl CutOver {
         // These problems should not show only after a long comparison.
         let mut problems = plan_moves(follower, &counters)?.problems;
         let tables = follower.tables.clone();
-        for difference in schemas::compare(&mut follower.sides(), &tables.pairs)? {
-            match difference.breaks_writes {
-                true => problems.push(difference.text),
-                false => self.schema_differences.push(difference.text),
-            }
-        }
+        let differences = schemas::compare(&mut follower.sides(), &tables.pairs)?.into_iter();
+        problems.extend(differences.filter(|it| it.breaks_writes).map(|it| it.text));
         ensure_complete(&problems)?;
         self.counters = Some(counters);
+        follower.has_started_over = false;
         follower.differed.clear();
         follower.force_retry();
         follower.compare_all(Cause::Finish);
@@ -103,13 +105,25 @@ impl CutOver {
         let at_mark = self.counters.as_deref().expect("the mark is set");
         let mut moves = plan_moves(follower, at_mark)?;
         let counters = moves.apply(follower.target())?;
-        moves.warnings.extend(follower.watch().data_outside_tables()?);
+        moves.warnings.extend(follower.watch().left_behind()?);
+        let tables = follower.tables.clone();
+        let differences = schemas::compare(&mut follower.sides(), &tables.pairs)?;
+        let not_carried_over = schemas::not_carried_over(&mut follower.sides(), &tables.pairs)?;
         let now = source_counters(follower)?;
         ensure_unwritten(follower.watch())?;
         if let Some(name) = moves.used_since(&now) {
             return Err(still_written(&format!("the counter {name} has handed out a number")));
         }
         ensure_complete(&moves.problems)?;
+        if follower.target().site().is_none() {
+            let names: Vec<String> = tables.pairs.iter().map(|pair| pair.b.name.clone()).collect();
+            if let Err(error) = follower.target().drop_order_indexes(&names) {
+                moves.warnings.push(format!(
+                    "drop B's indexes named _syncline_order_… yourself: {}",
+                    error.message()
+                ));
+            }
+        }
         follower.watch().release()?;
         // This comes last, because a cut-over that fails must be repeatable.
         follower.record_finished()?;
@@ -117,7 +131,8 @@ impl CutOver {
             tables: follower.pairs().len(),
             counters,
             warnings: moves.warnings,
-            schema_differences: self.schema_differences.clone(),
+            schema_differences: differences.into_iter().map(|it| it.text).collect(),
+            not_carried_over,
         })
     }
 }

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
+use super::ahead::{NextSlice, ReadAhead};
+use super::closing::Closing;
 use super::describe::{Describer, FollowedTables, Requests};
 use super::failures::TableFailures;
 use super::reading::{RoundInput, RoundReader};
@@ -20,11 +22,11 @@ use crate::endpoint::watch::{Begun, Cause, CheckpointUpdate, Watch};
 use crate::endpoint::{Applied, Endpoint};
 use crate::error::{Error, Result};
 use crate::sync::contention::is_contention;
-use crate::sync::event::Events;
+use crate::sync::event::{Event, Events};
 use crate::sync::guard::pause::{Pauses, is_rejected_statement};
 use crate::sync::memory::SyncMemory;
 use crate::sync::options::SyncOptions;
-use crate::sync::pair::indexes;
+
 use crate::sync::record::keep::StateStore;
 use crate::sync::record::sources::Sources;
 use crate::sync::sides::{Side, Sides};
@@ -130,6 +132,7 @@ pub(crate) struct Follower {
     pub(super) failures: TableFailures,
     schedule: RoundSchedule,
     slicer: Slicer,
+    ahead: Option<ReadAhead>,
     stall_limit: StallLimit,
     batch_sizes: HashMap<String, usize>,
     sources: Sources,
@@ -139,6 +142,8 @@ pub(crate) struct Follower {
     pub(super) applied: HashMap<String, Applied>,
     /// The tables in which a round has found a difference or written a row, since the cut-over last took this set.
     pub(super) differed: BTreeSet<String>,
+    /// Whether something in the log has begun a comparison, since the cut-over last took this flag.
+    pub(super) has_started_over: bool,
 }
 
 impl Follower {
@@ -169,6 +174,8 @@ impl Follower {
             failures: TableFailures::default(),
             schedule: RoundSchedule::new(),
             slicer: Slicer::default(),
+            ahead: None,
+            has_started_over: false,
             stall_limit: StallLimit::default(),
             batch_sizes: HashMap::new(),
             sources: Sources::default(),
@@ -241,7 +248,18 @@ impl Follower {
         {
             return Ok(true);
         }
-        self.watch.wait(limit.min(until_round))
+        self.watch.wait(limit.min(until_round)).map_err(|error| self.skip_undecodable_log(error))
+    }
+
+    /// A slot would send the same undecodable record for ever. This stores that every table must be compared, and then
+    /// drops the slot. Returns the error that ends this follower.
+    fn skip_undecodable_log(&mut self, error: Error) -> Error {
+        if error.code() != codes::LOG_UNDECODABLE {
+            return error;
+        }
+        let saved = self.stage.saved();
+        let skipped = saved.require_comparisons(&mut *self.b, &self.tables.pairs, Cause::LogLost);
+        skipped.and_then(|()| self.watch.release()).err().unwrap_or(error)
     }
 
     fn schedule_walk(&mut self) {
@@ -278,6 +296,10 @@ impl Follower {
         if matches!(self.stage, Stage::Unstarted) {
             return Err(error);
         }
+        if error.code() == codes::LOG_UNDECODABLE {
+            self.in_use = Side::A;
+            return Err(self.skip_undecodable_log(error));
+        }
         if self.watch.abandon().is_err()
             || matches!(error.code(), codes::TARGET_CHANGED | codes::SYNC_REPLACED)
         {
@@ -285,10 +307,7 @@ impl Follower {
             return Err(error);
         }
         if error.code() == codes::KEYS_OUT_OF_ORDER {
-            // The endpoint sorts the table from now on. The earlier slices relied on the engine's order.
-            if let Some(table) = error.table() {
-                self.requests.add(table, Cause::Unexplained);
-            }
+            self.note_disorder(Some(&error));
         } else if self.failures.record(&error)
             || self.b.site().is_some() && self.failures.record_lock(&error)
         {
@@ -301,8 +320,10 @@ impl Follower {
 
     fn attempt(&mut self, writing: &mut WriteContext<'_>) -> Result<RoundSummary> {
         writing.check_stop()?;
+        let (ahead, described) = (self.ahead.take(), self.tables.clone());
         self.prepare(writing)?;
         let tables = self.tables.clone();
+        let ahead = ahead.filter(|_| Arc::ptr_eq(&described, &tables));
         let needs_closing = self.progress == Progress::NeedsClosingRound;
         let is_closing = needs_closing && !self.states.is_comparing();
         let retries_held =
@@ -317,7 +338,9 @@ impl Follower {
         #[cfg(feature = "planted")]
         crate::planted::pause("idle");
         let started = Instant::now();
-        let Some((mut input, update)) = self.read(&tables, retries_held)? else {
+        let read = self.read(&tables, retries_held, ahead);
+        self.watch.take_notes().iter().for_each(|note| (writing.events)(Event::Note(note)));
+        let Some((mut input, update)) = read? else {
             return Ok(RoundSummary::default());
         };
         self.stall_limit.succeeded(started.elapsed());
@@ -333,17 +356,19 @@ impl Follower {
             self.in_target(|saved, b| saved.store.ensure_unfinished(b))?;
         }
         self.count_surplus(&input)?;
-        let output = self.write(&tables, &mut input, update, writing)?;
+        let (output, ahead) = self.write(&tables, &mut input, update, writing)?;
         self.watch.confirm()?;
         self.history.has_synced = true;
 
         self.slicer.succeeded(&tables.pairs, &self.states, &input.fetched, started.elapsed());
         self.schedule.round_written(started.elapsed(), retries_held);
         self.record(&input, &output);
-        if is_closing {
-            self.close(writing)?;
-        }
-        let is_open = was_comparing || self.states.is_comparing() || needs_closing && !is_closing;
+        self.keep_ahead(ahead);
+        let has_changed_b = is_closing && self.close(writing)?;
+        let is_open = has_changed_b
+            || was_comparing
+            || self.states.is_comparing()
+            || needs_closing && !is_closing;
         self.progress = if is_open { Progress::NeedsClosingRound } else { Progress::Closed };
         self.ask_guard(&mut writing.memory.guard);
         #[cfg(feature = "planted")]
@@ -440,6 +465,7 @@ impl Follower {
         &mut self,
         tables: &'t FollowedTables,
         retries_held: bool,
+        ahead: Option<ReadAhead>,
     ) -> Result<Option<(RoundInput<'t>, CheckpointUpdate)>> {
         let Begun::Changes(changes) = self.watch.begin()? else {
             self.stage.describe_again();
@@ -454,6 +480,8 @@ impl Follower {
             states: &mut self.states,
             relations: self.stage.relations(),
             slicer: &self.slicer,
+            options: &self.options,
+            ahead,
             stall_limit: &mut self.stall_limit,
             retries_held,
         };
@@ -470,13 +498,15 @@ impl Follower {
         }
     }
 
+    /// Also returns the slice that was read meanwhile.
     fn write<'t>(
         &mut self,
         tables: &'t FollowedTables,
         input: &mut RoundInput<'t>,
         update: CheckpointUpdate,
         writing: &mut WriteContext<'_>,
-    ) -> Result<RoundOutput> {
+    ) -> Result<(RoundOutput, Option<Result<ReadAhead>>)> {
+        let next = NextSlice::after(&input.fetched, &tables.pairs, &self.states, &self.slicer);
         let saved = self.stage.saved();
         let writer = RoundWriter {
             b: &mut *self.b,
@@ -487,10 +517,42 @@ impl Follower {
             writing,
             batch_sizes: &mut self.batch_sizes,
         };
-        writer.write(update, &input.fragile).inspect_err(|_| {
+        let a = self.watch.source();
+        let mut read = |next: NextSlice| {
+            next.read(a, &tables.pairs)
+                .map_err(|error| error.with_table(tables.pairs[next.at].name()))
+        };
+        let (output, ahead) = std::thread::scope(|scope| {
+            let reader = next.map(|next| scope.spawn(move || read(next)));
+            let output = writer.write(update, &input.fragile);
+            (
+                output,
+                reader.map(|it| it.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))),
+            )
+        });
+        if output.is_err() {
             self.in_use = Side::B;
             self.stage.describe_again();
-        })
+        }
+        self.note_disorder(
+            ahead.as_ref().and_then(|ahead| ahead.as_ref().err()).filter(|_| output.is_err()),
+        );
+        Ok((output?, ahead))
+    }
+
+    /// After any other error, the next round reads the slice itself, and meets the error again if it lasts.
+    fn keep_ahead(&mut self, ahead: Option<Result<ReadAhead>>) {
+        self.note_disorder(ahead.as_ref().and_then(|ahead| ahead.as_ref().err()));
+        self.ahead = ahead.and_then(Result::ok);
+    }
+
+    /// The endpoint sorts such a table from now on. The earlier slices relied on the engine's order.
+    fn note_disorder(&mut self, error: Option<&Error>) {
+        if let Some(table) =
+            error.filter(|it| it.code() == codes::KEYS_OUT_OF_ORDER).and_then(Error::table)
+        {
+            self.requests.add(table, Cause::Unexplained);
+        }
     }
 
     /// Records a round that was written.
@@ -498,6 +560,8 @@ impl Follower {
         let tables = &self.tables;
         let fetched = &input.fetched.tables;
         self.requests.0.clear();
+        self.has_started_over |=
+            input.begun.iter().any(|(_, cause)| !matches!(cause, Cause::FirstLoad | Cause::Finish));
         self.failures
             .retain(|table| !tables.by_name.get(table).is_some_and(|at| fetched.contains_key(at)));
         for (table, applied) in &output.written {
@@ -515,8 +579,8 @@ impl Follower {
         }
     }
 
-    /// Completes the comparisons that have ended.
-    fn close(&mut self, writing: &mut WriteContext<'_>) -> Result<()> {
+    /// Completes the comparisons that have ended. Returns whether B has got constraints, so that another round is needed.
+    fn close(&mut self, writing: &mut WriteContext<'_>) -> Result<bool> {
         let tables = self.tables.clone();
         for (at, state) in self.states.all().iter().enumerate() {
             let is_due = state.postponed_deletes + state.postponed_updates > 0
@@ -527,12 +591,23 @@ impl Follower {
             }
         }
         if self.states.is_comparing() {
-            return Ok(());
+            return Ok(false);
         }
-        self.in_target(|saved, b| {
-            saved.lend(writing, |writing| indexes::build(b, &tables.pairs, writing))?;
-            saved.verify(b)
-        })
+        self.in_use = Side::B;
+        let closing = Closing {
+            sides: &mut Sides { a: self.watch.source(), b: &mut *self.b },
+            saved: self.stage.saved(),
+            pairs: &tables.pairs,
+            is_loaded: self.states.unfinished().next().is_none(),
+        };
+        let has_changed_b = closing.run(writing);
+        if !matches!(has_changed_b, Ok(false)) {
+            self.stage.describe_again();
+        }
+        if has_changed_b.is_ok() {
+            self.in_use = Side::A;
+        }
+        has_changed_b
     }
 
     #[cfg(feature = "planted")]

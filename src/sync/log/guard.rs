@@ -72,7 +72,7 @@ pub(super) fn too_many_changes(
 fn refusal(b: &dyn Endpoint, limit: DeleteLimit, what: &str, options: &SyncOptions) -> Error {
     let effect = match options.unattended_guard {
         true => "no table deletes or updates rows until this is resolved",
-        false => "no comparison deletes rows until this is resolved",
+        false => "only deletes that the log explains go on until this is resolved",
     };
     limit.refusal(what, effect, b.site(), "restart the sync with --yes or a larger --max-delete")
 }

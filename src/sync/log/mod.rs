@@ -22,8 +22,10 @@
 //! Changes between two rounds arrive as their net effect. A large round takes several transactions in B. Only the walk
 //! finds what another program has written in B.
 
+mod ahead;
 #[cfg(feature = "planted")]
 mod audit;
+mod closing;
 mod counters;
 mod describe;
 mod differences;

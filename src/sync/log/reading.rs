@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::ahead::ReadAhead;
 use super::describe::{FollowedTables, Requests, is_read_whole};
 use super::fetched::Fetched;
 use super::related::{Reading, Relations};
@@ -11,6 +12,7 @@ use super::state::TableStates;
 use crate::endpoint::watch::{Cause, Change, Changes, Watch};
 use crate::endpoint::{Endpoint, Key};
 use crate::error::Result;
+use crate::sync::options::SyncOptions;
 use crate::sync::sides::Sides;
 
 pub(super) struct RoundReader<'r, 't> {
@@ -20,6 +22,8 @@ pub(super) struct RoundReader<'r, 't> {
     pub states: &'r mut TableStates,
     pub relations: &'r mut Relations,
     pub slicer: &'r Slicer,
+    pub options: &'r SyncOptions,
+    pub ahead: Option<ReadAhead>,
     pub stall_limit: &'r mut StallLimit,
     /// Whether all held rows are read, so that they can be tried again.
     pub retries_held: bool,
@@ -44,8 +48,16 @@ impl<'t> RoundReader<'_, 't> {
             };
             changes.insert(table.clone(), Change::Compare(cause));
         }
+        let mut fetched = Fetched::new(pairs, self.watch.source().engine());
+        let may_have_cascaded = self.relations.may_have_cascaded(&changes);
+        if let Some(ahead) = self.ahead.take().filter(|_| !may_have_cascaded) {
+            let (pair, state) = (&pairs[ahead.at], &self.states[ahead.at]);
+            ahead
+                .update(self.watch.source(), (pair, state), changes.get(pair.name()), &mut fetched)
+                .map_err(|error| error.with_table(pair.name()))?;
+        }
         let mut fragile = Vec::new();
-        if self.relations.may_have_cascaded(&changes) {
+        if may_have_cascaded {
             fragile = self.stall_limit.run(self.watch, |a| {
                 self.relations.add_cascades(
                     &mut Sides { a, b: &mut *self.b },
@@ -57,7 +69,6 @@ impl<'t> RoundReader<'_, 't> {
         }
         let mut begun = Vec::new();
         let mut readings = self.sort_changes(changes, &mut begun);
-        let mut fetched = Fetched::new(pairs, self.watch.source().engine());
         self.slicer.read(self.watch.source(), pairs, self.states, &mut fetched)?;
         let mut explained = self.add_slices(&fetched, &mut readings);
         if self.states.unfinished().next().is_some() {
@@ -89,6 +100,9 @@ impl<'t> RoundReader<'_, 't> {
         for (table, change) in changes {
             let Some(&at) = self.tables.by_name.get(&table) else { continue };
             let cause = match change {
+                Change::Compare(Cause::Truncated) if self.limits_truncation(&table) => {
+                    Cause::Altered
+                }
                 Change::Compare(cause) => cause,
                 Change::Keys(_) if is_read_whole(&self.tables.pairs[at]) => Cause::NoKey,
                 #[cfg(feature = "planted")]
@@ -119,6 +133,16 @@ impl<'t> RoundReader<'_, 't> {
             }
         }
         readings
+    }
+
+    /// Whether the user has given a limit on deletes for this table.
+    fn limits_truncation(&self, table: &str) -> bool {
+        self.options.limits_truncation
+            || self
+                .options
+                .max_delete_by_table
+                .iter()
+                .any(|(name, _)| name.eq_ignore_ascii_case(table))
     }
 
     /// Returns the keys in each slice that are known to differ, because the log names them or they are held.

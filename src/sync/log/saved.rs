@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::reversed;
 use super::state::TableState;
 use crate::codes;
-use crate::endpoint::watch::{Checkpoint, NamedSlot};
+use crate::endpoint::watch::{Cause, Checkpoint, NamedSlot};
 use crate::endpoint::{Endpoint, Plan};
 use crate::error::{Error, Result};
 use crate::quoting;
@@ -155,6 +155,33 @@ impl SavedState {
         state: Option<&TableState>,
     ) -> Result<(String, Option<String>)> {
         Ok((format!("{}table/{table}", self.folder), state.map(as_text).transpose()?))
+    }
+
+    /// For each table, its saved entry with a comparison of all its rows.
+    pub fn with_comparisons(
+        &self,
+        b: &mut dyn Endpoint,
+        pairs: &[Pair],
+        cause: Cause,
+    ) -> Result<StateEntries> {
+        let mut states = self.tables(b)?;
+        let entry = |pair: &Pair| {
+            let mut state = states.remove(pair.name());
+            state.iter_mut().for_each(|state| state.compare(cause));
+            self.table_entry(pair.name(), state.as_ref())
+        };
+        pairs.iter().map(entry).collect()
+    }
+
+    /// Stores that these tables must be compared.
+    pub fn require_comparisons(
+        &mut self,
+        b: &mut dyn Endpoint,
+        pairs: &[Pair],
+        cause: Cause,
+    ) -> Result<()> {
+        let entries = self.with_comparisons(b, pairs, cause)?;
+        self.write(b, pairs, &entries)
     }
 
     /// Removals of the entries that other selections have saved for these tables.

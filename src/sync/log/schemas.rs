@@ -1,6 +1,6 @@
 //! Finds where B's schema differs from A's. Rounds copy rows, so a later constraint or default never reaches B.
 
-use crate::endpoint::ddl::{SchemaDifference, schema_differences};
+use crate::endpoint::ddl::{SchemaDifference, left_behind, schema_differences};
 use crate::endpoint::{Endpoint, Table};
 use crate::error::{Kind, Result};
 use crate::sync::contention::is_contention;
@@ -17,6 +17,16 @@ pub(super) fn compare(sides: &mut Sides<'_>, pairs: &[Pair]) -> Result<Vec<Schem
     let in_b = with_definitions(sides.b, pairs.iter().map(|pair| &pair.b))?;
     let copy_of = |name: &str| in_b.iter().find(|table| table.name.eq_ignore_ascii_case(name));
     Ok(in_a.iter().zip(&in_b).flat_map(|(a, b)| schema_differences(a, b, &copy_of)).collect())
+}
+
+/// The features of A's tables that B's tables lack, apart from those that [`compare`] finds.
+pub(super) fn not_carried_over(sides: &mut Sides<'_>, pairs: &[Pair]) -> Result<Vec<String>> {
+    if sides.b.site().is_some() {
+        return Ok(Vec::new());
+    }
+    let in_a = with_definitions(sides.a, pairs.iter().map(|pair| &pair.a))?;
+    let in_b = with_definitions(sides.b, pairs.iter().map(|pair| &pair.b))?;
+    Ok(in_a.iter().zip(&in_b).flat_map(|(a, b)| left_behind(a, b)).collect())
 }
 
 /// A table that is locked, dropped or unreadable must not stop the rounds. The next description tries again.

@@ -30,7 +30,7 @@ pub(super) struct Slicer {
 }
 
 impl Slicer {
-    fn size(&self, pair: &Pair) -> usize {
+    pub fn size(&self, pair: &Pair) -> usize {
         #[cfg(feature = "planted")]
         if let Some(rows) = super::audit::slice_rows() {
             return rows;
@@ -113,17 +113,10 @@ impl Slicer {
         if is_read_whole(pair) {
             return fetched.read_slice(a, at, Range::ALL).map(|_| true);
         }
-        let after = state.pass.cursor.as_ref();
-        // The last slice has no end, so that B's rows behind A's last row are compared too.
-        let upto = a.nth_key(pair.plan_a(), after, self.size(pair))?;
-        let is_last = upto.is_none();
-        let cost = fetched.read_slice(a, at, Range { after: after.cloned(), upto })?;
-        if !is_last {
-            let started = Instant::now();
-            a.nth_key(pair.plan_a(), after, 1)?;
-            cost.fixed = started.elapsed();
+        if fetched.tables.get(&at).is_none_or(|table| table.slice.is_none()) {
+            fetched.read_next(a, at, state.pass.cursor.as_ref(), self.size(pair))?;
         }
-        Ok(is_last)
+        Ok(fetched.tables[&at].slice.as_ref().is_some_and(|slice| slice.upto.is_none()))
     }
 
     /// Learns from a round that was written.

@@ -133,7 +133,14 @@ impl TableState {
     /// keys of the log.
     pub fn counts_deletes(&self) -> bool {
         let is_logged = |cause| {
-            matches!(cause, Cause::NoKey | Cause::TooManyKeys | Cause::Cascade | Cause::Refused)
+            matches!(
+                cause,
+                Cause::Truncated
+                    | Cause::NoKey
+                    | Cause::TooManyKeys
+                    | Cause::Cascade
+                    | Cause::Refused
+            )
         };
         self.has_too_many_deletes()
             || !self

@@ -1,9 +1,12 @@
-//! Adds the tables and columns that B lacks, or explains how to add them. Nothing is ever dropped or altered.
+//! Adds the tables and columns that B lacks, or explains how to add them. No existing column is ever dropped or altered.
+
+use std::collections::HashMap;
 
 use crate::codes;
 use crate::endpoint::ddl::{self, parent_of, refers_to_key};
-use crate::endpoint::{Endpoint, Engine, ForeignKey, Table};
-use crate::error::{Error, Result};
+use crate::endpoint::table::{Fidelity, TableDetails};
+use crate::endpoint::{Column, Endpoint, Engine, ForeignKey, Table};
+use crate::error::{Error, Kind, Result};
 
 use super::indexes::{self, PendingIndex};
 use super::{Pair, Selection};
@@ -23,6 +26,7 @@ pub(in crate::sync) fn tables(
     let is_site = sides.b.site().is_some();
     let mut tables = detailed(sides, missing.to_vec())?;
     let existing = sides.b.tables()?;
+    ddl::set_fidelity(&mut tables, &existing, engine, fidelity(sides.b));
     let lacks_indexes =
         tables.iter().any(|table| table.details.is_none() && !table.made_by.is_empty());
     let mut notes = match is_site && !options.constraints {
@@ -39,11 +43,10 @@ pub(in crate::sync) fn tables(
         ));
     }
     let mut pending = Vec::new();
-    if is_site {
-        notes.extend(tables.iter().filter_map(|table| ddl::left_out_for_site(table, engine)));
-    } else {
-        notes.extend(ddl::left_out(&tables, engine));
+    if !is_site {
         pending.extend(tables.iter_mut().flat_map(PendingIndex::take_all));
+        pending
+            .extend(tables.iter_mut().flat_map(|table| PendingIndex::take_special(table, sides.b)));
     }
     if options.dry_run {
         for table in &tables {
@@ -53,12 +56,103 @@ pub(in crate::sync) fn tables(
     }
     notes.extend(indexes::postpone(sides, &pending, options)?);
     if !options.dry_run {
-        // In MySQL, a failed attempt leaves the tables that it had created by then.
-        tables.retain(|table| existing.iter().all(|other| other.name != table.name));
-        sides.b.make(&tables)?;
+        notes.extend(make(sides.b, &mut tables, &existing)?);
+    }
+    if is_site {
+        notes.extend(tables.iter().filter_map(|table| ddl::left_out_for_site(table, engine)));
+    } else {
+        notes.extend(ddl::left_out(&tables, engine));
     }
     for note in &notes {
         events(Event::Note(note));
+    }
+    Ok(())
+}
+
+fn fidelity(b: &dyn Endpoint) -> Fidelity {
+    if b.site().is_none() && b.knows_exact_types() { Fidelity::Full } else { Fidelity::Shared }
+}
+
+/// Creates the tables. If B refuses a name, collation or type, it creates the rest without those, and returns a note.
+fn make(b: &mut dyn Endpoint, tables: &mut [Table], existing: &[Table]) -> Result<Option<String>> {
+    // In MySQL, a failed attempt leaves the tables that it had created by then.
+    let missing = |tables: &[Table], existing: &[Table]| -> Vec<Table> {
+        let is_missing = |table: &&Table| existing.iter().all(|other| other.name != table.name);
+        tables.iter().filter(is_missing).cloned().collect()
+    };
+    let refusal = match b.make(&missing(tables, existing)) {
+        Err(error)
+            if is_refusal(&error)
+                && fidelity(b) == Fidelity::Full
+                && b.engine() != Engine::Sqlite =>
+        {
+            error
+        }
+        made => return made.map(|()| None),
+    };
+    // A name that B uses elsewhere is the most likely cause, and the smallest loss.
+    let mut create_with = |change: fn(&mut Table, Engine)| {
+        let existing = b.tables()?;
+        let is_missing = |table: &&mut Table| existing.iter().all(|other| other.name != table.name);
+        tables.iter_mut().filter(is_missing).for_each(|table| change(table, b.engine()));
+        b.make(&missing(tables, &existing))
+    };
+    let lost = match create_with(|table, _| ddl::give_up_names(table)) {
+        Err(error) if is_refusal(&error) => {
+            create_with(|table, to| {
+                ddl::set_fidelity(std::slice::from_mut(table), &[], to, Fidelity::Portable)
+            })?;
+            "names of constraints, user-defined types and rare collations"
+        }
+        made => made.map(|()| "names of constraints")?,
+    };
+    Ok(Some(format!("not carried over: {lost}, because B refused one: {}", refusal.message())))
+}
+
+fn is_refusal(error: &Error) -> bool {
+    matches!(error.kind(), Kind::Invalid | Kind::Forbidden | Kind::Behind)
+}
+
+/// Gives B's enums the labels that A's have gained, without which B would refuse rows.
+pub(in crate::sync) fn labels(
+    sides: &mut Sides<'_>,
+    pairs: &[Pair],
+    events: &mut Events<'_>,
+) -> Result<()> {
+    if [sides.a.engine(), sides.b.engine()] != [Engine::Postgres; 2]
+        || fidelity(sides.b) != Fidelity::Full
+    {
+        return Ok(());
+    }
+    let has_user_type = |pair: &&Pair| {
+        let is_shared = |own: &Column| {
+            pair.b.column(&own.name).is_some_and(|copy| copy.declared == own.declared)
+        };
+        pair.a
+            .columns
+            .iter()
+            .any(|own| is_shared(own) && ddl::own_type(&own.declared, Engine::Postgres).is_none())
+    };
+    let (in_a, in_b): (Vec<Table>, Vec<Table>) =
+        pairs.iter().filter(has_user_type).map(|pair| (pair.a.clone(), pair.b.clone())).unzip();
+    if in_a.is_empty() {
+        return Ok(());
+    }
+    for (a, b) in sides.a.detailed(in_a)?.into_iter().zip(sides.b.detailed(in_b)?) {
+        let types = ddl::missing_labels(&a, &b);
+        if types.is_empty() {
+            continue;
+        }
+        let names = types.iter().map(|it| &*it.name).collect::<Vec<_>>().join(", ");
+        let details =
+            Some(TableDetails { types, fidelity: Fidelity::Full, ..TableDetails::default() });
+        let note = match sides.b.add_columns(&Table { columns: Vec::new(), details, ..b }) {
+            Err(error) if matches!(error.kind(), Kind::Invalid | Kind::Forbidden) => {
+                format!("B lacks labels of the type {names}: {}", error.message())
+            }
+            added => added.map(|()| format!("added the new labels of the type {names}"))?,
+        };
+        events(Event::Note(&note));
     }
     Ok(())
 }
@@ -95,6 +189,12 @@ pub(in crate::sync) fn columns(
     additions.columns.retain(|column| names.contains(&column.name));
     let mut additions = detailed(sides, vec![additions.clone()])?.pop().unwrap_or(additions);
     additions.name.clone_from(&b.name);
+    ddl::set_fidelity(
+        std::slice::from_mut(&mut additions),
+        &[],
+        sides.b.engine(),
+        fidelity(sides.b),
+    );
     ddl::check_names(std::slice::from_ref(&additions), sides.b.engine())?;
     let verb = if options.dry_run { "would add" } else { "added" };
     let mut notes: Vec<String> =
@@ -176,9 +276,17 @@ pub(in crate::sync) fn detailed(sides: &mut Sides<'_>, tables: Vec<Table>) -> Re
     let mut tables = sides.a.detailed(tables)?;
     // MySQL's index names are unique only within their table.
     if sides.a.engine() == Engine::Mysql && sides.b.engine() != Engine::Mysql {
+        let mut uses: HashMap<String, usize> = HashMap::new();
+        for table in &tables {
+            for name in table.indexes().iter().map(|index| &index.name).chain([&table.name]) {
+                *uses.entry(name.to_lowercase()).or_default() += 1;
+            }
+        }
         for table in &mut tables {
             for index in table.details.iter_mut().flat_map(|details| &mut details.indexes) {
-                index.name = format!("{}_{}", table.name, index.name);
+                if uses[&index.name.to_lowercase()] > 1 {
+                    index.name = format!("{}_{}", table.name, index.name);
+                }
             }
         }
     }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::codes;
+use crate::endpoint::ddl::SpecialIndex;
 use crate::endpoint::table::{Index, is_meant};
 use crate::endpoint::{Endpoint, Plan, Table};
 use crate::error::{Error, Kind, Result};
@@ -23,13 +24,34 @@ use crate::sync::write::apply::WriteContext;
 pub(in crate::sync) struct PendingIndex {
     table: String,
     index: Index,
+    /// With this, `index` has no columns.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    special: Option<SpecialIndex>,
 }
 
 impl PendingIndex {
     /// Removes the plain indexes from a description, so that the table is created without them.
     pub fn take_all(table: &mut Table) -> Vec<PendingIndex> {
-        let indexes = table.details.take().unwrap_or_default().indexes;
-        indexes.into_iter().map(|index| PendingIndex { table: table.name.clone(), index }).collect()
+        let indexes =
+            table.details.as_mut().map(|it| std::mem::take(&mut it.indexes)).unwrap_or_default();
+        indexes
+            .into_iter()
+            .map(|index| PendingIndex { table: table.name.clone(), index, special: None })
+            .collect()
+    }
+
+    /// The same for the other non-unique indexes. A gateway runs no statements of its clients, so it gets none.
+    pub fn take_special(table: &mut Table, b: &dyn Endpoint) -> Vec<PendingIndex> {
+        if !b.sends_every_row() {
+            return Vec::new();
+        }
+        let indexes = SpecialIndex::take_all(table, b.engine());
+        let pending = |special: SpecialIndex| PendingIndex {
+            table: table.name.clone(),
+            index: Index { name: special.name.clone(), columns: Vec::new() },
+            special: Some(special),
+        };
+        indexes.into_iter().map(pending).collect()
     }
 
     /// Identifies the index within its table, whatever the index is called.
@@ -44,14 +66,18 @@ impl PendingIndex {
     }
 
     fn left_out(&self, b: &dyn Endpoint, reason: &str) -> String {
-        let PendingIndex { table, index } = self;
-        format!(
-            "{table}: not carried over: an index ({}): {reason}",
-            index.statement(table, b.engine())
-        )
+        let PendingIndex { table, index, special } = self;
+        let statement = special.as_ref().map_or_else(
+            || index.statement(table, b.engine()),
+            |it| it.statement(table, b.engine()),
+        );
+        format!("{table}: not carried over: an index ({statement}): {reason}")
     }
 
     fn create(&self, b: &mut dyn Endpoint, table: &Table) -> Result<()> {
+        if let Some(special) = &self.special {
+            return b.create(&[special.statement(&table.name, b.engine())]);
+        }
         let mut index = self.index.clone();
         for part in &mut index.columns {
             let Some(column) = table.column(&part.name) else {
@@ -116,7 +142,10 @@ pub(in crate::sync) fn build(
         };
         writing.check_stop()?;
         match pending.create(b, &pair.b) {
-            Err(error) if error.kind() == Kind::Invalid => {
+            Err(error)
+                if error.kind() == Kind::Invalid
+                    || pending.special.is_some() && error.kind() == Kind::Behind =>
+            {
                 (writing.events)(Event::Note(&pending.left_out(b, error.message())));
             }
             created => created?,

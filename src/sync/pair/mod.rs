@@ -2,6 +2,7 @@
 //!
 //! `prepare` pairs the tables for a sync, and has `create` add what B lacks. `central` applies the rules for sites.
 
+pub(super) mod bare;
 pub(super) mod central;
 pub(super) mod create;
 pub(super) mod indexes;
@@ -17,7 +18,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::codes;
 use crate::endpoint::agree::{Agreement, Wishes, agree};
 use crate::endpoint::table::{is_meant, paired_names};
-use crate::endpoint::{Endpoint, Engine, Plan, Skipped, SkippedKind, Table};
+use crate::endpoint::{Endpoint, Engine, Plan, Skipped, SkippedKind, Table, exact};
 use crate::error::{Error, Result};
 use crate::quoting;
 use crate::sync::sides::Side;
@@ -115,6 +116,8 @@ pub struct Pairs {
 /// What A and B contain, before anything is selected.
 pub(super) struct Catalogues {
     pub engines: (Engine, Engine),
+    /// Whether both endpoints know the types of [`exact`].
+    pub is_exact: bool,
     pub tables: [Vec<Table>; 2],
     pub not_compared: Vec<NotCompared>,
 }
@@ -123,6 +126,7 @@ impl Catalogues {
     pub fn read(a: &mut dyn Endpoint, b: &mut dyn Endpoint) -> Result<Catalogues> {
         Ok(Catalogues {
             engines: (a.engine(), b.engine()),
+            is_exact: a.knows_exact_types() && b.knows_exact_types(),
             tables: [a.tables()?, b.tables()?],
             not_compared: not_compared(a.skipped()?, b.skipped()?),
         })
@@ -319,18 +323,19 @@ impl Selection {
 
     fn pair_catalogues(&self, catalogues: Catalogues) -> Result<(Pairs, Vec<Mismatch>)> {
         self.refuse_ambiguous(&catalogues.tables)?;
-        let Catalogues { engines, tables: [of_a, of_b], mut not_compared } = catalogues;
+        let Catalogues { engines, is_exact, tables: [of_a, of_b], mut not_compared } = catalogues;
         let known: Vec<&Table> = of_a.iter().chain(&of_b).collect();
         self.refuse_unknown(&known, &not_compared)?;
         let unknown_excludes = self.unknown_excludes(&known, &not_compared);
         not_compared.retain(|skipped| self.asks_for(skipped));
-        let (pairs, mismatches) = self.pair_tables(engines, &of_a, &of_b)?;
+        let (pairs, mismatches) = self.pair_tables(engines, is_exact, &of_a, &of_b)?;
         Ok((Pairs { not_compared, unknown_excludes, ..pairs }, mismatches))
     }
 
     fn pair_tables(
         &self,
         engines: (Engine, Engine),
+        is_exact: bool,
         a: &[Table],
         b: &[Table],
     ) -> Result<(Pairs, Vec<Mismatch>)> {
@@ -356,6 +361,9 @@ impl Selection {
             if agreement.a.is_multiset() || ignores_own_key(table, &agreement.a) {
                 // A row's new version would be inserted beside its old one.
                 (agreement.a.version, agreement.b.version) = (None, None);
+            }
+            if is_exact {
+                exact::refine(&mut agreement, (engines.0, table), (engines.1, other));
             }
             let slot = slot(&table.name, &agreement);
             pairs.pairs.push(Pair { a: table.clone(), b: other.clone(), agreement, slot });

@@ -7,7 +7,7 @@ use std::collections::{HashMap, HashSet};
 
 use crate::change::Value;
 use crate::endpoint::table::is_meant;
-use crate::endpoint::{Endpoint, ForeignKey, Key, Plan, Row, canon};
+use crate::endpoint::{Endpoint, ForeignKey, Key, Plan, Row};
 use crate::error::Result;
 
 use super::Pair;
@@ -64,7 +64,7 @@ impl Parent {
     /// The key of the row that a row with these values refers to, if it refers to any.
     pub fn key_in(&self, values: &[Value]) -> Option<Key> {
         let refers = self.columns.iter().all(|at| values[*at] != Value::Null);
-        refers.then(|| canon::encode_key(self.columns.iter().map(|at| values[*at].as_ref())))
+        refers.then(|| self.plan.key_of(self.columns.iter().map(|at| &values[*at])))
     }
 
     pub fn missing(&self, b: &mut dyn Endpoint, keys: Vec<Key>) -> Result<HashSet<Key>> {

@@ -7,6 +7,7 @@ use crate::endpoint::{Endpoint, Engine, Table};
 use crate::error::{Error, Kind, Result};
 use crate::spelling::is_near_miss;
 
+use super::bare;
 use super::central;
 use super::create;
 use super::{Mismatch, Pair, Pairs};
@@ -46,6 +47,11 @@ pub(in crate::sync) fn prepare(
         }
         if create_tables(sides, &mut pairs, options, pauses, events)? && is_writing {
             (pairs, mismatched) = pair_tables(sides, options, pauses)?;
+            let created =
+                pairs.pairs.iter().filter(|pair| wanted.contains(&(pair.a.name.clone(), None)));
+            if bare::strip(sides, &Vec::from_iter(created), options)? {
+                (pairs, mismatched) = pair_tables(sides, options, pauses)?;
+            }
         }
         // Columns come second, because an older site may have created the table at the same time.
         if add_columns(sides, &pairs, options, pauses, events)? && is_writing {
@@ -59,6 +65,7 @@ pub(in crate::sync) fn prepare(
     }
     if is_writing {
         refuse_still_missing(&pairs, pauses)?;
+        create::labels(sides, &pairs.pairs, events)?;
     }
     pauses.leave_out(&mut pairs, mismatched)?;
     central::ignore_central_schema(sides.b, &options.selection, &mut pairs)?;

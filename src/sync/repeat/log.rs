@@ -154,7 +154,18 @@ impl Runner<'_> {
     /// Pauses after a round that met a lock or a schema change.
     fn give_way(&mut self, obstacle: Option<Error>) -> Result<()> {
         let failing_for = self.failing_for();
-        let Some(obstacle) = obstacle else { return Ok(()) };
+        let Some(obstacle) = obstacle else {
+            if self.task.finish && failing_for >= FINISH_OBSTACLE_LIMIT {
+                return Err(Error::invalid(
+                    codes::SOURCE_STILL_WRITTEN,
+                    "A's schema keeps changing",
+                )
+                .hint(
+                    "do not switch to B yet; stop the migration, and run the same command again",
+                ));
+            }
+            return Ok(());
+        };
         if self.task.finish {
             // A new slot waits for open writers, which would fail the cut-over anyway.
             self.connection.ensure_no_open_writer()?;

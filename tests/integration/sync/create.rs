@@ -117,11 +117,11 @@ fn another_postgres_gets_the_same_types() {
     let (a, b) = (server.database(), server.database());
     server.sql(name_in(&a), CLINIC);
     let notes = created(&a, &b).unwrap();
-    assert!(notes.iter().any(|note| note.contains("the type mood of mood")), "{notes:?}");
+    assert!(notes.is_empty(), "{notes:?}");
     let sql = |text: &str| server.sql(name_in(&b), text);
     let types = "SELECT string_agg(format_type(atttypid, atttypmod), ' ' ORDER BY attnum) FROM pg_attribute \
         WHERE attrelid = 'visits'::regclass AND attnum > 0";
-    assert_eq!(sql(types).trim(), "integer text[] interval smallint inet text integer date");
+    assert_eq!(sql(types).trim(), "integer text[] interval smallint inet mood integer date");
     sql("INSERT INTO visits (small) VALUES (4)");
     let look = "SELECT id, tags, length, day IS NULL FROM visits ORDER BY id DESC LIMIT 1";
     assert_eq!(sql(look).trim(), "2|{}|8|f");
@@ -182,16 +182,17 @@ fn unique_indexes_that_are_not_made_are_listed() {
         CREATE UNIQUE INDEX whole ON t (email, n DESC)";
     let (dir, url) = (tempfile::tempdir().unwrap(), server.database());
     server.sql(name_in(&url), schema);
-    for a in [file(&dir, schema), url] {
+    // Another PostgreSQL gets them.
+    for (a, listed) in [(file(&dir, schema), 1), (url, 0)] {
         let notes = created(&a, &server.database()).unwrap().join("\n");
         let times = |name| notes.matches(&format!("CREATE UNIQUE INDEX {name} ")).count();
-        assert_eq!(["folded", "positive", "whole"].map(times), [1, 1, 0], "{notes}");
+        assert_eq!(["folded", "positive", "whole"].map(times), [listed, listed, 0], "{notes}");
     }
 }
 
 /// MySQL declares prefix and expression indexes inside CREATE TABLE.
 #[test]
-fn mysql_prefix_and_expression_indexes_are_listed() {
+fn mysql_prefix_and_expression_indexes_are_kept_or_listed() {
     let Some(maria) = mariadb::Server::get() else { return };
     let (a, b) = (maria.database(), maria.database());
     maria.sql(
@@ -199,9 +200,8 @@ fn mysql_prefix_and_expression_indexes_are_listed() {
         "CREATE TABLE t (id int PRIMARY KEY, s varchar(50) UNIQUE, UNIQUE head (s(5)))",
     );
     let notes = created(&a, &b).unwrap();
-    let listed: Vec<_> = notes.iter().filter_map(|note| note.split_once("add it with: ")).collect();
-    assert_eq!(listed.len(), 1, "{notes:?}");
-    maria.sql(name_in(&b), listed[0].1);
+    assert!(notes.is_empty(), "{notes:?}");
+    assert!(maria.sql(name_in(&b), "SHOW CREATE TABLE t").contains("UNIQUE KEY `head` (`s`(5))"));
     // MariaDB has no expression indexes.
     let mut tables = open(&a, Access::Read).unwrap().tables().unwrap();
     let sql = "CREATE TABLE `t` (`s` text, UNIQUE KEY `u` ((lower(`s`)),`s`(5)))";

@@ -194,8 +194,11 @@ fn every_type_comes_around_equal() {
         select.query_map([], row).unwrap().collect::<Result<Vec<_>, _>>().unwrap()
     };
     assert_eq!(rows(&first), rows(&last));
-    assert_no_difference(&postgres, d);
+    assert_no_difference(a, &postgres);
     assert_no_difference(a, &mariadb);
+    // MariaDB has padded `big` to its column's scale, and the last file has what MariaDB prints.
+    assert_no_difference(&mariadb, d);
+    assert_no_difference(&postgres, &mariadb);
 }
 
 /// Writes into A, which is a server, through plain SQL; the sync goes to another engine and must end equal, with

@@ -65,6 +65,7 @@ pub(in crate::api::gateway) fn check_call(
             let checked = tables.iter().try_for_each(|table| check.name(&table.name));
             if context.site.is_some() { checked.map_err(as_unfit_for_sites) } else { checked }
         }
+        Call::DropOrderIndexes { tables } => tables.iter().try_for_each(|table| check.name(table)),
         Call::AdvanceCounters { counters } => check.counters(counters),
         Call::Registry { request } => match &request.0 {
             Operation::Retire(_, Step::Delete { table, limit: _ }) => {

@@ -245,6 +245,12 @@ impl LogObserver for Printer {
         for difference in &finished.schema_differences {
             print_line(format_args!("  {}", printable(difference)))?;
         }
+        if !finished.not_carried_over.is_empty() {
+            print_line("B lacks these parts of A's tables:")?;
+        }
+        for feature in &finished.not_carried_over {
+            print_line(format_args!("  {}", printable(feature)))?;
+        }
         let limits = if self.is_partial { " in the named rows and columns" } else { "" };
         print_line(format_args!(
             "{leftovers}finished: {} compared and equal{limits}, and nobody wrote to A meanwhile\n{:.1} s",
@@ -327,7 +333,8 @@ fn reason(cause: Cause) -> &'static str {
         Cause::TargetChanged => "B was restored, or written by another sync",
         Cause::Resumed => "the pause has ended",
         Cause::Refused => "B refused too many rows",
-        Cause::Altered => "altered or truncated",
+        Cause::Altered => "altered or replaced",
+        Cause::Truncated => "truncated, or a partition was dropped",
         Cause::Unexplained => "the log has a statement or an event with unknown effects",
         Cause::NoKey => "the log has changes without a usable key",
         Cause::TooManyKeys => "the changed keys do not fit in memory",

@@ -252,7 +252,7 @@ impl KeyLayout {
                 let conformed = form::conform(value.as_ref(), column.agreed).into_owned();
                 value = conformed;
             }
-            canon::put_key(&mut key, value.as_ref());
+            canon::put_key_as(&mut key, value.as_ref(), column.agreed);
         }
         Some(key)
     }

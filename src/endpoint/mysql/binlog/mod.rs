@@ -22,5 +22,6 @@ pub(super) mod rows;
 mod scalar;
 pub(super) mod statement;
 pub(super) mod stream;
+pub(super) mod target;
 #[cfg(test)]
 mod tests;

@@ -17,7 +17,7 @@ const FULL_FRAME: usize = 0xff_ffff;
 const BUFFER_BYTES: usize = 64 << 10;
 const MAX_REPLY_BYTES: u64 = 64 << 10;
 /// The server sends heartbeats, so it is silent only while it loads a large event.
-const MAX_SILENCE: Duration = Duration::from_secs(30);
+const MAX_SILENCE: Duration = Duration::from_secs(18);
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) const OK: u8 = 0;

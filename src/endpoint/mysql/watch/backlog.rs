@@ -6,7 +6,7 @@
 //!              └▶ prepared (XA)
 //! ```
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -14,9 +14,12 @@ use super::super::binlog::event::{Event, LogPlace, LoggedEvent};
 use super::super::binlog::key::RowChange;
 use super::super::binlog::rows::{LoggedColumn, Rows, TableMap};
 use super::super::binlog::statement::{Mentions, Statement};
+use super::super::binlog::target::{TableName, Target};
+use super::bystanders::is_system_table;
 use super::effects::{Effects, memory, record};
 use super::position::{LogPosition, Witness};
 use super::scope::Scope;
+use super::statements::LoggedStatements;
 use crate::endpoint::watch::{Cause, Change, ChangedKeys, MAX_KEY_BYTES};
 
 /// How many transactions are kept apart. Older ones are merged, and count as visible only when all of them do.
@@ -73,6 +76,7 @@ pub(super) struct Backlog {
     pub has_news: bool,
     /// A followed table that was written since the watch took this name.
     pub written: Option<String>,
+    pub statements: LoggedStatements,
 }
 
 impl Backlog {
@@ -92,6 +96,7 @@ impl Backlog {
             key_bytes: 0,
             has_news: false,
             written: None,
+            statements: LoggedStatements::default(),
         }
     }
 
@@ -132,6 +137,7 @@ impl Backlog {
             #[cfg(feature = "planted")]
             Event::Unknown if crate::planted("log-unknown") => {}
             Event::Unknown | Event::Gap => {
+                self.outdate_catalog(&Mentions::everything());
                 self.current().merge(Effects::unknown(Cause::Unexplained))
             }
         }
@@ -202,17 +208,29 @@ impl Backlog {
             scope.is_database(&String::from_utf8_lossy(database)) || names.includes(&scope.database)
         };
         let unexplained = |effects| Effects { everything: Some(Cause::Unexplained), ..effects };
-        let effects = match Statement::classify(text) {
+        let statement = Statement::classify(text);
+        if let Statement::Ddl(names) | Statement::Unexplained(Some(names)) = &statement {
+            self.outdate_catalog(names);
+        }
+        let target = match statement {
+            Statement::Ddl(_) | Statement::Truncate(_) | Statement::Unexplained(_) => {
+                Target::of(text, &String::from_utf8_lossy(database))
+            }
+            Statement::Harmless | Statement::XaCommit(_) | Statement::XaRollback(_) => None,
+        };
+        let effects = match statement {
             #[cfg(feature = "planted")]
             Statement::XaCommit(_) if crate::planted("log-xa") => return,
             #[cfg(feature = "planted")]
             Statement::Unexplained(_) if crate::planted("log-statement") => return,
+            _ if let Some(target) = target => self.effects_of(scope, target, text),
             Statement::Ddl(names) if is_ours(&names) => Effects::ddl(names),
             Statement::Truncate(names) if is_ours(&names) => {
                 Effects { altered: Some(names), ..Effects::default() }
             }
             Statement::Harmless | Statement::Ddl(_) | Statement::Truncate(_) => return,
             Statement::Unexplained(names) => {
+                self.statements.report(None, text, "it is not understood");
                 unexplained(names.map(Effects::ddl).unwrap_or_default())
             }
             Statement::XaRollback(xid) => {
@@ -229,6 +247,75 @@ impl Backlog {
             }
         };
         self.current().merge(effects);
+    }
+
+    fn effects_of(&mut self, scope: &Scope, target: Target, text: &[u8]) -> Effects {
+        let mut effects = Effects::default();
+        match target {
+            Target::Emptied(name) if scope.is_database(&name.database) => {
+                effects.truncated.insert(scope.fold(&name.table).into_owned());
+            }
+            Target::Emptied(_) => {}
+            Target::Written(name) | Target::WrittenAmongOthers(name) if scope.ignores(&name) => {
+                self.statements.ignored.insert(scope.fold(&name.to_string()).into_owned());
+            }
+            Target::Written(name) | Target::WrittenAmongOthers(name)
+                if scope.is_followed(&name) =>
+            {
+                self.statements.report(None, text, "it does not show which rows it writes");
+                effects.everything = Some(Cause::Unexplained);
+            }
+            Target::WrittenAmongOthers(name) => {
+                self.statements.report(Some(&name), text, "a part of it is not understood");
+                effects.everything = Some(Cause::Unexplained);
+            }
+            Target::Written(name) if self.statements.harmless.contains(&name) => {}
+            Target::Written(name) => {
+                self.statements.remember(&name, text);
+                effects.unjudged.insert(name);
+            }
+        }
+        effects
+    }
+
+    /// After DDL, the catalog no longer speaks for earlier statements. DROP TRIGGER does not even name its table.
+    fn outdate_catalog(&mut self, names: &Mentions) {
+        #[cfg(feature = "planted")]
+        if crate::planted("log-bystander-ddl") {
+            return;
+        }
+        self.statements.harmless.clear();
+        self.statements.ddl_count += 1;
+        for name in self.unjudged() {
+            if !is_system_table(&name) || names.includes(&name.table) {
+                self.judge(
+                    &name,
+                    Some("DDL has followed it, so the catalog no longer shows what it could reach"),
+                );
+            }
+        }
+    }
+
+    /// The tables that statements have written, and that wait for a look at the catalog.
+    pub fn unjudged(&mut self) -> BTreeSet<TableName> {
+        self.all_effects().flat_map(|effects| effects.unjudged.clone()).collect()
+    }
+
+    /// Forgets the statements that have written this table, or else makes them compare every table.
+    pub fn judge(&mut self, name: &TableName, doubt: Option<&str>) {
+        for effects in self.all_effects() {
+            if effects.unjudged.remove(name) && doubt.is_some() {
+                effects.everything.get_or_insert(Cause::Unexplained);
+            }
+        }
+        match doubt {
+            Some(why) => {
+                self.statements.report_table(name, why);
+                self.has_news = true;
+                self.written.get_or_insert_with(|| "any table".to_owned());
+            }
+            None => _ = self.statements.harmless.insert(name.clone()),
+        }
     }
 
     fn all_effects(&mut self) -> impl Iterator<Item = &mut Effects> {

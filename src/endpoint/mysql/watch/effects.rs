@@ -1,11 +1,13 @@
 //! What one or more transactions may have changed.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::binlog::key::RowChange;
 use super::super::binlog::statement::Mentions;
+use super::super::binlog::target::TableName;
 use super::scope::Scope;
+use super::statements::MAX_TABLES;
 use crate::endpoint::Key;
 use crate::endpoint::watch::{Cause, Change, ChangedKeys, Changes};
 
@@ -18,7 +20,11 @@ pub(super) struct Effects {
     pub tables: BTreeMap<String, Change>,
     /// Why every table is compared.
     pub everything: Option<Cause>,
-    /// The names in DDL, including TRUNCATE.
+    /// The other tables that statements have written. Until the catalog clears them, every table is compared.
+    pub unjudged: BTreeSet<TableName>,
+    /// The folded names of the tables that were truncated, or have lost partitions.
+    pub truncated: BTreeSet<String>,
+    /// The names in other DDL.
     pub altered: Option<Mentions>,
     /// Whether the tables must be described again once the transactions are visible.
     pub changes_schema: bool,
@@ -35,16 +41,23 @@ impl Effects {
     }
 
     pub fn has_rows(&self) -> bool {
-        !self.tables.is_empty() || self.everything.is_some()
+        !self.tables.is_empty() || self.everything.is_some() || !self.unjudged.is_empty()
     }
 
-    pub fn alters(&self, table: &str) -> bool {
+    pub fn alters(&self, scope: &Scope, table: &str) -> bool {
         self.altered.as_ref().is_some_and(|names| names.includes(table))
+            || self.truncated.contains(&*scope.fold(table))
     }
 
     pub fn merge(&mut self, other: Effects) {
         self.everything = self.everything.or(other.everything);
         self.changes_schema |= other.changes_schema;
+        self.truncated.extend(other.truncated);
+        self.unjudged.extend(other.unjudged);
+        if self.unjudged.len() > MAX_TABLES {
+            self.unjudged.clear();
+            self.everything.get_or_insert(Cause::Unexplained);
+        }
         if let Some(names) = &other.altered {
             self.altered.get_or_insert_default().extend(names);
         }
@@ -70,18 +83,20 @@ impl Effects {
         if let Some(table) = self.tables.keys().find_map(|table| scope.tables.get(table)) {
             return Some(&table.name);
         }
-        if self.everything.is_none() && self.altered.is_none() {
+        if self.everything.is_none() && self.altered.is_none() && self.truncated.is_empty() {
             return None;
         }
-        scope.names().find(|table| self.everything.is_some() || self.alters(table))
+        scope.names().find(|table| self.everything.is_some() || self.alters(scope, table))
     }
 
     pub fn needs_round(&self, scope: &Scope) -> bool {
-        self.changes_schema || self.any_table(scope).is_some()
+        self.changes_schema || !self.unjudged.is_empty() || self.any_table(scope).is_some()
     }
 
     pub fn into_changes(self, scope: &Scope) -> Changes {
-        if let Some(cause) = self.everything {
+        if let Some(cause) =
+            self.everything.or((!self.unjudged.is_empty()).then_some(Cause::Unexplained))
+        {
             return scope.names().map(|table| (table.clone(), Change::Compare(cause))).collect();
         }
         let followed = |(table, change): (String, Change)| {
@@ -91,6 +106,11 @@ impl Effects {
         #[cfg(feature = "planted")]
         if crate::planted("log-altered") {
             return changes;
+        }
+        for table in self.truncated.iter().filter_map(|table| scope.tables.get(table)) {
+            let change =
+                changes.entry(table.name.clone()).or_insert(Change::Compare(Cause::Truncated));
+            merge_change(change, Change::Compare(Cause::Truncated));
         }
         if let Some(names) = self.altered {
             for table in scope.names().filter(|table| names.includes(table)) {

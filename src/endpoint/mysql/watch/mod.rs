@@ -18,12 +18,14 @@
 //! Left out: writes with `sql_log_bin = 0`, which only the walk finds.
 
 mod backlog;
+mod bystanders;
 mod effects;
 mod position;
 mod reader;
 mod requirements;
 mod scope;
 mod server;
+mod statements;
 #[cfg(test)]
 mod tests;
 
@@ -38,13 +40,15 @@ use self::scope::{Scope, ScopedTable};
 use super::binlog::charset::Charsets;
 use super::binlog::key::KeyLayout;
 use super::binlog::stream::is_unreadable;
+use super::catalogue::fields;
 use super::session::MysqlSession;
 use super::{MysqlEndpoint, references};
+use crate::codes;
 use crate::endpoint::Endpoint;
 use crate::endpoint::sqlite::Access;
 use crate::endpoint::watch::{
     Begun, Cascade, Cause, Checkpoint, CheckpointUpdate, Followed, NamedSlot, Retention,
-    TableProblems, Watch,
+    TableProblems, Watch, WatchOptions, not_copied,
 };
 use crate::error::{Error, Result};
 
@@ -55,7 +59,11 @@ const MAX_RECHECK_PAUSE: Duration = Duration::from_secs(1);
 const MAX_DESCRIPTIONS: usize = 3;
 
 /// Connects, and checks the server's settings and the user's rights.
-pub(crate) fn open(address: &str) -> Result<Box<dyn Watch>> {
+pub(crate) fn open(address: &str, options: &WatchOptions) -> Result<Box<dyn Watch>> {
+    if let Some(name) = options.ignored_statements.iter().find(|name| !name.contains('.')) {
+        let what = format!("--ignore-statements names the table {name} without its database");
+        return Err(Error::invalid(codes::ARGUMENT_INVALID, what).hint("write DATABASE.TABLE"));
+    }
     let mut source = MysqlEndpoint::open(address, Access::Read)?;
     let session = &mut source.session;
     session.may_reconnect = false;
@@ -66,6 +74,7 @@ pub(crate) fn open(address: &str) -> Result<Box<dyn Watch>> {
         database: server::select(session, "DATABASE()")?,
         ignores_case: variables.ignores_case(),
         tables: HashMap::new(),
+        ignored_statements: options.ignored_statements.clone(),
     };
     requirements::check_server(session, &variables, &scope)?;
     Ok(Box::new(MysqlWatch {
@@ -219,6 +228,8 @@ impl Watch for MysqlWatch {
             {
                 reader.backlog.discard_keys(name, Cause::Altered);
             }
+            // Whether a statement reaches a followed table depends on which tables are followed.
+            reader.backlog.statements.harmless.clear();
         }
         self.scope.tables = scoped;
         Ok(warnings)
@@ -255,6 +266,7 @@ impl Watch for MysqlWatch {
             {
                 return Ok(Begun::SchemaChanged);
             }
+            reader.judge_statements(session, scope)?;
             begin_snapshot(reader, session, scope)?;
             has_news = std::mem::take(&mut reader.backlog.has_news);
             let mut effects = reader.backlog.visible.clone();
@@ -282,8 +294,9 @@ impl Watch for MysqlWatch {
         let ceiling = server::ceiling(&mut self.source.session)?;
         self.abandon()?;
         let read_tables = std::mem::take(&mut self.source.read_tables);
-        let spoils = |effects: &Effects| read_tables.iter().any(|table| effects.alters(table));
         let point = self.read(|reader, _, scope| {
+            let spoils =
+                |effects: &Effects| read_tables.iter().any(|table| effects.alters(scope, table));
             let point = reader.resume_point();
             reader.read_to(scope, ceiling)?;
             #[cfg(feature = "planted")]
@@ -328,8 +341,16 @@ impl Watch for MysqlWatch {
         self.check_lineage()?;
         let write = self.read(|reader, session, scope| {
             reader.read_to(scope, server::ceiling(session)?)?;
+            reader.judge_statements(session, scope)?;
+            let statement = reader.backlog.statements.last_unexplained.take();
             if let Some(table) = reader.backlog.written.take() {
-                return Ok(Some(format!("a write to {table}")));
+                return Ok(Some(match statement {
+                    Some(statement) => format!("a write to {table} may have come from {statement}"),
+                    None => format!("a write to {table}"),
+                }));
+            }
+            if let Some(name) = reader.backlog.unjudged().first() {
+                return Ok(Some(format!("a statement that writes {name}")));
             }
             let backlog = &reader.backlog;
             if backlog.undescribed.is_some() || backlog.uncertain().any(|effects| effects.changes_schema) {
@@ -342,6 +363,49 @@ impl Watch for MysqlWatch {
             }))
         })?;
         Ok(write.unwrap_or_else(|| Some("a part of the log that cannot be read".into())))
+    }
+
+    fn left_behind(&mut self) -> Result<Vec<String>> {
+        let session = &mut self.source.session;
+        let mut warnings = Vec::new();
+        for (kind, sql) in [
+            (
+                "procedures and functions",
+                "SELECT routine_name FROM information_schema.routines WHERE routine_schema = DATABASE() ORDER BY 1",
+            ),
+            (
+                "scheduled events",
+                "SELECT event_name FROM information_schema.events WHERE event_schema = DATABASE() ORDER BY 1",
+            ),
+        ] {
+            warnings.extend(not_copied(kind, fields(&session.texts(sql, &[])?, 0)));
+        }
+        let mut hidden = Vec::new();
+        for (kind, privilege) in
+            [("triggers", "TRIGGER"), ("procedures", "EXECUTE"), ("scheduled events", "EVENT")]
+        {
+            if !bystanders::has_privilege(session, privilege, &self.scope.database, None)? {
+                hidden.push(format!("{kind} (without {privilege})"));
+            }
+        }
+        if !hidden.is_empty() {
+            warnings.push(format!(
+                "the user in the URL may not see A's {}; B lacks any that A has",
+                hidden.join(", ")
+            ));
+        }
+        let ignored = self.reader.iter().flat_map(|reader| &reader.backlog.statements.ignored);
+        warnings.extend(ignored.map(|name| {
+            format!("statements that write {name} were ignored, so what they changed during the final check is unknown")
+        }));
+        Ok(warnings)
+    }
+
+    fn take_notes(&mut self) -> Vec<String> {
+        self.reader
+            .as_mut()
+            .map(|reader| std::mem::take(&mut reader.backlog.statements.notes))
+            .unwrap_or_default()
     }
 
     fn release(&mut self) -> Result<()> {

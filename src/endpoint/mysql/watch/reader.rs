@@ -6,6 +6,7 @@ use super::super::binlog::event::LogPlace;
 use super::super::binlog::stream::{LogStream, StreamStart, is_unreadable};
 use super::super::session::MysqlSession;
 use super::backlog::Backlog;
+use super::bystanders;
 use super::position::{LogPosition, ResumePoint};
 use super::scope::Scope;
 use super::server;
@@ -129,6 +130,29 @@ impl LogReader {
             self.backlog.raise_floor(scope, floor);
             if began.elapsed() < SHORT_CATCH_UP {
                 break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Looks up the tables that logged statements have written. DDL is logged before the catalog shows it, so the log
+    /// is then read to its end. After DDL, the statements that still wait are looked up again.
+    pub fn judge_statements(&mut self, session: &mut MysqlSession, scope: &Scope) -> Result<()> {
+        for _ in 0..MAX_CATCH_UPS {
+            let ddl_count = self.backlog.statements.ddl_count;
+            let mut verdicts = Vec::new();
+            for name in self.backlog.unjudged() {
+                let doubt = bystanders::doubt(session, scope, &name)?;
+                #[cfg(feature = "planted")]
+                let doubt = doubt.filter(|_| !crate::planted("log-bystander"));
+                verdicts.push((name, doubt));
+            }
+            if verdicts.is_empty() {
+                break;
+            }
+            self.read_to(scope, server::ceiling(session)?)?;
+            if self.backlog.statements.ddl_count == ddl_count {
+                verdicts.iter().for_each(|(name, doubt)| self.backlog.judge(name, *doubt));
             }
         }
         Ok(())

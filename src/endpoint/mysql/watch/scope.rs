@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 
 use super::super::binlog::key::KeyLayout;
+use super::super::binlog::target::TableName;
 
 #[derive(PartialEq, Eq)]
 pub(super) struct ScopedTable {
@@ -22,6 +23,8 @@ pub(super) struct Scope {
     pub ignores_case: bool,
     /// By their folded names.
     pub tables: HashMap<String, ScopedTable>,
+    /// The tables of `--ignore-statements`, with their databases.
+    pub ignored_statements: Vec<String>,
 }
 
 impl Scope {
@@ -31,6 +34,17 @@ impl Scope {
 
     pub fn is_database(&self, name: &str) -> bool {
         self.fold(name) == self.fold(&self.database)
+    }
+
+    pub fn is_followed(&self, name: &TableName) -> bool {
+        self.is_database(&name.database) && self.tables.contains_key(&*self.fold(&name.table))
+    }
+
+    /// The statements of a followed table are never ignored.
+    pub fn ignores(&self, name: &TableName) -> bool {
+        let qualified = name.to_string();
+        !self.is_followed(name)
+            && self.ignored_statements.iter().any(|it| self.fold(it) == self.fold(&qualified))
     }
 
     pub fn names(&self) -> impl Iterator<Item = &String> {

@@ -41,6 +41,8 @@ struct TableBacklog {
     key_bytes: usize,
     /// The last change whose keys are unknown. Later changes keep their keys, so that a comparison can end.
     keyless: Option<(Lsn, Cause)>,
+    /// The last TRUNCATE.
+    truncated: Option<Lsn>,
 }
 
 impl TableBacklog {
@@ -75,8 +77,9 @@ impl Backlog {
             Some(LogEvent::Truncate(names)) => {
                 for name in names {
                     self.note_write(&name);
-                    self.tables.entry(name).or_default().keyless =
-                        Some((self.position, Cause::Altered));
+                    let table = self.tables.entry(name).or_default();
+                    table.keyless = Some((self.position, Cause::Altered));
+                    table.truncated = Some(self.position);
                 }
             }
             Some(LogEvent::Marker(_) | LogEvent::Other) => {}
@@ -140,6 +143,14 @@ impl Backlog {
         self.unseen.first().map_or(self.position, |(_, position)| *position)
     }
 
+    pub fn is_unexplained(&self) -> bool {
+        self.unexplained.is_some()
+    }
+
+    pub fn is_truncated(&self, name: &LoggedName) -> bool {
+        self.tables.get(name).is_some_and(|table| table.truncated.is_some())
+    }
+
     /// A followed table with unconfirmed changes.
     pub fn changed_table(&self) -> Option<&str> {
         let layout = match self.unexplained {
@@ -169,6 +180,7 @@ impl Backlog {
         self.unexplained.take_if(|position| *position < floor);
         self.tables.retain(|_, table| {
             table.keyless.take_if(|(position, _)| *position < floor);
+            table.truncated.take_if(|position| *position < floor);
             table.keys.retain(|_, position| *position >= floor);
             table.key_bytes = table.keys.keys().map(key_bytes).sum();
             table.keyless.is_some() || !table.keys.is_empty()

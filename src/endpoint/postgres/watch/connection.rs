@@ -70,6 +70,10 @@ pub(super) struct Connection {
     frames: Frames,
     scratch: Vec<u8>,
     timeout: Duration,
+    /// Whether the server has begun to send its log.
+    is_streaming: bool,
+    /// When the last bytes arrived.
+    pub received_at: Instant,
     /// The server's certificate, if the connection is encrypted.
     pub certificate: Option<Vec<u8>>,
 }
@@ -103,7 +107,7 @@ impl Connection {
     }
 
     fn over_tcp(place: &PostgresPlace, name: &str, address: SocketAddr) -> Result<Connection> {
-        let mut socket = dial(address, place.limit()).map_err(lost)?;
+        let mut socket = dial(address, place.connect_limit()).map_err(lost)?;
         let tls = negotiate_tls(place, name, &mut socket)?;
         socket.set_read_timeout(Some(POLL_INTERVAL)).map_err(lost)?;
         let Some(tls) = tls else { return Ok(Connection::new(place, Box::new(socket), None)) };
@@ -118,6 +122,8 @@ impl Connection {
             frames: Frames::default(),
             scratch,
             timeout: place.limit(),
+            is_streaming: false,
+            received_at: Instant::now(),
             certificate,
         }
     }
@@ -140,8 +146,11 @@ impl Connection {
     /// Returns the next message, if it has arrived.
     pub fn take(&mut self) -> Result<Option<Frame>> {
         match self.frames.take()? {
-            Some(frame) if frame.tag == b'E' => Err(server_error(&frame.body)),
-            frame => Ok(frame),
+            Some(frame) if frame.tag == b'E' => Err(server_error(&frame.body, self.is_streaming)),
+            frame => {
+                self.is_streaming |= frame.as_ref().is_some_and(|frame| frame.tag == b'W');
+                Ok(frame)
+            }
         }
     }
 
@@ -149,7 +158,10 @@ impl Connection {
     pub fn fill(&mut self) -> Result<()> {
         match self.socket.read(&mut self.scratch) {
             Ok(0) => return Err(lost("the server closed the replication connection")),
-            Ok(count) => self.frames.feed(&self.scratch[..count]),
+            Ok(count) => {
+                self.frames.feed(&self.scratch[..count]);
+                self.received_at = Instant::now();
+            }
             Err(error)
                 if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
             Err(error) => return Err(lost(error)),
@@ -237,7 +249,7 @@ pub(super) fn login_refused(what: impl Into<String>) -> Error {
 }
 
 /// Never returns `ENDPOINT_BUSY`, because the connection does not survive an error.
-fn server_error(body: &[u8]) -> Error {
+fn server_error(body: &[u8], is_streaming: bool) -> Error {
     let field = |tag: u8| {
         let value = body.split(|byte| *byte == 0).find_map(|field| field.strip_prefix(&[tag]));
         String::from_utf8_lossy(value.unwrap_or_default())
@@ -248,15 +260,19 @@ fn server_error(body: &[u8]) -> Error {
     let failure = Error::unavailable(codes::ENDPOINT_UNABLE, &text);
     match &*state {
         "28000" | "28P01" => login_refused(text),
-        "58P01" | "42501" if text.contains("test_decoding") => {
-            refusal.hint("create a publication and name it with --publication, which needs no plugin")
-        }
+        "58P01" | "42501" if text.contains("test_decoding") => refusal
+            .hint("create a publication and name it with --publication, which needs no plugin"),
         "42501" => refusal.hint("give the user in the URL the attribute REPLICATION"),
         "08P01" if text.contains("startup parameter") => refusal.hint(NO_POOLER),
         "42601" => refusal.hint(NO_POOLER),
-        "42704" => failure.hint(
-            "if the slot is older than the publication, drop it with `syncline release URL --slot NAME`",
-        ),
+        // A value that is too large or not in the encoding, an internal error, or a publication that was missing.
+        _ if is_streaming
+            && (state == "42704"
+                || ["22", "54", "XX"].iter().any(|class| state.starts_with(class))) =>
+        {
+            Error::retry(codes::LOG_UNDECODABLE, &text)
+                .hint("sync replaces its slot, and compares the tables")
+        }
         "53300" | "53400" => failure.hint("raise max_wal_senders and max_replication_slots"),
         "55P03" => failure.hint("a new slot waits for open transactions: see pg_stat_activity"),
         _ => failure.hint("see the server's log if this lasts"),

@@ -49,7 +49,8 @@ impl KeyLayout {
     fn key(&self, tuple: &Tuple<'_>, old: Option<&Tuple<'_>>) -> Option<Key> {
         let mut key = Key::new();
         for column in &self.columns {
-            canon::put_key(&mut key, column.value(column.text(tuple, old)?)?.as_ref());
+            let value = column.value(column.text(tuple, old)?)?;
+            canon::put_key_as(&mut key, value.as_ref(), column.agreed);
         }
         (!key.is_empty()).then_some(key)
     }

@@ -3,7 +3,7 @@
 //! Some waits here can take hours. Each returns `ENDPOINT_BUSY` with its reason after a few seconds, and the next call
 //! goes on waiting.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::backlog::{Layouts, Lsn};
 use super::connection::Connection;
@@ -15,10 +15,12 @@ use super::versions::CopiedVersions;
 use super::visibility::Visibility;
 use super::writers;
 use crate::codes;
+use crate::endpoint::postgres::failure::lost;
 use crate::endpoint::postgres::locks::retry_while_locked;
 use crate::endpoint::postgres::session::{SyncSession, quote};
 use crate::endpoint::watch::{Cause, Checkpoint};
 use crate::error::{Error, Result};
+use crate::net::silence::MAX_SILENCE;
 
 pub(super) const WITNESS_ENTRY: &str = "marker";
 pub(super) const FLOOR_ENTRY: &str = "lsn";
@@ -47,6 +49,8 @@ pub(super) struct SlotLog {
     /// The server's process for that connection.
     sender_pid: String,
     startup: Startup,
+    /// When the last marker was written, or the server was last seen decoding.
+    busy_at: Instant,
 }
 
 impl SlotLog {
@@ -67,6 +71,7 @@ impl SlotLog {
             sender_pid: connection.value("SELECT pg_backend_pid()")?,
             connection: Some(connection),
             startup: Startup::Acquiring(None),
+            busy_at: Instant::now(),
         })
     }
 
@@ -162,6 +167,7 @@ impl SlotLog {
     /// Commits a new marker, and returns its content.
     pub fn mark(&mut self) -> Result<String> {
         let content = random_id();
+        self.busy_at = Instant::now();
         self.stream.state().ceiling = Marker { content: Some(content.clone()), position: None };
         let written = self.session.row(&format!("EXECUTE mark('{content}')"));
         let row = written.inspect_err(|_| self.stream.state().ceiling = Marker::default())?;
@@ -185,9 +191,26 @@ impl SlotLog {
         }
         // Silence proves nothing, since the server may be decoding a large transaction. So ask whether it still does.
         self.slot.position(&mut self.session)?;
+        self.ensure_not_silent()?;
         self.observe()?;
         self.stream.state().has_progressed = true;
         Err(still_decoding())
+    }
+
+    /// Fails if no bytes arrive although the server has nothing left to decode, or waits for us to read.
+    fn ensure_not_silent(&mut self) -> Result<()> {
+        let waiting = format!(
+            "SELECT FROM pg_stat_activity WHERE pid = {} AND wait_event_type = 'Client'",
+            quote(&self.sender_pid)
+        );
+        if self.session.rows(&waiting)?.is_empty() {
+            self.busy_at = Instant::now();
+        }
+        let received_at = self.stream.state().received_at.unwrap_or(self.busy_at);
+        match received_at.max(self.busy_at).elapsed() < MAX_SILENCE {
+            true => Ok(()),
+            false => Err(lost("the replication connection has fallen silent")),
+        }
     }
 
     /// Spares the backlog from remembering transactions that are already visible. No round may be open.

@@ -26,6 +26,7 @@ mod backlog;
 mod catalog;
 mod connection;
 mod event;
+mod identity;
 mod keys;
 mod log;
 mod login;

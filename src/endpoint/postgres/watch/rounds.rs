@@ -1,5 +1,6 @@
 //! PostgreSQL's side of a round.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -18,8 +19,8 @@ use crate::endpoint::postgres::session::SyncSession;
 use crate::endpoint::postgres::{PostgresEndpoint, describe};
 use crate::endpoint::sqlite::Access;
 use crate::endpoint::watch::{
-    Begun, Cascade, Cause, Changes, Checkpoint, CheckpointUpdate, Followed, MAX_KEY_BYTES,
-    NamedSlot, Retention, TableProblems, Watch, WatchOptions,
+    Begun, Cascade, Cause, Change, Changes, Checkpoint, CheckpointUpdate, Followed, MAX_KEY_BYTES,
+    NamedSlot, Retention, TableProblems, Watch, WatchOptions, not_copied,
 };
 use crate::error::{Error, Result};
 
@@ -59,6 +60,8 @@ struct OpenRound {
     marker: String,
     floor: Lsn,
     alterations: Alterations,
+    /// The tables that have only lost rows.
+    truncated: BTreeSet<String>,
 }
 
 impl PostgresWatch {
@@ -176,7 +179,13 @@ impl PostgresWatch {
         #[cfg(feature = "planted")]
         let changes = early.filter(|_| alterations.is_empty()).unwrap_or(changes);
         let floor = self.ceiling().min(self.log.stream.state().backlog.floor());
-        self.round = Some(OpenRound { snapshot, marker, floor, alterations });
+        let is_truncated = |change: &Change| *change == Change::Compare(Cause::Truncated);
+        let truncated = changes
+            .iter()
+            .filter(|(_, it)| is_truncated(it))
+            .map(|(name, _)| name.clone())
+            .collect();
+        self.round = Some(OpenRound { snapshot, marker, floor, alterations, truncated });
         Ok(Some(Begun::Changes(changes)))
     }
 
@@ -209,7 +218,23 @@ impl PostgresWatch {
                 Alteration::Unfollowed => {}
             }
         }
-        self.log.stream.state().backlog.collect(&mut changes, &read_whole);
+        let backlog = &self.log.stream.state().backlog;
+        backlog.collect(&mut changes, &read_whole);
+        for (name, change) in &mut changes {
+            let Some(table) =
+                self.followed.get(name).filter(|_| *change == Change::Compare(Cause::Altered))
+            else {
+                continue;
+            };
+            let logs_truncate = table.parts.iter().any(|part| backlog.is_truncated(&part.name));
+            let is_truncated = self.copied.has_only_lost_rows(name, &table.parts, logs_truncate)
+                && !backlog.is_unexplained();
+            #[cfg(feature = "planted")]
+            let is_truncated = is_truncated || crate::planted("log-truncated");
+            if is_truncated {
+                *change = Change::Compare(Cause::Truncated);
+            }
+        }
         Ok(changes)
     }
 
@@ -309,8 +334,12 @@ impl Watch for PostgresWatch {
         if self.was_altered()? {
             return Ok(None);
         }
-        let mut update =
-            self.copied.before_writing(&round.alterations, &self.followed, &round.snapshot);
+        let mut update = self.copied.before_writing(
+            &round.alterations,
+            &round.truncated,
+            &self.followed,
+            &round.snapshot,
+        );
         update.witness.push((WITNESS_ENTRY.to_owned(), Some(round.marker.clone())));
         update
             .floor
@@ -364,11 +393,22 @@ impl Watch for PostgresWatch {
         Ok(write.or_else(|| has_ddl.then(|| "a change of the schema".to_owned())))
     }
 
-    fn data_outside_tables(&mut self) -> Result<Option<String>> {
-        let objects = self.log.session.rows("SELECT 1 FROM pg_largeobject_metadata LIMIT 1")?;
-        let warning =
-            "A has large objects, which Syncline does not copy; copy them before you switch to B";
-        Ok((!objects.is_empty()).then(|| warning.to_owned()))
+    fn left_behind(&mut self) -> Result<Vec<String>> {
+        let mut warnings = Vec::new();
+        if !self.log.session.rows("SELECT 1 FROM pg_largeobject_metadata LIMIT 1")?.is_empty() {
+            warnings.push("A has large objects, which Syncline does not copy; copy them before you switch to B".to_owned());
+        }
+        let routines = self.log.session.rows(
+            "SELECT DISTINCT p.oid::regproc::text FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace \
+             WHERE n.nspname !~ '^pg_' AND n.nspname <> 'information_schema' AND proname !~ '^_syncline' \
+                AND NOT EXISTS (SELECT FROM pg_depend WHERE classid = 'pg_proc'::regclass AND objid = p.oid \
+                    AND deptype IN ('e', 'i')) ORDER BY 1",
+        )?;
+        warnings.extend(not_copied(
+            "functions and procedures",
+            routines.iter().map(|row| row.get(0)).collect(),
+        ));
+        Ok(warnings)
     }
 
     fn release(&mut self) -> Result<()> {

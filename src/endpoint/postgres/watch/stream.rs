@@ -49,6 +49,8 @@ pub(super) struct StreamState {
     pub confirmed: Lsn,
     /// Set when the floor rises, or a round has to wait for the server. The thread clears it.
     pub has_progressed: bool,
+    /// When the last bytes arrived.
+    pub received_at: Option<Instant>,
     failure: Option<Error>,
     is_stopped: bool,
 }
@@ -160,6 +162,7 @@ impl SlotReader {
         while !self.shared.lock().is_stopped {
             self.receive_available()?;
             self.check_progress()?;
+            self.shared.lock().received_at = Some(self.connection.received_at);
             let has_news = self.shared.lock().confirmed > self.reported.1;
             let interval = if has_news { CONFIRM_INTERVAL } else { self.stall_timeout / 4 };
             if self.reported.0.elapsed() >= interval {

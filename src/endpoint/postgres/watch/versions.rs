@@ -6,11 +6,15 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::catalog::{PartStorage, TablePart};
+use super::identity::TableIdentity;
 use super::tables::FollowedTables;
 use super::visibility::Visibility;
 use crate::endpoint::watch::{Cause, Checkpoint, CheckpointUpdate};
 
 const ENTRY_PREFIX: &str = "table:";
+const IDENTITY_PREFIX: &str = "identity:";
+/// The blank entry of a table that has only lost rows.
+const TRUNCATED: &str = "truncated";
 
 enum Copied {
     /// The versions of the table's parts.
@@ -35,6 +39,10 @@ pub(super) struct CopiedVersions {
     /// Renaming a schema or an enum's label and changing a publication do not wait for writers. The log shows their
     /// earlier changes under the old names, or not at all, so the table is compared again when one of them ends.
     straddling: BTreeMap<String, Vec<u32>>,
+    /// What each table was in the last confirmed round.
+    identities: BTreeMap<String, TableIdentity>,
+    /// The tables whose unconfirmed or straddled alteration is a truncation.
+    truncated: BTreeSet<String>,
 }
 
 impl CopiedVersions {
@@ -45,13 +53,37 @@ impl CopiedVersions {
             let copied = versions.map_or(Copied::InDoubt(Cause::Altered), Copied::From);
             Some((entry.strip_prefix(ENTRY_PREFIX)?.to_owned(), copied))
         });
-        CopiedVersions { tables: tables.collect(), straddling: BTreeMap::new() }
+        let identities = saved.iter().filter_map(|(entry, text)| {
+            Some((entry.strip_prefix(IDENTITY_PREFIX)?.to_owned(), TableIdentity::parse(text)?))
+        });
+        let truncated = saved.iter().filter(|(_, text)| *text == TRUNCATED);
+        CopiedVersions {
+            tables: tables.collect(),
+            straddling: BTreeMap::new(),
+            identities: identities.collect(),
+            truncated: truncated
+                .filter_map(|(entry, _)| Some(entry.strip_prefix(ENTRY_PREFIX)?.to_owned()))
+                .collect(),
+        }
     }
 
     pub fn doubt_all(&mut self, cause: Cause) {
         for copied in self.tables.values_mut() {
             *copied = Copied::InDoubt(cause);
         }
+    }
+
+    /// Whether an altered table is still the same one, and the application has truncated it or dropped a partition.
+    pub fn has_only_lost_rows(
+        &self,
+        table: &str,
+        parts: &[TablePart],
+        logs_truncate: bool,
+    ) -> bool {
+        self.identities.get(table).is_some_and(|old| {
+            old.is_kept_by(parts)
+                && (logs_truncate || old.has_more_than(parts) || self.truncated.contains(table))
+        })
     }
 
     /// Takes the open writers by oid, which were listed after the catalog was read.
@@ -113,10 +145,16 @@ impl CopiedVersions {
     pub fn before_writing(
         &mut self,
         alterations: &Alterations,
+        truncated: &BTreeSet<String>,
         followed: &FollowedTables,
         snapshot: &Visibility,
     ) -> CheckpointUpdate {
         let mut update = CheckpointUpdate::default();
+        for (name, identity) in self.new_identities(alterations, followed) {
+            update
+                .floor
+                .push((format!("{IDENTITY_PREFIX}{name}"), identity.map(|it| it.to_string())));
+        }
         for (name, alteration) in alterations {
             let cause = match alteration {
                 Alteration::Compare(cause) => *cause,
@@ -125,7 +163,14 @@ impl CopiedVersions {
             self.tables.insert(name.clone(), Copied::InDoubt(cause));
             let entry = format!("{ENTRY_PREFIX}{name}");
             let table = followed.get(name);
-            update.witness.push((entry.clone(), table.map(|_| String::new())));
+            let blank = if truncated.contains(name) {
+                self.truncated.insert(name.clone());
+                TRUNCATED
+            } else {
+                self.truncated.remove(name);
+                ""
+            };
+            update.witness.push((entry.clone(), table.map(|_| blank.to_owned())));
             // A restart forgets the straddling transactions, so the entry stays blank until they have ended.
             if let Some(table) =
                 table.filter(|_| self.straddling(name).all(|xid| snapshot.sees(xid)))
@@ -138,12 +183,33 @@ impl CopiedVersions {
         update
     }
 
+    /// The identities that a round changes. `None` removes one.
+    fn new_identities(
+        &self,
+        alterations: &Alterations,
+        followed: &FollowedTables,
+    ) -> Vec<(String, Option<TableIdentity>)> {
+        let unknown = followed.keys().filter(|name| !self.identities.contains_key(*name));
+        let names: BTreeSet<&String> =
+            alterations.iter().map(|(name, _)| name).chain(unknown).collect();
+        let identity = |name: &String| {
+            (name.clone(), followed.get(name).map(|table| TableIdentity::of(&table.parts)))
+        };
+        names.into_iter().map(identity).collect()
+    }
+
     pub fn confirm(
         &mut self,
         alterations: Alterations,
         followed: &FollowedTables,
         snapshot: &Visibility,
     ) {
+        for (name, identity) in self.new_identities(&alterations, followed) {
+            match identity {
+                Some(identity) => self.identities.insert(name, identity),
+                None => self.identities.remove(&name),
+            };
+        }
         for (name, _) in alterations {
             if let Some(table) = followed.get(&name) {
                 let versions = table.parts.iter().map(|part| part.version).collect();
@@ -156,5 +222,6 @@ impl CopiedVersions {
             ids.retain(|xid| !snapshot.sees(*xid));
             !ids.is_empty()
         });
+        self.truncated.retain(|name| self.straddling.contains_key(name));
     }
 }

@@ -192,7 +192,9 @@ fn child_lookup(
         }
         // A parent that is only watched has its own types, which convert to the child's without loss.
         let types = [column.agreed, parent_plan.columns[*referenced].agreed];
-        let are_numbers = types.iter().all(|it| matches!(it, Type::Integer | Type::Decimal { .. }));
+        let are_numbers = types
+            .iter()
+            .all(|it| matches!(it, Type::Integer | Type::Decimal { .. } | Type::Number { .. }));
         if parent.is_some() && types[0] != types[1] && !are_numbers {
             return Err("the two sides of the foreign key are compared as different types");
         }

@@ -107,14 +107,15 @@ impl ColumnSet {
             let mut conformed = Tuple::new();
             for (value, column) in canon::decode_key(tuple)?.iter().zip(&lookup.columns) {
                 let value = form::conform(value.as_ref(), column.agreed);
-                canon::put_key(&mut conformed, Value::as_ref(&value));
+                canon::put_key_as(&mut conformed, Value::as_ref(&value), column.agreed);
             }
             wanted.push(conformed);
         }
         wanted.sort_unstable();
         wanted.dedup();
         end.rows(&lookup, &wanted, &mut |_, row| {
-            visit(key.encode(&lookup.values(row)?));
+            let values = lookup.values(row)?;
+            visit(plan.key_of(key.0.iter().map(|position| &values[*position])));
             Ok(())
         })
     }

@@ -162,11 +162,14 @@ fn omitted_features_of_postgres_are_named() {
     let Some(text) = notes(Engine::Postgres, Engine::Postgres, schema) else { return };
     assert_mentions(&text, &["INHERITS (p)", "PARTITION BY", "EXCLUDE", "UNLOGGED", "COMMENT"]);
     assert_mentions(&text, &["the partition-level index own"]);
-    assert_mentions(
-        &text,
-        &["INDEX positive", "INDEX hashed", "row-level security", "ALWAYS of id"],
-    );
-    assert_mentions(&text, &["case-insensitive comparison in UNIQUE (email)"]);
+    assert_mentions(&text, &["row-level security"]);
+    assert!(["ALWAYS", "email", "INDEX"].iter().all(|kept| !text.contains(kept)), "{text}");
+    let schema = "CREATE EXTENSION citext; \
+        CREATE TABLE p (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, email citext UNIQUE); \
+        CREATE INDEX positive ON p (id) WHERE id > 0; CREATE INDEX hashed ON p USING hash (id)";
+    let Some(text) = notes(Engine::Postgres, Engine::Sqlite, schema) else { return };
+    assert_mentions(&text, &["INDEX positive", "INDEX hashed"]);
+    assert_mentions(&text, &["ALWAYS of id", "case-insensitive comparison in UNIQUE (email)"]);
 }
 
 #[test]

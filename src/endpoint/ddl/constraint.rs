@@ -1,0 +1,166 @@
+//! The unique keys and foreign keys that a table can do without while it is loaded, and their statements.
+//!
+//! A constraint is stored in the sync's state meanwhile. So it holds names and choices, and never SQL.
+
+use serde::{Deserialize, Serialize};
+
+use super::super::{Engine, Table};
+use super::tokens::{name, table_name};
+use super::{ACTIONS, ConstraintKind, TableDefinition, are_same};
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Constraint {
+    pub table: String,
+    pub name: String,
+    pub kind: ConstraintKind,
+    columns: Vec<String>,
+    reference: Option<Referenced>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct Referenced {
+    parent: String,
+    columns: Vec<String>,
+    /// Only those of [`ACTIONS`] count.
+    actions: Vec<String>,
+    is_deferred: bool,
+}
+
+impl Constraint {
+    /// The foreign keys, and the unique keys other than [`Table::key`], of a server's table with its DDL. A table
+    /// without a key has none, because its rows may be matched by a unique key.
+    pub fn all_of(table: &Table) -> Vec<Constraint> {
+        let Some(definition) = TableDefinition::of(table) else { return Vec::new() };
+        let constraint = |columns: &[String], reference: Option<Referenced>| {
+            let named = definition.named(reference.is_some(), columns)?;
+            let (table, name) = (table.name.clone(), named.name.clone());
+            Some(Constraint { table, name, kind: named.kind, columns: columns.to_vec(), reference })
+        };
+        // Of several constraints on the same columns, the names could be mixed up.
+        let is_alone = |is_foreign: bool, columns: &[String]| {
+            let named = definition
+                .named
+                .iter()
+                .filter(|it| (it.kind == ConstraintKind::Foreign) == is_foreign);
+            named.filter(|it| are_same(&it.columns, columns)).count() == 1
+        };
+        let foreign =
+            table.foreign_keys.iter().filter(|key| is_alone(true, &key.columns)).filter_map(
+                |key| {
+                    let declared = definition.reference(&key.columns)?;
+                    let reference = Referenced {
+                        parent: key.parent.clone(),
+                        columns: key.parent_columns.clone(),
+                        actions: declared.actions.clone(),
+                        is_deferred: declared.is_deferred,
+                    };
+                    // MySQL's parent in another database has a name that no statement here can spell.
+                    constraint(&key.columns, Some(reference))
+                        .filter(|_| definition.engine != Engine::Mysql || !key.parent.contains('.'))
+                },
+            );
+        let unique =
+            table.unique.iter().filter(|key| !table.key.is_empty() && is_alone(false, key));
+        foreign.chain(unique.filter_map(|key| constraint(key, None))).collect()
+    }
+
+    pub fn is_in(&self, table: &Table) -> bool {
+        match &self.reference {
+            None => table.keys().any(|key| *key == self.columns),
+            Some(to) => table
+                .foreign_keys
+                .iter()
+                .any(|key| key.columns == self.columns && key.parent == to.parent),
+        }
+    }
+
+    /// Whether the table has a constraint of this kind on these columns.
+    pub fn has_columns_in(&self, table: &Table) -> bool {
+        match &self.reference {
+            None => table.keys().any(|key| are_same(key, &self.columns)),
+            Some(_) => table.foreign_keys.iter().any(|key| are_same(&key.columns, &self.columns)),
+        }
+    }
+
+    pub fn parent(&self) -> Option<&str> {
+        self.reference.as_ref().map(|to| &*to.parent)
+    }
+
+    pub fn on_table(self, table: &str) -> Constraint {
+        Constraint { table: table.into(), ..self }
+    }
+
+    pub fn drop_statement(&self, engine: Engine) -> String {
+        let (table, own) = (table_name(&self.table, engine), name(&self.name, engine));
+        match (engine, self.kind) {
+            (Engine::Mysql, ConstraintKind::Foreign) => {
+                format!("ALTER TABLE {table} DROP FOREIGN KEY {own}")
+            }
+            (Engine::Mysql, _) => format!("ALTER TABLE {table} DROP INDEX {own}"),
+            (_, ConstraintKind::UniqueIndex) => match self.table.split_once('.') {
+                Some((schema, _)) => format!("DROP INDEX {}.{own}", name(schema, engine)),
+                None => format!("DROP INDEX {own}"),
+            },
+            _ => format!("ALTER TABLE {table} DROP CONSTRAINT {own}"),
+        }
+    }
+
+    pub fn add_statement(&self, engine: Engine) -> String {
+        let (table, own) = (table_name(&self.table, engine), name(&self.name, engine));
+        let columns = list(&self.columns, "", engine);
+        let Some(to) = &self.reference else {
+            return match self.kind {
+                ConstraintKind::UniqueIndex => {
+                    format!("CREATE UNIQUE INDEX {own} ON {table} ({columns})")
+                }
+                _ => format!("ALTER TABLE {table} ADD CONSTRAINT {own} UNIQUE ({columns})"),
+            };
+        };
+        let known = ["DELETE", "UPDATE"]
+            .into_iter()
+            .flat_map(|event| ACTIONS.map(|it| format!("ON {event} {it}")));
+        let actions: Vec<String> = known.filter(|action| to.actions.contains(action)).collect();
+        let timing = match engine {
+            Engine::Postgres if to.is_deferred => " DEFERRABLE INITIALLY DEFERRED",
+            Engine::Postgres => " DEFERRABLE",
+            Engine::Mysql | Engine::Sqlite => "",
+        };
+        format!(
+            "ALTER TABLE {table} ADD CONSTRAINT {own} FOREIGN KEY ({columns}) REFERENCES {} ({}) {}{timing}",
+            table_name(&to.parent, engine),
+            list(&to.columns, "", engine),
+            actions.join(" ")
+        )
+    }
+
+    /// The condition for the rows that have no parent, or that share their unique value with another row.
+    pub fn violation(&self, engine: Engine) -> String {
+        let table = table_name(&self.table, engine);
+        let Some(to) = &self.reference else {
+            let (own, other) =
+                (list(&self.columns, "", engine), list(&self.columns, "_syncline_other.", engine));
+            return format!(
+                "({own}) IN (SELECT {other} FROM {table} _syncline_other GROUP BY {other} HAVING count(*) > 1)"
+            );
+        };
+        let (mut filled, mut equal) = (String::new(), Vec::new());
+        for (own, parent) in self.columns.iter().zip(&to.columns) {
+            let own = format!("{table}.{}", name(own, engine));
+            filled += &format!("{own} IS NOT NULL AND ");
+            equal.push(format!("_syncline_other.{} = {own}", name(parent, engine)));
+        }
+        let parent = table_name(&to.parent, engine);
+        format!(
+            "{filled}NOT EXISTS (SELECT 1 FROM {parent} _syncline_other WHERE {})",
+            equal.join(" AND ")
+        )
+    }
+}
+
+fn list(columns: &[String], prefix: &str, engine: Engine) -> String {
+    columns
+        .iter()
+        .map(|column| format!("{prefix}{}", name(column, engine)))
+        .collect::<Vec<_>>()
+        .join(", ")
+}

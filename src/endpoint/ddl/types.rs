@@ -1,0 +1,151 @@
+//! Chooses the types that keep a column's behaviour, and creates PostgreSQL's enums and domains.
+
+use super::super::table::{Fidelity, TypeDefinition, UserType};
+use super::super::{Column, Engine, Table, Type};
+use super::allowlist::{is_harmless, own_type};
+use super::definition::{is_unsigned, source_engine};
+use super::tokens::{DdlToken, name, table_name, text, tokenize, written};
+
+/// The extensions that come with PostgreSQL, and that any owner of a database may create.
+const EXTENSIONS: [&str; 3] = ["citext", "hstore", "ltree"];
+
+fn first_word(column: &Column) -> &str {
+    column.declared.split(['(', ' ']).next().unwrap_or_default()
+}
+
+/// The type for the column's copy, where its kind alone would choose another one.
+pub(super) fn chosen(table: &Table, column: &Column, to: Engine) -> Option<String> {
+    let from = source_engine(table).filter(|_| table.fidelity() != Fidelity::Shared)?;
+    let chosen = match (from, to, first_word(column)) {
+        (Engine::Postgres, Engine::Postgres, _) => return user_type(table, column),
+        // Its longest label is no limit for later ones.
+        (Engine::Mysql, Engine::Postgres, "enum" | "set") => "text",
+        _ if column.kind != Type::Integer => return None,
+        (Engine::Mysql, Engine::Postgres, word) => match (word, is_unsigned(column)) {
+            ("tinyint" | "year", _) | ("smallint", false) => "smallint",
+            ("smallint" | "mediumint", _) | ("int", false) => "integer",
+            _ => return None,
+        },
+        (Engine::Postgres, Engine::Mysql, "smallint") => "SMALLINT",
+        (Engine::Postgres, Engine::Mysql, "integer" | "int") => "INT",
+        _ => return None,
+    };
+    Some(chosen.to_owned())
+}
+
+/// The table's user-defined types that are created in another PostgreSQL.
+fn carried(table: &Table) -> impl Iterator<Item = (&UserType, String)> {
+    let details = table.details.iter().filter(|details| details.fidelity == Fidelity::Full);
+    details.flat_map(|details| &details.types).filter_map(|it| Some((it, create_statement(it)?)))
+}
+
+fn user_type(table: &Table, column: &Column) -> Option<String> {
+    let element = column.declared.trim_end_matches("[]");
+    let (found, _) = carried(table).find(|(it, _)| it.declared == element)?;
+    Some(sql_name(found) + &column.declared[element.len()..])
+}
+
+fn sql_name(user_type: &UserType) -> String {
+    match user_type.definition {
+        // B may keep the extension in another schema of its search_path.
+        TypeDefinition::Extension => name(extension_name(user_type), Engine::Postgres),
+        TypeDefinition::Enum(_) | TypeDefinition::Domain(..) => {
+            table_name(&user_type.name, Engine::Postgres)
+        }
+    }
+}
+
+fn extension_name(user_type: &UserType) -> &str {
+    user_type.name.rsplit('.').next().unwrap_or_default()
+}
+
+/// `None` if the definition, which comes from another machine, is not safe to run.
+fn create_statement(user_type: &UserType) -> Option<String> {
+    let own = sql_name(user_type);
+    match &user_type.definition {
+        TypeDefinition::Enum(labels) => {
+            let labels: Vec<String> =
+                labels.iter().map(|label| text(label, Engine::Postgres)).collect();
+            Some(format!("CREATE TYPE {own} AS ENUM ({})", labels.join(", ")))
+        }
+        TypeDefinition::Domain(base, rest) => {
+            let rest = tokenize(rest, Engine::Postgres)?;
+            let is_keyword = |token: &DdlToken| token.is("CHECK") || token.is("DEFAULT");
+            let expressions: Vec<DdlToken> = rest
+                .iter()
+                .map(|it| if is_keyword(it) { DdlToken::Sign(",") } else { it.clone() })
+                .collect();
+            let base = own_type(base, Engine::Postgres).filter(|_| is_harmless(&expressions))?;
+            Some(format!("CREATE DOMAIN {own} AS {base} {}", written(&rest, Engine::Postgres)))
+        }
+        TypeDefinition::Extension => EXTENSIONS
+            .contains(&extension_name(user_type))
+            .then(|| format!("CREATE EXTENSION {own}")),
+    }
+}
+
+/// For each user-defined type of these tables: its name, and a statement that creates it unless B has it.
+pub(crate) fn type_statements(tables: &[Table]) -> Vec<(String, String)> {
+    let mut statements = Vec::new();
+    for (user_type, create) in tables.iter().flat_map(carried) {
+        let own = text(&sql_name(user_type), Engine::Postgres);
+        let body = format!("BEGIN IF to_regtype({own}) IS NULL THEN {create}; END IF; END");
+        let name =
+            if user_type.definition == TypeDefinition::Extension { "" } else { &user_type.name };
+        let statement = (name.to_owned(), format!("DO {}", text(&body, Engine::Postgres)));
+        if !statements.contains(&statement) {
+            statements.push(statement);
+        }
+    }
+    statements
+}
+
+/// Like [`is_harmless`], but also allows casts to the table's user-defined types.
+pub(super) fn is_harmless_in(table: &Table, tokens: &[DdlToken]) -> bool {
+    let casts: Vec<Vec<DdlToken>> = carried(table)
+        .filter_map(|(it, _)| tokenize(&format!("::{}", it.declared), Engine::Postgres))
+        .collect();
+    let (mut rest, mut without_casts) = (tokens, Vec::new());
+    while let [first, after @ ..] = rest {
+        match casts.iter().find_map(|cast| rest.strip_prefix(&cast[..])) {
+            Some(after_cast) => rest = after_cast,
+            None => {
+                without_casts.push(first.clone());
+                rest = after;
+            }
+        }
+    }
+    is_harmless(&without_casts)
+}
+
+/// A's enums that have labels which B's enums of the same name lack.
+pub(crate) fn missing_labels(a: &Table, b: &Table) -> Vec<UserType> {
+    let types = |table: &Table| {
+        table.details.iter().flat_map(|details| details.types.clone()).collect::<Vec<_>>()
+    };
+    let in_b = types(b);
+    let has_more = |own: &UserType, copy: &UserType| match (&own.definition, &copy.definition) {
+        (TypeDefinition::Enum(labels), TypeDefinition::Enum(known)) => {
+            own.name == copy.name && labels.iter().any(|label| !known.contains(label))
+        }
+        _ => false,
+    };
+    types(a).into_iter().filter(|own| in_b.iter().any(|copy| has_more(own, copy))).collect()
+}
+
+/// The statements that give existing enums the labels of the table's, each behind its predecessor.
+pub(crate) fn label_statements(table: &Table) -> Vec<String> {
+    let mut statements = Vec::new();
+    for (user_type, _) in carried(table) {
+        let TypeDefinition::Enum(labels) = &user_type.definition else { continue };
+        let mut place = String::new();
+        for label in labels.iter().map(|label| text(label, Engine::Postgres)) {
+            statements.push(format!(
+                "ALTER TYPE {} ADD VALUE IF NOT EXISTS {label}{place}",
+                sql_name(user_type)
+            ));
+            place = format!(" AFTER {label}");
+        }
+    }
+    statements
+}
