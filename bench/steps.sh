@@ -38,6 +38,7 @@ usual_steps() {
     local logs=(bench/logs/run "$program" --rows "$backlog" --samples "$(size 300 10)")
     repeated logs 330 "${logs[@]}" --transactions "$(size 20000 100)" --idle-tables "$(size 1000 5)"
     delayed repeated logs 60 "${logs[@]}" --only lag
+    repeated loads 300 bench/logs/run "$program" --only loads --rows "$million"
 
     # The page shows none of the following rows, unless one has the lowest ratio.
     bench background 180 background --scale "$(size 8 4)"

@@ -13,6 +13,7 @@ from statistics import median, quantiles
 
 from floor import Floor, inserts
 from followers import SCHEMA, Replica, Subscription, Syncline, durable_database
+from loads import publish_loads
 from scene import Scene
 
 Cost = namedtuple("Cost", "seconds source_cpu copy_cpu")
@@ -203,6 +204,9 @@ def main():
     with tempfile.TemporaryDirectory() as folder:
         if settings.delay_us:
             delay_syncs(settings.delay_us, folder)
+        if settings.only == "loads":
+            publish_loads(settings.program, settings.engines.split(","), settings.rows, settings.runs)
+            return
         for engine in settings.engines.split(","):
             with Scene(settings.program, shared=None) as scene:
                 Comparison(scene, engine, settings).publish_all()
