@@ -229,7 +229,7 @@ codes! {
         "a snapshot was given up, because the leader changed or the backup stopped",
         "try again";
     BACKUP_IN_USE, area: Backups, retry: No,
-        "an empty node does not start from a backup whose writer is still running",
+        "an empty node, or a new `run`, does not start from a backup whose writer is still running",
         "for a test copy, set backup.restore_from in place of backup.to; to replace that node, stop it and \
          restart this one";
     BACKUP_KEY, area: Backups, retry: No,

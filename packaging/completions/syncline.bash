@@ -3392,7 +3392,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__run)
-            opts="-c -h --mirror --backup --key-file --config --data-dir --listen --admin-listen --allow-inexact --keep-source --log-format --json --help"
+            opts="-c -h --mirror --backup --key-file --config --data-dir --listen --admin-listen --allow-inexact --keep-source --start-empty --wait --log-format --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -3427,6 +3427,10 @@ _syncline() {
                     return 0
                     ;;
                 --admin-listen)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --wait)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;

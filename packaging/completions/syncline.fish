@@ -499,10 +499,12 @@ complete -c syncline -n "__fish_syncline_using_subcommand run" -s c -l config -d
 complete -c syncline -n "__fish_syncline_using_subcommand run" -l data-dir -d 'Where Syncline keeps its own copy. Default with --mirror: FILE-syncline' -r
 complete -c syncline -n "__fish_syncline_using_subcommand run" -l listen -d 'Opens a client address, for reads and followers' -r
 complete -c syncline -n "__fish_syncline_using_subcommand run" -l admin-listen -d 'Opens an admin address, for `status` and metrics' -r
+complete -c syncline -n "__fish_syncline_using_subcommand run" -l wait -d 'How long to wait for another `run` with the same backup or file to end. With 0, takes the backup over at once' -r
 complete -c syncline -n "__fish_syncline_using_subcommand run" -l log-format -d 'How log lines are written' -r -f -a "text\t'For people'
 json\t'Prints one JSON object per line'"
 complete -c syncline -n "__fish_syncline_using_subcommand run" -l allow-inexact -d 'Starts the command even if the restored file differs from what the application stored'
 complete -c syncline -n "__fish_syncline_using_subcommand run" -l keep-source -d 'Accepts an existing file that may be older than the backup, as the newest version. Use it for one start only'
+complete -c syncline -n "__fish_syncline_using_subcommand run" -l start-empty -d 'Starts with an empty database even if the location seems to be a mistake'
 complete -c syncline -n "__fish_syncline_using_subcommand run" -l json -d 'The same as --log-format json'
 complete -c syncline -n "__fish_syncline_using_subcommand run" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c syncline -n "__fish_syncline_using_subcommand dismiss" -l database -d 'The database. You can also append /NAME to the URL' -r

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::cipher::{Key, MAGIC};
 use super::history::{Listing, Stored};
-use super::name::{DatabaseId, NoteName, ObjectName};
+use super::name::{DatabaseId, KeptName, NoteName, ObjectName};
 use super::objects::{Listed, Objects, Place};
 use super::scratch::scratch_failed;
 use crate::codes;
@@ -54,6 +54,10 @@ impl Archive {
         for Listed { name: text, bytes, modified } in names {
             if let Some(name) = NoteName::parse(&text) {
                 listing.notes.push(Stored { name, bytes, modified });
+                continue;
+            }
+            if let Some(name) = KeptName::parse(&text) {
+                listing.kept.push(name);
                 continue;
             }
             let Some(name) = ObjectName::parse(&text) else {
@@ -114,6 +118,18 @@ impl Archive {
             Some(key) => self.objects.put(name, &mut key.seal(name, packed), size_hint),
             None => self.objects.put(name, &mut packed, size_hint),
         }
+    }
+
+    /// See [`Objects::overwrite`].
+    pub(super) fn overwrite(&self, name: &str, content: &[u8]) -> Result<bool> {
+        let mut packed = compress(content, LEVEL).map_err(scratch_failed)?;
+        let mut bytes = Vec::new();
+        let read = match &self.key {
+            Some(key) => key.seal(name, packed).read_to_end(&mut bytes),
+            None => packed.read_to_end(&mut bytes),
+        };
+        read.map_err(scratch_failed)?;
+        self.objects.overwrite(name, &bytes)
     }
 
     /// Pass the reader's errors to [`read_failed`](Self::read_failed). The checksum is checked at its end.

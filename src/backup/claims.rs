@@ -22,6 +22,8 @@ pub(super) struct Claimant {
     pub verdict: Verdict,
     /// Saves reading a segment of each rival at every listing.
     known_lineages: Vec<Lineage>,
+    /// Whether a `run --wait 0` has continued this branch.
+    is_taken_over: bool,
 }
 
 impl Claimant {
@@ -49,6 +51,7 @@ impl Claimant {
             own,
             verdict: Verdict::Alone,
             known_lineages: vec![leader.lineage],
+            is_taken_over: false,
         };
         claimant.claim(job, &listing)?;
         Ok((claimant, listing))
@@ -83,6 +86,16 @@ impl Claimant {
             return Err(epoch_changed());
         }
         let due = contests_due(&self.own, &stored, &notes);
+        // The first recovery comes last. The others have continued that one.
+        if let Some(first) = due.last()
+            && job.origin.leader()?.yields_to_takeover
+        {
+            let note = NoteName { database: self.database, branch: *first, kind: NoteKind::Begun };
+            self.is_taken_over |= match job.archive.read_begun(&note) {
+                Err(error) if error.kind() == Kind::Corrupt => false,
+                begun => begun?.takes_over,
+            };
+        }
         if !due.is_empty() && self.contests_recoveries(job)? {
             for branch in due {
                 let note = NoteName { database: self.database, branch, kind: NoteKind::Contested };
@@ -98,7 +111,9 @@ impl Claimant {
     }
 
     fn contests_recoveries(&self, job: &BackupJob) -> Result<bool> {
-        Ok(self.still_leads(job)? && !job.origin.leader()?.yields_to_recovery)
+        Ok(!self.is_taken_over
+            && self.still_leads(job)?
+            && !job.origin.leader()?.yields_to_recovery)
     }
 
     /// A leader that was paused sees its successor as a rival. Its claim would make an ordinary failover a conflict.

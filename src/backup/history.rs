@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::moment::plausible;
-use super::name::{NoteName, SegmentName, SnapshotName, epoch_at};
+use super::moment::{doubts_store, plausible};
+use super::name::{KeptName, NoteName, SegmentName, SnapshotName, epoch_at};
 use crate::change::{Epoch, Lineage, Timestamp, Version};
 
 /// Merging makes no segment larger than this.
@@ -40,6 +40,7 @@ pub(crate) struct Listing {
     pub snapshots: Vec<Stored<SnapshotName>>,
     pub segments: Vec<Stored<SegmentName>>,
     pub notes: Vec<Stored<NoteName>>,
+    pub kept: Vec<KeptName>,
 }
 
 impl Listing {
@@ -183,6 +184,23 @@ impl History {
             gaps.extend(before_object.map(|before_object| Gap { after, before_object }));
         }
         History { ranges, undone, gaps }
+    }
+
+    /// The ranges as if no object were older than its commits. None unless the store's clock is in doubt.
+    pub(super) fn by_clock_of_commits(&self) -> Option<Vec<Range>> {
+        let mut ranges = self.ranges.clone();
+        let mut times = Vec::new();
+        for range in &mut ranges {
+            times.push((range.first().at, range.snapshots[0].modified));
+            for snapshot in &mut range.snapshots {
+                snapshot.modified = snapshot.modified.max(snapshot.name.at);
+            }
+            for Span { segment, .. } in &mut range.spans {
+                times.push((segment.name.latest, segment.modified));
+                segment.modified = segment.modified.max(segment.name.latest);
+            }
+        }
+        doubts_store(&times).then_some(ranges)
     }
 
     pub fn range_of(&self, version: Version) -> Option<&Range> {

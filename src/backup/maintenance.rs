@@ -3,6 +3,7 @@
 //! None of the three depends on the success of another: a full store must still expire, and one that refuses deletes
 //! must still get snapshots.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use super::archive::Archive;
 use super::catalog::{Catalog, lineage_up_to};
 use super::history::Span;
 use super::incomplete::ensure_running;
-use super::name::{BranchId, DatabaseId, NoteName, SnapshotName, epoch_at};
+use super::name::{BranchId, DatabaseId, KeptName, NoteName, SnapshotName, epoch_at};
 use super::notes::Begun;
 use super::origin::{LogSlice, Origin, Progress, ReadRequest};
 use super::retention::{CheckedSnapshots, Periods, Retention, begun_notes, start_of};
@@ -50,6 +51,8 @@ pub(crate) struct BackupJob {
     /// The folder in which snapshots are built.
     pub scratch: PathBuf,
     pub clock: Arc<dyn Clock>,
+    /// Whether every start may restore the backup and begin an epoch, as a container without a volume does.
+    pub restores_at_each_start: bool,
 }
 
 /// A snapshot of acknowledged commits, in a local file.
@@ -117,6 +120,12 @@ impl BackupJob {
         Ok(LocalSnapshot { name, vouched, file: File::open(&path).map_err(scratch_failed)? })
     }
 
+    /// Keeps a version from expiring.
+    pub fn keep(&self, version: Version) -> Result<()> {
+        let database = self.origin.read(&ReadRequest::default())?.database;
+        self.archive.put(&KeptName { database, version }.to_string(), &b"{}"[..], 0)
+    }
+
     /// Runs one round on the calling thread.
     pub(super) fn maintain(&self, catalog: Catalog, progress: Progress<'_>) -> Result<()> {
         Round { job: self, catalog, state: &mut RoundState::default() }.run(progress)
@@ -182,6 +191,8 @@ struct RoundState {
     /// The backup's last activity, and since when the store has refused to go beyond it.
     stalled: Option<(Timestamp, Instant)>,
     checked: CheckedSnapshots,
+    /// The oldest version that a note keeps from expiring.
+    kept: Option<Version>,
     failure: Option<String>,
 }
 
@@ -223,7 +234,8 @@ impl Maintenance {
     pub fn after_step(&mut self, job: &BackupJob, failure: Option<&Error>) {
         if let Some(mut finished) = self.thread.take_if(|thread| thread.is_finished()) {
             self.state = finished.join().unwrap_or_default();
-            self.advice = advice(job, self.state.period);
+            self.advice =
+                self.state.kept.map(advice_for_kept).or_else(|| advice(job, self.state.period));
         }
         let interval = job.snapshot_every().min(EXPIRY_RETRY);
         let is_due = self.made_room_at.is_none_or(|at| at.elapsed() >= interval);
@@ -267,6 +279,13 @@ impl Maintenance {
     }
 }
 
+fn advice_for_kept(version: Version) -> String {
+    format!(
+        "nothing from version {version} on expires, because the file then lost most of its rows; if that was intended, \
+         run `syncline backup expire LOCATION --keep-for TIME`"
+    )
+}
+
 fn advice(job: &BackupJob, in_force: Option<Duration>) -> Option<String> {
     let configured = show_duration(job.keep_for?);
     let in_force = show_duration(in_force.filter(|it| Some(*it) > job.keep_for)?);
@@ -287,10 +306,12 @@ impl Round<'_> {
     /// Tries every step, and returns the failure that matters most.
     fn run(mut self, progress: Progress<'_>) -> Result<()> {
         self.state.period = self.job.keep_for;
+        self.state.kept = self.catalog.listing.kept.iter().map(|kept| kept.version).min();
         let recorded = self.record_period();
         // Expiry comes first, because it makes room for the other steps.
         let expired = self.expire(progress).map(drop);
-        let mut is_snapshot_due = is_snapshot_due(&self.catalog, self.state.period);
+        let mut is_snapshot_due = is_snapshot_due(&self.catalog, self.state.period)
+            || self.job.restores_at_each_start && has_many_epochs(&self.catalog);
         let merged = self.merge_all(&mut is_snapshot_due, progress);
         let cleaned = self.delete_redundant().map(drop);
         let stored = if is_snapshot_due { self.store_snapshot(progress) } else { Ok(()) };
@@ -371,9 +392,10 @@ impl Round<'_> {
     fn delete_redundant(&self) -> Result<bool> {
         let mut names = self.catalog.listing.redundant();
         names.retain(|name| !self.catalog.history.is_resumed_by(name));
-        for name in &names {
-            self.job.archive.objects.delete(&name.to_string())?;
-        }
+        self.job
+            .archive
+            .objects
+            .delete_all(&Vec::from_iter(names.iter().map(ToString::to_string)))?;
         Ok(!names.is_empty())
     }
 
@@ -415,6 +437,18 @@ pub(super) fn is_snapshot_due(catalog: &Catalog, period: Option<Duration>) -> bo
     let interval = period.unwrap_or(DEFAULT_PERIOD) / SNAPSHOTS_PER_PERIOD;
     let is_old = times().any(|time| time.since(begun) >= interval);
     is_old || bytes >= base.bytes.max(FEW_COMMITS)
+}
+
+/// Segments of different epochs are never merged, so a restore needs a request for each epoch since the snapshot.
+fn has_many_epochs(catalog: &Catalog) -> bool {
+    /// A request takes about as long as a download of so many bytes.
+    const REQUEST_BYTES: u64 = 2 << 20;
+    const FEW_EPOCHS: u64 = 8;
+    let Some(range) = catalog.history.ranges.last() else { return false };
+    let base = range.base_of(range.last());
+    let since = range.spans.iter().filter(|span| span.last > base.name.version);
+    let epochs: BTreeSet<BranchId> = since.map(|span| span.segment.name.branch()).collect();
+    epochs.len() as u64 >= FEW_EPOCHS.max(base.bytes / REQUEST_BYTES)
 }
 
 fn merge(catalog: &mut Catalog, run: &[Span]) -> Result<()> {

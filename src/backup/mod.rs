@@ -23,9 +23,10 @@
 //! | --- | --- |
 //! | `name`, `history` | the objects' names; what they can restore, and what may be merged. Both are pure |
 //! | `moment`, `retention` | which version a time means (pure); which objects have expired |
-//! | `objects`, `cipher`, `archive` | folders and buckets; encryption; compressed objects on top of both |
+//! | `objects`, `cipher`, `archive`, `recent` | folders and buckets; encryption; compressed objects on top of both; a cache for merging |
 //! | `records`, `segment`, `catalog` | the format of a file of commits; reading a backup's commits across its files |
 //! | `standing`, `notes`, `survey`, `claims` | which branch counts (pure); the objects that say so; reading them; writing them |
+//! | `lease`, `emptiness` | how one `run` waits for another; whether a location without a backup is the right one |
 //! | `incomplete` | what a process says if it stops before its backup is complete |
 //! | `origin`, `remote`, `export` | what a backup asks of a node; the same over HTTP; a database file as a response |
 //! | `shipper`, `maintenance` | stores new commits; takes snapshots, merges and expires |
@@ -42,17 +43,20 @@ mod archive;
 mod catalog;
 mod cipher;
 mod claims;
+mod emptiness;
 pub(crate) mod export;
 pub(crate) mod fleet;
 mod history;
 pub(crate) mod incomplete;
 pub(crate) mod later;
+pub(crate) mod lease;
 mod maintenance;
 mod moment;
 mod name;
 mod notes;
 mod objects;
 pub(crate) mod origin;
+mod recent;
 mod records;
 mod remote;
 pub(crate) mod restore;
@@ -70,6 +74,7 @@ mod verify;
 pub(crate) use archive::Archive;
 pub(crate) use catalog::Catalog;
 pub(crate) use cipher::check_key_file;
+pub(crate) use emptiness::Surroundings;
 pub(crate) use history::History;
 pub(crate) use maintenance::BackupJob;
 pub(crate) use name::BranchId;

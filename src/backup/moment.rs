@@ -3,6 +3,9 @@
 //! A commit cannot be later than the object that holds it. One that claims to be is *misdated*: it takes the object's
 //! time, or the next commit's if that is earlier. The point in time is then the longest prefix of the history in which
 //! no commit is later. If commits behind that prefix come clearly closer to the time, only the operator can choose.
+//!
+//! That rule is for a few misdated commits. If most are misdated and yet agree with each other, the store's clock may be
+//! the wrong one. The time is then searched by both clocks, which must give the same version.
 
 use std::time::Duration;
 
@@ -21,6 +24,15 @@ fn is_misdated(at: Timestamp, stored: Timestamp) -> bool {
 /// A commit's time, or that of its object if the commit is misdated.
 pub(super) fn plausible(at: Timestamp, stored: Timestamp) -> Timestamp {
     if is_misdated(at, stored) { stored } else { at }
+}
+
+/// Whether the store's clock may be the wrong one. Takes each object's latest commit time and its own, in the order of
+/// their versions.
+pub(super) fn doubts_store(objects: &[(Timestamp, Timestamp)]) -> bool {
+    let dated: Vec<_> = objects.iter().filter(|(at, _)| *at != Timestamp(0)).collect();
+    let misdated = dated.iter().filter(|(at, stored)| is_misdated(*at, *stored)).count();
+    let agree = dated.windows(2).all(|pair| pair[0].0.since(pair[1].0) <= MAX_CLOCK_STEP);
+    agree && 2 * misdated > dated.len()
 }
 
 /// A version with its corrected time.

@@ -4,6 +4,7 @@
 //! DATABASE/snapshots/EPOCH-TAG-VERSION-CHAIN-AT.db.zst
 //! DATABASE/commits/EPOCH-TAG-AFTER-LAST-LATEST.zst
 //! DATABASE/notes/EPOCH-TAG.KIND
+//! DATABASE/notes/VERSION.kept
 //! ```
 
 use std::cmp::Ordering;
@@ -205,6 +206,28 @@ impl fmt::Display for NoteName {
             NoteKind::Contested => "contested",
         };
         write!(f, "{}/notes/{}.{kind}", self.database, self.branch)
+    }
+}
+
+/// A note that keeps a version, and all later ones, from expiring.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct KeptName {
+    pub database: DatabaseId,
+    pub version: Version,
+}
+
+impl KeptName {
+    pub(super) fn parse(text: &str) -> Option<KeptName> {
+        let (database, version) = text.strip_suffix(".kept")?.split_once("/notes/")?;
+        let database = DatabaseId(u64::from_str_radix(database, 16).ok()?);
+        let name = KeptName { database, version: Version(version.parse().ok()?) };
+        (name.to_string() == text).then_some(name)
+    }
+}
+
+impl fmt::Display for KeptName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/notes/{:014}.kept", self.database, self.version.0)
     }
 }
 

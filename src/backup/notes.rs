@@ -28,12 +28,15 @@ pub(crate) struct Begun {
     pub address_proof: Option<String>,
     /// The leader's data directory. A copy of that directory has another id.
     pub member: MemberId,
+    /// The writer is a `run --wait 0`, to which another `run` yields.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub takes_over: bool,
 }
 
 impl Begun {
     pub fn new(leader: LeaderInfo, keep_for: Option<Duration>) -> Begun {
-        let LeaderInfo { address, address_proof, member, .. } = leader;
-        Begun { keep_for, address, address_proof, member }
+        let LeaderInfo { address, address_proof, member, takes_over, .. } = leader;
+        Begun { keep_for, address, address_proof, member, takes_over }
     }
 
     /// Under some presets, every start has a new member id. So an equal address counts too.

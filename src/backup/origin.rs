@@ -67,9 +67,15 @@ pub(crate) struct LeaderInfo {
     /// Whether its rows or its schema are known to differ from its commits.
     #[serde(default)]
     pub is_damaged: bool,
-    /// Whether a node that starts from its backup is its successor, as in a rolling deployment, and not a drill.
+    /// Whether any node that starts from its backup is its successor, and not a drill.
     #[serde(default)]
     pub yields_to_recovery: bool,
+    /// Whether a `run --wait 0` is.
+    #[serde(default)]
+    pub yields_to_takeover: bool,
+    /// Whether it is such a `run`.
+    #[serde(default)]
+    pub takes_over: bool,
 }
 
 impl LeaderInfo {

@@ -36,6 +36,12 @@ pub(crate) enum Moment {
     Version(Version, Option<Chain>),
 }
 
+fn choose_position(message: String, first: Version, second: Version) -> Error {
+    Error::invalid(codes::MOMENT_UNAVAILABLE, message).hint(format!(
+        "choose `--position {first}` or `--position {second}`; --dry-run shows the commits around each"
+    ))
+}
+
 impl Catalog {
     /// The version of a moment. It never settles for an earlier one because objects are missing.
     pub fn find(&mut self, moment: Moment) -> Result<Version> {
@@ -69,8 +75,42 @@ impl Catalog {
     }
 
     fn find_time(&mut self, time: Timestamp) -> Result<Version> {
+        let found = self.search_time(self.history.ranges.clone(), time)?;
+        if let Some(ranges) = self.history.by_clock_of_commits() {
+            let by_commits = self.search_time(ranges, time)?;
+            self.ensure_clocks_agree(time, by_commits, found)?;
+        }
+        self.version_of(found, time)
+    }
+
+    fn ensure_clocks_agree(
+        &self,
+        time: Timestamp,
+        by_commits: Found,
+        by_store: Found,
+    ) -> Result<()> {
+        let (first, second) = match (by_commits, by_store) {
+            (Found::Version(first), Found::Version(second)) if first != second => (first, second),
+            (Found::TooEarly(_), Found::Version(second)) => {
+                (self.history.ranges[0].first().version, second)
+            }
+            _ => return Ok(()),
+        };
+        let own = match by_commits {
+            Found::TooEarly(begin) => format!("a time before version {first} of {begin}"),
+            _ => format!("version {first}"),
+        };
+        let message = format!(
+            "the clocks of the database and of {} disagree, so {time} means {own} by the database's clock, and version \
+             {second} by the store's",
+            self.archive.place
+        );
+        Err(choose_position(message, first, second))
+    }
+
+    fn search_time(&mut self, ranges: Vec<Range>, time: Timestamp) -> Result<Found> {
         let mut search = TimeSearch::new(time);
-        for range in self.history.ranges.clone() {
+        for range in ranges {
             search.push(range.first().version, range.first().at, range.snapshots[0].modified);
             for span in &range.spans {
                 let Stored { name, modified, .. } = span.segment;
@@ -85,7 +125,11 @@ impl Catalog {
                 }
             }
         }
-        match search.finish() {
+        Ok(search.finish())
+    }
+
+    fn version_of(&self, found: Found, time: Timestamp) -> Result<Version> {
+        match found {
             Found::Version(version) => self.unless_before_gap(version),
             Found::TooEarly(first) => {
                 let message = format!("{} begins at {first}, after {time}", self.archive.place);
@@ -97,10 +141,7 @@ impl Catalog {
                     "a clock was wrong, so {time} can mean version {first} of {first_at}, or version \
                      {second} of {second_at}"
                 );
-                Err(Error::invalid(codes::MOMENT_UNAVAILABLE, message).hint(format!(
-                    "choose `--position {first}` or `--position {second}`; --dry-run shows the commits \
-                     around each"
-                )))
+                Err(choose_position(message, first, second))
             }
         }
     }

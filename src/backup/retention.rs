@@ -10,6 +10,7 @@
 //! - The period ends at the earliest of three times: the caller's, the newest object's and the last commit's. So one
 //!   wrong clock expires nothing.
 //! - A snapshot stays until the one that replaces it has been read back intact.
+//! - A version that a `kept` note names stays, with all later ones, until `backup expire` deletes that note.
 //! - Expiry needs no upload, and leaves a whole backup behind wherever it stops.
 //!
 //! # What is left out
@@ -22,7 +23,7 @@ use std::time::Duration;
 
 use super::archive::Archive;
 use super::history::{History, Listing, Stored};
-use super::name::{BranchId, NoteKind, NoteName, SnapshotName};
+use super::name::{BranchId, KeptName, NoteKind, NoteName, SnapshotName};
 use super::notes::Begun;
 use super::origin::Progress;
 use super::restore::is_damage;
@@ -147,7 +148,16 @@ impl Retention<'_> {
     /// The names of the objects that restore every point in time of `lineage` from `cutoff` on.
     fn needed_by(&self, lineage: &Lineage, cutoff: Timestamp) -> Vec<String> {
         let history = History::of(self.listing, lineage);
-        let base = history.base_at(cutoff);
+        let base_of = |kept: &KeptName| {
+            Some(history.range_of(kept.version)?.base_of(kept.version).name.version)
+        };
+        let base = self
+            .listing
+            .kept
+            .iter()
+            .filter_map(base_of)
+            .map(Some)
+            .fold(history.base_at(cutoff), Ord::min);
         let snapshots = history.ranges.iter().flat_map(|range| &range.snapshots);
         let snapshots = snapshots.filter(|it| Some(it.name.version) >= base);
         let mut needed: Vec<String> = snapshots.map(|it| it.name.to_string()).collect();
@@ -274,11 +284,14 @@ pub(crate) struct Shortening {
     /// No point in time from here on is lost.
     pub cutoff: Timestamp,
     pub expired: Expired,
+    /// The versions that were kept because a file lost most of its rows, and may expire from now on.
+    pub released: Vec<KeptName>,
 }
 
 impl Shortening {
     pub fn plan(survey: Survey, keep_for: Duration, now: Timestamp) -> Result<Shortening> {
-        let Survey { archive, listing, branches, .. } = survey;
+        let Survey { archive, mut listing, branches, .. } = survey;
+        let released = std::mem::take(&mut listing.kept);
         let periods = Periods::read(&archive, &begun_notes(&listing))?;
         let retention = Retention { listing: &listing, branches: &branches, writer: None };
         let cutoff = start_of(keep_for, now.min(retention.last_activity()));
@@ -290,15 +303,18 @@ impl Shortening {
         longer_notes.retain(|(name, note)| {
             note.keep_for > Some(keep_for) && !deleted.contains(&name.to_string())
         });
-        Ok(Shortening { archive, keep_for, longer_notes, in_force, cutoff, expired })
+        Ok(Shortening { archive, keep_for, longer_notes, in_force, cutoff, expired, released })
     }
 
     pub fn changes_nothing(&self) -> bool {
-        self.expired.names.is_empty() && self.longer_notes.is_empty()
+        self.expired.names.is_empty() && self.longer_notes.is_empty() && self.released.is_empty()
     }
 
     /// Returns why the new period could not be recorded, if the store still refuses uploads. The old one is gone anyway.
     pub fn apply(self, progress: Progress<'_>) -> Result<Option<Error>> {
+        for kept in &self.released {
+            self.archive.objects.delete(&kept.to_string())?;
+        }
         self.expired.delete(&self.archive, progress)?;
         let mut refusal = None;
         for (name, note) in self.longer_notes {

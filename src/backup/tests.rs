@@ -208,6 +208,10 @@ impl Objects for FaultyPlace {
         self.request(|objects| _ = objects.entry(name.into()).or_insert(bytes))
     }
 
+    fn overwrite(&self, _: &str, _: &[u8]) -> Result<bool> {
+        unreachable!("only `run` takes a lease")
+    }
+
     fn delete(&self, name: &str) -> Result<()> {
         self.request(|objects| _ = objects.remove(name))
     }
@@ -219,6 +223,7 @@ fn job(leader: &Arc<Leader>, place: &Arc<FaultyPlace>, keep_for: Duration) -> Ba
     place.state().clock.get_or_insert_with(|| leader.clone());
     let scratch = leader.folder.path().to_owned();
     BackupJob {
+        restores_at_each_start: false,
         origin: leader.clone(),
         archive,
         keep_for: Some(keep_for),

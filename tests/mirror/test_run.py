@@ -48,11 +48,12 @@ class Machine:
         self.file = self.folder / "app.db"
         self.backup = scene.folder / "backup"
         self.settings = ["--mirror", "app.db", "--backup", self.backup]
+        self.environment = {"SYNCLINE__LIMITS__DRAIN": "5s", "SYNCLINE_LEASE_MS": "3000"}
 
     def start(self, *flags, command=(*PYTHON, APPLICATION), launcher=()):
         words = [*launcher, self.scene.program, "run", *self.settings, *flags, "--", *command]
         pipes = dict.fromkeys(["stdin", "stdout", "stderr"], subprocess.PIPE)
-        environment = {**os.environ, "SYNCLINE__LIMITS__DRAIN": "5s", "SYNCLINE_LOG": "info"}
+        environment = {**os.environ, "SYNCLINE_LOG": "info", **self.environment}
         process = subprocess.Popen(words, cwd=self.folder, env=environment, text=True, umask=0o022, **pipes)
         self.scene.enter_context(process)
         self.scene.callback(process.kill)
@@ -194,7 +195,7 @@ def test_only_a_port_that_was_asked_for_opens_and_a_second_run_is_refused(scene)
     process = machine.start()
     ask(process, INSERT)
     assert listening_ports(process) == []
-    machine.assert_refused("HOLDER_ALIVE", "--data-dir", "other")
+    machine.assert_refused("HOLDER_ALIVE", "--data-dir", "other", "--wait", "0")
     machine.end(process)
 
     port, lock = reserve_port()
@@ -294,12 +295,12 @@ def test_an_older_form_is_announced_unless_it_is_converted_at_once(scene):
     machine.assert_rows(0)
 
 
-def test_an_idle_run_yields_to_its_successor(scene):
+def test_an_idle_run_yields_to_a_successor_that_does_not_wait(scene):
     old = Machine(scene)
     old.run(INSERT)
     process = old.start()
     ask(process, COUNT)
-    Machine(scene, "b").run(INSERT)
+    Machine(scene, "b").run(INSERT, flags=["--wait", "0"])
     old.end(process)
     assert stored_rows(scene) == [0, 1]
 

@@ -82,6 +82,7 @@ const TITLES = {
   held: "Writes are held", "rule-unmatched": "A merge rule has no column", "writer-expired": "A writer has expired",
   "rules-differ": "The writers' merge rules differ",
   "source-written": "An application still writes at a former mirror",
+  "no-tables": "The application's file has no table", "rows-vanished": "The application's file has lost most rows",
   "wal-grows": "The application's WAL grows", "source-differs": "A recount of the application's file differs",
 };
 

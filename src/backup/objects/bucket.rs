@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::io::Read;
 use std::sync::Mutex;
+use std::time::Duration;
 
-use futures_util::TryStreamExt;
+use futures_util::{StreamExt, TryStreamExt};
 use object_store::path::Path;
 use object_store::{
     Error as StoreError, MultipartUpload, ObjectStore, ObjectStoreExt, PutMode, PutPayload,
@@ -12,6 +13,7 @@ use object_store::{
 
 use super::client::{BucketSettings, Client};
 use super::download::Download;
+use super::repeat::until_answered;
 use super::seam::{Listed, Objects, unavailable};
 use crate::backup::scratch::scratch_failed;
 use crate::change::Timestamp;
@@ -25,9 +27,12 @@ const PLANNED_PARTS: u64 = 9_500;
 /// How often an upload is repeated after a conflict that left no object.
 const CONFLICT_RETRIES: u32 = 3;
 
+const MIN_BULK_DELETE: usize = 20;
+const OVERWRITE_TIMEOUT: Duration = Duration::from_secs(5);
+
 pub(super) struct Bucket {
     settings: BucketSettings,
-    /// Replaced when the store asks for another dialect.
+    /// Replaced when the store asks for another dialect, or rejects the credentials.
     client: Mutex<Client>,
 }
 
@@ -42,20 +47,26 @@ impl Bucket {
         unavailable(format_args!("{}/{name}", self.settings.url), action, error)
     }
 
-    /// Runs `request`, and repeats it if its refusal calls for another dialect. No change of the dialect is undone, so
-    /// the repeats end.
+    /// Runs `request`, and repeats it if its refusal calls for another dialect or other credentials. No change of the
+    /// dialect is undone, and credentials are read once, so the repeats end.
     fn send<T>(
         &self,
         request: impl AsyncFn(&Client) -> Result<T, StoreError>,
     ) -> Result<T, StoreError> {
         let shared = || self.client.lock().expect("it is only cloned and replaced");
         let mut client = shared().clone();
+        let mut may_log_in = true;
         loop {
             let error = match run_blocking(request(&client)) {
                 Ok(response) => return Ok(response),
                 Err(error) => error,
             };
-            client = self.settings.adapt(&client, error)?;
+            client = match self.settings.adapt(&client, error) {
+                Err(error) if std::mem::take(&mut may_log_in) => {
+                    self.settings.log_in_again(&client, error)?
+                }
+                adapted => adapted?,
+            };
             *shared() = client.clone();
         }
     }
@@ -65,7 +76,11 @@ impl Objects for Bucket {
     fn list(&self, prefix: &str) -> Result<Vec<Listed>> {
         let folder = Path::from(prefix);
         let listed = self.send(async |client| {
-            let objects = client.store.list(Some(&folder)).map_ok(|object| Listed {
+            // A long listing is no reason for a repeat, so only its first page counts.
+            let begin = async || client.store.list(Some(&folder)).into_future().await;
+            let (first, rest) = until_answered(0, begin).await;
+            let Some(first) = first else { return Ok(Vec::new()) };
+            let objects = futures_util::stream::iter([first]).chain(rest).map_ok(|object| Listed {
                 name: object.location.to_string(),
                 bytes: object.size,
                 modified: Timestamp(object.last_modified.timestamp_micros().max(0) as u64),
@@ -86,7 +101,9 @@ impl Objects for Bucket {
 
     fn get(&self, name: &str) -> Result<Option<Box<dyn Read + Send>>> {
         let url = &self.settings.url;
-        match self.send(async |client| Download::begin(client.store.clone(), url, name).await) {
+        match self.send(async |client| {
+            until_answered(0, async || Download::begin(client.store.clone(), url, name).await).await
+        }) {
             Ok(download) => Ok(Some(Box::new(download))),
             Err(StoreError::NotFound { .. }) => Ok(None),
             Err(error) => Err(self.failed(name, "read", &error)),
@@ -100,11 +117,19 @@ impl Objects for Bucket {
         let first = read_part(content, part_bytes)?;
         if (first.content_length() as u64) < part_bytes {
             return self
-                .send(async |client| put_whole(client, &path, &first).await)
+                .send(async |client| {
+                    until_answered(first.content_length(), async || {
+                        put_whole(client, &path, &first).await
+                    })
+                    .await
+                })
                 .map_err(failed);
         }
         // An upload in parts cannot be conditional.
-        if self.send(async |client| exists(client, &path).await).map_err(failed)? {
+        if self
+            .send(async |client| until_answered(0, async || exists(client, &path).await).await)
+            .map_err(failed)?
+        {
             return Ok(());
         }
         let begun = self.send(async |client| put_first_part(client, &path, &first).await);
@@ -117,8 +142,50 @@ impl Objects for Bucket {
         uploaded
     }
 
+    fn delete_all(&self, names: &[String]) -> Result<()> {
+        let paths: Vec<_> = names.iter().map(|name| Ok(Path::from(name.as_str()))).collect();
+        let client = self.client.lock().expect("it is only cloned and replaced").clone();
+        // Some S3-compatible stores cannot do this, and fail in ways of their own.
+        if names.len() >= MIN_BULK_DELETE
+            && let Ok(store) = self.settings.for_bulk_deletes(&client)
+            && run_blocking(async {
+                store
+                    .delete_stream(futures_util::stream::iter(paths).boxed())
+                    .try_collect::<Vec<_>>()
+                    .await
+            })
+            .is_ok()
+        {
+            return Ok(());
+        }
+        names.iter().try_for_each(|name| self.delete(name))
+    }
+
+    fn overwrite(&self, name: &str, content: &[u8]) -> Result<bool> {
+        let path = Path::from(name);
+        let stored = self.send(async |client| {
+            let put = client.store.put(&path, content.to_vec().into());
+            let silent = |_| StoreError::Generic {
+                store: "upload",
+                source: "the store does not answer".into(),
+            };
+            tokio::time::timeout(OVERWRITE_TIMEOUT, put).await.map_err(silent)?
+        });
+        match stored {
+            Ok(_) => Ok(true),
+            Err(
+                StoreError::PermissionDenied { .. }
+                | StoreError::AlreadyExists { .. }
+                | StoreError::Precondition { .. },
+            ) => Ok(false),
+            Err(error) => Err(self.failed(name, "written", &error)),
+        }
+    }
+
     fn delete(&self, name: &str) -> Result<()> {
-        match self.send(async |client| client.store.delete(&name.into()).await) {
+        match self.send(async |client| {
+            until_answered(0, async || client.store.delete(&name.into()).await).await
+        }) {
             Ok(()) | Err(StoreError::NotFound { .. }) => Ok(()),
             Err(error) => Err(self.failed(name, "deleted", &error)),
         }

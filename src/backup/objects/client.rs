@@ -9,7 +9,7 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use object_store::aws::{
     AmazonS3Builder, AmazonS3ConfigKey, AwsCredential, Checksum, S3ConditionalPut,
@@ -35,10 +35,14 @@ const TIMEOUTS: [(ClientConfigKey, &str); 2] =
 /// Well above the 1,024 bytes of an object's key, and below what the HTTP client takes.
 const MAX_URL_BYTES: usize = 8 << 10;
 
+/// Finding credentials can run a program, and a store may refuse one kind of request for good.
+const MIN_CLIENT_AGE: Duration = Duration::from_secs(2);
+
 #[derive(Clone)]
 pub(super) struct Client {
     pub store: Arc<dyn ObjectStore>,
     dialect: Dialect,
+    built_at: Instant,
 }
 
 /// How an S3-compatible store differs from the common form.
@@ -50,6 +54,8 @@ struct Dialect {
     needs_checksums: bool,
     /// The profile may be meant for other work. Then `us-east-1` is tried, with which 0.3.0 reached the bucket.
     rejects_profile_region: bool,
+    /// Every store can delete single objects, so only a client for many of them has this.
+    deletes_in_bulk: bool,
 }
 
 impl Dialect {
@@ -133,12 +139,38 @@ impl BucketSettings {
         self.build(dialect)
     }
 
+    /// A client that reads its credentials again, if `refusal` may be about those. Otherwise it returns the refusal.
+    pub fn log_in_again(&self, client: &Client, refusal: StoreError) -> Result<Client, StoreError> {
+        const SIGNS: [&str; 6] = [
+            "401 Unauthorized",
+            "403 Forbidden",
+            "ExpiredToken",
+            "InvalidToken",
+            "TokenRefreshRequired",
+            "invalid_grant",
+        ];
+        let text = refusal.to_string();
+        if client.built_at.elapsed() < MIN_CLIENT_AGE
+            || !SIGNS.iter().any(|sign| text.contains(sign))
+        {
+            return Err(refusal);
+        }
+        self.build(client.dialect).map_err(|_| refusal)
+    }
+
+    /// A store that deletes many objects with one request.
+    pub fn for_bulk_deletes(&self, client: &Client) -> Result<Arc<dyn ObjectStore>, StoreError> {
+        Ok(self.build(Dialect { deletes_in_bulk: true, ..client.dialect })?.store)
+    }
+
     fn build(&self, dialect: Dialect) -> Result<Client, StoreError> {
         // The library's HTTP client takes the provider of the process.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let store: Arc<dyn ObjectStore> = match &self.service {
             Service::S3 { builder, profile_region } => {
-                let mut builder = AmazonS3Builder::clone(builder);
+                let mut builder = AmazonS3Builder::clone(builder)
+                    .with_disable_bulk_delete(!dialect.deletes_in_bulk)
+                    .with_credentials(Arc::new(SharedCredentials::default()));
                 if dialect.lacks_conditional_writes {
                     builder = builder.with_conditional_put(S3ConditionalPut::Disabled);
                 }
@@ -155,7 +187,11 @@ impl BucketSettings {
             Service::Google(builder) => Arc::new(builder.clone().build()?),
             Service::Azure(builder) => Arc::new(builder.clone().build()?),
         };
-        Ok(Client { store: Arc::new(PrefixStore::new(store, self.prefix.clone())), dialect })
+        Ok(Client {
+            store: Arc::new(PrefixStore::new(store, self.prefix.clone())),
+            dialect,
+            built_at: Instant::now(),
+        })
     }
 }
 
@@ -166,11 +202,7 @@ fn retries() -> RetryConfig {
 
 fn s3(url: &str, bucket: &str, parameters: &str) -> Result<Service> {
     let parameter = |name: &str| parameters.rsplit('&').find_map(|it| it.strip_prefix(name));
-    let mut builder = AmazonS3Builder::from_env()
-        .with_bucket_name(bucket)
-        .with_credentials(Arc::new(SharedCredentials::default()))
-        .with_disable_bulk_delete(true)
-        .with_retry(retries());
+    let mut builder = AmazonS3Builder::from_env().with_bucket_name(bucket).with_retry(retries());
     for (key, value) in TIMEOUTS {
         builder = builder.with_config(AmazonS3ConfigKey::Client(key), value);
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Read};
+use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
@@ -14,6 +14,14 @@ use crate::error::{Error, Result};
 const DEPTH: usize = 4;
 
 pub(super) struct Folder(pub PathBuf);
+
+impl Folder {
+    fn log_creation(&self, is_new: bool) {
+        if is_new && let Ok(folder) = self.0.canonicalize() {
+            tracing::info!("created the local folder {} for the backup", folder.display());
+        }
+    }
+}
 
 impl Objects for Folder {
     fn list(&self, prefix: &str) -> Result<Vec<Listed>> {
@@ -57,10 +65,26 @@ impl Objects for Folder {
                 .downcast::<Error>()
                 .unwrap_or_else(|it| unavailable(path.display(), "written", it))
         })?;
-        if is_new && let Ok(folder) = self.0.canonicalize() {
-            tracing::info!("created the local folder {} for the backup", folder.display());
-        }
+        self.log_creation(is_new);
         Ok(())
+    }
+
+    fn overwrite(&self, name: &str, content: &[u8]) -> Result<bool> {
+        let path = self.0.join(name);
+        let is_new = !self.0.exists();
+        match replace(&path, content) {
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem
+                ) =>
+            {
+                return Ok(false);
+            }
+            replaced => replaced.map_err(|error| unavailable(path.display(), "written", error))?,
+        }
+        self.log_creation(is_new);
+        Ok(true)
     }
 
     fn delete(&self, name: &str) -> Result<()> {
@@ -124,6 +148,15 @@ fn write_new(path: &Path, content: &mut dyn Read) -> io::Result<()> {
         Err(failed) if failed.error.kind() != ErrorKind::AlreadyExists => Err(failed.error),
         _ => File::open(folder)?.sync_all(),
     }
+}
+
+/// Such an object need not survive a crash.
+fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
+    let folder = path.parent().expect("a name has folders");
+    create_durably(folder)?;
+    let mut file = tempfile::Builder::new().prefix(".partial-").tempfile_in(folder)?;
+    file.write_all(content)?;
+    file.persist(path).map(drop).map_err(|failed| failed.error)
 }
 
 fn create_durably(folder: &Path) -> io::Result<()> {

@@ -7,6 +7,8 @@ mod client;
 #[cfg(feature = "cloud")]
 mod download;
 mod folder;
+#[cfg(feature = "cloud")]
+mod repeat;
 mod seam;
 
 use std::fmt;
@@ -110,6 +112,20 @@ impl Place {
         let query = parent.find('?').filter(|_| parent.contains("://"));
         let (path, query) = parent.split_at(query.unwrap_or(parent.len()));
         format!("{}/{name}{query}", path.trim_end_matches('/'))
+    }
+
+    /// The text of the location one folder above, if there is one.
+    pub fn above(text: &str) -> Option<String> {
+        match Place::parse(text).ok()? {
+            Place::Folder(path) => {
+                Some(resolve_links(&std::path::absolute(path).ok()?).parent()?.to_str()?.into())
+            }
+            Place::Bucket(url) => {
+                let (path, query) = url.split_at(url.find('?').unwrap_or(url.len()));
+                let (above, _) = path.trim_end_matches('/').rsplit_once('/')?;
+                (!above.ends_with(":/")).then(|| format!("{above}{query}"))
+            }
+        }
     }
 
     /// Sends no request yet.

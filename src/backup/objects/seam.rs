@@ -34,8 +34,17 @@ pub(in crate::backup) trait Objects: Send + Sync {
     /// `size_hint` is the size before compression and encryption. It only matters above a gigabyte.
     fn put(&self, name: &str, content: &mut dyn Read, size_hint: u64) -> Result<()>;
 
+    /// Stores a small object, replacing any of that name. It makes one attempt of a few seconds, and returns false if the
+    /// store forbids the write.
+    fn overwrite(&self, name: &str, content: &[u8]) -> Result<bool>;
+
     /// Succeeds if there is no such object.
     fn delete(&self, name: &str) -> Result<()>;
+
+    /// The same for many objects, in any order.
+    fn delete_all(&self, names: &[String]) -> Result<()> {
+        names.iter().try_for_each(|name| self.delete(name))
+    }
 }
 
 /// `action` completes "… cannot be".

@@ -53,7 +53,14 @@ fn print_preview(plan: &Shortening, arguments: &ExpireArgs) -> Result<()> {
             "type": "preview", "objects": objects, "bytes": plan.expired.bytes,
             "keeps_from": plan.cutoff.to_string(),
             "previous_keep_for": plan.in_force.map(show_duration),
+            "released_versions": Vec::from_iter(plan.released.iter().map(|kept| kept.version.0)),
         }));
+    }
+    for kept in &plan.released {
+        print_line(format_args!(
+            "version {}, after which the file lost most of its rows, is no longer kept from expiring",
+            kept.version
+        ))?;
     }
     if let Some(longer) = plan.in_force.filter(|it| *it > arguments.keep_for) {
         let [from, to] = [longer, arguments.keep_for].map(show_duration);

@@ -54,6 +54,7 @@ fn job(arguments: &BackupArgs) -> Result<BackupJob, Failure> {
     let to = arguments.to.as_ref().expect("it is required without a subcommand");
     new_path::check_backup("--to", to)?;
     Ok(BackupJob {
+        restores_at_each_start: false,
         origin: Arc::new(node(arguments)?),
         archive: Archive::open(&Place::parse(to)?, arguments.key_file.as_deref())?,
         keep_for: arguments.keep_for,

@@ -2,10 +2,12 @@
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::{ArgGroup, Args};
 
 use crate::cli::arguments::LogFormat;
+use crate::cli::comparison::duration;
 use crate::cli::configure;
 use crate::cli::exit::{Exit, Failure};
 use crate::codes;
@@ -41,6 +43,12 @@ pub struct RunArgs {
     /// Accepts an existing file that may be older than the backup, as the newest version. Use it for one start only.
     #[arg(long)]
     pub(super) keep_source: bool,
+    /// Starts with an empty database even if the location seems to be a mistake.
+    #[arg(long)]
+    pub(super) start_empty: bool,
+    /// How long to wait for another `run` with the same backup or file to end. With 0, takes the backup over at once.
+    #[arg(long, value_name = "TIME", value_parser = wait, default_value = "5m")]
+    pub(super) wait: Duration,
     /// How log lines are written.
     #[arg(long, value_enum, default_value_t = LogFormat::Text)]
     log_format: LogFormat,
@@ -52,13 +60,42 @@ pub struct RunArgs {
     pub(super) command: Vec<OsString>,
 }
 
+/// Without readers, a round is only needed as often as the backup stores.
+const UNREAD_EVERY: Duration = Duration::from_secs(1);
+/// Without readers, only the backup needs the log, which keeps what that lacks anyway.
+const UNREAD_KEEP_FOR: Duration = Duration::from_secs(2);
+
+fn wait(text: &str) -> Result<Duration, String> {
+    if text == "0" { Ok(Duration::ZERO) } else { duration(text) }
+}
+
+/// Relaxes the defaults of the mirrors that no client, follower or queue can read.
+fn spare_unread_mirrors(config: &mut Config) {
+    let written = &config.written;
+    if [keys::LISTEN, keys::PEER_LISTEN].iter().any(|key| written.is_explicit(key)) {
+        return;
+    }
+    for database in config.databases.iter_mut().filter(|it| it.queue.is_none()) {
+        let (Some(mirror), Some(backup)) = (&mut database.mirror, &database.backup) else {
+            continue;
+        };
+        let is_default = |key: &str| !written.is_explicit(&key.replace('*', &database.name));
+        if is_default(keys::MIRROR_EVERY) {
+            mirror.every = backup.every.min(UNREAD_EVERY);
+        }
+        if is_default("databases.*.log.keep_for") {
+            database.keep_for = UNREAD_KEEP_FOR;
+        }
+    }
+}
+
 impl RunArgs {
     pub(super) fn log_format(&self) -> LogFormat {
         if self.json { LogFormat::Json } else { self.log_format }
     }
 
     pub(super) fn load(&self) -> Result<Config, Failure> {
-        let config = match &self.config {
+        let mut config = match &self.config {
             Some(file) => configure::load_to_start(Some(file), self.flags())?,
             None => configure::load_for_file(self.flags())?,
         };
@@ -83,6 +120,7 @@ impl RunArgs {
             tracing::warn!(database = %database.name, "this mirror has no backup.to");
         }
         configure::check_backups(&config).map_err(Failure::at_start)?;
+        spare_unread_mirrors(&mut config);
         Ok(config)
     }
 

@@ -2,27 +2,40 @@
 //!
 //! All of this runs on the main thread, to which the kernel hands orphans.
 
-use std::ffi::OsString;
+use std::ffi::{OsString, c_int};
 use std::future::poll_fn;
 use std::io::{self, IsTerminal};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Command, ExitStatus};
 use std::task::Poll;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rustix::fs::Mode;
-use rustix::process::{Pid, Signal, kill_process, kill_process_group, test_kill_process_group};
+use rustix::process::{
+    Pid, Signal, kill_current_process_group, kill_process_group, test_kill_process_group,
+};
 use tokio::signal::unix::{self, SignalKind};
 
-/// Half of the time that `docker stop` allows. The last commits need the rest.
+/// For the processes that a command leaves behind when it ends by itself.
 const LEFTOVER_GRACE: Duration = Duration::from_secs(5);
 const LEFTOVER_POLL: Duration = Duration::from_millis(10);
 
-const STOPPING: [Signal; 3] = [Signal::TERM, Signal::INT, Signal::QUIT];
-const OTHERS: [Signal; 6] =
-    [Signal::HUP, Signal::USR1, Signal::USR2, Signal::ALARM, Signal::WINCH, Signal::CHILD];
+const STOPPING: [c_int; 3] = [libc::SIGTERM, libc::SIGINT, libc::SIGQUIT];
+/// These cannot be caught, report a fault of this process, or are about its own sockets and leases.
+const NOT_CAUGHT: [c_int; 10] = [
+    libc::SIGKILL,
+    libc::SIGSTOP,
+    libc::SIGSEGV,
+    libc::SIGBUS,
+    libc::SIGFPE,
+    libc::SIGILL,
+    libc::SIGTRAP,
+    libc::SIGSYS,
+    libc::SIGPIPE,
+    libc::SIGURG,
+];
 /// A terminal sends these to its whole foreground group.
-const FROM_TERMINAL: [Signal; 3] = [Signal::INT, Signal::QUIT, Signal::WINCH];
+const FROM_TERMINAL: [c_int; 3] = [libc::SIGINT, libc::SIGQUIT, libc::SIGWINCH];
 
 /// Other threads wait for their own children, such as a `credential_process`.
 #[cfg(target_os = "linux")]
@@ -30,20 +43,37 @@ const REAP_OPTIONS: i32 = libc::WNOHANG | libc::__WNOTHREAD;
 #[cfg(not(target_os = "linux"))]
 const REAP_OPTIONS: i32 = libc::WNOHANG;
 
-pub(super) struct SignalInbox(Vec<(Signal, unix::Signal)>);
+fn all_signals() -> impl Iterator<Item = c_int> {
+    #[cfg(target_os = "linux")]
+    return (1..32).chain(libc::SIGRTMIN()..=libc::SIGRTMAX());
+    #[cfg(not(target_os = "linux"))]
+    (1..32)
+}
+
+pub(super) struct SignalInbox {
+    streams: Vec<(c_int, unix::Signal)>,
+    /// Whether a signal has asked for a stop.
+    pub is_stopping: bool,
+}
 
 impl SignalInbox {
     pub fn listen() -> io::Result<SignalInbox> {
-        let listen = |it: Signal| Ok((it, unix::signal(SignalKind::from_raw(it.as_raw()))?));
+        let listen = |it: c_int| Ok((it, unix::signal(SignalKind::from_raw(it))?));
         // Under `nohup`, the command must inherit that SIGHUP is ignored.
-        let others = OTHERS.into_iter().filter(|it| *it != Signal::HUP || !is_ignored(*it));
-        STOPPING.into_iter().chain(others).map(listen).collect::<io::Result<_>>().map(SignalInbox)
+        let is_wanted =
+            |it: &c_int| STOPPING.contains(it) || *it == libc::SIGCHLD || !is_ignored(*it);
+        let caught = all_signals().filter(|it| !NOT_CAUGHT.contains(it)).filter(is_wanted);
+        Ok(SignalInbox {
+            streams: caught.map(listen).collect::<io::Result<_>>()?,
+            is_stopping: false,
+        })
     }
 
-    async fn next(&mut self) -> Signal {
+    async fn next(&mut self) -> c_int {
         poll_fn(|context| {
-            for (signal, stream) in &mut self.0 {
+            for (signal, stream) in &mut self.streams {
                 if stream.poll_recv(context).is_ready() {
+                    self.is_stopping |= STOPPING.contains(signal);
                     return Poll::Ready(*signal);
                 }
             }
@@ -57,17 +87,17 @@ impl SignalInbox {
         loop {
             let signal = self.next().await;
             if STOPPING.contains(&signal) {
-                return 128 + signal.as_raw();
+                return 128 + signal;
             }
         }
     }
 }
 
-fn is_ignored(signal: Signal) -> bool {
+fn is_ignored(signal: c_int) -> bool {
     // SAFETY: zeroes are a valid `sigaction`. Without a new action, the call only writes the current one there.
     unsafe {
         let mut action: libc::sigaction = std::mem::zeroed();
-        libc::sigaction(signal.as_raw(), std::ptr::null(), &raw mut action);
+        libc::sigaction(signal, std::ptr::null(), &raw mut action);
         action.sa_sigaction == libc::SIG_IGN
     }
 }
@@ -100,21 +130,34 @@ impl Child {
         Ok(Child { pid: Pid::from_child(&child), has_own_group })
     }
 
-    /// Forwards signals until the command ends, and returns its exit code as a shell would.
-    pub async fn wait(self, signals: &mut SignalInbox, on_hang_up: impl Fn()) -> i32 {
+    /// Forwards signals until the command ends, and returns its exit code as a shell would. After a signal to stop, the
+    /// command's other processes get `grace` to end too.
+    pub async fn wait(
+        self,
+        signals: &mut SignalInbox,
+        grace: Duration,
+        on_hang_up: impl Fn(),
+    ) -> i32 {
         loop {
             if let Some(status) = self.reap() {
-                self.end_leftovers().await;
+                let grace = if signals.is_stopping { grace } else { LEFTOVER_GRACE };
+                self.end_leftovers(signals, grace).await;
                 return status.code().unwrap_or(128 + status.signal().unwrap_or(0));
             }
             let signal = signals.next().await;
             let has_arrived = !self.has_own_group && FROM_TERMINAL.contains(&signal);
-            if signal != Signal::CHILD && !has_arrived {
+            if signal != libc::SIGCHLD && !has_arrived {
                 // Not to the group: a server stops or reloads its workers in its own way.
-                let _ = kill_process(self.pid, signal);
+                // SAFETY: the call takes only numbers.
+                unsafe { libc::kill(self.pid.as_raw_nonzero().get(), signal) };
             }
-            if signal == Signal::HUP {
+            if signal == libc::SIGHUP {
                 on_hang_up();
+            }
+            if signal == libc::SIGTSTP && !self.has_own_group {
+                // The shell waits for this process, so it would not take the terminal back from a suspended command.
+                tokio::time::sleep(10 * LEFTOVER_POLL).await;
+                let _ = kill_current_process_group(Signal::CONT);
             }
         }
     }
@@ -136,15 +179,20 @@ impl Child {
     }
 
     /// A shell that dies of SIGTERM leaves its children running. They must not write after the last round.
-    async fn end_leftovers(&self) {
-        for signal in [Signal::TERM, Signal::KILL] {
+    async fn end_leftovers(&self, signals: &mut SignalInbox, grace: Duration) {
+        for (signal, grace) in [(Signal::TERM, grace), (Signal::KILL, LEFTOVER_GRACE)] {
             if !self.has_own_group || kill_process_group(self.pid, signal).is_err() {
                 return;
             }
-            let deadline = Instant::now() + LEFTOVER_GRACE;
-            while test_kill_process_group(self.pid).is_ok() && Instant::now() < deadline {
-                tokio::time::sleep(LEFTOVER_POLL).await;
-                self.reap();
+            let ended = async {
+                while test_kill_process_group(self.pid).is_ok() {
+                    tokio::time::sleep(LEFTOVER_POLL).await;
+                    self.reap();
+                }
+            };
+            tokio::select! {
+                _ = tokio::time::timeout(grace, ended) => {}
+                _ = signals.stop() => {}
             }
         }
     }

@@ -1,26 +1,26 @@
 //! `run`: restores an application's files, runs the application beside their mirrors, and stores its last commits.
 //!
 //! ```text
-//! lock the files ─► restore or judge each ─► the command ─► last round ─► store ─► the command's exit code
+//! wait for other runs ─► restore or judge each ─► the command ─► last round ─► store ─► the command's exit code
 //! ```
 //!
 //! # Invariants
 //!
-//! - The command starts only after every file is accepted, and its mirror has it open.
+//! - The command starts only after every file is accepted, and its mirror has opened it.
 //! - No failure of a mirror or a backup ends the command.
 //! - The exit code is 0 only if the backups have every commit of the command.
 //! - Standard input and output belong to the command.
 //!
-//! Left out: restarting the command, and keeping a second machine from running it.
+//! Left out: restarting the command, and stopping it on another machine.
 
 mod arguments;
 mod child;
 mod ports;
+mod turn;
 
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
-use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use rustix::fs::Mode;
@@ -30,17 +30,28 @@ use super::exit::{Exit, Failure, Outcome};
 use super::security::ServerSecurity;
 use super::shutdown::{blocking, finish_timeout};
 use super::{configure, container, log, supervisor};
+use crate::backup::Place;
 use crate::codes;
 use crate::config::Config;
 use crate::engine::{Database, DatabaseOptions, Launch, finish_writes};
-use crate::error::{Error, Result};
-use crate::store::disk::{Disk, NativeDisk, beside, directory_of, link_target};
+use crate::error::Result;
+use crate::store::disk::{directory_of, link_target};
+use crate::store::sqlite::is_exact_in_file;
 pub use arguments::RunArgs;
 use child::{Child, SignalInbox};
 use ports::Ports;
+use turn::{Leases, lock_source};
 
 /// Supervisors take these for a clean stop: success, and death by SIGINT or SIGTERM.
 const CLEAN_EXITS: [i32; 3] = [0, 128 + libc::SIGINT, 128 + libc::SIGTERM];
+/// After a signal, the supervisor sets the deadline by killing this process. This one is for a supervisor that never does.
+const PATIENCE_AFTER_SIGNAL: Duration = Duration::from_secs(300);
+const PATIENCE_AFTER_EXIT: Duration = Duration::from_secs(60);
+/// The last check of the backup gets this time, however long the upload has taken.
+const MIN_FINISH: Duration = Duration::from_secs(5);
+/// A store on which no lease lasts must not keep the application down.
+const MAX_STARTS: u32 = 3;
+const MAX_WAIT: Duration = Duration::from_secs(365 * 86_400);
 const INEXACT_POLL: Duration = Duration::from_secs(1);
 /// What SQLite gives a new database, before the umask.
 const NEW_FILE_MODE: Mode = Mode::from_bits_truncate(0o644);
@@ -62,9 +73,17 @@ fn start(arguments: &RunArgs) -> Result<i32, Failure> {
     for warning in configure::shared_backups(&config) {
         tracing::warn!("{warning}");
     }
-    let _locks = arguments::sources(&config).map(lock_source).collect::<Result<Vec<_>>>()?;
+    // The file's folder gets the caller's umask.
+    let umask = rustix::process::umask(Mode::empty());
+    rustix::process::umask(umask);
+    for folder in
+        arguments::sources(&config).map(|source| directory_of(&link_target(source)).to_owned())
+    {
+        // Taking the lock reports a failure.
+        let _ = std::fs::create_dir_all(folder);
+    }
     // Syncline's own files are private. The command and its new files get the caller's umask.
-    let umask = rustix::process::umask(Mode::RWXG | Mode::RWXO);
+    rustix::process::umask(Mode::RWXG | Mode::RWXO);
     // SAFETY: no database has been opened yet.
     unsafe { container::choose_temporary_directory(&config) };
     crate::background::expect_databases(config.databases.len());
@@ -74,35 +93,97 @@ fn start(arguments: &RunArgs) -> Result<i32, Failure> {
     code
 }
 
-/// Keeps a second `run` away from the file, whatever its data directory. Creates the file's folder.
-fn lock_source(source: &Path) -> Result<Box<dyn Send + Sync>> {
-    let path = beside(&link_target(source), "-syncline.lock");
-    let locked = std::fs::create_dir_all(directory_of(&path)).and_then(|()| NativeDisk.lock(&path));
-    let locked = locked.map_err(|error| {
-        let message = format!("{} cannot be written: {error}", path.display());
-        Error::invalid(codes::SOURCE_UNREADABLE, message)
-            .hint("let this user write the file's folder")
-    })?;
-    locked.ok_or_else(|| {
-        let message = format!("another `syncline run` uses {}", source.display());
-        Error::diverged(codes::HOLDER_ALIVE, message).hint(
-            "start further commands without `syncline run`; the running one backs up their commits too",
-        )
-    })
+/// How long the processes of the command, and then its last commits, may take.
+fn patience(config: &Config, is_signalled: bool) -> Duration {
+    match () {
+        () if config.written.is_explicit("limits.drain") => finish_timeout(config),
+        () if is_signalled => PATIENCE_AFTER_SIGNAL,
+        () => PATIENCE_AFTER_EXIT,
+    }
+}
+
+/// Evaluates to the result of `work`, unless a signal stops the start.
+macro_rules! unless_stopped {
+    ($signals:expr, $work:expr) => {
+        tokio::select! {
+            biased;
+            code = $signals.stop() => {
+                tracing::info!("stopping before the command has started");
+                return Ok(code);
+            }
+            done = $work => done.map_err(Failure::at_start)?,
+        }
+    };
 }
 
 async fn supervise(config: &Config, arguments: &RunArgs, umask: Mode) -> Result<i32, Failure> {
     let mut signals = SignalInbox::listen()?;
-    let ports = Ports::bind(config).await?;
-    let security = ServerSecurity::of(config)?;
-    let launch = Launch {
+    let deadline = Instant::now() + arguments.wait.min(MAX_WAIT);
+    let mut locks = Vec::new();
+    let mut sources: Vec<_> = arguments::sources(config).collect();
+    // Two runs that lock in different orders would wait for each other.
+    sources.sort();
+    for source in sources {
+        locks.push(unless_stopped!(signals, lock_source(source, deadline)));
+    }
+    for attempt in 1..=MAX_STARTS {
+        let all: Vec<_> = config.databases.iter().map(|it| it.options(config, "", false)).collect();
+        let deadline = Some(deadline).filter(|_| !arguments.wait.is_zero());
+        let leases = unless_stopped!(signals, Leases::take(&all, deadline));
+        let ended =
+            run_with(&leases, attempt < MAX_STARTS, config, arguments, umask, &mut signals).await;
+        leases.release().await;
+        if let Some(code) = ended? {
+            return Ok(code);
+        }
+        tracing::warn!("the backup's lease was not held throughout the start; starting again");
+    }
+    unreachable!("the last attempt does not begin again")
+}
+
+fn launch(config: &Config, arguments: &RunArgs, umask: Mode) -> Launch {
+    let own = config.databases.iter().filter_map(|it| Some(&it.backup.as_ref()?.to));
+    let sources =
+        config.databases.iter().filter_map(|it| Some(&it.restore_from.as_ref()?.location));
+    Launch {
         allows_inexact: arguments.allow_inexact,
         keeps_source: arguments.keep_source,
         new_file_mode: NEW_FILE_MODE.difference(umask),
+        starts_empty: arguments.start_empty,
+        known_backups: own.chain(sources).filter_map(|it| Place::identity(it)).collect(),
+        takes_over: arguments.wait.is_zero(),
+        lease: None,
+    }
+}
+
+/// Returns the exit code, or None if the start must begin again with new leases.
+async fn run_with(
+    leases: &Leases,
+    may_repeat: bool,
+    config: &Config,
+    arguments: &RunArgs,
+    umask: Mode,
+    signals: &mut SignalInbox,
+) -> Result<Option<i32>, Failure> {
+    // The run that has been waited for may have had these ports.
+    let ports = Ports::bind(config).await?;
+    let security = ServerSecurity::of(config)?;
+    let launch = launch(config, arguments, umask);
+    let with_lease = |options: DatabaseOptions| {
+        let launch = Launch { lease: leases.health_of(&options.name), ..launch.clone() };
+        (options, launch)
     };
-    let all =
-        config.databases.iter().map(|it| it.options(config, &ports.advertise, false)).collect();
-    let mut opening = std::pin::pin!(blocking(move || open(all, launch)));
+    let all = config
+        .databases
+        .iter()
+        .map(|it| with_lease(it.options(config, &ports.advertise, false)))
+        .collect();
+    let had_files: Vec<bool> = config
+        .databases
+        .iter()
+        .map(|it| it.mirror.as_ref().is_none_or(|it| it.source.exists()))
+        .collect();
+    let mut opening = std::pin::pin!(blocking(move || open(all)));
     let databases = tokio::select! {
         biased;
         code = signals.stop() => {
@@ -110,17 +191,24 @@ async fn supervise(config: &Config, arguments: &RunArgs, umask: Mode) -> Result<
             // A first snapshot that is under way should not be left incomplete.
             let closed = async {
                 if let Ok(Ok(databases)) = opening.await {
-                    finish(config, &databases, async {}).await;
+                    finish(&databases, async {}, finish_timeout(config), false).await;
                 }
             };
             tokio::select! {
                 _ = tokio::time::timeout(finish_timeout(config), closed) => {}
                 _ = signals.stop() => {}
             }
-            return Ok(code);
+            return Ok(Some(code));
         }
         opened = &mut opening => opened?.map_err(Failure::at_start)?,
     };
+    if may_repeat && leases.are_in_doubt(had_files.contains(&false)) {
+        blocking(move || {
+            databases.iter().zip(had_files).try_for_each(|(it, had_file)| it.close_unused(had_file))
+        })
+        .await??;
+        return Ok(None);
+    }
     let drain = ports.serve(config, &security, &databases)?;
 
     let mut inexact =
@@ -130,27 +218,29 @@ async fn supervise(config: &Config, arguments: &RunArgs, umask: Mode) -> Result<
         Ok(child) => {
             supervisor::ready();
             tokio::select! {
-                code = child.wait(&mut signals, || security.reload_in_background()) => code,
+                code = child.wait(signals, patience(config, true), || security.reload_in_background()) => code,
                 never = inexact.watch(&databases) => match never {},
             }
         }
         Err(error) => cannot_run(arguments, &error),
     };
     supervisor::stopping();
+    let (patience, is_drain_set) =
+        (patience(config, signals.is_stopping), config.written.is_explicit("limits.drain"));
     let exit = tokio::select! {
-        exit = finish(config, &databases, drain) => exit,
-        exit = give_up_on_signals(&mut signals) => exit,
+        exit = finish(&databases, drain, patience, is_drain_set) => exit,
+        exit = give_up_on_signals(signals) => exit,
     };
     inexact.update(&databases);
     security.close().await;
-    Ok(if exit != Exit::Yes && CLEAN_EXITS.contains(&code) { exit as i32 } else { code })
+    Ok(Some(if exit != Exit::Yes && CLEAN_EXITS.contains(&code) { exit as i32 } else { code }))
 }
 
-fn open(all: Vec<DatabaseOptions>, launch: Launch) -> Result<Vec<Database>> {
+fn open(all: Vec<(DatabaseOptions, Launch)>) -> Result<Vec<Database>> {
     let mut databases = Vec::new();
-    for options in all {
+    for (options, launch) in all {
         let opened = match options.replication.mirror {
-            Some(_) => Database::open_for_command(options, launch),
+            Some(_) => Database::open_for_command(options, &launch),
             None => Database::open(options),
         };
         let database = opened.inspect_err(|_| databases.iter().for_each(Database::close))?;
@@ -168,14 +258,27 @@ fn cannot_run(arguments: &RunArgs, error: &io::Error) -> i32 {
     if error.kind() == ErrorKind::NotFound { 127 } else { 126 }
 }
 
-/// Stores the last commits, and closes the databases. Each failure is logged.
-async fn finish(config: &Config, databases: &[Database], drain: impl Future<Output = ()>) -> Exit {
-    let wait = |database: Database| spawn_blocking(move || database.wait_for_last_commits());
+/// Stores the last commits, and closes the databases. Each failure is logged. With `counts_from_failure`, an upload that is
+/// only slow uses none of the `patience`.
+async fn finish(
+    databases: &[Database],
+    drain: impl Future<Output = ()>,
+    patience: Duration,
+    counts_from_failure: bool,
+) -> Exit {
+    let began = Instant::now();
+    let for_upload = if counts_from_failure { Duration::MAX } else { patience };
+    let wait =
+        |database: Database| spawn_blocking(move || database.wait_for_last_commits(for_upload));
     join_all(databases.iter().cloned().map(wait)).await;
     drain.await;
 
     let databases = databases.to_vec();
-    let timeout = finish_timeout(config);
+    let timeout = if counts_from_failure {
+        patience
+    } else {
+        patience.saturating_sub(began.elapsed()).max(MIN_FINISH)
+    };
     let first_error = blocking(move || {
         let mut errors = finish_writes(&databases, timeout);
         for database in &databases {
@@ -220,7 +323,8 @@ impl InexactWarnings {
     fn update(&mut self, databases: &[Database]) {
         for database in databases {
             let Some(status) = database.mirror_status() else { continue };
-            let mut names: Vec<String> = status.inexact.into_iter().map(|it| it.name).collect();
+            let inexact = status.inexact.into_iter().filter(|it| !is_exact_in_file(&it.reason));
+            let mut names: Vec<String> = inexact.map(|it| it.name).collect();
             names.retain(|name| self.known.insert((database.options().name.clone(), name.clone())));
             if !names.is_empty() && !self.is_allowed {
                 tracing::warn!(

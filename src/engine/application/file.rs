@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::Mode;
 
 use super::own_copy::ChosenCopy;
+use crate::backup::lease::LeaseHealth;
 use crate::backup::restore::publish_plain;
 use crate::backup::scratch_failed;
 use crate::change::Version;
@@ -19,11 +20,17 @@ use crate::store::sqlite::watch::journal::{rollback_counter, turn_wal_on};
 use crate::store::sqlite::{Inexact, SqliteStore};
 
 /// What the user has decided for this start.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub(crate) struct Launch {
     pub allows_inexact: bool,
     pub keeps_source: bool,
     pub new_file_mode: Mode,
+    /// Whether a new backup may begin in a location that seems to be a mistake.
+    pub starts_empty: bool,
+    /// The identities of the locations that the configuration names.
+    pub known_backups: Vec<PathBuf>,
+    pub takes_over: bool,
+    pub lease: Option<LeaseHealth>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -40,7 +47,7 @@ pub(super) fn source_of(options: &DatabaseOptions) -> PathBuf {
 pub(super) fn provide(
     options: &DatabaseOptions,
     copy: &ChosenCopy,
-    launch: Launch,
+    launch: &Launch,
 ) -> Result<Provided> {
     let source = source_of(options);
     if source.try_exists().map_err(scratch_failed)? {
@@ -77,7 +84,7 @@ pub(super) fn provide(
     turn_wal_on(&source).map(|()| Provided::Found)
 }
 
-fn create(built: &Path, source: &Path, launch: Launch) -> Result<()> {
+fn create(built: &Path, source: &Path, launch: &Launch) -> Result<()> {
     fs::write(built, []).map_err(scratch_failed)?;
     turn_wal_on(built)?;
     set_journals_aside(source)?;
@@ -89,7 +96,7 @@ fn create(built: &Path, source: &Path, launch: Launch) -> Result<()> {
     publish().map_err(scratch_failed)
 }
 
-fn restore(store: SqliteStore, source: &Path, launch: Launch) -> Result<()> {
+fn restore(store: SqliteStore, source: &Path, launch: &Launch) -> Result<()> {
     let version = store.position().version;
     let plain = store.into_plain_file()?;
     admit_differences(&plain.inexact, source, version, launch)?;
@@ -103,7 +110,7 @@ fn admit_differences(
     inexact: &Inexact,
     source: &Path,
     version: Version,
-    launch: Launch,
+    launch: &Launch,
 ) -> Result<()> {
     if inexact.is_unrecorded {
         tracing::warn!("restoring {}: {}", source.display(), Inexact::UNRECORDED);

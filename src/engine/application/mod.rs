@@ -6,7 +6,7 @@
 //!
 //! # Invariants
 //!
-//! - An existing file is never replaced. A missing one appears whole or not at all.
+//! - An existing file is never overwritten, and only set aside after a power loss. A missing one appears whole or not at all.
 //! - A copy is discarded only if the backup has all of its commits.
 //! - A file is created empty only if the node has no copy, and the backup was listed and found empty.
 //!
@@ -14,6 +14,7 @@
 //! | --- | --- |
 //! | `own_copy` | whether the node's copy or the backup is newer |
 //! | `file` | restores or creates the application's file |
+//! | `power_loss` | sets a file aside that has lost the end of its WAL |
 //! | `session` | the start and the end of such a mirror |
 //! | `once` | the backup of a file, also of one with a rollback journal |
 //! | `rollback` | recognizes such a file later |
@@ -21,6 +22,7 @@
 mod file;
 mod once;
 mod own_copy;
+mod power_loss;
 mod rollback;
 mod session;
 

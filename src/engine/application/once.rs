@@ -18,7 +18,7 @@ use crate::engine::database::Database;
 use crate::engine::mirror::forget_source;
 use crate::engine::mirror::status::InexactObject;
 use crate::engine::options::DatabaseOptions;
-use crate::engine::state::backup_view::Host;
+
 use crate::error::{Error, Result};
 use crate::store::sqlite::watch::FileIdentity;
 use crate::store::sqlite::watch::journal::{copy_as_wal, rollback_counter};
@@ -45,7 +45,7 @@ pub(crate) fn back_up_file(
     }
     progress("reading the backup", 0, 0)?;
     // Unlike an application, this has nothing to do without the backup.
-    let (database, copy) = prepare(options, Host::SingleBackup, false)?;
+    let (database, copy) = prepare(options, None, false)?;
     let read = if needs_snapshot {
         read_snapshot(&database, &file, keeps_source, progress)
     } else {

@@ -4,11 +4,15 @@ use std::time::{Duration, Instant};
 
 use super::file::{self, Launch, Provided, source_of};
 use super::own_copy::{self, ChosenCopy};
+use super::power_loss;
 use super::rollback::RollbackRecord;
+use crate::backup::{Place, Surroundings, scratch_failed};
 use crate::change::layout::is_system_table;
 use crate::codes;
+use crate::engine::backup::shutdown::LOG_EVERY;
 use crate::engine::database::Database;
 use crate::engine::leader;
+use crate::engine::mirror::status::lost_rows;
 use crate::engine::options::{DatabaseOptions, Role};
 use crate::engine::state::backup_view::Host;
 use crate::engine::state::lock;
@@ -18,25 +22,28 @@ use crate::store::Source;
 use crate::store::sqlite::watch::is_open_elsewhere;
 
 const POLL: Duration = Duration::from_millis(2);
-/// Well below the 10 seconds after which `docker stop` kills the process.
-const LOG_EVERY: Duration = Duration::from_secs(5);
+/// The lease must still be released within the 10 seconds of `docker stop`.
+const MAINTENANCE_TIMEOUT: Duration = Duration::from_secs(3);
 const FIRST_SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(10);
 /// For an upload that has not failed. Each of its requests has a much shorter limit.
 const LAST_UPLOAD_TIMEOUT: Duration = Duration::from_secs(3600);
 
-/// Locks the data directory, and gives the node the newest copy. No thread runs yet.
+/// Locks the data directory, and gives the node the newest copy. No thread runs yet. Only `run` has a `launch`.
 pub(super) fn prepare(
     mut options: DatabaseOptions,
-    host: Host,
+    launch: Option<&Launch>,
     has_file: bool,
 ) -> Result<(Database, ChosenCopy)> {
-    options.replication.mirror.as_mut().expect("the database has a source").linger = Duration::MAX;
     if let Some(backup) = &mut options.backup {
         backup.restore_if_empty = true;
     }
     let database =
         Database::open_directory(&options, None, &leader::ByHand).map_err(with_command_hint)?;
-    lock(&database.shared().backup).host = host;
+    let mut view = lock(&database.shared().backup);
+    view.host = if launch.is_some() { Host::StartingCommand } else { Host::SingleBackup };
+    view.lease = launch.and_then(|it| it.lease.clone());
+    view.takes_over = launch.is_some_and(|it| it.takes_over);
+    drop(view);
     let member = database.shared().membership.state().file.clone();
     let leads = if member.own_disk { member.record.leads } else { options.role == Role::Writer };
     if !leads {
@@ -57,6 +64,25 @@ fn with_command_hint(error: Error) -> Error {
         return error;
     }
     error.hint("stop that process, or give this command another --data-dir")
+}
+
+/// Refuses to begin a backup in a location that seems to be a mistake.
+fn check_location(options: &DatabaseOptions, launch: &Launch) -> Result<()> {
+    let Some(backup) = &options.backup else { return Ok(()) };
+    let (place, is_new) = (Place::parse(&backup.to)?, !source_of(options).exists());
+    let found = Surroundings::of(&backup.to, &launch.known_backups)?;
+    if !launch.starts_empty {
+        found.ensure_fits(&place, is_new)?;
+    }
+    if let Some(name) = &found.foreign {
+        tracing::warn!(
+            "{place} holds no backup, but other objects, such as {name:?}; check that it is the right location"
+        );
+    }
+    if is_new {
+        tracing::info!(database = %options.name, location = %place, "there is no backup yet; starting empty");
+    }
+    Ok(())
 }
 
 /// Starts the mirror's thread.
@@ -93,11 +119,19 @@ fn not_the_mirror(options: &DatabaseOptions) -> Error {
 
 impl Database {
     /// Opens a mirror, and returns once the application may start. Blocks on storage and on the backup.
-    pub(crate) fn open_for_command(options: DatabaseOptions, launch: Launch) -> Result<Database> {
+    pub(crate) fn open_for_command(options: DatabaseOptions, launch: &Launch) -> Result<Database> {
         let source = source_of(&options);
-        let (database, copy) = prepare(options, Host::StartingCommand, source.exists())?;
+        let (database, copy) = prepare(options.clone(), Some(launch), source.exists())?;
+        let may_have_lost_power =
+            matches!(copy, ChosenCopy::Kept(_)) && power_loss::may_have_happened(&options)?;
         let Err(error) = database.start_for_command(&copy, launch) else { return Ok(database) };
+        let has_lost_power = may_have_lost_power && power_loss::explains(&database, &error);
         let error = abandon(&database, &copy, error);
+        if has_lost_power {
+            drop(database);
+            power_loss::set_file_aside(&options)?;
+            return Database::open_for_command(options, launch);
+        }
         if error.code() != codes::RESTORED {
             return Err(error);
         }
@@ -109,7 +143,10 @@ impl Database {
         )))
     }
 
-    fn start_for_command(&self, copy: &ChosenCopy, launch: Launch) -> Result<()> {
+    fn start_for_command(&self, copy: &ChosenCopy, launch: &Launch) -> Result<()> {
+        if matches!(copy, ChosenCopy::None) {
+            check_location(self.options(), launch)?;
+        }
         let last = RollbackRecord::take(self.options(), &source_of(self.options()))?;
         let provided = file::provide(self.options(), copy, launch)?;
         lead(self)?;
@@ -120,11 +157,18 @@ impl Database {
                 self.log_reading(self.read_source(launch.keeps_source || has_advanced))?
             }
         }
-        lock(&self.shared().backup).host = Host::Command;
         self.start_services()?;
         // A machine that is lost during the first snapshot leaves a backup that is neither empty nor usable.
         if provided == Provided::Created {
-            self.wait_for_backup(FIRST_SNAPSHOT_TIMEOUT);
+            self.wait_for_backup(FIRST_SNAPSHOT_TIMEOUT, FIRST_SNAPSHOT_TIMEOUT);
+        }
+        lock(&self.shared().backup).host = Host::Command;
+        if let Some(why) = self.mirror_status().and_then(|status| status.lease_error) {
+            tracing::warn!(
+                "this system cannot show when the application closes {} ({why}), so that file stays open; the application \
+                 must not replace it while it runs",
+                source_of(self.options()).display()
+            );
         }
         Ok(())
     }
@@ -165,26 +209,36 @@ impl Database {
         }
     }
 
-    /// Does the part of a stop that may exceed the deadline of `finish_writes`, which then reports any failure.
-    pub(crate) fn wait_for_last_commits(&self) {
-        if self.log_reading(self.finish_source()).is_ok() {
-            self.wait_for_backup(LAST_UPLOAD_TIMEOUT);
+    /// Does the part of a stop that may exceed the deadline of `finish_writes`, which then reports any failure. It gives
+    /// up on an upload that makes no progress within `patience`.
+    pub(crate) fn wait_for_last_commits(&self, patience: Duration) {
+        if self.log_reading(self.finish_source()).is_ok()
+            && self.wait_for_backup(patience, LAST_UPLOAD_TIMEOUT)
+        {
+            self.wait_for_maintenance();
         }
     }
 
-    /// Returns early if the backup fails.
-    fn wait_for_backup(&self, within: Duration) {
+    /// Returns whether the backup has all commits, and returns early if it fails.
+    fn wait_for_backup(&self, patience: Duration, limit: Duration) -> bool {
         let version = self.position().version;
         let began = Instant::now();
-        let mut logged = began;
-        while self.role() == Role::Writer && began.elapsed() < within {
+        let (mut logged, mut advanced_at, mut stored) = (began, began, None);
+        while self.role() == Role::Writer
+            && began.elapsed() < limit
+            && advanced_at.elapsed() < patience
+        {
             let view = lock(&self.shared().backup);
-            if view
-                .configured
-                .as_ref()
-                .is_none_or(|it| it.report.problem.is_some() || it.has(version))
-            {
-                return;
+            let Some(backup) = view.configured.as_ref().filter(|it| it.report.problem.is_none())
+            else {
+                return false;
+            };
+            if backup.has(version) {
+                return true;
+            }
+            // A large snapshot shows no progress until it is stored.
+            if backup.stored_version() != stored || view.snapshot > stored {
+                (advanced_at, stored) = (Instant::now(), backup.stored_version());
             }
             view.wake_thread();
             drop(view);
@@ -194,6 +248,34 @@ impl Database {
             }
             std::thread::sleep(POLL);
         }
+        false
+    }
+
+    /// Otherwise short runs would never complete the snapshot that spares later starts their many segments.
+    fn wait_for_maintenance(&self) {
+        let began = Instant::now();
+        while began.elapsed() < MAINTENANCE_TIMEOUT {
+            let view = lock(&self.shared().backup);
+            if view
+                .configured
+                .as_ref()
+                .is_none_or(|it| it.checked_at.is_some() || it.report.problem.is_some())
+            {
+                return;
+            }
+            view.wake_thread();
+            drop(view);
+            std::thread::sleep(5 * POLL);
+        }
+    }
+
+    /// Takes back what a start has restored or created, so that it can begin again. The command has not run.
+    pub(crate) fn close_unused(&self, had_file: bool) -> Result<()> {
+        self.close();
+        if had_file || self.options().replication.mirror.is_none() {
+            return Ok(());
+        }
+        std::fs::remove_file(source_of(self.options())).map_err(scratch_failed)
     }
 
     /// Closes the database, and warns of signs that the command's commits have bypassed the mirror.
@@ -219,11 +301,15 @@ impl Database {
         }
     }
 
-    /// Finds what `finish_writes` does not report: a mirror that was deposed, or that has stopped and has no backup.
+    /// Finds what `finish_writes` does not report: a mirror that was deposed, that has lost most rows, or that has
+    /// stopped and has no backup.
     pub(crate) fn ensure_has_mirrored(&self) -> Result<()> {
         let options = self.options();
         match (&options.replication.mirror, self.role()) {
             (Some(_), Role::Reader) => Err(not_the_mirror(options)),
+            (Some(_), Role::Writer) if let Some(what) = lost_rows(self.shared()) => {
+                Err(Error::diverged(codes::RESTORED, what))
+            }
             (Some(_), Role::Writer) if options.backup.is_none() => {
                 run_blocking(self.read_source(false))
             }

@@ -150,7 +150,16 @@ fn build(database: &Database, file: &Path, point: Option<RestorePoint>) -> Resul
         if let Some(url) = &lock(&database.shared().backup).running_writer {
             return Err(backup_in_use(&archive.place, url));
         }
-        own_backup = Survey::unless_empty(archive)?;
+        own_backup = match Survey::unless_empty(archive) {
+            // `run` judges what lies around an empty location.
+            Err(error)
+                if error.code() == codes::BACKUP_EMPTY
+                    && lock(&database.shared().backup).host.is_run() =>
+            {
+                None
+            }
+            survey => survey?,
+        };
     }
     if let (Some(survey), Some(source)) = (&own_backup, &options.restore_from) {
         ensure_separate(survey, source)?;
@@ -197,7 +206,9 @@ fn build(database: &Database, file: &Path, point: Option<RestorePoint>) -> Resul
         ));
     } else {
         let location = options.backup.as_ref().map(|backup| &backup.to);
-        tracing::info!(database = %name, location, "there is no backup yet; starting empty");
+        if !lock(&database.shared().backup).host.is_run() {
+            tracing::info!(database = %name, location, "there is no backup yet; starting empty");
+        }
         return Ok(false);
     };
     let position = store.position();

@@ -26,6 +26,8 @@ use crate::net::timer;
 use crate::protocol::acknowledge::Level;
 
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
+/// Well below the 10 seconds after which `docker stop` kills the process.
+pub(in crate::engine) const LOG_EVERY: Duration = Duration::from_secs(5);
 const FLUSH_POLL: Duration = Duration::from_millis(10);
 
 /// Begins a shutdown: gives working backups a moment to store the commits so far. Writes continue meanwhile.
@@ -152,6 +154,8 @@ impl Database {
     ) -> Result<()> {
         let name = &self.options().name;
         let mut last_failure = None;
+        let is_run = lock(&self.shared().backup).host.is_run();
+        let mut logged_at: Option<Instant> = None;
         loop {
             let attempt = self.attempt_finish(required, check);
             let cause = match timeout_at(deadline.into(), attempt).await {
@@ -164,7 +168,9 @@ impl Database {
                 return Err(error);
             }
             // A supervisor may kill the process before the deadline.
-            if last_failure.replace(cause).is_none() {
+            last_failure = Some(cause);
+            if logged_at.is_none_or(|at| is_run && at.elapsed() >= LOG_EVERY) {
+                logged_at = Some(Instant::now());
                 tracing::info!(database = %name, "waiting, because {}", error.message());
             }
             timer(FINISH_RETRY).await;

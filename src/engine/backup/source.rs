@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::outside_change::last_outside_change;
 use super::status::Runner;
+use crate::backup::lease::LeaseState;
 use crate::backup::origin::{DatabaseId, LeaderInfo, LogSlice, ReadRequest};
 use crate::backup::scratch_failed;
 use crate::change::{Position, Version};
@@ -28,6 +29,8 @@ use crate::store::{Source, frames};
 const BATCH_BYTES: usize = 16 << 20;
 /// What a copy leaves free on the disk, for the commits that arrive meanwhile.
 const SPARE_BYTES: u64 = 64 << 20;
+/// The same on an application's volume, which may be small.
+const SPARE_BYTES_OF_APPLICATION: u64 = 8 << 20;
 const ACKNOWLEDGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(in crate::engine) fn scratch_folder(options: &DatabaseOptions) -> PathBuf {
@@ -66,7 +69,9 @@ impl Database {
         file: &Path,
         progress: &mut (dyn FnMut(u64, u64) -> Result<()> + Send),
     ) -> Result<()> {
-        let needed = snapshot.bytes_without_log()? + SPARE_BYTES;
+        let is_node = lock(&self.shared().backup).host == Host::Node;
+        let needed = snapshot.bytes_without_log()?
+            + if is_node { SPARE_BYTES } else { SPARE_BYTES_OF_APPLICATION };
         // A copy that fills the disk would stop the writes that it is meant to protect.
         if capacity(&self.scratch_folder()?).is_ok_and(|disk| disk.free < needed) {
             let message = format!("the data directory lacks {} MiB for a copy", needed >> 20);
@@ -191,10 +196,15 @@ impl Database {
 
     pub(super) fn own_info(&self) -> LeaderInfo {
         let options = self.options();
-        let has_accepted_loss = lock(&self.shared().backup).has_accepted_loss;
-        let yields_to_recovery = lock(&self.shared().backup).host != Host::Node;
+        let view = lock(&self.shared().backup);
+        let (host, takes_over, has_accepted_loss) =
+            (view.host, view.takes_over, view.has_accepted_loss);
+        let holds_lease = view.lease.as_ref().is_some_and(|it| it.state() == LeaseState::Held);
+        drop(view);
         LeaderInfo {
-            yields_to_recovery,
+            yields_to_recovery: host != Host::Node && !holds_lease,
+            yields_to_takeover: host != Host::Node,
+            takes_over,
             address: Some(options.advertise.clone()).filter(|url| !url.is_empty()),
             address_proof: address_proof(&options.peers, &options.advertise),
             member: self.shared().own_view().contact.id,

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::backup::lease::LeaseHealth;
 use crate::backup::origin::{BackupReport, Heartbeat, leader_damaged};
 use crate::codes;
 use crate::engine::database::Database;
@@ -137,6 +138,17 @@ impl Database {
                 verdict.add(Finding::BACKUP, Grade::Degraded, what, hint);
             }
         });
+        if let Some(problem) =
+            lock(&self.shared().backup).lease.as_ref().and_then(LeaseHealth::problem)
+        {
+            let what = format!("the backup's lease cannot be renewed: {problem}");
+            verdict.add(
+                Finding::BACKUP,
+                Grade::Degraded,
+                what,
+                "start no other `run` until this is fixed, because it would not wait for this one",
+            );
+        }
     }
 
     fn for_each_backup(&self, mut visit: impl FnMut(Runner, &TrackedBackup, BackupStatus)) {

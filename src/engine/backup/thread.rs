@@ -30,12 +30,16 @@ const FOLLOWER_PAUSE: Duration = Duration::from_millis(500);
 const MAINTENANCE_POLL: Duration = Duration::from_secs(1);
 
 pub(in crate::engine) fn job_of(database: &Database, options: &BackupOptions) -> Result<BackupJob> {
+    let is_run = lock(&database.shared().backup).host.is_run();
+    let archive = Archive::open(&Place::parse(&options.to)?, options.key_file.as_deref())?;
     Ok(BackupJob {
         origin: Arc::new(OwnDatabase(Arc::downgrade(&database.0))),
-        archive: Archive::open(&Place::parse(&options.to)?, options.key_file.as_deref())?,
+        // A node may have thousands of backups, and no memory for a cache of each.
+        archive: if is_run { archive.remembering() } else { archive },
         keep_for: Some(options.keep_for),
         scratch: database.scratch_folder()?,
         clock: database.options().clock.clone(),
+        restores_at_each_start: is_run,
     })
 }
 
@@ -107,6 +111,8 @@ impl Worker {
             return FIRST_RETRY;
         }
         let began = Instant::now();
+        // If this fails, so does the step, which reports it.
+        let _ = self.keep_versions(database);
         let shipper = self.shipper();
         let known_problem = shipper.report().problem;
         let stepped = shipper.step(&mut |_, _, _| ensure_running(stop));
@@ -133,6 +139,15 @@ impl Worker {
             every = every.min(MAINTENANCE_POLL);
         }
         if is_behind { Duration::ZERO } else { every.saturating_sub(began.elapsed()) }
+    }
+
+    fn keep_versions(&self, database: &Database) -> Result<()> {
+        let due = || lock(&database.shared().backup).versions_to_keep.first().copied();
+        while let Some(version) = due() {
+            self.job.keep(version)?;
+            lock(&database.shared().backup).versions_to_keep.remove(0);
+        }
+        Ok(())
     }
 
     fn shipper(&mut self) -> &mut Shipper {
@@ -169,7 +184,7 @@ impl Worker {
         };
         database.record_backup_report(Runner::ThisNode, &shipper.report());
         match finished {
-            Ok(tip) if tip.version >= required => Ok(()),
+            Ok(tip) if tip.version >= required => self.keep_versions(database),
             Ok(_) => Err(not_stored()),
             // This leader may not store, but its predecessor may have left nothing to store.
             Err(error) if matches!(error.code(), codes::LEADER_UNCONFIRMED | codes::NOT_READY) => {

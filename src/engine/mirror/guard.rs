@@ -4,6 +4,9 @@
 //! asks whether the file *continues* the copy, which means that it once had the copy's last version, and that only
 //! SQLite has changed it since. Such a file may do anything but turn up empty. Any other file must equal the copy.
 //!
+//! While the command of `run` lives and no follower exists, its file is the truth. The guard then accepts any file that is
+//! sound, and only keeps the version before it if most rows have gone.
+//!
 //! # Invariants
 //!
 //! - A file is recorded as accepted before its first commit, so a crash does not make it suspect.
@@ -15,20 +18,35 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use super::provenance::{FileState, Provenance, clear_suspect, mark_suspect, suspicion};
-use crate::change::DatabaseDigest;
+use super::state::MirrorState;
 use crate::change::layout::is_system_table;
+use crate::change::{DatabaseDigest, Version};
 use crate::codes;
 use crate::engine::options::MirrorOptions;
-use crate::engine::state::Shared;
+use crate::engine::state::backup_view::Host;
+use crate::engine::state::{Shared, lock};
 use crate::error::{Error, Result};
 use crate::store::Source;
 use crate::store::sqlite::watch::{
-    Evidence, FileIdentity, FileOrigin, RoundReport, RowLoss, SourceStamp, sample_of,
+    Evidence, FileIdentity, FileOrigin, RoundReport, RowLoss, SourceStamp, SourceWatch, sample_of,
 };
 use crate::store::sqlite::{ReadConnection, SqliteStore};
 
 /// After a crash, older counters only detect fewer stale files, so they are not worth a sync in each round.
 const SAVE_EVERY: Duration = Duration::from_secs(60);
+
+/// Part of each reason that a power loss can cause.
+pub(in crate::engine) const LOST_WAL: &str = "has lost its WAL";
+
+/// Whether the command of `run` decides alone what its database holds.
+pub(super) fn trusts_command(shared: &Shared) -> bool {
+    let replication = &shared.options.replication;
+    let is_running = lock(&shared.backup).host == Host::Command;
+    is_running
+        && replication.queue.is_none()
+        && lock(&shared.readers).all().is_empty()
+        && shared.membership.state().file.other_urls.is_empty()
+}
 
 #[derive(Default)]
 pub(super) struct Guard {
@@ -48,6 +66,7 @@ pub(super) struct PendingRound<'a> {
     pub report: &'a RoundReport,
     pub copy: &'a mut SqliteStore,
     pub keeps_source: bool,
+    pub source: &'a SourceWatch,
 }
 
 impl Guard {
@@ -132,6 +151,8 @@ impl Guard {
             return Ok(Some(why.into()));
         }
         match round.went_back(origin) {
+            // The command may empty its tables.
+            None if !evidence.was_disturbed && trusts_command(round.shared) => Ok(None),
             // An application that was started on an export may drain its only table before the first round.
             None if record.is_some() => round.lost_rows(evidence, &served.digests()?),
             why => Ok(why),
@@ -191,6 +212,13 @@ impl Guard {
     }
 }
 
+fn advice_on_lost_rows(version: Version) -> String {
+    format!(
+        "`syncline restore LOCATION --position {version} --to FILE` gets them back, and the backup keeps that version \
+         until you run `syncline backup expire`"
+    )
+}
+
 impl PendingRound<'_> {
     fn state(&mut self, evidence: &Evidence) -> Option<FileState> {
         Some(FileState { sample: evidence.sample?, rows: self.copy.present_digests().user_total() })
@@ -198,7 +226,7 @@ impl PendingRound<'_> {
 
     fn went_back(&self, origin: &FileOrigin) -> Option<String> {
         let counter = self.report.counters().fallen_since(origin.counters)?;
-        Some(format!("is an older file, or has lost its WAL: its {counter} has decreased"))
+        Some(format!("is an older file, or {LOST_WAL}: its {counter} has decreased"))
     }
 
     /// Finds the losses that are too small to change the file's header.
@@ -267,6 +295,10 @@ impl PendingRound<'_> {
         if self.keeps_source || self.undoes_nothing()? {
             return Ok(());
         }
+        if trusts_command(self.shared) {
+            self.source.check_integrity()?;
+            return self.follow_replacement(why);
+        }
         mark_suspect(&self.shared.options, file, why)?;
         let message =
             format!("the mirror has stopped: its source differs from the copy, and {why}");
@@ -274,6 +306,25 @@ impl PendingRound<'_> {
             "if the copy is right, move the file and its -wal and -shm away, and run `syncline export` to its path. \
              If the file is right, run `syncline resolve --keep source` to make every copy match the file",
         ))
+    }
+
+    fn follow_replacement(&mut self, why: &str) -> Result<()> {
+        let (database, file) = (&self.shared.options.name, self.options.source.display());
+        let before = self.shared.serving.snapshot()?.digests()?;
+        let RowLoss { deleted, before } = self.report.loss(&before, None, self.copy)?;
+        let version = self.shared.position().version;
+        if 2 * deleted <= before {
+            tracing::info!(%database, "after version {version}, {file} {why}; the backup goes on with that file");
+            return Ok(());
+        }
+        let what = format!(
+            "{file} was replaced after version {version}, and lacks {deleted} of its {before} rows"
+        );
+        tracing::warn!(%database, "{what}; {}", advice_on_lost_rows(version));
+        lock(&self.shared.backup).versions_to_keep.push(version);
+        let message = format!("{what}; {}", advice_on_lost_rows(version));
+        lock(&MirrorState::of(self.shared).view).lost_rows.get_or_insert(message);
+        Ok(())
     }
 
     /// Whether the served copy has no tables yet, or equals the file.

@@ -37,6 +37,7 @@ pub(super) mod status;
 mod thread;
 
 pub(super) use deposed::watch_former_source;
+pub(super) use guard::LOST_WAL;
 pub(super) use operations::{check_options, keep_source, rebuild, verify, wait_for_first_round};
 pub(super) use preset::BySource;
-pub(super) use provenance::forget_source;
+pub(super) use provenance::{forget_source, was_mirroring};

@@ -62,6 +62,15 @@ pub(in crate::engine) fn forget_source(options: &DatabaseOptions) -> Result<()> 
     Provenance::default().save(options)
 }
 
+/// Whether the node was mirroring this very file when it ended, without a clean stop.
+pub(in crate::engine) fn was_mirroring(
+    options: &DatabaseOptions,
+    file: &FileIdentity,
+) -> Result<bool> {
+    let record = Provenance::load(options)?.unwrap_or_default();
+    Ok(record.is_mirroring && record.file.is_some_and(|it| it.identity == *file))
+}
+
 /// A follower's commits did not come from its file, even if the node once crashed as the mirror.
 pub(super) fn take_over(options: &DatabaseOptions) -> Result<()> {
     let known = Provenance::load(options)?.unwrap_or_default();

@@ -110,6 +110,7 @@ impl Round {
             report: &report,
             copy: store,
             keeps_source: self.keeps_source,
+            source: watch,
         })?;
         Ok(report)
     }

@@ -64,6 +64,10 @@ pub(super) struct MirrorView {
     pub problem: Option<Error>,
     /// What the last recount found.
     pub differences: Vec<String>,
+    /// The command of `run` has had time to create its tables, and the file has none.
+    pub lacks_tables: bool,
+    /// What happened when the command of `run` replaced its file by one that lacks most rows.
+    pub lost_rows: Option<String>,
 }
 
 #[derive(Default)]

@@ -109,6 +109,11 @@ impl Database {
     }
 }
 
+/// What happened, if the command of `run` has replaced its file by one that lacks most rows.
+pub(in crate::engine) fn lost_rows(shared: &Shared) -> Option<String> {
+    lock(&MirrorState::if_leading(shared)?.view).lost_rows.clone()
+}
+
 /// Why the last round failed, if this node mirrors a source now.
 pub(in crate::engine) fn failure_code(shared: &Shared) -> Option<&'static str> {
     let view = lock(&MirrorState::if_leading(shared)?.view);
@@ -155,6 +160,19 @@ pub(super) fn judge(shared: &Shared, verdict: &mut Verdict) {
         let hint = "the source changed without a commit, so run PRAGMA integrity_check on it. The copies are \
                     updated to match the source";
         verdict.add("source-differs", Grade::Degraded, what, hint);
+    }
+    if view.lacks_tables {
+        let hint =
+            "check that your application uses the path of --mirror; another file is not backed up";
+        verdict.add(
+            "no-tables",
+            Grade::Degraded,
+            "the application's file has no table".to_owned(),
+            hint,
+        );
+    }
+    if let Some(what) = &view.lost_rows {
+        verdict.add("rows-vanished", Grade::Degraded, what.clone(), "");
     }
     if view.wal_backlog >= LARGE_WAL {
         let what = format!(

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use super::form;
+use super::guard::trusts_command;
 use super::round::{Round, RoundSummary, wait_for_backup};
 use super::state::{Command, MirrorState, Request, options_of};
 use crate::background::{Background, StopSignal};
@@ -24,6 +25,7 @@ use crate::engine::state::{Shared, lock};
 use crate::engine::write::write_queue::WriteQueue;
 use crate::error::{Error, Result};
 use crate::store::Source;
+use crate::store::sqlite::watch::journal::turn_wal_on;
 use crate::store::sqlite::watch::{RoundOptions, SourceStamp, SourceWatch};
 
 /// The source is looked at as often as `every` says, within these bounds.
@@ -34,6 +36,15 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 /// A node that stops or hands over waits so long for its last round.
 const LAST_ROUND: Duration = Duration::from_secs(2);
+
+/// An application that replaces its file while the mirror lingers gets the old WAL. So under `run`, the mirror lingers
+/// only for so many times as long as reading the file again takes, within these bounds.
+const LINGER_SCANS: u32 = 10;
+const SHORTEST_LINGER: Duration = Duration::from_millis(50);
+const LONGEST_LINGER: Duration = Duration::from_secs(1);
+
+/// A command that has created no table by then probably uses another file.
+const TIME_FOR_TABLES: Duration = Duration::from_secs(60);
 
 /// The pause after a recount, and after a failed round, is at least so many times as long as they took.
 const RECOUNT_PAUSES: u32 = 49;
@@ -51,6 +62,14 @@ pub(super) fn start(shared: Arc<Shared>, queue: WriteQueue) -> Result<Background
         lock(&MirrorState::of(&shared).requests).take();
     };
     Background::spawn("syncline-mirror", work).map_err(no_thread)
+}
+
+fn time_for_tables() -> Duration {
+    #[cfg(feature = "planted")]
+    if std::env::var_os("SYNCLINE_EXPECT_TABLES").is_some() {
+        return Duration::ZERO;
+    }
+    TIME_FOR_TABLES
 }
 
 /// The last round has failed.
@@ -81,6 +100,10 @@ struct Mirror<'a> {
     recount: Option<RunningRecount>,
     failure: Option<Failure>,
     backoff: Backoff,
+    /// How long the last round took that read the whole file.
+    scan_time: Duration,
+    /// When the command of `run` was first seen running.
+    command_began: Option<Instant>,
 }
 
 impl<'a> Mirror<'a> {
@@ -101,6 +124,8 @@ impl<'a> Mirror<'a> {
             recount: None,
             failure: None,
             backoff: Backoff::new(2 * LONGEST_TICK, LONGEST_PAUSE),
+            scan_time: Duration::ZERO,
+            command_began: None,
         }
     }
 
@@ -142,6 +167,7 @@ impl<'a> Mirror<'a> {
             self.fail(error, began);
         }
         self.publish();
+        self.watch_for_tables();
         for request in std::mem::take(&mut self.requests) {
             match &self.failure {
                 Some(failure) => drop(request.reply.send(Err(failure.error.duplicate()))),
@@ -184,7 +210,7 @@ impl<'a> Mirror<'a> {
         };
         let is_awaited = self.requests.iter().any(|it| it.command != Command::Recount);
         let is_round_due = now >= self.round_due || is_awaited || self.stop.is_set();
-        let is_leaving = lock(&self.watch).has_lingered(self.options.linger);
+        let is_leaving = lock(&self.watch).has_lingered(self.linger());
 
         if options.fills || options.recounts || (has_news && (is_round_due || is_leaving)) {
             let round = self.run_round(options)?;
@@ -210,6 +236,17 @@ impl<'a> Mirror<'a> {
         Ok(())
     }
 
+    fn linger(&self) -> Duration {
+        let host = lock(&self.shared.backup).host;
+        match host {
+            Host::Command if self.options.linger <= LONGEST_LINGER => {
+                (self.scan_time * LINGER_SCANS).max(SHORTEST_LINGER).min(self.options.linger)
+            }
+            Host::Node | Host::Command => self.options.linger,
+            Host::StartingCommand | Host::SingleBackup => Duration::MAX,
+        }
+    }
+
     fn may_try(&self, now: Instant) -> bool {
         let Some(failure) = &self.failure else { return true };
         let source = || SourceStamp::at(&self.options.source);
@@ -226,7 +263,15 @@ impl<'a> Mirror<'a> {
     }
 
     fn run_round(&mut self, options: RoundOptions) -> Result<RoundSummary> {
-        let tail = lock(&self.watch).open()?;
+        let opened = lock(&self.watch).open();
+        let tail = match opened {
+            Err(error) if error.code() == codes::SOURCE_NOT_WAL && trusts_command(self.shared) => {
+                tracing::info!(database = %self.shared.options.name, "turning WAL mode on again");
+                turn_wal_on(&self.options.source)?;
+                lock(&self.watch).open()?
+            }
+            opened => opened?,
+        };
         lock(&self.state.view).is_open = true;
         let round = Round { options, keeps_source: self.is_asked(Command::KeepSource) };
 
@@ -258,6 +303,13 @@ impl<'a> Mirror<'a> {
         self.round_due = round.began + self.options.every.max(round.held_snapshot + pause);
         self.state.freshness.observe(round.began.elapsed(), self.shared.now());
         self.backoff.reset();
+        if round.scan.is_some() {
+            self.scan_time = round.began.elapsed();
+        }
+        // Otherwise a commit could wait for both intervals.
+        if self.shared.options.backup.as_ref().is_some_and(|it| it.every <= self.options.every) {
+            lock(&self.shared.backup).wake_thread();
+        }
         if self.failure.take().is_some() {
             tracing::info!(%database, "the mirror has resumed");
             // After a full disk, no commit may come that would say so.
@@ -328,6 +380,21 @@ impl<'a> Mirror<'a> {
         }
         let pause = self.backoff.next_pause().max(began.elapsed() * FAILURE_PAUSES);
         self.failure = Some(Failure { error, source, retry_at: Instant::now() + pause });
+    }
+
+    fn watch_for_tables(&mut self) {
+        if lock(&self.shared.backup).host != Host::Command {
+            return;
+        }
+        let is_overdue =
+            self.command_began.get_or_insert_with(Instant::now).elapsed() >= time_for_tables();
+        let lacks_tables = is_overdue && lock(&self.watch).has_tables() == Some(false);
+        if !std::mem::replace(&mut lock(&self.state.view).lacks_tables, lacks_tables)
+            && lacks_tables
+        {
+            let file = self.options.source.display();
+            tracing::warn!(database = %self.shared.options.name, "{file} still has no table; check that your application uses this path");
+        }
     }
 
     fn publish(&self) {

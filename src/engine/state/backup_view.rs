@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
 use super::freshness::Freshness;
+use crate::backup::lease::LeaseHealth;
 use crate::backup::origin::BackupReport;
 use crate::change::{Position, Timestamp, Version};
 use crate::error::Result;
@@ -30,9 +31,22 @@ pub(crate) enum Host {
     SingleBackup,
 }
 
+impl Host {
+    pub fn is_run(self) -> bool {
+        matches!(self, Host::StartingCommand | Host::Command)
+    }
+}
+
 #[derive(Default)]
 pub(crate) struct BackupView {
     pub host: Host,
+    /// The lease of a `run`.
+    pub lease: Option<LeaseHealth>,
+    /// Whether this is a `run --wait 0`.
+    pub takes_over: bool,
+    /// The versions before a file lost most of its rows, until the backup has a note that keeps them.
+    pub versions_to_keep: Vec<Version>,
+
     /// The backup in this node's configuration. At a follower, it shows the end of its last leadership.
     pub configured: Option<TrackedBackup>,
     /// The processes of `backup --follow`, by location.

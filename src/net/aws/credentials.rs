@@ -1,5 +1,6 @@
-//! Keeps an access key, and renews a temporary one before it expires.
+//! Keeps an access key, and renews it before it expires, or when its file changes.
 
+use std::path::PathBuf;
 use std::time::{Duration, Instant, SystemTime};
 
 /// AWS offers a role's next key at least so long before the last one expires.
@@ -22,19 +23,35 @@ impl AccessKey {
     }
 }
 
+type FileTimes = [Option<SystemTime>; 2];
+
+fn file_times() -> FileTimes {
+    [("AWS_SHARED_CREDENTIALS_FILE", "credentials"), ("AWS_CONFIG_FILE", "config")].map(
+        |(name, default)| {
+            let path = variable(name).map(PathBuf::from);
+            let path =
+                path.or_else(|| Some(PathBuf::from(variable("HOME")?).join(".aws").join(default)))?;
+            path.metadata().ok()?.modified().ok()
+        },
+    )
+}
+
 pub(crate) struct Credentials {
     key: AccessKey,
     looked_at: Instant,
+    /// When the files with profiles were last written, as of before the key was read. None for a given key.
+    files: Option<FileTimes>,
 }
 
 impl Credentials {
     pub fn of(key: AccessKey) -> Credentials {
-        Credentials { key, looked_at: Instant::now() }
+        Credentials { key, looked_at: Instant::now(), files: None }
     }
 
     /// Looks for this process's credentials.
     pub async fn find() -> Result<Credentials, String> {
-        Ok(Credentials::of(find_key().await?))
+        let files = Some(file_times());
+        Ok(Credentials { files, ..Credentials::of(find_key().await?) })
     }
 
     pub fn key(&self) -> &AccessKey {
@@ -51,6 +68,12 @@ impl Credentials {
                 self.key = key;
             }
             self.looked_at = Instant::now();
+        } else if self.files.is_some_and(|known| known != file_times()) {
+            // A file that is half written has no key yet, and changes again.
+            self.files = Some(file_times());
+            if let Ok(Ok(key)) = tokio::time::timeout(RENEW_EVERY, find_key()).await {
+                self.key = key;
+            }
         }
         Ok(())
     }

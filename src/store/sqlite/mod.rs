@@ -77,6 +77,7 @@ pub(crate) use checkpoint::{copy_without_log, position_without_log};
 pub use client::statement::{Arguments, Description, ResultColumn, Statement, StatementResult};
 pub use connection::Sync;
 pub use meta::held::HeldCommit;
+pub(crate) use mirror::invalid_text::is_exact_in_file;
 pub use source::{Files, SqliteSource};
 
 pub use client::Row;

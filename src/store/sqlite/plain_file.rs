@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use rusqlite::Connection;
 
 use super::left_out::{self, Inexact};
+use super::mirror::invalid_text;
 use super::mirror::original::OriginalFile;
 use super::raw::Db;
 use super::{SqliteStore, connection, vacuum};
@@ -50,6 +51,8 @@ impl PlainFile {
         let original = OriginalFile::read(copy)?;
         left_out::create_excluded(copy)?;
         self.inexact = Inexact::of_file(copy)?;
+        let settled = invalid_text::restore(&file)?;
+        self.inexact.objects.retain(|finding| !settled.contains(finding));
         self.mode = original.mode().unwrap_or(PRIVATE_MODE);
         drop_own_tables(copy)?;
 

@@ -15,6 +15,7 @@
 mod alteration;
 pub(super) mod catalogue;
 mod ending;
+pub(super) mod invalid_text;
 pub(super) mod migrate;
 pub(super) mod notes;
 pub(super) mod original;

@@ -223,7 +223,8 @@ fn check_header(path: &Path, file: &File) -> Result<()> {
     let read = file.take(FileHeader::BYTES as u64).read_to_end(&mut bytes);
     read.map_err(|error| unreadable(path, error))?;
     let header = FileHeader::parse(&bytes).map_err(|_| not_sqlite(path))?;
-    if header.is_wal {
+    // SQLite uses a WAL that it finds, whatever the header says.
+    if header.is_wal || SourceStamp::at(path).wal.is_some() {
         return Ok(());
     }
     Err(Error::invalid(codes::SOURCE_NOT_WAL, format!("{} is not in WAL mode", path.display()))

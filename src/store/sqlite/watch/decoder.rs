@@ -1,7 +1,7 @@
 //! Makes the rows of one table of its records, as SQL would read them and as a copy can hold them.
 //!
 //! Two kinds of value change on the way, and count as inexact. Text that is not valid in the file's encoding becomes a
-//! blob of the same bytes. A whole real in a numeric column, which only CREATE TABLE AS stores, becomes an integer.
+//! blob of the same bytes, which an export can make text again. A whole real in a numeric column, which only CREATE TABLE AS stores, becomes an integer.
 
 use std::borrow::Cow;
 
@@ -38,6 +38,8 @@ pub(super) enum Mirrored<'a> {
     Exact(ValueRef<'a>),
     Text(Cow<'a, str>),
     Inexact(ValueRef<'a>),
+    /// Text of a UTF-8 file that is not UTF-8.
+    InvalidText(&'a [u8]),
 }
 
 impl Mirrored<'_> {
@@ -45,6 +47,7 @@ impl Mirrored<'_> {
         match self {
             Mirrored::Exact(value) | Mirrored::Inexact(value) => *value,
             Mirrored::Text(text) => ValueRef::Text(text),
+            Mirrored::InvalidText(bytes) => ValueRef::Blob(bytes),
         }
     }
 }
@@ -140,13 +143,22 @@ impl RowDecoder {
         Ok(row)
     }
 
+    /// The name of the column at this place of a row.
+    pub fn column_name(&self, place: usize) -> &str {
+        let place = place - usize::from(self.shape.keyed_by_rowid());
+        &self.shape.stored_columns().nth(place).expect("a row has the stored columns").1.name
+    }
+
     pub fn key_of(&self, row: &[ValueRef<'_>]) -> Vec<u8> {
         encoded(self.key.iter().map(|place| row[*place]))
     }
 
     pub fn text<'a>(&self, bytes: &'a [u8]) -> Mirrored<'a> {
         let text = match self.encoding {
-            Encoding::Utf8 => std::str::from_utf8(bytes).ok().map(Cow::Borrowed),
+            Encoding::Utf8 => {
+                return std::str::from_utf8(bytes)
+                    .map_or(Mirrored::InvalidText(bytes), |text| Mirrored::Text(text.into()));
+            }
             Encoding::Utf16Le => from_utf16(bytes, u16::from_le_bytes).map(Cow::Owned),
             Encoding::Utf16Be => from_utf16(bytes, u16::from_be_bytes).map(Cow::Owned),
         };

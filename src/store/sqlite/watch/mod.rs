@@ -41,6 +41,7 @@ mod index_checks;
 mod index_value;
 pub(crate) mod journal;
 mod large_values;
+mod odd_values;
 mod openers;
 mod origin;
 mod page_map;

@@ -44,7 +44,8 @@ pub(super) struct Node {
 pub(super) struct KnownCell<'a> {
     /// Of the bytes on its own page.
     pub hash: u64,
-    pub is_inexact: bool,
+    /// See [`marks_of`](super::odd_values::marks_of).
+    pub marks: &'a [u8],
     pub key: &'a [u8],
     /// See [`page_numbers`].
     pub overflow: &'a [u8],
@@ -53,7 +54,7 @@ pub(super) struct KnownCell<'a> {
 impl KnownCell<'_> {
     pub fn write(&self, cells: &mut Encoder) {
         cells.0.extend_from_slice(&self.hash.to_be_bytes());
-        cells.u8(self.is_inexact.into());
+        cells.bytes(self.marks);
         cells.bytes(self.key);
         cells.bytes(self.overflow);
     }
@@ -64,7 +65,7 @@ impl KnownCell<'_> {
         while !decoder.is_empty() {
             all.push(KnownCell {
                 hash: decoder.u64()?,
-                is_inexact: decoder.u8()? != 0,
+                marks: decoder.bytes()?,
                 key: decoder.bytes()?,
                 overflow: decoder.bytes()?,
             });

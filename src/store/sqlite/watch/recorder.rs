@@ -10,6 +10,7 @@ use crate::change::ValueRef;
 use crate::error::Result;
 use crate::sqlite_format::FileHeader;
 use crate::store::sqlite::mirror::catalogue::{read_sequence_order, read_statistics};
+use crate::store::sqlite::mirror::invalid_text;
 use crate::store::sqlite::mirror::notes::{AUTO_VACUUM, MODE, Note, NoteKind, PAGE_SIZE};
 use crate::store::sqlite::mirror::plan::Plan;
 use crate::store::sqlite::schema::sequences::Sequences;
@@ -84,12 +85,17 @@ impl Recorder {
 
     pub fn record_values(&mut self, trees: &Trees, copy: &mut SqliteStore) -> Result<()> {
         let mut notes = Vec::new();
-        for tree in trees.values().filter(|tree| tree.inexact_rows > 0) {
-            let reason = format!(
-                "rows in which text that is not UTF-8 became a blob, or a real without a fraction became an integer: {}",
-                tree.inexact_rows
-            );
-            notes.push(Note::of_text(&tree.definition.name, &reason));
+        for tree in trees.values().filter(|tree| tree.odd_values.rows > 0) {
+            let (table, rows) = (&tree.definition.name, tree.odd_values.rows);
+            notes.push(match tree.odd_values.places_of_text() {
+                Some(places) => {
+                    let columns: Vec<&str> = places.into_iter().map(|it| tree.decoder.column_name(it)).collect();
+                    invalid_text::note(table, &columns, rows)
+                }
+                None => Note::of_text(table, &format!(
+                    "rows in which text that is not UTF-8 became a blob, or a real without a fraction became an integer: {rows}"
+                )),
+            });
         }
         if self.values.as_ref() == Some(&notes) {
             return Ok(());

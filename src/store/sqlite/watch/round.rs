@@ -125,7 +125,7 @@ impl Baseline {
                     decoder,
                     root,
                     mapped_root: None,
-                    inexact_rows: 0,
+                    odd_values: Default::default(),
                     large_updates: Default::default(),
                 },
             );

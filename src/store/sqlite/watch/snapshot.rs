@@ -16,7 +16,7 @@ use super::openers::{Openers, sqlite_descriptor};
 use crate::background::StopSignal;
 use crate::change::{TableShape, ValueRef, quoted};
 use crate::codes;
-use crate::error::{Error, Result};
+use crate::error::{Error, Kind, Result};
 use crate::sqlite_format::{FileHeader, damaged};
 use crate::store::disk::beside;
 use crate::store::sqlite::codes::from_rusqlite;
@@ -98,6 +98,20 @@ impl SourceConnection {
 
     pub fn end(&mut self) -> Result<()> {
         if self.db.is_autocommit() { Ok(()) } else { self.rollback.execute(&[]) }
+    }
+
+    /// The first finding of `integrity_check`. An index on the application's own collation or function cannot be checked.
+    pub fn integrity_findings(&self) -> Result<Option<String>> {
+        let sql = "SELECT EXISTS (SELECT 1 FROM sqlite_schema t, pragma_index_list(t.name) l, pragma_index_xinfo(l.name) c \
+            WHERE t.type = 'table' AND t.rootpage > 0 AND upper(c.coll) NOT IN ('BINARY', 'NOCASE', 'RTRIM'))";
+        let has_own_collation = self.db.query_i64(sql, &[])? == Some(1);
+        for check in &["integrity_check", "quick_check"][usize::from(has_own_collation)..] {
+            match self.db.query_text(&format!("PRAGMA {check}(1)"), &[]) {
+                Err(error) if error.kind() == Kind::Invalid => {}
+                verdict => return Ok(Some(verdict?).filter(|it| it != "ok")),
+            }
+        }
+        Ok(None)
     }
 
     /// SQLite reads the schema again by itself only if the cookie has changed.

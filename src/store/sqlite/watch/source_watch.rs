@@ -221,6 +221,19 @@ impl SourceWatch {
         self.file.as_ref().map_or_else(|| Openers::of_closed(&self.path), SourceFile::openers)
     }
 
+    /// Fails unless the open file passes `integrity_check`, as far as that works without the application's functions.
+    pub fn check_integrity(&self) -> Result<()> {
+        let file = self.file.as_ref().expect("the file is open");
+        let findings =
+            file.connection.integrity_findings().map_err(|error| explain(&self.path, error))?;
+        findings.map_or(Ok(()), |why| Err(damaged_source(&self.path, &why)))
+    }
+
+    /// Whether the last confirmed round has found a table. None if that is not known.
+    pub fn has_tables(&self) -> Option<bool> {
+        self.baseline.as_ref().map(|baseline| !baseline.plan.source.is_empty())
+    }
+
     /// Why the mirror cannot find out whether another process has the open file in use.
     pub fn lease_error(&self) -> Option<String> {
         self.file.as_ref()?.lease_error.clone()

@@ -17,6 +17,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::decoder::{Mirrored, RowDecoder, encoded};
 use super::failure::RoundError;
 use super::large_values::LargeUpdates;
+use super::odd_values::{OddValues, marks_of};
 use super::page_map::{KnownCell, NO_PAGE, Node, PageMap, TreeId, page_numbers};
 use super::page_set::PageSet;
 use super::snapshot::{SourceConnection, page_hash};
@@ -31,7 +32,7 @@ pub(super) struct Tree {
     pub root: u32,
     /// Its root in the map. None if the map does not have it yet: all its rows are then put, and no key is noted.
     pub mapped_root: Option<u32>,
-    pub inexact_rows: u64,
+    pub odd_values: OddValues,
     pub large_updates: LargeUpdates,
 }
 
@@ -280,11 +281,11 @@ impl<'a> Walk<'a> {
         let row: Vec<ValueRef<'_>> = decoded.iter().map(Mirrored::value).collect();
         let key = target.decoder.key_of(&row);
 
-        let is_inexact = decoded.iter().any(|value| matches!(value, Mirrored::Inexact(_)));
-        if is_inexact {
-            self.trees.get_mut(&target.id).expect("it is being walked").inexact_rows += 1;
+        let marks = marks_of(&decoded);
+        if !marks.is_empty() {
+            self.trees.get_mut(&target.id).expect("it is being walked").odd_values.add(&marks);
         }
-        KnownCell { hash, is_inexact, key: &key, overflow: &overflow }.write(cells);
+        KnownCell { hash, marks: &marks, key: &key, overflow: &overflow }.write(cells);
         if target.is_mapped {
             self.map.note_present(target.id, &key)?;
         }
@@ -311,7 +312,7 @@ impl<'a> Walk<'a> {
         }
         // A table that was dropped or altered has no use for its former keys.
         let Some(tree) = self.trees.get_mut(&id) else { return Ok(()) };
-        tree.inexact_rows -= u64::from(cell.is_inexact);
+        tree.odd_values.remove(cell.marks);
         self.map.note_former(id, cell.key)
     }
 

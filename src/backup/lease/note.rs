@@ -1,0 +1,80 @@
+//! The object of a lease: `leases/RANDOM.lease`.
+
+use std::io::Read;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::backup::archive::Archive;
+use crate::backup::objects::Listed;
+use crate::codes;
+use crate::error::{Kind, Result};
+
+const FOLDER: &str = "leases";
+const MAX_BYTES: u64 = 4 << 10;
+
+/// A lease that has not changed for so long is dead.
+pub(super) fn lifetime() -> Duration {
+    #[cfg(feature = "planted")]
+    if let Some(millis) = std::env::var("SYNCLINE_LEASE_MS").ok().and_then(|it| it.parse().ok()) {
+        return Duration::from_millis(millis);
+    }
+    Duration::from_secs(30)
+}
+
+/// The pause before a failed renewal is repeated, and between two listings of a waiter.
+pub(super) fn short_pause() -> Duration {
+    lifetime() / 30
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct LeaseNote {
+    pub host: String,
+    /// Rises with each renewal.
+    pub counter: u64,
+    pub is_released: bool,
+}
+
+/// Each attempt has a new name, because a withdrawal that has timed out can still arrive.
+pub(super) fn new_name() -> String {
+    format!("{FOLDER}/{:016x}.lease", random())
+}
+
+pub(super) fn random() -> u64 {
+    use std::hash::BuildHasher;
+    std::hash::RandomState::new().hash_one(std::process::id())
+}
+
+pub(in crate::backup) fn is_lease(name: &str) -> bool {
+    name.strip_prefix(FOLDER).is_some_and(|rest| rest.starts_with('/') && rest.ends_with(".lease"))
+}
+
+impl Archive {
+    pub(super) fn list_leases(&self) -> Result<Vec<Listed>> {
+        let mut listed = self.objects.list(FOLDER)?;
+        listed.retain(|object| is_lease(&object.name));
+        Ok(listed)
+    }
+
+    /// None if the lease is gone. One that is damaged, or has another key, is known only by its date.
+    pub(super) fn read_lease(&self, name: &str) -> Result<Option<LeaseNote>> {
+        let mut json = Vec::new();
+        let read = self.get(name).and_then(|object| {
+            object
+                .take(MAX_BYTES)
+                .read_to_end(&mut json)
+                .map_err(|error| self.read_failed(name, error))
+        });
+        match read {
+            Err(error) if error.code() == codes::BACKUP_MISSING => Ok(None),
+            Err(error) if !matches!(error.kind(), Kind::Corrupt | Kind::Invalid) => Err(error),
+            _ => Ok(Some(serde_json::from_slice(&json).unwrap_or_default())),
+        }
+    }
+
+    /// Returns false if the store forbids it.
+    pub(super) fn put_lease(&self, name: &str, note: &LeaseNote) -> Result<bool> {
+        self.overwrite(name, &serde_json::to_vec(note).expect("it is plain data"))
+    }
+}

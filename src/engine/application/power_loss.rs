@@ -1,0 +1,57 @@
+//! Lets the application start again after a power loss has taken the end of its WAL.
+//!
+//! With `synchronous = NORMAL`, SQLite does not sync the WAL at a commit, while the mirror syncs its copy. So the copy can
+//! have commits that the file has lost. That is no stale file which someone has put there, and needs no decision.
+
+use std::fs;
+
+use super::file::source_of;
+use crate::backup::scratch_failed;
+use crate::codes;
+use crate::engine::database::Database;
+use crate::engine::mirror::{LOST_WAL, was_mirroring};
+use crate::engine::options::DatabaseOptions;
+use crate::error::{Error, Result};
+use crate::store::disk::beside;
+use crate::store::sqlite::inexact_objects;
+use crate::store::sqlite::is_exact_in_file;
+use crate::store::sqlite::watch::{FileIdentity, is_open_elsewhere};
+
+/// Whether the mirror ended abruptly, and the same file still has a `-wal`. Call it before the file is opened.
+pub(super) fn may_have_happened(options: &DatabaseOptions) -> Result<bool> {
+    let source = source_of(options);
+    let Ok(identity) = FileIdentity::at(&source) else { return Ok(false) };
+    Ok(beside(&source, "-wal").exists()
+        && !is_open_elsewhere(&source)
+        && was_mirroring(options, &identity)?)
+}
+
+/// Whether the file was refused for having gone back, and the copy can replace it exactly.
+pub(super) fn explains(database: &Database, refusal: &Error) -> bool {
+    let is_exact = || {
+        let inexact = inexact_objects(database.shared().serving.snapshot()?.db)?;
+        Ok::<_, Error>(inexact.iter().all(|(_, reason)| is_exact_in_file(reason)))
+    };
+    refusal.code() == codes::RESTORED
+        && refusal.message().contains(LOST_WAL)
+        && database.options().replication.mirror.as_ref().is_some_and(|it| it.exclude.is_empty())
+        && is_exact().unwrap_or(false)
+}
+
+/// Renames the closed file, so that it is restored from the copy.
+pub(super) fn set_file_aside(options: &DatabaseOptions) -> Result<()> {
+    let source = source_of(options);
+    let kept = beside(&source, ".orphaned");
+    for suffix in ["-wal", "-shm"] {
+        let _ = fs::remove_file(beside(&kept, suffix));
+    }
+    fs::rename(&source, &kept).map_err(scratch_failed)?;
+    let _ = fs::rename(beside(&source, "-wal"), beside(&kept, "-wal"));
+    tracing::warn!(
+        "{} has lost its last commits, as after a power loss; rebuilding it from Syncline's copy, which has them. The old \
+         file is now {}",
+        source.display(),
+        kept.display()
+    );
+    Ok(())
+}
