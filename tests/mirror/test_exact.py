@@ -121,7 +121,7 @@ def test_schema_text_that_is_not_utf8_comes_back(scene):
     """)
     mirror = scene.mirror()
     assert mirror.query("SELECT hex(b) FROM t") == [("6C27E9",)]
-    export(scene, mirror, exits=4)
+    assert_same_file(scene, export(scene, mirror))
     app.script("UPDATE t SET b = 'valid'")
     mirror.force_round()
     assert_same_file(scene, export(scene, mirror))
@@ -131,7 +131,8 @@ def test_inexact_values_are_named_without_the_mirror_until_they_are_gone(scene):
     app = scene.create_notes(1)
     mirror = scene.mirror(scene.with_backup())
     follower = scene.follower(mirror)
-    app.script("UPDATE notes SET body = CAST(x'e9' AS TEXT)")
+    # Beside a binary blob, the bytes do not show which value is text.
+    app.script("UPDATE notes SET body = CAST(x'e9' AS TEXT); INSERT INTO notes (body) VALUES (x'ff')")
     scene.catch_up(mirror, follower)
     assert "notes is not mirrored exactly" in scene.command("status", follower.admin_url)
     mirror.stop()
