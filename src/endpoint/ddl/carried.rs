@@ -271,7 +271,7 @@ impl<'t> Carried<'t> {
         };
         if definition.engine == Engine::Mysql && (has('?') || has(char::REPLACEMENT_CHARACTER)) {
             let (table, own) = (&self.table.name, &column.name);
-            if column.kind == Type::Bytes {
+            if column.kind == Type::Bytes || has(char::REPLACEMENT_CHARACTER) {
                 self.lost.push(format!(
                     "{table}: not carried over: the DEFAULT of {own}, which A cannot print"
                 ));

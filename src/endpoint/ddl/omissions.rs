@@ -238,6 +238,9 @@ fn never_translated(table: &Table) -> Vec<String> {
                 .filter(|word| has(&[word]))
                 .map(String::from),
         );
+        features.extend(listed("any character that A prints as ? in the labels of", table, |c| {
+            c.declared.contains('?')
+        }));
         if table.made_by[0]
             .lines()
             .any(|line| line.starts_with("/*!") && line.contains("PARTITION BY"))

@@ -8,7 +8,7 @@ use crate::endpoint::table::{Index, IndexColumn, TableDetails, TypeDefinition, U
 use crate::error::Result;
 
 /// Each query returns a table's OID and the description of one feature.
-const UNSUPPORTED: [&str; 14] = [
+const UNSUPPORTED: [&str; 17] = [
     "SELECT inhrelid, 'INHERITS (' || inhparent::regclass || ')' FROM pg_inherits",
     "SELECT partrelid, 'PARTITION BY ' || pg_get_partkeydef(partrelid) FROM pg_partitioned_table",
     "SELECT pg_partition_root(indrelid)::oid, 'the partition-level index ' || c.relname FROM pg_index \
@@ -20,6 +20,11 @@ const UNSUPPORTED: [&str; 14] = [
         WHERE to_jsonb(i) ->> 'indnullsnotdistinct' = 'true'",
     "SELECT conrelid, 'the column list in ON DELETE of ' || conname FROM pg_constraint c \
         WHERE contype = 'f' AND to_jsonb(c) ->> 'confdelsetcols' IS NOT NULL",
+    "SELECT indrelid, 'INCLUDE or DESC of ' || indexrelid::regclass FROM pg_index WHERE indisunique AND indpred IS NULL \
+        AND indexprs IS NULL AND (indnatts > indnkeyatts OR NOT indoption::int2[] <@ '{0}')",
+    "SELECT conrelid, 'NO INHERIT of ' || conname FROM pg_constraint WHERE contype = 'c' AND connoinherit",
+    "SELECT refobjid, 'the descending order of the sequence ' || seqrelid::regclass FROM pg_sequence \
+        JOIN pg_depend ON objid = seqrelid AND classid = 'pg_class'::regclass AND deptype IN ('a', 'i') WHERE seqincrement < 0",
     "SELECT oid, 'row-level security' FROM pg_class WHERE relrowsecurity",
     "SELECT oid, 'UNLOGGED' FROM pg_class WHERE relpersistence = 'u'",
     "SELECT ev_class, 'the rule ' || rulename FROM pg_rewrite",

@@ -130,7 +130,9 @@ pub(in crate::sync) fn build(
     pairs: &[Pair],
     writing: &mut WriteContext<'_>,
 ) -> Result<()> {
-    if !writing.options.create || writing.options.dry_run || b.site().is_some() {
+    // Without --create, a gateway is spared the round trip.
+    let may_have_any = writing.options.create || b.sends_every_row();
+    if !may_have_any || writing.options.dry_run || b.site().is_some() {
         return Ok(());
     }
     for (name, text) in writing.keep.entries(b, &writing.keep.index_prefix())? {
