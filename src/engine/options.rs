@@ -14,6 +14,7 @@ use crate::protocol::order::placement::{PlacedId, key_of};
 use crate::queue::{Broker, Topic, TopicKind};
 use crate::store::ServerPlace;
 use crate::store::disk::{Disk, NativeDisk};
+use crate::store::disk_watch::MAX_RESERVE_BYTES;
 use crate::store::sqlite::ResultQuota;
 use crate::sync::MaxDelete;
 
@@ -369,6 +370,11 @@ pub struct DatabaseOptions {
 }
 
 impl DatabaseOptions {
+    /// The bytes that the WAL of a copy in the data directory may take. The disk's reserve has the same size.
+    pub(crate) fn wal_room(&self) -> u64 {
+        self.checkpoint_at.clamp(8 << 20, MAX_RESERVE_BYTES)
+    }
+
     /// A writer named `main` on the SQLite file `backing`, with every default.
     pub fn writer(backing: impl Into<PathBuf>) -> Self {
         let backing = backing.into();

@@ -19,6 +19,11 @@ pub(crate) struct FileCounters {
 }
 
 impl FileCounters {
+    /// False with auto-vacuum, where any DELETE may shrink the file.
+    pub fn has_shrunk_since(self, earlier: FileCounters) -> bool {
+        self.pages.zip(earlier.pages).is_some_and(|(now, then)| now < then)
+    }
+
     /// The name of a number which shows that this is not a later state of the `earlier` file.
     pub fn fallen_since(self, earlier: FileCounters) -> Option<&'static str> {
         let has_fallen = |now: u32, then: u32| now.wrapping_sub(then).cast_signed() < 0;

@@ -31,7 +31,7 @@ use crate::error::{Error, Result};
 use crate::net::spawn;
 
 /// On a small file system the reserve is a quarter of its size.
-const RESERVE_BYTES: u64 = 32 << 20;
+pub(crate) const MAX_RESERVE_BYTES: u64 = 32 << 20;
 const STEPS_PER_RESERVE: u64 = 32;
 const PROBES_PER_LIMIT: u32 = 10;
 /// Callers that come within this time of a probe share it.
@@ -43,6 +43,7 @@ pub(crate) struct DiskWatch(Option<Arc<WatchedDirectory>>);
 
 struct WatchedDirectory {
     path: PathBuf,
+    reserve_bytes: u64,
     /// When the last probe ended. Locked during a probe.
     probed: Mutex<Option<Instant>>,
     /// Locked while the reserve changes its size.
@@ -70,14 +71,15 @@ impl Space {
 }
 
 impl DiskWatch {
-    /// `stall_after` counts only for the first caller. Blocks on storage.
-    pub fn of(path: &Path, stall_after: Duration) -> DiskWatch {
+    /// `stall_after` and `reserve_bytes` count only for the first caller. Blocks on storage.
+    pub fn of(path: &Path, stall_after: Duration, reserve_bytes: u64) -> DiskWatch {
         static ALL: Mutex<BTreeMap<PathBuf, Weak<WatchedDirectory>>> = Mutex::new(BTreeMap::new());
         let mut all = ALL.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|_, watched| watched.strong_count() > 0);
         let watched = all.get(path).and_then(Weak::upgrade).unwrap_or_else(|| {
             let watched = Arc::new(WatchedDirectory {
                 path: path.to_owned(),
+                reserve_bytes,
                 probed: Mutex::default(),
                 resizing: Mutex::default(),
                 is_stalled: watch::Sender::default(),
@@ -194,7 +196,7 @@ impl WatchedDirectory {
         Ok(Space {
             free: found.free,
             reserved: reserve.map_or(0, |file| file.len()),
-            whole_reserve: RESERVE_BYTES.min(found.size / 4),
+            whole_reserve: self.reserve_bytes.min(found.size / 4),
         })
     }
 

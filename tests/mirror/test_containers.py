@@ -1,5 +1,6 @@
 """`syncline run` on a container platform: deploys, a sick store, small volumes, and applications that replace their file."""
 
+import json
 import os
 import signal
 import sqlite3
@@ -82,6 +83,20 @@ def test_the_version_before_most_rows_vanished_is_kept_until_it_is_released(scen
         assert db.execute(COUNT).fetchone() == (5,)
     assert f"version {version}" in scene.command("backup", "expire", machine.backup, "--keep-for", "1s", "--yes")
     scene.command(*restore, scene.folder / "gone.db", exits=2)
+
+
+def test_a_small_file_that_is_copied_over_the_database_is_noticed(scene):
+    machine = Machine(scene)
+    machine.run(INSERT)
+    copy_and_write = """
+import shutil
+db.executescript("VACUUM INTO 'saved.db'; INSERT INTO t SELECT zeroblob(999) FROM json_each('[1, 2, 3, 4, 5, 6, 7, 8]')")
+close(db)
+shutil.copyfile("saved.db", "app.db")
+connect().execute("INSERT INTO t VALUES (1)")
+"""
+    machine.end(machine.start(command=script(copy_and_write)), exits=4)
+    assert "lacks 7 of its 9 rows" in machine.log or "lacks 8 of its 9 rows" in machine.log, machine.log
 
 
 def test_an_application_that_empties_its_tables_between_connections_is_no_alarm(scene):
@@ -262,16 +277,15 @@ def lose_power(scene, machine):
     process = machine.start(command=[*PYTHON, OPENING + "for line in sys.stdin: print(db.execute(line), flush=True)"])
     ask(process, INSERT)
     on_disk = (machine.folder / "app.db-wal").stat().st_size
-    ask(process, "CREATE TABLE later (n)")
     ask(process, INSERT)
     wait_until("the rows are stored", lambda: len(stored_rows(scene)) == 3)
+    mark = machine.folder / "app.db-syncline" / "main.wal-mark"
+    frames = (machine.folder / "app.db-wal").stat().st_size // (4096 + 24)
+    wait_until("the mark is saved", lambda: mark.exists() and json.loads(mark.read_text())["frames"] == frames)
     process.send_signal(signal.SIGSTOP)
     subprocess.run(["pkill", "-KILL", "-P", str(process.pid)], check=True)
     process.kill()
     process.wait()
-    # A start records the file's counters, which the mirror otherwise does once a minute.
-    restarted = machine.start(command=["sh", "-c", "kill -KILL $PPID"])
-    restarted.wait()
     os.truncate(machine.folder / "app.db-wal", on_disk)
 
 
@@ -310,6 +324,30 @@ def test_text_that_is_not_utf8_comes_back(scene):
     machine.assert_refused("RESTORE_INEXACT")
 
 
+def test_a_strict_table_with_such_text_comes_back(scene):
+    machine = Machine(scene)
+    machine.run("CREATE TABLE v (a TEXT) STRICT", "CREATE INDEX i ON v (a)", "INSERT INTO v VALUES (CAST(x'c3' AS TEXT))")
+    questions = "SELECT typeof(a), hex(a) FROM v", "SELECT sql FROM sqlite_master", "PRAGMA integrity_check"
+    before = machine.run(*questions)
+    machine.wipe()
+    assert machine.run(*questions) == before
+
+
+def test_a_hanging_store_does_not_delay_a_stop_that_lacks_no_commit(scene):
+    store = scene.enter_context(Store())
+    machine = in_bucket(scene, store)
+    machine.run(INSERT)
+    process = machine.start()
+    ask(process, COUNT)
+    wait_until("the epoch has begun", lambda: sum(key.endswith(".begun") for key in store.objects.copy()) == 2)
+    is_over = threading.Event()
+    scene.callback(is_over.set)
+    time.sleep(1)
+    store.fault = lambda _: is_over.wait() and None
+    machine.end(process)
+    assert "all commits were stored" in machine.log, machine.log
+
+
 def test_later_starts_need_no_more_requests(scene):
     store = scene.enter_context(Store())
     machine = in_bucket(scene, store)
@@ -346,7 +384,6 @@ for _ in wanted:
 def test_a_shells_child_gets_the_supervisors_time(scene):
     machine = Machine(scene)
     machine.run()
-    del machine.environment["SYNCLINE__LIMITS__DRAIN"]
     slow = """
 import signal
 signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])

@@ -58,7 +58,7 @@ fn print_preview(plan: &Shortening, arguments: &ExpireArgs) -> Result<()> {
     }
     for kept in &plan.released {
         print_line(format_args!(
-            "version {}, after which the file lost most of its rows, is no longer kept from expiring",
+            "this lets version {} expire, after which the file lost most of its rows",
             kept.version
         ))?;
     }

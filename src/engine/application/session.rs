@@ -22,6 +22,8 @@ use crate::store::Source;
 use crate::store::sqlite::watch::is_open_elsewhere;
 
 const POLL: Duration = Duration::from_millis(2);
+/// An application's volume may be small.
+const WAL_ROOM: u64 = 8 << 20;
 /// The lease must still be released within the 10 seconds of `docker stop`.
 const MAINTENANCE_TIMEOUT: Duration = Duration::from_secs(3);
 const FIRST_SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -34,6 +36,7 @@ pub(super) fn prepare(
     launch: Option<&Launch>,
     has_file: bool,
 ) -> Result<(Database, ChosenCopy)> {
+    options.checkpoint_at = options.checkpoint_at.min(WAL_ROOM);
     if let Some(backup) = &mut options.backup {
         backup.restore_if_empty = true;
     }

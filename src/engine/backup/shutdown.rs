@@ -157,7 +157,12 @@ impl Database {
         let is_run = lock(&self.shared().backup).host.is_run();
         let mut logged_at: Option<Instant> = None;
         loop {
-            let attempt = self.attempt_finish(required, check);
+            let attempt = async {
+                tokio::select! {
+                    finished = self.attempt_finish(required, check) => finished,
+                    () = self.while_commits_are_missing(required), if is_run => Err(timed_out()),
+                }
+            };
             let cause = match timeout_at(deadline.into(), attempt).await {
                 Ok(Ok(())) => return Ok(()),
                 Ok(Err(error)) => error,
@@ -174,6 +179,16 @@ impl Database {
                 tracing::info!(database = %name, "waiting, because {}", error.message());
             }
             timer(FINISH_RETRY).await;
+        }
+    }
+
+    /// Logs what the backup lacks. Returns if it lacks nothing, so that the last check alone cannot use up the
+    /// supervisor's time.
+    async fn while_commits_are_missing(&self, required: Version) {
+        loop {
+            timer(LOG_EVERY).await;
+            let Some((what, _)) = self.backup_lacks(required) else { return };
+            tracing::info!(database = %self.options().name, "waiting, because {what}");
         }
     }
 

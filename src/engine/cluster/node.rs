@@ -29,7 +29,7 @@ use crate::engine::state::task::{closing, no_thread};
 use crate::error::{Error, Result};
 use crate::net::Peers;
 use crate::store::disk::{Disk, NativeDisk};
-use crate::store::disk_watch::DiskWatch;
+use crate::store::disk_watch::{DiskWatch, MAX_RESERVE_BYTES};
 use crate::store::vfs::MemoryDisk;
 use crate::transport::channel::Channels;
 
@@ -103,7 +103,7 @@ impl Cluster {
                 .create_dir_all(&data_dir)
                 .map_err(io_failed("the data directory cannot be made"))?;
             let locked = lock_voter(&data_dir)?;
-            let disk = DiskWatch::of(&data_dir, lease * STALL_LEASES);
+            let disk = DiskWatch::of(&data_dir, lease * STALL_LEASES, MAX_RESERVE_BYTES);
             let (storage, folder): (Arc<dyn Disk>, &Path) = match is_alone {
                 true => (Arc::new(MemoryDisk::new()), Path::new("/")),
                 false => (Arc::new(NativeDisk), &data_dir),

@@ -17,7 +17,9 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use super::provenance::{FileState, Provenance, clear_suspect, mark_suspect, suspicion};
+use super::provenance::{
+    FileState, Provenance, clear_suspect, mark_suspect, saved_wal_mark, suspicion,
+};
 use super::state::MirrorState;
 use crate::change::layout::is_system_table;
 use crate::change::{DatabaseDigest, Version};
@@ -144,6 +146,13 @@ impl Guard {
         if evidence.is_overwritten {
             return Ok(Some("was overwritten outside SQLite".into()));
         }
+        if self.accepted.is_none()
+            && record.is_some_and(|it| it.is_mirroring)
+            && let Some((now, saved)) = round.report.wal.zip(saved_wal_mark(&round.shared.options)?)
+            && now.has_lost_end_of(saved)
+        {
+            return Ok(Some(format!("{LOST_WAL}'s last commits")));
+        }
         let was_unwatched = self.accepted.is_none() || evidence.was_disturbed;
         if let Some(record) = record.filter(|_| was_unwatched)
             && let Some(why) = round.lost_commits(evidence, record, &mut served)?
@@ -151,8 +160,11 @@ impl Guard {
             return Ok(Some(why.into()));
         }
         match round.went_back(origin) {
-            // The command may empty its tables.
-            None if !evidence.was_disturbed && trusts_command(round.shared) => Ok(None),
+            // The command may empty its tables. If it also shrinks the file, that looks like a `cp` over it.
+            None if !evidence.was_disturbed && trusts_command(round.shared) => {
+                let has_shrunk = round.report.counters().has_shrunk_since(origin.counters);
+                Ok((has_shrunk && round.most_rows_lost()?.is_some()).then(|| "has shrunk".into()))
+            }
             // An application that was started on an export may drain its only table before the first round.
             None if record.is_some() => round.lost_rows(evidence, &served.digests()?),
             why => Ok(why),
@@ -215,7 +227,7 @@ impl Guard {
 fn advice_on_lost_rows(version: Version) -> String {
     format!(
         "`syncline restore LOCATION --position {version} --to FILE` gets them back, and the backup keeps that version \
-         until you run `syncline backup expire`"
+         until you run `syncline backup expire LOCATION --keep-for TIME`"
     )
 }
 
@@ -308,21 +320,25 @@ impl PendingRound<'_> {
         ))
     }
 
+    fn most_rows_lost(&mut self) -> Result<Option<RowLoss>> {
+        let before = self.shared.serving.snapshot()?.digests()?;
+        let loss = self.report.loss(&before, None, self.copy)?;
+        Ok(Some(loss).filter(|loss| 2 * loss.deleted > loss.before))
+    }
+
     fn follow_replacement(&mut self, why: &str) -> Result<()> {
         let (database, file) = (&self.shared.options.name, self.options.source.display());
-        let before = self.shared.serving.snapshot()?.digests()?;
-        let RowLoss { deleted, before } = self.report.loss(&before, None, self.copy)?;
         let version = self.shared.position().version;
-        if 2 * deleted <= before {
+        let Some(RowLoss { deleted, before }) = self.most_rows_lost()? else {
             tracing::info!(%database, "after version {version}, {file} {why}; the backup goes on with that file");
             return Ok(());
-        }
+        };
         let what = format!(
             "{file} was replaced after version {version}, and lacks {deleted} of its {before} rows"
         );
-        tracing::warn!(%database, "{what}; {}", advice_on_lost_rows(version));
-        lock(&self.shared.backup).versions_to_keep.push(version);
         let message = format!("{what}; {}", advice_on_lost_rows(version));
+        tracing::warn!(%database, "{message}");
+        lock(&self.shared.backup).versions_to_keep.push(version);
         lock(&MirrorState::of(self.shared).view).lost_rows.get_or_insert(message);
         Ok(())
     }

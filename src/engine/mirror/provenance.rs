@@ -1,7 +1,8 @@
 //! What a node remembers of its source, in the data directory.
 //!
 //! `NAME.source` describes the file that the mirror accepted last. `NAME.suspect` names a file that it has refused, so
-//! that neither new rows nor a restart decide for the operator.
+//! that neither new rows nor a restart decide for the operator. Under `run`, `NAME.wal-mark` says how much of the file's WAL
+//! the copy has.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,10 +10,11 @@ use crate::change::Digest;
 use crate::engine::options::DatabaseOptions;
 use crate::engine::replica::files::io_failed;
 use crate::error::Result;
-use crate::store::sqlite::watch::{FileIdentity, FileOrigin};
+use crate::store::sqlite::watch::{FileIdentity, FileOrigin, WalMark};
 
 const SOURCE: &str = "source";
 const SUSPECT: &str = "suspect";
+const WAL_MARK: &str = "wal-mark";
 const MAX_STATES: usize = 256;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -75,6 +77,15 @@ pub(in crate::engine) fn was_mirroring(
 pub(super) fn take_over(options: &DatabaseOptions) -> Result<()> {
     let known = Provenance::load(options)?.unwrap_or_default();
     Provenance { is_mirroring: false, ..known }.save(options)
+}
+
+/// Call it only after the copy has the WAL's commits up to `mark`.
+pub(super) fn save_wal_mark(options: &DatabaseOptions, mark: WalMark) -> Result<()> {
+    write(options, WAL_MARK, &serde_json::to_vec(&mark).expect("it is plain data"))
+}
+
+pub(super) fn saved_wal_mark(options: &DatabaseOptions) -> Result<Option<WalMark>> {
+    Ok(read(options, WAL_MARK)?.and_then(|json| serde_json::from_slice(&json).ok()))
 }
 
 pub(super) fn mark_suspect(

@@ -16,7 +16,9 @@ use crate::engine::write::unacknowledged::Waiver;
 use crate::error::Result;
 use crate::protocol::acknowledge::Level;
 use crate::store::sqlite::SqliteStore;
-use crate::store::sqlite::watch::{RoundError, RoundOptions, RoundReport, ScanCause, SourceWatch};
+use crate::store::sqlite::watch::{
+    RoundError, RoundOptions, RoundReport, ScanCause, SourceWatch, WalMark,
+};
 
 const BACKUP_WAIT: Duration = Duration::from_secs(5);
 const BACKUP_POLL: Duration = Duration::from_millis(5);
@@ -34,6 +36,7 @@ pub(super) struct RoundSummary {
     pub scan: Option<ScanCause>,
     pub began: Instant,
     pub held_snapshot: Duration,
+    pub wal: Option<WalMark>,
 }
 
 impl Round {
@@ -72,6 +75,7 @@ impl Round {
             scan: report.scan,
             began: report.began,
             held_snapshot: report.held_snapshot,
+            wal: report.wal,
         };
         watch.confirm(report);
         Ok(summary)

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use super::form;
 use super::guard::trusts_command;
+use super::provenance::save_wal_mark;
 use super::round::{Round, RoundSummary, wait_for_backup};
 use super::state::{Command, MirrorState, Request, options_of};
 use crate::background::{Background, StopSignal};
@@ -26,7 +27,7 @@ use crate::engine::write::write_queue::WriteQueue;
 use crate::error::{Error, Result};
 use crate::store::Source;
 use crate::store::sqlite::watch::journal::turn_wal_on;
-use crate::store::sqlite::watch::{RoundOptions, SourceStamp, SourceWatch};
+use crate::store::sqlite::watch::{RoundOptions, SourceStamp, SourceWatch, WalMark};
 
 /// The source is looked at as often as `every` says, within these bounds.
 const SHORTEST_TICK: Duration = Duration::from_millis(1);
@@ -42,6 +43,9 @@ const LAST_ROUND: Duration = Duration::from_secs(2);
 const LINGER_SCANS: u32 = 10;
 const SHORTEST_LINGER: Duration = Duration::from_millis(50);
 const LONGEST_LINGER: Duration = Duration::from_secs(1);
+
+/// Saving the mark of the WAL syncs a file, so not every round does it.
+const SAVE_MARK_EVERY: Duration = Duration::from_millis(200);
 
 /// A command that has created no table by then probably uses another file.
 const TIME_FOR_TABLES: Duration = Duration::from_secs(60);
@@ -104,6 +108,9 @@ struct Mirror<'a> {
     scan_time: Duration,
     /// When the command of `run` was first seen running.
     command_began: Option<Instant>,
+    /// The end of the WAL in the last round.
+    wal_mark: Option<WalMark>,
+    saved_mark: Option<(WalMark, Instant)>,
 }
 
 impl<'a> Mirror<'a> {
@@ -126,6 +133,8 @@ impl<'a> Mirror<'a> {
             backoff: Backoff::new(2 * LONGEST_TICK, LONGEST_PAUSE),
             scan_time: Duration::ZERO,
             command_began: None,
+            wal_mark: None,
+            saved_mark: None,
         }
     }
 
@@ -168,6 +177,7 @@ impl<'a> Mirror<'a> {
         }
         self.publish();
         self.watch_for_tables();
+        self.save_mark_if_due();
         for request in std::mem::take(&mut self.requests) {
             match &self.failure {
                 Some(failure) => drop(request.reply.send(Err(failure.error.duplicate()))),
@@ -303,6 +313,7 @@ impl<'a> Mirror<'a> {
         self.round_due = round.began + self.options.every.max(round.held_snapshot + pause);
         self.state.freshness.observe(round.began.elapsed(), self.shared.now());
         self.backoff.reset();
+        self.wal_mark = round.wal;
         if round.scan.is_some() {
             self.scan_time = round.began.elapsed();
         }
@@ -380,6 +391,19 @@ impl<'a> Mirror<'a> {
         }
         let pause = self.backoff.next_pause().max(began.elapsed() * FAILURE_PAUSES);
         self.failure = Some(Failure { error, source, retry_at: Instant::now() + pause });
+    }
+
+    /// Lets the next start of `run` notice that a power loss has taken commits from the WAL.
+    fn save_mark_if_due(&mut self) {
+        let Some(mark) = self.wal_mark else { return };
+        let is_due = self
+            .saved_mark
+            .is_none_or(|(saved, at)| saved != mark && at.elapsed() >= SAVE_MARK_EVERY);
+        if is_due && lock(&self.shared.backup).host.is_run() {
+            // An older mark only detects fewer losses.
+            let _ = save_wal_mark(&self.shared.options, mark);
+            self.saved_mark = Some((mark, Instant::now()));
+        }
     }
 
     fn watch_for_tables(&mut self) {

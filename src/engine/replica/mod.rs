@@ -118,7 +118,7 @@ impl Replica {
         let is_private = number.is_some_and(|number| number > 0 || options.replication.own_disk);
         store.compresses_log = is_private && options.format_upgrade != FormatUpgrade::Never;
         store.follow()?;
-        store.checkpoint_by_itself()?;
+        store.checkpoint_by_itself(options.wal_room())?;
         Ok(Replica::new(shared, store, number.map_or(Location::Memory, Location::DataDir)))
     }
 

@@ -214,7 +214,7 @@ impl Membership {
         let own_disk = file.own_disk || options.replication.own_disk;
         let stall_after = channels.as_ref().map_or(LEASE_BY_HAND, |it| it.lease) * STALL_LEASES;
         let disk = match own_disk && options.disk.vfs() == NativeDisk.vfs() {
-            true => DiskWatch::of(&options.data_dir, stall_after),
+            true => DiskWatch::of(&options.data_dir, stall_after, options.wal_room()),
             false => DiskWatch::default(),
         };
         Ok(Membership {

@@ -34,8 +34,8 @@ const MAX_REMAINING_PAGES: i64 = 256;
 /// If a reader holds back so many pages, the last step is not tried. It would fail, or copy them all while commits wait.
 const HELD_BACK_PAGES: i64 = 2000;
 
-/// A store that checkpoints by itself begins at so many pages.
-const AUTOMATIC_PAGES: u64 = 4000;
+/// A store that checkpoints by itself begins at so many pages for each MiB of room, which fill about half of it.
+const PAGES_PER_MEBIBYTE: u64 = 125;
 /// It repeats a first step that a reader has held back after this time.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
@@ -58,6 +58,7 @@ struct AutomaticCheckpoints {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     identity: Option<FileId>,
+    begins_at_pages: u64,
     stage: Stage,
 }
 
@@ -82,7 +83,7 @@ impl AutomaticCheckpoints {
     fn after_commit(&mut self, db: Db, pages: u64) {
         let last_step = Stage::LastStep { max_pages: pages + HELD_BACK_PAGES as u64 };
         self.stage = match std::mem::replace(&mut self.stage, Stage::Growing) {
-            _ if pages < AUTOMATIC_PAGES => Stage::Growing,
+            _ if pages < self.begins_at_pages => Stage::Growing,
             Stage::FirstStep { thread, max_pages }
                 if !thread.is_finished() && pages < max_pages =>
             {
@@ -95,7 +96,7 @@ impl AutomaticCheckpoints {
             stage @ Stage::HeldBack { since } if since.elapsed() < RETRY_AFTER => stage,
             stage @ Stage::LastStep { max_pages } if pages < max_pages => stage,
             Stage::Growing | Stage::HeldBack { .. } | Stage::LastStep { .. } => {
-                let max_pages = 2 * (pages + AUTOMATIC_PAGES);
+                let max_pages = 2 * (pages + self.begins_at_pages);
                 self.begin().map_or(last_step, |thread| Stage::FirstStep { thread, max_pages })
             }
         };
@@ -224,14 +225,15 @@ pub(crate) fn position_without_log(disk: &dyn Disk, path: &Path) -> Result<(Posi
 }
 
 impl SqliteStore {
-    /// From now on the store checkpoints its log by itself.
-    pub(crate) fn checkpoint_by_itself(&self) -> Result<()> {
+    /// From now on the store checkpoints its log by itself, to keep it within `room` bytes.
+    pub(crate) fn checkpoint_by_itself(&self, room: u64) -> Result<()> {
         // A long read makes the log grow. The limit, twice its usual size, shrinks it afterwards.
-        self.db.execute_batch("PRAGMA journal_size_limit = 33554432")?;
+        self.db.execute_batch(&format!("PRAGMA journal_size_limit = {room}"))?;
         self.wal_length.automatic.replace(Some(AutomaticCheckpoints {
             identity: self.disk.identity(&self.path).ok().flatten(),
             disk: self.disk.clone(),
             path: self.path.clone(),
+            begins_at_pages: (room >> 20) * PAGES_PER_MEBIBYTE,
             stage: Stage::Growing,
         }));
         Ok(())
@@ -362,7 +364,7 @@ mod tests {
     #[test]
     fn no_commit_copies_the_pages_that_a_long_read_has_held_back() {
         let mut store = writer();
-        store.checkpoint_by_itself().unwrap();
+        store.checkpoint_by_itself(32 << 20).unwrap();
         let reader = begin_reading(&*store.disk, &store.path);
         let fill = ["CREATE TABLE t (x)", "INSERT INTO t VALUES (randomblob(20000000))"];
         assert!(run_each(&mut store, &fill).is_empty());

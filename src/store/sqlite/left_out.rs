@@ -123,6 +123,24 @@ pub(crate) fn inexact_objects(db: Db) -> Result<Vec<(String, String)>> {
     Ok(objects)
 }
 
+/// Gives `tables` their own definitions back, if nothing else is missing and their rows fit.
+pub(super) fn rebuild_plain_tables(db: Db, tables: &[&str]) -> Result<()> {
+    let originals = missing(db)?;
+    let can_rebuild = |original: &Original| {
+        tables.iter().any(|table| table.eq_ignore_ascii_case(&original.owner))
+            && (original.kind != "table" || stored_columns(&original.sql).is_empty())
+    };
+    if !originals.iter().all(can_rebuild) {
+        return Ok(());
+    }
+    let Some(script) = repair_sql(db, &BTreeSet::new())? else { return Ok(()) };
+    match db.execute_batch(&script) {
+        Err(error) if error.kind() == Kind::Invalid && db.is_autocommit() => Ok(()),
+        Err(error) if error.kind() == Kind::Invalid => db.execute_batch("ROLLBACK"),
+        rebuilt => rebuilt,
+    }
+}
+
 /// Creates the excluded tables without rows, and their indexes and triggers.
 pub(super) fn create_excluded(db: Db) -> Result<()> {
     for original in missing(db)? {

@@ -50,8 +50,11 @@ impl PlainFile {
         let copy = Db::of(&file);
         let original = OriginalFile::read(copy)?;
         left_out::create_excluded(copy)?;
-        self.inexact = Inexact::of_file(copy)?;
         let settled = invalid_text::restore(&file)?;
+        // A STRICT table cannot hold such texts as blobs, so the copy has a plain table instead.
+        let tables: Vec<&str> = settled.iter().map(|(table, _)| table.as_str()).collect();
+        left_out::rebuild_plain_tables(copy, &tables)?;
+        self.inexact = Inexact::of_file(copy)?;
         self.inexact.objects.retain(|finding| !settled.contains(finding));
         self.mode = original.mode().unwrap_or(PRIVATE_MODE);
         drop_own_tables(copy)?;

@@ -67,3 +67,4 @@ pub(crate) use origin::{FileIdentity, FileOrigin};
 pub(crate) use round::{RoundOptions, RowLoss};
 pub(crate) use snapshot::Progress;
 pub(crate) use source_watch::{RoundReport, ScanCause, SourceWatch};
+pub(crate) use wal::WalMark;

@@ -22,7 +22,7 @@ use super::recount::{self, Mismatch};
 use super::round::{Baseline, RoundOptions, RowLoss, encoding_of};
 use super::schema_pages::SchemaPages;
 use super::snapshot::{Progress, SourceConnection, interrupted};
-use super::wal::WalTail;
+use super::wal::{WalMark, WalTail};
 use crate::change::{DatabaseDigest, ObjectKind};
 use crate::codes;
 use crate::error::{Error, Result};
@@ -70,6 +70,8 @@ pub(crate) struct RoundReport {
     pub held_snapshot: Duration,
     /// Set if the file was opened since the last confirmed round.
     pub evidence: Option<Evidence>,
+    /// The end of the WAL in the snapshot.
+    pub wal: Option<WalMark>,
     baseline: Box<Baseline>,
 }
 
@@ -281,6 +283,7 @@ impl SourceWatch {
         let former = self.baseline.take();
         let began = Instant::now();
         let (header, written) = file.begin_snapshot()?;
+        let wal = file.tail().mark();
         #[cfg(feature = "planted")]
         let written = written.or_else(|| crate::planted("mirror-no-scan").then(Default::default));
         self.encoding = encoding_of(&header);
@@ -318,7 +321,14 @@ impl SourceWatch {
         let held_snapshot = began.elapsed();
         baseline.complete(copy).map_err(|error| self.learn_from(error, &baseline, has_map))?;
         self.indexes.store(copy).map_err(RoundError::of_copy)?;
-        Ok(RoundReport { scan, began, held_snapshot, evidence: self.evidence.clone(), baseline })
+        Ok(RoundReport {
+            scan,
+            began,
+            held_snapshot,
+            evidence: self.evidence.clone(),
+            wal,
+            baseline,
+        })
     }
 
     fn baseline_for(

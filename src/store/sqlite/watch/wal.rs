@@ -47,6 +47,20 @@ impl IndexHeader {
     }
 }
 
+/// How far a WAL has reached.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub(crate) struct WalMark {
+    salt: [u8; 8],
+    frames: u32,
+}
+
+impl WalMark {
+    /// Whether this is the same WAL as `earlier`, with fewer commits. SQLite changes the salt before it reuses a frame.
+    pub fn has_lost_end_of(self, earlier: WalMark) -> bool {
+        self.salt == earlier.salt && self.frames < earlier.frames
+    }
+}
+
 /// The WAL's running checksum.
 struct Checksum {
     sums: [u32; 2],
@@ -135,6 +149,18 @@ impl WalTail {
             std::thread::yield_now();
         }
         None
+    }
+
+    /// As of the last poll. None for a WAL without a header, and while a writer restarts it.
+    pub(super) fn mark(&self) -> Option<WalMark> {
+        let index = self.read_to?;
+        if index.frames > 0 {
+            return Some(WalMark { salt: index.salt, frames: index.frames });
+        }
+        // A recovery that has found no frame leaves the index without a salt. A restart changes the index first.
+        let mut salt = [0; 8];
+        self.wal.read_exact_at(&mut salt, 16).ok()?;
+        (index.salt == salt || index.salt == [0; 8]).then_some(WalMark { salt, frames: 0 })
     }
 
     /// The bytes of the frames that no checkpoint has copied yet, as of the last poll.
