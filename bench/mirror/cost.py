@@ -31,7 +31,9 @@ class Replicated:
             WITH s (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM s WHERE i < {ROWS})
             INSERT INTO t SELECT i, 0, hex(randomblob(500)) FROM s; PRAGMA wal_checkpoint(TRUNCATE)""")
         quiet = dict.fromkeys(["stdout", "stderr"], subprocess.DEVNULL)
-        self.process = subprocess.Popen(command(file, self.store), env=os.environ | CREDENTIALS, **quiet)
+        # Litestream fails on AWS_CA_BUNDLE, and this store needs no certificate.
+        environment = {name: value for name, value in os.environ.items() if not name.startswith("AWS_")}
+        self.process = subprocess.Popen(command(file, self.store), env=environment | CREDENTIALS, **quiet)
         scene.callback(self.process.wait)
         scene.callback(self.process.terminate)
         wait_until("the first snapshot is stored", lambda: self.stored_bytes() > 1 << 20)

@@ -272,13 +272,14 @@ def test_the_log_keeps_little_of_what_the_backup_has(scene):
     machine.end(process)
 
 
-def lose_power(scene, machine):
+def lose_power(scene, machine, lost=1):
     machine.run(INSERT)
     process = machine.start(command=[*PYTHON, OPENING + "for line in sys.stdin: print(db.execute(line), flush=True)"])
     ask(process, INSERT)
     on_disk = (machine.folder / "app.db-wal").stat().st_size
-    ask(process, INSERT)
-    wait_until("the rows are stored", lambda: len(stored_rows(scene)) == 3)
+    for _ in range(lost):
+        ask(process, INSERT)
+    wait_until("the rows are stored", lambda: len(stored_rows(scene)) == 2 + lost)
     mark = machine.folder / "app.db-syncline" / "main.wal-mark"
     frames = (machine.folder / "app.db-wal").stat().st_size // (4096 + 24)
     wait_until("the mark is saved", lambda: mark.exists() and json.loads(mark.read_text())["frames"] == frames)
@@ -296,6 +297,23 @@ def test_the_application_starts_after_a_power_loss(scene):
     assert "power loss" in machine.log, machine.log
     with closing(sqlite3.connect(machine.folder / "app.db.orphaned")) as db:
         assert db.execute(COUNT).fetchone() == (2,)
+
+
+def test_a_second_power_loss_keeps_the_first_orphan(scene):
+    machine = Machine(scene)
+    lose_power(scene, machine)
+    (machine.folder / "app.db.orphaned").write_text("earlier")
+    machine.assert_rows(3)
+    assert (machine.folder / "app.db.orphaned").read_text() == "earlier"
+    assert (machine.folder / "app.db.orphaned-2").exists()
+
+
+def test_commits_after_a_power_loss_are_not_replaced(scene):
+    machine = Machine(scene)
+    lose_power(scene, machine, lost=5)
+    alone = OPENING + "db.execute('PRAGMA user_version = 7'); import os; os._exit(0)"
+    subprocess.run([*PYTHON, alone], cwd=machine.folder, check=True)
+    machine.assert_refused("RESTORED")
 
 
 def test_a_deleted_wal_is_no_power_loss(scene):

@@ -144,6 +144,13 @@ fn admit_differences(
     Ok(())
 }
 
+/// A free name for a file that is set aside. An earlier one may hold commits that are nowhere else.
+pub(super) fn orphan_path(file: &Path) -> PathBuf {
+    let numbered = (2..u32::MAX).map(|number| format!(".orphaned-{number}"));
+    let mut paths = std::iter::once(".orphaned".into()).chain(numbered).map(|it| beside(file, &it));
+    paths.find(|path| !path.exists()).expect("no folder has so many files")
+}
+
 /// SQLite would apply the journals of the lost file to the new one. They may hold commits, so they are kept.
 fn set_journals_aside(source: &Path) -> Result<()> {
     for suffix in ["-wal", "-journal", "-shm"] {
@@ -152,7 +159,7 @@ fn set_journals_aside(source: &Path) -> Result<()> {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             Ok(file) if file.len() == 0 || suffix == "-shm" => fs::remove_file(&journal),
             _ => {
-                let kept = beside(&journal, ".orphaned");
+                let kept = orphan_path(&journal);
                 tracing::warn!(
                     "{} belongs to a missing file; moving it to {}",
                     journal.display(),

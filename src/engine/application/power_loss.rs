@@ -5,7 +5,7 @@
 
 use std::fs;
 
-use super::file::source_of;
+use super::file::{orphan_path, source_of};
 use crate::backup::scratch_failed;
 use crate::codes;
 use crate::engine::database::Database;
@@ -41,7 +41,7 @@ pub(super) fn explains(database: &Database, refusal: &Error) -> bool {
 /// Renames the closed file, so that it is restored from the copy.
 pub(super) fn set_file_aside(options: &DatabaseOptions) -> Result<()> {
     let source = source_of(options);
-    let kept = beside(&source, ".orphaned");
+    let kept = orphan_path(&source);
     for suffix in ["-wal", "-shm"] {
         let _ = fs::remove_file(beside(&kept, suffix));
     }

@@ -148,9 +148,15 @@ impl Guard {
         }
         if self.accepted.is_none()
             && record.is_some_and(|it| it.is_mirroring)
-            && let Some((now, saved)) = round.report.wal.zip(saved_wal_mark(&round.shared.options)?)
-            && now.has_lost_end_of(saved)
+            && let Some((now, saved)) =
+                round.report.wal.as_ref().zip(saved_wal_mark(&round.shared.options)?)
+            && now.has_lost_end_of(&saved)
         {
+            if now.ends_outside(&saved) {
+                return Ok(Some(
+                    "has lost commits in a power loss, and has got others since".into(),
+                ));
+            }
             return Ok(Some(format!("{LOST_WAL}'s last commits")));
         }
         let was_unwatched = self.accepted.is_none() || evidence.was_disturbed;

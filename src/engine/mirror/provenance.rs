@@ -80,8 +80,8 @@ pub(super) fn take_over(options: &DatabaseOptions) -> Result<()> {
 }
 
 /// Call it only after the copy has the WAL's commits up to `mark`.
-pub(super) fn save_wal_mark(options: &DatabaseOptions, mark: WalMark) -> Result<()> {
-    write(options, WAL_MARK, &serde_json::to_vec(&mark).expect("it is plain data"))
+pub(super) fn save_wal_mark(options: &DatabaseOptions, mark: &WalMark) -> Result<()> {
+    write(options, WAL_MARK, &serde_json::to_vec(mark).expect("it is plain data"))
 }
 
 pub(super) fn saved_wal_mark(options: &DatabaseOptions) -> Result<Option<WalMark>> {

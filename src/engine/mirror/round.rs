@@ -75,7 +75,7 @@ impl Round {
             scan: report.scan,
             began: report.began,
             held_snapshot: report.held_snapshot,
-            wal: report.wal,
+            wal: report.wal.clone(),
         };
         watch.confirm(report);
         Ok(summary)

@@ -313,7 +313,7 @@ impl<'a> Mirror<'a> {
         self.round_due = round.began + self.options.every.max(round.held_snapshot + pause);
         self.state.freshness.observe(round.began.elapsed(), self.shared.now());
         self.backoff.reset();
-        self.wal_mark = round.wal;
+        self.wal_mark.clone_from(&round.wal);
         if round.scan.is_some() {
             self.scan_time = round.began.elapsed();
         }
@@ -395,14 +395,15 @@ impl<'a> Mirror<'a> {
 
     /// Lets the next start of `run` notice that a power loss has taken commits from the WAL.
     fn save_mark_if_due(&mut self) {
-        let Some(mark) = self.wal_mark else { return };
+        let Some(mark) = &self.wal_mark else { return };
         let is_due = self
             .saved_mark
+            .as_ref()
             .is_none_or(|(saved, at)| saved != mark && at.elapsed() >= SAVE_MARK_EVERY);
         if is_due && lock(&self.shared.backup).host.is_run() {
             // An older mark only detects fewer losses.
             let _ = save_wal_mark(&self.shared.options, mark);
-            self.saved_mark = Some((mark, Instant::now()));
+            self.saved_mark = Some((mark.clone(), Instant::now()));
         }
     }
 

@@ -10,6 +10,7 @@
 //! If the unread frames have as many commits as the header has counted, none was missed. The format is
 //! <https://www.sqlite.org/walformat.html>.
 
+use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::ops::Range;
@@ -24,6 +25,9 @@ const INDEX_HEADER_BYTES: usize = 48;
 
 /// How often the header is read while a writer is changing it.
 const HEADER_TRIES: usize = 100;
+
+/// SQLite checkpoints, and so syncs the WAL, after 1,000 frames. A power loss then takes no more commits than that.
+const MAX_MARKED_COMMITS: usize = 1000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct IndexHeader {
@@ -47,17 +51,32 @@ impl IndexHeader {
     }
 }
 
+struct FrameHeader {
+    page: u32,
+    is_commit: bool,
+    /// The second half of the running checksum.
+    checksum: u32,
+}
+
 /// How far a WAL has reached.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) struct WalMark {
     salt: [u8; 8],
     frames: u32,
+    /// The running checksum at each of the latest commits.
+    checksums: VecDeque<u32>,
 }
 
 impl WalMark {
     /// Whether this is the same WAL as `earlier`, with fewer commits. SQLite changes the salt before it reuses a frame.
-    pub fn has_lost_end_of(self, earlier: WalMark) -> bool {
+    pub fn has_lost_end_of(&self, earlier: &WalMark) -> bool {
         self.salt == earlier.salt && self.frames < earlier.frames
+    }
+
+    /// Whether the last commit is known not to be among those of `earlier`.
+    pub fn ends_outside(&self, earlier: &WalMark) -> bool {
+        earlier.checksums.len() < MAX_MARKED_COMMITS
+            && self.checksums.back().is_some_and(|last| !earlier.checksums.contains(last))
     }
 }
 
@@ -116,6 +135,8 @@ pub(crate) struct WalTail {
     pub(super) wal: File,
     /// How far the frames are read.
     read_to: Option<IndexHeader>,
+    /// See [`WalMark`].
+    checksums: VecDeque<u32>,
     /// None if any page may have changed.
     pages: Option<PageSet>,
     /// Some committed frames lack salt and checksum, as SQLite before 3.50.2 writes them after some ROLLBACK TO. A
@@ -125,7 +146,8 @@ pub(crate) struct WalTail {
 
 impl WalTail {
     pub(super) fn new(index: File, wal: File) -> WalTail {
-        WalTail { index, wal, read_to: None, pages: None, is_unrecoverable: false }
+        let checksums = VecDeque::new();
+        WalTail { index, wal, read_to: None, checksums, pages: None, is_unrecoverable: false }
     }
 
     /// None while a writer is changing it, or has died doing so. The next snapshot then recovers it.
@@ -155,12 +177,14 @@ impl WalTail {
     pub(super) fn mark(&self) -> Option<WalMark> {
         let index = self.read_to?;
         if index.frames > 0 {
-            return Some(WalMark { salt: index.salt, frames: index.frames });
+            let checksums = self.checksums.clone();
+            return Some(WalMark { salt: index.salt, frames: index.frames, checksums });
         }
         // A recovery that has found no frame leaves the index without a salt. A restart changes the index first.
         let mut salt = [0; 8];
         self.wal.read_exact_at(&mut salt, 16).ok()?;
-        (index.salt == salt || index.salt == [0; 8]).then_some(WalMark { salt, frames: 0 })
+        let mark = WalMark { salt, frames: 0, checksums: VecDeque::new() };
+        (index.salt == salt || index.salt == [0; 8]).then_some(mark)
     }
 
     /// The bytes of the frames that no checkpoint has copied yet, as of the last poll.
@@ -221,6 +245,7 @@ impl WalTail {
         let continued = old.filter(|old| old.salt == new.salt);
         if continued.is_none() {
             self.is_unrecoverable = false;
+            self.checksums.clear();
         }
         let first = continued.map_or(0, |old| old.frames);
         let current = self.note_pages(&new, first..new.frames);
@@ -244,10 +269,16 @@ impl WalTail {
     fn note_pages(&mut self, header: &IndexHeader, frames: Range<u32>) -> Range<u32> {
         let mut end = frames.start;
         while end < frames.end
-            && let Some((page, _)) = self.frame(header, end)
+            && let Some(frame) = self.frame(header, end)
         {
             if let Some(pages) = &mut self.pages {
-                pages.insert(page);
+                pages.insert(frame.page);
+            }
+            if frame.is_commit && self.read_to.is_some_and(|now| now.salt == header.salt) {
+                if self.checksums.len() == MAX_MARKED_COMMITS {
+                    self.checksums.pop_front();
+                }
+                self.checksums.push_back(frame.checksum);
             }
             end += 1;
         }
@@ -264,7 +295,7 @@ impl WalTail {
         let mut commits = 0;
         let mut previous = None;
         for frame in frames {
-            let this = self.frame(header, frame);
+            let this = self.frame(header, frame).map(|it| (it.page, it.is_commit));
             let is_commit = this.is_some_and(|(_, is_commit)| is_commit);
             if is_commit && (this != previous || self.differs_from_previous(header, frame)) {
                 commits += 1;
@@ -281,13 +312,14 @@ impl WalTail {
         read.is_ok() && both[FRAME_HEADER_BYTES..length] != both[length + FRAME_HEADER_BYTES..]
     }
 
-    /// The frame's page, and whether it ends a commit.
-    fn frame(&self, header: &IndexHeader, frame: u32) -> Option<(u32, bool)> {
+    /// None unless the frame has the header's salt.
+    fn frame(&self, header: &IndexHeader, frame: u32) -> Option<FrameHeader> {
         let mut bytes = [0; FRAME_HEADER_BYTES];
         self.wal.read_exact_at(&mut bytes, header.offset_of(frame)).ok()?;
         if bytes[8..16] != header.salt {
             return None;
         }
-        Some((u32_at(&bytes, 0).ok()?, u32_at(&bytes, 4).ok()? != 0))
+        let word = |at| u32_at(&bytes, at).ok();
+        Some(FrameHeader { page: word(0)?, is_commit: word(4)? != 0, checksum: word(20)? })
     }
 }
