@@ -7,6 +7,7 @@ import traceback
 from contextlib import ExitStack
 from pathlib import Path
 
+import test_defaults
 import test_failover
 import test_restore
 import test_tools
@@ -17,12 +18,12 @@ LOG_LINES = 25
 
 
 def all_tests():
-    """Yields each test's name, its function, and its cluster's transaction mode if it has a cluster."""
+    """Yields each test's name, its function, and the transaction mode if it takes a `Failover`."""
     for name, test in vars(test_failover).items():
         if name.startswith("test_"):
             for mode in ("serial", "concurrent"):
                 yield f"failover::{name.removeprefix('test_')}::{mode}", test, mode
-    for group, module in {"tools": test_tools, "restore": test_restore}.items():
+    for group, module in {"defaults": test_defaults, "tools": test_tools, "restore": test_restore}.items():
         for name, test in vars(module).items():
             if name.startswith("test_"):
                 yield f"{group}::{name.removeprefix('test_')}", test, None

@@ -1,9 +1,8 @@
 """Tools on a single node."""
 
-import shutil
 from contextlib import closing
 
-from workspace import INSTALLED, PROGRAMS, Skip, python, query
+from workspace import python, query
 
 import syncline
 
@@ -21,30 +20,23 @@ def test_mlflow(workspace):
     return "migrates, tracks and searches runs, and registers a model"
 
 
-def test_pandas_replace_is_refused(workspace):
+def test_pandas_replace(workspace):
+    """pandas drops `authors` outside a transaction, which must not delete the books."""
     url = workspace.start_node()
-    create_library(url)
-    workspace.attempt("pandas", python("replace_authors.py", f"syncline+{url}"))
-    return check_refused(url, workspace.log("pandas"))
-
-
-def test_pandas_replace_without_foreign_keys(workspace):
-    url = workspace.start_node("foreign_keys = false")
     create_library(url)
     workspace.run("pandas", python("replace_authors.py", f"syncline+{url}"))
     check_rows(url, [(1, "ADA"), (2, "BOB")])
     return "the table is replaced, and its children are kept"
 
 
-def test_drizzle_kit_push_is_refused(workspace):
+def test_drizzle_kit_push(workspace):
+    """For a new default, drizzle-kit rebuilds `authors` outside a transaction."""
+    workspace.copy_javascript("schema.js")
     url = workspace.start_node()
-    push_a_rebuild(workspace, url)
-    return check_refused(url, workspace.log("drizzle-kit"))
-
-
-def test_drizzle_kit_push_without_foreign_keys(workspace):
-    url = workspace.start_node("foreign_keys = false")
-    push_a_rebuild(workspace, url)
+    command = ["node_modules/.bin/drizzle-kit", "push", "--dialect=sqlite", "--schema=schema.js", f"--url={url}"]
+    workspace.run("drizzle-kit", command, DEFAULT_NAME="nobody")
+    insert_rows(url)
+    workspace.run("drizzle-kit", command, DEFAULT_NAME="anonymous")
     check_rows(url, AUTHORS)
     default = query(url, "SELECT dflt_value FROM pragma_table_info('authors') WHERE name = 'name'")
     assert default == [("'anonymous'",)], "the table was not rebuilt"
@@ -63,27 +55,7 @@ def insert_rows(url):
         database.executemany("INSERT INTO books VALUES (?, ?)", BOOKS)
 
 
-def push_a_rebuild(workspace, url):
-    """Pushes a schema, inserts rows, and pushes a new default, for which drizzle-kit rebuilds `authors`."""
-    installed = INSTALLED / "applications/node"
-    if not (installed / "installed").exists() or not shutil.which("node"):
-        raise Skip("drizzle-kit or Node.js is not installed: ./test --long --install")
-    (workspace.folder / "node_modules").symlink_to(installed / "node_modules")
-    shutil.copy(PROGRAMS / "schema.js", workspace.folder)
-    command = ["node_modules/.bin/drizzle-kit", "push", "--dialect=sqlite", "--schema=schema.js", f"--url={url}"]
-    workspace.run("drizzle-kit", command, DEFAULT_NAME="nobody")
-    insert_rows(url)
-    workspace.attempt("drizzle-kit", command, DEFAULT_NAME="anonymous")
-
-
 def check_rows(url, authors):
     for table, expected in {"books": BOOKS, "authors": authors}.items():
         rows = query(url, f"SELECT * FROM {table} ORDER BY id")
         assert rows == expected, f"{table} has the rows {rows} instead of {expected}"
-
-
-def check_refused(url, output):
-    """The tool drops `authors` outside a transaction, which would delete the books."""
-    check_rows(url, AUTHORS)
-    assert "foreign_keys = false" in output, "the tool did not show the node's hint"
-    return "all rows are kept, and the tool shows the hint"

@@ -1,6 +1,7 @@
 """The folder and the processes of one test."""
 
 import os
+import shutil
 import subprocess
 import sys
 from contextlib import closing
@@ -46,13 +47,13 @@ class Workspace:
         self.stack = stack
         self.folder = folder
 
-    def start(self, name, command, stdout=None, **environment):
+    def start(self, name, command, stdout=None, stdin=subprocess.DEVNULL, **environment):
         with open(self.folder / f"{name}.log", "a") as log:
             process = subprocess.Popen(
                 command,
                 cwd=self.folder,
                 env=os.environ | environment,
-                stdin=subprocess.DEVNULL,
+                stdin=stdin,
                 stdout=stdout or log,
                 stderr=log,
             )
@@ -72,6 +73,15 @@ class Workspace:
     def log(self, name):
         return (self.folder / f"{name}.log").read_text()
 
-    def start_node(self, keys=""):
-        """Starts a single node whose database has these configuration keys, and returns its URL."""
-        return self.stack.enter_context(nodes.single(self.folder, f"[databases.main]\n{keys}\n{LIMITS}")).url
+    def copy_javascript(self, *programs):
+        """Puts files of `programs` beside the installed packages, where Node.js resolves their imports."""
+        installed = INSTALLED / "applications/node"
+        if not (installed / "installed").exists() or not shutil.which("node"):
+            raise Skip("Node.js or its packages are not installed: ./test --long --install")
+        (self.folder / "node_modules").symlink_to(installed / "node_modules")
+        for program in programs:
+            shutil.copy(PROGRAMS / program, self.folder)
+
+    def start_node(self):
+        """Starts a single node, and returns its URL."""
+        return self.stack.enter_context(nodes.single(self.folder, f"[databases.main]\n{LIMITS}")).url

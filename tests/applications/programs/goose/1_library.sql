@@ -1,0 +1,5 @@
+-- +goose Up
+CREATE TABLE authors (id INTEGER PRIMARY KEY, name TEXT);
+CREATE TABLE books (id INTEGER PRIMARY KEY, author INTEGER REFERENCES authors (id) ON DELETE CASCADE);
+INSERT INTO authors VALUES (1, 'ada'), (2, NULL);
+INSERT INTO books VALUES (1, 1), (2, 1), (3, 2);
