@@ -14,13 +14,18 @@ use std::{env, fs};
 /// What Syncline needs: row images for capture; `sqlite_dbpage` for the check that finds restored files; no lock
 /// at every allocation; `fdatasync`, since a commit overwrites bytes of the log whose place on the disk stays;
 /// and no transfer of raw records between tables (`INSERT INTO a SELECT * FROM b`), which the hook misreports
-/// where a column was added later.
+/// where a column was added later. A savepoint's journal stays in memory up to 8 MiB, and a temporary table allocates its
+/// pages one by one, so that small statements pay nothing for the ability to spill to files. The hash tables of a large
+/// schema may have more than 64 buckets.
 const OURS: &[&str] = &[
     "SQLITE_ENABLE_PREUPDATE_HOOK",
     "SQLITE_ENABLE_DBPAGE_VTAB",
     "SQLITE_DEFAULT_MEMSTATUS=0",
     "HAVE_FDATASYNC=1",
     "SQLITE_OMIT_XFER_OPT",
+    "SQLITE_STMTJRNL_SPILL=8388608",
+    "SQLITE_DEFAULT_PCACHE_INITSZ=0",
+    "SQLITE_MALLOC_SOFT_LIMIT=0",
 ];
 
 /// What SQL that was written for Debian's SQLite, or for SQLite's own shell, expects.
@@ -140,7 +145,7 @@ static int synclineIndexControl(unixFile*, int, void*);
         r"
     if( !pC->useRandomRowid ){
       i64 iKey = v;
-      rc = synclineNextKey(db, pC, &iKey);
+      rc = synclineNextKey(p, pOp, &iKey);
       if( rc ) goto abort_due_to_error;
       if( iKey!=SMALLEST_INT64 ){
         if( pOp->p3 && iKey<v ) pMem->u.i = v - 1;
@@ -157,7 +162,7 @@ static int synclineIndexControl(unixFile*, int, void*);
     // A random key, before SQLite looks whether it is free.
     (
         "      }while(  ((rc = sqlite3BtreeTableMoveto(pC->uc.pCursor, (u64)v,\n",
-        "        v = synclineKey(db, pC, SYNCLINE_RANDOM_KEY, v);\n",
+        "        v = synclineKey(p, pOp, SYNCLINE_RANDOM_KEY, v);\n",
     ),
     // The catalogue filter: its functions, loops over sqlite_schema, count(*), IN, table_list and database_list.
     (
@@ -214,6 +219,65 @@ static int synclineIndexControl(unixFile*, int, void*);
         no_such_func = 1;
       }else
 ",
+    ),
+    // The memory of a client's statement.
+    (
+        "SQLITE_PRIVATE void *sqlite3Malloc(u64 n){\n",
+        include_str!("src/store/sqlite/statement_memory.c"),
+    ),
+    (
+        "  }else{\n    p = sqlite3GlobalConfig.m.xMalloc((int)n);\n",
+        "  }else if( synclineMemory.nLimit ){\n    p = synclineMalloc((int)n);\n",
+    ),
+    (
+        "  }else{\n    pNew = sqlite3GlobalConfig.m.xRealloc(pOld, nNew);\n",
+        "  }else if( synclineMemory.nLimit ){\n    pNew = synclineRealloc(pOld, nOld, nNew);\n",
+    ),
+    (
+        "  }else{\n    sqlite3GlobalConfig.m.xFree(p);\n",
+        "  }else if( synclineMemory.nLimit ){\n    synclineFree(p);\n",
+    ),
+    // If the preupdate hook runs out of memory for a zeroblob(), the record is gone.
+    ("  if( pOp->p5 & OPFLAG_ISNOOP ) break;\n", "  if( db->mallocFailed ) goto no_mem;\n"),
+    // A journal that may spill grows in small chunks too, instead of allocating all its room at once.
+    (" ){\n    p->nChunkSize = nSpill;\n", " && 0"),
+    // TEMP objects. Their `sqlite_sequence` can be dropped, and their triggers are disabled with all others.
+    (
+        "  if( sqlite3StrNICmp(pTab->zName, \"sqlite_\", 7)==0 ){\n    if( sqlite3StrNICmp(pTab->zName+7, \"stat\", 4)==0 ) return 0;\n",
+        "  if( pTab==db->aDb[1].pSchema->pSeqTab ) return 0;\n",
+    ),
+    (
+        "  sqlite3DeleteTable(db, p);\n  db->mDbFlags |= DBFLAG_SchemaChange;\n",
+        "  if( p==pDb->pSchema->pSeqTab ) pDb->pSchema->pSeqTab = 0;\n",
+    ),
+    (
+        " ){\n    p = pList;\n    if( (pParse->db->flags & SQLITE_EnableTrigger)==0\n",
+        " && (!synclineSkipsTriggers(pParse) || (pList = 0))",
+    ),
+    // Searches for an AUTOINCREMENT counter and for a parameter's name.
+    ("/*\n** Return the current time for a statement.", include_str!("src/store/sqlite/lookups.c")),
+    ("  Pgno tnum;           /* Root BTree page for this table */\n", "  i64 iCounterRowid;\n"),
+    (
+        "    rc = sqlite3BtreeFirst(pCrsr, &res);\n    pC->deferredMoveto = 0;\n",
+        r"
+    if( pOp->p3==SYNCLINE_LOADS_COUNTER && synclineSeekCounter(db, pC, aMem[pOp[2].p1].z) ){
+      res = 0;
+    }else
+",
+    ),
+    ("  VList *pVList;            /* Mapping", "  struct SynclineVariables *pVariables;\n"),
+    (
+        "      x = (ynVar)sqlite3VListNameToNum(pParse->pVList, z, n);\n",
+        "      if( pParse->nVar>64 && pParse->pVList ) x = synclineVariableNumber(pParse, z); else\n",
+    ),
+    // CREATE reads the entries that it has just written, without a scan of `sqlite_schema`.
+    (
+        "sqlite3MPrintf(db, \"tbl_name='%q' AND type!='trigger'\", p->zName),0);",
+        "db->mallocFailed==0 ? synclineNewEntries(db, iDb, \"tbl_name='%q' AND type!='trigger'\", p->zName, p->pIndex) : ",
+    ),
+    (
+        "sqlite3MPrintf(db, \"name='%q' AND type='index'\", pIndex->zName), 0);",
+        "db->mallocFailed==0 ? synclineNewEntries(db, iDb, \"name='%q' AND type='index'\", pIndex->zName, 0) : ",
     ),
     // The hook that `ACCESS_CALLS` report to.
     ("  DbClientData *pDbData; ", "  struct SynclineAccessHook *pAccessHook;\n"),

@@ -453,7 +453,7 @@ codes! {
         "the drop is recorded, but nodes that do not answer may still serve the database",
         "they stop when they reach the cluster; the name is free then, or once they are removed";
     DROP_REFUSED, area: Sql, retry: No,
-        "a DROP TABLE outside a transaction, or of a table that a rebuild has renamed, would delete or change rows of another table, and foreign keys are on only by default",
+        "a DROP TABLE of a table that a rebuild has renamed, or outside a transaction under `writers`, would delete or change rows of another table, and foreign keys are on only by default",
         "to keep those rows, rebuild the table in one transaction without renaming it first, or configure `foreign_keys = false`; to cascade, run `PRAGMA foreign_keys = ON` in the same session first";
     DURATION_INVALID, area: Commands, retry: No,
         "the text is not a duration",
@@ -1184,6 +1184,9 @@ codes! {
     STATEMENT_DEFECT, area: Sql, retry: No,
         "SQLite reported corruption for this statement, but the database is intact: the transaction was undone",
         "rewrite the statement, for example without assigning a key that the same table refers to";
+    STATEMENT_MEMORY, area: Sql, retry: No,
+        "the statement needed more memory than its limit, and was stopped",
+        "work on fewer or smaller values at a time, or raise limits.statement_memory";
     STATEMENT_REFUSED, area: Sql, retry: No,
         "the database refuses a statement",
         "does the table still have these columns, and is the filter a condition in the server's SQL?";
@@ -1255,6 +1258,9 @@ codes! {
     TARGET_CHANGED, area: Sync, retry: Yes,
         "B was restored, replaced or written by another sync while `sync --log` was running",
         "the sync reconnects and repairs B; if this repeats, stop the other sync";
+    TEMP_OBJECT_LEFT, area: Sql, retry: No,
+        "the transaction cannot commit while it has a TEMP table, index, view or trigger",
+        "drop that object and commit again, or roll back";
     TERMINAL, area: Commands, retry: No,
         "the terminal cannot be used",
         "see the message";

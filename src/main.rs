@@ -7,7 +7,10 @@ use syncline::cli::{self, Cli, Failure};
 
 #[cfg(feature = "mimalloc")]
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: allocator::Allocator = allocator::Allocator;
+
+#[cfg(feature = "mimalloc")]
+mod allocator;
 
 fn main() -> ExitCode {
     let outcome = match Cli::try_parse() {

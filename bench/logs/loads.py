@@ -29,7 +29,8 @@ def filling(engine: str, schema: str, rows: int) -> list[str]:
     owners = rows // 10
     return [
         f"INSERT INTO owners SELECT seq, concat(md5(concat(seq)), '@example.com') FROM {numbers(owners)}",
-        f"INSERT INTO t SELECT seq, 1 + seq * 7 % {owners}, repeat('x', 96), md5(concat(seq)) FROM {numbers(rows - owners)}",
+        f"INSERT INTO t SELECT seq, 1 + seq * 7 % {owners}, repeat('x', 96), md5(concat(seq)) "
+        f"FROM {numbers(rows - owners)}",
     ]
 
 

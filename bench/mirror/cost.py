@@ -63,7 +63,9 @@ def used_during(both, seconds, writes):
         row = random.randrange(ROWS) + 1
         for it in both if writes else []:
             it.db.execute("UPDATE t SET n = n + 1 WHERE id = ?", [row])
-    used = [[now - then for now, then in zip(it.counters(), old, strict=True)] for it, old in zip(both, before, strict=True)]
+    used = [
+        [now - then for now, then in zip(it.counters(), old, strict=True)] for it, old in zip(both, before, strict=True)
+    ]
     return zip(*used, strict=True)
 
 

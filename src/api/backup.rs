@@ -10,7 +10,6 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 use tokio::sync::{mpsc, watch};
 
-use super::auth::reauthorize::Reauthorizer;
 use super::forward::WriterRequest;
 use super::http::body::read;
 use super::http::connection::ServerStage;
@@ -33,18 +32,18 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 const NOTE_EVERY: Duration = Duration::from_millis(500);
 
 /// `GET /v1/export`, in the format of [`crate::backup::export`].
-pub(super) fn export(node: &Node, database: &Database, call: &ApiRequest) -> ApiResult {
+pub(super) fn export(node: &Node, database: &Database) -> ApiResult {
     let permit = node.snapshot_permit()?;
     database.shared().serving.file()?;
     database.shared().ensure_source_is_loaded()?;
     let (sender, chunks) = mpsc::channel(QUEUED_CHUNKS);
     let (copied, progress) = watch::channel((0, 0));
-    let mut reauthorizer = Reauthorizer::new(&node.guard, &call.principal, database);
+
     let database = database.clone();
     tokio::task::spawn_blocking(move || {
         let _permit = permit;
         // The client notices an error in the middle of the file by the file's checksum.
-        if let Err(error) = send_file(&database, &mut reauthorizer, copied, &sender) {
+        if let Err(error) = send_file(&database, copied, &sender) {
             let _ = sender.blocking_send(Note::Failed((&error).into()).encode().into());
         }
     });
@@ -63,12 +62,14 @@ pub(super) fn export(node: &Node, database: &Database, call: &ApiRequest) -> Api
     let mut stage = node.stage.clone();
     let drains = async move { drop(stage.wait_for(|stage| *stage != ServerStage::Serving).await) };
     let body = stream::unfold((chunks, Some(progress)), next).take_until(drains);
-    Ok(reply::stream("application/zstd", body.boxed()))
+    let mut response = reply::stream("application/zstd", body.boxed());
+    reply::set_error_chunk(&mut response, |error| Note::Failed(error.into()).encode().into());
+    Ok(response)
 }
 
 fn send_file(
     database: &Database,
-    reauthorizer: &mut Reauthorizer,
+
     copied: watch::Sender<(u64, u64)>,
     sender: &mpsc::Sender<Bytes>,
 ) -> Result<()> {
@@ -77,7 +78,6 @@ fn send_file(
     database.copy_to(&path, &mut |rows, of| copied.send((rows, of)).map_err(|_| client_gone()))?;
     let mut content = packed_file(&path).map_err(scratch_failed)?;
     loop {
-        reauthorizer.check()?;
         let mut chunk = Vec::new();
         if (&mut content).take(CHUNK_BYTES).read_to_end(&mut chunk).map_err(scratch_failed)? == 0 {
             return Ok(());

@@ -18,14 +18,14 @@ use serde_json::json;
 
 use super::admin::{read_options, verify_response};
 use super::auth::audit::{Audit, AuditEvent};
-use super::auth::grants::Scopes;
-use super::auth::guard::REAUTHORIZE_EVERY;
 use super::auth::principal::Principal;
+use super::authorization::Authorized;
 use super::hrana::switch_to_socket;
 use super::http::connection::ServerStage;
 use super::http::handler::{ApiRequest, panicked};
 use super::http::params::query;
 use super::http::reply::{self, ApiResult};
+use super::http::routes::MatchedRoute;
 use super::node::Node;
 use crate::codes;
 use crate::engine::{Cluster, ClusterCommand};
@@ -87,7 +87,12 @@ fn cluster_of(node: &Node) -> Result<&Cluster> {
     })
 }
 
-pub(super) fn open_channel(node: &Arc<Node>, call: ApiRequest) -> ApiResult {
+pub(super) fn open_channel(
+    node: &Arc<Node>,
+    matched: MatchedRoute<'_>,
+    call: ApiRequest,
+) -> ApiResult {
+    let MatchedRoute { route, permission, .. } = matched;
     let ApiRequest { mut head, principal, connection, .. } = call;
     let (cluster, node, upgraded_connection) =
         (cluster_of(node)?.clone(), node.clone(), connection.clone());
@@ -99,18 +104,12 @@ pub(super) fn open_channel(node: &Arc<Node>, call: ApiRequest) -> ApiResult {
         let answer = |recipient: String, request: Bytes| {
             answer_call(cluster, &node.audit, &principal, recipient, request)
         };
-        let revoked = async {
-            while node
-                .guard
-                .reauthenticate(&principal)
-                .is_ok_and(|now| now.everywhere().has(Scopes::REPLICATE))
-            {
-                tokio::time::sleep(REAUTHORIZE_EVERY).await;
-            }
-        };
+        let matched = MatchedRoute { route, permission, database: None, item: "" };
+        let authorized =
+            Authorized { node: &node, matched, principal: principal.clone(), is_safe: true };
         tokio::select! {
             _ = channel::serve(TokioIo::new(upgraded), cluster.lease() * SILENT_LEASES, answer) => {}
-            () = revoked => {}
+            _ = authorized.revoked() => {}
             _ = stage.wait_for(|stage| *stage != ServerStage::Serving) => {}
         }
     };

@@ -25,6 +25,7 @@ use tracing::Instrument;
 
 use super::auth::guard::bearer;
 use super::auth::principal::Principal;
+use super::authorization::{Authorized, authorize};
 use super::http::connection::{Busy, ClientConnection};
 use super::http::handler::{ApiRequest, panicked};
 use super::http::headers::NODE;
@@ -120,9 +121,11 @@ async fn handle(
             authorize(node, &matched, &principal)?;
             node.admit_request(&matched, &principal, connection)?;
             let connection = connection.clone();
+            let is_safe = head.method.is_safe();
+            let authorized = Authorized { node, matched, principal: principal.clone(), is_safe };
             let call = ApiRequest { head, body, principal, connection };
             match matched.route.audited() {
-                None => dispatch(node, matched, call).await,
+                None => authorized.watch(std::pin::pin!(dispatch(node, matched, call))).await,
                 Some(name) => run_audited(node, matched, call, name).await,
             }
         }
@@ -155,28 +158,6 @@ fn authenticate(
         }
         _ => node.guard.login(token, from),
     }
-}
-
-/// The one place that enforces a route's permission.
-fn authorize(node: &Node, matched: &MatchedRoute<'_>, principal: &Principal) -> Result<()> {
-    if principal.site().is_some() {
-        // The gateway checks the site and the scopes of each session and call.
-        return match matched.route {
-            Route::SessionBegin | Route::SessionCall | Route::SessionEnd => Ok(()),
-            _ => Err(principal.denied_to_site("use this route", "use a token without --site")),
-        };
-    }
-    let default = || node.default.as_ref().map(|database| database.options().name.as_str());
-    let (wanted, scopes, place) = match matched.permission {
-        Permission::Public | Permission::Token | Permission::Hello => return Ok(()),
-        Permission::Everywhere(wanted) => (wanted, principal.everywhere(), Some("*")),
-        Permission::On(wanted) => match matched.database.or_else(default) {
-            Some(name) => (wanted, principal.on(name), matched.database),
-            // A gateway's database has no name.
-            None => (wanted, principal.everywhere(), None),
-        },
-    };
-    if scopes.has(wanted) { Ok(()) } else { Err(principal.denied(wanted, place)) }
 }
 
 /// Runs and audits an operator's decision in its own task. A closing connection drops its handler, which would leave
@@ -263,11 +244,11 @@ async fn dispatch_cold(
         Route::Receipt => health::receipt(database()?, item).await,
         Route::Changes => feed::changes(node, database()?, &call).await,
         Route::Snapshot => feed::snapshot(node, database()?, &call).await,
-        Route::Export => backup::export(node, database()?, &call),
+        Route::Export => backup::export(node, database()?),
         Route::Backup => backup::read_log(node, database()?, call).await,
         Route::RestoreUpload => backup::upload(node, database()?, call).await,
         Route::Restore => backup::restore(node, database()?, call).await,
-        Route::Wake => wake::wake(node, database()?, &call.principal),
+        Route::Wake => wake::wake(node, database()?),
         Route::Readers => wake::register(node, database()?, call).await,
         Route::Replicate => replicate::answer(node, database()?, call).await,
         Route::Queue => super::queue::answer(node, name, call).await,
@@ -298,7 +279,7 @@ async fn dispatch_cold(
         Route::Promote => admin::promote(node, database()?, call).await,
         Route::Resolve => admin::resolve(node, database()?, call).await,
         Route::RemoveFollower => admin::remove_follower(node, database()?, item, call).await,
-        Route::Channel => cluster::open_channel(node, call),
+        Route::Channel => cluster::open_channel(node, matched, call),
         Route::ClusterStatus => cluster::status(node, &call).await,
         Route::ClusterChange => cluster::change(node, call).await,
         Route::DatabaseList => databases::list(node, &call).await,

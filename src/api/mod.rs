@@ -36,6 +36,7 @@
 mod accept;
 mod admin;
 mod auth;
+mod authorization;
 mod backup;
 mod budget;
 mod cluster;

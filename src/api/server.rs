@@ -233,7 +233,7 @@ impl Server {
             opening: self.opening,
             connections: Connections::new(budget.sockets()),
             budget,
-            streams: Arc::new(Streams::new(self.limits.streams, self.limits.stream_idle)),
+            streams: Arc::new(Streams::new(&self.limits)),
             uploads: Default::default(),
             snapshots: Arc::new(Semaphore::new(SNAPSHOTS)),
             feeds: FeedPermits::default(),

@@ -3,7 +3,6 @@
 //! A line is sent whenever the position moves. Moves are coalesced while a line is in flight, so a slow reader gets
 //! the latest position and never delays the writer.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,8 +11,6 @@ use hyper::StatusCode;
 use serde::Deserialize;
 use tokio::sync::watch;
 
-use super::auth::principal::Principal;
-use super::auth::reauthorize::Reauthorizer;
 use super::forward::writer;
 use super::http::body::read;
 use super::http::connection::ServerStage;
@@ -31,17 +28,16 @@ use crate::transport::readers;
 const HEARTBEAT: Duration = Duration::from_secs(1);
 
 /// `GET /v1/databases/{db}/wake?node=NAME`.
-pub(super) fn wake(node: &Arc<Node>, database: &Database, principal: &Principal) -> ApiResult {
+pub(super) fn wake(node: &Node, database: &Database) -> ApiResult {
     ensure_writer(database)?;
     let mut positions = database.watch();
     positions.mark_changed();
-    let state =
-        (positions, node.stage.clone(), Reauthorizer::new(&node.guard, principal, database));
-    let lines = stream::unfold(state, |(mut positions, mut stage, mut reauthorizer)| async move {
+    let state = (positions, node.stage.clone());
+    let lines = stream::unfold(state, |(mut positions, mut stage)| async move {
         let position = next(&mut positions, &mut stage).await?;
-        reauthorizer.check().ok()?;
+
         let line = Bytes::from(format!("{{\"position\":\"{position}\"}}\n"));
-        Some((line, (positions, stage, reauthorizer)))
+        Some((line, (positions, stage)))
     });
     Ok(reply::stream("application/jsonl", lines.boxed()))
 }

@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::{Add, AddAssign, Sub, SubAssign};
 
-use xxhash_rust::xxh3::xxh3_128;
+use xxhash_rust::xxh3::{Xxh3Default, xxh3_128};
 
 use super::layout::is_system_table;
 use super::value::real_bits;
@@ -100,23 +100,33 @@ impl SubAssign for Digest {
     }
 }
 
-/// The buffer capacity that a hasher retains between rows.
+/// The buffer capacity that a hasher retains between rows. Longer values bypass the buffer.
 const KEPT: usize = 1 << 20;
 
 /// Hashes one row: push the key (if the table is keyed by rowid) and the values, then finish.
 ///
 /// The buffer is kept between rows, so that hashing allocates nothing; one that a huge row needed is
 /// given back.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub struct RowHasher {
+    /// The state after the row's last long value. The buffer holds what follows that value.
+    head: Option<Box<Xxh3Default>>,
     buffer: Vec<u8>,
+
     /// Length of the buffer after the last value that was not NULL.
     significant: usize,
+}
+
+impl fmt::Debug for RowHasher {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RowHasher").finish_non_exhaustive()
+    }
 }
 
 impl RowHasher {
     /// Begins a row; `rowid` is the key of a table that has no usable one.
     pub fn start(&mut self, rowid: Option<i64>) {
+        self.head = None;
         self.buffer.clear();
         self.buffer.shrink_to(KEPT);
         if let Some(rowid) = rowid {
@@ -127,10 +137,23 @@ impl RowHasher {
 
     /// Adds the next value in declared order, generated columns left out.
     pub fn push(&mut self, value: ValueRef<'_>) {
-        encode(&mut self.buffer, value);
+        let bytes = encode_prefix(&mut self.buffer, value);
+        if bytes.len() > KEPT {
+            return self.push_long(bytes);
+        }
+        self.buffer.extend_from_slice(bytes);
         if !value.is_null() {
             self.significant = self.buffer.len();
         }
+    }
+
+    #[cold]
+    fn push_long(&mut self, bytes: &[u8]) {
+        let head = self.head.get_or_insert_default();
+        head.update(&self.buffer);
+        head.update(bytes);
+        self.buffer.clear();
+        self.significant = 0;
     }
 
     #[cfg(test)]
@@ -140,33 +163,36 @@ impl RowHasher {
 
     /// The row's hash.
     pub fn finish(&mut self) -> Digest {
-        Digest(xxh3_128(&self.buffer[..self.significant]))
+        let tail = &self.buffer[..self.significant];
+        let Some(head) = &self.head else { return Digest(xxh3_128(tail)) };
+        let mut whole = head.clone();
+        whole.update(tail);
+        Digest(whole.digest128())
     }
 }
 
 /// The hash encoding of a value: tag, then big-endian bytes; text and blob with a u64 length.
 pub(crate) fn encode(buffer: &mut Vec<u8>, value: ValueRef<'_>) {
-    match value {
-        ValueRef::Null => buffer.push(0),
-        ValueRef::Integer(i) => {
-            buffer.push(1);
-            buffer.extend_from_slice(&i.to_be_bytes());
+    let bytes = encode_prefix(buffer, value);
+    buffer.extend_from_slice(bytes);
+}
+
+/// Encodes a value except for the bytes of a text or a blob, which it returns.
+#[inline]
+fn encode_prefix<'v>(buffer: &mut Vec<u8>, value: ValueRef<'v>) -> &'v [u8] {
+    let (tag, number, bytes): (u8, u64, &[u8]) = match value {
+        ValueRef::Null => {
+            buffer.push(0);
+            return &[];
         }
-        ValueRef::Real(r) => {
-            buffer.push(2);
-            buffer.extend_from_slice(&real_bits(r).to_be_bytes());
-        }
-        ValueRef::Text(t) => {
-            buffer.push(3);
-            buffer.extend_from_slice(&(t.len() as u64).to_be_bytes());
-            buffer.extend_from_slice(t.as_bytes());
-        }
-        ValueRef::Blob(b) => {
-            buffer.push(4);
-            buffer.extend_from_slice(&(b.len() as u64).to_be_bytes());
-            buffer.extend_from_slice(b);
-        }
-    }
+        ValueRef::Integer(i) => (1, i.cast_unsigned(), &[]),
+        ValueRef::Real(r) => (2, real_bits(r), &[]),
+        ValueRef::Text(t) => (3, t.len() as u64, t.as_bytes()),
+        ValueRef::Blob(b) => (4, b.len() as u64, b),
+    };
+    buffer.push(tag);
+    buffer.extend_from_slice(&number.to_be_bytes());
+    bytes
 }
 
 /// What is known of one table's rows.

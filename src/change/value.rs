@@ -90,6 +90,15 @@ impl ValueRef<'_> {
         matches!(self, ValueRef::Null)
     }
 
+    /// The length of a text or a blob, and otherwise 0.
+    pub(crate) fn payload_bytes(&self) -> usize {
+        match self {
+            ValueRef::Text(text) => text.len(),
+            ValueRef::Blob(blob) => blob.len(),
+            ValueRef::Null | ValueRef::Integer(_) | ValueRef::Real(_) => 0,
+        }
+    }
+
     /// The same value, owned.
     pub fn to_owned(self) -> Value {
         match self {

@@ -23,6 +23,7 @@ pub struct Cli {
 
 /// What to do.
 #[derive(Debug, Subcommand)]
+#[expect(clippy::large_enum_variant, reason = "a process has one")]
 pub enum Command {
     /// Shows three nodes at work on real data.
     Demo(arguments::DemoArgs),

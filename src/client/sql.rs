@@ -125,10 +125,13 @@ impl Stream {
         let may_expire = self.baton.is_some();
         let mut ran = self.cursor(sql, args, &mut each).await;
         match &mut ran {
-            Ok(Err(error)) if may_expire && error.code == EXPIRED => match self.in_transaction {
-                true => (error.message, error.hint) = (LOST.into(), Some(LIMITS.into())),
-                false => ran = self.cursor(sql, args, &mut each).await,
-            },
+            // With a baton, the stream goes on, and has only lost a counter.
+            Ok(Err(error)) if may_expire && self.baton.is_none() && error.code == EXPIRED => {
+                match self.in_transaction {
+                    true => (error.message, error.hint) = (LOST.into(), Some(LIMITS.into())),
+                    false => ran = self.cursor(sql, args, &mut each).await,
+                }
+            }
             _ => {}
         }
         // A stream cannot be reused after a failure or an abandoned cursor.

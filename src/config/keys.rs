@@ -152,7 +152,8 @@ declare_keys! {
         [.buffers] key("limits.buffers", Size, Some("256MiB"), "The total memory for large request bodies, results and responses in progress."),
         [.connections] key("limits.connections", Count, Some("4096"), "Open connections."),
         [.streams] key("limits.streams", Count, Some("4096"), "The maximum number of open streams (SQL sessions of clients)."),
-        [.stream_idle] key("limits.idle_stream", Duration, Some("10s"), "How long a stream may be idle."),
+        [.stream_idle IDLE_STREAM] key("limits.idle_stream", Duration, Some("10s"), "How long a stream may be idle in a \
+            transaction. If you set it, it also ends HTTP streams outside a transaction, and none continues after a restart."),
         [.forward_wait FORWARD_WAIT] key("limits.forward_wait", Duration, Some("2s"), "How long a forwarded write waits for a writer to be known, and then for the reader's copy to show it. In a cluster the default is five leases."),
         [.drain] key("limits.drain", Duration, Some("10s"), "At shutdown: how long accepted requests may take. \
             Flushing, publishing and backing up the last writes then get the same time, but at least 5 s."),
@@ -162,16 +163,20 @@ declare_keys! {
         [.response_bytes] key("limits.response", Size, Some("10MiB"), "The largest answer."),
         [.response_rows] key("limits.response_rows", Count, Some("100000"), "The most rows in one answer."),
         [.statement] key("limits.statement", Duration, Some("5s"), "How long a statement may run."),
+        [.statement_memory] key("limits.statement_memory", Size, Some("1GiB"), "How much memory a client's statement may \
+            allocate, including up to 64 MiB for caches and sorts."),
         [.schema_statement] key("limits.schema_statement", Duration, Some("10m"), "How long a schema change may \
             run. It also applies to a transaction that contains one, and to that transaction's later \
             statements."),
         [.idle_transaction] key("limits.idle_transaction", Duration, Some("10s"), "How long a transaction may be idle."),
-        [.contended_idle_transaction] key("limits.contended_idle_transaction", Duration, Some("1s"), "How long a transaction may be idle while others wait for the writer."),
+        [.contended_idle_transaction CONTENDED_IDLE] key("limits.contended_idle_transaction", Duration, Some("1s"), "How long \
+            a transaction may be idle while others wait for the writer. Unless you set it, the transaction may stay idle \
+            until a second before a waiting write would time out."),
         [.total_transaction] key("limits.total_transaction", Duration, Some("30s"), "How long a transaction may last."),
         [.busy_timeout] key("limits.busy_timeout", Duration, Some("5s"), "How long a write waits for the writer."),
         [.commit_bytes] key("limits.commit", Size, Some("4GiB"), "The largest commit."),
         [.queue] key("limits.queue", Count, Some("10000"), "How many writes may wait; one more is refused with `WRITER_BUSY`."),
-    } with { buffers: http.buffers.clone() }
+    } with { buffers: http.buffers.clone(), ..engine::Limits::default() }
 
     fn template(read) -> Template {
         [.limit] key("limits.databases", Count, Some("10000"), "How many databases may be created at run time, in the whole cluster."),

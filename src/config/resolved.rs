@@ -293,7 +293,9 @@ pub(super) fn resolve(written: RawConfig, problems: &mut Vec<Error>) -> Config {
     let token_file = written.secret_file(keys::NODE_TOKEN);
     let peers = Peers::with_token_file(token.map(String::from), token_file, read.get(keys::TLS_CA));
     let http = keys::http_limits(&mut read);
-    let limits = Limits { engine: keys::engine_limits(&mut read, &http), http };
+    let mut limits = Limits { engine: keys::engine_limits(&mut read, &http), http };
+    limits.http.explicit_stream_idle = written.is_explicit(keys::IDLE_STREAM);
+    limits.engine.explicit_contended_idle = written.is_explicit(keys::CONTENDED_IDLE);
     read.data_dir = &node.data_dir;
     let mut databases = Vec::new();
     for name in written.databases() {

@@ -215,12 +215,17 @@ pub struct WritersOptions {
 pub struct Limits {
     /// A statement may run this long.
     pub statement: Duration,
+    /// Bytes that a client's statement may allocate.
+    pub statement_memory: usize,
     /// Schema steps and imports may run this long.
     pub schema_statement: Duration,
     /// A transaction may be idle this long.
     pub idle_transaction: Duration,
     /// … and this long while others wait for the writer.
     pub contended_idle_transaction: Duration,
+    /// Whether you have chosen that time yourself, which any other value than the default implies. If not, it is only the
+    /// minimum: the transaction may be idle until a second before a waiting write would time out.
+    pub explicit_contended_idle: bool,
     /// A transaction may last this long.
     pub total_transaction: Duration,
     /// How long a write waits for the writer.
@@ -237,7 +242,13 @@ pub struct Limits {
     pub queue: usize,
 }
 
+const DEFAULT_CONTENDED_IDLE: Duration = Duration::from_secs(1);
+
 impl Limits {
+    pub(crate) fn has_explicit_contended_idle(&self) -> bool {
+        self.explicit_contended_idle || self.contended_idle_transaction != DEFAULT_CONTENDED_IDLE
+    }
+
     /// Room for the rows of one answer.
     pub(crate) fn room(&self) -> ResultQuota {
         self.room_for(usize::MAX)
@@ -255,7 +266,9 @@ impl Default for Limits {
             statement: Duration::from_secs(5),
             schema_statement: Duration::from_secs(600),
             idle_transaction: Duration::from_secs(10),
-            contended_idle_transaction: Duration::from_secs(1),
+            contended_idle_transaction: DEFAULT_CONTENDED_IDLE,
+            explicit_contended_idle: false,
+            statement_memory: 1 << 30,
             total_transaction: Duration::from_secs(30),
             busy_timeout: Duration::from_secs(5),
             response_bytes: 10 << 20,
@@ -320,7 +333,7 @@ pub struct DatabaseOptions {
     pub transactions: TransactionMode,
     /// Whether a new session enforces foreign keys.
     pub foreign_keys: bool,
-    /// Whether you have chosen `foreign_keys` yourself. If not, a DROP TABLE outside a transaction may change rows of
+    /// Whether you have chosen `foreign_keys` yourself. If not, a DROP TABLE outside a transaction changes rows of
     /// other tables only after the session has run `PRAGMA foreign_keys = ON`.
     pub explicit_foreign_keys: bool,
     /// Under `memory`: how long a commit may wait for its sync.

@@ -2,7 +2,8 @@
 //!
 //! | module | functions |
 //! | --- | --- |
-//! | [`strings`] | `REGEXP`, padding, repeating and reversing |
+//! | [`regexp`] | `REGEXP` |
+//! | [`strings`] | padding, repeating and reversing |
 //! | [`hashes`] | MD5, the SHA family, Base64 |
 //! | [`uuid`] | UUIDs and `rand()`, from the statement's own time and seed |
 //! | [`numbers`] | `cot`, `bitxor`, and aggregates |
@@ -16,7 +17,9 @@
 mod call;
 mod django;
 mod hashes;
+pub(crate) mod memory;
 mod numbers;
+mod regexp;
 mod series;
 mod strings;
 #[cfg(test)]
@@ -29,7 +32,8 @@ use rusqlite::{Connection, Result};
 use self::call::PURE;
 
 pub(crate) fn install(connection: &Connection) -> Result<()> {
-    for &(name, arguments, body) in [strings::ALL, hashes::ALL, numbers::ALL].into_iter().flatten()
+    for &(name, arguments, body) in
+        [regexp::ALL, strings::ALL, hashes::ALL, numbers::ALL].into_iter().flatten()
     {
         connection.create_scalar_function(name, arguments, PURE, move |call| {
             let has_null = (0..call.len()).any(|i| call.get_raw(i) == ValueRef::Null);

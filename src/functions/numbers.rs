@@ -5,6 +5,7 @@ use rusqlite::types::{Value, ValueRef};
 use rusqlite::{Connection, Result};
 
 use super::call::{PURE, Scalar, integer, real};
+use super::memory::Charge;
 
 pub(super) const ALL: &[Scalar] = &[
     ("cot", 1, |call| Ok((1.0 / real(call, 0)?.tan()).into())),
@@ -89,19 +90,20 @@ impl Aggregate<Option<i64>, Option<i64>> for Bitwise {
 
 struct AnyValue;
 
-impl Aggregate<Value, Value> for AnyValue {
-    fn init(&self, _: &mut Context<'_>) -> Result<Value> {
-        Ok(Value::Null)
+impl Aggregate<(Value, Charge), Value> for AnyValue {
+    fn init(&self, _: &mut Context<'_>) -> Result<(Value, Charge)> {
+        Ok((Value::Null, Charge::default()))
     }
 
-    fn step(&self, call: &mut Context<'_>, first: &mut Value) -> Result<()> {
+    fn step(&self, call: &mut Context<'_>, (first, charge): &mut (Value, Charge)) -> Result<()> {
         if *first == Value::Null {
+            *charge = Charge::of(call.get_raw(0).as_bytes().map_or(0, <[u8]>::len))?;
             *first = call.get(0)?;
         }
         Ok(())
     }
 
-    fn finalize(&self, _: &mut Context<'_>, first: Option<Value>) -> Result<Value> {
-        Ok(first.unwrap_or(Value::Null))
+    fn finalize(&self, _: &mut Context<'_>, first: Option<(Value, Charge)>) -> Result<Value> {
+        Ok(first.map_or(Value::Null, |(value, _)| value))
     }
 }

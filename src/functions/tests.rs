@@ -37,6 +37,8 @@ fn text_is_matched_and_padded_by_characters() {
     check(
         r"'Ünï 42' REGEXP '^\w{3} \d+$' => 1
         'abc' REGEXP 'B' => 0
+        'Ünï' REGEXP '^\w{3,100}$' => 1
+        regexpi('^[\w.+-]{1,64}@[\w-]{1,63}\.\w{2,24}$', 'ada@example.org') => 1
         regexpi('Ä', 'bär') => 1
         1234 REGEXP '^12' => 1
         NULL REGEXP 'a' => NULL

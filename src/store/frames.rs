@@ -50,3 +50,16 @@ pub(crate) fn rows(commits: &[Commit]) -> Vec<&[Commit]> {
     }
     rows
 }
+
+/// Samples a large body, because compressing a photo or an archive in vain would take its size in memory once more.
+pub(crate) fn may_compress_well(bytes: &[u8]) -> bool {
+    const LARGE: usize = 8 << 20;
+    const SAMPLES: usize = 16;
+    const SAMPLE_BYTES: usize = 64 << 10;
+    let shrinks = |stretch: &[u8]| {
+        let sample = &stretch[..SAMPLE_BYTES];
+        zstd::bulk::compress(sample, 1).is_ok_and(|packed| packed.len() < SAMPLE_BYTES / 10 * 9)
+    };
+    bytes.len() < LARGE
+        || bytes.chunks_exact(bytes.len() / SAMPLES).filter(|it| shrinks(it)).count() > 1
+}

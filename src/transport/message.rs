@@ -19,6 +19,7 @@ use crate::change::member::{Contact, MemberId, NodeView, Promise};
 use crate::change::{Chain, Epoch, Version};
 use crate::codes;
 use crate::error::{Error, Result};
+use crate::store::frames::may_compress_well;
 
 const PROTOCOL: u8 = 1;
 const HEADER: usize = 10;
@@ -181,7 +182,7 @@ pub(crate) fn encode_for_queue(message: &impl Serialize, inner: usize) -> Bytes 
 }
 
 fn compress(plain: Vec<u8>) -> Bytes {
-    let packed = (plain.len() >= HEADER + COMPRESS_FROM)
+    let packed = (plain.len() >= HEADER + COMPRESS_FROM && may_compress_well(&plain))
         .then(|| zstd::bulk::compress(&plain[HEADER..], 1).ok());
     match packed.flatten() {
         Some(packed) => with_header([&plain[..HEADER], &packed].concat(), true),

@@ -142,7 +142,9 @@ def test_silent_servers_are_left(scene, source, target):
 def test_a_server_that_works_on_a_long_statement_is_not_silent(scene, engine):
     a, b = scene.database("sqlite", TABLE, ROW), scene.database(engine, TABLE)
     if engine == "postgres":
-        b.sql("CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(22); RETURN NEW; END'")
+        b.sql(
+            "CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(22); RETURN NEW; END'"
+        )
     action = "EXECUTE FUNCTION slow()" if engine == "postgres" else "DO sleep(22)"
     b.sql(f"CREATE TRIGGER slow BEFORE INSERT ON t FOR EACH ROW {action}")
     scene.run("sync", a, b)

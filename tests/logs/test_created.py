@@ -31,7 +31,8 @@ def test_types_and_names_across_engines(scene, engine):
         """CREATE TABLE t (id int PRIMARY KEY, tiny tinyint, small smallint unsigned, big int unsigned,
             huge bigint unsigned, state enum('on', 'off'), CONSTRAINT one_tiny UNIQUE (tiny),
             CONSTRAINT same UNIQUE (big), CONSTRAINT is_small CHECK (small < 9))""",
-        "CREATE TABLE u (id int PRIMARY KEY, t int, UNIQUE same (t), CONSTRAINT link FOREIGN KEY (t) REFERENCES t (id))",
+        "CREATE TABLE u (id int PRIMARY KEY, t int, UNIQUE same (t), "
+        "CONSTRAINT link FOREIGN KEY (t) REFERENCES t (id))",
         "INSERT INTO t VALUES (1, -128, 8, 4294967295, 18446744073709551615, 'on')",
     )
     b = scene.database("postgres")
@@ -97,7 +98,9 @@ def test_the_cut_over_lists_what_was_left_behind(scene, engine):
 
 
 def test_a_default_that_mariadb_cannot_print_is_named(scene):
-    a = scene.database("mariadb", "CREATE TABLE t (id int PRIMARY KEY, face char(2) DEFAULT '😀', raw binary(2) DEFAULT x'ff00')")
+    a = scene.database(
+        "mariadb", "CREATE TABLE t (id int PRIMARY KEY, face char(2) DEFAULT '😀', raw binary(2) DEFAULT x'ff00')"
+    )
     notes = scene.run("sync", a, scene.database("mariadb"), "--create").stderr
     assert "the DEFAULT of face" in notes and "the DEFAULT of raw" in notes
 
@@ -126,7 +129,9 @@ def test_another_postgres_gets_special_indexes_and_operators(scene):
 
 @each(*MYSQLS)
 def test_another_mysql_gets_full_text_and_prefix_indexes(scene, engine):
-    a = scene.database(engine, "CREATE TABLE t (id int PRIMARY KEY, body text, FULLTEXT words (body), KEY head (body(5)))")
+    a = scene.database(
+        engine, "CREATE TABLE t (id int PRIMARY KEY, body text, FULLTEXT words (body), KEY head (body(5)))"
+    )
     b = scene.database(engine)
     assert "not carried over" not in scene.run("sync", a, b, "--create").stderr
     assert printed_schema(b, "t") == printed_schema(a, "t")

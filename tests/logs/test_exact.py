@@ -127,7 +127,9 @@ def printed_schema(database, table):
     if database.engine == "postgres":
         return [row for query in POSTGRES_SCHEMA for row in database.sql(query.format(table))]
     if database.engine == "sqlite":
-        return database.sql(f"SELECT replace(sql, '\"', '') FROM sqlite_master WHERE tbl_name = '{table}' ORDER BY name")
+        return database.sql(
+            f"SELECT replace(sql, '\"', '') FROM sqlite_master WHERE tbl_name = '{table}' ORDER BY name"
+        )
     text = re.sub(r" AUTO_INCREMENT=\d+", "", database.sql(f"SHOW CREATE TABLE {table}")[0][1])
     return sorted(line.strip(" ,") for line in text.split("\n"))
 

@@ -88,7 +88,11 @@ def test_a_partial_copy_has_its_constraints_from_the_start(scene, option):
 @catches("log-violators", symptom="is held")
 def test_loaded_orphans_are_held_and_the_other_rows_stay(scene, target):
     toys = "CREATE TABLE toys (id int PRIMARY KEY, pet int, FOREIGN KEY (pet) REFERENCES pets (id))"
-    orphans = ("SET foreign_key_checks = 0", "INSERT INTO pets VALUES (20, 99)", "INSERT INTO toys VALUES (1, 20), (2, 1)")
+    orphans = (
+        "SET foreign_key_checks = 0",
+        "INSERT INTO pets VALUES (20, 99)",
+        "INSERT INTO toys VALUES (1, 20), (2, 1)",
+    )
     a, b = scene.database("mariadb", *SCHEMA, toys, *orphans), scene.database(target)
     sync = scene.follow(a, b, "--create", environment={"SYNCLINE_LOAD_BARE": "1"})
     sync.wait_for('"following"')

@@ -41,7 +41,11 @@ class Handler(BaseHTTPRequestHandler):
 
     def answer(self, status, body=b"", modified=0):
         self.send_response(status)
-        for header in ("Content-Length", len(body)), ("ETag", '"1"'), ("Last-Modified", self.date_time_string(modified)):
+        for header in (
+            ("Content-Length", len(body)),
+            ("ETag", '"1"'),
+            ("Last-Modified", self.date_time_string(modified)),
+        ):
             self.send_header(*header)
         self.end_headers()
         if self.command != "HEAD":

@@ -1,4 +1,4 @@
-"""`syncline run` on a container platform: deploys, a sick store, small volumes, and applications that replace their file."""
+"""`syncline run` on a container platform: deploys, a sick store, small volumes, and replaced files."""
 
 import json
 import os
@@ -90,7 +90,7 @@ def test_a_small_file_that_is_copied_over_the_database_is_noticed(scene):
     machine.run(INSERT)
     copy_and_write = """
 import shutil
-db.executescript("VACUUM INTO 'saved.db'; INSERT INTO t SELECT zeroblob(999) FROM json_each('[1, 2, 3, 4, 5, 6, 7, 8]')")
+db.executescript("VACUUM INTO 'saved.db'; INSERT INTO t SELECT zeroblob(999) FROM json_each('[1,2,3,4,5,6,7,8]')")
 close(db)
 shutil.copyfile("saved.db", "app.db")
 connect().execute("INSERT INTO t VALUES (1)")
@@ -228,7 +228,9 @@ def test_a_point_in_time_is_refused_if_the_stores_clock_is_slow(scene):
 
 def test_an_empty_start_needs_a_location_that_is_no_mistake(scene):
     Machine(scene).run(INSERT)
-    for number, name in enumerate(["ltx/0/01-01.ltx", "generations/0123456789abcdef/snapshots/0.snapshot.lz4", "notes.txt"]):
+    for number, name in enumerate(
+        ["ltx/0/01-01.ltx", "generations/0123456789abcdef/snapshots/0.snapshot.lz4", "notes.txt"]
+    ):
         (scene.folder / f"other{number}" / name).parent.mkdir(parents=True)
         (scene.folder / f"other{number}" / name).touch()
     locations = {"other0": "Litestream", "other1": "Litestream", "backup/app": "one folder above"}
@@ -344,7 +346,9 @@ def test_text_that_is_not_utf8_comes_back(scene):
 
 def test_a_strict_table_with_such_text_comes_back(scene):
     machine = Machine(scene)
-    machine.run("CREATE TABLE v (a TEXT) STRICT", "CREATE INDEX i ON v (a)", "INSERT INTO v VALUES (CAST(x'c3' AS TEXT))")
+    machine.run(
+        "CREATE TABLE v (a TEXT) STRICT", "CREATE INDEX i ON v (a)", "INSERT INTO v VALUES (CAST(x'c3' AS TEXT))"
+    )
     questions = "SELECT typeof(a), hex(a) FROM v", "SELECT sql FROM sqlite_master", "PRAGMA integrity_check"
     before = machine.run(*questions)
     machine.wipe()
@@ -402,6 +406,7 @@ for _ in wanted:
 def test_a_shells_child_gets_the_supervisors_time(scene):
     machine = Machine(scene)
     machine.run()
+    del machine.environment["SYNCLINE__LIMITS__DRAIN"]
     slow = """
 import signal
 signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])

@@ -129,7 +129,7 @@ def test_a_wiped_mirror_that_has_taken_its_followers_copy_goes_on_with_its_file(
     away = scene.source.rename(scene.folder / "away.db")
     mirror.start()
     scene.wait_for_follower(follower, mirror)
-    assert "nothing mirrors" in scene.command("status", mirror.admin_url, exits=1)
+    scene.wait_until("it is a finding", lambda: "nothing mirrors" in scene.command("status", mirror.admin_url, exits=1))
     away.rename(scene.source)
 
     scene.command("promote", mirror.admin_url, "--accept-loss")

@@ -80,7 +80,9 @@ class Platform:
 
     def started(self, container):
         assert container.has_started(), container.process.stderr.read()
-        assert self.promised <= set(container.rows), f"{self.promised - set(container.rows)} were promised, and are lost"
+        assert self.promised <= set(container.rows), (
+            f"{self.promised - set(container.rows)} were promised, and are lost"
+        )
         return container
 
     def make_store_sick(self, seconds):

@@ -163,6 +163,20 @@ async def test_cancelling_a_call_before_its_turn_does_not_affect_the_transaction
         assert await values(client) == [1]
 
 
+@pytest.mark.parametrize("first", ["SELECT 1", "INSERT INTO t VALUES (1)"], ids=["read", "transaction"])
+async def test_a_cancelled_query_stops_at_the_node(node, first):
+    endless = "WITH RECURSIVE n (i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n"
+    async with connected(node.url) as client:
+        await client.execute("SELECT syncline_time_limit('10m')")
+        await client.execute(first)
+        task = asyncio.create_task(client.execute(endless))
+        await asyncio.sleep(0.3)
+        await cancel(task)
+        await client.rollback()
+        assert await asyncio.wait_for(values(client), PATIENCE) == []
+    assert await values_once_unlocked(node) == []
+
+
 async def test_a_connection_that_is_collected_frees_the_writer(node):
     await (await syncline.aio.connect(node.url)).execute("INSERT INTO t VALUES (1)")
     assert await values_once_unlocked(node) == []

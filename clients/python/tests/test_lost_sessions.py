@@ -65,9 +65,9 @@ def test_foreign_keys_are_restored_as_explicit_only_if_they_were(db, impatient_n
     db.execute("PRAGMA foreign_keys")
     db.executescript("BEGIN; PRAGMA foreign_keys = OFF; SELECT 'PRAGMA foreign_keys = ON'; COMMIT")
     impatient_node.restart()
-    with pytest.raises(syncline.OperationalError) as raised:
-        db.execute("DROP TABLE parent")
-    assert raised.value.code == "DROP_REFUSED"
+    db.execute("DROP TABLE parent")
+    assert value(db, "SELECT count(*) FROM child") == 1
+    db.executescript("CREATE TABLE parent (id INTEGER PRIMARY KEY); INSERT INTO parent VALUES (1)")
 
     db.execute("PRAGMA foreign_keys = ON")
     impatient_node.restart()

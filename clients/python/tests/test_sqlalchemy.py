@@ -89,10 +89,9 @@ def test_the_pool_gets_no_connection_with_foreign_keys_off(engine):
 def test_a_rebuild_does_not_turn_foreign_keys_on_explicitly(engine, db):
     with engine.begin() as connection:
         rebuild_parent(connection)
-    with pytest.raises(sa.exc.OperationalError) as raised, engine.begin() as connection:
+    with engine.begin() as connection:
         connection.exec_driver_sql("DROP TABLE parent")
-    assert raised.value.orig.code == "DROP_REFUSED"
-    assert_rebuilt_with_children(db)
+    assert db.execute("SELECT * FROM child").fetchall() == [(1,)]
 
 
 def test_a_rebuild_that_would_cascade_is_refused(engine, url, db):

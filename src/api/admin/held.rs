@@ -86,7 +86,7 @@ async fn wait_for_change(node: &Node, database: &Database, call: &ApiRequest) ->
         () = tokio::time::sleep(wait) => {}
         _ = stage.wait_for(|stage| *stage != ServerStage::Serving) => {}
     }
-    node.guard.reauthenticate(&call.principal).map(drop)
+    Ok(())
 }
 
 fn put_fields(json: &mut JsonWriter, ListedEntry { held, writer, tables, .. }: &ListedEntry) {

@@ -6,7 +6,6 @@
 //! | [`tokens`], [`jwt`] | verify a token against a file of hashes, or by its signature |
 //! | [`token_file`] | edits that file for `syncline token` |
 //! | [`principal`], [`grants`] | hold a caller's identity and its scopes on each database |
-//! | [`reauthorize`] | rechecks the token during a long-running response |
 //! | [`failures`] | limits the rate of failed logins and of audited denials |
 //! | [`audit`], [`audit_file`] | record logins, denials and operators' decisions |
 //!
@@ -19,6 +18,5 @@ pub(super) mod grants;
 pub(super) mod guard;
 pub(super) mod jwt;
 pub(super) mod principal;
-pub(super) mod reauthorize;
 pub(super) mod token_file;
 pub(super) mod tokens;

@@ -107,6 +107,15 @@ impl Principal {
         &self.account.name
     }
 
+    /// Bytes that stay the same across this caller's requests.
+    pub fn identity(&self) -> Vec<u8> {
+        match &self.account.identity {
+            Identity::Anyone => vec![0],
+            Identity::Token(hash) => [&[1], &hash[..]].concat(),
+            Identity::Subject(name) => [&[2], name.as_bytes()].concat(),
+        }
+    }
+
     pub fn token(&self) -> Option<&str> {
         self.authorization.as_ref()?.to_str().ok()?.strip_prefix("Bearer ")
     }
@@ -181,11 +190,7 @@ pub(crate) struct SqlCaller {
 
 impl Caller for SqlCaller {
     fn identity(&self) -> Vec<u8> {
-        match &self.principal.account.identity {
-            Identity::Anyone => vec![0],
-            Identity::Token(hash) => [&[1], &hash[..]].concat(),
-            Identity::Subject(name) => [&[2], name.as_bytes()].concat(),
-        }
+        self.principal.identity()
     }
 
     fn changed_schema(&self) {

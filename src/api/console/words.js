@@ -80,7 +80,7 @@ const TITLES = {
   "disk-low": "No space left", "node-away": "A node is missing",
   "writes-failing": "Every write fails", "history-refused": "A node has a conflicting history",
   held: "Writes are held", "rule-unmatched": "A merge rule has no column", "writer-expired": "A writer has expired",
-  "rules-differ": "The writers' merge rules differ",
+  "rules-differ": "The writers' merge rules differ", orphans: "Rows have no parent",
   "source-written": "An application still writes at a former mirror",
   "no-tables": "The application's file has no table", "rows-vanished": "The application's file has lost most rows",
   "wal-grows": "The application's WAL grows", "source-differs": "A recount of the application's file differs",

@@ -14,7 +14,7 @@ use super::encode::{ChangeEncoder, begin_commit};
 use super::placed::{ensure_serves, resume_elsewhere};
 use super::schema::FeedSchema;
 use super::{CHUNK_BYTES, TableFilter, body};
-use crate::api::auth::reauthorize::Reauthorizer;
+
 use crate::api::http::handler::ApiRequest;
 use crate::api::http::params::{flag, query};
 use crate::api::http::reply::{self, ApiResult};
@@ -71,13 +71,23 @@ async fn subscribe(
         progress: None,
         until,
         moved,
-        reauthorizer: Reauthorizer::new(&node.guard, &call.principal, database),
     };
     // An error before the first chunk can still be a status.
     let (feed, first) = feed.read_next().await?;
     let first = stream::iter(first?.filter(|chunk| !chunk.is_empty()));
-    let rest = stream::unfold(Some(feed), async |feed| feed?.next().await);
+    let (progress, sent) = watch::channel(feed.sent());
+    let rest = stream::unfold((Some(feed), progress), async |(feed, progress)| {
+        let (chunk, feed) = feed?.next().await?;
+        if let Some(feed) = &feed {
+            progress.send_replace(feed.sent());
+        }
+        Some((chunk, (feed, progress)))
+    });
     let mut response = reply::stream(form.kind(), body(first.chain(rest), node.stage.clone()));
+    reply::set_error_chunk(&mut response, move |error| {
+        let (at, broken) = *sent.borrow();
+        form.error_line(error, at, broken)
+    });
     tables.report_unknown(&known_tables, response.headers_mut());
     Ok(response)
 }
@@ -148,14 +158,18 @@ struct Subscription {
     /// Where it ends, if it does not follow.
     until: Option<Version>,
     moved: watch::Receiver<Position>,
-    reauthorizer: Reauthorizer,
 }
 
 impl Subscription {
+    /// The last complete commit, and whether a part of the next one follows it.
+    fn sent(&self) -> (Position, bool) {
+        (self.at, self.changes.written > 0)
+    }
+
     /// Waits for the next chunk. Returns it with the subscription, if that goes on; `None` at the end.
     async fn next(mut self) -> Option<(Bytes, Option<Subscription>)> {
         loop {
-            let (at, broken) = (self.at, self.changes.written > 0);
+            let (at, broken) = self.sent();
             let (feed, read) = self.read_next().await.ok()?;
             self = feed;
             let next = match read {
@@ -164,7 +178,7 @@ impl Subscription {
                 Ok(None) if self.until.is_some() => return None,
                 Ok(None) => match self.wait_for_commit().await {
                     Ok(true) => continue,
-                    Ok(false) => self.reauthorizer.check().map(|()| self.heartbeat()),
+                    Ok(false) => Ok(self.heartbeat()),
                     Err(error) => Err(error),
                 },
                 // A copy that was dropped or moved fails to read, and that error does not say why.
@@ -206,7 +220,6 @@ impl Subscription {
 
     /// The next chunk, which may be empty; `None` if no commit follows. Blocks on storage.
     fn read(&mut self) -> Result<Option<Bytes>> {
-        self.reauthorizer.check()?;
         let mut commits = self.database.changes_after(self.at, CHUNK_BYTES)?;
         commits.retain(|commit| self.until.is_none_or(|until| commit.version() <= until));
         if commits.is_empty() {

@@ -20,7 +20,7 @@ use tokio::sync::mpsc;
 use super::encode::row;
 use super::schema::FeedSchema;
 use super::{CHUNK_BYTES, TableFilter, body};
-use crate::api::auth::reauthorize::Reauthorizer;
+
 use crate::api::http::handler::{ApiRequest, blocking, client_gone};
 use crate::api::http::reply::{self, ApiResult};
 use crate::api::node::Node;
@@ -39,14 +39,14 @@ pub(in crate::api) async fn snapshot(
     database.shared().ensure_source_is_loaded()?;
     let permit = node.snapshot_permit()?;
     let (sender, mut chunks) = mpsc::channel(QUEUED_CHUNKS);
-    let mut reauthorizer = Reauthorizer::new(&node.guard, &call.principal, database);
+
     let requested = TableFilter::of(&call.head.uri);
     let known_tables =
         if requested.wants_all() { Vec::new() } else { table_names(database.clone()).await? };
     let (database, tables) = (database.clone(), requested.clone());
     let sent = tokio::spawn(blocking(move || {
         let _turn = permit;
-        send(&database, &tables, &mut reauthorizer, &sender)
+        send(&database, &tables, &sender)
     }));
     // An error before the first chunk can still be a status.
     let Some(first) = chunks.recv().await else {
@@ -67,18 +67,13 @@ async fn table_names(database: Database) -> Result<Vec<String>> {
     Ok(objects.into_iter().map(|object| object.table).collect())
 }
 
-fn send(
-    database: &Database,
-    tables: &TableFilter,
-    reauthorizer: &mut Reauthorizer,
-    sender: &mpsc::Sender<Bytes>,
-) -> Result<()> {
+fn send(database: &Database, tables: &TableFilter, sender: &mpsc::Sender<Bytes>) -> Result<()> {
     let mut schema = FeedSchema::new(&[]);
     let mut buffer = Vec::new();
     let flush = |buffer: Vec<u8>| sender.blocking_send(buffer.into()).map_err(|_| client_gone());
     let position = database.snapshot(&mut |item| {
         write(item, &mut schema, tables, &mut buffer);
-        reauthorizer.check()?;
+
         if buffer.len() < CHUNK_BYTES { Ok(()) } else { flush(std::mem::take(&mut buffer)) }
     })?;
     let last = json!({"type": "position", "position": position.to_string()});

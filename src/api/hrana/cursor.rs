@@ -9,7 +9,7 @@
 //! {"type": "step_end", "affected_row_count": 0, "last_insert_rowid": null}
 //! {"type": "step_error", "step": 1, "error": {…}}          perhaps after rows; a skipped step has no line
 //! {"type": "error", "error": {…}}                          nothing of the batch ran, or no more of it
-//! {"type": "replication_index", "replication_index": null}
+//! {"type": "replication_index", "replication_index": null}   except for Node.js
 //! ```
 //!
 //! The Rust and Python SDKs send every statement this way. A local read-only batch is streamed while it runs
@@ -34,21 +34,23 @@ use tokio::sync::mpsc;
 
 use super::base_url::base_url;
 use super::json::Json;
-use super::lines::CursorLines;
+use super::lines::{CursorLines, last_line};
 use super::pipeline::{self, PipelineStream, belongs_to_writer, describe};
 use super::program::batch;
 use super::relayed::{self, or_null};
 use super::request::{self, Text, from_json};
-use super::stream::StreamHolder;
+use super::stream::{NextTurn, StreamHolder};
 use super::streamed_batch::{BatchStart, Running, begin};
-use crate::api::http::body::read;
+use super::surrogates::read_sql;
+
 use crate::api::http::handler::ApiRequest;
 use crate::api::http::headers;
 use crate::api::http::reply::{self, ApiResult, Response};
 use crate::api::node::Node;
 use crate::codes;
-use crate::engine::{Database, Outcome};
+use crate::engine::{Database, Outcome, Program};
 use crate::error::{Error, Result};
+use crate::store::sqlite::text::StatementKind;
 
 const LINES: &str = "application/x-ndjson";
 
@@ -76,23 +78,30 @@ pub(in crate::api) async fn answer(
     call: ApiRequest,
 ) -> ApiResult {
     let ApiRequest { head, body, principal, connection } = call;
-    let body = read(&node.limits, &head.headers, body, node.limits.body).await?;
+    let body = read_sql(node, &head.headers, body).await?;
     pipeline::ensure_within_share(node, database, &connection, &body.bytes)?;
     let options = headers::options(&head.headers)?;
     let cursor: CursorBody<'_> = from_json(&body.bytes)?;
     let mut open =
-        match PipelineStream::of(node, database, &principal, cursor.baton.as_ref(), false) {
+        match PipelineStream::of(node, database, &principal, cursor.baton.as_ref(), false).await {
             Err(error) if pipeline::is_lost(&head, &error) => {
-                return as_lines(node, pipeline::closed(1, &error));
+                return as_lines(node, &head, pipeline::closed(1, &error));
             }
             open => open?,
         };
     open.stream().take_headers(&head.headers)?;
+    open.stream().note_options(&options);
+    let mut next_turn = None;
     let begun = if belongs_to_writer(database, &options, open.stream()) {
         BatchStart::NeedsWriter(open)
     } else {
         match batch(Some(cursor.batch), &open.stream().texts) {
-            Ok(program) => begin(node, database, open, program, options).await,
+            Ok(program) => {
+                if leaves_session_unchanged(&program) {
+                    next_turn = open.stream().next_turn();
+                }
+                begin(node, database, open, program, options).await
+            }
             Err(error) => BatchStart::Finished(open, Vec::new(), Err(error)),
         }
     };
@@ -100,14 +109,23 @@ pub(in crate::api) async fn answer(
     match begun {
         BatchStart::Finished(open, early, ran) => return buffered(&context, open, &early, ran),
         BatchStart::Streaming(first, rest, running) => {
-            return Ok(streamed(&context, first, rest, running));
+            return Ok(streamed(&context, first, rest, running, next_turn));
         }
         // The pipeline takes the stream again: nothing has run.
         BatchStart::NeedsWriter(open) => open.release(false),
     }
     let response =
         pipeline::run(node, database, &head, &as_pipeline(&body.bytes)?, &principal).await?;
-    as_lines(node, response)
+    as_lines(node, &head, response)
+}
+
+/// A streamed response sends its baton first. That baton can describe the session only if the batch cannot change it.
+fn leaves_session_unchanged(program: &Program) -> bool {
+    program.steps.iter().all(|step| {
+        let sql = &step.statement.sql;
+        StatementKind::of(sql) == StatementKind::Query
+            && !sql.to_ascii_lowercase().contains("syncline_")
+    })
 }
 
 struct CursorContext<'a> {
@@ -125,11 +143,11 @@ fn buffered(
 ) -> ApiResult {
     let limit = context.database.options().limits.response_bytes;
     let receipt = ran.as_ref().ok().and_then(|outcome| outcome.receipt);
-    let mut lines = context.first_line(open.keep(context.node).as_deref());
+    let mut lines = context.first_line(open.keep(context.node, context.database).as_deref());
     lines.json.is_plain = headers::wants_plain_values(&context.head.headers)?;
     early.iter().for_each(|chunk| lines.json.bytes.extend_from_slice(chunk));
     let ran = lines.outcome(ran, limit);
-    lines.tail(ran.err().as_ref());
+    lines.tail(ran.err().as_ref(), last_line(&context.head.headers));
     let bytes = lines.json.finish(receipt.is_some())?;
     let mut response = reply::full(StatusCode::OK, LINES, bytes);
     describe(&mut response, context.database, receipt);
@@ -142,9 +160,10 @@ fn streamed(
     first: Bytes,
     chunks: mpsc::Receiver<Bytes>,
     running: Running<PipelineStream>,
+    next_turn: Option<NextTurn>,
 ) -> Response {
     let place = context.node.streams.reserve();
-    let lines = context.first_line(Some(&place.baton()));
+    let lines = context.first_line(Some(&place.baton(next_turn, context.database)));
     let begun = stream::iter([Bytes::from(lines.json.bytes), first]);
     let rest = stream::unfold(chunks, |mut chunks| async {
         chunks.recv().await.map(|chunk| (chunk, chunks))
@@ -156,13 +175,19 @@ fn streamed(
         place.fill(open.into_stream());
         ran.err()
     });
+    let last_line = last_line(&context.head.headers);
     let end = async move {
         let mut lines = CursorLines::default();
         let closing = |_| Some(Error::unavailable(codes::CLOSING, "this node is shutting down"));
-        lines.tail(ended.await.unwrap_or_else(closing).as_ref());
+        lines.tail(ended.await.unwrap_or_else(closing).as_ref(), last_line);
         Bytes::from(lines.json.bytes)
     };
     let mut response = reply::stream(LINES, begun.chain(rest).chain(end.into_stream()).boxed());
+    reply::set_error_chunk(&mut response, move |error| {
+        let mut lines = CursorLines::default();
+        lines.tail(Some(error), last_line);
+        lines.json.bytes.into()
+    });
     describe(&mut response, context.database, None);
     response
 }
@@ -185,9 +210,9 @@ fn as_pipeline(body: &[u8]) -> Result<Vec<u8>> {
     Ok(json.bytes)
 }
 
-fn as_lines(node: &Node, response: Response) -> ApiResult {
+fn as_lines(node: &Node, request: &Parts, response: Response) -> ApiResult {
     relayed::rewrite(response, |bytes, head| {
         head.headers.insert(CONTENT_TYPE, HeaderValue::from_static(LINES));
-        relayed::lines(bytes, &node.limits.buffers)
+        relayed::lines(bytes, last_line(&request.headers), &node.limits.buffers)
     })
 }

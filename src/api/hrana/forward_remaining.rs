@@ -25,6 +25,7 @@ use crate::codes;
 use crate::engine::{Database, StreamState};
 use crate::error::{Error, Result};
 use crate::net::forward::{NodeResponse, outcome_unknown, was_not_started};
+use crate::store::sqlite::lost_counter;
 
 /// How long to wait for a wake-up before polling: the wake stream may be broken, as after the writer's restart.
 const WAKE_GRACE: Duration = Duration::from_millis(20);
@@ -58,6 +59,8 @@ struct WriterPipeline<'a> {
     remembered: Option<StreamState>,
     /// Set when the writer keeps the stream.
     session: Option<Box<RawValue>>,
+    #[serde(default)]
+    is_autocommit: bool,
     /// The stored SQL of a stream that is handed back.
     #[serde(default)]
     stored: Vec<(i32, String)>,
@@ -118,23 +121,34 @@ impl RemainingRequests<'_> {
         try_writers(self.database, self.wait(), attempt).await.map(Some)
     }
 
-    /// A writer of version 0.3.0 would ignore some settings of a local stream. If they affect what is written, an empty
-    /// pipeline first shows whether the writer knows them.
+    /// A writer of version 0.3.0 would ignore some settings of a local stream, and one of 0.4.0 its lost counters. If they
+    /// affect what is written, an empty pipeline first shows whether the writer knows them.
     async fn post_with_settings(
         &self,
         url: &str,
         stream: &SqlStream,
         body: Bytes,
     ) -> Result<NodeResponse> {
-        if matches!(&stream.place, StreamLocation::Local(session) if session.statement_settings().affect_writes())
-        {
+        let StreamLocation::Local(session) = &stream.place else {
+            unreachable!("it is being forwarded")
+        };
+        let has_settings = session.statement_settings().affect_writes();
+        let names_counter = |request: &&str| {
+            let request = request.to_ascii_lowercase();
+            request.contains("last_insert_rowid") || request.contains("changes")
+        };
+        let needs_counters = session.has_lost_counters() && self.requests.iter().any(names_counter);
+        if has_settings || needs_counters {
             let empty = Bytes::from_static(br#"{"baton":null,"requests":[]}"#);
             let answered = self.post(url, stream, empty).await?;
             if !answered.status.is_success() {
                 return Ok(answered);
             }
             let state = parse_answer(url, &answered)?.remembered;
-            if !state.is_some_and(|state| state.has_statement_settings()) {
+            if needs_counters && !state.as_ref().is_some_and(StreamState::knows_lost_counters) {
+                return Err(lost_counter());
+            }
+            if has_settings && !state.is_some_and(|state| state.has_statement_settings()) {
                 let message =
                     "the writer is too old for PRAGMA legacy_alter_table and PRAGMA query_only";
                 return Err(Error::invalid(codes::BLOCKED, message)
@@ -185,7 +199,8 @@ impl RemainingRequests<'_> {
     fn place(&self, url: String, answer: WriterPipeline<'_>) -> Result<StreamLocation> {
         let Some(remembered) = answer.remembered else {
             let baton = answer.baton.map(|baton| baton.0.into_owned()).unwrap_or_default();
-            return Ok(StreamLocation::Writer(Remote { url, baton, state: answer.session }));
+            let WriterPipeline { session: state, is_autocommit, .. } = answer;
+            return Ok(StreamLocation::Writer(Remote { url, baton, state, is_autocommit }));
         };
         let mut session = self.database.session();
         session.recall(&remembered).map_err(|error| malformed(&url, error.message()))?;

@@ -10,6 +10,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use hyper::header::{HeaderMap, USER_AGENT};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
@@ -23,6 +24,15 @@ const QUEUED_CHUNKS: usize = 2;
 const CHUNK_BYTES: usize = 32 << 10;
 /// A partial chunk is sent after this long.
 const FLUSH_AFTER: Duration = Duration::from_millis(20);
+
+/// The line that ends a response. The stock JavaScript client rejects it, and is known by the `User-Agent` of Node.js.
+pub(super) fn last_line(request: &HeaderMap) -> &'static str {
+    let agent = request.get(USER_AGENT).map_or(&[][..], |agent| agent.as_bytes());
+    if agent.starts_with(b"node") || agent.starts_with(b"undici") {
+        return "";
+    }
+    "{\"type\":\"replication_index\",\"replication_index\":null}\n"
+}
 
 #[derive(Default)]
 pub(super) struct CursorLines {
@@ -60,12 +70,12 @@ impl CursorLines {
         self.json.raw(r#"{"type":"error","error":"#).error(error).raw("}\n");
     }
 
-    /// Writes the batch's error, if any, and the last line.
-    pub fn tail(&mut self, error: Option<&Error>) {
+    /// Writes the batch's error, if any, and the [`last_line`].
+    pub fn tail(&mut self, error: Option<&Error>, last_line: &str) {
         if let Some(error) = error {
             self.error(error);
         }
-        self.json.raw("{\"type\":\"replication_index\",\"replication_index\":null}\n");
+        self.json.raw(last_line);
     }
 
     fn begin(&mut self, step: usize, columns: &[ResultColumn]) {
@@ -74,12 +84,13 @@ impl CursorLines {
         self.json.raw(r#","cols":"#).columns(columns).raw("}\n");
     }
 
-    fn row(&mut self, step: usize, row: &Row<'_>) -> Result<()> {
+    /// Refuses a row of more than `limit` bytes.
+    fn row(&mut self, step: usize, row: &Row<'_>, limit: usize) -> Result<()> {
         if self.begun != Some(step) {
             self.begin(step, &row.headings());
         }
         let mark = self.json.bytes.len();
-        let written = self.cells(row);
+        let written = self.cells(row, limit);
         if written.is_err() {
             // Half a row would make the error that follows unreadable.
             self.json.bytes.truncate(mark);
@@ -87,14 +98,18 @@ impl CursorLines {
         written
     }
 
-    fn cells(&mut self, row: &Row<'_>) -> Result<()> {
+    fn cells(&mut self, row: &Row<'_>, limit: usize) -> Result<()> {
+        let end = self.json.bytes.len().saturating_add(limit);
         self.json.raw(r#"{"type":"row","row":["#);
         for column in 0..row.columns() {
-            let value = if self.json.is_plain { row.get(column) } else { row.for_client(column) };
-            self.json.comma().value(value?);
+            let value = if self.json.is_plain { row.get(column) } else { row.for_client(column) }?;
+            if self.json.bytes.len() + value.payload_bytes() > end {
+                return Err(too_large(limit));
+            }
+            self.json.comma().value(value);
         }
         self.json.raw("]}\n");
-        Ok(())
+        if self.json.bytes.len() > end { Err(too_large(limit)) } else { Ok(()) }
     }
 
     /// Writes the rest of a step, and its outcome. A skipped step has no line.
@@ -172,13 +187,8 @@ impl CursorSink {
 
 impl Sink for CursorSink {
     fn row(&mut self, step: usize, row: &Row<'_>) -> Result<bool> {
-        let mark = self.lines.json.bytes.len();
-        self.lines.row(step, row)?;
+        self.lines.row(step, row, self.limit)?;
         let written = self.lines.json.bytes.len();
-        if written - mark > self.limit {
-            self.lines.json.bytes.truncate(mark);
-            return Err(too_large(self.limit));
-        }
         self.lines.json.cover()?;
         let due = written >= CHUNK_BYTES || self.left.elapsed() >= FLUSH_AFTER;
         Ok(due && !self.send()?)
@@ -204,6 +214,11 @@ impl Sink for CursorSink {
 
     fn taken(&self) -> u64 {
         self.taken
+    }
+
+    fn watch_client(&self) -> Option<Box<dyn Fn() -> bool + Send>> {
+        let chunks = self.chunks.clone();
+        Some(Box::new(move || chunks.is_closed()))
     }
 }
 

@@ -19,13 +19,15 @@
 //! [`spanning`] runs statements for several databases as one transaction.
 //!
 //! [`request`] is what arrives, [`program`] turns it into the engine's terms, [`operation`] runs one request,
-//! [`json`] writes what leaves, [`stream`] keeps what outlives a request, [`pipeline`] runs it all,
+//! [`json`] writes what leaves, [`stream`] and [`stream_table`] keep what outlives a request under a [`baton`],
+//! [`pipeline`] runs it all,
 //! [`forward_remaining`]
 //! sends the rest of a pipeline to the writer, and [`relayed`] rewrites what comes back for a cursor.
-//! [`plain_argument`] parses arguments without types.
+//! [`plain_argument`] parses arguments without types, and [`surrogates`] repairs text.
 //! [`base_url`] decides whether a client is told where its stream goes on.
 
 mod base_url;
+mod baton;
 mod blob;
 mod cursor;
 mod forward_remaining;
@@ -42,7 +44,9 @@ pub(super) mod spanning;
 mod stateless;
 mod statements;
 mod stream;
+mod stream_table;
 mod streamed_batch;
+mod surrogates;
 
 pub(super) use base_url::own_base;
 pub(super) use blob::BASE64;

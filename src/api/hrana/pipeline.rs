@@ -5,13 +5,15 @@ use hyper::header::{HeaderMap, HeaderValue};
 use hyper::http::request::Parts;
 
 use super::base_url::base_url;
+use super::baton::Audience;
 use super::forward_remaining::{ForwardOutcome, RemainingRequests};
 use super::json::{Json, too_large};
 use super::operation::Operation;
 use super::request::{Pipeline, RawPipeline, Request, RequestType, Text, from_json, parse};
 use super::stream::{SqlStream, StreamGuard, StreamHolder, StreamLocation, expired};
+use super::surrogates::read_sql;
 use crate::api::auth::principal::Principal;
-use crate::api::http::body::read;
+
 use crate::api::http::connection::ClientConnection;
 use crate::api::http::handler::ApiRequest;
 use crate::api::http::headers::{
@@ -33,7 +35,7 @@ pub(in crate::api) async fn answer(
     call: ApiRequest,
 ) -> ApiResult {
     let ApiRequest { head, body, principal, connection } = call;
-    let body = read(&node.limits, &head.headers, body, node.limits.body).await?;
+    let body = read_sql(node, &head.headers, body).await?;
     ensure_within_share(node, database, &connection, &body.bytes)?;
     Box::pin(run(node, database, &head, &body.bytes, &principal)).await
 }
@@ -75,16 +77,24 @@ pub(super) async fn run(
     let closes = pipeline.requests.last().is_some_and(|last| last.verb == RequestType::Close);
     node.streams.await_response(pipeline.baton.as_ref().map(|baton| &*baton.0)).await;
     let asked = pipeline.requests.len();
-    let mut open =
-        match PipelineStream::of(node, database, principal, pipeline.baton.as_ref(), closes) {
-            Err(error) if is_lost(head, &error) => return Ok(closed(asked, &error)),
-            open => open?,
-        };
+    let mut open = match PipelineStream::of(
+        node,
+        database,
+        principal,
+        pipeline.baton.as_ref(),
+        closes,
+    )
+    .await
+    {
+        Err(error) if is_lost(head, &error) => return Ok(closed(asked, &error)),
+        open => open?,
+    };
     if let (Some(remembered), StreamLocation::Local(session)) =
         (&pipeline.remembered, &mut open.stream().place)
     {
         session.recall(remembered)?;
     }
+    open.stream().note_options(&options);
     let mut run = PipelineRun {
         node,
         database,
@@ -95,6 +105,7 @@ pub(super) async fn run(
         receipt: None,
         acknowledged: None,
         kept_session: None,
+        is_kept_in_autocommit: false,
     };
     run.out.is_plain = is_plain;
     let ran = run.all(pipeline.requests, open.stream()).await;
@@ -104,8 +115,9 @@ pub(super) async fn run(
             None => {
                 if head.headers.contains_key(FORWARDED) {
                     run.kept_session = open.stream().session_state().map(Box::new);
+                    run.is_kept_in_autocommit = open.stream().is_known_autocommit();
                 }
-                run.finish(head, open.keep(node), None)
+                run.finish(head, open.keep(node, database), None)
             }
             back => run.finish(head, None, back),
         },
@@ -174,7 +186,7 @@ impl StreamHolder for PipelineStream {
 
 impl PipelineStream {
     /// The stream that `baton` names, or a new one. One that the request `closes` needs no slot.
-    pub fn of(
+    pub async fn of(
         node: &Node,
         database: &Database,
         principal: &Principal,
@@ -182,7 +194,8 @@ impl PipelineStream {
         closes: bool,
     ) -> Result<PipelineStream> {
         if let Some(baton) = baton {
-            let taken = node.streams.take(&baton.0, &database.options().key(), principal)?;
+            let audience = Audience { database, principal };
+            let taken = node.streams.take(&baton.0, audience, node.shared_streams()).await?;
             return Ok(PipelineStream::Resumed(taken));
         }
         let mut stream = node.streams.open(database, principal)?;
@@ -206,15 +219,12 @@ impl PipelineStream {
     }
 
     /// Keeps it for the next request, unless it has ended at the writer.
-    pub fn keep(mut self, node: &Node) -> Option<String> {
+    pub fn keep(mut self, node: &Node, database: &Database) -> Option<String> {
         if matches!(&self.stream().place, StreamLocation::Writer(remote) if remote.baton.is_empty())
         {
             return None;
         }
-        Some(match self {
-            PipelineStream::New(stream) => node.streams.keep(Box::new(stream)),
-            PipelineStream::Resumed(taken) => taken.keep(),
-        })
+        Some(node.streams.keep(self.into_stream(), database))
     }
 
     /// After an HTTP error: the client has only its old baton, which stays good unless the stream is
@@ -252,6 +262,7 @@ struct PipelineRun<'a> {
     acknowledged: Option<HeaderValue>,
     /// The state of a forwarded stream that stays here. The forwarding node needs it if this node fails.
     kept_session: Option<Box<StreamState>>,
+    is_kept_in_autocommit: bool,
 }
 
 impl PipelineRun<'_> {
@@ -383,6 +394,7 @@ impl PipelineRun<'_> {
         }
         if let Some(state) = &self.kept_session {
             self.out.raw(r#","session":"#).put(state);
+            self.out.raw(r#","is_autocommit":"#).put(&self.is_kept_in_autocommit);
         }
         self.out.raw("}");
         let bytes = self.out.finish(self.receipt.is_some())?;

@@ -63,13 +63,13 @@ pub(super) fn or_null(value: Option<&RawValue>) -> &str {
 }
 
 /// All lines of the response that a pipeline of one batch gave.
-pub(super) fn lines(answer: &[u8], buffers: &Buffers) -> Result<Json> {
+pub(super) fn lines(answer: &[u8], last_line: &str, buffers: &Buffers) -> Result<Json> {
     let answered: PipelineResponse<'_> = parse(answer)?;
     let mut out = Json::counted(buffers);
     out.raw(r#"{"baton":"#).raw(or_null(answered.baton));
     out.raw(r#","base_url":"#).raw(or_null(answered.base_url)).raw("}\n");
     answered.first()?.lines(&mut out)?;
-    out.raw("{\"type\":\"replication_index\",\"replication_index\":null}\n");
+    out.raw(last_line);
     Ok(out)
 }
 
@@ -151,7 +151,16 @@ mod tests {
     use super::*;
 
     fn written(answer: &str) -> String {
-        String::from_utf8(lines(answer.as_bytes(), &Buffers::default()).unwrap().bytes).unwrap()
+        String::from_utf8(
+            lines(
+                answer.as_bytes(),
+                super::super::lines::last_line(&Default::default()),
+                &Buffers::default(),
+            )
+            .unwrap()
+            .bytes,
+        )
+        .unwrap()
     }
 
     /// Clients count on a line for each step that ran, none for a skipped one, and the same end.

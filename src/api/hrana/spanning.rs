@@ -17,9 +17,10 @@ use serde_json::value::RawValue;
 use super::json::Json;
 use super::program::{StoredSql, condition, statement};
 use super::request::{Condition, from_json};
+use super::surrogates::read_sql;
 use crate::api::auth::grants::Scopes;
 use crate::api::auth::principal::{Principal, SqlCaller};
-use crate::api::http::body::read;
+
 use crate::api::http::handler::{ApiRequest, panicked};
 use crate::api::http::headers;
 use crate::api::http::reply::{self, ApiResult};
@@ -103,7 +104,7 @@ fn ensure_may_write(principal: &Principal, name: &str) -> Result<()> {
 
 pub(in crate::api) async fn answer(node: &Node, call: ApiRequest) -> ApiResult {
     let ApiRequest { head, body, principal, connection } = call;
-    let body = read(&node.limits, &head.headers, body, node.limits.body).await?;
+    let body = read_sql(node, &head.headers, body).await?;
     let TransactionBody { databases } = from_json(&body.bytes)?;
     for name in databases.keys() {
         ensure_may_write(&principal, name)?;
@@ -202,7 +203,7 @@ pub(in crate::api) async fn answer_phase(
     database: &Database,
     call: ApiRequest,
 ) -> ApiResult {
-    let body = read(&node.limits, &call.head.headers, call.body, node.limits.body).await?;
+    let body = read_sql(node, &call.head.headers, call.body).await?;
     let request: PhaseRequest = postcard::from_bytes(&body.bytes).map_err(|error| {
         Error::invalid(
             codes::REQUEST_INVALID,

@@ -17,7 +17,8 @@ use super::json::Json;
 use super::pipeline;
 use super::relayed::{PipelineResponse, WithResult, parse, rewrite};
 use super::request::from_json;
-use crate::api::http::body::read;
+use super::surrogates::read_sql;
+
 use crate::api::http::handler::ApiRequest;
 use crate::api::http::reply::{self, ApiResult, status, with_hint};
 use crate::api::node::Node;
@@ -51,7 +52,7 @@ pub(in crate::api) async fn answer(
 
 async fn run(node: &Node, database: &Database, call: ApiRequest) -> ApiResult {
     let ApiRequest { head, body, principal, .. } = call;
-    let body = read(&node.limits, &head.headers, body, node.limits.body).await?;
+    let body = read_sql(node, &head.headers, body).await?;
     let pipeline = as_pipeline(from_json(&body.bytes)?)?;
     let answered = pipeline::run(node, database, &head, &pipeline, &principal).await?;
     rewrite(answered, |bytes, head| {

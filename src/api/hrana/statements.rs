@@ -16,7 +16,8 @@ use super::json::Json;
 use super::pipeline;
 use super::relayed::{PipelineResponse, WithResult, parse, rewrite};
 use super::request::{Scalar, Text, Value, from_json};
-use crate::api::http::body::read;
+use super::surrogates::read_sql;
+
 use crate::api::http::handler::ApiRequest;
 use crate::api::http::headers::VALUES;
 use crate::api::http::reply::ApiResult;
@@ -83,7 +84,7 @@ pub(in crate::api) async fn answer(
     let ApiRequest { mut head, body, principal, .. } = call;
     // The answer is rewritten from typed values.
     head.headers.remove(VALUES);
-    let body = read(&node.limits, &head.headers, body, node.limits.body).await?;
+    let body = read_sql(node, &head.headers, body).await?;
     let asked: StatementsBody = from_json(&body.bytes)?;
     let transaction = asked.statements.len() > 1;
     let pipeline = as_pipeline(asked.statements)?;

@@ -1,7 +1,7 @@
-//! Streams that outlive their request, and the batons that name them.
+//! Streams that outlive their request.
 //!
 //! ```text
-//!   request ──take(baton)──▶ in use ──keep──▶ idle under a new baton ──10 s──▶ expired
+//!   request ──take(baton)──▶ in use ──keep──▶ idle under a new baton ──10 s──▶ parked, or expired in a transaction
 //!                              │  ╰──restore: nothing ran; the old baton stays good
 //!                              ╰─ dropped (the caller went away): ended, rolled back
 //! ```
@@ -9,15 +9,10 @@
 //! A cursor's response names its baton in the first line. The stream returns under it after the last row, or when the
 //! client disconnects; a request that uses the baton slightly too early waits.
 //!
-//! A baton is 128 random bits, another one after every request, so that it cannot be guessed and an
-//! overheard one is soon worthless; it is good only for the caller and the database it was given
-//! for. Most pipelines close their stream themselves and never come here.
-//!
-//! The number of streams is bounded. Some SDKs leave a stream open after each query, so a full table evicts the
-//! longest idle stream outside a transaction. A new stream is refused only if all are in use or in transactions.
-//! The same holds among the streams of a database that has reached its share.
+//! A [`baton`] is another one after every request, so that an overheard one is soon worthless; it is good only for the
+//! caller and the database it was given for. Most pipelines close their stream themselves and never come here. A stream
+//! that has nothing to lose is *resumed* from its baton if this node does not have it, as after a restart.
 
-use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
@@ -26,12 +21,15 @@ use hyper::HeaderMap;
 use serde_json::value::RawValue;
 use tokio::sync::Notify;
 
+use super::baton::{self, Audience, Turn, key_of, random_key};
 use super::program::StoredSql;
+use super::stream_table::{Slot, StreamTable};
 use crate::api::auth::principal::{Principal, SqlCaller};
 use crate::api::http::headers;
+use crate::api::http::limits::HttpLimits;
 use crate::api::http::shares::{Account, Claim, Priority, Shares};
 use crate::codes;
-use crate::engine::{Database, Rights, Session, StreamState};
+use crate::engine::{Database, RequestOptions, Resumption, Rights, Role, Session, StreamState};
 use crate::error::{Error, Kind, Result};
 use crate::protocol::order::placement::name_in;
 
@@ -53,20 +51,96 @@ pub(super) struct Remote {
     /// The session's state after the last response. Writers up to version 0.3.0 do not report it.
     /// It is needed only if the writer fails, so it is parsed then.
     pub state: Option<Box<RawValue>>,
+    /// Whether the writer has said that no transaction is open. Writers up to version 0.4.0 do not.
+    pub is_autocommit: bool,
+}
+
+/// What a stream keeps while it is idle for long. A [`Session`] would keep its database from being closed.
+pub(super) enum Parked {
+    Local(Box<StreamState>),
+    Writer(Remote),
 }
 
 /// A client's stream.
-pub(in crate::api) struct SqlStream {
+pub(in crate::api) struct SqlStream<Place = StreamLocation> {
     /// Its key, so that a stream does not outlive its database into another of that name.
-    database: String,
+    pub(super) database: String,
     principal: Principal,
-    pub(super) place: StreamLocation,
+    pub(super) place: Place,
     pub(super) texts: StoredSql,
     /// Counts it against its database's share, if it outlives its request.
     claim: Option<Claim>,
+    /// That of its latest long baton.
+    turn: Option<Turn>,
+    /// It was asked to read after a receipt. A client may count on that without naming the receipt again.
+    has_waited_for_receipt: bool,
+}
+
+impl<Place> SqlStream<Place> {
+    fn moved<New>(self, to: impl FnOnce(Place) -> New) -> Box<SqlStream<New>> {
+        let SqlStream { database, principal, place, texts, claim, turn, has_waited_for_receipt } =
+            self;
+        let place = to(place);
+        Box::new(SqlStream {
+            database,
+            principal,
+            place,
+            texts,
+            claim,
+            turn,
+            has_waited_for_receipt,
+        })
+    }
+
+    fn belongs_to(&self, database: &str, principal: &Principal) -> bool {
+        self.database == database && self.principal == *principal
+    }
+}
+
+impl SqlStream<Parked> {
+    fn wake(self, database: &Database) -> Box<SqlStream> {
+        self.moved(|parked| match parked {
+            Parked::Writer(remote) => StreamLocation::Writer(remote),
+            Parked::Local(state) => {
+                let mut session = database.session();
+                session.recall(&state).expect("this node has written that state");
+                StreamLocation::Local(session)
+            }
+        })
+    }
 }
 
 impl SqlStream {
+    pub(super) fn park(self) -> Box<SqlStream<Parked>> {
+        assert!(self.is_known_autocommit(), "a transaction cannot be parked");
+        self.moved(|place| match place {
+            StreamLocation::Writer(remote) => Parked::Writer(remote),
+            StreamLocation::Local(session) => Parked::Local(Box::new(session.remembered())),
+        })
+    }
+
+    pub(super) fn is_known_autocommit(&self) -> bool {
+        match &self.place {
+            StreamLocation::Local(session) => session.is_autocommit(),
+            StreamLocation::Writer(remote) => remote.is_autocommit,
+        }
+    }
+
+    pub(super) fn note_options(&mut self, options: &RequestOptions) {
+        self.has_waited_for_receipt |= options.read.after.is_some();
+    }
+
+    /// What its next baton needs to carry for any node to resume it, if that is possible.
+    pub(super) fn next_turn(&mut self) -> Option<NextTurn> {
+        let StreamLocation::Local(session) = &self.place else { return None };
+        let state = session
+            .resumption()
+            .filter(|_| self.texts.is_empty() && !self.has_waited_for_receipt)?;
+        let turn = self.turn.get_or_insert_with(|| Turn { stream: random_key() as u64, number: 0 });
+        turn.number += 1;
+        Some(NextTurn { turn: *turn, state, principal: self.principal.clone() })
+    }
+
     /// Updates the caller, which may have lost scopes or renewed its token.
     pub(super) fn renew(&mut self, principal: &Principal) -> Result<()> {
         if self.principal != *principal {
@@ -118,23 +192,14 @@ impl SqlStream {
     }
 }
 
+pub(super) struct NextTurn {
+    turn: Turn,
+    state: Resumption,
+    principal: Principal,
+}
+
 /// How long a request waits for the response before it on its stream.
 const RESPONSE_WAIT: Duration = Duration::from_secs(1);
-
-enum Slot {
-    InUse,
-    /// In use by a running response that has already sent this baton.
-    Answering,
-    /// With its expiry time.
-    Idle(Box<SqlStream>, Instant),
-}
-
-#[derive(Default)]
-struct StreamTable {
-    slots: HashMap<u128, Slot>,
-    /// In order of expiry. Entries of streams that were used since are skipped lazily.
-    order: VecDeque<(Instant, u128)>,
-}
 
 /// All open streams of a node.
 pub(in crate::api) struct Streams {
@@ -142,18 +207,24 @@ pub(in crate::api) struct Streams {
     /// Signals that a slot was filled.
     filled: Notify,
     idle: Duration,
+    /// Whether streams outside a transaction outlast `idle`, and this process.
+    keeps_sessions: bool,
+    /// How long a resumed stream waits for this copy to get its last write.
+    receipt_wait: Duration,
     max: usize,
     texts: Arc<AtomicUsize>,
     shares: Shares,
 }
 
 impl Streams {
-    pub fn new(max: usize, idle: Duration) -> Self {
+    pub fn new(limits: &HttpLimits) -> Self {
         Streams {
             table: Mutex::default(),
             filled: Notify::new(),
-            idle,
-            max,
+            idle: limits.stream_idle,
+            keeps_sessions: !limits.has_explicit_stream_idle(),
+            receipt_wait: limits.forward_wait,
+            max: limits.streams,
             texts: Arc::default(),
             shares: Shares::default(),
         }
@@ -173,6 +244,8 @@ impl Streams {
             place: StreamLocation::Local(database.session()),
             texts: self.texts(),
             claim: None,
+            turn: None,
+            has_waited_for_receipt: false,
         };
         stream.set_caller(principal, rights);
         Ok(stream)
@@ -188,7 +261,7 @@ impl Streams {
         stream.claim = Some(claim);
         let evicted = {
             let mut table = self.table();
-            if table.slots.len() < self.max && !is_over_share {
+            if table.len() < self.max && !is_over_share {
                 return Ok(());
             }
             table.evict(is_over_share.then_some(stream.database.as_str()))
@@ -220,24 +293,34 @@ impl Streams {
         StoredSql::new(self.texts.clone())
     }
 
-    /// Keeps a new stream; returns its baton.
-    pub(super) fn keep(&self, stream: Box<SqlStream>) -> String {
-        let baton = random();
-        self.table().put(baton, stream, Instant::now() + self.idle);
-        format!("{baton:032x}")
+    /// Keeps a stream; returns its baton.
+    pub(super) fn keep(&self, mut stream: Box<SqlStream>, database: &Database) -> String {
+        let key = random_key();
+        let baton = self.baton(key, stream.next_turn(), database);
+        self.table().put(key, stream, Instant::now() + self.idle);
+        baton
+    }
+
+    fn baton(&self, key: u128, next: Option<NextTurn>, database: &Database) -> String {
+        match next.filter(|_| self.keeps_sessions) {
+            Some(NextTurn { turn, state, principal }) => {
+                baton::long(key, turn, state, Audience { database, principal: &principal })
+            }
+            None => baton::short(key),
+        }
     }
 
     /// Reserves a slot and a baton for a stream whose response is still running.
     pub(super) fn reserve(self: &Arc<Self>) -> StreamGuard {
-        let key = random();
+        let key = random_key();
         self.table().slots.insert(key, Slot::Answering);
-        StreamGuard { streams: self.clone(), key, stream: None }
+        StreamGuard { streams: self.clone(), key, turn: None, stream: None }
     }
 
     /// Waits a moment for the response that told `baton`, if it is not over: the Rust and Python SDKs use a
     /// baton as soon as they have the last row, and some leave before.
     pub(super) async fn await_response(&self, baton: Option<&str>) {
-        let Some(key) = baton.and_then(parse) else { return };
+        let Some(key) = baton.and_then(key_of) else { return };
         let is_answering = || matches!(self.table().slots.get(&key), Some(Slot::Answering));
         if !is_answering() {
             return;
@@ -254,110 +337,119 @@ impl Streams {
         let _ = tokio::time::timeout(RESPONSE_WAIT, over).await;
     }
 
-    /// Takes the stream that `baton` names for `principal`'s use of the database with the key `database`.
-    pub(super) fn take(
+    /// Takes the stream that `baton` names, or resumes it. `shared` is that of [`make_room`](Self::make_room).
+    pub(super) async fn take(
         self: &Arc<Self>,
         baton: &str,
-        database: &str,
-        principal: &Principal,
+        audience: Audience<'_>,
+        shared: Option<usize>,
     ) -> Result<StreamGuard> {
-        let rights = principal.rights(name_in(database))?;
-        let key = parse(baton).ok_or_else(expired)?;
+        let rights = audience.principal.rights(&audience.database.options().name)?;
+        let key = key_of(baton).ok_or_else(expired)?;
+        let long =
+            baton::is_long(baton).then(|| baton::parse_long(baton, audience).ok_or_else(expired));
+        let long = long.transpose()?;
+        let turn = long.map(|(turn, _)| turn);
+        if let Some(mut stream) = self.take_from_table(key, turn, audience)? {
+            // The caller may have lost scopes.
+            stream.set_caller(audience.principal, rights);
+            return Ok(StreamGuard { streams: self.clone(), key, turn, stream: Some(stream) });
+        }
+        let (turn, state) = long.filter(|_| self.keeps_sessions).ok_or_else(expired)?;
+        Box::pin(self.resume(key, turn, state, audience, shared)).await
+    }
+
+    /// None if the table has no such key, and does not know the turn as used.
+    fn take_from_table(
+        &self,
+        key: u128,
+        turn: Option<Turn>,
+        Audience { database, principal }: Audience<'_>,
+    ) -> Result<Option<Box<SqlStream>>> {
+        let owner = database.options().key();
         let mut table = self.table();
-        let slot = table.slots.get_mut(&key).ok_or_else(expired)?;
-        match slot {
-            Slot::Idle(stream, _)
-                if stream.database != database || stream.principal != *principal =>
-            {
-                return Err(expired());
-            }
-            Slot::Idle(..) => {}
-            Slot::InUse | Slot::Answering => {
-                return Err(Error::new(
-                    Kind::Conflict,
-                    codes::STREAM_BUSY,
-                    "another request uses this baton now",
-                )
-                .hint("wait for its answer: it carries the next baton"));
+        if turn.is_some_and(|turn| table.used.contains(turn)) {
+            return Err(expired());
+        }
+        let Some(slot) = table.slots.get_mut(&key) else { return Ok(None) };
+        let belongs = match slot {
+            Slot::Idle(stream, _) => stream.belongs_to(&owner, principal),
+            Slot::Parked(stream, _) => stream.belongs_to(&owner, principal),
+            Slot::InUse | Slot::Answering => return Err(busy()),
+        };
+        if !belongs {
+            return Err(expired());
+        }
+        Ok(Some(match std::mem::replace(slot, Slot::InUse) {
+            Slot::Idle(stream, _) => stream,
+            Slot::Parked(stream, _) => stream.wake(database),
+            Slot::InUse | Slot::Answering => unreachable!("it was idle"),
+        }))
+    }
+
+    async fn resume(
+        self: &Arc<Self>,
+        key: u128,
+        turn: Turn,
+        state: Resumption,
+        Audience { database, principal }: Audience<'_>,
+        shared: Option<usize>,
+    ) -> Result<StreamGuard> {
+        if let Some(receipt) = state.receipt {
+            match database.reached(receipt, self.receipt_wait).await {
+                Ok(()) => {}
+                // Until this copy has the write, the stream reads at the writer.
+                Err(error) if error.code() == codes::BEHIND && database.role() != Role::Writer => {}
+                Err(error) if error.code() == codes::BEHIND => return Err(error),
+                // The session must not go on as if its last write were there.
+                Err(_) => return Err(expired()),
             }
         }
-        let Slot::Idle(mut stream, _) = std::mem::replace(slot, Slot::InUse) else {
-            unreachable!()
-        };
-        // The caller may have lost scopes.
-        stream.set_caller(principal, rights);
-        Ok(StreamGuard { streams: self.clone(), key, stream: Some(stream) })
+        let mut stream = self.open(database, principal)?;
+        self.make_room(shared, &mut stream)?;
+        let StreamLocation::Local(session) = &mut stream.place else { unreachable!("it is new") };
+        session.resume(state);
+        stream.turn = Some(turn);
+
+        // Another request may have come with the same baton meanwhile.
+        let mut table = self.table();
+        if table.used.contains(turn) {
+            return Err(expired());
+        }
+        if table.slots.contains_key(&key) {
+            return Err(busy());
+        }
+        table.slots.insert(key, Slot::InUse);
+        Ok(StreamGuard {
+            streams: self.clone(),
+            key,
+            turn: Some(turn),
+            stream: Some(Box::new(stream)),
+        })
     }
 
     pub(super) fn may_be_in_transaction(&self, baton: &str) -> bool {
-        let Some(key) = parse(baton) else { return false };
+        let Some(key) = key_of(baton) else { return false };
         match self.table().slots.get(&key) {
             Some(Slot::Idle(stream, _)) => stream.is_in_transaction(),
             Some(Slot::Answering) => true,
-            Some(Slot::InUse) | None => false,
+            Some(Slot::InUse | Slot::Parked(..)) | None => false,
         }
     }
 
     pub fn count(&self) -> usize {
-        self.table().slots.len()
+        self.table().len()
     }
 
-    /// Ends what idled too long.
+    /// Ends or parks what idled too long.
     pub fn expire(&self, now: Instant) {
         // Their sessions are dropped after the table is free again.
-        let _expired = self.table().expire(now);
+        let _expired = self.table().expire(now, self.keeps_sessions);
     }
 
     /// Ends all that are not in use.
     pub fn clear(&self) {
         let _ended = std::mem::take(&mut *self.table());
-    }
-}
-
-impl StreamTable {
-    fn put(&mut self, key: u128, stream: Box<SqlStream>, deadline: Instant) {
-        self.slots.insert(key, Slot::Idle(stream, deadline));
-        self.order.push_back((deadline, key));
-        if self.order.len() > 2 * self.slots.len() + 64 {
-            let slots = &self.slots;
-            self.order.retain(|place| idle(slots, place).is_some());
-        }
-    }
-
-    /// The stream that idled longest outside any transaction, of one database or of any.
-    fn evict(&mut self, database: Option<&str>) -> Option<Box<SqlStream>> {
-        let disposable = |place: &&_| {
-            idle(&self.slots, place).is_some_and(|stream| {
-                !stream.is_in_transaction() && database.is_none_or(|key| key == stream.database)
-            })
-        };
-        let (_, key) = self.order.iter().find(disposable)?;
-        match self.slots.remove(key) {
-            Some(Slot::Idle(stream, _)) => Some(stream),
-            _ => None,
-        }
-    }
-
-    fn expire(&mut self, now: Instant) -> Vec<Slot> {
-        let mut expired = Vec::new();
-        while self.order.front().is_some_and(|(deadline, _)| *deadline <= now) {
-            let Some(place) = self.order.pop_front() else { break };
-            if idle(&self.slots, &place).is_some() {
-                expired.extend(self.slots.remove(&place.1));
-            }
-        }
-        expired
-    }
-}
-
-/// The stream that idles until `deadline` under `key`; none if it did something since.
-fn idle<'a>(
-    slots: &'a HashMap<u128, Slot>,
-    (deadline, key): &(Instant, u128),
-) -> Option<&'a SqlStream> {
-    match slots.get(key) {
-        Some(Slot::Idle(stream, until)) if until == deadline => Some(stream),
-        _ => None,
     }
 }
 
@@ -370,6 +462,8 @@ pub(super) trait StreamHolder: Send + 'static {
 pub(super) struct StreamGuard {
     streams: Arc<Streams>,
     key: u128,
+    /// That of a long baton, which is used up unless the stream is restored.
+    turn: Option<Turn>,
     stream: Option<Box<SqlStream>>,
 }
 
@@ -389,15 +483,9 @@ impl StreamGuard {
         self.stream.take().expect("held until it is given back")
     }
 
-    /// The baton that it is in use under.
-    pub fn baton(&self) -> String {
-        format!("{:032x}", self.key)
-    }
-
-    /// Gives it back under a new baton.
-    pub fn keep(self) -> String {
-        let streams = self.streams.clone();
-        streams.keep(self.into_stream())
+    /// The baton of a reserved slot. `next` must hold for the stream that will fill it.
+    pub fn baton(&self, next: Option<NextTurn>, database: &Database) -> String {
+        self.streams.baton(self.key, next, database)
     }
 
     /// Gives it back under the old baton: nothing of the request has run.
@@ -418,19 +506,16 @@ impl Drop for StreamGuard {
         let mut table = self.streams.table();
         if matches!(table.slots.get(&self.key), Some(Slot::InUse | Slot::Answering)) {
             table.slots.remove(&self.key);
+            if let Some(turn) = self.turn {
+                table.used.insert(turn);
+            }
         }
     }
 }
 
-fn random() -> u128 {
-    let mut bytes = [0; 16];
-    getrandom::fill(&mut bytes).expect("the operating system has randomness");
-    u128::from_ne_bytes(bytes)
-}
-
-fn parse(baton: &str) -> Option<u128> {
-    let plain = baton.len() == 32 && baton.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
-    plain.then(|| u128::from_str_radix(baton, 16).ok()).flatten()
+fn busy() -> Error {
+    Error::new(Kind::Conflict, codes::STREAM_BUSY, "another request uses this baton now")
+        .hint("wait for its answer: it carries the next baton")
 }
 
 /// The baton names nothing, or nothing of this caller's.
@@ -442,33 +527,76 @@ pub(super) fn expired() -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::engine::DatabaseOptions;
+    use crate::net::block_on;
+
+    fn with_database(test: impl FnOnce(Audience<'_>)) {
+        let dir = tempfile::tempdir().unwrap();
+        let database = Database::open(DatabaseOptions::writer(dir.path().join("a.db"))).unwrap();
+        test(Audience { database: &database, principal: &Principal::anyone() });
+        database.close();
+    }
+
+    fn keep_new(streams: &Streams, audience: Audience<'_>) -> String {
+        let stream = streams.open(audience.database, audience.principal).unwrap();
+        streams.keep(Box::new(stream), audience.database)
+    }
 
     /// A request that nothing ran of gave its stream back, and the time of the one before still counted.
     #[test]
     fn a_stream_that_was_given_back_idles_anew() {
-        let streams = Arc::new(Streams::new(1, Duration::from_secs(10)));
-        let principal = Principal::anyone();
-        let place = StreamLocation::Writer(Remote {
-            url: String::new(),
-            baton: String::new(),
-            state: None,
+        with_database(|audience| {
+            let limits = HttpLimits { explicit_stream_idle: true, ..HttpLimits::default() };
+            let streams = Arc::new(Streams::new(&limits));
+            let baton = keep_new(&streams, audience);
+            let take = || block_on(streams.take(&baton, audience, None));
+            let first = Instant::now() + limits.stream_idle;
+            take().unwrap().restore();
+            streams.expire(first);
+            take().expect("it did something since").restore();
+            streams.expire(Instant::now() + limits.stream_idle);
+            assert!(take().is_err(), "it idled");
         });
-        let database = "main".to_owned();
-        let stream = SqlStream {
-            database,
-            principal: principal.clone(),
-            place,
-            texts: streams.texts(),
-            claim: None,
-        };
-        let baton = streams.keep(Box::new(stream));
-        let take = || streams.take(&baton, "main", &principal);
-        let last_deadline = || streams.table().order.back().unwrap().0;
-        let first = last_deadline();
-        take().unwrap().restore();
-        streams.expire(first);
-        take().expect("it did something since").restore();
-        streams.expire(last_deadline());
-        assert!(take().is_err(), "it idled");
+    }
+
+    #[test]
+    fn a_parked_stream_keeps_its_settings_until_its_room_is_needed() {
+        with_database(|audience| {
+            let streams =
+                Arc::new(Streams::new(&HttpLimits { streams: 1, ..HttpLimits::default() }));
+            let mut stream = streams.open(audience.database, audience.principal).unwrap();
+            let StreamLocation::Local(session) = &mut stream.place else { panic!() };
+            block_on(session.sequence("PRAGMA query_only = ON", &Default::default())).unwrap();
+            let state = stream.session_state();
+            let baton = streams.keep(Box::new(stream), audience.database);
+            let take = || {
+                streams.expire(Instant::now() + Duration::from_secs(86_400));
+                block_on(streams.take(&baton, audience, None))
+            };
+            let taken = take().unwrap();
+            assert_eq!(taken.peek().session_state(), state);
+            taken.restore();
+
+            streams.expire(Instant::now() + Duration::from_secs(86_400));
+            let mut other = streams.open(audience.database, audience.principal).unwrap();
+            streams.make_room(None, &mut other).unwrap();
+            assert_eq!(take().err().unwrap().code(), codes::STREAM_EXPIRED);
+        });
+    }
+
+    #[test]
+    fn no_altered_baton_is_resumed() {
+        with_database(|audience| {
+            let baton = keep_new(&Streams::new(&HttpLimits::default()), audience);
+            let streams = Arc::new(Streams::new(&HttpLimits::default()));
+            let is_taken = |baton: &str| block_on(streams.take(baton, audience, None)).is_ok();
+            for at in 0..baton.len() {
+                let mut altered = baton.clone();
+                altered.replace_range(at..=at, if &baton[at..=at] == "1" { "0" } else { "1" });
+                assert!(!is_taken(&altered) && !is_taken(&baton[..at]), "{altered}");
+            }
+            assert!(is_taken(&baton));
+            assert!(!is_taken(&baton), "it is used");
+        });
     }
 }

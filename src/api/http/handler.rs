@@ -9,6 +9,7 @@ use super::connection::ClientConnection;
 use crate::api::auth::principal::Principal;
 use crate::codes;
 use crate::engine::Database;
+pub(crate) use crate::engine::client_gone;
 use crate::error::{Error, Kind, Result};
 
 /// An authorized request whose body is not read yet.
@@ -42,10 +43,6 @@ pub(crate) async fn blocking<T: Send + 'static>(
 }
 
 /// Stops the work for a client that has disconnected.
-pub(crate) fn client_gone() -> Error {
-    Error::new(Kind::Invalid, codes::CLIENT_GONE, "the client closed the stream")
-}
-
 /// Runs a [`blocking`] method of `database`.
 pub(crate) async fn on_database<T: Send + 'static>(
     database: &Database,

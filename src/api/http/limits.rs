@@ -15,8 +15,11 @@ pub struct HttpLimits {
     pub connections: usize,
     /// Open streams (HTTP clients that hold a baton).
     pub streams: usize,
-    /// How long a stream may idle.
+    /// How long a stream may idle in a transaction.
     pub stream_idle: Duration,
+    /// Whether you have chosen that time yourself, which any other value than the default implies. It then also applies
+    /// to HTTP streams outside a transaction.
+    pub explicit_stream_idle: bool,
     /// How long the head of a request may take, idle time before it included.
     pub head_timeout: Duration,
     /// How long a body may take.
@@ -29,6 +32,14 @@ pub struct HttpLimits {
     pub drain: Duration,
 }
 
+const DEFAULT_STREAM_IDLE: Duration = Duration::from_secs(10);
+
+impl HttpLimits {
+    pub(crate) fn has_explicit_stream_idle(&self) -> bool {
+        self.explicit_stream_idle || self.stream_idle != DEFAULT_STREAM_IDLE
+    }
+}
+
 impl Default for HttpLimits {
     fn default() -> Self {
         HttpLimits {
@@ -36,7 +47,8 @@ impl Default for HttpLimits {
             buffers: Buffers::new(256 << 20),
             connections: 4096,
             streams: 4096,
-            stream_idle: Duration::from_secs(10),
+            stream_idle: DEFAULT_STREAM_IDLE,
+            explicit_stream_idle: false,
             head_timeout: Duration::from_secs(60),
             body_timeout: Duration::from_secs(60),
             stall_timeout: Duration::from_secs(30),

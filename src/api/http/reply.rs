@@ -2,6 +2,7 @@
 
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
@@ -74,6 +75,17 @@ pub(crate) fn stream(kind: &'static str, chunks: BoxStream<'static, Bytes>) -> R
     // Without this, nginx holds chunks back until its buffer is full.
     response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
     response
+}
+
+/// Writes the last chunk of a streamed response that is cut off from outside. Without one, the body just ends.
+#[derive(Clone)]
+pub(crate) struct ErrorChunk(pub Arc<dyn Fn(&Error) -> Bytes + Send + Sync>);
+
+pub(crate) fn set_error_chunk(
+    response: &mut Response,
+    write: impl Fn(&Error) -> Bytes + Send + Sync + 'static,
+) {
+    response.extensions_mut().insert(ErrorChunk(Arc::new(write)));
 }
 
 /// The body of an error: `{"message", "code", "error": {…}}`. The libSQL clients read the first two, and show the hint

@@ -77,7 +77,7 @@ fn row_hash_sees_classes_borders_and_the_rowid() {
 #[test]
 fn row_hasher_gives_a_huge_buffer_back() {
     let mut hasher = RowHasher::default();
-    let huge = vec![Value::Blob(vec![7; 8 << 20])];
+    let huge = vec![Value::Blob(vec![7; 1 << 20]); 8];
     let first = hash(&mut hasher, None, &huge);
     hash(&mut hasher, None, &[Value::Null]);
     assert!(hasher.capacity() < 2 << 20, "{}", hasher.capacity());
@@ -250,4 +250,28 @@ fn table_term_sees_name_fingerprint_and_rows() {
         TableDigest { digest: Digest(4), ..table }.term("t"),
     ];
     assert!(!others.contains(&table.term("t")));
+}
+
+#[test]
+fn a_long_value_is_hashed_like_a_short_one_but_without_a_copy() {
+    let long: Vec<u8> = (0..3_000_001_u32).map(|n| (n % 251) as u8).collect();
+    let (null, long) = (ValueRef::Null, ValueRef::Blob(&long));
+    let mut hasher = RowHasher::default();
+    for (row, significant) in [
+        (vec![long], 1),
+        (vec![ValueRef::Integer(1), null, long, null, null], 3),
+        (vec![long, null, long, null, ValueRef::Text("end"), null], 5),
+        (vec![ValueRef::Integer(2)], 1),
+    ] {
+        hasher.start(None);
+        let mut plain = Vec::new();
+        for (column, &value) in row.iter().enumerate() {
+            hasher.push(value);
+            if column < significant {
+                crate::change::digest::encode(&mut plain, value);
+            }
+        }
+        assert_eq!(hasher.finish().0, xxhash_rust::xxh3::xxh3_128(&plain));
+        assert!(hasher.capacity() < 1024);
+    }
 }

@@ -7,6 +7,8 @@ use std::future::poll_fn;
 use std::io::{self, IsTerminal};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Command, ExitStatus};
+#[cfg(target_os = "linux")]
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -102,6 +104,26 @@ fn is_ignored(signal: c_int) -> bool {
     }
 }
 
+/// The command inherits that setting, and must get its own back.
+#[cfg(target_os = "linux")]
+static HAS_DISABLED_HUGE_PAGES: AtomicBool = AtomicBool::new(false);
+
+/// With transparent huge pages, the allocator takes a third more memory, which the application's container pays for.
+pub(super) fn disable_huge_pages() {
+    #[cfg(target_os = "linux")]
+    // SAFETY: this option takes no arguments.
+    if unsafe { libc::prctl(libc::PR_GET_THP_DISABLE, 0_usize, 0_usize, 0_usize, 0_usize) } == 0 {
+        HAS_DISABLED_HUGE_PAGES.store(true, Ordering::Relaxed);
+        set_huge_pages(false);
+    }
+}
+
+#[cfg(target_os = "linux")]
+fn set_huge_pages(on: bool) {
+    // SAFETY: this option takes only numbers.
+    unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, usize::from(!on), 0_usize, 0_usize, 0_usize) };
+}
+
 pub(super) struct Child {
     pid: Pid,
     /// False at a terminal, where the command stays in the foreground group so that it may read.
@@ -121,6 +143,10 @@ impl Child {
         let _ = rustix::process::set_child_subreaper(Some(rustix::process::getpid()));
         let prepare = move || {
             rustix::process::umask(umask);
+            #[cfg(target_os = "linux")]
+            if HAS_DISABLED_HUGE_PAGES.load(Ordering::Relaxed) {
+                set_huge_pages(true);
+            }
             #[cfg(target_os = "linux")]
             rustix::process::set_parent_process_death_signal(Some(Signal::TERM))?;
             Ok(())

@@ -73,6 +73,7 @@ fn start(arguments: &RunArgs) -> Result<i32, Failure> {
     for warning in configure::shared_backups(&config) {
         tracing::warn!("{warning}");
     }
+    child::disable_huge_pages();
     // The file's folder gets the caller's umask.
     let umask = rustix::process::umask(Mode::empty());
     rustix::process::umask(umask);

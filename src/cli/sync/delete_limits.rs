@@ -25,7 +25,12 @@ impl FromStr for GivenLimit {
                 Err(format!("{text}: write TABLE=LIMIT, such as cart=100%"))
             }
             Some((table, limit)) => {
-                Ok(GivenLimit { table: Some(table.trim().to_owned()), limit: limit.parse()? })
+                // Without the rest of the text, a password in `limit` could not be recognized and hidden.
+                let wrong = |_| format!("{text}: write a number of rows, or a share such as 20%");
+                Ok(GivenLimit {
+                    table: Some(table.trim().to_owned()),
+                    limit: limit.parse().map_err(wrong)?,
+                })
             }
             None => Ok(GivenLimit { table: None, limit: text.parse()? }),
         }

@@ -1,7 +1,10 @@
 //! Describes the tables of a SQLite file.
 
+use std::collections::HashMap;
+
 use rusqlite::{Connection, OptionalExtension};
 
+use super::catalogue;
 use super::failure::failed;
 use super::schema_text::LossySql;
 use crate::change::layout::{MIRROR_SCHEMA_TABLE, is_system_table};
@@ -23,16 +26,19 @@ pub(super) fn tables(connection: &Connection) -> Result<Vec<Table>> {
             names.retain(|name| !call.has_shadow(&owner, name));
         }
     }
-    names.iter().map(|name| table(connection, name)).collect()
+    let triggers = triggers(connection)?;
+    names.iter().map(|name| table(connection, name, &triggers)).collect()
 }
 
 pub(super) fn virtual_tables(connection: &Connection) -> Result<Vec<VirtualTable>> {
     let stored = stored_tables(connection)?;
+    let triggers = triggers(connection)?;
     let mut described = Vec::new();
     for (name, statement) in virtual_statements(connection)? {
         let Some(call) = ModuleCall::of(&statement.sql) else { continue };
         let shadows = stored.iter().filter(|table| call.has_shadow(&name, table));
-        let shadows = shadows.map(|name| table(connection, name)).collect::<Result<_>>()?;
+        let shadows =
+            shadows.map(|name| table(connection, name, &triggers)).collect::<Result<_>>()?;
         described.push(VirtualTable { name, definition: call.words(), shadows });
     }
     Ok(described)
@@ -94,7 +100,19 @@ pub(super) fn texts(connection: &Connection, sql: &str, arguments: &[&str]) -> R
     Ok(rows::<(String,)>(connection, sql, arguments)?.into_iter().map(|row| row.0).collect())
 }
 
-fn table(connection: &Connection, name: &str) -> Result<Table> {
+/// The names of the triggers, by the name of their table.
+type Triggers = HashMap<String, Vec<String>>;
+
+fn triggers(connection: &Connection) -> Result<Triggers> {
+    let sql = "SELECT tbl_name, name FROM sqlite_schema WHERE type = 'trigger'";
+    let mut triggers = Triggers::new();
+    for (table, name) in rows::<(LossySql, LossySql)>(connection, sql, &[])? {
+        triggers.entry(table.sql).or_default().push(name.sql);
+    }
+    Ok(triggers)
+}
+
+fn table(connection: &Connection, name: &str, triggers: &Triggers) -> Result<Table> {
     let (mut columns, mut primary) = columns(connection, name)?;
     let mut made_by = made_by(connection, name)?;
     if let Some(original) = mirrored_original(connection, name)? {
@@ -127,11 +145,7 @@ fn table(connection: &Connection, name: &str) -> Result<Table> {
         key,
         unique,
         foreign_keys: foreign_keys(connection, name)?,
-        triggers: texts(
-            connection,
-            "SELECT name FROM sqlite_schema WHERE type = 'trigger' AND tbl_name = ?",
-            &[name],
-        )?,
+        triggers: triggers.get(name).cloned().unwrap_or_default(),
         rows: about_rows(connection, name),
         bytes: None,
         made_by,
@@ -171,11 +185,13 @@ fn may_hold_null(
 
 /// The statements that made a table and its unique indexes; none if one of them cannot be read exactly.
 fn made_by(connection: &Connection, table: &str) -> Result<Vec<String>> {
-    let sql = "SELECT sql FROM sqlite_schema WHERE tbl_name = ? AND (type = 'table' OR type = 'index' \
-               AND name IN (SELECT name FROM pragma_index_list(tbl_name) WHERE \"unique\")) \
-               AND sql IS NOT NULL ORDER BY type = 'index', name";
-    let statements: Vec<(LossySql,)> = rows(connection, sql, &[table])?;
-    let exact = statements.into_iter().map(|(it,)| it.keeps_meaning.then_some(it.sql));
+    let sql =
+        "SELECT name FROM pragma_index_list(?) WHERE \"unique\" AND origin = 'c' ORDER BY name";
+    let mut statements = Vec::from_iter(catalogue::statement(connection, table)?);
+    for index in texts(connection, sql, &[table])? {
+        statements.extend(catalogue::statement(connection, &index)?);
+    }
+    let exact = statements.into_iter().map(|it| it.keeps_meaning.then_some(it.sql));
     Ok(exact.collect::<Option<_>>().unwrap_or_default())
 }
 

@@ -2,22 +2,20 @@
 
 use rusqlite::Connection;
 
+use super::catalogue;
 use super::describe::rows;
-use super::schema_text::LossySql;
 use crate::endpoint::table::{Index, IndexColumn, TableDetails};
 use crate::error::Result;
 
-const INDEXES: &str = "SELECT i.name, i.partial, s.sql FROM pragma_index_list(?) i \
-    JOIN sqlite_schema s ON s.type = 'index' AND s.name = i.name \
-    WHERE NOT i.\"unique\" AND i.name NOT GLOB '_syncline_*' ORDER BY i.name";
+const INDEXES: &str = "SELECT name, partial FROM pragma_index_list(?) \
+    WHERE NOT \"unique\" AND name NOT GLOB '_syncline_*' ORDER BY name";
 const COLUMNS: &str =
     "SELECT name, \"desc\", upper(coll) FROM pragma_index_xinfo(?) WHERE key ORDER BY seqno";
 
 pub(super) fn details(connection: &Connection, table: &str) -> Result<TableDetails> {
     let mut details = TableDetails::default();
-    for (name, is_partial, LossySql { sql, .. }) in
-        rows::<(String, bool, LossySql)>(connection, INDEXES, &[table])?
-    {
+    for (name, is_partial) in rows::<(String, bool)>(connection, INDEXES, &[table])? {
+        let sql = catalogue::statement(connection, &name)?.map(|it| it.sql).unwrap_or_default();
         let parts: Vec<(Option<String>, bool, String)> = rows(connection, COLUMNS, &[&name])?;
         // Without a COLLATE clause, an index has the collations of its columns.
         let has_own_collation = parts.iter().any(|(.., collation)| collation != "BINARY")

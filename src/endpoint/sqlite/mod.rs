@@ -9,6 +9,7 @@
 
 mod affinity;
 mod apply;
+mod catalogue;
 mod collations;
 mod counters;
 mod create;

@@ -6,6 +6,7 @@
 
 use rusqlite::{Connection, OptionalExtension};
 
+use super::catalogue;
 use super::failure::failed;
 use super::pages::{Pages, Rowids};
 use super::read::{self, SqliteRenderer};
@@ -15,6 +16,7 @@ use crate::endpoint::chunk::Range;
 use crate::endpoint::{Plan, Sink, Type, canon};
 use crate::error::Result;
 use crate::sqlite_format::{damaged, split};
+use crate::store::sqlite::Db;
 
 /// The name for the rowid that a column takes least often.
 const ROWID: &str = "_rowid_";
@@ -117,10 +119,9 @@ fn rowid(key: Option<&[u8]>) -> Result<Option<Option<i64>>> {
 
 /// The page at the root of a rowid table.
 fn root(connection: &Connection, table: &str) -> Result<Option<u32>> {
-    let sql = "SELECT s.rootpage FROM sqlite_schema s JOIN pragma_table_list l \
-               ON l.schema = 'main' AND l.name = s.name AND l.type IN ('table', 'shadow') AND NOT l.wr \
-               WHERE s.type = 'table' AND s.name = ?";
-    connection.query_row(sql, [table], |row| row.get(0)).optional().map_err(failed)
+    let root = catalogue::entry(connection, table)?.map(|entry| entry.root);
+    let has_rowids = Db::of(connection).table_options(table).is_some_and(|it| !it.without_rowid);
+    Ok(root.filter(|root| *root > 0 && has_rowids))
 }
 
 /// Where the plan's columns stand in a record. None if the table computes columns, which moves the others.

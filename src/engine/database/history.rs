@@ -114,6 +114,11 @@ impl Database {
             && is_superseded(&lock(&self.shared().lineage), receipt)
     }
 
+    /// A random number that all copies of this database share. None before the first epoch.
+    pub(crate) fn first_tag(&self) -> Option<u64> {
+        lock(&self.0.shared.lineage).0.first().map(|entry| entry.tag.0)
+    }
+
     /// Whether this copy has a write, as far as its epochs tell. Needs no storage.
     pub(crate) fn has(&self, receipt: Position) -> bool {
         let here = self.position();

@@ -34,12 +34,13 @@ use crate::engine::sql::read_options::ReadOptions;
 use crate::engine::sql::rights::{Caller, Rights};
 use crate::engine::sql::stream::Stream;
 use crate::engine::sql::stream_state::StreamState;
+use crate::engine::state::task::Presence;
 use crate::engine::write::job::SystemWrite;
 use crate::engine::write::transactions::transaction_gone;
 use crate::error::{Error, Kind, Result};
 use crate::protocol::acknowledge::Level;
 use crate::store::sqlite::text::{self, Begin, Control, StatementKind};
-use crate::store::sqlite::{Description, Statement};
+use crate::store::sqlite::{Description, LostCounters, Statement};
 
 /// Options of one request, from headers or from SQL functions.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -52,6 +53,13 @@ pub struct RequestOptions {
     pub timeout: Option<Duration>,
     /// The id the client brought for this write.
     pub request: Option<RequestId>,
+}
+
+/// All that a session without a transaction, settings or a fence must keep.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Resumption {
+    pub receipt: Option<Position>,
+    pub has_set_foreign_keys: bool,
 }
 
 /// The stream's open transaction.
@@ -179,6 +187,8 @@ impl Session {
 
     /// Runs a program. On a node that is not the writer, a program that writes (or opens a
     /// transaction that may) is refused with `NOT_WRITER` before anything of it has run: forward it.
+    ///
+    /// Dropping the future stops a read, withdraws a write that is still waiting, and rolls the transaction back.
     pub async fn run(&mut self, program: Program, options: &RequestOptions) -> Result<Outcome> {
         self.run_into(program, options, None).await
     }
@@ -367,7 +377,8 @@ impl Session {
         if let Some(read) = readers.run_briefly(&program, &self.stream, &mut transaction, few) {
             return Ok((program, read?));
         }
-        readers.run(program, self.stream.clone(), transaction, sink)?.get().await
+        let (_waiting, caller) = Presence::new();
+        readers.run(program, self.stream.clone(), transaction, sink, caller)?.get().await
     }
 
     /// Options of the request, then those that the stream was given by `syncline_read('…')`.
@@ -485,6 +496,24 @@ impl Session {
         self.recall(remembered)?;
         self.stream.defer_next = false;
         Ok(())
+    }
+
+    /// What a new session needs to take this one's place. None if that would lose a transaction, a setting or a fence.
+    pub(crate) fn resumption(&self) -> Option<Resumption> {
+        let Stream { receipt, has_set_foreign_keys, .. } = self.stream;
+        let is_possible = self.open.is_none() && self.stream.has_nothing_to_lose();
+        is_possible.then_some(Resumption { receipt, has_set_foreign_keys })
+    }
+
+    /// Lets a new session take the place of one that this node does not have.
+    pub(crate) fn resume(&mut self, Resumption { receipt, has_set_foreign_keys }: Resumption) {
+        self.stream.receipt = receipt;
+        self.stream.has_set_foreign_keys = has_set_foreign_keys;
+        self.stream.lost = LostCounters { last_insert_rowid: true, changes: true };
+    }
+
+    pub(crate) fn has_lost_counters(&self) -> bool {
+        self.stream.lost != LostCounters::default()
     }
 
     /// Lets a new session accept the ROLLBACK of a transaction that was lost with an earlier session.

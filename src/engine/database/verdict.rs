@@ -232,3 +232,17 @@ pub(in crate::engine) fn judge_writes(shared: &Shared, verdict: &mut Verdict) {
         );
     }
 }
+
+pub(in crate::engine) fn judge_orphans(shared: &Shared, verdict: &mut Verdict) {
+    if shared.role() != Role::Writer {
+        return;
+    }
+    for (child, parent) in lock(&shared.orphans).found() {
+        verdict.add(
+            "orphans",
+            Grade::Degraded,
+            format!("rows of {child} have had no parent since {parent} was dropped"),
+            "finish the migration that dropped it, or delete those rows; `PRAGMA foreign_key_check` lists them",
+        );
+    }
+}

@@ -4,7 +4,7 @@
 
 use crate::engine::database::Database;
 use crate::engine::database::verdict::{
-    Finding, Grade, STUCK_AFTER, Verdict, judge_disk, judge_writes,
+    Finding, Grade, STUCK_AFTER, Verdict, judge_disk, judge_orphans, judge_writes,
 };
 use crate::engine::leader::health::{judge_dispute, judge_source};
 use crate::engine::state::health::{Health, State};
@@ -34,6 +34,7 @@ impl Database {
             verdict.add_stuck_transaction();
         }
         judge_writes(self.shared(), &mut verdict);
+        judge_orphans(self.shared(), &mut verdict);
         verdict.include(Finding::of_undone(self.shared().undone_count()));
         verdict
     }

@@ -2,7 +2,9 @@
 //! they can acknowledge a write.
 
 use crate::engine::database::Database;
-use crate::engine::database::verdict::{Finding, Grade, Verdict, judge_disk, judge_writes};
+use crate::engine::database::verdict::{
+    Finding, Grade, Verdict, judge_disk, judge_orphans, judge_writes,
+};
 use crate::engine::options::OnTimeout;
 use crate::engine::state::leadership::{FOLLOWER_SILENCE, LedEpoch};
 use crate::engine::state::membership::MemberState;
@@ -18,6 +20,7 @@ impl Database {
         self.judge_followers(state, led, &mut verdict);
         self.preset().order.judge_source(self.shared(), &mut verdict);
         judge_writes(self.shared(), &mut verdict);
+        judge_orphans(self.shared(), &mut verdict);
         verdict.grade >= Grade::ReadOnly
     }
 

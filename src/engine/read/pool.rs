@@ -27,11 +27,11 @@ use crate::engine::sql::program::{ClassifiedProgram, Outcome, Step, StepOutcome}
 use crate::engine::sql::rights::Rights;
 use crate::engine::sql::stream::Stream;
 use crate::engine::state::brief::{BRIEF, BriefRuns};
-use crate::engine::state::task::{Task, TaskResult, closing, new_task};
+use crate::engine::state::task::{Presence, Task, TaskResult, closing, new_task};
 use crate::engine::state::{Shared, lock};
 use crate::error::{Error, Result};
 use crate::store::sqlite::text::StatementKind;
-use crate::store::sqlite::{Description, ReadConnection, ResultQuota};
+use crate::store::sqlite::{Description, IsAbandoned, ReadConnection, ResultQuota};
 
 /// Idle connections that are kept.
 const IDLE: usize = 16;
@@ -63,6 +63,15 @@ pub(crate) struct ReadResult {
 
 /// What is known of a statement, and the transaction that it was asked in.
 pub(crate) type Described = (Result<Description>, Option<Box<ReadTransaction>>);
+
+/// What a program may use.
+struct Allowance {
+    /// Shortens each statement's time.
+    max_time: Duration,
+    /// For all their rows.
+    room: ResultQuota,
+    is_abandoned: Option<IsAbandoned>,
+}
 
 struct IdleConnection {
     generation: u64,
@@ -207,7 +216,9 @@ impl ReadPool {
             return Ok((place.generation, inner.idle.remove(index).reader));
         }
         drop(inner);
-        self.shared.serving.open(ReadConnection::open)
+        let (generation, mut reader) = self.shared.serving.open(ReadConnection::open)?;
+        reader.client.memory_limit = Some(self.limits().statement_memory);
+        Ok((generation, reader))
     }
 
     /// Closes the idle connections and ends the threads, if no read has ended since the last call. Returns whether
@@ -252,11 +263,16 @@ impl ReadPool {
         stream: Stream,
         transaction: Option<Box<ReadTransaction>>,
         sink: Option<Box<dyn Sink>>,
+        caller: Presence,
     ) -> Result<TaskResult<(ClassifiedProgram, ReadResult)>> {
         self.submit(move |readers| {
+            let has_left_sink = sink.as_ref().and_then(|sink| sink.watch_client());
+            let is_abandoned =
+                move || caller.is_gone() || has_left_sink.as_ref().is_some_and(|it| it());
             let row_stream = sink.map(|sink| RowStream::new(sink, readers.clone()));
-            let read =
-                readers.read(&program, stream, transaction, readers.allowance(), row_stream)?;
+            let allowance =
+                Allowance { is_abandoned: Some(Box::new(is_abandoned)), ..readers.allowance() };
+            let read = readers.read(&program, stream, transaction, allowance, row_stream)?;
             Ok((program, read))
         })
     }
@@ -286,10 +302,8 @@ impl ReadPool {
         self.shared.meters.steps(std::slice::from_ref(step));
     }
 
-    /// How long each statement may run, and the room for all their rows.
-    fn allowance(&self) -> (Duration, ResultQuota) {
-        let limits = self.limits();
-        (limits.statement, limits.room())
+    fn allowance(&self) -> Allowance {
+        Allowance { max_time: Duration::MAX, room: self.limits().room(), is_abandoned: None }
     }
 
     /// The same on a thread that must not block. Returns `None` if the program must run again on a read thread:
@@ -312,9 +326,10 @@ impl ReadPool {
             return None;
         }
         let run = self.pool.brief_runs.begin()?;
-        let limit = self.shared.options.limits.statement;
-        let room = if few { self.shared.options.limits.room_for(FEW) } else { self.allowance().1 };
-        let allowance = (limit.min(BRIEF), room);
+        let limit = stream.time_limit(self.limits());
+        let room =
+            if few { self.shared.options.limits.room_for(FEW) } else { self.limits().room() };
+        let allowance = Allowance { max_time: BRIEF, room, is_abandoned: None };
         let read = self.read(program, stream.clone(), transaction.take(), allowance, None);
         self.pool.brief_runs.end(run);
         let needs_thread = |read: &ReadResult| {
@@ -361,7 +376,7 @@ impl ReadPool {
         program: &ClassifiedProgram,
         stream: Stream,
         transaction: Option<Box<ReadTransaction>>,
-        (time, room): (Duration, ResultQuota),
+        Allowance { max_time, room, is_abandoned }: Allowance,
         row_stream: Option<RowStream>,
     ) -> Result<ReadResult> {
         let (reader, open) = transaction.map_or((None, None), |it| (it.reader, Some(it.open)));
@@ -373,8 +388,11 @@ impl ReadPool {
             return Ok(ReadResult { ran: None, transaction });
         }
         let shared = &self.shared;
-        let mut run = ReadRun { shared, reader: &mut reader, stream, open, time, room, row_stream };
+        reader.deadline.watch_client(is_abandoned);
+        let mut run =
+            ReadRun { shared, reader: &mut reader, stream, open, max_time, room, row_stream };
         let steps = run.program(program);
+        run.reader.deadline.watch_client(None);
         let (stream, open, row_stream, room) = (run.stream, run.open, run.row_stream, run.room);
         let collected = |steps| if row_stream.is_none() { steps } else { Vec::new() };
         let outcome =

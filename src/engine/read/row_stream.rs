@@ -16,11 +16,6 @@
 //! ordinary [speed](SLOWEST_LINK) needs for what was taken; and the whole, waits included, no longer than
 //! `limits.schema_statement`. (Not so long for each wait: what is sent gathers in the system's buffers, and a line
 //! that is fast enough takes megabytes after seconds.)
-//!
-//! # What is left out
-//!
-//! A client that goes away while a statement computes and gives no rows is noticed with the next row, or
-//! when the statement's time is over.
 
 use std::time::{Duration, Instant};
 
@@ -51,6 +46,11 @@ pub trait Sink: Send {
     fn taken(&self) -> u64 {
         0
     }
+
+    /// A function that tells whether the client has gone. It stops a statement that computes without giving rows.
+    fn watch_client(&self) -> Option<Box<dyn Fn() -> bool + Send>> {
+        None
+    }
 }
 
 /// The way from a read thread to a sink.
@@ -72,15 +72,15 @@ impl RowStream {
         RowStream { sink, readers, spare: None, began, waited, broken: false }
     }
 
-    /// Sends a row, and returns the deadline for the next one.
-    pub fn row(&mut self, step: usize, row: &Row<'_>) -> Result<Instant> {
+    /// Sends a row, and returns the deadline for the next one, for which the statement has the time `statement`.
+    pub fn row(&mut self, step: usize, row: &Row<'_>, statement: Duration) -> Result<Instant> {
         if self.sink.row(step, row)? {
             self.wait()?;
         }
         let limits = self.readers.limits();
-        let (statement, whole) = (limits.statement, limits.schema_statement);
+        let whole = limits.schema_statement;
         let now = Instant::now();
-        if now >= self.began + statement {
+        if now >= self.began + limits.statement {
             self.start_spare_thread()?;
         }
         Ok((now + statement).min(self.began + whole))

@@ -14,6 +14,7 @@ use crate::engine::sql::program::{ClassifiedProgram, StepOutcome, misplaced, wri
 use crate::engine::sql::rights::Rights;
 use crate::engine::sql::stream::{Settings, Stream, TransactionKind};
 use crate::engine::state::Shared;
+use crate::engine::state::task::client_gone;
 use crate::error::{Error, Kind, Result};
 use crate::store::sqlite::text::{Begin, Control, StatementKind};
 use crate::store::sqlite::{
@@ -26,8 +27,8 @@ pub(super) struct ReadRun<'a> {
     pub reader: &'a mut ReadConnection,
     pub stream: Stream,
     pub open: Option<OpenRead>,
-    /// How long each statement may run.
-    pub time: Duration,
+    /// Shortens each statement's time.
+    pub max_time: Duration,
     /// Where their rows go, if they are collected.
     pub room: ResultQuota,
     /// Where rows and ends go as they come; what each statement gives is collected, if none.
@@ -47,6 +48,9 @@ impl ReadRun<'_> {
         self.change_settings(self.stream.defaults, self.stream.settings)?;
         let mut outcomes = Vec::with_capacity(program.steps.len());
         for (step, kind) in program.iter() {
+            if self.reader.deadline.is_abandoned() {
+                return Err(client_gone());
+            }
             let ran = step.runs(&outcomes, self.open.is_none()).then(|| {
                 let result = self.step(outcomes.len(), &step.statement, kind)?;
                 self.stream.leave(&context).map(|()| result)
@@ -55,7 +59,13 @@ impl ReadRun<'_> {
                 None => StepOutcome::Skipped,
                 Some(Ok(result)) => StepOutcome::Done(result),
                 Some(Err(error)) if error.kind() == Kind::Storage => return Err(error),
+                Some(Err(_)) if self.reader.deadline.is_abandoned() => return Err(client_gone()),
                 Some(Err(error)) => {
+                    // SQLite ends a transaction, and with it the snapshot, when it runs out of memory.
+                    let has_snapshot = self.open.as_ref().is_some_and(|it| it.snapshot.is_some());
+                    if has_snapshot && self.reader.db.is_autocommit() {
+                        return Err(error);
+                    }
                     self.shared.note_if_corrupt(&error);
                     StepOutcome::Failed(error)
                 }
@@ -138,16 +148,15 @@ impl ReadRun<'_> {
         statement: &Statement,
         mut hasher: Option<&mut AnswerHasher>,
     ) -> Result<StatementResult> {
-        let (began, time) = (Instant::now(), Some(self.time));
+        let limit = self.stream.time_limit(&self.shared.options.limits).min(self.max_time);
+        let (began, time) = (Instant::now(), Some(limit));
         let (client, deadline) = (&mut self.reader.client, &self.reader.deadline);
         match &mut self.row_stream {
             None => client.run(statement, Budget { began, time, room: &mut self.room }, deadline),
             Some(row_stream) => client.run_each(statement, (began, time), deadline, &mut |row| {
-                if let Some(hasher) = &mut hasher {
-                    hasher.row(row)?;
-                }
-                deadline.set(Some(row_stream.row(index, row)?));
-                Ok(())
+                // The sink refuses a row that is too large, which the hasher would copy.
+                deadline.set(Some(row_stream.row(index, row, limit)?));
+                hasher.as_mut().map_or(Ok(()), |hasher| hasher.row(row))
             }),
         }
     }

@@ -26,6 +26,9 @@ pub(crate) struct StatementSettings {
     pub busy_timeout_ms: Option<u64>,
     pub legacy_alter_table: bool,
     pub query_only: bool,
+    /// Set by `syncline_time_limit('…')`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub time_limit_ms: Option<u64>,
 }
 
 impl StatementSettings {

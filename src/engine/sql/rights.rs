@@ -45,10 +45,18 @@ impl Rights {
 
     /// The error for a caller that lacks these rights.
     pub(crate) fn missing(self) -> Error {
-        let (what, scope) = match self {
-            Rights::Read => ("this reads", "read"),
-            Rights::Write => ("this writes", "write"),
-            Rights::Schema => ("this changes the schema", "ddl"),
+        self.needed_for(match self {
+            Rights::Read => "this reads",
+            Rights::Write => "this writes",
+            Rights::Schema => "this changes the schema",
+        })
+    }
+
+    pub(crate) fn needed_for(self, what: &str) -> Error {
+        let scope = match self {
+            Rights::Read => "read",
+            Rights::Write => "write",
+            Rights::Schema => "ddl",
         };
         Error::new(Kind::Forbidden, codes::AUTH_SCOPE, format!("{what}, and needs the scope {scope}"))
             .hint("use a token that has it; `syncline token create NAME --scope DATABASE:SCOPE` makes one")

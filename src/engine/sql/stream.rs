@@ -1,6 +1,7 @@
 //! What belongs to a client's stream and not to the connection it happens to run on.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -9,10 +10,14 @@ use super::pragmas::StatementSettings;
 use super::read_options::ReadOptions;
 use super::rights::{Caller, Rights};
 use crate::change::{Position, Value};
+use crate::engine::duration;
+use crate::engine::options::Limits;
 use crate::error::Result;
 use crate::protocol::acknowledge::Level;
 use crate::store::sqlite::text::StatementKind;
-use crate::store::sqlite::{Context, Db, ResultColumn, StatementResult, StatementRunner};
+use crate::store::sqlite::{
+    Context, Db, LostCounters, ResultColumn, StatementResult, StatementRunner,
+};
 
 /// Settings of a stream. SQLite keeps them per connection, and connections are shared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -86,6 +91,7 @@ pub(crate) struct Stream {
     pub changes: u64,
     /// Rows that it has changed since it began.
     pub total_changes: u64,
+    pub lost: LostCounters,
     /// The receipt of its last write.
     pub receipt: Option<Position>,
     /// Among many writers: the renames and rebuilds of its request, which are answered once they are confirmed.
@@ -168,12 +174,48 @@ impl Stream {
         self.settings == self.defaults && !self.defer_next
     }
 
+    /// Whether a new stream with its receipt and its [`has_set_foreign_keys`](Self::has_set_foreign_keys) would behave the
+    /// same, except for its counters.
+    pub fn has_nothing_to_lose(&self) -> bool {
+        self.has_default_settings()
+            && self.statement_settings == StatementSettings::default()
+            && self.read.is_none()
+            && self.acknowledge.is_none()
+            && self.fence.is_none()
+            && self.request_fence.is_none()
+    }
+
+    /// The time that the stream has chosen for each statement, as far as its rights and the node allow.
+    pub fn own_time_limit(&self, limits: &Limits) -> Option<Duration> {
+        let ms = self.statement_settings.time_limit_ms.filter(|_| self.rights == Rights::Schema)?;
+        Some(Duration::from_millis(ms).min(limits.schema_statement.max(limits.statement)))
+    }
+
+    pub fn time_limit(&self, limits: &Limits) -> Duration {
+        self.own_time_limit(limits).unwrap_or(limits.statement)
+    }
+
+    fn set_time_limit(&mut self, time: &str) -> Result<()> {
+        if time.is_empty() {
+            self.statement_settings.time_limit_ms = None;
+        } else if self.rights == Rights::Schema {
+            let ms = duration(time)?.as_millis().try_into().unwrap_or(u64::MAX);
+            self.statement_settings.time_limit_ms = Some(ms);
+        } else {
+            self.audit.denied = true;
+            self.notify_caller();
+            return Err(Rights::Schema.needed_for("this changes the time limit"));
+        }
+        Ok(())
+    }
+
     /// Gives Syncline's SQL functions this stream's values.
     pub fn enter(&self, context: &Context, node: &str, position: Position) {
         let mut stream = context.stream();
         stream.receipt = self.receipt;
         stream.changes = self.changes;
         stream.total_changes = self.total_changes;
+        stream.lost = self.lost;
         stream.position = position;
         if stream.node != node {
             node.clone_into(&mut stream.node);
@@ -181,16 +223,26 @@ impl Stream {
         stream.read = None;
         stream.acknowledge = None;
         stream.lock = None;
+        stream.time_limit = None;
     }
 
     /// Takes over what a statement asked through our SQL functions.
     pub fn leave(&mut self, context: &Context) -> Result<()> {
-        let (read, acknowledge, lock) = {
+        let (read, acknowledge, lock, time_limit) = {
             let mut stream = context.stream();
             self.changes = stream.changes;
             self.total_changes = stream.total_changes;
-            (stream.read.take(), stream.acknowledge.take(), stream.lock.take())
+            self.lost = stream.lost;
+            (
+                stream.read.take(),
+                stream.acknowledge.take(),
+                stream.lock.take(),
+                stream.time_limit.take(),
+            )
         };
+        if let Some(time) = time_limit {
+            self.set_time_limit(&time)?;
+        }
         if let Some(lock) = lock {
             self.fence = (!lock.is_empty()).then(|| lock.parse().map(Box::new)).transpose()?;
         }

@@ -9,6 +9,7 @@ use super::fence::Fence;
 use super::pragmas::StatementSettings;
 use super::stream::{Settings, Stream};
 use crate::error::Result;
+use crate::store::sqlite::LostCounters;
 
 /// The whole state of a stream outside a transaction.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -24,6 +25,8 @@ pub struct StreamState {
     changes: u64,
     #[serde(default)]
     total_changes: u64,
+    /// Nodes of 0.4.0 neither read nor send these.
+    lost_counters: Option<LostCounters>,
     receipt: Option<String>,
     read: Option<String>,
     acknowledge: Option<String>,
@@ -42,6 +45,7 @@ impl StreamState {
             last_insert_rowid: stream.last_insert_rowid,
             changes: stream.changes,
             total_changes: stream.total_changes,
+            lost_counters: Some(stream.lost),
             receipt: stream.receipt.map(|receipt| receipt.to_string()),
             read: stream.read.as_ref().map(ToString::to_string),
             acknowledge: stream.acknowledge.map(|level| level.to_string()),
@@ -50,6 +54,10 @@ impl StreamState {
 
     pub(crate) fn has_statement_settings(&self) -> bool {
         self.statement_settings.is_some()
+    }
+
+    pub(crate) fn knows_lost_counters(&self) -> bool {
+        self.lost_counters.is_some()
     }
 
     pub(crate) fn recall(&self, stream: &mut Stream) -> Result<()> {
@@ -64,6 +72,7 @@ impl StreamState {
         stream.last_insert_rowid = self.last_insert_rowid;
         stream.changes = self.changes;
         stream.total_changes = self.total_changes;
+        stream.lost = self.lost_counters.unwrap_or_default();
         Ok(())
     }
 }
@@ -87,12 +96,14 @@ mod tests {
                 busy_timeout_ms: Some(0),
                 legacy_alter_table: true,
                 query_only: true,
+                time_limit_ms: Some(9),
             },
             defer_next: true,
             has_set_foreign_keys: true,
             last_insert_rowid: -9,
             changes: 3,
             total_changes: 40,
+            lost: LostCounters { last_insert_rowid: true, changes: false },
             receipt: Some(receipt.parse().unwrap()),
             read: Some(read.parse().unwrap()),
             acknowledge: Some(Level::Memory),

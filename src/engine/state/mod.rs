@@ -33,6 +33,7 @@ pub(super) mod leadership;
 pub(super) mod membership;
 mod meters;
 mod mutex;
+pub(crate) mod orphans;
 pub(super) mod queue_view;
 mod refusals;
 pub(super) mod registry;
@@ -103,6 +104,7 @@ pub(crate) struct Shared {
     pub queue: Mutex<QueueView>,
     pub backup: Mutex<BackupView>,
     pub saving_hints: Mutex<()>,
+    pub orphans: Mutex<orphans::Orphans>,
     pub addresses: AddressBook,
     /// Whether other nodes have published to a topic in this database.
     pub hosts_queue: AtomicBool,
@@ -191,6 +193,7 @@ impl Shared {
             queue: Mutex::default(),
             backup: Mutex::default(),
             saving_hints: Mutex::default(),
+            orphans: Mutex::default(),
             coordination: Default::default(),
             contention: Default::default(),
             counters: Counters::default(),

@@ -1,6 +1,7 @@
 //! Work for the thread that owns a connection, and the way back for its result.
 
 use std::io;
+use std::sync::{Arc, Weak};
 
 use tokio::sync::oneshot;
 
@@ -29,6 +30,27 @@ impl<T> TaskResult<T> {
     pub async fn get(self) -> Result<T> {
         self.0.await.map_err(|_| closing())?
     }
+}
+
+/// Tells whether a caller still waits for its work.
+#[derive(Clone)]
+pub(crate) struct Presence(Weak<()>);
+
+impl Presence {
+    /// The caller keeps the first value for as long as it waits.
+    pub fn new() -> (Arc<()>, Presence) {
+        let waiting = Arc::new(());
+        let presence = Presence(Arc::downgrade(&waiting));
+        (waiting, presence)
+    }
+
+    pub fn is_gone(&self) -> bool {
+        self.0.strong_count() == 0
+    }
+}
+
+pub(crate) fn client_gone() -> Error {
+    Error::invalid(codes::CLIENT_GONE, "the client closed the stream")
 }
 
 pub(crate) fn closing() -> Error {

@@ -1,5 +1,7 @@
 //! One run of a job. It changes nothing of the job but its draws, so the job can run again.
 
+use std::time::Duration;
+
 use super::job::{CommitWait, JobResult, TransactionAfter, WriteJob};
 use super::leader::Leader;
 use super::run::{GroupAbort, RunMode, Runner, Stop, WriteTransaction};
@@ -48,6 +50,9 @@ pub(super) fn run(
     mode: RunMode,
     level: Level,
 ) -> (Attempt, Result<JobResult, Interruption>) {
+    if let Some(client) = job.client.clone().filter(|_| job.time_limit == Duration::MAX) {
+        leader.store().deadline.watch_client(Some(Box::new(move || client.is_gone())));
+    }
     let mut stream = job.stream.clone();
     let mut transaction = resident;
     let suspended = job.journal.as_deref_mut().filter(|_| transaction.is_none());
@@ -69,6 +74,7 @@ pub(super) fn run(
     };
 
     let Runner { leader, units, receipt, room, is_aborted, has_hidden_effect, .. } = runner;
+    leader.store().deadline.watch_client(None);
     let can_be_recorded = units == 0 && !has_hidden_effect;
     let after = if is_aborted { TransactionAfter::Aborted } else { TransactionAfter::None };
     let steps = leader.store().client.steps - steps_before;

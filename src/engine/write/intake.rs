@@ -10,7 +10,7 @@ use super::job::{JobEnd, JobReply, WriteJob, WriterMessage};
 use super::leader::Leader;
 use super::prepared::awaits_decision;
 use crate::codes;
-use crate::engine::state::task::{Task, closing};
+use crate::engine::state::task::{Task, client_gone, closing};
 use crate::error::Error;
 use crate::protocol::acknowledge::Level;
 
@@ -112,6 +112,15 @@ impl Intake {
             || !self.urgent_jobs.is_empty()
     }
 
+    /// Until when all that waits for the open transaction can go on waiting. None if nothing does.
+    pub fn can_wait_until(&self) -> Option<Instant> {
+        if !self.urgent.is_empty() || !self.urgent_jobs.is_empty() {
+            return Some(Instant::now());
+        }
+        let waiting = self.queue.iter().filter(|_| !self.is_prepared);
+        waiting.map(|job| job.options.waits_until(true)).min()
+    }
+
     /// Whether something has arrived that does not wait for the writer to be free.
     pub fn has_news(&self) -> bool {
         let continues = !self.continued.is_empty() || !self.within.is_empty();
@@ -165,12 +174,32 @@ impl Intake {
     }
 
     /// Answers a program. Its [`Caller`](crate::engine::Caller) is notified here, for the client may have gone.
-    pub fn answer(&self, job: Box<WriteJob>, mut end: JobEnd) {
+    pub fn answer(&self, job: Box<WriteJob>, end: JobEnd) {
+        self.deliver(job, end);
+    }
+
+    /// The same, and returns whether the client was still there.
+    pub fn deliver(&self, job: Box<WriteJob>, mut end: JobEnd) -> bool {
         if let JobEnd::Ran(ran) = &mut end {
             ran.stream.notify_caller();
         }
         self.waiting.program_answered();
-        let _ = job.reply.send(JobReply { end, program: job.program });
+        job.reply.send(JobReply { end, program: job.program }).is_ok()
+    }
+
+    /// Drops a job that has not run and whose client has gone, and ends its transaction.
+    pub fn withdraw(&mut self, job: Box<WriteJob>) {
+        self.abandoned.extend(job.transaction);
+        self.answer(job, JobEnd::Refused(client_gone()));
+    }
+
+    pub fn withdraw_abandoned(&mut self) {
+        if !self.queue.iter().any(|job| job.is_abandoned()) {
+            return;
+        }
+        for job in std::mem::take(&mut self.queue) {
+            if job.is_abandoned() { self.withdraw(job) } else { self.queue.push_back(job) }
+        }
     }
 
     /// Refuses what has waited for too long.

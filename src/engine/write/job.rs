@@ -11,7 +11,7 @@ use crate::engine::sql::journal::Journal;
 use crate::engine::sql::program::{ClassifiedProgram, Outcome};
 use crate::engine::sql::stream::Stream;
 use crate::engine::state::commit_kind::CommitKind;
-use crate::engine::state::task::Task;
+use crate::engine::state::task::{Presence, Task};
 use crate::error::{Error, Result};
 use crate::protocol::acknowledge::Level;
 use crate::store::sqlite::{Draws, Footprint, ReadConnection};
@@ -145,6 +145,8 @@ pub(crate) struct WriteJob {
     pub must_run_alone: bool,
     /// For each statement, if it is less than the database's limit.
     pub time_limit: Duration,
+    /// Set if its statements stop when the client goes away, because they would only be rolled back.
+    pub client: Option<Presence>,
     pub reply: oneshot::Sender<JobReply>,
 }
 
@@ -174,6 +176,7 @@ impl WriteJob {
             is_interactive,
             must_run_alone,
             time_limit: Duration::MAX,
+            client: None,
             reply,
         });
         match continues {
@@ -188,6 +191,11 @@ impl WriteJob {
     pub fn abandon_wait(&mut self) {
         self.draws.clear();
         self.commit_wait = CommitWait::Abandoned;
+    }
+
+    /// Whether it is a client's, who no longer waits for it.
+    pub fn is_abandoned(&self) -> bool {
+        self.options.system.is_none() && self.reply.is_closed()
     }
 
     pub fn is_urgent(&self) -> bool {

@@ -47,7 +47,8 @@ impl Recounter {
     fn run(&self, stop: &StopSignal) {
         let every = self.shared.options.full_every;
         let (mut took, mut last_periodic, mut counted) = (Duration::ZERO, Instant::now(), None);
-        while stop.sleep(recount_pause(every, took)) {
+        self.shared.load_dropped_parents();
+        while self.pause(recount_pause(every, took), stop) {
             let position = self.shared.position();
             let occasion = if last_periodic.elapsed() >= every {
                 Occasion::Periodic
@@ -76,6 +77,24 @@ impl Recounter {
             // Yielding must not make recounts rarer.
             took = began.elapsed().saturating_sub(pacing::take_rested());
         }
+    }
+
+    /// Looks for orphans meanwhile, since a pause may last for hours. Returns false once `stop` is set.
+    fn pause(&self, time: Duration, stop: &StopSignal) -> bool {
+        let (mut left, mut took) = (time, Duration::ZERO);
+        while !left.is_zero() {
+            let sleep = left.min(recount_pause(Duration::MAX, took));
+            if !stop.sleep(sleep) {
+                return false;
+            }
+            left -= sleep;
+            let began = Instant::now();
+            if let Err(error) = self.shared.look_for_orphans(stop) {
+                tracing::debug!(%error, "could not look for orphans");
+            }
+            took = began.elapsed();
+        }
+        !stop.is_set()
     }
 
     fn recount(&self, occasion: Occasion, stop: &StopSignal) -> Result<()> {

@@ -68,6 +68,8 @@ pub(crate) struct WriteTransaction {
     pub readonly: bool,
     /// It has changed the schema, so it is a migration and gets `limits.schema_statement`.
     pub is_migration: bool,
+    /// The time of a migration, or that which its session has chosen. The transaction may last at least that long.
+    pub time_limit: Duration,
     /// Other transactions may have committed since it generated a key or read the clock.
     pub can_be_overtaken: bool,
     /// Syncline has opened it around a table rebuild. The client has asked for no transaction.
@@ -139,6 +141,7 @@ impl<'a> Runner<'a> {
     ) -> Self {
         let mut room = leader.shared().options.limits.room();
         room.takes_infinities = stream.takes_infinities;
+        leader.store().client.memory_limit = Some(leader.shared().options.limits.statement_memory);
         let answers = StoredAnswers::to(request);
         Runner {
             leader,
@@ -207,7 +210,11 @@ impl<'a> Runner<'a> {
                 self.end_rebuild(&mut outcomes[rebuild.clone()])?;
             }
         }
-        if self.transaction.is_some() {
+        if let Some(open) = self.transaction {
+            let limits = &self.leader.shared().options.limits;
+            let own = self.stream.own_time_limit(limits).unwrap_or_default();
+            let time = if open.is_migration { limits.schema_statement.max(own) } else { own };
+            open.time_limit = time;
             self.check_not_overtaken()?;
         }
         Ok(outcomes)
@@ -351,6 +358,12 @@ impl<'a> Runner<'a> {
         {
             return Err(write_in_query_only().into());
         }
+        if *kind == StatementKind::Schema
+            && self.transaction.is_none()
+            && self.leader.store().client.prepared(&statement.sql)?.facts.creates_temp
+        {
+            return Err(temp_outside_transaction().into());
+        }
         self.check_space(statement, kind)?;
         let ran = match self.transaction {
             Some(_) => self.in_transaction(statement, kind),
@@ -457,7 +470,7 @@ impl<'a> Runner<'a> {
         let time = match kind {
             StatementKind::Schema => limits.schema_statement,
             _ if is_in_migration => limits.schema_statement.max(limits.statement),
-            _ => limits.statement,
+            _ => self.stream.time_limit(limits),
         };
         let time = Some(time.min(self.time_limit));
         let budget = Budget { began: Instant::now(), time, room: &mut self.room };
@@ -612,11 +625,13 @@ impl<'a> Runner<'a> {
             *kind == StatementKind::Schema
                 && self.leader.shared().write_rules.needs_savepoint(self.kind),
         )?;
-        match self.bounded(statement, kind) {
-            Ok(result) => match self.check_lone_drop(statement, kind) {
-                Ok(()) => self.close_or_undo(&result).map(|()| result),
-                Err(error) => self.undo_for(error.into()),
-            },
+        let is_guarded = *kind == StatementKind::Schema && !self.has_explicit_foreign_keys();
+        let ran = match is_guarded.then(|| dropped_table(&statement.sql)).flatten() {
+            Some(table) => self.drop_alone(statement, &table),
+            None => self.bounded(statement, kind),
+        };
+        match ran {
+            Ok(result) => self.close_or_undo(&result).map(|()| result),
             // SQLite goes on counting the broken deferred keys of rows that it undid: only a savepoint takes the count
             // back, and it would refuse the whole group.
             Err(StatementFailure::Statement(error))
@@ -652,14 +667,22 @@ impl<'a> Runner<'a> {
     }
 
     /// A tool that expects SQLite's default, which is off, must not lose child rows to ours.
-    fn check_lone_drop(&mut self, statement: &Statement, kind: &StatementKind) -> Result<()> {
-        if *kind == StatementKind::Schema
-            && !self.has_explicit_foreign_keys()
-            && let Some(table) = dropped_table(&statement.sql)
-        {
-            return self.leader.store().check_drop_has_not_cascaded(&table);
+    fn drop_alone(
+        &mut self,
+        statement: &Statement,
+        table: &str,
+    ) -> Result<StatementResult, StatementFailure> {
+        use StatementFailure::Unit;
+        let leaves_children = self.leader.store().may_leave_children(table).map_err(Unit)?;
+        if !leaves_children {
+            let result = self.bounded(statement, &StatementKind::Schema)?;
+            self.leader.store().check_drop_has_not_cascaded(table).map_err(Unit)?;
+            return Ok(result);
         }
-        Ok(())
+        self.leader.store().enforce_keys(false).map_err(Unit)?;
+        let ran = self.bounded(statement, &StatementKind::Schema);
+        self.leader.store().enforce_keys(true).map_err(Unit)?;
+        ran.inspect(|_| self.leader.shared().watch_children_of(table))
     }
 
     /// Commits what a statement did alone, or undoes all of it.
@@ -774,6 +797,7 @@ impl<'a> Runner<'a> {
     }
 
     fn commit_transaction(&mut self) -> Stepped {
+        self.leader.store().ensure_no_temp_object()?;
         if let Err(failure) = self.finish_drops() {
             let failed = self.fail_in_transaction(failure);
             // If the transaction was rolled back, this COMMIT has ended it for the client too.
@@ -828,8 +852,13 @@ impl<'a> Runner<'a> {
     }
 }
 
+fn temp_outside_transaction() -> Error {
+    Error::new(Kind::Forbidden, codes::BLOCKED, "TEMP objects exist only inside a transaction")
+        .hint("send BEGIN first, and drop the object before COMMIT")
+}
+
 fn with_rollback_named(error: Error) -> Error {
-    if error.code() != codes::STATEMENT_TIMEOUT {
+    if !matches!(error.code(), codes::STATEMENT_TIMEOUT | codes::STATEMENT_MEMORY) {
         return error;
     }
     let message = format!("{}; its transaction was rolled back", error.message());

@@ -69,6 +69,9 @@ impl Scheduler {
     pub fn run(&mut self, mut job: Box<WriteJob>, arrivals: Arrivals<'_>) {
         let holder = self.transactions.holder();
         assert!(holder.is_none() || holder == job.transaction, "nothing else writes meanwhile");
+        if job.is_abandoned() {
+            return self.intake.withdraw(job);
+        }
         if job.is_plain() {
             return self.run_in_group(job, arrivals);
         }
@@ -337,7 +340,9 @@ impl Scheduler {
         }
         let id = self.transactions.keep(&job, transaction, journal);
         result.transaction = TransactionAfter::Open(id);
-        self.intake.answer(job, JobEnd::Ran(result));
+        if !self.intake.deliver(job, JobEnd::Ran(result)) {
+            self.intake.abandoned.push(id);
+        }
     }
 
     /// Forgets the transaction that a job has ended, and counts how it went.

@@ -13,9 +13,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::group::saw_failed_write;
+use super::intake::Intake;
 use super::job::{JobEnd, ReturnedTransaction, WriteJob};
 use super::run::WriteTransaction;
 use crate::change::Version;
@@ -44,9 +45,14 @@ const MAX_SNAPSHOTS: usize = 64;
 const HEAVY_STEPS: u64 = 10_000;
 const HEAVY_BYTES: usize = 256 << 10;
 
+/// An idle holder is ended this long before a waiting write would time out.
+const TIME_FOR_WAITER: Duration = Duration::from_secs(1);
+
 struct OpenTransaction {
     level: Level,
     began: Instant,
+    /// How long it may last.
+    total: Duration,
     /// Lies in the future while a request of it waits in the queue.
     idle_since: Instant,
     /// Its commit waits for another transaction, so no group needs to wait for its client.
@@ -188,12 +194,14 @@ impl Transactions {
         let open = self.open.entry(id).or_insert_with(|| OpenTransaction {
             level: job.options.level,
             began: now,
+            total: self.shared.options.limits.total_transaction,
             idle_since: now,
             is_blocked: false,
             journal: None,
             end: None,
         });
         open.idle_since = now;
+        open.total = open.total.max(transaction.time_limit);
         open.journal = journal;
         if let Some(journal) = &mut open.journal {
             journal.has_become_serial |= journal.is_concurrent && !has_room;
@@ -303,9 +311,10 @@ impl Transactions {
         if !is_current || self.open.values().filter(is_returned).count() >= MAX_SNAPSHOTS {
             return;
         }
-        let Ok((generation, reader)) = self.shared.serving.open(ReadConnection::open) else {
+        let Ok((generation, mut reader)) = self.shared.serving.open(ReadConnection::open) else {
             return;
         };
+        reader.client.memory_limit = Some(self.shared.options.limits.statement_memory);
         let position = reader.db.execute_batch("BEGIN").and_then(|()| reader.position());
         if position.is_ok_and(|position| position.chain == store.position().chain) {
             store.release_suspended(id);
@@ -324,30 +333,29 @@ impl Transactions {
         }
     }
 
-    /// When each transaction is rolled back. `is_contended` says that others wait for the writer.
-    pub fn expiries(&self, is_contended: bool) -> impl Iterator<Item = (u64, Instant)> {
+    /// When each transaction is rolled back.
+    pub fn expiries(&self, intake: &Intake) -> impl Iterator<Item = (u64, Instant)> {
         let limits = &self.shared.options.limits;
-        let blocking = self.hold.as_ref().filter(|hold| is_contended && hold.lapses.is_none());
-        let migration = self.resident.as_ref().filter(|(_, open)| open.is_migration);
+        let holder = self.hold.as_ref().filter(|hold| hold.lapses.is_none());
+        let blocking = holder.and_then(|hold| Some((hold.transaction, intake.can_wait_until()?)));
         self.open.iter().map(move |(&id, open)| {
-            let idle = match blocking {
-                Some(hold) if hold.transaction == id => limits.contended_idle_transaction,
-                _ => limits.idle_transaction,
-            };
-            let total = match migration {
-                Some((resident, _)) if *resident == id => {
-                    limits.schema_statement.max(limits.total_transaction)
+            let contended = limits.contended_idle_transaction;
+            let idle = match blocking.filter(|(holder, _)| *holder == id) {
+                None => limits.idle_transaction,
+                Some(_) if limits.has_explicit_contended_idle() => contended,
+                Some((_, until)) => {
+                    let spare = until.saturating_duration_since(open.idle_since + TIME_FOR_WAITER);
+                    spare.max(contended).min(limits.idle_transaction)
                 }
-                _ => limits.total_transaction,
             };
-            (id, (open.idle_since + idle).min(open.began + total))
+            (id, (open.idle_since + idle).min(open.began + open.total))
         })
     }
 
     /// When a transaction expires, or the hold lapses.
-    pub fn next_deadline(&self, is_contended: bool) -> Option<Instant> {
+    pub fn next_deadline(&self, intake: &Intake) -> Option<Instant> {
         let lapses = self.hold.as_ref().and_then(|hold| hold.lapses);
-        self.expiries(is_contended).map(|(_, at)| at).chain(lapses).min()
+        self.expiries(intake).map(|(_, at)| at).chain(lapses).min()
     }
 }
 
@@ -362,5 +370,5 @@ pub(crate) fn transaction_gone() -> Error {
         codes::TRANSACTION_TIMEOUT,
         "the transaction was idle or open for too long, and was rolled back",
     )
-    .hint("roll back, and begin it again; the limits are idle_transaction, total_transaction and, while others wait, contended_idle_transaction")
+    .hint("roll back, and begin it again; the limits are idle_transaction, total_transaction and, while other writes wait, their busy_timeout or contended_idle_transaction")
 }

@@ -163,7 +163,7 @@ impl Writer {
         if intake.has_news() || (is_free && has_work) {
             return Instant::now();
         }
-        let mut deadline = transactions.next_deadline(intake.is_contended());
+        let mut deadline = transactions.next_deadline(intake);
         if !group.is_empty() {
             deadline = Some(self.group_waits_until().unwrap_or_else(Instant::now));
         } else if is_free {
@@ -303,7 +303,11 @@ impl Writer {
     fn expire(&mut self, arrivals: Arrivals<'_>) {
         let scheduler = &mut self.scheduler;
         let now = Instant::now();
-        let expiries = scheduler.transactions.expiries(scheduler.intake.is_contended());
+        // No transaction ends for the sake of a client that has gone.
+        if scheduler.transactions.has_lasting_hold() {
+            scheduler.intake.withdraw_abandoned();
+        }
+        let expiries = scheduler.transactions.expiries(&scheduler.intake);
         let expired: Vec<u64> = expiries.filter(|(_, at)| now >= *at).map(|(id, _)| id).collect();
         for id in expired {
             scheduler.discard(id);

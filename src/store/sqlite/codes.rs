@@ -6,6 +6,15 @@ use rusqlite::ffi;
 
 use crate::codes;
 use crate::error::{Error, Kind};
+use crate::functions::memory::MemoryLimit;
+
+/// The message with which a function reports [`lost_counter`] through SQLite.
+pub(super) const LOST_COUNTER: &str = "last_insert_rowid() and changes() were lost when the session continued after a restart or a failover";
+
+pub(crate) fn lost_counter() -> Error {
+    Error::invalid(codes::STREAM_EXPIRED, LOST_COUNTER)
+        .hint("they work again after the next write; use RETURNING, or the result of the statement that wrote")
+}
 
 macro_rules! names {
     ($code:expr; $($name:ident),* $(,)?) => {
@@ -70,6 +79,14 @@ fn kind(code: i32) -> Kind {
 
 /// Converts a SQLite error. The names of its result codes become the error codes.
 pub(crate) fn error(code: i32, message: &str) -> Error {
+    if matches!(code, ffi::SQLITE_NOMEM | ffi::SQLITE_IOERR_NOMEM) && MemoryLimit::is_exceeded() {
+        let message = "the statement needed more memory than its limit, and was stopped";
+        return Error::invalid(codes::STATEMENT_MEMORY, message)
+            .hint("work on fewer or smaller values at a time, or raise limits.statement_memory");
+    }
+    if code == ffi::SQLITE_ERROR && message == LOST_COUNTER {
+        return lost_counter();
+    }
     let error = match code & 0xff {
         // See `wal_index.c`.
         _ if code == ffi::SQLITE_IOERR_SHMLOCK => Error::new(kind(code), primary_name(code), message).hint(
@@ -83,7 +100,7 @@ pub(crate) fn error(code: i32, message: &str) -> Error {
             codes::STATEMENT_TIMEOUT,
             "the statement ran longer than its limit and was stopped",
         )
-        .hint("narrow it, add an index, or raise limits.statement"),
+        .hint("narrow it, add an index, or raise limits.statement; with the scope ddl, call syncline_time_limit('5m') first"),
         _ => Error::new(kind(code), primary_name(code), message),
     };
     match extended_name(code) {

@@ -131,10 +131,15 @@ pub(crate) fn open_encoded(
     db.configure(ffi::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
     set_encoding(db, encoding)?;
     use_wal(db, path)?;
-    // The engine runs checkpoints, to keep them off the commit path.
+    // The engine runs checkpoints, to keep them off the commit path. Large sorts and journals spill to files, and the file
+    // of the TEMP tables shrinks again.
     db.execute_batch(
-        "PRAGMA wal_autocheckpoint = 0; PRAGMA temp_store = MEMORY; PRAGMA cache_size = -32000",
+        "PRAGMA wal_autocheckpoint = 0; PRAGMA cache_size = -32000; \
+         PRAGMA temp_store = FILE; PRAGMA temp.auto_vacuum = FULL",
     )?;
+    // A client's TEMP trigger must not fire for Syncline's own writes within that client's transaction.
+    // SAFETY: `hooks.c` only tests whether the pointer is null.
+    std::mem::forget(unsafe { db.set_hook(c"syncline_no_temp_triggers", db.0.cast())? });
     set_sync(db, sync)?;
     Ok(connection)
 }

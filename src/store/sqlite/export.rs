@@ -45,7 +45,7 @@ impl SqliteStore {
         let store =
             SqliteStore::open_for(encoding, Arc::new(NativeDisk), path, Sync::Off, u64::MAX)?;
         store.follow()?;
-        store.db.execute_batch("PRAGMA temp_store = FILE")?;
+
         connection::use_rollback_journal(store.db)?;
         Ok(store)
     }

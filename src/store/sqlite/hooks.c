@@ -59,37 +59,62 @@ struct SynclineKeyHook {
 #define SYNCLINE_RANDOM_KEY 1
 #define SYNCLINE_KEY_TAKEN  2
 
-/* Passes a key that SQLite proposes for a table of `main` to the hook, and returns the hook's choice. */
-static i64 synclineKey(sqlite3 *db, VdbeCursor *pC, int eProposal, i64 iKey){
-  struct SynclineKeyHook *pHook;
+/* The table for which the OP_NewRowid at pOp generates a key. CREATE TABLE AS fills its table before the schema has it. */
+static Table *synclineKeyedTable(Vdbe *p, VdbeOp *pOp){
+  Pgno pgnoRoot = p->apCsr[pOp->p1]->pgnoRoot;
   HashElem *pElem;
-  if( db->pDbData==0 || pC->isEphemeral || pC->iDb!=0 ) return iKey;
-  pHook = sqlite3_get_clientdata(db, "syncline_new_rowid");
-  if( pHook==0 ) return iKey;
-  for(pElem=sqliteHashFirst(&db->aDb[0].pSchema->tblHash); pElem; pElem=sqliteHashNext(pElem)){
-    Table *pTab = sqliteHashData(pElem);
-    if( pTab->tnum==pC->pgnoRoot ){
-      return pHook->xKey(pHook, pTab->zName, (pTab->tabFlags & TF_Shadow)!=0, eProposal, iKey);
+  /* Usually, the OP_Insert that follows names it. */
+  for(; pOp<&p->aOp[p->nOp]; pOp++){
+    if( pOp->opcode==OP_Insert && pOp->p4type==P4_TABLE && pOp->p4.pTab->tnum==pgnoRoot
+     && pOp->p4.pTab->pSchema==p->db->aDb[0].pSchema
+    ){
+      return pOp->p4.pTab;
     }
   }
-  /* CREATE TABLE AS fills its table before the schema has it. */
-  return pHook->xKey(pHook, 0, 0, eProposal, iKey);
+  for(pElem=sqliteHashFirst(&p->db->aDb[0].pSchema->tblHash); pElem; pElem=sqliteHashNext(pElem)){
+    Table *pTab = sqliteHashData(pElem);
+    if( pTab->tnum==pgnoRoot ) return pTab;
+  }
+  return 0;
+}
+
+/* Passes a key that SQLite proposes for a table of `main` to the hook, and returns the hook's choice. */
+static i64 synclineKey(Vdbe *p, VdbeOp *pOp, int eProposal, i64 iKey){
+  VdbeCursor *pC = p->apCsr[pOp->p1];
+  struct SynclineKeyHook *pHook;
+  Table *pTab;
+  if( p->db->pDbData==0 || pC->isEphemeral || pC->iDb!=0 ) return iKey;
+  pHook = sqlite3_get_clientdata(p->db, "syncline_new_rowid");
+  if( pHook==0 ) return iKey;
+  pTab = synclineKeyedTable(p, pOp);
+  if( pTab==0 ) return pHook->xKey(pHook, 0, 0, eProposal, iKey);
+  return pHook->xKey(pHook, pTab->zName, (pTab->tabFlags & TF_Shadow)!=0, eProposal, iKey);
 }
 
 /*
 ** Replaces *piKey, which is above all keys of the table, by the hook's choice: SMALLEST_INT64 if no key is left.
 ** SQLite does not check a generated key, and would overwrite the row that has it. So a smaller key is looked up.
 */
-static int synclineNextKey(sqlite3 *db, VdbeCursor *pC, i64 *piKey){
-  i64 iKey = synclineKey(db, pC, SYNCLINE_NEXT_KEY, *piKey);
+static int synclineNextKey(Vdbe *p, VdbeOp *pOp, i64 *piKey){
+  VdbeCursor *pC = p->apCsr[pOp->p1];
+  i64 iKey = synclineKey(p, pOp, SYNCLINE_NEXT_KEY, *piKey);
   if( iKey<*piKey && iKey!=SMALLEST_INT64 ){
     int res = 0;
     int rc = sqlite3BtreeTableMoveto(pC->uc.pCursor, iKey, 0, &res);
     if( rc ) return rc;
     pC->seekResult = 0;
-    if( res==0 ) iKey = synclineKey(db, pC, SYNCLINE_KEY_TAKEN, *piKey);
+    if( res==0 ) iKey = synclineKey(p, pOp, SYNCLINE_KEY_TAKEN, *piKey);
   }
   *piKey = iKey;
   return SQLITE_OK;
+}
+
+/*
+** SQLite fires TEMP triggers even while triggers are disabled. With this client data, it does not. A RETURNING clause is
+** such a trigger too, and must stay.
+*/
+static int synclineSkipsTriggers(Parse *pParse){
+  return (pParse->db->flags & SQLITE_EnableTrigger)==0 && !pParse->bReturning
+      && sqlite3_get_clientdata(pParse->db, "syncline_no_temp_triggers");
 }
 

@@ -83,13 +83,16 @@ pub use source::{Files, SqliteSource};
 pub use client::Row;
 
 pub(crate) use checkpoint::{Backlog, Checkpointer, WalLength};
+pub(crate) use client::IsAbandoned;
 pub(crate) use client::authorizer::{check_name, only_reads};
 pub(crate) use client::chance::Chance;
 pub(crate) use client::functions::Context;
+pub(crate) use client::functions::LostCounters;
 pub(crate) use client::pragmas::PragmaRule;
 pub(crate) use client::quota::ResultQuota;
 pub(crate) use client::reader::ReadConnection;
 pub(crate) use client::{Budget, Deadline, Prepared, StatementRunner, text};
+pub(crate) use codes::lost_counter;
 pub(crate) use connection::{in_memory, open_for_others, set_temporary_directory};
 pub(crate) use expression::Evaluator;
 pub(crate) use left_out::{Inexact, inexact_objects};
@@ -191,6 +194,8 @@ pub struct SqliteStore {
     lineage: Lineage,
     /// `sqlite_sequence` as of the last unit; none if it must be read again.
     sequences: Option<Sequences>,
+    /// The old and the new name of each parent that was renamed since this store was opened.
+    renamed_parents: Vec<(String, String)>,
     /// No held commit has a later version; none if it must be read again.
     newest_held: Option<Version>,
     releases_held: bool,

@@ -82,6 +82,7 @@ impl SqliteStore {
             tag: Tag::default(),
             lineage: Lineage::default(),
             sequences: None,
+            renamed_parents: Vec::new(),
             newest_held: None,
             releases_held: false,
             size: Default::default(),

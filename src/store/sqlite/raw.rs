@@ -4,7 +4,7 @@
 //! owner must drop it before the connection.
 
 use std::borrow::Cow;
-use std::ffi::{CStr, c_int, c_void};
+use std::ffi::{CStr, CString, c_char, c_int, c_void};
 use std::ptr;
 
 use rusqlite::ffi;
@@ -17,9 +17,18 @@ use crate::store::Encoding;
 /// Characters of an error's message.
 const LONGEST_MESSAGE: usize = 1_000;
 
-// The bindings leave out the functions for UTF-16.
 unsafe extern "C" {
+    // These two are in `lookups.c`.
+    fn syncline_parameter_names(stmt: *mut ffi::sqlite3_stmt, names: *mut *const c_char);
+    fn syncline_table_options(db: *mut ffi::sqlite3, name: *const c_char) -> c_int;
+    // The bindings leave out the functions for UTF-16.
     fn sqlite3_value_bytes16(value: *mut ffi::sqlite3_value) -> c_int;
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct TableOptions {
+    pub without_rowid: bool,
+    pub strict: bool,
 }
 
 /// A connection's handle. Copies are as valid as the `rusqlite::Connection` they came from.
@@ -84,6 +93,15 @@ impl Db {
             );
         }
         on != 0
+    }
+
+    /// None if the schema that the last statement used has no such table. `PRAGMA table_list` would look at all tables.
+    pub fn table_options(self, table: &str) -> Option<TableOptions> {
+        let name = CString::new(table).ok()?;
+        // SAFETY: the name is NUL-terminated.
+        let options = unsafe { syncline_table_options(self.0, name.as_ptr()) };
+        (options >= 0)
+            .then_some(TableOptions { without_rowid: options & 1 != 0, strict: options & 2 != 0 })
     }
 
     /// Rows changed by the last INSERT, UPDATE or DELETE.
@@ -431,10 +449,14 @@ impl RawStatement {
         unsafe { ffi::sqlite3_bind_parameter_count(self.stmt) as usize }
     }
 
-    /// A parameter's name with its `:`, `@`, `$` or `?`, from 1.
-    pub fn parameter_name(&self, index: usize) -> Option<String> {
-        // SAFETY: as above; NULL for nameless ones.
-        unsafe { text_of(ffi::sqlite3_bind_parameter_name(self.stmt, index as c_int)) }
+    /// Each parameter's name with its `:`, `@`, `$` or `?`, unless it has none.
+    pub fn parameter_names(&self) -> Vec<Option<String>> {
+        let mut names = vec![ptr::null(); self.parameters()];
+        // SAFETY: there is an entry for each parameter, and the names are NUL-terminated.
+        unsafe {
+            syncline_parameter_names(self.stmt, names.as_mut_ptr());
+            names.into_iter().map(|name| text_of(name)).collect()
+        }
     }
 
     pub fn is_readonly(&self) -> bool {
@@ -463,7 +485,7 @@ impl RawStatement {
     }
 }
 
-unsafe fn text_of(pointer: *const std::ffi::c_char) -> Option<String> {
+unsafe fn text_of(pointer: *const c_char) -> Option<String> {
     // SAFETY: by the caller: NULL or NUL-terminated.
     (!pointer.is_null()).then(|| unsafe { CStr::from_ptr(pointer) }.to_string_lossy().into_owned())
 }
@@ -486,18 +508,31 @@ pub(crate) unsafe fn value_of<'a>(value: *mut ffi::sqlite3_value) -> Result<Valu
             ffi::SQLITE_FLOAT => ValueRef::Real(ffi::sqlite3_value_double(value)),
             ffi::SQLITE_TEXT => {
                 let text = ffi::sqlite3_value_text(value);
+                if text.is_null() {
+                    return Err(out_of_memory());
+                }
                 let length = ffi::sqlite3_value_bytes(value) as usize;
                 ValueRef::Text(
                     std::str::from_utf8(slice(text, length)).map_err(|_| invalid_utf8())?,
                 )
             }
             ffi::SQLITE_BLOB => {
-                let blob = ffi::sqlite3_value_blob(value).cast();
-                ValueRef::Blob(slice(blob, ffi::sqlite3_value_bytes(value) as usize))
+                let length = ffi::sqlite3_value_bytes(value) as usize;
+                let blob = ffi::sqlite3_value_blob(value);
+                if blob.is_null() && length > 0 {
+                    return Err(out_of_memory());
+                }
+                ValueRef::Blob(slice(blob.cast(), length))
             }
             _ => ValueRef::Null,
         })
     }
+}
+
+/// Reading a value can allocate, to expand a `zeroblob()` or to terminate a text.
+#[cold]
+fn out_of_memory() -> Error {
+    codes::error(ffi::SQLITE_NOMEM, "out of memory")
 }
 
 unsafe fn slice<'a>(pointer: *const u8, length: usize) -> &'a [u8] {

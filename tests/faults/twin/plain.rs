@@ -51,7 +51,7 @@ pub struct Plain {
     settings: Settings,
     /// Once a table has the largest rowid, SQLite draws the next ones at random.
     pub draws_rowids: Arc<AtomicBool>,
-    /// A transaction has dropped a table that has child rows. Syncline differs there on purpose: see `sql::drop_table`
+    /// A table that has child rows was dropped. Syncline differs there on purpose: see `sql::drop_table`
     /// among the integration tests.
     pub has_dropped_parent: bool,
 }
@@ -73,16 +73,15 @@ impl Plain {
     }
 
     pub fn run(&mut self, sql: &str) -> Result<(), String> {
-        if !sql.starts_with("DROP TABLE")
-            || !self.is_in_transaction()
-            || !self.settings.foreign_keys
-        {
+        if !sql.starts_with("DROP TABLE") || !self.settings.foreign_keys {
             return self.execute(sql);
         }
         let parents = self.parents_of_rows();
         let dropped = self.execute(sql);
         let exists = |name: &String| self.db.table_exists(None, name.as_str()).unwrap_or(false);
-        self.has_dropped_parent |= !parents.iter().all(exists);
+        let is_restricted = !self.is_in_transaction()
+            && dropped.as_ref().is_err_and(|why| why.contains("FOREIGN KEY"));
+        self.has_dropped_parent |= is_restricted || !parents.iter().all(exists);
         dropped
     }
 

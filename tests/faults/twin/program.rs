@@ -17,7 +17,8 @@ pub fn run(seed: u64, on_postgres: bool, unlike: bool) -> (Script, Result<(), Fi
     let ran = without_panic(|| {
         let trial = Trial::new(&script, unlike)?;
         let grammar = Grammar::new(dice, on_postgres);
-        let mut program = Program { trial, grammar, steps: &mut script.steps };
+        let mut program =
+            Program { trial, grammar, steps: &mut script.steps, uses_temp: seed.is_multiple_of(2) };
         while program.steps.len() < length {
             program.go_on()?;
         }
@@ -30,6 +31,7 @@ struct Program<'a> {
     trial: Trial,
     grammar: Grammar,
     steps: &'a mut Vec<Step>,
+    uses_temp: bool,
 }
 
 impl Program<'_> {
@@ -58,6 +60,7 @@ impl Program<'_> {
                 self.run(Step::Restart(who))
             }
             drawn if drawn < 0.11 && !self.steps.is_empty() => self.pattern(),
+            drawn if drawn < 0.14 && self.uses_temp => self.temp_objects(),
             drawn if drawn < 0.17 => self.request(Step::Transaction),
             drawn if drawn < 0.23 => self.request(Step::Steps),
             drawn => match self.grammar.statement() {
@@ -75,6 +78,16 @@ impl Program<'_> {
             1 => self.run(Step::Steps(pattern)),
             _ => pattern.into_iter().try_for_each(|sql| self.run(Step::Statement(sql))),
         }
+    }
+
+    /// A transaction with random statements while its TEMP objects exist.
+    fn temp_objects(&mut self) -> Result<(), Finding> {
+        let Some((mut statements, drops)) = self.grammar.temp_objects() else { return Ok(()) };
+        for _ in 0..1 + self.grammar.dice.below(5) {
+            statements.extend(self.grammar.statement().filter(|sql| !is_control(sql)));
+        }
+        statements.extend(drops);
+        self.run(Step::Transaction(statements))
     }
 
     /// Several statements at once.

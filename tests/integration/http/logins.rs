@@ -131,6 +131,37 @@ fn tokens(dir: &Path) -> (String, String) {
     (file, String::from_utf8(output.stdout).unwrap().trim().to_owned())
 }
 
+#[test]
+fn running_requests_end_with_their_token() {
+    let dir = tempfile::tempdir().unwrap();
+    let (tokens, token) = tokens(dir.path());
+    let node = node(
+        dir.path(),
+        &format!("mode = \"tokens\"\ntokens_file = {tokens:?}\n[limits]\nstatement = \"10m\""),
+    );
+    let lock = "/v1/databases/main/locks/job";
+    assert_eq!(ask(node.listen, "POST", lock, &token, r#"{"owner": "a", "ttl": "10m"}"#).0, 200);
+    let endless = json!({"sql": "WITH RECURSIVE n (i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n"});
+    let steps = json!([{"stmt": {"sql": "SELECT hex(zeroblob(20000))"}}, {"stmt": endless}]);
+    let requests = [
+        (lock, json!({"owner": "b", "wait": "10m"}), "\"code\":\"AUTH_REQUIRED"),
+        ("/v3/cursor", json!({"batch": {"steps": steps}}), "\"code\":\"AUTH_REQUIRED"),
+        ("/v1/execute", json!({"stmt": endless}), "may have written: AUTH_REQUIRED"),
+    ];
+    std::thread::scope(|scope| {
+        for (path, body, expected) in &requests {
+            let (address, token) = (node.listen, &token);
+            scope.spawn(move || {
+                let (_, answer) = ask(address, "POST", path, token, &body.to_string());
+                assert!(answer.contains(expected), "{path}: {}", answer.replace("00", ""));
+            });
+        }
+        std::thread::sleep(Duration::from_secs(2));
+        let revoke = ["token", "revoke", "ops", "--file", &tokens];
+        assert!(Command::new(PROGRAM).args(revoke).status().unwrap().success());
+    });
+}
+
 /// A token that was taken back is refused again and again: no reason to go on asking, nor to call the node away.
 #[test]
 fn a_watch_ends_with_its_token() {

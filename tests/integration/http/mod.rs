@@ -16,6 +16,7 @@ mod restore;
 mod rights;
 mod route_tables;
 mod server;
+mod sessions;
 mod slow_functions;
 mod socket;
 mod socket_reader;

@@ -126,7 +126,7 @@ const SCHEMA: &[&str] = &[
 
 /// What no scope allows.
 const BLOCKED: &[&str] = &[
-    "CREATE TEMP TABLE u (x)",
+    "CREATE VIRTUAL TABLE temp.u USING fts5(x)",
     "ATTACH ':memory:' AS other",
     "VACUUM INTO 'copy.db'",
     "DELETE FROM _syncline_state",

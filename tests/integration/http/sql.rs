@@ -214,7 +214,8 @@ async fn streams_left_open_make_room_but_transactions_do_not() {
     let limits = HttpLimits { streams: 3, ..HttpLimits::default() };
     let node = ServedWriter::with(|server| server.limits(limits), |_| {}).await;
     let open = json!([execute("SELECT 1")]);
-    let first = baton(&node.pipeline(None, open.clone()).await);
+    // Without a setting, the stream would be resumed.
+    let first = baton(&node.pipeline(None, json!([execute("PRAGMA query_only = ON")])).await);
     for _ in 0..10 {
         baton(&node.pipeline(None, open.clone()).await);
     }

@@ -8,9 +8,9 @@ use super::answer;
 use crate::support::engine::{
     assert_equal, count, number, ok, one_by_one, options, reader_options, run, select,
 };
-use crate::support::peers::{Site, equal};
+use crate::support::peers::{Peer, Site, equal};
 use crate::support::writers::{A, B, Writers};
-use crate::support::{Random, sized};
+use crate::support::{Random, sized, wait_until};
 
 const VIOLATION: [&str; 1] = ["SQLITE_CONSTRAINT_FOREIGNKEY"];
 const ACTIONS: [&str; 5] = ["CASCADE", "SET NULL", "SET DEFAULT", "RESTRICT", "NO ACTION"];
@@ -71,13 +71,16 @@ fn migration_tools_keep_the_children_at_a_leader_and_through_a_follower() {
         node.sql("PRAGMA foreign_keys=OFF;");
         node.sql("CREATE TABLE `__new_users` (`id` integer PRIMARY KEY NOT NULL, `name` text);");
         node.sql(r#"INSERT INTO `__new_users`("id", "name") SELECT "id", "name" FROM `users`;"#);
-        assert_eq!(node.send(&["DROP TABLE `users`;"], "").code, "DROP_REFUSED");
-        node.sql("DROP TABLE `__new_users`");
+        node.sql("DROP TABLE `users`;");
+        node.sql("ALTER TABLE `__new_users` RENAME TO `users`;");
+        assert_eq!(answer(&a, "SELECT count(*) FROM posts, users"), "6");
 
         // Neither reading the setting nor a PRAGMA that is ignored makes it explicit.
-        let drop =
-            "PRAGMA foreign_keys; BEGIN; PRAGMA foreign_keys = ON; COMMIT; DROP TABLE \"users\"";
-        assert_eq!(node.send(&split(drop), "").code, "DROP_REFUSED");
+        let script = format!(
+            "PRAGMA foreign_keys; BEGIN; PRAGMA foreign_keys = ON; COMMIT; {}",
+            rebuild("1")
+        );
+        assert_eq!(node.send(&split(&script), "").code, "");
         assert_eq!(answer(&a, "SELECT count(*) FROM posts, users"), "6");
     }
     assert_eq!(b.send(&["PRAGMA foreign_keys = ON", "DROP TABLE users"], "").code, "");
@@ -97,14 +100,45 @@ fn a_configuration_that_turns_foreign_keys_on_lets_a_lone_drop_cascade() {
 }
 
 #[test]
-fn a_lone_drop_is_refused_only_if_it_changes_another_table() {
-    for action in &ACTIONS[..3] {
+fn a_lone_drop_of_a_renamed_and_replaced_parent_is_refused_also_by_the_next_leader() {
+    let site = Site::new();
+    let [mut a, b, c] = site.three();
+    let renamed = format!(
+        "{}; ALTER TABLE users RENAME TO old; CREATE TABLE users (id INTEGER PRIMARY KEY, name)",
+        blog("CASCADE")
+    );
+    assert_eq!(a.send(&split(&renamed), "").code, "");
+    assert_eq!(a.send(&["DROP TABLE old"], "").code, "DROP_REFUSED");
+    equal(&[&a, &b, &c]);
+    a.kill();
+    b.promote(true).unwrap();
+    assert_eq!(b.send(&["DROP TABLE old"], "").code, "DROP_REFUSED");
+    assert_eq!(answer(&b, "SELECT count(*) FROM posts"), "3");
+}
+
+#[test]
+#[ignore = "it waits for half a minute: ./test --ci"]
+fn children_that_stay_without_a_parent_are_a_finding_also_after_a_restart() {
+    let site = Site::new();
+    let mut node = site.start("a", "");
+    assert_eq!(node.send(&split(&format!("{}; DROP TABLE users", blog("CASCADE"))), "").code, "");
+    let has_finding = |node: &Peer| node.status().to_string().contains("have had no parent");
+    assert!(!has_finding(&node), "a migration has some time");
+    node.restart();
+    wait_until("the orphans are reported", || has_finding(&node));
+    node.sql("CREATE TABLE users (id INTEGER PRIMARY KEY)");
+    node.sql("INSERT INTO users VALUES (1), (2)");
+    wait_until("the finding has gone", || !has_finding(&node));
+}
+
+#[test]
+fn a_lone_drop_leaves_the_children_and_the_foreign_keys_on() {
+    for action in ACTIONS {
         with_schema(&blog(action), |session| {
-            let batch = "INSERT INTO users VALUES (3, 'cy'); DROP TABLE IF EXISTS main.[USERS]; \
-                INSERT INTO posts VALUES (4, 3)";
-            assert_eq!(run(session, &split(batch)), ["DROP_REFUSED"]);
-            assert_eq!(count(session, "posts JOIN users ON users.id = author"), 4);
-            ok(session, &["UPDATE posts SET author = NULL", "DROP TABLE users"]);
+            let batch = "DROP TABLE IF EXISTS main.[USERS]; CREATE TABLE users (id INTEGER PRIMARY KEY); \
+                INSERT INTO users VALUES (1), (2); INSERT INTO posts VALUES (4, 3)";
+            assert_eq!(run(session, &split(batch)), VIOLATION);
+            assert_eq!(count(session, "posts JOIN users ON users.id = author"), 3);
             script(
                 session,
                 "CREATE TABLE tree (id INTEGER PRIMARY KEY, up REFERENCES tree ON DELETE CASCADE); \

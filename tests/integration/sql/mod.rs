@@ -4,9 +4,13 @@ mod catalogue;
 mod drop_table;
 mod foreign_keys;
 mod functions;
+mod many_tables;
+mod memory;
 mod plain_values;
 mod pragmas;
 mod statistics;
+mod temp_objects;
+mod time_limit;
 
 use rusqlite::types::Value as PlainValue;
 use syncline::change::Value;

@@ -1,5 +1,6 @@
 """A non-blocking TCP or TLS socket to one node, with timeouts."""
 
+import contextlib
 import errno
 import os
 import socket
@@ -45,6 +46,12 @@ class Channel:
     def close(self) -> None:
         """Sends nothing, so a forked process can close its copy without disturbing the parent."""
         self._socket.close()
+
+    def stop_sending(self) -> None:
+        """Tells the node that the client has gone. A wait ends when the node closes its side, too."""
+        with contextlib.suppress(OSError):
+            # SSLSocket.shutdown() would also stop decrypting an answer that is on its way.
+            socket.socket.shutdown(self._socket, socket.SHUT_WR)
 
     def is_readable(self) -> bool:
         return is_ready(self._socket, False, 0)

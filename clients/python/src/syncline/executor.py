@@ -194,6 +194,8 @@ class Executor:
             result = await self._execute_alone(statement, arguments)
         if "syncline_lock" in statement.session_functions:
             self.session.holds_lock = result.rows != [("",)]
+        if "syncline_time_limit" in statement.session_functions:
+            self.session.has_time_limit = result.rows != [("",)]
         return result
 
     async def resume_foreign_keys(self) -> None:
@@ -227,6 +229,7 @@ class Executor:
             if self.in_transaction:
                 self.ledger.record_write(origin)
         self.session.holds_lock |= "syncline_lock" in functions
+        self.session.has_time_limit |= "syncline_time_limit" in functions
 
     async def execute_many(self, statement: Statement, rows: Iterable[str], begin: str | None) -> int:
         """Runs the statement with each row's arguments, and returns the number of changed rows."""

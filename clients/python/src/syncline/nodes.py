@@ -9,7 +9,7 @@ from typing import TypeVar
 
 from . import decode, silence, tls
 from .channel import Channel, is_silence
-from .errors import Error, from_json, make_error
+from .errors import Error, OperationalError, from_json, make_error
 from .options import Options
 from .transport import Headers, HttpConnection
 from .waiting import Waiter
@@ -71,6 +71,8 @@ class Nodes:
         self._options = options
         self._index = 0
         self._http: HttpConnection | None = None
+        self._is_waiting = False
+        self._is_interrupted = False
         self._tls = tls.context_for(options)
         self._headers = "Content-Type: application/json\r\nSyncline-Values: plain\r\n"
         if options.token:
@@ -90,6 +92,12 @@ class Nodes:
         if self._http is not None:
             self._http.close()
             self._http = None
+
+    def interrupt(self) -> None:
+        """Makes the node end the running request, which then fails. One that is still connecting is not sent."""
+        self._is_interrupted = True
+        if self._http is not None and self._is_waiting:
+            self._http.stop_sending()
 
     def advance(self) -> None:
         self.disconnect()
@@ -115,9 +123,13 @@ class Nodes:
         self, method: str, route: str, headers: str, body: bytes, timeout: float, parser: decode.Parser[T]
     ) -> tuple[T, Headers]:
         """Raises NodeFailure, or an Error if the node refused the whole request."""
+        self._is_interrupted = False
         http = self._http
         if http is None or not http.is_reusable():
             http = await self._connect()
+        if self._is_interrupted:
+            raise OperationalError("the call was cancelled")
+        self._is_waiting = True
         try:
             status, response_headers = await http.request(method, route, self._headers + headers, body, timeout)
             if status != 200:
@@ -137,6 +149,8 @@ class Nodes:
             # After a KeyboardInterrupt, the rest of this response must not be taken for the next one.
             self.disconnect()
             raise
+        finally:
+            self._is_waiting = False
 
     async def _connect(self) -> HttpConnection:
         self.disconnect()

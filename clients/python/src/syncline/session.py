@@ -80,6 +80,9 @@ class Session:
         self._checked_losses = 0
         self._lacks_busy_timeout = False
         self._is_commit_interrupted = False
+        self._is_committing = False
+        self.has_time_limit = False
+        """Whether syncline_time_limit() lets its statements run for longer than the response timeout."""
         self.is_cancelled = False
         """Whether the running call was cancelled, and must send no further request."""
         self.transaction = Transaction.NONE
@@ -120,12 +123,22 @@ class Session:
         try:
             return await self._exchange(request, None)
         except NodeFailure as failure:
+            if self.is_cancelled:
+                # The node has not rolled back if it saw the disconnect before the request.
+                await self.close()
             self.abandon()
             raise transaction_lost(failure.error) from failure.error
+
+    def cancel(self) -> None:
+        """Ends the running request at the node, unless that would hide a commit's outcome or drop a fence."""
+        self.is_cancelled = True
+        if not self._is_committing and not self.holds_lock:
+            self._nodes.interrupt()
 
     async def commit(self, request: Request) -> Answer:
         """Runs a request that may commit the open transaction, and finds out its outcome if the answer is lost."""
         assert self.transaction is Transaction.OPEN
+        self._is_committing = True
         try:
             return await self._commit(request)
         except Error:
@@ -136,6 +149,8 @@ class Session:
             self.transaction = Transaction.LOST
             self._is_commit_interrupted = True
             raise
+        finally:
+            self._is_committing = False
 
     def loss(self) -> Error:
         """The error of a statement in a lost transaction."""
@@ -215,7 +230,7 @@ class Session:
                 request.was_repeated = True
             may_repeat = request.repeat is not Repeat.NEVER or not request.was_repeated
             failover = failover or Failover(self._nodes, self._options)
-            if not may_repeat or not await failover.prepare_retry(failure):
+            if self.is_cancelled or not may_repeat or not await failover.prepare_retry(failure):
                 if request.was_repeated:
                     raise outcome_unknown(failure.error) from failure.error
                 raise failure.error from failure.__cause__
@@ -305,7 +320,7 @@ class Session:
         baton = "null" if self._baton is None else f'"{self._baton}"'
         body = f'{{"baton":{baton},{request.members}}}'.encode()
         timeout = self._options.response_timeout + (self._options.timeout or 0)
-        if request.is_slow:
+        if request.is_slow or self.has_time_limit:
             timeout = max(timeout, _SCHEMA_TIMEOUT)
         try:
             answer, receipt = await self._nodes.post(

@@ -46,6 +46,7 @@ _SESSION_FUNCTIONS = frozenset(
         "syncline_acknowledge",
         "syncline_lock",
         "syncline_receipt",
+        "syncline_time_limit",
     )
 )
 _SETTING = re.compile(rf"\b(?:{'|'.join(SETTINGS)})\b", re.IGNORECASE)

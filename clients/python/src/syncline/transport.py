@@ -28,6 +28,10 @@ class HttpConnection:
     def close(self) -> None:
         self._channel.close()
 
+    def stop_sending(self) -> None:
+        self._keeps_alive = False
+        self._channel.stop_sending()
+
     def is_reusable(self) -> bool:
         """An idle socket becomes readable when the peer closes it. Seeing that first keeps a write's outcome known."""
         return self._keeps_alive and not self._unread and not self._channel.is_readable()

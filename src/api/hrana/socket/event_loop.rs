@@ -24,6 +24,7 @@ use crate::api::auth::guard::REAUTHORIZE_EVERY;
 use crate::api::hrana::operation::Operation;
 use crate::api::hrana::program::{StoredSql, batch, missing};
 use crate::api::hrana::request::{Request, RequestType, Text};
+use crate::api::hrana::surrogates::repaired;
 use crate::api::http::connection::{Busy, ClientConnection, ServerStage};
 use crate::api::http::headers::VALUES;
 use crate::api::http::shares::{Account, Priority};
@@ -99,7 +100,9 @@ pub(super) type Next<T = ()> = Result<T, Option<CloseReason>>;
 impl EventLoop {
     pub async fn run(mut self) {
         let Err(close_reason) = self.serve().await;
-        let LoopState { queues, .. } = self.state;
+        let LoopState { queues, running, .. } = self.state;
+        // This stops their reads, and withdraws their waiting writes.
+        drop(running);
         if let Some(caller) = &self.caller {
             let end = |mut body: StreamState| async move { body.end(caller).await };
             join_all(queues.into_streams().map(end)).await;
@@ -159,8 +162,9 @@ impl EventLoop {
 
     /// An absolute deadline, so that traffic cannot postpone it.
     fn next_maintenance(&self) -> Instant {
-        let LoopState { queues, maintained, .. } = &self.state;
-        match queues.is_quiet() && self.caller.is_some() && self.can_receive() {
+        let LoopState { queues, maintained, running, .. } = &self.state;
+        match queues.is_quiet() && running.is_empty() && self.caller.is_some() && self.can_receive()
+        {
             true => self.silent_since() + PING,
             false => *maintained + MAINTAIN_EVERY,
         }
@@ -231,13 +235,20 @@ impl EventLoop {
         }
     }
 
-    /// Expires idle streams and enforces the `hello` timeout, at most every [`MAINTAIN_EVERY`].
+    /// Ends the requests of a revoked token, expires idle streams and enforces the `hello` timeout, at most every [`MAINTAIN_EVERY`].
     fn maintain(&mut self) -> Next {
         let now = Instant::now();
         if now.duration_since(self.state.maintained) < MAINTAIN_EVERY {
             return Ok(());
         }
         self.state.maintained = now;
+        let is_due = now.duration_since(self.state.identified) >= REAUTHORIZE_EVERY;
+        if is_due && !self.state.running.is_empty() {
+            self.caller().map_err(|error| {
+                let why = format!("{}: {}", error.code(), error.message());
+                Some(CloseReason::new(CloseCode::Policy, why))
+            })?;
+        }
         let idle = self.node.limits.stream_idle;
         let quiet = self.state.queues.expire(idle, now);
         if let Some(caller) = self.caller.clone() {
@@ -292,6 +303,10 @@ impl EventLoop {
             Received::Text(text, share) => (text, share),
             Received::Keepalive => return Ok(()),
             Received::End(close_reason) => return Err(close_reason),
+        };
+        let text = match repaired(text.as_bytes()) {
+            Some(json) => String::from_utf8(json).expect("only ASCII was replaced").into(),
+            None => text,
         };
         if let Some(copy) = &self.placed {
             Box::pin(placed::ensure_serves(&self.node, copy)).await?;

@@ -3,6 +3,8 @@
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use tokio::sync::oneshot;
+
 use super::{
     RequestOptions, Routed, Session, SessionTransaction, ends_transaction, has_end, in_place,
 };
@@ -13,7 +15,7 @@ use crate::engine::read::transaction::ReadTransaction;
 use crate::engine::sql::journal::{conflict, is_conflict};
 use crate::engine::sql::program::{ClassifiedProgram, Outcome, StepOutcome, transaction_aborted};
 use crate::engine::state::commit_kind::CommitKind;
-use crate::engine::state::task::closing;
+use crate::engine::state::task::{Presence, closing};
 use crate::engine::write::idempotency::IdempotentRequest;
 use crate::engine::write::job::{
     Continues, JobEnd, JobOptions, JobReply, JobResult, ReturnedTransaction, TransactionAfter,
@@ -21,9 +23,28 @@ use crate::engine::write::job::{
 };
 use crate::engine::write::leader::outcome_unknown;
 use crate::engine::write::transactions::transaction_gone;
+use crate::engine::write::write_queue::WriteQueue;
 use crate::error::{Error, Kind, Result};
 use crate::protocol::acknowledge::Level;
 use crate::store::sqlite::text::{Control, StatementKind};
+
+/// Rolls back a transaction that a job has left open, if the caller goes away without taking the reply.
+struct PendingReply<'a> {
+    answer: oneshot::Receiver<JobReply>,
+    queue: &'a WriteQueue,
+}
+
+impl Drop for PendingReply<'_> {
+    fn drop(&mut self) {
+        // After this, the writer notices that it cannot deliver.
+        self.answer.close();
+        if let Ok(JobReply { end: JobEnd::Ran(result), .. }) = self.answer.try_recv()
+            && let TransactionAfter::Open(id) = result.transaction
+        {
+            self.queue.abandon(id);
+        }
+    }
+}
 
 impl Session {
     /// A program that `only_reads` goes back to the read pool if the writer refuses it.
@@ -79,7 +100,12 @@ impl Session {
         let options =
             JobOptions { system: self.system.take(), level, request, deadline, lock_deadline };
         let stream = self.stream.clone();
-        let (job, answer) = WriteJob::new(program, stream, options, continues);
+        let (mut job, answer) = WriteJob::new(program, stream, options, continues);
+        let stays_open =
+            job.is_interactive && !job.program.may_commit() && !job.program.has_rollback();
+        let _waiting;
+        (_waiting, job.client) = stays_open.then(Presence::new).unzip();
+        let mut reply = PendingReply { answer, queue: &queue };
         let sent = if self.may_block {
             queue.run_here(job)
         } else if self.is_lone_client {
@@ -88,7 +114,8 @@ impl Session {
             queue.run(job)
         };
         sent.map_err(|error| self.unless_stepping_down(error, is_repeatable))?;
-        let JobReply { end, program } = match self.database.unless_stalled(answer).await {
+        let JobReply { end, program } = match self.database.unless_stalled(&mut reply.answer).await
+        {
             Ok(Ok(reply)) => reply,
             Ok(Err(_)) => return Err(self.unless_stepping_down(closing(), is_repeatable)),
             Err(_) => {

@@ -79,10 +79,7 @@ impl SqliteStore {
         })?;
         self.capture.mode = CaptureMode::Off;
         // Inserting the rows advanced the AUTOINCREMENT counters.
-        sequences::clear(self.db)?;
-        for (table, seq) in counted {
-            sequences::set(self.db, &table, Some(seq))?;
-        }
+        sequences::replace_all(self.db, &counted)?;
         self.capture.flush_digests(&mut self.ledger);
         if self.ledger.total() != standing.position.digest {
             let claimed = source.digests()?;

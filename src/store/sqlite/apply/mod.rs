@@ -21,7 +21,7 @@ mod undo;
 use self::appliers::TableStatements;
 use super::capture::CaptureMode;
 use super::meta::{log, state};
-use super::schema::{self, Schema, apply_schema, sequences};
+use super::schema::{self, Schema, apply_schema};
 use super::{SqliteStore, recount};
 use crate::change::{
     BodyReader, Change, Commit, DeclaredTable, Decoder, Lineage, Object, ObjectKind, Op, Position,
@@ -139,7 +139,9 @@ impl SqliteStore {
                 note if note.note().is_some() => {}
                 note if note.is_analyze() => self.request_statistics(),
                 note if note.is_vacuum() => self.is_vacuum_due = true,
-                Change::Sequence { table, after, .. } => sequences::set(self.db, &table, after)?,
+                Change::Sequence { table, after, .. } => {
+                    self.statements.sequences.set(self.db, &table, after)?
+                }
                 Change::Setting { name, after, .. } => self.set_setting(&name, after)?,
                 Change::Request { id, response } => {
                     self.store_request(&id, response, version, at)?
@@ -279,10 +281,11 @@ impl SqliteStore {
             state::require_layout_2(self.db)?;
         }
         let steps = std::slice::from_ref(step);
-        if self.writer_share.is_some()
-            && let Some(object) = self.schema.follow(self.db, step)?
-        {
-            self.objects_changed(std::slice::from_ref(object));
+        if let Some(object) = self.schema.follow(self.db, step)? {
+            match step {
+                SchemaStep::Create(_) => self.object_created(object),
+                _ => self.objects_changed(std::slice::from_ref(object)),
+            }
             // Only an alteration needs the former schema.
             self.update_digests(steps, &Schema::default())?;
         } else {
@@ -301,6 +304,7 @@ impl SqliteStore {
         // A trigger may have the name of a table.
         let is_table = |object: &Object| object.kind == ObjectKind::Table;
         for step in steps {
+            self.note_renamed_parent(step);
             match step {
                 SchemaStep::Create(object) if is_table(object) => {
                     if let Some(shape) = self.schema.shapes.get(&object.name) {

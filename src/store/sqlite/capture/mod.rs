@@ -43,8 +43,8 @@ use super::schema::layout::nullable_key;
 use super::schema::{Schema, is_internal};
 use super::write::writer_share::null_key;
 use crate::change::{
-    DeclaredTable, Digest, Fingerprint, ObjectKind, RowHasher, SchemaStep, TableDigest, TableShape,
-    ValueRef,
+    DeclaredTable, Digest, Fingerprint, Object, ObjectKind, RowHasher, SchemaStep, TableDigest,
+    TableShape, ValueRef,
 };
 use crate::codes;
 use crate::error::{Error, Result};
@@ -181,6 +181,19 @@ impl Capture {
         }
     }
 
+    /// Like [`set_schema`](Self::set_schema), if `schema` has only gained `object`.
+    pub fn add_object(&mut self, db: Db, schema: &Schema, object: &Object) {
+        match object.kind {
+            _ if self.refusals.is_some() => self.set_schema(db, schema),
+            ObjectKind::Trigger => self.triggers = Triggers::of(schema),
+            ObjectKind::Index | ObjectKind::View => {}
+            ObjectKind::Table => {
+                let table = CapturedTable::new(&schema.shapes[&object.name], None, Vec::new());
+                self.tables.insert(object.name.clone(), Arc::new(table));
+            }
+        }
+    }
+
     pub fn set_refusals(&mut self, db: Db, refusals: Arc<dyn Refusals>, schema: &Schema) {
         self.refusals = Some(refusals);
         self.set_schema(db, schema);
@@ -225,6 +238,10 @@ impl Capture {
 
     pub fn moved_since(&self, mark: &CaptureMark) -> bool {
         self.spool.len() != mark.length
+    }
+
+    pub fn bytes_since(&self, mark: &CaptureMark) -> u64 {
+        self.spool.len() - mark.length
     }
 
     pub fn since(&mut self, mark: &CaptureMark) -> Result<Vec<u8>> {

@@ -46,8 +46,13 @@ impl BodySpool {
 
     /// Reads the part with this index, from 0.
     pub fn part(&mut self, index: usize) -> Result<Vec<u8>> {
-        let start = if index == 0 { 0 } else { self.cuts[index - 1] };
-        self.read(start, self.cuts.get(index).copied().unwrap_or(self.len()))
+        let (start, end) = self.bounds(index);
+        self.read(start, end)
+    }
+
+    fn bounds(&self, part: usize) -> (u64, u64) {
+        let start = if part == 0 { 0 } else { self.cuts[part - 1] };
+        (start, self.cuts.get(part).copied().unwrap_or(self.len()))
     }
 
     /// To be called after each entry: notes the cut, and spills.
@@ -85,18 +90,25 @@ impl BodySpool {
     }
 
     pub fn read(&mut self, start: u64, end: u64) -> Result<Vec<u8>> {
-        let mut bytes = Vec::with_capacity((end - start) as usize);
+        let mut bytes = Vec::new();
+        self.read_into(start, end, &mut bytes)?;
+        Ok(bytes)
+    }
+
+    fn read_into(&mut self, start: u64, end: u64, bytes: &mut Vec<u8>) -> Result<()> {
+        bytes.clear();
+        bytes.reserve_exact((end - start) as usize);
         if start < self.spilled {
             let file = self.file.as_mut().expect("something was spilled");
             file.seek(SeekFrom::Start(start)).map_err(spill_failed)?;
             let length = end.min(self.spilled) - start;
-            file.take(length).read_to_end(&mut bytes).map_err(spill_failed)?;
+            file.take(length).read_to_end(bytes).map_err(spill_failed)?;
         }
         if end > self.spilled {
             let from = start.max(self.spilled) - self.spilled;
             bytes.extend_from_slice(&self.tail.0.0[from as usize..(end - self.spilled) as usize]);
         }
-        Ok(bytes)
+        Ok(())
     }
 
     /// Seals the body as a commit. If it is too large for one frame, `each_part` receives its parts.
@@ -111,8 +123,15 @@ impl BodySpool {
         let Header { previous, epoch, tag, version, at, digest } = header;
         let mut hasher = ChainHasher::new(previous, epoch, tag, version, at);
         let parts = self.cuts.len() + usize::from(self.cuts.last() != Some(&self.len()));
+        // The tail may have the capacity for a large value, so it serves as the buffer.
+        let mut body = Vec::new();
+        if self.spilled > 0 {
+            self.spill()?;
+            body = std::mem::take(&mut self.tail.0.0);
+        }
         for index in 0..parts {
-            let body = self.part(index)?;
+            let (start, end) = self.bounds(index);
+            self.read_into(start, end, &mut body)?;
             hasher.update(&body);
             each_part(&body)?;
         }

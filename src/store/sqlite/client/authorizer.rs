@@ -3,6 +3,7 @@
 //! SQLite asks the authorizer about everything that a statement will touch. The authorizer also records the statement's
 //! effects, which is more reliable than reading its text.
 
+use std::collections::HashSet;
 use std::sync::{Arc, Mutex};
 
 use rusqlite::Connection;
@@ -24,6 +25,8 @@ pub(crate) struct StatementEffects {
     pub creates: bool,
     pub alters: bool,
     pub drops: bool,
+    /// Creates a TEMP object.
+    pub creates_temp: bool,
     /// Inserts at its top level.
     pub inserts: bool,
     /// Inserts into an AUTOINCREMENT table. The counter also advances for rows that OR IGNORE skips, which no hook
@@ -113,8 +116,10 @@ struct AuthorizerState {
     preparing: bool,
     facts: StatementEffects,
     reads: Vec<String>,
+    /// The AUTOINCREMENT tables into which it inserts.
+    counted: Vec<String>,
     refusal: Option<Error>,
-    autoincrement_tables: Vec<String>,
+    autoincrement_tables: HashSet<String>,
     /// The object that a schema step makes: nothing else may happen.
     creating: Option<Object>,
 }
@@ -143,7 +148,7 @@ impl Authorizer {
 
     /// Prepares a client's statement and returns its effects, or the refusal.
     pub fn check<T>(&self, prepare: impl FnOnce() -> Result<T>) -> Result<(T, StatementEffects)> {
-        self.lock().reads.clear();
+        self.take_tables();
         self.lock().begin(true);
         let prepared = prepare();
         let (facts, refusal) = self.lock().end();
@@ -154,9 +159,10 @@ impl Authorizer {
         }
     }
 
-    /// The tables that the statement of the last [`check`](Self::check) reads.
-    pub fn take_reads(&self) -> Vec<String> {
-        std::mem::take(&mut self.lock().reads)
+    /// The tables that the statement of the last [`check`](Self::check) reads, and those whose counters it may advance.
+    pub fn take_tables(&self) -> (Vec<String>, Vec<String>) {
+        let mut state = self.lock();
+        (std::mem::take(&mut state.reads), std::mem::take(&mut state.counted))
     }
 
     /// Enables the checks while a client's statement runs, since SQLite may prepare it again.
@@ -179,8 +185,12 @@ impl Authorizer {
         made
     }
 
-    pub fn set_autoincrement_tables(&self, tables: Vec<String>) {
+    pub fn set_autoincrement_tables(&self, tables: HashSet<String>) {
         self.lock().autoincrement_tables = tables;
+    }
+
+    pub fn add_autoincrement_table(&self, table: &str) {
+        self.lock().autoincrement_tables.insert(table.into());
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, AuthorizerState> {
@@ -225,26 +235,18 @@ fn is_part_of_creating(object: &Object, context: &AuthContext<'_>) -> bool {
 /// The message and hint for an action that is forbidden on every object.
 fn forbidden(context: &AuthContext<'_>) -> Option<(String, &'static str)> {
     use AuthAction::*;
-    const TEMP: &str = "make an ordinary table, or keep the rows in the client";
+
     let (message, hint) = match context.action {
         Attach { .. } | Detach { .. } => (
             "ATTACH and DETACH are not open to clients",
             "ask for another database by its path in the URL",
         ),
-        CreateTempIndex { .. }
-        | CreateTempTable { .. }
-        | CreateTempTrigger { .. }
-        | CreateTempView { .. } => ("TEMP objects are not replicated", TEMP),
-        // `CREATE TABLE temp.t` is no CreateTempTable.
-        CreateTable { .. } | CreateView { .. } | CreateVtable { .. } | CreateTrigger { .. }
-            if context.database_name == Some("temp") =>
-        {
-            ("TEMP objects are not replicated", TEMP)
+        CreateVtable { .. } if context.database_name == Some("temp") => {
+            ("a virtual table cannot be TEMP", "make an ordinary virtual table, and drop it again")
         }
-        DropTempIndex { .. }
-        | DropTempTable { .. }
-        | DropTempTrigger { .. }
-        | DropTempView { .. } => ("the views syncline_* are Syncline's own", TEMP),
+        DropTempTable { table_name: "sqlite_sequence" } => {
+            ("sqlite_sequence cannot be dropped", "it goes with the last TEMP table")
+        }
         Function { function_name } if function_name.eq_ignore_ascii_case("load_extension") => {
             ("extensions cannot be loaded", "ask the operator")
         }
@@ -255,6 +257,7 @@ fn forbidden(context: &AuthContext<'_>) -> Option<(String, &'static str)> {
         | DropTable { table_name }
         | CreateIndex { table_name, .. }
         | CreateTrigger { table_name, .. }
+        | CreateTempTrigger { table_name, .. }
             if is_system_table(table_name) =>
         {
             return Some((format!("{table_name} is Syncline's own"), "clients may only read it"));
@@ -329,8 +332,14 @@ impl AuthorizerState {
             Savepoint { .. } if self.preparing => self.refuse_control(),
             CreateTable { table_name: name }
             | CreateView { view_name: name }
-            | CreateVtable { table_name: name, .. } => self.authorize_name(name),
+            | CreateVtable { table_name: name, .. }
+            | CreateTempTable { table_name: name }
+            | CreateTempView { view_name: name }
+            | DropTempTable { table_name: name }
+            | DropTempView { view_name: name } => self.authorize_name(name),
             CreateTrigger { trigger_name: name, table_name: on }
+            | CreateTempTrigger { trigger_name: name, table_name: on }
+            | CreateTempIndex { index_name: name, table_name: on }
             | CreateIndex { index_name: name, table_name: on } => match self.authorize_table(on) {
                 Authorization::Allow => self.authorize_name(name),
                 refused => refused,
@@ -360,7 +369,11 @@ impl AuthorizerState {
             | CreateView { .. }
             | CreateVtable { .. }
             | CreateTrigger { .. }
-            | CreateIndex { .. } => facts.creates = true,
+            | CreateIndex { .. }
+            | CreateTempTable { .. }
+            | CreateTempView { .. }
+            | CreateTempTrigger { .. }
+            | CreateTempIndex { .. } => facts.creates = true,
             AlterTable { .. } => facts.alters = true,
             Read { table_name, .. }
                 if self.preparing && !self.reads.iter().any(|it| it == table_name) =>
@@ -371,7 +384,11 @@ impl AuthorizerState {
             | DropView { .. }
             | DropVtable { .. }
             | DropTrigger { .. }
-            | DropIndex { .. } => facts.drops = true,
+            | DropIndex { .. }
+            | DropTempTable { .. }
+            | DropTempView { .. }
+            | DropTempTrigger { .. }
+            | DropTempIndex { .. } => facts.drops = true,
             Analyze { .. } => {
                 facts.maintains = true;
                 facts.analyzes = true;
@@ -386,8 +403,15 @@ impl AuthorizerState {
             _ => {}
         }
         if let Insert { table_name } = context.action {
+            // No other action shows that `CREATE TRIGGER temp.r ON main.t` is TEMP.
+            facts.creates_temp |= table_name == "sqlite_temp_master"
+                || (table_name == "sqlite_master" && context.database_name == Some("temp"));
             facts.inserts |= context.accessor.is_none();
-            facts.counts |= self.autoincrement_tables.iter().any(|table| table == table_name);
+            let counts = self.autoincrement_tables.contains(table_name);
+            facts.counts |= counts;
+            if counts && self.preparing && !self.counted.iter().any(|it| it == table_name) {
+                self.counted.push(table_name.into());
+            }
         }
     }
 

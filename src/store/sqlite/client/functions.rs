@@ -8,10 +8,10 @@ use rusqlite::{Connection, Error as SqliteError};
 
 use crate::change::Position;
 use crate::error::Result;
-use crate::store::sqlite::codes::from_rusqlite;
+use crate::store::sqlite::codes::{LOST_COUNTER, from_rusqlite};
 use crate::store::sqlite::raw::Db;
 
-pub(super) const VIEW_NAMES: [&str; 6] = [
+pub(crate) const VIEW_NAMES: [&str; 6] = [
     "syncline_schema",
     "syncline_temp_schema",
     "syncline_table_list",
@@ -64,6 +64,17 @@ pub(crate) struct StreamVariables {
     pub acknowledge: Option<String>,
     /// `syncline_lock('…')` was called with this.
     pub lock: Option<String>,
+    /// `syncline_time_limit('…')` was called with this.
+    pub time_limit: Option<String>,
+    pub lost: LostCounters,
+}
+
+/// What a stream does not know, because it continues one that another process had.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub(crate) struct LostCounters {
+    /// An insert ends this by changing the value from 0.
+    pub last_insert_rowid: bool,
+    pub changes: bool,
 }
 
 impl Context {
@@ -81,6 +92,7 @@ fn install_changes(connection: &Connection, context: &Context) -> Result<()> {
         let stream = context.stream();
         // Inside a trigger that has changed rows, SQLite's own count applies.
         let changes = match db.total_changes() == stream.changed_before {
+            true if stream.lost.changes => return Err(lost_counter()),
             true => stream.changes,
             false => db.changes(),
         };
@@ -94,9 +106,24 @@ fn install_changes(connection: &Connection, context: &Context) -> Result<()> {
     connection.create_scalar_function("total_changes", 0, flags, total).map_err(from_rusqlite)
 }
 
+fn install_last_insert_rowid(connection: &Connection, context: &Context) -> Result<()> {
+    let (db, context) = (Db::of(connection), context.clone());
+    let flags = FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_INNOCUOUS;
+    let answer = move |_: &rusqlite::functions::Context<'_>| match db.last_insert_rowid() {
+        0 if context.stream().lost.last_insert_rowid => Err(lost_counter()),
+        rowid => Ok(rowid),
+    };
+    connection.create_scalar_function("last_insert_rowid", 0, flags, answer).map_err(from_rusqlite)
+}
+
+fn lost_counter() -> SqliteError {
+    SqliteError::UserFunctionError(LOST_COUNTER.into())
+}
+
 pub(crate) fn install(connection: &Connection) -> Result<Context> {
     let context = Context::default();
     install_changes(connection, &context)?;
+    install_last_insert_rowid(connection, &context)?;
     let flags = FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_DIRECTONLY;
     let getter = |name: &str, get: fn(&StreamVariables) -> Option<String>| {
         let context = context.clone();
@@ -120,6 +147,7 @@ pub(crate) fn install(connection: &Connection) -> Result<Context> {
     setter("syncline_read", |s, option| s.read = Some(option))?;
     setter("syncline_acknowledge", |s, option| s.acknowledge = Some(option))?;
     setter("syncline_lock", |s, option| s.lock = Some(option))?;
+    setter("syncline_time_limit", |s, option| s.time_limit = Some(option))?;
     Ok(context)
 }
 

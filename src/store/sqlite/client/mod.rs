@@ -25,7 +25,7 @@ pub(super) mod reader;
 pub(super) mod statement;
 pub(crate) mod text;
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::ffi::{c_int, c_void};
@@ -44,6 +44,7 @@ use super::raw::{Db, RawStatement};
 use crate::change::{Value, ValueRef};
 use crate::codes;
 use crate::error::{Error, Kind, Result};
+use crate::functions::memory::MemoryLimit;
 
 const CACHE_SIZE: usize = 256;
 /// Longer statements are not cached: a prepared statement takes several times the memory of its text.
@@ -68,16 +69,21 @@ impl Budget<'static> {
     }
 }
 
-/// Stops a statement at its deadline.
-#[derive(Debug, Default)]
+/// Tells whether the client of a statement has gone away.
+pub(crate) type IsAbandoned = Box<dyn Fn() -> bool + Send>;
+
+/// Stops a statement at its deadline, or when nobody waits for it.
+#[derive(Default)]
 pub(crate) struct Deadline {
     at: Cell<Option<Instant>>,
+    is_abandoned: RefCell<Option<IsAbandoned>>,
 }
 
 unsafe extern "C" fn on_progress(context: *mut c_void) -> c_int {
     // SAFETY: the context is the boxed Deadline of this connection.
     let deadline = unsafe { &*context.cast::<Deadline>() };
-    let passed = deadline.at.get().is_some_and(|at| Instant::now() >= at);
+    let passed =
+        deadline.at.get().is_some_and(|at| Instant::now() >= at || deadline.is_abandoned());
     c_int::from(passed)
 }
 
@@ -93,6 +99,15 @@ impl Deadline {
 
     pub fn set(&self, at: Option<Instant>) {
         self.at.set(at);
+    }
+
+    /// It applies only to statements that have a deadline.
+    pub fn watch_client(&self, is_abandoned: Option<IsAbandoned>) {
+        self.is_abandoned.replace(is_abandoned);
+    }
+
+    pub fn is_abandoned(&self) -> bool {
+        self.is_abandoned.borrow().as_ref().is_some_and(|is_abandoned| is_abandoned())
     }
 }
 
@@ -133,6 +148,8 @@ pub(crate) struct Prepared {
     /// SQLite prepares it again after a schema change, so it is never stale.
     auto_reprepares: bool,
     reads: Vec<String>,
+    /// The AUTOINCREMENT tables into which it may insert.
+    pub counted: Option<Arc<[String]>>,
     /// See [`ignoring_tables`](Self::ignoring_tables).
     ignoring: Option<Arc<[String]>>,
     used: u64,
@@ -152,6 +169,7 @@ impl Prepared {
             stores_like,
             auto_reprepares,
             reads: Vec::new(),
+            counted: None,
             ignoring: None,
             used: 0,
         }
@@ -200,6 +218,8 @@ pub(crate) struct StatementRunner {
     like: Like,
     /// The steps of SQLite's virtual machine that all runs have taken: a measure of work that ignores the machine's load.
     pub steps: u64,
+    /// The bytes that preparing or running a statement may allocate.
+    pub memory_limit: Option<usize>,
 }
 
 impl StatementRunner {
@@ -214,6 +234,7 @@ impl StatementRunner {
             long: None,
             like: Like::default(),
             steps: 0,
+            memory_limit: None,
         }
     }
 
@@ -243,7 +264,10 @@ impl StatementRunner {
         self.evict(sql);
         let prepared = match self.statements.entry(sql.clone()) {
             Entry::Occupied(kept) => kept.into_mut(),
-            Entry::Vacant(place) => place.insert(prepare(self.db, &self.authorizer, sql)?),
+            Entry::Vacant(place) => {
+                let _limit = MemoryLimit::begin(self.memory_limit);
+                place.insert(prepare(self.db, &self.authorizer, sql)?)
+            }
         };
         prepared.used = self.uses;
         Ok(prepared)
@@ -261,12 +285,7 @@ impl StatementRunner {
     }
 
     /// Clears the cache, because a statement's effects depend on the schema: `DROP TABLE IF EXISTS t` has none until
-    /// `t` exists. `counted` lists the AUTOINCREMENT tables.
-    pub fn schema_changed(&mut self, counted: Vec<String>) {
-        self.statements.clear();
-        self.authorizer.set_autoincrement_tables(counted);
-    }
-
+    /// `t` exists.
     pub fn forget_statements(&mut self) {
         self.statements.clear();
     }
@@ -323,7 +342,7 @@ impl StatementRunner {
         let prepared = self.prepared(sql)?;
         let stmt = &prepared.stmt;
         Ok(Description {
-            parameters: (1..=stmt.parameters()).map(|i| stmt.parameter_name(i)).collect(),
+            parameters: stmt.parameter_names(),
             columns: columns(stmt),
             is_explain: stmt.is_explain(),
             is_readonly: prepared.readonly,
@@ -341,7 +360,7 @@ impl StatementRunner {
         let mut rows = Vec::new();
         let before = room.taken;
         let ran = self.run_each(statement, (began, time), deadline, &mut |row| {
-            let row = to_owned(row, room.takes_infinities)?;
+            let row = to_owned(row, room)?;
             room.take(&row)?;
             rows.push(row);
             Ok(())
@@ -362,13 +381,16 @@ impl StatementRunner {
         each: &mut dyn FnMut(&Row<'_>) -> Result<()>,
     ) -> Result<StatementResult> {
         let (db, authorizer) = (self.db, self.authorizer.clone());
+        let memory_limit = self.memory_limit;
         let prepared = self.prepared(&statement.sql)?;
         let total = db.total_changes();
         authorizer.enter(prepared.facts);
         deadline.set(time.map(|time| began + time));
+        let limit = MemoryLimit::begin(memory_limit);
         let ran = bind(&mut prepared.stmt, &statement.arguments)
             .and_then(|()| walk(&mut prepared.stmt, statement.want_rows, each))
             .map(|()| columns(&prepared.stmt));
+        drop(limit);
         deadline.set(None);
         prepared.stmt.reset();
         let is_insert = prepared.facts.is_insert();
@@ -425,7 +447,9 @@ fn prepare(db: Db, authorizer: &Authorizer, sql: &str) -> Result<Prepared> {
     if !text::is_empty(&sql[tail..]) {
         return Err(many_statements());
     }
-    Ok(Prepared { reads: authorizer.take_reads(), ..Prepared::new(stmt, facts, sql) })
+    let (reads, counted) = authorizer.take_tables();
+    let counted = (!counted.is_empty()).then(|| counted.into());
+    Ok(Prepared { reads, counted, ..Prepared::new(stmt, facts, sql) })
 }
 
 /// What to write instead of SQL that libSQL has and SQLite has not.
@@ -463,9 +487,17 @@ fn walk(
     Ok(())
 }
 
-fn to_owned(row: &Row<'_>, takes_infinities: bool) -> Result<Vec<Value>> {
-    let value = |column| if takes_infinities { row.get(column) } else { row.for_client(column) };
-    (0..row.columns()).map(|column| value(column).map(ValueRef::to_owned)).collect()
+/// Refuses a value that no response could hold before it copies that value.
+fn to_owned(row: &Row<'_>, room: &ResultQuota) -> Result<Vec<Value>> {
+    let mut values = Vec::with_capacity(row.columns());
+    let mut bytes = 0;
+    for column in 0..row.columns() {
+        let value = if room.takes_infinities { row.get(column) } else { row.for_client(column) }?;
+        bytes += value.payload_bytes();
+        room.ensure_fits(bytes)?;
+        values.push(value.to_owned());
+    }
+    Ok(values)
 }
 
 fn infinite(column: &str) -> Error {
@@ -492,8 +524,8 @@ fn bind_named(stmt: &mut RawStatement, values: &[(String, Value)]) -> Result<()>
     // The first argument of a name wins.
     let named: HashMap<String, &Value> =
         values.iter().rev().map(|(name, value)| (bare(name), value)).collect();
-    for i in 1..=stmt.parameters() {
-        let Some(name) = stmt.parameter_name(i) else {
+    for (name, i) in stmt.parameter_names().into_iter().zip(1..) {
+        let Some(name) = name else {
             return Err(Error::invalid(
                 codes::ARGS_INVALID,
                 "a nameless parameter needs positional arguments",

@@ -54,6 +54,11 @@ impl ResultQuota {
         self.share.cover(taken.memory)
     }
 
+    /// Fails with `RESPONSE_TOO_LARGE` if values of so many bytes can never fit.
+    pub fn ensure_fits(&self, bytes: usize) -> Result<()> {
+        if bytes > self.bytes { Err(too_much()) } else { Ok(()) }
+    }
+
     /// Accounts for the column names, which can be arbitrarily long.
     ///
     /// # Errors

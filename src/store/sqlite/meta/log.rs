@@ -21,7 +21,9 @@ const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 
 /// Compresses what shrinks by a quarter or more, and then marks the file.
 fn pack(db: Db, plain: &[u8], may_compress: bool) -> Result<Cow<'_, [u8]>> {
-    let packed = may_compress.then(|| zstd::bulk::compress(plain, 1).ok()).flatten();
+    let packed = (may_compress && frames::may_compress_well(plain))
+        .then(|| zstd::bulk::compress(plain, 1).ok())
+        .flatten();
     let Some(packed) = packed.filter(|packed| packed.len() < plain.len() / 4 * 3) else {
         return Ok(Cow::Borrowed(plain));
     };

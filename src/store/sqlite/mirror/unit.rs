@@ -8,7 +8,7 @@ use crate::error::Result;
 use crate::store::sqlite::SqliteStore;
 use crate::store::sqlite::capture::CaptureMode;
 use crate::store::sqlite::meta::state;
-use crate::store::sqlite::schema::sequences::{self, Sequences};
+use crate::store::sqlite::schema::sequences::Sequences;
 
 impl SqliteStore {
     /// Whether a mirror has ever filled this copy.
@@ -34,8 +34,8 @@ impl SqliteStore {
     pub(crate) fn mirror_sequences(&mut self, wanted: &Sequences) -> Result<()> {
         self.unit().watch.counts = true;
         let present = self.read_sequences()?;
-        for (table, counter, _) in wanted.changes(&present, &[])? {
-            sequences::set(self.db, table, counter)?;
+        for (table, counter, _) in wanted.changes(&present, &Default::default())? {
+            self.statements.sequences.set(self.db, table, counter)?;
             self.unit().watch.sequence = true;
         }
         Ok(())

@@ -1,14 +1,14 @@
 //! Follows a step that creates or drops one object, without reading the whole schema again.
 //!
-//! One of many writers undoes and repeats its steps until they are confirmed, so their cost must not grow with the
-//! schema.
+//! A migration has a step for each table and index, and one of many writers undoes and repeats its steps until they are
+//! confirmed. So the cost of a step must not grow with the schema.
 //!
-//! Left out, and read in full: alterations, Syncline's own tables, and schemas with virtual tables.
+//! Left out, and read in full: alterations, the first object, Syncline's own tables, and schemas with virtual tables.
 
 use super::apply_schema::is_dropped_with;
 use super::{
-    ENTRIES, Schema, SchemaEntry, entry_of, has_rows, is_virtual_sql, may_store_like, needs_rowids,
-    shape,
+    ENTRIES, Schema, SchemaEntry, entry_of, has_rows, is_keyed_anew, is_virtual_sql,
+    may_store_like, may_use_rowids, needs_rowids, shape,
 };
 use crate::change::layout::is_system_table;
 use crate::change::{Object, SchemaStep};
@@ -22,27 +22,56 @@ impl Schema {
         if self.has_virtual || is_virtual_sql(object) || is_system_table(&object.name) {
             return Ok(None);
         }
-        let is_known = self.entries.iter().rev().any(|entry| entry.object == *object);
         let has_followed = match step {
-            SchemaStep::Create(_) => !is_known && self.add(db, object)?,
-            _ => is_known && self.remove(db, object)?,
+            SchemaStep::Create(_) => match self.newest_unknown(db)? {
+                Some(entry) if entry.object == *object => self.add(db, entry).map(|()| true)?,
+                _ => false,
+            },
+            _ => {
+                self.entries.iter().rev().any(|entry| entry.object == *object)
+                    && self.remove(db, object)?
+            }
         };
-        self.needs_rowids = needs_rowids(&self.entries, &self.shapes);
         Ok(has_followed.then_some(object))
     }
 
-    /// False if the step has created something else.
-    fn add(&mut self, db: Db, object: &Object) -> Result<bool> {
+    /// A client's CREATE must just have run. Returns its object, or None if this schema is unchanged and must be loaded.
+    pub fn follow_create(&mut self, db: Db) -> Result<Option<Object>> {
+        let Some(entry) = self.newest_unknown(db)? else { return Ok(None) };
+        let object = entry.object.clone();
+        // The shadow tables of a virtual table come after it.
+        let is_single =
+            !self.has_virtual && !is_virtual_sql(&object) && !is_system_table(&object.name);
+        if is_single {
+            self.add(db, entry)?;
+        }
+        Ok(is_single.then_some(object))
+    }
+
+    /// The last entry of the catalogue, if this schema lacks that entry and ends with the one before it.
+    fn newest_unknown(&self, db: Db) -> Result<Option<SchemaEntry>> {
         // A table's automatic indexes and `sqlite_sequence` come after the table.
-        let sql = format!("{ENTRIES} WHERE name NOT GLOB 'sqlite_*' ORDER BY rowid DESC LIMIT 1");
-        let newest = db.query_row(&sql, &[], entry_of)?.flatten();
-        let Some(entry) = newest.filter(|entry| entry.object == *object) else { return Ok(false) };
+        let sql = format!("{ENTRIES} WHERE name NOT GLOB 'sqlite_*' ORDER BY rowid DESC LIMIT 2");
+        let mut last = db.query_all(&sql, &[], entry_of)?.into_iter();
+        let (newest, before) = (last.next().flatten(), last.next().flatten());
+        Ok(newest.filter(|_| before.is_some() && before.as_ref() == self.entries.last()))
+    }
+
+    fn add(&mut self, db: Db, entry: SchemaEntry) -> Result<()> {
+        let object = &entry.object;
+        let mut may_need_rowids = may_use_rowids(&entry);
         if has_rows(object) {
-            self.shapes.insert(object.name.clone(), shape(db, object, self.replicates_rowids())?);
+            let shape = shape(db, object, self.replicates_rowids())?;
+            // Only the first such table makes a difference.
+            may_need_rowids = is_keyed_anew(&shape) && !self.shapes.values().any(is_keyed_anew);
+            self.shapes.insert(object.name.clone(), shape);
         }
         self.stores_like |= may_store_like(object, &self.shapes);
         self.entries.push(entry);
-        Ok(true)
+        if may_need_rowids {
+            self.needs_rowids = needs_rowids(&self.entries, &self.shapes);
+        }
+        Ok(())
     }
 
     /// False if the step may have moved the root pages of other objects.
@@ -56,6 +85,7 @@ impl Schema {
         }
         self.stores_like = self.stores_like
             && self.entries.iter().any(|it| may_store_like(&it.object, &self.shapes));
+        self.needs_rowids = self.needs_rowids && needs_rowids(&self.entries, &self.shapes);
         Ok(true)
     }
 
@@ -79,6 +109,7 @@ mod tests {
     fn a_followed_schema_equals_a_loaded_one() {
         let connection = rusqlite::Connection::open_in_memory().unwrap();
         let db = Db::of(&connection);
+        db.execute_batch("CREATE TABLE first (id INTEGER PRIMARY KEY)").unwrap();
         let mut followed = Schema::load(db).unwrap();
         for sql in [
             "CREATE TABLE t (id INTEGER PRIMARY KEY AUTOINCREMENT, a UNIQUE)",

@@ -17,7 +17,7 @@
 //! Schema is logged as the difference of `sqlite_schema` before and after a statement, never as the
 //! client's text: the text may hold `IF NOT EXISTS`, a SELECT, or a function of the time.
 //!
-//! Left out: `sqlite_stat*` (each copy keeps its own) and TEMP objects (refused).
+//! Left out: `sqlite_stat*` (each copy keeps its own) and TEMP objects, which end with their transaction.
 
 pub(super) mod apply_schema;
 #[cfg_attr(not(feature = "postgres"), allow(dead_code))]
@@ -37,7 +37,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use self::keys::key_kind;
 use super::client::text::{count_phrase, has_prefix, has_word, names};
-use super::raw::{Db, RawStatement};
+use super::raw::{Db, RawStatement, TableOptions};
 use crate::change::layout::{ROWIDS_TABLE, is_system_table};
 use crate::change::{Column, KeyKind, Object, ObjectKind, SchemaStep, TableShape, ValueRef};
 use crate::codes;
@@ -306,9 +306,7 @@ pub(crate) fn shape(db: Db, table: &Object, replicates_rowids: bool) -> Result<T
             hidden: row.i64(4) as u32,
         })
     })?;
-    let sql = "SELECT wr, strict FROM pragma_table_list(?1) WHERE schema = 'main'";
-    let flags = db.query_row(sql, &[name], |row| Ok((row.i64(0) != 0, row.i64(1) != 0)))?;
-    let (without_rowid, strict) = flags.unwrap_or_default();
+    let TableOptions { without_rowid, strict } = db.table_options(&table.name).unwrap_or_default();
     let key = key_kind(db, &table.name, &columns, without_rowid)?;
     let autoincrement =
         matches!(key, KeyKind::Alias(_)) && count_phrase(&table.sql, &["AUTOINCREMENT"]) > 0;

@@ -4,14 +4,16 @@
 //! Clients may write it. What SQLite itself would not write there (two rows for one table, a text for
 //! the number) is refused: it would mean something else on a copy.
 
+use std::collections::{BTreeSet, HashMap};
+
 use crate::change::ValueRef;
 use crate::codes;
 use crate::error::{Error, Result};
 use crate::store::sqlite::raw::{Db, RawStatement};
 
-/// The writer runs this after every insert into an AUTOINCREMENT table, so it avoids SQLite's sorter.
 const READ: &str = "SELECT name, seq, typeof(name) = 'text' AND typeof(seq) = 'integer' \
     FROM main.sqlite_sequence";
+const INSERT: &str = "INSERT INTO main.sqlite_sequence (name, seq) VALUES (?1, ?2)";
 const EXISTS: &str = "SELECT 1 FROM main.sqlite_schema WHERE name = 'sqlite_sequence'";
 
 /// Each is prepared on first use. A writer reads the counters again after every rollback.
@@ -19,16 +21,28 @@ const EXISTS: &str = "SELECT 1 FROM main.sqlite_schema WHERE name = 'sqlite_sequ
 pub(crate) struct SequenceStatements {
     exists: Option<RawStatement>,
     read: Option<RawStatement>,
+    get: Option<RawStatement>,
+    update: Option<RawStatement>,
+    /// Where each table's counter was last found. The table has no index.
+    rowids: HashMap<String, i64>,
+}
+
+fn prepared<'a>(
+    kept: &'a mut Option<RawStatement>,
+    db: Db,
+    sql: &str,
+) -> Result<&'a mut RawStatement> {
+    match kept {
+        Some(prepared) => Ok(prepared),
+        empty => Ok(empty.insert(db.prepare(sql)?)),
+    }
 }
 
 impl SequenceStatements {
     /// None while the database has no `sqlite_sequence`.
     fn reader(&mut self, db: Db) -> Result<Option<&mut RawStatement>> {
         if self.read.is_none() {
-            let exists = match &mut self.exists {
-                Some(prepared) => prepared,
-                empty => empty.insert(db.prepare(EXISTS)?),
-            };
+            let exists = prepared(&mut self.exists, db, EXISTS)?;
             let mut is_found = false;
             exists.rows(&[], |_| {
                 is_found = true;
@@ -39,6 +53,40 @@ impl SequenceStatements {
             }
         }
         Ok(self.read.as_mut())
+    }
+
+    /// One table's counter. `sqlite_sequence` must exist.
+    pub fn get(&mut self, db: Db, table: &str) -> Result<Option<i64>> {
+        const GET: &str = "SELECT seq FROM main.sqlite_sequence WHERE rowid = ?1 AND name = ?2";
+        const FIND: &str = "SELECT rowid, seq FROM main.sqlite_sequence WHERE name = ?1 LIMIT 1";
+        let name = ValueRef::Text(table);
+        let mut counter = None;
+        if let Some(&rowid) = self.rowids.get(table) {
+            prepared(&mut self.get, db, GET)?.rows(&[ValueRef::Integer(rowid), name], |row| {
+                counter = Some(row.i64(0));
+                Ok(())
+            })?;
+        }
+        if counter.is_none()
+            && let Some((rowid, seq)) =
+                db.query_row(FIND, &[name], |row| Ok((row.i64(0), row.i64(1))))?
+        {
+            self.rowids.insert(table.into(), rowid);
+            counter = Some(seq);
+        }
+        Ok(counter)
+    }
+
+    /// Like [`set`], without a search if the table has had a counter.
+    pub fn set(&mut self, db: Db, table: &str, seq: Option<i64>) -> Result<()> {
+        const UPDATE: &str = "UPDATE main.sqlite_sequence SET seq = ?1 WHERE rowid = ?2";
+        let (Some(new), Some(_)) = (seq, self.reader(db)?) else { return set(db, table, seq) };
+        match self.get(db, table)? {
+            None => set(db, table, seq),
+            Some(old) if old == new => Ok(()),
+            Some(_) => prepared(&mut self.update, db, UPDATE)?
+                .execute(&[new, self.rowids[table]].map(ValueRef::Integer)),
+        }
     }
 }
 
@@ -79,6 +127,18 @@ impl Sequences {
         found.ok().map(|i| self.entries[i].1)
     }
 
+    /// Returns the former counter.
+    pub fn replace(&mut self, name: &str, counter: Option<i64>) -> Option<i64> {
+        match (self.entries.binary_search_by(|(known, _)| known.as_str().cmp(name)), counter) {
+            (Ok(i), Some(counter)) => Some(std::mem::replace(&mut self.entries[i].1, counter)),
+            (Ok(i), None) => Some(self.entries.remove(i).1),
+            (Err(i), _) => {
+                self.entries.splice(i..i, counter.map(|counter| (name.into(), counter)));
+                None
+            }
+        }
+    }
+
     /// The entries that differ in `new`, plus those of the tables in `also`. Fails if a client wrote an irregular
     /// entry.
     ///
@@ -87,7 +147,7 @@ impl Sequences {
     pub fn changes<'a>(
         &'a self,
         new: &'a Sequences,
-        also: &[&'a str],
+        also: &BTreeSet<&'a str>,
     ) -> Result<Vec<SequenceChange<'a>>> {
         if new.irregular && !self.irregular {
             let message = "sqlite_sequence must have one row for a table, a name and an integer";
@@ -119,10 +179,7 @@ pub(crate) fn set(db: Db, table: &str, seq: Option<i64>) -> Result<()> {
     let name = ValueRef::Text(table);
     db.execute("DELETE FROM main.sqlite_sequence WHERE name = ?1", &[name])?;
     match seq {
-        Some(seq) => {
-            let sql = "INSERT INTO main.sqlite_sequence (name, seq) VALUES (?1, ?2)";
-            db.execute(sql, &[name, ValueRef::Integer(seq)])
-        }
+        Some(seq) => db.execute(INSERT, &[name, ValueRef::Integer(seq)]),
         None => Ok(()),
     }
 }
@@ -143,8 +200,22 @@ fn entry(db: Db, table: &str) -> Result<Option<i64>> {
     db.query_i64(sql, &[ValueRef::Text(table)])
 }
 
-pub(crate) fn clear(db: Db) -> Result<()> {
-    if exists(db)? { db.execute_batch("DELETE FROM main.sqlite_sequence") } else { Ok(()) }
+pub(crate) fn replace_all(db: Db, counters: &[(String, i64)]) -> Result<()> {
+    if exists(db)? {
+        db.execute_batch("DELETE FROM main.sqlite_sequence")?;
+    }
+    let Some(((table, seq), others)) = counters.split_first() else { return Ok(()) };
+    // This one creates the table, if need be.
+    set(db, table, Some(*seq))?;
+    let mut insert = db.prepare(INSERT)?;
+    let mut names = BTreeSet::from([table]);
+    for (table, seq) in others {
+        match names.insert(table) {
+            true => insert.execute(&[ValueRef::Text(table), ValueRef::Integer(*seq)])?,
+            false => set(db, table, Some(*seq))?,
+        }
+    }
+    Ok(())
 }
 
 pub(crate) fn exists(db: Db) -> Result<bool> {

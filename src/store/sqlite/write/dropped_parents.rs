@@ -18,8 +18,6 @@
 
 use std::collections::BTreeSet;
 
-use rusqlite::ffi::SQLITE_DBCONFIG_ENABLE_FKEY;
-
 use super::group::broken_key;
 use super::orphans::{DroppedParent, OrphanQuery};
 use super::run::{Draws, StatementFailure};
@@ -27,7 +25,7 @@ use super::written_orphans::may_have_written_orphan;
 use crate::change::{ObjectKind, quoted};
 use crate::codes;
 use crate::error::{Error, Result};
-use crate::store::sqlite::schema::constraints::{ForeignKey, foreign_keys};
+use crate::store::sqlite::schema::constraints::{ForeignKey, foreign_keys, foreign_keys_at};
 use crate::store::sqlite::schema::cookie;
 use crate::store::sqlite::text::{dropped_table, renamed_table};
 use crate::store::sqlite::{Budget, SqliteStore, Statement};
@@ -51,11 +49,15 @@ impl SqliteStore {
             // SQLite rewrites the children's foreign keys, so their orphans now refer to the new name.
             let parent = self.dropped_parent(&old).cloned();
             let is_old = |name: &str| name.eq_ignore_ascii_case(&old);
-            let keys = foreign_keys(self.db, &self.schema)?;
+            let keys = foreign_keys_at(self.db, &self.schema, &old)?;
             if keys.iter().any(|key| is_old(&key.parent_name) && !is_old(&key.child.name)) {
                 self.unit().renames.push((old, new.clone()));
             }
-            return Ok(parent.map(|parent| DroppedParent { name: new, ..parent }));
+            return Ok(parent.map(|parent| DroppedParent {
+                name: new,
+                before_change: self.capture.mark(),
+                ..parent
+            }));
         }
         let Some(name) = dropped_table(sql) else { return Ok(None) };
         let was_replaced = self.is_former_name_in_use(&name);
@@ -64,10 +66,11 @@ impl SqliteStore {
         let Some(shape) = shapes.find(|shape| shape.name.eq_ignore_ascii_case(&name)) else {
             return Ok(None);
         };
-        let keys = foreign_keys(self.db, &self.schema)?;
+        let keys = foreign_keys_at(self.db, &self.schema, &name)?;
         if !keys.iter().any(|key| key.parent_name.eq_ignore_ascii_case(&name)) {
             return Ok(None);
         }
+        let keys = foreign_keys(self.db, &self.schema)?;
         // After the drop, these orphans would look like those that the drop has left.
         let mut follows_violation = false;
         for key in &keys {
@@ -80,18 +83,18 @@ impl SqliteStore {
             follows_violation |=
                 query.action(self.db)?.is_some() && self.has_orphans(&query, budget)?;
         }
-        // Unlike the PRAGMA, this works inside a transaction.
-        self.db.configure(SQLITE_DBCONFIG_ENABLE_FKEY, false)?;
+        self.enforce_keys(false)?;
         let parent = DroppedParent::of(shape, self.capture.mark());
         Ok(Some(DroppedParent { follows_violation, was_replaced, ..parent }))
     }
 
     /// Turns foreign keys on again. `changed` is `None` if the statement has failed.
     pub(crate) fn end_parent_change(&mut self, changed: Option<DroppedParent>) -> Result<()> {
-        if let Some(parent) = changed {
+        // The statement may have meant a TEMP table of that name.
+        if let Some(parent) = changed.filter(|it| self.capture.moved_since(&it.before_change)) {
             self.unit().dropped_parents.push(parent);
         }
-        self.db.configure(SQLITE_DBCONFIG_ENABLE_FKEY, true)
+        self.enforce_keys(true)
     }
 
     pub(crate) fn dropped_parents(&self) -> &[DroppedParent] {
@@ -111,14 +114,20 @@ impl SqliteStore {
 
     /// Whether another table has a name that `table` had earlier in the transaction.
     fn is_former_name_in_use(&self, table: &str) -> bool {
+        self.has_replacement(table, self.unit.as_ref().map_or(&[], |unit| &unit.renames))
+    }
+
+    /// Whether another table has a name that `table` had before one of `renames`.
+    pub(super) fn has_replacement(&self, table: &str, renames: &[(String, String)]) -> bool {
         let mut names = BTreeSet::from([table.to_ascii_lowercase()]);
-        for (old, new) in self.unit.iter().flat_map(|unit| &unit.renames).rev() {
+        for (old, new) in renames.iter().rev() {
             if names.contains(&new.to_ascii_lowercase()) {
                 names.insert(old.to_ascii_lowercase());
             }
         }
         names.remove(&table.to_ascii_lowercase());
-        self.schema.shapes.keys().any(|name| names.contains(&name.to_ascii_lowercase()))
+        !names.is_empty()
+            && self.schema.shapes.keys().any(|name| names.contains(&name.to_ascii_lowercase()))
     }
 
     /// Whether a view, a virtual table or an index has taken the name of the key's parent.
@@ -129,14 +138,6 @@ impl SqliteStore {
                 object.kind != ObjectKind::Trigger
                     && object.name.eq_ignore_ascii_case(&key.parent_name)
             })
-    }
-
-    /// Fails if the unit's only statement, the DROP of `table`, has changed another table. The unit must then be undone.
-    pub(crate) fn check_drop_has_not_cascaded(&mut self, table: &str) -> Result<()> {
-        match self.changed_tables().iter().find(|name| self.schema.shapes.contains_key(*name)) {
-            Some(child) => Err(drop_refused(table, child)),
-            None => Ok(()),
-        }
     }
 
     /// Runs the deferred actions and checks. After [`StatementFailure::Statement`], the transaction is as it was before.
@@ -239,9 +240,9 @@ impl SqliteStore {
 
     fn drop_placeholders(&mut self, names: &BTreeSet<String>) -> Result<()> {
         for name in names {
-            self.db.configure(SQLITE_DBCONFIG_ENABLE_FKEY, false)?;
+            self.enforce_keys(false)?;
             let dropped = self.db.execute_batch(&format!("DROP TABLE main.{}", quoted(name)));
-            self.db.configure(SQLITE_DBCONFIG_ENABLE_FKEY, true).and(dropped)?;
+            self.enforce_keys(true).and(dropped)?;
         }
         // If a trigger has made the capture notice a placeholder, its drop must be logged too.
         self.capture_schema(false, None)
@@ -277,7 +278,7 @@ fn orphans_remain(key: &ForeignKey<'_>) -> Error {
     ))
 }
 
-fn drop_refused(parent: &str, child: &str) -> Error {
+pub(super) fn drop_refused(parent: &str, child: &str) -> Error {
     let message = format!("dropping {parent} would delete or change rows of {child}");
     Error::invalid(codes::DROP_REFUSED, message).hint(
         "to keep those rows, rebuild the table in one transaction without renaming it first, or configure foreign_keys = false; \

@@ -11,6 +11,7 @@
 //! failed statement. If the unit must be undone after all, the engine reruns the group with savepoints.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::orphans::DroppedParent;
 use crate::change::{
@@ -26,7 +27,7 @@ use crate::store::sqlite::capture::{CaptureMark, CaptureMode};
 use crate::store::sqlite::meta::log;
 use crate::store::sqlite::meta::state::{self, int};
 use crate::store::sqlite::schema::sequences::Sequences;
-use crate::store::sqlite::schema::{SETTINGS, cookie, settings};
+use crate::store::sqlite::schema::{SETTINGS, cookie, has_rows, settings};
 
 /// The open transaction.
 pub(crate) struct OpenGroup {
@@ -55,6 +56,9 @@ pub(crate) struct OpenUnit {
     /// The store's copy of `sqlite_sequence` has this unit's changes.
     has_read_sequences: bool,
     pub schema_changed: bool,
+    pub has_used_temp: bool,
+    /// The tables whose AUTOINCREMENT counters clients' statements may have advanced.
+    pub counted: BTreeSet<Arc<[String]>>,
     /// Among many writers, its client must wait until it is confirmed.
     pub is_barrier: bool,
     /// The unit switches the format, so older releases must refuse its commit.
@@ -70,7 +74,7 @@ pub(crate) struct OpenUnit {
 /// What has to be compared before and after a unit, because no hook reports it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct UnhookedChanges {
-    /// An AUTOINCREMENT counter may have advanced.
+    /// Any AUTOINCREMENT counter may have advanced.
     pub counts: bool,
     /// `sqlite_sequence` was written directly, so even unchanged entries must be logged.
     pub sequence: bool,
@@ -177,6 +181,8 @@ impl SqliteStore {
             watch: UnhookedChanges::default(),
             settings: [0; 2],
             has_read_sequences: false,
+            has_used_temp: false,
+            counted: BTreeSet::new(),
             schema_changed: false,
             is_barrier: false,
             requires_format_2: false,
@@ -229,6 +235,7 @@ impl SqliteStore {
         if self.db.has_broken_keys() {
             return Err(broken_key());
         }
+        self.end_temp_objects()?;
         self.complete_capture()?;
         self.capture_unreported()?;
         self.capture.spool.read(0, self.capture.spool.len())
@@ -259,6 +266,10 @@ impl SqliteStore {
         Ok(())
     }
 
+    pub(super) fn bytes_since(&self, point: &Point) -> u64 {
+        self.capture.bytes_since(&point.mark)
+    }
+
     pub(crate) fn captured_since(&mut self, point: &Point) -> Result<Vec<u8>> {
         self.capture.since(&point.mark)
     }
@@ -277,6 +288,23 @@ impl SqliteStore {
     /// Like [`schema_changed`](Self::schema_changed), if `changed` has every object that came or went.
     pub(crate) fn objects_changed(&mut self, changed: &[Object]) {
         self.capture.set_schema(self.db, &self.schema);
+        let counted = self.schema.shapes.values().filter(|shape| shape.autoincrement);
+        self.client
+            .authorizer()
+            .set_autoincrement_tables(counted.map(|shape| shape.name.clone()).collect());
+        self.forget_what_depends_on(changed);
+    }
+
+    /// The same for one new object, in a time that does not grow with the schema.
+    pub(crate) fn object_created(&mut self, object: &Object) {
+        self.capture.add_object(self.db, &self.schema, object);
+        if has_rows(object) && self.schema.shapes[&object.name].autoincrement {
+            self.client.authorizer().add_autoincrement_table(&object.name);
+        }
+        self.forget_what_depends_on(std::slice::from_ref(object));
+    }
+
+    fn forget_what_depends_on(&mut self, changed: &[Object]) {
         self.statistics.believed = None;
         self.appliers.clear();
         for object in changed {
@@ -285,8 +313,7 @@ impl SqliteStore {
         self.rows.mirrored.clear();
         self.rows.has_foreign_keys = None;
         self.statements.sequences = Default::default();
-        let counted = self.schema.shapes.values().filter(|shape| shape.autoincrement);
-        self.client.schema_changed(counted.map(|shape| shape.name.clone()).collect());
+        self.client.forget_statements();
     }
 
     /// Fails if SQLite's count of foreign-key violations is negative, as after dropping a table whose rows referenced a
@@ -314,6 +341,7 @@ impl SqliteStore {
         if self.db.has_broken_keys() {
             return Err(broken_key());
         }
+        self.end_temp_objects()?;
         self.complete_capture()?;
         self.capture_unreported()?;
         self.ensure_unit_is_replicable()?;
@@ -428,19 +456,40 @@ impl SqliteStore {
                 }
             }
         }
-        if watch.counts || watch.sequence {
+        let counts = !unit.counted.is_empty();
+        if watch.counts
+            || watch.sequence
+            || (counts && (unit.schema_changed || self.sequences.is_none()))
+        {
             self.unit().has_read_sequences = true;
             let new = self.read_sequences()?;
             let old = self.sequences.take().unwrap_or_default();
             let counted = self.schema.shapes.values().filter(|shape| shape.autoincrement);
             let counted = counted.map(|shape| shape.name.as_str()).filter(|_| watch.sequence);
-            let counted: Vec<&str> = counted.collect();
+            let counted: BTreeSet<&str> = counted.collect();
             for (table, before, after) in old.changes(&new, &counted)? {
                 self.capture.spool.tail.sequence(table, before, after);
             }
             self.sequences = Some(new);
+        } else if counts {
+            self.capture_counters()?;
         }
         self.capture.spool.entry_ended()
+    }
+
+    /// Reads only the counters that the unit may have advanced, so that an insert's cost is independent of other tables.
+    fn capture_counters(&mut self) -> Result<()> {
+        let unit = self.unit.as_mut().expect("a unit is open");
+        unit.has_read_sequences = true;
+        let known = self.sequences.as_mut().expect("the caller has checked it");
+        for table in unit.counted.iter().flat_map(|tables| tables.iter()) {
+            let new = self.statements.sequences.get(self.db, table)?;
+            let old = known.replace(table, new);
+            if old != new {
+                self.capture.spool.tail.sequence(table, old, new);
+            }
+        }
+        Ok(())
     }
 
     /// Undoes the unit. It must have a savepoint, or have done nothing that SQLite did not undo.

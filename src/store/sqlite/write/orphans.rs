@@ -15,6 +15,8 @@ pub(crate) struct DroppedParent {
     pub(super) primary_key: Vec<String>,
     /// Where the transaction's changes ended just before the drop.
     pub(super) mark: CaptureMark,
+    /// The same for the latest statement that has dropped or renamed it.
+    pub(super) before_change: CaptureMark,
     /// A table that the transaction had changed by then already had orphans, which the client may have written.
     pub(super) follows_violation: bool,
     /// The transaction had renamed the table, and given its former name to another table.
@@ -29,6 +31,7 @@ impl DroppedParent {
             name: shape.name.clone(),
             columns: shape.columns.iter().map(|column| column.name.clone()).collect(),
             primary_key: key.iter().map(|column| column.name.clone()).collect(),
+            before_change: mark.clone(),
             mark,
             follows_violation: false,
             was_replaced: false,

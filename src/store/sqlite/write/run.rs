@@ -19,6 +19,10 @@ use crate::store::sqlite::client::statement::{Statement, StatementResult};
 use crate::store::sqlite::recount::stored_row;
 use crate::store::sqlite::schema::keys::{key_indexes, key_of};
 
+/// Finding out what a failed statement has kept takes several times the memory of its changes. Beyond this, its
+/// transaction is rolled back instead.
+const MAX_COMPARED_BYTES: u64 = 64 << 20;
+
 /// How much a failed statement invalidates.
 #[derive(Debug)]
 pub(crate) enum StatementFailure {
@@ -110,6 +114,7 @@ impl SqliteStore {
         let (facts, readonly) = (prepared.facts, prepared.readonly);
         let ignoring = self.writer_share.as_ref().map(|_| prepared.ignoring_tables(&statement.sql));
         let stores_like = prepared.stores_like || self.schema.stores_like;
+        let counted = prepared.counted.clone();
         let counts_rows = !readonly && !prepared.changes_schema();
         self.context.stream().changed_before = self.db.total_changes();
         if readonly {
@@ -123,8 +128,9 @@ impl SqliteStore {
             self.check_rows_before_migration(&statement.sql).map_err(StatementFailure::Unit)?;
         }
         let (point, deadline) = (self.point(), budget.time.map(|time| budget.began + time));
-        let StatementEffects { counts, sequence, pragma, .. } = facts;
-        let watch = UnhookedChanges { counts, sequence, settings: pragma };
+        let StatementEffects { sequence, pragma, .. } = facts;
+        self.unit().counted.extend(counted);
+        let watch = UnhookedChanges { counts: false, sequence, settings: pragma };
         self.watch(watch).map_err(StatementFailure::Unit)?;
         // Rows of created tables are read back afterwards, and ALTER reports no rows.
         self.capture.mode =
@@ -142,6 +148,7 @@ impl SqliteStore {
         if counts_rows {
             let mut stream = self.context.stream();
             stream.changes = self.db.changes();
+            stream.lost.changes = false;
             stream.total_changes += self.db.total_changes() - stream.changed_before;
             stream.changed_before = self.db.total_changes();
         }
@@ -163,7 +170,12 @@ impl SqliteStore {
         match (ran, hook_error) {
             (_, Some(error)) => Err(StatementFailure::Unit(error)),
             (Ok(result), None) => {
-                if facts.is_schema() {
+                if facts.creates_temp || (facts.is_schema() && self.unit().has_used_temp) {
+                    self.note_temp_objects().map_err(StatementFailure::Unit)?;
+                }
+                if facts.creates && !facts.alters && !facts.drops {
+                    self.capture_create(deadline).map_err(StatementFailure::Unit)?;
+                } else if facts.is_schema() {
                     self.capture_schema(facts.alters, deadline).map_err(StatementFailure::Unit)?;
                 }
                 if facts.drops {
@@ -215,7 +227,7 @@ impl SqliteStore {
         if crate::planted("phantom-rows") {
             return StatementFailure::Statement(error);
         }
-        if !error.code().starts_with("SQLITE_") {
+        if !error.code().starts_with("SQLITE_") || self.bytes_since(point) > MAX_COMPARED_BYTES {
             return StatementFailure::Unit(error);
         }
         let recovered = match self.kept(point) {

@@ -40,6 +40,19 @@ impl SqliteStore {
         table.map_or(Ok(()), |table| self.ensure_matches_digest(table))
     }
 
+    /// Captures what a client's CREATE has done to the schema.
+    pub(super) fn capture_create(&mut self, deadline: Option<Instant>) -> Result<()> {
+        let Some(object) = self.schema.follow_create(self.db)? else {
+            return self.capture_schema(false, deadline);
+        };
+        self.begin_steps();
+        self.object_created(&object);
+        let steps = [SchemaStep::Create(object)];
+        // Only an alteration needs the former schema.
+        self.check_steps(&steps, &self.schema, &self.schema, deadline)?;
+        self.record_steps(&steps, &Schema::default())
+    }
+
     /// Captures a statement's schema changes. `altered` means that it was ALTER TABLE.
     pub(crate) fn capture_schema(
         &mut self,
@@ -52,37 +65,56 @@ impl SqliteStore {
         for step in &mut steps {
             name_dropped_column(step, before, &after);
         }
-        schema::check_names(&steps, before, &after)?;
-        keys::check(self.db, &steps, before, &after)?;
-        for step in &steps {
-            check_quoted_words(step, before, &after)?;
+        self.check_steps(&steps, before, &after, deadline)?;
+        let before = std::mem::replace(&mut self.schema, after);
+        if steps.is_empty() {
+            return Ok(());
+        }
+        self.begin_steps();
+        self.objects_changed(&self.schema.changed_since(&before));
+        self.record_steps(&steps, &before)
+    }
+
+    fn check_steps(
+        &self,
+        steps: &[SchemaStep],
+        before: &Schema,
+        after: &Schema,
+        deadline: Option<Instant>,
+    ) -> Result<()> {
+        schema::check_names(steps, before, after)?;
+        keys::check(self.db, steps, before, after)?;
+        for step in steps {
+            check_quoted_words(step, before, after)?;
             if let Some(hint) = self.new_functions_obstacle {
                 check_old_functions(step, hint)?;
             }
         }
         self.writer_share
             .iter()
-            .try_for_each(|share| share.check_steps(self.db, &steps, before, &after))?;
+            .try_for_each(|share| share.check_steps(self.db, steps, before, after))?;
         self.deadline.set(deadline);
         let computed =
-            steps.iter().try_for_each(|step| check_virtual_columns(self.db, step, &after));
+            steps.iter().try_for_each(|step| check_virtual_columns(self.db, step, after));
         self.deadline.set(None);
         computed?;
-        self.capture.check_steps(self.db, &steps, &after)?;
-        let before = std::mem::replace(&mut self.schema, after);
-        if steps.is_empty() {
-            return Ok(());
-        }
+        self.capture.check_steps(self.db, steps, after)
+    }
+
+    /// From here on, a rollback loads the schema again.
+    fn begin_steps(&mut self) {
         self.unit().schema_changed = true;
         self.mark_schema_changed();
         self.capture.flush_digests(&mut self.ledger);
-        self.objects_changed(&self.schema.changed_since(&before));
-        for step in &steps {
+    }
+
+    fn record_steps(&mut self, steps: &[SchemaStep], before: &Schema) -> Result<()> {
+        for step in steps {
             self.capture.record_step(step);
         }
         self.capture.spool.entry_ended()?;
-        self.update_digests(&steps, &before)?;
-        self.read_back_created(&steps)
+        self.update_digests(steps, before)?;
+        self.read_back_created(steps)
     }
 
     /// CREATE TABLE AS and a virtual table's own tables come with rows that no hook reports.

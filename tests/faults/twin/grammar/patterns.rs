@@ -14,6 +14,39 @@ impl Grammar {
         }
     }
 
+    /// The statements that create TEMP objects around an ordinary table, and those that use and drop them.
+    pub fn temp_objects(&mut self) -> Option<(Vec<String>, Vec<String>)> {
+        let tables = self.schema.ordinary();
+        let table = (!tables.is_empty()).then(|| self.dice.pick(&tables))?;
+        let t = quoted(&table.name);
+        let columns: Vec<String> = table.stored().iter().map(|c| quoted(&c.name)).collect();
+        let columns = columns.join(", ");
+        let [saved, events, index, view, trigger, log] =
+            ["t", "t", "i", "v", "r", "t"].map(|it| self.fresh_name(it));
+        let event = self.dice.pick(&["INSERT", "UPDATE", "DELETE"]);
+        let creates = vec![
+            format!("CREATE TABLE {log} (id INTEGER PRIMARY KEY AUTOINCREMENT, n INTEGER)"),
+            format!("CREATE TEMP TABLE {saved} AS SELECT {columns} FROM {t} WHERE 1"),
+            format!("CREATE TEMP TABLE {events} (id INTEGER PRIMARY KEY AUTOINCREMENT)"),
+            format!("CREATE INDEX {index} ON {saved} ({columns})"),
+            format!("CREATE TEMP VIEW {view} AS SELECT count(*) AS n FROM {events}"),
+            format!(
+                "CREATE TEMP TRIGGER {trigger} AFTER {event} ON main.{t} BEGIN \
+                 INSERT INTO {events} VALUES (NULL); INSERT INTO {log} (n) SELECT n FROM {view}; END"
+            ),
+        ];
+        let drops = vec![
+            format!(
+                "INSERT OR IGNORE INTO {t} ({columns}) SELECT * FROM {saved} ORDER BY rowid LIMIT 3"
+            ),
+            format!("DROP TRIGGER IF EXISTS {trigger}"),
+            format!("DROP VIEW {view}"),
+            format!("DROP TABLE {events}"),
+            format!("DROP TABLE {saved}"),
+        ];
+        Some((creates, drops))
+    }
+
     /// Full text over a table, kept by triggers.
     fn indexed_text(&mut self) -> Vec<String> {
         let (t, f) = (self.fresh_name("t"), self.fresh_name("f"));

@@ -1,11 +1,11 @@
 """Runs a connection's calls one at a time, and cleans up after a cancelled call.
 
-Only the response to a request carries the baton with which the session continues. If cancellation dropped that
-response, the driver could not roll back, and the transaction would block other writers until it expired. So each call
-runs in a task of its own, and when the caller is cancelled:
+A cancelled call must leave the connection in a known state, and its transaction must not block other writers. So each
+call runs in a task of its own, and when the caller is cancelled:
 
 1. The caller gets CancelledError at once.
-2. The request in progress finishes in the background. The call sends no further request.
+2. The driver closes its side of the socket, and the node ends the request and the session. A commit, and a request of a
+   session with a lock fence, finish in the background instead. The call sends no further request.
 3. A transaction that is still open is rolled back, because the application cannot know what it contains.
 4. If that transaction began before the call, statements fail until the application calls rollback(). Otherwise, the
    rest of the transaction could commit without its beginning. The ledger keeps the loss for its other writers.
@@ -87,7 +87,7 @@ class ScheduledConnection(BaseConnection):
             # Unlike `await task`, this does not pass a cancellation on to the task.
             await asyncio.wait([task])
         except asyncio.CancelledError:
-            self._session.is_cancelled = True
+            self._session.cancel()
             self._cancellation = _Cancellation(self._executor.origin().caller, had_transaction)
             # The callback runs even if the event loop shuts down before the clean-up has started.
             _spawn(self._clean_up(task, self._cancellation)).add_done_callback(self._end_cancellation)

@@ -1,0 +1,91 @@
+//! The table of a node's streams, and the order in which they leave it.
+//!
+//! The number of streams is bounded. Some SDKs leave a stream open after each query, so a full table evicts the
+//! longest idle stream outside a transaction. A new stream is refused only if all are in use or in transactions.
+//! The same holds among the streams of a database that has reached its share.
+
+use std::collections::{HashMap, VecDeque};
+use std::time::Instant;
+
+use super::baton::UsedTurns;
+use super::stream::{Parked, SqlStream};
+
+pub(super) enum Slot {
+    InUse,
+    /// In use by a running response that has already sent this baton.
+    Answering,
+    /// With its expiry time.
+    Idle(Box<SqlStream>, Instant),
+    /// That time has passed outside a transaction.
+    Parked(Box<SqlStream<Parked>>, Instant),
+}
+
+/// An expiry time and a key. It is stale if the stream was used since, and is then skipped.
+type Entry = (Instant, u128);
+
+#[derive(Default)]
+pub(super) struct StreamTable {
+    pub slots: HashMap<u128, Slot>,
+    pub used: UsedTurns,
+    /// In order of expiry.
+    idle: VecDeque<Entry>,
+    parked: VecDeque<Entry>,
+}
+
+impl StreamTable {
+    pub fn len(&self) -> usize {
+        self.slots.len()
+    }
+
+    pub fn put(&mut self, key: u128, stream: Box<SqlStream>, deadline: Instant) {
+        self.slots.insert(key, Slot::Idle(stream, deadline));
+        self.idle.push_back((deadline, key));
+        if self.idle.len() + self.parked.len() > 2 * self.slots.len() + 64 {
+            for order in [&mut self.idle, &mut self.parked] {
+                order.retain(|entry| current(&self.slots, entry).is_some());
+            }
+        }
+    }
+
+    /// Removes the stream that idled longest outside any transaction, of one database or of any.
+    pub fn evict(&mut self, database: Option<&str>) -> Option<Slot> {
+        for order in [&mut self.idle, &mut self.parked] {
+            while order.pop_front_if(|entry| current(&self.slots, entry).is_none()).is_some() {}
+        }
+        let is_disposable = |entry: &&Entry| {
+            let owner = match current(&self.slots, entry) {
+                Some(Slot::Parked(stream, _)) => &stream.database,
+                Some(Slot::Idle(stream, _)) if stream.is_known_autocommit() => &stream.database,
+                _ => return false,
+            };
+            database.is_none_or(|key| key == owner)
+        };
+        let (_, key) = self.parked.iter().chain(&self.idle).find(is_disposable)?;
+        self.slots.remove(key)
+    }
+
+    /// Returns the streams that have ended.
+    pub fn expire(&mut self, now: Instant, may_park: bool) -> Vec<Slot> {
+        let mut expired = Vec::new();
+        while let Some(entry) = self.idle.pop_front_if(|(deadline, _)| *deadline <= now) {
+            let (deadline, key) = entry;
+            if current(&self.slots, &entry).is_none() {
+                continue;
+            }
+            match self.slots.remove(&key) {
+                Some(Slot::Idle(stream, _)) if may_park && stream.is_known_autocommit() => {
+                    self.slots.insert(key, Slot::Parked(stream.park(), deadline));
+                    self.parked.push_back(entry);
+                }
+                slot => expired.extend(slot),
+            }
+        }
+        expired
+    }
+}
+
+fn current<'a>(slots: &'a HashMap<u128, Slot>, (deadline, key): &Entry) -> Option<&'a Slot> {
+    slots.get(key).filter(
+        |slot| matches!(slot, Slot::Idle(_, until) | Slot::Parked(_, until) if until == deadline),
+    )
+}
