@@ -249,6 +249,11 @@ impl Limits {
         self.explicit_contended_idle || self.contended_idle_transaction != DEFAULT_CONTENDED_IDLE
     }
 
+    /// The time limit of a statement whose session has `chosen` one, or has not.
+    pub(crate) fn statement_time(&self, chosen: Option<Duration>) -> Duration {
+        chosen.map_or(self.statement, |time| time.min(self.schema_statement.max(self.statement)))
+    }
+
     /// Room for the rows of one answer.
     pub(crate) fn room(&self) -> ResultQuota {
         self.room_for(usize::MAX)

@@ -237,7 +237,7 @@ pub(in crate::engine) fn judge_orphans(shared: &Shared, verdict: &mut Verdict) {
     if shared.role() != Role::Writer {
         return;
     }
-    for (child, parent) in lock(&shared.orphans).found() {
+    for (child, parent) in shared.orphans.found() {
         verdict.add(
             "orphans",
             Grade::Degraded,

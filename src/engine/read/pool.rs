@@ -326,7 +326,7 @@ impl ReadPool {
             return None;
         }
         let run = self.pool.brief_runs.begin()?;
-        let limit = stream.time_limit(self.limits());
+        let limit = self.limits().statement_time(stream.time_limit());
         let room =
             if few { self.shared.options.limits.room_for(FEW) } else { self.limits().room() };
         let allowance = Allowance { max_time: BRIEF, room, is_abandoned: None };

@@ -148,7 +148,8 @@ impl ReadRun<'_> {
         statement: &Statement,
         mut hasher: Option<&mut AnswerHasher>,
     ) -> Result<StatementResult> {
-        let limit = self.stream.time_limit(&self.shared.options.limits).min(self.max_time);
+        let limit =
+            self.shared.options.limits.statement_time(self.stream.time_limit()).min(self.max_time);
         let (began, time) = (Instant::now(), Some(limit));
         let (client, deadline) = (&mut self.reader.client, &self.reader.deadline);
         match &mut self.row_stream {

@@ -11,7 +11,7 @@ use super::read_options::ReadOptions;
 use super::rights::{Caller, Rights};
 use crate::change::{Position, Value};
 use crate::engine::duration;
-use crate::engine::options::Limits;
+
 use crate::error::Result;
 use crate::protocol::acknowledge::Level;
 use crate::store::sqlite::text::StatementKind;
@@ -185,14 +185,10 @@ impl Stream {
             && self.request_fence.is_none()
     }
 
-    /// The time that the stream has chosen for each statement, as far as its rights and the node allow.
-    pub fn own_time_limit(&self, limits: &Limits) -> Option<Duration> {
+    /// The time that the stream has chosen for each statement, if its rights allow a choice.
+    pub fn time_limit(&self) -> Option<Duration> {
         let ms = self.statement_settings.time_limit_ms.filter(|_| self.rights == Rights::Schema)?;
-        Some(Duration::from_millis(ms).min(limits.schema_statement.max(limits.statement)))
-    }
-
-    pub fn time_limit(&self, limits: &Limits) -> Duration {
-        self.own_time_limit(limits).unwrap_or(limits.statement)
+        Some(Duration::from_millis(ms))
     }
 
     fn set_time_limit(&mut self, time: &str) -> Result<()> {

@@ -104,7 +104,7 @@ pub(crate) struct Shared {
     pub queue: Mutex<QueueView>,
     pub backup: Mutex<BackupView>,
     pub saving_hints: Mutex<()>,
-    pub orphans: Mutex<orphans::Orphans>,
+    pub orphans: orphans::Orphans,
     pub addresses: AddressBook,
     /// Whether other nodes have published to a topic in this database.
     pub hosts_queue: AtomicBool,
@@ -171,6 +171,8 @@ impl Shared {
             write_rules,
             addresses: AddressBook::load(&options),
             damage: damage::Damage::load(&options),
+            orphans: orphans::Orphans::load(&options),
+
             options,
             directory,
             position: watch::Sender::default(),
@@ -193,7 +195,7 @@ impl Shared {
             queue: Mutex::default(),
             backup: Mutex::default(),
             saving_hints: Mutex::default(),
-            orphans: Mutex::default(),
+
             coordination: Default::default(),
             contention: Default::default(),
             counters: Counters::default(),

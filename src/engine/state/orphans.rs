@@ -5,20 +5,21 @@
 //! Left out: a failover. The new leader does not know of the drop.
 
 use std::collections::BTreeMap;
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use super::{Shared, lock};
-use crate::background::StopSignal;
+use crate::background::lock;
+
 use crate::change::Position;
+use crate::engine::options::DatabaseOptions;
 use crate::error::Result;
 
 const FILE: &str = "dropped-parents";
 /// A migration has put the replacement in its place by then.
 const GRACE: Duration = Duration::from_secs(15);
 
-#[derive(Default)]
 pub(crate) struct Orphans {
-    parents: BTreeMap<String, DroppedTable>,
+    parents: Mutex<BTreeMap<String, DroppedTable>>,
 }
 
 struct DroppedTable {
@@ -27,78 +28,82 @@ struct DroppedTable {
     found: Option<(String, Position)>,
 }
 
-impl Orphans {
-    /// Each child that has orphans, and its parent.
-    pub fn found(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.parents.iter().filter_map(|(parent, it)| Some((&*it.found.as_ref()?.0, &**parent)))
-    }
-
-    fn add(&mut self, parent: String) {
-        self.parents.insert(parent, DroppedTable { dropped_at: Instant::now(), found: None });
+impl DroppedTable {
+    fn now() -> Self {
+        DroppedTable { dropped_at: Instant::now(), found: None }
     }
 }
 
-impl Shared {
-    pub fn watch_children_of(&self, parent: &str) {
-        let mut orphans = lock(&self.orphans);
-        orphans.add(parent.to_ascii_lowercase());
-        self.save_dropped_parents(&orphans);
-    }
-
-    pub fn load_dropped_parents(&self) {
-        let saved = self.options.disk.read(&self.options.data_file(FILE)).ok().flatten();
+impl Orphans {
+    pub fn load(options: &DatabaseOptions) -> Self {
+        let saved = options.disk.read(&options.data_file(FILE)).ok().flatten();
         let names: Option<Vec<String>> = saved.and_then(|json| serde_json::from_slice(&json).ok());
-        let mut orphans = lock(&self.orphans);
-        for parent in names.unwrap_or_default() {
-            orphans.add(parent);
-        }
+        let parents = names.into_iter().flatten().map(|name| (name, DroppedTable::now()));
+        Orphans { parents: Mutex::new(parents.collect()) }
     }
 
-    fn save_dropped_parents(&self, orphans: &Orphans) {
-        let (disk, path) = (&self.options.disk, self.options.data_file(FILE));
-        let names: Vec<&String> = orphans.parents.keys().collect();
-        let saved = match names.is_empty() {
-            true => disk.remove(&path),
-            false => disk.write_atomic(&path, &serde_json::to_vec(&names).expect("it is text")),
+    /// Each child that has orphans, and its parent.
+    pub fn found(&self) -> Vec<(String, String)> {
+        let pair = |(parent, table): (&String, &DroppedTable)| {
+            Some((table.found.as_ref()?.0.clone(), parent.clone()))
         };
-        if let Err(error) = saved {
-            tracing::warn!(%error, "could not record the dropped tables whose children are watched");
-        }
+        lock(&self.parents).iter().filter_map(pair).collect()
     }
 
-    /// Reads the children that may have changed since the last call, and stops watching those without orphans.
-    pub fn look_for_orphans(&self, stop: &StopSignal) -> Result<()> {
-        let position = self.position();
+    pub fn watch_children_of(&self, parent: &str, options: &DatabaseOptions) {
+        let mut parents = lock(&self.parents);
+        parents.insert(parent.to_ascii_lowercase(), DroppedTable::now());
+        save(&parents, options);
+    }
+
+    /// Stops watching the children that have no orphans. `read` returns a child with orphans for each given parent. It is
+    /// asked only about those that may have changed since the last call.
+    pub fn check(
+        &self,
+        position: Position,
+        options: &DatabaseOptions,
+        read: impl FnOnce(&[String]) -> Result<Vec<Option<String>>>,
+    ) -> Result<()> {
         let is_due = |table: &DroppedTable| {
             table.dropped_at.elapsed() >= GRACE
                 && table.found.as_ref().is_none_or(|(_, at)| *at != position)
         };
         let mut due = Vec::new();
-        for (parent, table) in &lock(&self.orphans).parents {
+        for (parent, table) in lock(&self.parents).iter() {
             due.extend(is_due(table).then(|| parent.clone()));
         }
         if due.is_empty() {
             return Ok(());
         }
-        let mut snapshot = self.serving.snapshot()?;
-        snapshot.pace_until(stop.clone())?;
-        let children = snapshot.orphaned_children(&due)?;
+        let children = read(&due)?;
 
-        let mut orphans = lock(&self.orphans);
-        let watched = orphans.parents.len();
+        let mut parents = lock(&self.parents);
+        let watched = parents.len();
         for (parent, child) in due.iter().zip(children) {
             // It may have been dropped again meanwhile.
-            let Some(table) = orphans.parents.get_mut(parent).filter(|it| is_due(it)) else {
+            let Some(table) = parents.get_mut(parent).filter(|it| is_due(it)) else {
                 continue;
             };
             match child {
                 Some(child) => table.found = Some((child, position)),
-                None => drop(orphans.parents.remove(parent)),
+                None => drop(parents.remove(parent)),
             }
         }
-        if orphans.parents.len() < watched {
-            self.save_dropped_parents(&orphans);
+        if parents.len() < watched {
+            save(&parents, options);
         }
         Ok(())
+    }
+}
+
+fn save(parents: &BTreeMap<String, DroppedTable>, options: &DatabaseOptions) {
+    let (disk, path) = (&options.disk, options.data_file(FILE));
+    let names: Vec<&String> = parents.keys().collect();
+    let saved = match names.is_empty() {
+        true => disk.remove(&path),
+        false => disk.write_atomic(&path, &serde_json::to_vec(&names).expect("it is text")),
+    };
+    if let Err(error) = saved {
+        tracing::warn!(%error, "could not record the dropped tables whose children are watched");
     }
 }

@@ -47,7 +47,7 @@ impl Recounter {
     fn run(&self, stop: &StopSignal) {
         let every = self.shared.options.full_every;
         let (mut took, mut last_periodic, mut counted) = (Duration::ZERO, Instant::now(), None);
-        self.shared.load_dropped_parents();
+
         while self.pause(recount_pause(every, took), stop) {
             let position = self.shared.position();
             let occasion = if last_periodic.elapsed() >= every {
@@ -89,12 +89,21 @@ impl Recounter {
             }
             left -= sleep;
             let began = Instant::now();
-            if let Err(error) = self.shared.look_for_orphans(stop) {
+            if let Err(error) = self.look_for_orphans(stop) {
                 tracing::debug!(%error, "could not look for orphans");
             }
             took = began.elapsed();
         }
         !stop.is_set()
+    }
+
+    fn look_for_orphans(&self, stop: &StopSignal) -> Result<()> {
+        let shared = &self.shared;
+        shared.orphans.check(shared.position(), &shared.options, |parents| {
+            let mut snapshot = shared.serving.snapshot()?;
+            snapshot.pace_until(stop.clone())?;
+            snapshot.orphaned_children(parents)
+        })
     }
 
     fn recount(&self, occasion: Occasion, stop: &StopSignal) -> Result<()> {

@@ -212,7 +212,11 @@ impl<'a> Runner<'a> {
         }
         if let Some(open) = self.transaction {
             let limits = &self.leader.shared().options.limits;
-            let own = self.stream.own_time_limit(limits).unwrap_or_default();
+            let own = self
+                .stream
+                .time_limit()
+                .map(|it| limits.statement_time(Some(it)))
+                .unwrap_or_default();
             let time = if open.is_migration { limits.schema_statement.max(own) } else { own };
             open.time_limit = time;
             self.check_not_overtaken()?;
@@ -470,7 +474,7 @@ impl<'a> Runner<'a> {
         let time = match kind {
             StatementKind::Schema => limits.schema_statement,
             _ if is_in_migration => limits.schema_statement.max(limits.statement),
-            _ => self.stream.time_limit(limits),
+            _ => limits.statement_time(self.stream.time_limit()),
         };
         let time = Some(time.min(self.time_limit));
         let budget = Budget { began: Instant::now(), time, room: &mut self.room };
@@ -682,7 +686,8 @@ impl<'a> Runner<'a> {
         self.leader.store().enforce_keys(false).map_err(Unit)?;
         let ran = self.bounded(statement, &StatementKind::Schema);
         self.leader.store().enforce_keys(true).map_err(Unit)?;
-        ran.inspect(|_| self.leader.shared().watch_children_of(table))
+        let shared = self.leader.shared();
+        ran.inspect(|_| shared.orphans.watch_children_of(table, &shared.options))
     }
 
     /// Commits what a statement did alone, or undoes all of it.

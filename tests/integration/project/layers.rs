@@ -29,7 +29,7 @@ const LAYERS: &[&[&str]] = &[
     &["engine"],
     &["api"],
     &["client", "config"],
-    &["cli"],
+    &["cli", "allocator"],
     &["main"],
 ];
 
