@@ -50,7 +50,9 @@ impl StreamTable {
     /// Removes the stream that idled longest outside any transaction, of one database or of any.
     pub fn evict(&mut self, database: Option<&str>) -> Option<Slot> {
         for order in [&mut self.idle, &mut self.parked] {
-            while order.pop_front_if(|entry| current(&self.slots, entry).is_none()).is_some() {}
+            while order.front().is_some_and(|entry| current(&self.slots, entry).is_none()) {
+                order.pop_front();
+            }
         }
         let is_disposable = |entry: &&Entry| {
             let owner = match current(&self.slots, entry) {
@@ -67,7 +69,9 @@ impl StreamTable {
     /// Returns the streams that have ended.
     pub fn expire(&mut self, now: Instant, may_park: bool) -> Vec<Slot> {
         let mut expired = Vec::new();
-        while let Some(entry) = self.idle.pop_front_if(|(deadline, _)| *deadline <= now) {
+        while let Some(&entry) = self.idle.front().filter(|(deadline, _)| *deadline <= now) {
+            self.idle.pop_front();
+
             let (deadline, key) = entry;
             if current(&self.slots, &entry).is_none() {
                 continue;

@@ -8,8 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use crate::background::lock;
-
+use super::mutex::lock;
 use crate::change::Position;
 use crate::engine::options::DatabaseOptions;
 use crate::error::Result;
