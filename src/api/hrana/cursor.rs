@@ -42,7 +42,6 @@ use super::request::{self, Text, from_json};
 use super::stream::{NextTurn, StreamHolder};
 use super::streamed_batch::{BatchStart, Running, begin};
 use super::surrogates::read_sql;
-
 use crate::api::http::handler::ApiRequest;
 use crate::api::http::headers;
 use crate::api::http::reply::{self, ApiResult, Response};

@@ -151,16 +151,9 @@ mod tests {
     use super::*;
 
     fn written(answer: &str) -> String {
-        String::from_utf8(
-            lines(
-                answer.as_bytes(),
-                super::super::lines::last_line(&Default::default()),
-                &Buffers::default(),
-            )
-            .unwrap()
-            .bytes,
-        )
-        .unwrap()
+        let last = super::super::lines::last_line(&Default::default());
+        let lines = lines(answer.as_bytes(), last, &Buffers::default()).unwrap();
+        String::from_utf8(lines.bytes).unwrap()
     }
 
     /// Clients count on a line for each step that ran, none for a skipped one, and the same end.

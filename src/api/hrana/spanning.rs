@@ -20,6 +20,7 @@ use super::request::{Condition, from_json};
 use super::surrogates::read_sql;
 use crate::api::auth::grants::Scopes;
 use crate::api::auth::principal::{Principal, SqlCaller};
+use crate::api::http::body::read;
 
 use crate::api::http::handler::{ApiRequest, panicked};
 use crate::api::http::headers;
@@ -203,7 +204,7 @@ pub(in crate::api) async fn answer_phase(
     database: &Database,
     call: ApiRequest,
 ) -> ApiResult {
-    let body = read_sql(node, &call.head.headers, call.body).await?;
+    let body = read(&node.limits, &call.head.headers, call.body, node.limits.body).await?;
     let request: PhaseRequest = postcard::from_bytes(&body.bytes).map_err(|error| {
         Error::invalid(
             codes::REQUEST_INVALID,

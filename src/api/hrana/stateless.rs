@@ -18,7 +18,6 @@ use super::pipeline;
 use super::relayed::{PipelineResponse, WithResult, parse, rewrite};
 use super::request::from_json;
 use super::surrogates::read_sql;
-
 use crate::api::http::handler::ApiRequest;
 use crate::api::http::reply::{self, ApiResult, status, with_hint};
 use crate::api::node::Node;

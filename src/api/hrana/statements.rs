@@ -17,7 +17,6 @@ use super::pipeline;
 use super::relayed::{PipelineResponse, WithResult, parse, rewrite};
 use super::request::{Scalar, Text, Value, from_json};
 use super::surrogates::read_sql;
-
 use crate::api::http::handler::ApiRequest;
 use crate::api::http::headers::VALUES;
 use crate::api::http::reply::ApiResult;

@@ -16,7 +16,7 @@ const HIGH: RangeInclusive<u16> = 0xd800..=0xdbff;
 const LOW: RangeInclusive<u16> = 0xdc00..=0xdfff;
 const REPLACEMENT: &[u8] = br"\ufffd";
 
-/// Reads the body of a request with SQL.
+/// Reads the body of a request with SQL, which must be JSON.
 pub(super) async fn read_sql(node: &Node, headers: &HeaderMap, body: Incoming) -> Result<Buffered> {
     let mut body = read(&node.limits, headers, body, node.limits.body).await?;
     if let Some(repaired) = repaired(&body.bytes) {

@@ -74,7 +74,8 @@ fn a_transaction_spans_databases_that_share_no_node() {
     voters.create(0, "b", &[2, 3]);
     voters.write_to(0, "b", "CREATE UNIQUE INDEX once ON t (n)");
     voters.wait_entry(4, "b", |entry| entry.state == "closed");
-    let insert = json!([{"sql": "INSERT INTO t VALUES (1)"}]);
+    // Between the nodes, this text is not JSON, and must not be taken for a lone surrogate.
+    let insert = json!([{"sql": r"INSERT INTO t VALUES (instr('\ud800', 'd800') - 2)"}]);
     let both = json!({"databases": {"a": insert, "b": insert}});
     let run = |i: usize| admin(voters.group.nodes[i].listen, "POST", "/v1/transactions", &both);
     run(4).unwrap();
