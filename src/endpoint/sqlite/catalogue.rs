@@ -16,7 +16,7 @@ use crate::error::Result;
 
 type Rowids = RefCell<HashMap<String, i64>>;
 
-const CLIENT_DATA: &CStr = c"syncline_catalogue";
+const CLIENT_DATA: &CStr = c"syncline_schema_rowids";
 
 pub(super) struct Entry {
     /// 0 for a virtual table.

@@ -47,7 +47,6 @@ impl Recounter {
     fn run(&self, stop: &StopSignal) {
         let every = self.shared.options.full_every;
         let (mut took, mut last_periodic, mut counted) = (Duration::ZERO, Instant::now(), None);
-
         while self.pause(recount_pause(every, took), stop) {
             let position = self.shared.position();
             let occasion = if last_periodic.elapsed() >= every {

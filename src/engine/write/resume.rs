@@ -126,13 +126,9 @@ impl Runner<'_> {
         context.stream().total_changes = journal.counters.total_changes;
 
         // Reads on the read pool may have taken much longer than any statement may keep the writer.
-        let mut time_for_reads = self
-            .leader
-            .shared()
-            .options
-            .limits
-            .statement_time(self.stream.time_limit())
-            .min(self.time_limit);
+        let limits = &self.leader.shared().options.limits;
+        let mut time_for_reads =
+            limits.statement_time(self.stream.time_limit()).min(self.time_limit);
         for entry in &mut journal.entries {
             let is_same = match entry {
                 Entry::Savepoint(control) => self.control(control).map(|_| true)?,

@@ -212,11 +212,8 @@ impl<'a> Runner<'a> {
         }
         if let Some(open) = self.transaction {
             let limits = &self.leader.shared().options.limits;
-            let own = self
-                .stream
-                .time_limit()
-                .map(|it| limits.statement_time(Some(it)))
-                .unwrap_or_default();
+            let chosen = self.stream.time_limit();
+            let own = if chosen.is_some() { limits.statement_time(chosen) } else { Duration::ZERO };
             let time = if open.is_migration { limits.schema_statement.max(own) } else { own };
             open.time_limit = time;
             self.check_not_overtaken()?;
