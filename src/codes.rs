@@ -1220,7 +1220,7 @@ codes! {
         "use another id, or close it first";
     STREAM_EXPIRED, area: Requests, retry: No,
         "this baton names no open stream: it expired, was used, or a load balancer sent the request to another node",
-        "begin again without a baton; an open transaction was rolled back";
+        "begin again without a baton; what the stream had not committed was rolled back";
     STREAM_NEEDED, area: Requests, retry: Yes,
         "a rename or rebuild needs the writers' queue, which is unavailable",
         "nothing was renamed; repeat it when `syncline status` shows the queue as connected";

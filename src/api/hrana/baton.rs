@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! KEY                                   128 random bits, which name a stream in this node's table
+//! KEY-t                                 the same for a stream in a transaction
 //! KEY-STREAM-TURN-FLAG-RECEIPT-CHECK    the same for a stream that any node can resume
 //! ```
 //!
@@ -18,6 +19,8 @@ use crate::api::auth::principal::Principal;
 use crate::engine::{Database, Resumption};
 
 const KEY_DIGITS: usize = 32;
+const IN_TRANSACTION: &str = "-t";
+
 /// A node knows the used batons of at least so many of its latest streams.
 const REMEMBERED_STREAMS: usize = 1 << 16;
 
@@ -57,6 +60,14 @@ pub(super) fn short(key: u128) -> String {
     format!("{key:032x}")
 }
 
+pub(super) fn in_transaction(key: u128) -> String {
+    short(key) + IN_TRANSACTION
+}
+
+pub(super) fn is_in_transaction(baton: &str) -> bool {
+    key_of(baton).is_some() && baton[KEY_DIGITS..] == *IN_TRANSACTION
+}
+
 /// The long form, unless the database has no history yet.
 pub(super) fn long(key: u128, turn: Turn, state: Resumption, audience: Audience<'_>) -> String {
     let mut text = String::with_capacity(160);
@@ -70,7 +81,7 @@ pub(super) fn long(key: u128, turn: Turn, state: Resumption, audience: Audience<
     text
 }
 
-/// The key of either form.
+/// The key of any form.
 pub(super) fn key_of(baton: &str) -> Option<u128> {
     let digits = baton.split('-').next()?;
     let is_plain = digits.len() == KEY_DIGITS
@@ -79,7 +90,8 @@ pub(super) fn key_of(baton: &str) -> Option<u128> {
 }
 
 pub(super) fn is_long(baton: &str) -> bool {
-    baton.len() > KEY_DIGITS
+    baton.len() > KEY_DIGITS && !is_in_transaction(baton)
+
 }
 
 /// The rest of a long baton. None if it was altered, or is for another audience.

@@ -35,6 +35,7 @@ use tokio::sync::mpsc;
 use super::base_url::base_url;
 use super::json::Json;
 use super::lines::{CursorLines, last_line};
+use super::lost;
 use super::pipeline::{self, PipelineStream, belongs_to_writer, describe};
 use super::program::batch;
 use super::relayed::{self, or_null};
@@ -83,8 +84,8 @@ pub(in crate::api) async fn answer(
     let cursor: CursorBody<'_> = from_json(&body.bytes)?;
     let mut open =
         match PipelineStream::of(node, database, &principal, cursor.baton.as_ref(), false).await {
-            Err(error) if pipeline::is_lost(&head, &error) => {
-                return as_lines(node, &head, pipeline::closed(1, &error));
+            Err(error) if lost::applies(&head, &error) => {
+                return as_lines(node, &head, lost::response(&body.bytes, 1, &error));
             }
             open => open?,
         };

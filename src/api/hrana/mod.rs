@@ -33,6 +33,8 @@ mod cursor;
 mod forward_remaining;
 mod json;
 mod lines;
+mod lost;
+
 mod operation;
 mod pipeline;
 mod plain_argument;

@@ -8,6 +8,7 @@ use super::base_url::base_url;
 use super::baton::Audience;
 use super::forward_remaining::{ForwardOutcome, RemainingRequests};
 use super::json::{Json, too_large};
+use super::lost;
 use super::operation::Operation;
 use super::request::{Pipeline, RawPipeline, Request, RequestType, Text, from_json, parse};
 use super::stream::{SqlStream, StreamGuard, StreamHolder, StreamLocation, expired};
@@ -86,7 +87,7 @@ pub(super) async fn run(
     )
     .await
     {
-        Err(error) if is_lost(head, &error) => return Ok(closed(asked, &error)),
+        Err(error) if lost::applies(head, &error) => return Ok(lost::response(body, asked, &error)),
         open => open?,
     };
     if let (Some(remembered), StreamLocation::Local(session)) =
@@ -122,10 +123,10 @@ pub(super) async fn run(
             back => run.finish(head, None, back),
         },
         Ok(Some(refusal)) => {
-            let lost = refusal.status() == StatusCode::NOT_FOUND;
-            open.release(lost);
-            if lost && is_lost(head, &expired()) {
-                return Ok(closed(asked, &expired()));
+            let is_lost = refusal.status() == StatusCode::NOT_FOUND;
+            open.release(is_lost);
+            if is_lost && lost::applies(head, &expired()) {
+                return Ok(lost::response(body, asked, &expired()));
             }
             Ok(*refusal)
         }
@@ -134,23 +135,6 @@ pub(super) async fn run(
             Err(error)
         }
     }
-}
-
-/// Whether the stream is gone, and the client one of version 3. These drop a baton only when a response has
-/// none: after a 404 they would send it for ever, and be of no use before they connect anew.
-pub(super) fn is_lost(head: &Parts, error: &Error) -> bool {
-    error.code() == expired().code() && head.uri.path().contains("/v3/")
-}
-
-/// The response of a stream that is gone: the error for each request, and no baton.
-pub(super) fn closed(requests: usize, error: &Error) -> Response {
-    let mut out = Json::default();
-    out.raw(r#"{"results":["#);
-    for _ in 0..requests {
-        out.comma().raw(r#"{"type":"error","error":"#).error(error).raw("}");
-    }
-    out.raw(r#"],"baton":null,"base_url":null}"#);
-    reply::full(StatusCode::OK, "application/json", out.bytes)
 }
 
 /// A key is kept with one write: two in one pipeline could not be told apart when they come again.

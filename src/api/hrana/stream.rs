@@ -130,15 +130,19 @@ impl SqlStream {
         self.has_waited_for_receipt |= options.read.after.is_some();
     }
 
-    /// What its next baton needs to carry for any node to resume it, if that is possible.
+    /// What its next baton tells a node that does not have the stream, if anything.
     pub(super) fn next_turn(&mut self) -> Option<NextTurn> {
+        if !self.is_known_autocommit() {
+            return Some(NextTurn::InTransaction);
+        }
+
         let StreamLocation::Local(session) = &self.place else { return None };
         let state = session
             .resumption()
             .filter(|_| self.texts.is_empty() && !self.has_waited_for_receipt)?;
         let turn = self.turn.get_or_insert_with(|| Turn { stream: random_key() as u64, number: 0 });
         turn.number += 1;
-        Some(NextTurn { turn: *turn, state, principal: self.principal.clone() })
+        Some(NextTurn::Resumable { turn: *turn, state, principal: self.principal.clone() })
     }
 
     /// Updates the caller, which may have lost scopes or renewed its token.
@@ -192,10 +196,9 @@ impl SqlStream {
     }
 }
 
-pub(super) struct NextTurn {
-    turn: Turn,
-    state: Resumption,
-    principal: Principal,
+pub(super) enum NextTurn {
+    Resumable { turn: Turn, state: Resumption, principal: Principal },
+    InTransaction,
 }
 
 /// How long a request waits for the response before it on its stream.
@@ -302,11 +305,12 @@ impl Streams {
     }
 
     fn baton(&self, key: u128, next: Option<NextTurn>, database: &Database) -> String {
-        match next.filter(|_| self.keeps_sessions) {
-            Some(NextTurn { turn, state, principal }) => {
+        match next {
+            Some(NextTurn::InTransaction) => baton::in_transaction(key),
+            Some(NextTurn::Resumable { turn, state, principal }) if self.keeps_sessions => {
                 baton::long(key, turn, state, Audience { database, principal: &principal })
             }
-            None => baton::short(key),
+            Some(NextTurn::Resumable { .. }) | None => baton::short(key),
         }
     }
 
@@ -521,7 +525,7 @@ fn busy() -> Error {
 /// The baton names nothing, or nothing of this caller's.
 pub(super) fn expired() -> Error {
     Error::invalid(codes::STREAM_EXPIRED, "this baton names no open stream: it expired or was used")
-        .hint("begin again without a baton; an open transaction was rolled back")
+        .hint("begin again without a baton; what the stream had not committed was rolled back")
 }
 
 #[cfg(test)]

@@ -130,6 +130,12 @@ impl Replica {
         if !commits.is_empty() {
             self.count_heal(INCREMENTAL);
         }
+        let options = &self.shared.options;
+        for parent in self.store.take_dropped_parents().map_err(HealError::Copy)? {
+            if options.foreign_keys && !options.explicit_foreign_keys {
+                self.shared.orphans.watch_children_of(&parent, options);
+            }
+        }
         // A held commit that comes back with the leader's history is no longer held.
         if self.shared.counters.held_in_copy.load(Ordering::Relaxed) > 0 {
             self.publish_held().map_err(HealError::Copy)?;

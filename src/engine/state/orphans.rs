@@ -1,8 +1,9 @@
 //! Watches the children of tables that were dropped outside a transaction, and reports those that stay without a parent.
 //!
-//! `NAME.dropped-parents` keeps the names of those tables across a restart.
+//! `NAME.dropped-parents` keeps the names of those tables across a restart. A follower notes the drops that it applies,
+//! and reads the children if it is promoted.
 //!
-//! Left out: a failover. The new leader does not know of the drop.
+//! Left out: a new leader that has got the drop as part of a snapshot.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;

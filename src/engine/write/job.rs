@@ -145,7 +145,7 @@ pub(crate) struct WriteJob {
     pub must_run_alone: bool,
     /// For each statement, if it is less than the database's limit.
     pub time_limit: Duration,
-    /// Set if its statements stop when the client goes away, because they would only be rolled back.
+    /// Set if its transaction spans requests, and so is rolled back when the client goes away.
     pub client: Option<Presence>,
     pub reply: oneshot::Sender<JobReply>,
 }

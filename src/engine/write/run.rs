@@ -27,6 +27,8 @@ use crate::engine::sql::program::{
 use crate::engine::sql::rights::Rights;
 use crate::engine::sql::stream::{Stream, TransactionKind};
 use crate::engine::state::commit_kind::CommitKind;
+use crate::engine::state::task::client_gone;
+
 use crate::error::{Error, Kind, Result};
 use crate::protocol::acknowledge::Level;
 use crate::store::sqlite::text::{
@@ -313,6 +315,12 @@ impl<'a> Runner<'a> {
     }
 
     fn step(&mut self, statement: &Statement, kind: &StatementKind) -> Stepped {
+        if self.leader.store().deadline.is_abandoned() {
+            if self.transaction.is_some() {
+                self.control(&Control::Rollback)?;
+            }
+            return Err(client_gone().into());
+        }
         if self.is_aborted {
             return self.step_after_abort(kind);
         }
@@ -808,6 +816,9 @@ impl<'a> Runner<'a> {
         }
         self.close(&StatementResult::default())?;
         *self.transaction = None;
+        // The rest of the program belongs to no transaction that the client's absence could end.
+        self.leader.store().deadline.watch_client(None);
+
         Ok(StatementResult::default())
     }
 

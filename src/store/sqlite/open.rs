@@ -88,6 +88,8 @@ impl SqliteStore {
             size: Default::default(),
             compresses_log: false,
             is_vacuum_due: false,
+            applied_drops: Default::default(),
+
             statistics: Default::default(),
             new_functions_obstacle: None,
             rows: Default::default(),

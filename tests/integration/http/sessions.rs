@@ -165,6 +165,44 @@ async fn a_disconnect_withdraws_a_waiting_write_and_ends_a_transaction() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_disconnect_ends_a_transaction_whose_request_would_commit_it() {
+    let node = with_table().await;
+    let begun = ask(&node.running, None, &["BEGIN", "INSERT INTO t (a) VALUES (1)"]).await;
+    let steps = [ENDLESS, "INSERT INTO t (a) VALUES (2)", "COMMIT", "INSERT INTO t (a) VALUES (3)"]
+        .map(|sql| json!({"stmt": {"sql": sql}}));
+    let requests = json!([{"type": "batch", "batch": {"steps": steps}}]);
+    let body = json!({"baton": baton(&begun), "requests": requests});
+    give_up(&node, "/v2/pipeline", body.to_string()).await;
+    node.run("INSERT INTO t (a) VALUES ('next')").await;
+    assert_eq!(node.value("SELECT group_concat(a) FROM t").await, "next");
+}
+
+/// Without a baton, these clients would open a new stream for the transaction's next statement.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_of_version_3_keeps_the_baton_of_a_lost_transaction_until_it_ends_it() {
+    let node = with_table().await;
+    let next = restarted(&node, HttpLimits::default()).await;
+    let baton_after = async |path: &str, baton: &str, sql: &str| {
+        let batch = json!({"steps": [{"stmt": {"sql": sql}}]});
+        let body = json!({"baton": baton, "requests": [execute(sql)], "batch": batch}).to_string();
+        let text = send(&next.client, &head(&next, path), body.as_bytes()).await.text();
+        assert!(text.contains("STREAM_EXPIRED"), "{text}");
+        serde_json::from_str::<Json>(text.lines().next().unwrap()).unwrap()["baton"].clone()
+    };
+    let lost = baton(&ask(&node.running, None, &["BEGIN", "SELECT * FROM t"]).await);
+    let with_setting = baton(&ask(&node.running, None, &["PRAGMA query_only = ON"]).await);
+    for path in ["/v3/pipeline", "/v3/cursor"] {
+        for sql in ["INSERT INTO t (a) VALUES ('COMMIT')", "ROLLBACK TO s", "RELEASE s"] {
+            assert_eq!(baton_after(path, &lost, sql).await, lost, "{path}: {sql}");
+        }
+        for sql in ["rollback", "COMMIT", "BEGIN"] {
+            assert_eq!(baton_after(path, &lost, sql).await, Json::Null, "{path}: {sql}");
+        }
+        assert_eq!(baton_after(path, &with_setting, "SELECT 1").await, Json::Null);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_may_pause_until_a_waiting_write_would_time_out() {
     let node = with_table().await;
     let begin = async || {

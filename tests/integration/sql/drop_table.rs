@@ -117,15 +117,19 @@ fn a_lone_drop_of_a_renamed_and_replaced_parent_is_refused_also_by_the_next_lead
 }
 
 #[test]
-#[ignore = "it waits for half a minute: ./test --ci"]
-fn children_that_stay_without_a_parent_are_a_finding_also_after_a_restart() {
+#[ignore = "it waits for more than a minute: ./test --ci"]
+fn children_that_stay_without_a_parent_are_a_finding_also_after_a_restart_or_a_failover() {
     let site = Site::new();
-    let mut node = site.start("a", "");
-    assert_eq!(node.send(&split(&format!("{}; DROP TABLE users", blog("CASCADE"))), "").code, "");
+    let [mut old, mut node, third] = site.three();
+    assert_eq!(old.send(&split(&format!("{}; DROP TABLE users", blog("CASCADE"))), "").code, "");
     let has_finding = |node: &Peer| node.status().to_string().contains("have had no parent");
-    assert!(!has_finding(&node), "a migration has some time");
+    assert!(!has_finding(&old), "a migration has some time");
+    equal(&[&old, &node, &third]);
+    wait_until("the leader reports the orphans", || has_finding(&old));
+    old.kill();
     node.restart();
-    wait_until("the orphans are reported", || has_finding(&node));
+    node.promote(true).unwrap();
+wait_until("the orphans are reported", || has_finding(&node));
     node.sql("CREATE TABLE users (id INTEGER PRIMARY KEY)");
     node.sql("INSERT INTO users VALUES (1), (2)");
     wait_until("the finding has gone", || !has_finding(&node));

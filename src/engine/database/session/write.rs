@@ -103,8 +103,10 @@ impl Session {
         let (mut job, answer) = WriteJob::new(program, stream, options, continues);
         let stays_open =
             job.is_interactive && !job.program.may_commit() && !job.program.has_rollback();
+        let is_continued = job.transaction.is_some() || job.journal.is_some();
+        let ends_with_client = stays_open || (is_continued && job.options.system.is_none());
         let _waiting;
-        (_waiting, job.client) = stays_open.then(Presence::new).unzip();
+        (_waiting, job.client) = ends_with_client.then(Presence::new).unzip();
         let mut reply = PendingReply { answer, queue: &queue };
         let sent = if self.may_block {
             queue.run_here(job)

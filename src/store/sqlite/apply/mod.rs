@@ -161,6 +161,9 @@ impl SqliteStore {
         {
             table.sql.clone_from(&own.sql);
         }
+        if matches!(step, SchemaStep::Drop(_)) {
+            self.applied_drops.extend(step.tables().into_iter().map(String::from));
+        }
         // A copy that reports divergence is rebuilt. After a plain SQL error it would retry forever.
         self.apply_step(&step).map_err(|error| {
             if error.code() == codes::SQLITE_ERROR && self.contradicts(&step) {

@@ -152,5 +152,5 @@ pub(crate) fn install(connection: &Connection) -> Result<Context> {
 }
 
 fn wants_text() -> SqliteError {
-    SqliteError::UserFunctionError("the option is a text, such as 'max-stale=2s'".into())
+    SqliteError::UserFunctionError("the argument must be a text in quotes".into())
 }

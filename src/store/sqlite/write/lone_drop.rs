@@ -21,6 +21,19 @@ use crate::store::sqlite::{ReadConnection, SqliteStore};
 const MAX_RENAMES: usize = 1000;
 
 impl SqliteStore {
+    /// The tables that applied commits have dropped since the last call, if other tables refer to them.
+    pub(crate) fn take_dropped_parents(&mut self) -> Result<Vec<String>> {
+        let mut parents = Vec::new();
+        for table in std::mem::take(&mut self.applied_drops) {
+            let keys = foreign_keys_at(self.db, &self.schema, &table)?;
+            if keys.iter().any(|key| key.parent_name.eq_ignore_ascii_case(&table)) {
+                parents.push(table);
+            }
+        }
+        Ok(parents)
+    }
+
+
     /// Whether other tables refer to `table`, and can stay as they are when it is dropped.
     pub(crate) fn may_leave_children(&self, table: &str) -> Result<bool> {
         if !self.db.enforces_keys()
