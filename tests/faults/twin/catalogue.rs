@@ -15,7 +15,8 @@ pub const QUERIES: [&str; 4] = [
      WHERE m.type = 'table' AND l.origin = 'pk'",
     "SELECT name FROM pragma_table_list WHERE schema = 'main' AND wr",
 ];
-const SEQUENCES: &str = "SELECT name, seq FROM sqlite_sequence \
+/// In plain SQLite, a TEMP table with AUTOINCREMENT leaves a `temp.sqlite_sequence` behind.
+const SEQUENCES: &str = "SELECT name, seq FROM main.sqlite_sequence \
      WHERE name NOT LIKE '\\_syncline%' ESCAPE '\\' ORDER BY name";
 const SETTINGS: &str = "SELECT * FROM pragma_user_version, pragma_application_id";
 /// Words that the grammar writes into full-text tables.

@@ -94,7 +94,7 @@ impl Contents {
 /// Sorted rows; the error, where a generated column cannot be computed.
 fn sorted(answer: Answer) -> Vec<Row> {
     let mut rows = match answer {
-        Err(error) if error.contains("no such table: sqlite_sequence") => Vec::new(),
+        Err(error) if error.contains("no such table: main.sqlite_sequence") => Vec::new(),
         Err(error) => vec![vec![super::answers::Cell::Text(error)]],
         Ok(rows) => rows,
     };

@@ -33,11 +33,11 @@ impl Grammar {
         let name = (!names.is_empty()).then(|| self.dice.pick(&names))?;
         let last = self.one(&["0", "5", "100", "-3", "9000"]);
         Some(match self.dice.below(5) {
-            0 => format!("UPDATE sqlite_sequence SET seq = {last} WHERE name = '{name}'"),
-            1 => format!("DELETE FROM sqlite_sequence WHERE name = '{name}'"),
-            2 => "DELETE FROM sqlite_sequence".into(),
-            3 => format!("INSERT INTO sqlite_sequence(name, seq) VALUES ('{name}', 50)"),
-            _ => "UPDATE sqlite_sequence SET seq = seq + 10".into(),
+            0 => format!("UPDATE main.sqlite_sequence SET seq = {last} WHERE name = '{name}'"),
+            1 => format!("DELETE FROM main.sqlite_sequence WHERE name = '{name}'"),
+            2 => "DELETE FROM main.sqlite_sequence".into(),
+            3 => format!("INSERT INTO main.sqlite_sequence(name, seq) VALUES ('{name}', 50)"),
+            _ => "UPDATE main.sqlite_sequence SET seq = seq + 10".into(),
         })
     }
 
