@@ -7,6 +7,7 @@ COPY src src
 COPY data data
 COPY docs/runbook.md docs/
 COPY packaging/prometheus/syncline.rules.yml packaging/prometheus/
+COPY packaging/cluster/kubernetes.yaml packaging/cluster/
 # Cargo reads the manifests of all members of the workspace.
 COPY bench/Cargo.toml bench/
 COPY tests/merge/Cargo.toml tests/merge/

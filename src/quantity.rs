@@ -59,6 +59,24 @@ pub fn size(text: &str) -> Option<u64> {
     parse(text, SIZES)
 }
 
+/// `1 table`, `2 tables`.
+pub fn counted(n: usize, what: &str) -> String {
+    format!("{} {what}{}", number(n as u64), if n == 1 { "" } else { "s" })
+}
+
+/// `1,234,567`.
+pub fn number(n: u64) -> String {
+    let digits = n.to_string();
+    let mut out = String::new();
+    for (i, digit) in digits.chars().enumerate() {
+        if i > 0 && (digits.len() - i).is_multiple_of(3) {
+            out.push(',');
+        }
+        out.push(digit);
+    }
+    out
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -133,6 +133,15 @@ fn needs_double_quotes(name: &str, separator: char) -> bool {
     name.contains(separator) || name.starts_with('"')
 }
 
+/// Escapes control characters, including line ends.
+pub fn printable(text: &str) -> String {
+    let one = |c: char| match c.is_control() {
+        true => c.escape_debug().to_string(),
+        false => c.to_string(),
+    };
+    text.chars().map(one).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use std::process::Command;

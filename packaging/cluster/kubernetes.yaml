@@ -1,6 +1,5 @@
-# A cluster of three nodes with TLS and tokens; docs/operate/deploy.md#kubernetes says how to start it.
-# Replace the image with the one that you have pushed. The Secret `syncline` comes from `syncline init --kubernetes`, and
-# has each pod's configuration.
+# The workload that `syncline init --kubernetes` writes into its folder; see docs/operate/deploy.md#kubernetes.
+# The Secret `syncline` comes from that folder too, and has each pod's configuration.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {name: syncline}
@@ -17,7 +16,12 @@ spec:
       labels: {app: syncline}
     spec:
       terminationGracePeriodSeconds: 40
-      securityContext: {runAsUser: 999, fsGroup: 999, runAsNonRoot: true}
+      automountServiceAccountToken: false
+      securityContext:
+        runAsUser: 999
+        runAsNonRoot: true
+        fsGroup: 999
+        seccompProfile: {type: RuntimeDefault}
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -26,13 +30,25 @@ spec:
           nodeTaintsPolicy: Honor
           labelSelector:
             matchLabels: {app: syncline}
+        - maxSkew: 1
+          topologyKey: topology.kubernetes.io/zone
+          # A cluster may have fewer zones than pods, or none.
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {app: syncline}
       containers:
         - name: syncline
           image: syncline
           securityContext:
             readOnlyRootFilesystem: true
             allowPrivilegeEscalation: false
+            capabilities: {drop: [ALL]}
+          resources:
+            requests: {cpu: 250m, memory: 512Mi}
           args: [serve, -c, /etc/syncline/secret/$(POD).toml]
+          envFrom:
+            - configMapRef: {name: syncline-settings, optional: true}
+            - secretRef: {name: syncline-credentials, optional: true}
           env:
             - name: POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}

@@ -3146,7 +3146,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__import)
-            opts="-h --database --csv --sqlite --table --delimiter --skip --no-header --null --decimal --types --columns --primary-key --exclude --batch --json --help"
+            opts="-h --database --csv --jsonl --sqlite --table --delimiter --skip --no-header --null --decimal --types --columns --primary-key --exclude --batch --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -3157,6 +3157,10 @@ _syncline() {
                     return 0
                     ;;
                 --csv)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --jsonl)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
@@ -3212,7 +3216,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__init)
-            opts="-h --node --out --add --renew --host --zone --admin-port --days --compose --kubernetes --json --help"
+            opts="-h --node --out --add --renew --host --zone --admin-port --days --compose --kubernetes --image --backup --backup-credentials --monitoring --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -3243,6 +3247,18 @@ _syncline() {
                     return 0
                     ;;
                 --kubernetes)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --image)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --backup)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --backup-credentials)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;

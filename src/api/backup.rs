@@ -38,7 +38,6 @@ pub(super) fn export(node: &Node, database: &Database) -> ApiResult {
     database.shared().ensure_source_is_loaded()?;
     let (sender, chunks) = mpsc::channel(QUEUED_CHUNKS);
     let (copied, progress) = watch::channel((0, 0));
-
     let database = database.clone();
     tokio::task::spawn_blocking(move || {
         let _permit = permit;
@@ -69,7 +68,6 @@ pub(super) fn export(node: &Node, database: &Database) -> ApiResult {
 
 fn send_file(
     database: &Database,
-
     copied: watch::Sender<(u64, u64)>,
     sender: &mpsc::Sender<Bytes>,
 ) -> Result<()> {

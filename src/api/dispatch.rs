@@ -42,6 +42,7 @@ use super::{
 use crate::codes;
 use crate::engine::{Database, Location};
 use crate::error::{Error, Result};
+use crate::net::http::WRONG_PORT;
 
 /// Answers one request, even if its handler panics.
 pub(super) async fn answer(
@@ -132,10 +133,9 @@ async fn handle(
         RouteLookup::WrongMethod(method) => {
             Err(unsupported_protocol(&head).unwrap_or_else(|| wrong_method(&head, method)))
         }
-        RouteLookup::NotFound if routes::is_admin_only(&head.method, uri.path()) => {
-            Err(needs_admin_address(uri.path()))
+        RouteLookup::NotFound => {
+            Err(wrong_port(node, listener, &head, wants_socket).unwrap_or_else(|| no_route(&head)))
         }
-        RouteLookup::NotFound => Err(no_route(&head)),
     }
 }
 
@@ -298,11 +298,23 @@ async fn dispatch_cold(
     }
 }
 
-fn needs_admin_address(path: &str) -> Error {
-    let message = format!("this is the node's client address, and {path} is at its admin address");
-    Error::invalid(codes::NOT_FOUND, message).hint(
-        "use the address in node.admin_listen (port 8079 by default), or set SYNCLINE_DIR to the folder of `syncline init`",
-    )
+/// The refusal of a request that another of the node's addresses serves.
+fn wrong_port(node: &Node, listener: Listener, head: &Parts, wants_socket: bool) -> Option<Error> {
+    let path = head.uri.path();
+    let serves =
+        |other: &Listener| routes::find(*other, &head.method, path, wants_socket).route().is_some();
+    let right = [Listener::Clients, Listener::Operators].into_iter().find(serves)?;
+    let names = |listener| match listener {
+        Listener::Clients => ("client", "node.listen"),
+        Listener::Operators => ("admin", "node.admin_listen"),
+        Listener::Peers => ("peer", "node.peer_listen"),
+    };
+    let ((this, _), (other, key)) = (names(listener), names(right));
+    let port = node.ports.iter().find(|(listener, _)| *listener == right);
+    let port = port.map_or("which it has not opened".into(), |(_, port)| format!("port {port}"));
+    let message =
+        format!("{WRONG_PORT} {this} address, and {path} is at its {other} address, {port}");
+    Some(Error::invalid(codes::NOT_FOUND, message).hint(format!("use the address in {key}")))
 }
 
 fn wrong_method(head: &Parts, method: Method) -> Error {

@@ -203,9 +203,9 @@ pub(super) fn writer(database: &Database) -> Result<String> {
         }
         match database.shared().membership.is_managed() {
             false => error.hint("start the writer, or `syncline promote` a reader"),
-            true => error.hint(
+            true => database.shared().explain_unformed(error.hint(
                 "nothing was written; `syncline cluster status` says what the cluster waits for",
-            ),
+            )),
         }
     })?;
     Ok(url.trim_end_matches('/').to_owned())

@@ -197,6 +197,7 @@ mod tests {
 
     fn status(role: Role, is_usable: bool) -> Status {
         Status {
+            verifying: None,
             backup: None,
             mirror: None,
             inexact: Vec::new(),

@@ -36,6 +36,8 @@ pub(super) struct Node {
     pub name: HeaderValue,
     /// Where others reach it.
     pub advertise: String,
+    /// The ports that it listens on.
+    pub ports: Vec<(super::http::routes::Listener, u16)>,
     /// A client that uses another name than the advertised one may have come through a proxy that terminates TLS.
     pub behind_proxy: bool,
     pub databases: Arc<Databases>,

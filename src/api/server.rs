@@ -223,6 +223,7 @@ impl Server {
             histories: Histories::of(&self.databases),
             guard: Arc::new(guard.logins(self.logins, self.audit.clone())),
             advertise: self.advertise.trim_end_matches('/').to_owned(),
+            ports: Vec::new(),
             behind_proxy: self.behind_proxy,
             peers: self.peers.clone(),
             coordinator: Coordinator::start_with(databases.clone()),
@@ -274,10 +275,13 @@ impl Server {
         // Every task that answers holds a sender: when all are gone, everything was answered.
         let (answering, mut answered) = mpsc::channel::<Infallible>(1);
         let (drain, peers) = (self.limits.drain, self.peer_listener.take());
-        let node = Arc::new(self.into_node(watched)?);
-        super::findings::share_with_cluster(&node);
         let listeners =
             [(listen, Listener::Clients), (admin, Listener::Operators), (peers, Listener::Peers)];
+        let ports = listeners.iter().filter_map(|(socket, listener)| {
+            Some((*listener, socket.as_ref()?.local_addr().ok()?.port()))
+        });
+        let node = Arc::new(Node { ports: ports.collect(), ..self.into_node(watched)? });
+        super::findings::share_with_cluster(&node);
         for (socket, listener) in listeners {
             let Some(socket) = socket else { continue };
             tokio::spawn(accept(socket, listener, node.clone(), answering.clone()));

@@ -35,7 +35,6 @@ pub(super) fn wake(node: &Node, database: &Database) -> ApiResult {
     let state = (positions, node.stage.clone());
     let lines = stream::unfold(state, |(mut positions, mut stage)| async move {
         let position = next(&mut positions, &mut stage).await?;
-
         let line = Bytes::from(format!("{{\"position\":\"{position}\"}}\n"));
         Some((line, (positions, stage)))
     });

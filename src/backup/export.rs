@@ -59,7 +59,7 @@ pub(super) fn receive(mut response: impl Read, path: &Path, progress: Progress<'
         }
     };
     let content = zstd::Decoder::new(response).map_err(broke_off)?;
-    let written = unpack(content, path, &broke_off, &mut |done| progress("bytes", done, bytes))?;
+    let written = unpack(content, path, &broke_off, &mut |done, _| progress("bytes", done, bytes))?;
     if written != bytes {
         return Err(broke_off(io::ErrorKind::UnexpectedEof.into()));
     }
@@ -67,24 +67,36 @@ pub(super) fn receive(mut response: impl Read, path: &Path, progress: Progress<'
 }
 
 /// Writes `content` to a new file, and returns its length. `read_failed` keeps its errors apart from the file's.
+/// `progress` gets the bytes written, and the size that the database's header states.
 pub(super) fn unpack(
     mut content: impl Read,
     path: &Path,
     read_failed: &dyn Fn(io::Error) -> Error,
-    progress: &mut dyn FnMut(u64) -> Result<()>,
+    progress: &mut dyn FnMut(u64, u64) -> Result<()>,
 ) -> Result<u64> {
     let mut file = File::create_new(path).map_err(scratch_failed)?;
     let mut buffer = vec![0; CHUNK];
-    let mut written = 0;
+    let (mut written, mut size) = (0, 0);
     loop {
         let length = content.read(&mut buffer).map_err(read_failed)?;
         if length == 0 {
             return Ok(written);
         }
         file.write_all(&buffer[..length]).map_err(scratch_failed)?;
+        if written == 0 {
+            size = stated_size(&buffer[..length]);
+        }
         written += length as u64;
-        progress(written)?;
+        progress(written, size)?;
     }
+}
+
+/// The page size times the page count of a SQLite header, or zero.
+fn stated_size(start: &[u8]) -> u64 {
+    let Some(&[high, low, .., a, b, c, d]) = start.get(16..32) else { return 0 };
+    // A page size of 65,536 is stored as 1.
+    let page_size = u64::from(high) << 8 | u64::from(low) << 16;
+    page_size * u64::from(u32::from_be_bytes([a, b, c, d]))
 }
 
 fn read_note(response: &mut impl Read) -> io::Result<Note> {

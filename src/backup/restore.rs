@@ -231,8 +231,8 @@ impl Catalog {
         let name = snapshot.name.to_string();
         let read_failed = |error| self.archive.read_failed(&name, error);
         let content = self.archive.get(&name)?;
-        unpack(content, path, &read_failed, &mut |done| {
-            progress("bytes of the snapshot", done, 0)
+        unpack(content, path, &read_failed, &mut |done, size| {
+            progress("bytes of the snapshot", done, size)
         })?;
         let store = SqliteStore::open_scratch(path).map_err(|it| self.blame(&snapshot.name, it))?;
         let Position { version, chain, .. } = store.position();

@@ -112,7 +112,6 @@ pub struct RowHasher {
     /// The state after the row's last long value. The buffer holds what follows that value.
     head: Option<Box<Xxh3Default>>,
     buffer: Vec<u8>,
-
     /// Length of the buffer after the last value that was not NULL.
     significant: usize,
 }

@@ -8,7 +8,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use super::comparison::duration;
 use super::exit::Failure;
 use super::target::{self, DATABASE_HELP, TargetArgs, URL_HELP, note_override};
-use crate::client::{Client, Endpoint};
+use crate::client::Client;
 
 #[derive(Debug, Args)]
 pub struct DemoArgs {
@@ -100,7 +100,7 @@ pub struct NodeArgs {
 impl NodeArgs {
     /// A client of this node.
     pub fn client(&self, timeout: Duration) -> Result<Client, Failure> {
-        target::client(Endpoint::parse(&self.url)?, timeout)
+        target::client(&self.url, target::endpoint(&self.url)?, timeout)
     }
 
     /// A client of this node. Prints a note if the URL names a different database than `database`.
@@ -244,10 +244,10 @@ pub struct VerifyArgs {
     #[command(flatten)]
     pub target: DatabaseArgs,
     /// Commits rows that were changed outside Syncline.
-    #[arg(long, conflicts_with = "repair")]
+    #[arg(long, conflicts_with = "repair", requires = "url")]
     pub adopt: bool,
     /// Undoes changes that were made outside Syncline.
-    #[arg(long)]
+    #[arg(long, requires = "url")]
     pub repair: bool,
     /// Checks every database of the node, and in a cluster every node's copy. Exits with 1 unless all agree.
     #[arg(long, conflicts_with_all = ["database", "adopt", "repair"])]

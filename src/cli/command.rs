@@ -31,21 +31,24 @@ pub enum Command {
     Serve(arguments::ServeArgs),
     /// Runs SQL on a node.
     Shell(arguments::ShellArgs),
-    /// Shows the state of a node and its databases.
+    /// When you wonder how a node is doing: shows its databases, and what needs attention.
+    #[command(after_help = help::CHECKS)]
     Status(arguments::StatusArgs),
-    /// Checks whether a node is alive, or ready for a role.
+    /// When a probe or a script needs a yes or no: checks that a node is alive or ready.
     ///
     /// With a plain URL, the command checks only that the process answers. With /NAME at the end of the URL, it also
     /// checks that the node can serve that database. With --role, --max-stale or --database, it checks that the node's
     /// own copies are ready; /NAME or --database narrows that check to one database.
+    #[command(after_help = help::CHECKS)]
     Health(arguments::HealthArgs),
     /// Explains what a configuration guarantees, and what each failure costs.
     Explain(arguments::ExplainArgs),
     /// Checks or shows a configuration.
     Config(arguments::ConfigArgs),
-    /// Imports a CSV or SQLite file into a database.
+    /// Imports a CSV, JSON or SQLite file into a database.
     Import(import::ImportArgs),
-    /// Checks every row of a node's copy against its recorded digest.
+    /// When a node's file may be damaged or changed: checks every row against its digest.
+    #[command(after_help = help::CHECKS)]
     Verify(arguments::VerifyArgs),
     /// Shows, replays, resolves or discards writes that a node could not apply or had to undo.
     Held(held::HeldArgs),
@@ -55,13 +58,15 @@ pub enum Command {
     Cluster(cluster::ClusterArgs),
     /// Creates, lists, moves and drops databases, and runs a script on many.
     Database(database::DatabaseCommand),
-    /// Resolves a restore or conflicting histories by choosing which side to keep.
+    /// When a database was restored or has two histories: chooses which side to keep.
+    #[command(after_help = help::DECISIONS)]
     Resolve(arguments::ResolveArgs),
     /// Turns an existing PostgreSQL database into a backing database.
     Adopt(arguments::AdoptArgs),
     /// Removes Syncline's objects, or one slot, from PostgreSQL. The rows stay.
     Release(arguments::ReleaseArgs),
-    /// Compares two databases and lists the rows that differ.
+    /// When two databases should be equal: compares them, and lists the rows that differ.
+    #[command(after_help = help::CHECKS)]
     Diff(diff::DiffArgs),
     /// Makes one database equal to another.
     Sync(sync::SyncArgs),

@@ -1,6 +1,8 @@
 //! Arguments, formatting and progress output that `diff` and `sync` share.
 
 use std::io::{IsTerminal, Write};
+use std::sync::Mutex;
+use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -12,6 +14,8 @@ use crate::config::units;
 use crate::endpoint::site::Site;
 use crate::endpoint::{SkippedKind, Traffic};
 use crate::error::{Error, Result};
+use crate::progress::{Gauge, Reading};
+pub use crate::quantity::{counted, number};
 use crate::quoting;
 use crate::sync::{Event, NotCompared, Selection};
 
@@ -103,11 +107,6 @@ pub fn not_compared(skipped: &[NotCompared], columns: &[(&str, &[String], &[Stri
     out
 }
 
-/// `1 table`, `2 tables`.
-pub fn counted(n: usize, what: &str) -> String {
-    format!("{} {what}{}", number(n as u64), if n == 1 { "" } else { "s" })
-}
-
 fn not_a_pair(entry: &str, by: char, what: &str) -> Error {
     Error::invalid(codes::ARGUMENT_INVALID, format!("{entry:?} has no {by:?} in it"))
         .hint(format!("write {what}"))
@@ -140,19 +139,6 @@ pub fn cost(began: Instant, traffic: Traffic) -> String {
     }
 }
 
-/// `1,234,567`.
-pub fn number(n: u64) -> String {
-    let digits = n.to_string();
-    let mut out = String::new();
-    for (i, digit) in digits.chars().enumerate() {
-        if i > 0 && (digits.len() - i).is_multiple_of(3) {
-            out.push(',');
-        }
-        out.push(digit);
-    }
-    out
-}
-
 /// Reports progress on standard error: one updating line on a terminal, else periodic lines.
 pub struct Progress {
     quiet: bool,
@@ -161,6 +147,8 @@ pub struct Progress {
     shown: Instant,
     /// The table being written, and when it was started.
     table: Option<(String, Instant)>,
+    /// The first reading of the stage that is shown, and its time.
+    stage: Option<(Reading, Instant)>,
     wrote: bool,
 }
 
@@ -173,7 +161,7 @@ impl Progress {
     pub fn new(quiet: bool) -> Progress {
         let now = Instant::now();
         let terminal = std::io::stderr().is_terminal();
-        Progress { quiet, terminal, began: now, shown: now, table: None, wrote: false }
+        Progress { quiet, terminal, began: now, shown: now, table: None, stage: None, wrote: false }
     }
 
     pub fn began(&self) -> Instant {
@@ -206,14 +194,39 @@ impl Progress {
             self.table = Some((table.to_owned(), Instant::now()));
         }
         let since = self.table.as_ref().map_or(Duration::ZERO, |(_, began)| began.elapsed());
-        let rate = done as f64 / since.as_secs_f64().max(0.001);
-        let left = of.filter(|of| *of >= done && rate > 0.0).map(|of| {
-            let seconds = (of - done) as f64 / rate;
-            format!(" of {}, {seconds:.0} s left", number(of))
+        self.status(&format!("{table}: {}", extent(done, of, done, since)));
+    }
+
+    /// Shows how far a stage of the work has come.
+    pub fn reading(&mut self, now: &Reading) {
+        self.stage.take_if(|(first, _)| first.what != now.what || first.done > now.done);
+        let (first, since) = self.stage.get_or_insert_with(|| (now.clone(), Instant::now()));
+        let extent = match (now.done, now.total) {
+            (0, 0) => " …".into(),
+            (done, total) => {
+                format!(": {}", extent(done, Some(total), done - first.done, since.elapsed()))
+            }
+        };
+        self.status(&format!("{}{extent}", now.what));
+    }
+
+    /// Runs `work`, and shows what it reports to its thread's gauge.
+    pub fn watch<T>(progress: &Mutex<Progress>, work: impl FnOnce() -> T) -> T {
+        let locked = || progress.lock().expect("printing does not panic");
+        let gauge = &Gauge::default();
+        let result = std::thread::scope(|scope| {
+            let (_working, ended) = channel::<()>();
+            scope.spawn(move || {
+                while ended.recv_timeout(OFTEN) == Err(RecvTimeoutError::Timeout) {
+                    if let Some(reading) = gauge.read() {
+                        locked().reading(&reading);
+                    }
+                }
+            });
+            gauge.measure(work)
         });
-        let rate =
-            if since < OFTEN { String::new() } else { format!(", {}/s", number(rate as u64)) };
-        self.status(&format!("{table}: {}{}{rate}", number(done), left.unwrap_or_default()));
+        locked().clear();
+        result
     }
 
     /// A line that the next one replaces.
@@ -243,6 +256,22 @@ impl Progress {
             let _ = write!(std::io::stderr(), "\r\x1b[K");
         }
     }
+}
+
+/// Such as `1,000 of 3,000, 4 s left, 500/s`. The rate is that of `recent` units in `time`.
+fn extent(done: u64, total: Option<u64>, recent: u64, time: Duration) -> String {
+    let rate = recent as f64 / time.as_secs_f64().max(0.001);
+    let mut text = number(done);
+    if let Some(total) = total.filter(|total| *total >= done) {
+        text += &format!(" of {}", number(total));
+        if rate > 0.0 {
+            text += &format!(", {:.0} s left", (total - done) as f64 / rate);
+        }
+    }
+    if time >= OFTEN && rate >= 1.0 {
+        text += &format!(", {}/s", number(rate as u64));
+    }
+    text
 }
 
 /// Parses a duration argument.

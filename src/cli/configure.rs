@@ -18,8 +18,9 @@ pub(super) use crate::net::host_name;
 /// Checks or shows a configuration.
 pub fn run(arguments: &ConfigArgs) -> Outcome {
     match &arguments.action {
-        ConfigAction::Check { config } => {
-            let config = load_to_start(config.as_deref(), Vec::new())?;
+        ConfigAction::Check { config: file } => {
+            note_source(file.as_deref());
+            let config = load_to_start(file.as_deref(), Vec::new())?;
             let unchecked = check_backups_if_readable(&config).map_err(Failure::at_start)?;
             print_line(format_args!("ok: {}", summary(&config)))?;
             for warning in unchecked.into_iter().chain(warnings(&config)) {
@@ -27,6 +28,7 @@ pub fn run(arguments: &ConfigArgs) -> Outcome {
             }
         }
         ConfigAction::Show { config } => {
+            note_source(config.as_deref());
             print(&load(config.as_deref(), Vec::new())?.written.show())?;
         }
     }
@@ -73,7 +75,23 @@ fn check_backups_with(
 pub(super) fn warnings(config: &Config) -> Vec<String> {
     let mut warnings = Vec::from_iter(no_default_database(config).map(String::from));
     warnings.extend(shared_backups(config));
+    warnings.extend(backups_in_data_directory(config));
     warnings
+}
+
+fn backups_in_data_directory(config: &Config) -> BTreeSet<String> {
+    let data_dir = Place::identity(&config.node.data_dir.to_string_lossy());
+    let is_inside = |to: &&String| {
+        Place::identity(to).zip(data_dir.as_ref()).is_some_and(|(to, dir)| to.starts_with(dir))
+    };
+    let backups = config.databases.iter().flat_map(|it| &it.backup).chain(&config.template.backup);
+    let warning = |to| {
+        format!(
+            "the backup {to} is inside the data directory, and would be lost with it; set backup.to to \
+             another disk or a bucket"
+        )
+    };
+    backups.map(|backup| &backup.to).filter(is_inside).map(warning).collect()
 }
 
 /// A warning for each backup location that two databases use.
@@ -167,6 +185,36 @@ fn locate(given: Option<&Path>) -> Option<PathBuf> {
             let text = std::fs::read_to_string(CONFIG).ok()?;
             has_relative_to(&text).then(|| CONFIG.into())
         }
+    }
+}
+
+/// A warning if the working directory has a configuration file that is not read.
+fn skipped_file(given: Option<&Path>) -> Option<String> {
+    (locate(given).is_none() && Path::new(CONFIG).exists()).then(|| {
+        format!("{CONFIG} in the working directory is not read, because `init` has not written it; to use it, add -c {CONFIG}")
+    })
+}
+
+/// Tells a user who has named no file whether one is read.
+pub(super) fn note_source(given: Option<&Path>) {
+    if let Some(warning) = skipped_file(given) {
+        note(format_args!("warning: {warning}"));
+    } else if given.is_none() && locate(given).is_some() {
+        note(format_args!("note: reading {CONFIG} in the working directory"));
+    }
+}
+
+/// The first lines of a node's log.
+pub(super) fn log_source(given: Option<&Path>, config: &Config) {
+    let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    let file = match locate(given) {
+        Some(file) => format!("the configuration {}", absolute(&file).display()),
+        None => "no configuration file".into(),
+    };
+    let data_dir = absolute(&config.node.data_dir);
+    tracing::info!("starting with {file}, and the data directory {}", data_dir.display());
+    if let Some(warning) = skipped_file(given) {
+        tracing::warn!("{warning}");
     }
 }
 

@@ -5,8 +5,9 @@ use serde_json::{Value as Json, json};
 
 use super::admin::connect;
 use super::arguments::DatabaseArgs;
+use super::comparison::counted;
 use super::exit::{Exit, Outcome};
-use super::output::{print, printable};
+use super::output::{note, print, printable};
 use super::runtime::block_on;
 use super::shell::table::align;
 
@@ -35,7 +36,8 @@ pub enum ConflictsAction {
         /// The conflict's id, as `conflicts list` shows it.
         id: i64,
     },
-    /// Keeps one value, at all writers.
+    /// When writers have changed the same value: keeps one of them, at all writers.
+    #[command(after_help = super::help::DECISIONS)]
     Resolve {
         #[command(flatten)]
         target: DatabaseArgs,
@@ -72,6 +74,15 @@ pub fn run(ConflictsArgs { action }: &ConflictsArgs) -> Outcome {
                 format!("{id} is resolved\n")
             }
         })?;
+        if matches!(action, List { .. }) {
+            let held = client.held(&database).await?.len();
+            if held > 0 {
+                note(format_args!(
+                    "note: {database} also has {}; `syncline held list` shows them",
+                    counted(held, "held transaction")
+                ));
+            }
+        }
         Ok(Exit::Yes)
     })
 }

@@ -55,11 +55,15 @@ fn compare(arguments: &DiffArgs) -> crate::error::Result<Exit> {
     let mut opened = OpenSides::to_compare(&a, &b, arguments.selected.site.as_ref())?;
     let mut options = DiffOptions { selection, rows: arguments.rows, ..DiffOptions::default() };
     options.looks.extend(arguments.settle);
-    let mut progress = Progress::new(arguments.json);
-    let report = diff(&mut opened.ends(), &options, &mut |event| {
-        progress.show(&event);
+    let progress = std::sync::Mutex::new(Progress::new(arguments.json));
+    let report = Progress::watch(&progress, || {
+        diff(&mut opened.ends(), &options, &mut |event| {
+            if !matches!(event, crate::sync::Event::Comparing { .. }) {
+                progress.lock().expect("printing does not panic").show(&event);
+            }
+        })
     });
-    progress.clear();
+    let progress = progress.into_inner().expect("printing does not panic");
     let report = report?;
     match arguments.json {
         true => print(&lines(&report, progress.began(), opened.traffic()))?,

@@ -41,6 +41,7 @@ pub fn add_to(command: Command) -> Command {
 }
 
 fn append(command: Command, path: &str) -> Command {
+    let command = super::local_node::allow_missing_url(command, path);
     let is_subcommand = |other: &str| other.split(' ').next() == Some(path);
     let text = if let Some(row) = ROWS.iter().find(|row| row.command == path) {
         render(row.address, row.examples.iter().map(|example| row.example(example)))
@@ -80,6 +81,10 @@ const ROWS: &[Row] = &[
                 "Set up a cluster of three nodes",
                 "--out cluster --node a=https://db1:8080 b=https://db2:8080 c=https://db3:8080",
             ),
+            (
+                "Deploy to Kubernetes",
+                "--out cluster --kubernetes shop --image registry.example/syncline:1",
+            ),
             ("Renew its certificates", "--out cluster --renew"),
         ],
     },
@@ -115,6 +120,7 @@ const ROWS: &[Row] = &[
                 "Import a CSV file into a table",
                 "http://127.0.0.1:8080 --csv orders.csv --table orders",
             ),
+            ("Import JSON Lines", "http://127.0.0.1:8080 --jsonl events.jsonl --table events"),
             (
                 "Import a whole SQLite file",
                 "http://127.0.0.1:8080 --database shop --sqlite shop.db",
@@ -237,7 +243,7 @@ const ROWS: &[Row] = &[
         command: "status",
         address: ADMIN,
         examples: &[
-            ("Show the node's databases", "http://127.0.0.1:8079"),
+            ("Show the local node's databases", ""),
             ("Watch one database", "http://127.0.0.1:8079 --database shop --watch"),
         ],
     },

@@ -36,3 +36,20 @@ pub fn template(program: &clap::Command) -> String {
          FENCED, and `syncline help ALERT` an alert, such as SynclineNodeDown.");
     out
 }
+
+/// For the help of each command that gives a verdict.
+pub const CHECKS: &str = "\
+Which check answers your question:
+  health          Does the node answer, and is it ready? For probes.
+  status          Does anything at this node need attention? `cluster status` asks all nodes.
+  verify          Does a node's copy still hold the rows that were committed?
+  diff            Do two databases hold the same rows, and which differ?
+  backup verify   Can the backup be restored?";
+
+/// For the help of each command that records a decision.
+pub const DECISIONS: &str = "\
+Which decision is asked of you:
+  resolve             A whole database was restored or has two histories. Keep one side.
+  held resolve        One transaction was undone or rejected. Commit your SQL in its place.
+  conflicts resolve   Two writers have changed the same value. Keep one value.
+  backup keep         Two nodes have written to one backup. Keep one branch.";

@@ -31,6 +31,7 @@ mod held;
 mod help;
 mod import;
 mod init;
+mod local_node;
 mod lock;
 mod log;
 mod mirror;

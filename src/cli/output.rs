@@ -13,6 +13,7 @@ use crate::change::{Timestamp, Value};
 use crate::codes;
 use crate::error::{Error, Result};
 use crate::net::redact;
+pub use crate::quoting::printable;
 
 /// Writes to standard output, ignoring a closed pipe.
 pub fn print(text: &str) -> Result<()> {
@@ -91,15 +92,6 @@ pub fn escape_controls(text: &str) -> Cow<'_, str> {
 pub fn short(at: Timestamp) -> String {
     let text = at.to_string();
     text.split_once('.').map_or(text.clone(), |(text, _)| format!("{text}Z"))
-}
-
-/// Escapes control characters, including line ends.
-pub fn printable(text: &str) -> String {
-    let one = |c: char| match c.is_control() {
-        true => c.escape_debug().to_string(),
-        false => c.to_string(),
-    };
-    text.chars().map(one).collect()
 }
 
 /// A value that fits on a line. Texts are quoted: `"1"` is not 1, nor is `"NULL"` NULL.

@@ -76,7 +76,7 @@ async fn probe(
             false => probe.health().map(|()| Vec::new()),
         });
     }
-    let client = target::client(endpoint.clone(), TIMEOUT)?;
+    let client = target::client(&arguments.node.url, endpoint.clone(), TIMEOUT)?;
     Ok(match checks_readiness {
         true => client.unready_in(&asked, scope).await,
         false => client.health().await.map(|()| Vec::new()),
@@ -96,6 +96,14 @@ pub fn run(arguments: &StatusArgs) -> Outcome {
             && status.databases.is_empty()
         {
             return Err(admin::no_such(name, &[]));
+        }
+        if let Some(name) = &client.endpoint().database
+            && only.is_none()
+            && status.database(name).is_none()
+        {
+            note(format_args!(
+                "warning: the URL names the database {name:?}, of which this node has no copy"
+            ));
         }
         print(&if arguments.json {
             lines(&written)

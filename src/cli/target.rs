@@ -9,12 +9,14 @@ use std::time::Duration;
 use clap::Args;
 
 use super::exit::Failure;
+use super::local_node::{self, Port};
 use super::output::note;
 use crate::api::check_name;
 use crate::client::{Client, Endpoint};
 use crate::codes;
 use crate::endpoint::http::Credentials;
 use crate::error::Error;
+use crate::net::cluster_folder::ClusterFolder;
 use crate::net::http::Target;
 
 /// The help of `--database`.
@@ -35,14 +37,14 @@ pub struct TargetArgs {
 
 impl TargetArgs {
     pub(super) fn endpoint(&self) -> Result<Endpoint, Failure> {
-        let mut endpoint = Endpoint::parse(&self.url)?;
+        let mut endpoint = endpoint(&self.url)?;
         endpoint.database = for_path(endpoint.database.as_deref(), self.database.as_deref())?;
         Ok(endpoint)
     }
 
     /// A client whose endpoint names the chosen database.
     pub fn client(&self, timeout: Duration) -> Result<Client, Failure> {
-        client(self.endpoint()?, timeout)
+        client(&self.url, self.endpoint()?, timeout)
     }
 
     /// Like [`client`](Self::client), for a command that also takes the database as an argument.
@@ -52,11 +54,30 @@ impl TargetArgs {
         timeout: Duration,
     ) -> Result<Client, Failure> {
         let explicit = one_database(argument, self.database.as_deref())?;
-        let mut endpoint = Endpoint::parse(&self.url)?;
+        let mut endpoint = endpoint(&self.url)?;
         note_override(endpoint.database.as_deref(), explicit);
         endpoint.database = explicit.map(str::to_owned).or(endpoint.database);
-        client(endpoint, timeout)
+        client(&self.url, endpoint, timeout)
     }
+}
+
+/// Parses a node's address. Without a scheme it needs a port, and has TLS unless it is on this machine.
+pub fn endpoint(url: &str) -> Result<Endpoint, Failure> {
+    if let Some(port) = Port::of(url) {
+        return Ok(local_node::find(port)?);
+    }
+    let host_and_port = url.split('/').next().unwrap_or_default();
+    let has_port = host_and_port.rsplit_once(':').is_some_and(|(_, it)| it.parse::<u16>().is_ok());
+    if !has_port {
+        return Ok(Endpoint::parse(url)?);
+    }
+    let secure = Endpoint::parse(&format!("https://{url}"))?;
+    let is_loopback = Target::read(&secure.base).is_ok_and(|it| it.is_loopback());
+    let lists_it = |folder: ClusterFolder| folder.list.has_address(&secure.base);
+    if is_loopback && !ClusterFolder::from_environment()?.is_some_and(lists_it) {
+        return Ok(Endpoint::parse(&format!("http://{url}"))?);
+    }
+    Ok(secure)
 }
 
 /// Tells the user if an explicit name overrides a different one in the URL.
@@ -100,7 +121,7 @@ fn for_path(in_url: Option<&str>, option: Option<&str>) -> Result<Option<String>
 
 /// Parses comma-separated URLs of nodes. `option` overrides the database in each of them.
 pub fn endpoints(urls: &str, option: Option<&str>) -> Result<Vec<Endpoint>, Failure> {
-    let parsed = urls.split(',').map(|url| Endpoint::parse(url.trim()));
+    let parsed = urls.split(',').map(|url| endpoint(url.trim()));
     let mut endpoints: Vec<Endpoint> = parsed.collect::<Result<_, _>>()?;
     let Some(name) = option else { return Ok(endpoints) };
     let overridden =
@@ -136,9 +157,17 @@ pub fn is_node(url: &str) -> bool {
     ["http", "https"].iter().any(|it| it.eq_ignore_ascii_case(scheme))
 }
 
-/// A client with the token and the CA certificates of the environment.
-pub fn client(endpoint: Endpoint, timeout: Duration) -> Result<Client, Failure> {
-    let credentials = Credentials::for_urls(&[&endpoint.base])?;
+/// The token and the CA certificates for `bases`, to which the argument `url` has led.
+pub fn credentials(url: &str, bases: &[&str]) -> Result<Credentials, Error> {
+    match Port::of(url) {
+        Some(_) => Credentials::with_folder(bases, local_node::folder()?),
+        None => Credentials::for_urls(bases),
+    }
+}
+
+/// A client of `endpoint`, to which the argument `url` has led.
+pub fn client(url: &str, endpoint: Endpoint, timeout: Duration) -> Result<Client, Failure> {
+    let credentials = credentials(url, &[&endpoint.base])?;
     let admin = credentials.admin_of(&endpoint.base);
     let client = Client::trusting(endpoint, timeout, credentials.ca())?;
     Ok(client.with_admin(admin).with_token(credentials.login.token))

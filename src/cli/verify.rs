@@ -1,8 +1,10 @@
 //! `verify`: checks one copy, or with `--all` every copy of a node or of its cluster.
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::time::Duration;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use super::admin::{TIMEOUT, connect};
@@ -15,7 +17,10 @@ use crate::client::{self, Client, ListEvidence, VerifyAnswer};
 use crate::codes;
 use crate::engine::{ClusterReport, DatabaseEntry};
 use crate::net::redact;
+use crate::progress::Reading;
 use crate::protocol::heal::recount::OWN_COPY_CHANGED;
+
+const PROGRESS_EVERY: Duration = Duration::from_millis(200);
 
 pub async fn run(arguments: &VerifyArgs) -> Outcome {
     if arguments.all { verify_all(arguments).await } else { verify_one(arguments).await }
@@ -29,7 +34,13 @@ async fn verify_one(arguments: &VerifyArgs) -> Outcome {
     };
     let (client, database, status) = connect(&arguments.target).await?;
     let mirror = status.database(&database).and_then(|db| db.mirror.as_ref());
-    let answer = client.verify(&database, mode).await?;
+    let mut progress = Progress::new(arguments.json);
+    let answer = tokio::select! {
+        answer = client.verify(&database, mode) => answer,
+        never = show_progress(&client, &database, &mut progress) => match never {},
+    };
+    progress.clear();
+    let answer = answer?;
     if arguments.json {
         let exit = if answer.equal { Exit::Yes } else { Exit::No };
         print_line(result_json(&database, &status.node, &Ok(answer)))?;
@@ -66,6 +77,18 @@ async fn verify_one(arguments: &VerifyArgs) -> Outcome {
     Ok(Exit::No)
 }
 
+/// Releases up to 0.4.0 report no progress.
+async fn show_progress(client: &Client, database: &str, progress: &mut Progress) -> Infallible {
+    loop {
+        tokio::time::sleep(PROGRESS_EVERY).await;
+        if let Ok(answer) = super::status::fetch(client, Some(database)).await
+            && let Ok(reading) = Reading::deserialize(&answer["databases"][0]["verifying"])
+        {
+            progress.reading(&reading);
+        }
+    }
+}
+
 #[derive(Default, Serialize)]
 struct Counts {
     equal: usize,
@@ -89,11 +112,8 @@ async fn verify_all(arguments: &VerifyArgs) -> Outcome {
     let mut progress = Progress::new(arguments.json);
     let mut counts = Counts::default();
     for (done, (database, node)) in copies.iter().enumerate() {
-        progress.status(&format!(
-            "verifying {database} at {node}: {} of {}",
-            done + 1,
-            copies.len()
-        ));
+        let (done, total) = (done as u64, copies.len() as u64);
+        progress.reading(&Reading { what: "copies verified".into(), done, total });
         let result = if *node == status.node {
             client.verify(database, "report").await
         } else {

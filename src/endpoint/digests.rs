@@ -62,7 +62,9 @@ impl Leaves {
     ) -> Result<()> {
         self.forget();
         self.bits = FINEST;
+        let mut counter = crate::progress::RowCounter::default();
         read(&[Range::ALL], &mut |key, row| {
+            counter.count();
             self.open.0 += 1;
             self.open.1 += plan.hash(row);
             if canon::level(key) >= self.bits {

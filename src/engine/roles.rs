@@ -257,11 +257,17 @@ impl Database {
 
     /// Checks the file's pages and indexes, and recounts every stored row. Blocks on storage, long.
     pub fn verify(&self, mode: VerifyMode) -> Result<VerifyReport> {
+        self.shared().verifying.measure(|| self.verify_file_and_rows(mode))
+    }
+
+    fn verify_file_and_rows(&self, mode: VerifyMode) -> Result<VerifyReport> {
         if mode == VerifyMode::Adopt {
             self.ensure_may_adopt()?;
         }
         let explain = |error| explain_corrupt_copy(self.shared(), error);
+        crate::progress::report("checking pages and indexes", 0, 0);
         let FileCheck { corruption, unchecked: mut findings } = self.check_file()?;
+        crate::progress::report("checking rows", 0, 0);
         if let Some(corruption) = corruption {
             findings.push(format!("rebuilt the copy after this finding: {}", corruption.message()));
             let rebuilt = match (mode, self.role()) {

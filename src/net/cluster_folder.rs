@@ -104,18 +104,24 @@ impl NodeList {
         hosts.any(|host| host.eq_ignore_ascii_case(&target.host))
     }
 
-    /// The admin address of the node whose client address is `url`. `localhost` stands for any loopback address.
+    /// The admin address of the node whose client address is `url`.
     pub fn admin_of(&self, url: &str) -> Option<&str> {
-        let asked = Target::read(url).ok()?;
-        let is_asked = |client: Target| {
-            let is_same_host = client.host.eq_ignore_ascii_case(&asked.host)
-                || (client.is_loopback() && asked.host.eq_ignore_ascii_case("localhost"));
-            is_same_host && client.port == asked.port && client.is_secure == asked.is_secure
-        };
-        let node =
-            self.nodes.values().find(|node| Target::read(&node.client).is_ok_and(is_asked))?;
-        Some(&node.admin)
+        Some(&self.nodes.values().find(|node| is_same_address(&node.client, url))?.admin)
     }
+
+    /// Whether `url` is a node's client or admin address, or a local port that may be forwarded to a pod.
+    pub fn has_address(&self, url: &str) -> bool {
+        let mut listed = self.nodes.values().flat_map(|node| [&node.client, &node.admin]);
+        self.kubernetes.is_some() || listed.any(|listed| is_same_address(listed, url))
+    }
+}
+
+/// In `asked`, `localhost` stands for any loopback address.
+fn is_same_address(listed: &str, asked: &str) -> bool {
+    let (Ok(listed), Ok(asked)) = (Target::read(listed), Target::read(asked)) else { return false };
+    let is_same_host = listed.host.eq_ignore_ascii_case(&asked.host)
+        || (listed.is_loopback() && asked.host.eq_ignore_ascii_case("localhost"));
+    is_same_host && listed.port == asked.port && listed.is_secure == asked.is_secure
 }
 
 pub struct ClusterFolder {

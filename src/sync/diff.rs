@@ -171,13 +171,16 @@ pub(super) fn estimate(sides: &Sides<'_>, pairs: &Pairs, events: &mut Events<'_>
     }
 }
 
+fn estimated_rows(pair: &Pair) -> u64 {
+    pair.a.rows.unwrap_or(0).max(pair.b.rows.unwrap_or(0))
+}
+
 fn size(pairs: &Pairs) -> Event<'static> {
-    let rows = |pair: &Pair| pair.a.rows.unwrap_or(0).max(pair.b.rows.unwrap_or(0));
     let bytes = |pair: &Pair| pair.a.bytes.max(pair.b.bytes);
     let known = pairs.pairs.iter().any(|pair| bytes(pair).is_some());
     Event::Estimate {
         tables: pairs.pairs.len(),
-        rows: pairs.pairs.iter().map(rows).sum(),
+        rows: pairs.pairs.iter().map(estimated_rows).sum(),
         bytes: known.then(|| pairs.pairs.iter().filter_map(bytes).sum()),
     }
 }
@@ -196,12 +199,16 @@ fn first_looks(
     of_b.check_lock(sides.b, false, events)?;
     let mut compare_all = |sides: &mut Sides<'_>| -> Result<Vec<TableComparison>> {
         let mut looks = Vec::new();
+        let (mut done, total) = (0, pairs.pairs.iter().map(estimated_rows).sum());
         for pair in &pairs.pairs {
             events(Event::Comparing { table: pair.name() });
+            crate::progress::report("rows compared", done, total);
             let look = first_look(sides, pair)?;
+            done += look.totals.rows[0].max(look.totals.rows[1]);
             events(Event::Compared { table: pair.name(), differing: look.counts.values().sum() });
             looks.push(look);
         }
+        crate::progress::report("reading the rows that differ", 0, 0);
         for (pair, look) in pairs.pairs.iter().zip(&mut looks) {
             look.again(sides, pair, options)?;
         }

@@ -79,6 +79,9 @@ impl Link {
             401 | 403 => {
                 error.hint("set auth.node_token here: it needs the scope replicate, or admin at a node of the preset readers")
             }
+            404 if error.message().contains(crate::net::http::WRONG_PORT) => {
+                error.hint("correct the port in `follow` or --follow")
+            }
             _ => error,
         })
     }

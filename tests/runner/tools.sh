@@ -55,7 +55,7 @@ step_install() {
         tests/mirror/install
     fi
     if has python3; then
-        tests/clients/install python hash driver
+        tests/clients/install python hash driver kubernetes
         clients/python/tests/django/install 5.2 6.1 ${SYNCLINE_LONG:+wagtail}
         tests/logs/install
         ! will_run applications || tests/applications/install

@@ -107,6 +107,7 @@ fn database_json(status: &Status) -> Value {
         "digest": status.position.digest.to_string(),
         "verified": status.verified.to_string(),
         "verified_at": timestamp_json(status.verified_at),
+        "verifying": status.verifying,
         "source_version": status.source_version.to_string(),
         "stale_ms": status.stale.map(|stale| stale.as_millis() as u64),
         "acknowledge": status.acknowledge.to_string(),

@@ -14,7 +14,6 @@ use super::encode::{ChangeEncoder, begin_commit};
 use super::placed::{ensure_serves, resume_elsewhere};
 use super::schema::FeedSchema;
 use super::{CHUNK_BYTES, TableFilter, body};
-
 use crate::api::http::handler::ApiRequest;
 use crate::api::http::params::{flag, query};
 use crate::api::http::reply::{self, ApiResult};

@@ -20,7 +20,6 @@ use tokio::sync::mpsc;
 use super::encode::row;
 use super::schema::FeedSchema;
 use super::{CHUNK_BYTES, TableFilter, body};
-
 use crate::api::http::handler::{ApiRequest, blocking, client_gone};
 use crate::api::http::reply::{self, ApiResult};
 use crate::api::node::Node;
@@ -39,7 +38,6 @@ pub(in crate::api) async fn snapshot(
     database.shared().ensure_source_is_loaded()?;
     let permit = node.snapshot_permit()?;
     let (sender, mut chunks) = mpsc::channel(QUEUED_CHUNKS);
-
     let requested = TableFilter::of(&call.head.uri);
     let known_tables =
         if requested.wants_all() { Vec::new() } else { table_names(database.clone()).await? };
@@ -73,7 +71,6 @@ fn send(database: &Database, tables: &TableFilter, sender: &mpsc::Sender<Bytes>)
     let flush = |buffer: Vec<u8>| sender.blocking_send(buffer.into()).map_err(|_| client_gone());
     let position = database.snapshot(&mut |item| {
         write(item, &mut schema, tables, &mut buffer);
-
         if buffer.len() < CHUNK_BYTES { Ok(()) } else { flush(std::mem::take(&mut buffer)) }
     })?;
     let last = json!({"type": "position", "position": position.to_string()});

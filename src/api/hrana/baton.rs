@@ -91,7 +91,6 @@ pub(super) fn key_of(baton: &str) -> Option<u128> {
 
 pub(super) fn is_long(baton: &str) -> bool {
     baton.len() > KEY_DIGITS && !is_in_transaction(baton)
-
 }
 
 /// The rest of a long baton. None if it was altered, or is for another audience.

@@ -34,7 +34,6 @@ mod forward_remaining;
 mod json;
 mod lines;
 mod lost;
-
 mod operation;
 mod pipeline;
 mod plain_argument;

@@ -14,7 +14,6 @@ use super::request::{Pipeline, RawPipeline, Request, RequestType, Text, from_jso
 use super::stream::{SqlStream, StreamGuard, StreamHolder, StreamLocation, expired};
 use super::surrogates::read_sql;
 use crate::api::auth::principal::Principal;
-
 use crate::api::http::connection::ClientConnection;
 use crate::api::http::handler::ApiRequest;
 use crate::api::http::headers::{
@@ -87,7 +86,9 @@ pub(super) async fn run(
     )
     .await
     {
-        Err(error) if lost::applies(head, &error) => return Ok(lost::response(body, asked, &error)),
+        Err(error) if lost::applies(head, &error) => {
+            return Ok(lost::response(body, asked, &error));
+        }
         open => open?,
     };
     if let (Some(remembered), StreamLocation::Local(session)) =

@@ -163,6 +163,7 @@ pub(super) enum ConditionType {
 
 /// A value with its type.
 #[derive(Debug, Deserialize)]
+#[serde(expecting = "a value with its type")]
 pub(super) struct Value<'a> {
     #[serde(rename = "type")]
     pub kind: ValueKind,
@@ -291,6 +292,11 @@ pub(super) fn from_json<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T> {
         Err(_) => serde_json::from_slice(body),
     };
     parsed.map_err(|error| {
+        if error.to_string().contains("expected a value with its type") {
+            return Error::invalid(codes::JSON_INVALID, "an argument lacks its type").hint(
+                r#"write {"type": "integer", "value": "1"}, or send plain values to POST / as {"statements": [{"q": "SELECT ?", "params": [1]}]}"#,
+            );
+        }
         Error::invalid(codes::JSON_INVALID, format!("the JSON is not a valid request: {error}"))
             .hint("send {\"baton\": null, \"requests\": [{\"type\": \"execute\", \"stmt\": {\"sql\": \"…\"}}, {\"type\": \"close\"}]}")
     })

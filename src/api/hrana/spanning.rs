@@ -21,7 +21,6 @@ use super::surrogates::read_sql;
 use crate::api::auth::grants::Scopes;
 use crate::api::auth::principal::{Principal, SqlCaller};
 use crate::api::http::body::read;
-
 use crate::api::http::handler::{ApiRequest, panicked};
 use crate::api::http::headers;
 use crate::api::http::reply::{self, ApiResult};

@@ -285,6 +285,7 @@ mod tests {
             on_disk: false,
         };
         let status = Status {
+            verifying: None,
             backup: None,
             mirror: None,
             inexact: Vec::new(),

@@ -13,7 +13,7 @@ use crate::cli::comparison::duration;
 use crate::cli::exit::Failure;
 use crate::cli::target::{self, DATABASE_HELP};
 use crate::client::Endpoint;
-use crate::endpoint::http::Credentials;
+
 use crate::quantity;
 
 #[derive(Debug, Args)]
@@ -79,9 +79,11 @@ impl BackupArgs {
 pub enum BackupAction {
     /// Shows the time range that a backup can restore, and its branches if there are several.
     List(ListArgs),
-    /// Chooses the branch that a restore uses, after several nodes have written to one backup. Deletes no commit.
+    /// When several nodes have written to one backup: chooses the branch to restore. Deletes no commit.
+    #[command(after_help = crate::cli::help::DECISIONS)]
     Keep(KeepArgs),
-    /// Replays a whole backup, and checks the digest of every commit. Needs room for one copy in TMPDIR.
+    /// When you must know that a backup restores: replays and checks all of it. Needs room for one copy in TMPDIR.
+    #[command(after_help = crate::cli::help::CHECKS)]
     Verify {
         #[command(flatten)]
         place: PlaceArgs,
@@ -206,12 +208,16 @@ impl RestoreArgs {
 
 /// `urls` are separated by commas.
 pub(super) fn remote_node(urls: &str, database: Option<&str>) -> Result<RemoteNode, Failure> {
-    remote_node_at(&target::endpoints(urls, database)?)
+    remote_node_at(urls, &target::endpoints(urls, database)?)
 }
 
-pub(super) fn remote_node_at(endpoints: &[Endpoint]) -> Result<RemoteNode, Failure> {
+pub(super) fn remote_node_at(
+    argument: &str,
+    endpoints: &[Endpoint],
+) -> Result<RemoteNode, Failure> {
     let urls: Vec<String> = endpoints.iter().map(Endpoint::sql).collect();
-    let credentials = Credentials::for_urls(&urls.iter().map(String::as_str).collect::<Vec<_>>())?;
+    let credentials =
+        target::credentials(argument, &urls.iter().map(String::as_str).collect::<Vec<_>>())?;
     Ok(RemoteNode::new(urls, credentials.into_peers(None)))
 }
 

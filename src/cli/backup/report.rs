@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, Mutex};
 
 use serde_json::{Value as Json, json};
 
@@ -34,8 +34,7 @@ pub(super) fn with_progress<T>(
     work: impl FnOnce(ShowProgress<'_>) -> Result<T>,
 ) -> Result<T> {
     LazyLock::force(&STOP);
-    let mut line = Progress::new(json);
-    let result = work(&mut |what, done, all| {
+    let mut report = |what: &str, done, all| {
         // Ending with an error deletes the copies that are being built.
         if STOP.as_ref().is_some_and(|stop| stop.load(Ordering::Relaxed)) {
             return Err(Error::retry(
@@ -43,15 +42,10 @@ pub(super) fn with_progress<T>(
                 "a signal has stopped the command",
             ));
         }
-        line.status(&match (done, all) {
-            (0, 0) => format!("{what} …"),
-            (_, 0) => format!("{} {what}", number(done)),
-            _ => format!("{} of {} {what}", number(done), number(all)),
-        });
+        crate::progress::report(what, done, all);
         Ok(())
-    });
-    line.clear();
-    result
+    };
+    Progress::watch(&Mutex::new(Progress::new(json)), || work(&mut report))
 }
 
 /// Such as `orders: 2 inserted, 1 deleted`.

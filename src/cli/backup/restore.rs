@@ -131,7 +131,7 @@ fn into_node(arguments: &RestoreArgs, url: &str) -> Outcome {
         return Err(Failure::new(Exit::Usage, codes::ARGUMENT_INVALID, message, hint));
     }
     let endpoints = target::endpoints(url, arguments.database.as_deref())?;
-    let node = remote_node_at(&endpoints)?;
+    let node = remote_node_at(url, &endpoints)?;
     // The preview must name the database that will change, also if only --database names it.
     let url = &endpoints.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
     let scratch = Scratch::below(&tempfile::env::temp_dir())?;

@@ -103,9 +103,9 @@ fn replicated<'a>(
 ) -> Result<(&'a DatabaseStatus, &'a ReplicationStatus), Failure> {
     let found = node.database(name).and_then(|db| Some((db, db.replication.as_ref()?)));
     found.ok_or_else(|| {
-        let message = format!("{name} has no list of followers at this node");
-        let hint =
-            "`syncline status` shows its readers; `syncline serve --follow URL` starts a follower";
+        let place = if node.cluster { "no cluster manages it" } else { "this node is in no cluster" };
+        let message = format!("{place}, and {name} has no list of followers");
+        let hint = "`syncline status` shows a single node and its readers; `syncline init` sets up a cluster";
         Failure::new(Exit::No, codes::NO_FOLLOWERS, &message, hint)
     })
 }

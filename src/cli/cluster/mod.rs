@@ -35,7 +35,8 @@ pub struct ClusterArgs {
 /// What to do with a cluster.
 #[derive(Debug, Subcommand)]
 pub enum ClusterAction {
-    /// Shows nodes, leaders, and what is wrong. Outside a cluster: a leader's followers.
+    /// When you wonder how a cluster is doing: shows nodes, leaders, and what is wrong. Outside a cluster: a leader's followers.
+    #[command(after_help = super::help::CHECKS)]
     Status {
         #[command(flatten)]
         target: DatabaseArgs,

@@ -11,7 +11,7 @@ use crate::cli::backup::time;
 use crate::cli::comparison::duration;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::target::{TargetArgs, one_database};
-use crate::client::{Client, Endpoint};
+use crate::client::Client;
 use crate::codes;
 use crate::engine::DatabaseEntry;
 
@@ -57,7 +57,7 @@ impl NamedArgs {
     pub fn connect(&self, timeout: Duration) -> Result<(Client, String), Failure> {
         // These commands create and drop databases, so they do not let a name override the URL.
         let explicit = self.name.as_deref().or(self.node.database.as_deref());
-        one_database(Endpoint::parse(&self.node.url)?.database.as_deref(), explicit)?;
+        one_database(crate::cli::target::endpoint(&self.node.url)?.database.as_deref(), explicit)?;
         let client = self.node.client_for(self.name.as_deref(), timeout)?;
         let Some(name) = client.endpoint().database.clone() else {
             let message = "the command names no database";

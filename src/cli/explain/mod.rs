@@ -31,6 +31,7 @@ pub fn run(arguments: &ExplainArgs) -> Outcome {
         return file::run(path, arguments.json);
     }
     let only = one_database(arguments.database.as_deref(), arguments.database_option.as_deref())?;
+    configure::note_source(arguments.config.as_deref());
     let config = configure::load(arguments.config.as_deref(), Vec::new())?;
     if config.databases.is_empty() {
         note("this node has no database: it only votes in its cluster");

@@ -26,7 +26,8 @@ pub enum HeldAction {
     Show(HeldShowArgs),
     /// Applies an entry as a new commit at the writer, or all entries that are safe to apply.
     Replay(HeldReplayArgs),
-    /// Commits your statements in place of an entry, and closes the entry.
+    /// When an entry cannot be replayed as it is: commits your statements in its place.
+    #[command(after_help = crate::cli::help::DECISIONS)]
     Resolve(HeldResolveArgs),
     /// Deletes an entry.
     Discard(HeldDiscardArgs),

@@ -5,23 +5,27 @@ use std::path::PathBuf;
 use clap::{ArgGroup, Args};
 
 use super::super::target::TargetArgs;
-use super::kinds::Decimal;
 use crate::config::units;
+use crate::import::{CsvOptions, Decimal, TableOptions};
 use crate::quoting;
 
 #[derive(Debug, Args)]
 #[group(skip)]
-#[command(group = ArgGroup::new("source").required(true).args(["csv", "sqlite"]))]
+#[command(group = ArgGroup::new("source").required(true).args(["csv", "jsonl", "sqlite"]))]
 pub struct ImportArgs {
     #[command(flatten)]
     pub node: TargetArgs,
     /// The rows of this CSV file, `-` for standard input; gzip is recognised.
     #[arg(long, value_name = "FILE", requires = "table")]
     pub csv: Option<PathBuf>,
+    /// The objects in this file of JSON Lines or with a JSON array, `-` for standard input; gzip is recognised.
+    #[arg(long, value_name = "FILE", requires = "table")]
+    #[arg(conflicts_with_all = ["delimiter", "skip", "no_header", "null", "decimal", "columns", "exclude"])]
+    pub jsonl: Option<PathBuf>,
     /// Tables, indexes, views and triggers of this SQLite file, with all rows.
     #[arg(long, value_name = "FILE", conflicts_with = "table")]
     pub sqlite: Option<PathBuf>,
-    /// The table for the rows of the CSV file; created if missing.
+    /// The table for the rows of the CSV or JSON file; created if missing.
     #[arg(long, value_name = "TABLE")]
     pub table: Option<String>,
     #[command(flatten)]
@@ -67,6 +71,23 @@ pub struct CsvArgs {
     pub primary_key: Vec<String>,
 }
 
+impl CsvArgs {
+    pub(super) fn csv(&self) -> CsvOptions {
+        CsvOptions {
+            delimiter: self.delimiter,
+            skip: self.skip,
+            no_header: self.no_header,
+            nulls: self.null.clone(),
+            decimal: self.decimal,
+            columns: quoting::items(&self.columns),
+        }
+    }
+
+    pub(super) fn table(&self) -> TableOptions {
+        TableOptions { types: self.types.concat(), key: quoting::items(&self.primary_key) }
+    }
+}
+
 /// The value of one `--types`: columns, each with its type.
 type ColumnTypes = Vec<(String, String)>;
 
@@ -89,11 +110,6 @@ fn decimal(text: &str) -> Result<Decimal, String> {
         "." => Ok(Decimal::Point),
         _ => Err("write , or .".into()),
     }
-}
-
-/// The option that gives `column` this type.
-pub fn types_option(column: &str, declared: &str) -> String {
-    quoting::command("--types {}", &[&quoting::list([format!("{column}={declared}")])])
 }
 
 fn column_types(text: &str) -> Result<ColumnTypes, String> {

@@ -1,16 +1,11 @@
 //! The progress and summary output of an import.
 
-use std::sync::Arc;
-
 use serde_json::json;
 
 use super::super::comparison::{Progress, counted, number};
 use super::super::exit::Failure;
 use super::super::output::{note, print_line};
-use super::items::{ImportCheckpoint, Packed, StatementOrigin};
-
-/// Returns the fraction of the source that was read, if known.
-pub type FractionRead = Box<dyn Fn() -> Option<f64>>;
+use crate::import::Observer;
 
 /// Formats the percentage and the remaining time. Below 1% there is no useful estimate.
 fn left(part: f64, seconds: f64) -> Option<String> {
@@ -21,66 +16,64 @@ fn left(part: f64, seconds: f64) -> Option<String> {
 pub struct ImportProgress {
     json: bool,
     progress: Progress,
-    part: FractionRead,
-    resume: ImportCheckpoint,
-    rows: u64,
-    table: Option<Arc<str>>,
+    /// The rows of earlier runs.
+    rows_before: u64,
 }
 
 impl ImportProgress {
-    pub fn new(json: bool, part: FractionRead, resume: ImportCheckpoint) -> ImportProgress {
-        if resume.rows > 0 && !json {
-            note(format_args!(
-                "{} already imported; resuming from there",
-                counted(resume.rows as usize, "row")
-            ));
-        }
-        ImportProgress { json, progress: Progress::new(json), part, resume, rows: 0, table: None }
+    pub fn new(json: bool) -> ImportProgress {
+        ImportProgress { json, progress: Progress::new(json), rows_before: 0 }
     }
 
-    /// Records a committed transaction.
-    pub fn committed(&mut self, packed: &Packed) {
-        self.rows += packed.to.rows - packed.from.rows;
-        if let Some(StatementOrigin::Rows(goal, ..)) = packed.about.last() {
-            self.table = Some(goal.table.clone());
-        }
-        self.progress.status(&self.line());
-    }
-
-    fn line(&self) -> String {
+    /// The seconds since the first row was read, and the rows per second.
+    fn pace(&self, rows: u64) -> (f64, u64) {
         let seconds = self.progress.began().elapsed().as_secs_f64().max(0.001);
-        let rate = self.rows as f64 / seconds;
-        let table = self.table.as_deref().unwrap_or("schema");
-        let done = (self.part)().and_then(|part| left(part, seconds));
-        format!(
-            "{table}: {}, {}/s{}",
-            counted((self.resume.rows + self.rows) as usize, "row"),
-            number(rate as u64),
-            done.unwrap_or_default()
-        )
+        (seconds, ((rows - self.rows_before) as f64 / seconds) as u64)
+    }
+}
+
+impl Observer for ImportProgress {
+    fn note(&mut self, text: &str) {
+        note(format_args!("note: {text}"));
     }
 
-    /// Erases the progress line.
-    pub fn clear(&mut self) {
+    fn begin(&mut self, rows_before: u64) {
+        if rows_before > 0 && !self.json {
+            let rows = counted(rows_before as usize, "row");
+            note(format_args!("{rows} already imported; resuming from there"));
+        }
+        *self = ImportProgress { rows_before, ..ImportProgress::new(self.json) };
+    }
+
+    fn committed(&mut self, table: Option<&str>, rows: u64, fraction: Option<f64>) {
+        let (seconds, rate) = self.pace(rows);
+        self.progress.status(&format!(
+            "{}: {}, {}/s{}",
+            table.unwrap_or("schema"),
+            counted(rows as usize, "row"),
+            number(rate),
+            fraction.and_then(|part| left(part, seconds)).unwrap_or_default()
+        ));
+    }
+
+    fn end(&mut self) {
         self.progress.clear();
     }
 
-    /// Prints the summary.
-    pub fn done(&self, end: ImportCheckpoint, notes: &[String]) -> Result<(), Failure> {
-        let seconds = self.progress.began().elapsed().as_secs_f64();
-        let rate = (self.rows as f64 / seconds.max(0.001)) as u64;
+    fn succeeded(&mut self, rows: u64, notes: &[String]) -> Result<(), Failure> {
+        let (seconds, rate) = self.pace(rows);
         if self.json {
             for note in notes {
                 print_line(json!({"type": "note", "note": note}))?;
             }
             print_line(json!({
-                "type": "summary", "rows": end.rows, "rows_before": self.resume.rows,
+                "type": "summary", "rows": rows, "rows_before": self.rows_before,
                 "seconds": seconds, "rows_per_second": rate,
             }))?;
             return Ok(());
         }
-        notes.iter().for_each(|text| note(format_args!("note: {text}")));
-        let (rows, rate) = (counted(end.rows as usize, "row"), number(rate));
+        notes.iter().for_each(|text| self.note(text));
+        let (rows, rate) = (counted(rows as usize, "row"), number(rate));
         Ok(print_line(format_args!("{rows} imported, {seconds:.1} s, {rate} rows/s"))?)
     }
 }

@@ -2,19 +2,21 @@
 
 use std::path::PathBuf;
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 
 #[derive(Debug, Args)]
+#[command(group = ArgGroup::new("containers").args(["compose", "kubernetes"]))]
 pub struct InitArgs {
     /// A node, and the address at which clients and the other nodes reach it: a=https://db1.example:8080. Give three
     /// or more for a cluster, or one for a single node.
     #[arg(long = "node", value_name = "NAME=URL", num_args = 1.., value_parser = named)]
-    #[arg(required_unless_present_any = ["renew", "compose", "kubernetes"])]
+    #[arg(required_unless_present_any = ["renew", "add", "compose", "kubernetes"])]
     pub nodes: Vec<(String, String)>,
     /// The folder to write.
     #[arg(long, value_name = "DIR", env = "SYNCLINE_DIR", hide_env_values = true)]
     pub out: PathBuf,
-    /// Adds the nodes to an existing folder. They join its cluster when they start.
+    /// Adds the nodes to an existing folder. They join its cluster when they start. For containers, the default is one
+    /// node with the next name.
     #[arg(long, conflicts_with_all = ["hosts", "compose", "kubernetes"])]
     pub add: bool,
     /// Replaces the certificates of all nodes in an existing folder.
@@ -37,10 +39,21 @@ pub struct InitArgs {
     /// Also writes DIR/compose.yaml. Without --node, the nodes are a, b and c.
     #[arg(long, conflicts_with = "kubernetes")]
     pub compose: bool,
-    /// Also writes DIR/kustomization.yaml, the Secret for this namespace. Without --node, the nodes are the three pods
-    /// of the StatefulSet `syncline`.
+    /// Also writes a deployment to this namespace, for `kubectl apply -k DIR`. Without --node, it has three pods.
     #[arg(long, value_name = "NAMESPACE")]
     pub kubernetes: Option<String>,
+    /// The containers' image. Default: syncline, under Kubernetes with this program's version as its tag.
+    #[arg(long, value_name = "IMAGE", requires = "containers", value_parser = image)]
+    pub(super) image: Option<String>,
+    /// The bucket to which the containers back up: s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH.
+    #[arg(long, value_name = "LOCATION", requires = "containers", value_parser = bucket)]
+    pub(super) backup: Option<String>,
+    /// A file with the bucket's credentials, as lines such as AWS_ACCESS_KEY_ID=…. It is copied into the folder.
+    #[arg(long, value_name = "FILE", requires = "backup")]
+    pub(super) backup_credentials: Option<PathBuf>,
+    /// Adds a token, a PodMonitor and the alert rules for the Prometheus Operator.
+    #[arg(long, requires = "containers", conflicts_with = "compose")]
+    pub(super) monitoring: bool,
     /// Prints one JSON object per line.
     #[arg(long)]
     pub json: bool,
@@ -49,4 +62,23 @@ pub struct InitArgs {
 fn named(text: &str) -> Result<(String, String), &'static str> {
     let (name, value) = text.split_once('=').ok_or("write the node's name, `=` and the value")?;
     Ok((name.into(), value.into()))
+}
+
+fn image(text: &str) -> Result<String, &'static str> {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-/:@".contains(c);
+    match text.starts_with(|c: char| c.is_ascii_alphanumeric()) && text.chars().all(is_plain) {
+        true => Ok(text.into()),
+        false => Err("write an image, such as registry.example/syncline:0.5.0"),
+    }
+}
+
+/// A folder would be lost with its container. The other characters would need quotes in `settings.env`.
+fn bucket(text: &str) -> Result<String, &'static str> {
+    let is_bucket = ["s3://", "gs://", "az://"].iter().any(|scheme| text.starts_with(scheme));
+    match is_bucket && !text.contains(|c: char| c.is_whitespace() || "\"'$#\\".contains(c)) {
+        true => Ok(text.into()),
+        false => Err(
+            "write s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH, without spaces, quotes, `$` or `#`",
+        ),
+    }
 }

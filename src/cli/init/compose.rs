@@ -1,5 +1,6 @@
 //! The folder's file for Docker Compose.
 
+use super::environment::{CREDENTIALS, SETTINGS};
 use super::plan::NewNode;
 use crate::net::cluster_folder::{CONFIG, ListedNode, NodeList};
 
@@ -8,14 +9,26 @@ pub const FILE: &str = "compose.yaml";
 /// The line below which the nodes stand.
 pub const NODES_LINE: &str = "services:";
 
-pub const HEAD: &str = "\
-# `docker compose up -d` starts the nodes. Each runs as the owner of its folder, and keeps its data there.
+/// Files of version 0.4.0 lack it, and their services name the image themselves.
+const IMAGE_ANCHOR: &str = "x-image: &image ";
 
-services:
-";
+pub fn head(image: &str) -> String {
+    format!(
+        "# `docker compose up -d` starts the nodes. Each runs as the owner of its folder, and keeps its data there.
+# {SETTINGS} has the settings of all nodes. After a change, run the command again.
 
-pub fn default_nodes() -> Vec<(String, String)> {
-    ["a", "b", "c"].map(|name| (name.into(), format!("https://{name}:8080"))).into()
+{IMAGE_ANCHOR}\"{image}\"
+
+{NODES_LINE}
+"
+    )
+}
+
+/// The name and the URL of the node with this number: a to z, and then n26.
+pub fn node(number: usize) -> (String, String) {
+    let name = ('a'..='z').nth(number).map_or(format!("n{number}"), String::from);
+    let url = format!("https://{name}:8080");
+    (name, url)
 }
 
 /// The first client port of 8080, 8180, … that no node publishes, and the admin port below it.
@@ -27,7 +40,12 @@ pub fn free_published_ports(list: &NodeList) -> (u32, u32) {
     (port, port - 1)
 }
 
-pub fn service(node: &NewNode, listed: &ListedNode) -> String {
+/// The text of a node for `file`.
+pub fn service(file: &str, node: &NewNode, listed: &ListedNode) -> String {
+    let shared = match file.contains(IMAGE_ANCHOR) {
+        true => format!("image: *image\n    env_file: [{SETTINGS}, {CREDENTIALS}]"),
+        false => "image: syncline".into(),
+    };
     let NewNode { name, url, admin_port, .. } = node;
     let host = &url.host;
     let port = url.port;
@@ -38,7 +56,7 @@ pub fn service(node: &NewNode, listed: &ListedNode) -> String {
     let group = rustix::process::getegid().as_raw();
     format!(
         r#"  "{name}":
-    image: syncline
+    {shared}
     command: [serve, -c, /var/lib/syncline/{CONFIG}]
     user: "{user}:{group}"
     environment: {{SYNCLINE__NODE__DATA_DIR: /var/lib/syncline/data}}

@@ -8,6 +8,7 @@ mod arguments;
 mod authority;
 mod changes;
 mod compose;
+mod environment;
 mod inherited;
 mod kubernetes;
 mod node_config;
@@ -56,7 +57,7 @@ fn create(arguments: &InitArgs, validity: Validity) -> Result<Report, Failure> {
     let nodes = plan::add_nodes(&mut list, arguments)?;
     let admin_token = token::random()?;
     let node_token = token::random()?;
-    let shared = SharedFiles {
+    let mut shared = SharedFiles {
         authority: Authority::create(validity.now)?,
         tokens: token_line("admin", "*:admin", &admin_token)
             + &token_line("node", "*:replicate", &node_token),
@@ -64,6 +65,11 @@ fn create(arguments: &InitArgs, validity: Validity) -> Result<Report, Failure> {
     };
 
     let mut changes = Changes::default();
+    if arguments.monitoring {
+        let metrics_token = token::random()?;
+        shared.tokens += &token_line("prometheus", "*:read", &metrics_token);
+        changes.create_private(kubernetes::METRICS_TOKEN, metrics_token);
+    }
     changes.create_public(NODE_LIST, format!("{LIST_HEAD}{}", to_toml(&list)));
     changes.create_private(ADMIN_TOKEN, format!("{admin_token}\n"));
     changes.create_public(CA_CERTIFICATE, &shared.authority.pem);
@@ -73,11 +79,12 @@ fn create(arguments: &InitArgs, validity: Validity) -> Result<Report, Failure> {
         shared.create_node(&mut changes, node, &list, membership, validity)?;
     }
     if list.compose {
-        changes.create_public(compose::FILE, compose::HEAD.to_owned() + &services(&nodes, &list));
+        let head = compose::head(arguments.image.as_deref().unwrap_or("syncline"));
+        changes.create_public(compose::FILE, format!("{head}{}", services(&head, &nodes, &list)));
+        environment::create(&mut changes, arguments)?;
     }
-    if let Some(namespace) = &list.kubernetes {
-        let head = kubernetes::head(namespace, &nodes[0].name);
-        changes.create_public(kubernetes::FILE, head + &pod_files(&nodes));
+    if list.kubernetes.is_some() {
+        kubernetes::create(&mut changes, arguments, &list, &nodes)?;
     }
     changes.apply(&LockedFolder::create(&arguments.out)?)?;
     Ok(Report { list, nodes: names(nodes), expires: validity.expires, copied: Vec::new() })
@@ -111,16 +118,21 @@ fn add(arguments: &InitArgs, validity: Validity) -> Result<Report> {
         }
         added.nodes.insert(node.name.clone(), list.nodes[&node.name].clone());
     }
-    // These files only gain lines, so the operator's edits stay.
+    // These files only gain lines, and a count that `init` has written. So the operator's edits stay.
     if list.compose {
-        let text =
-            insert_below(&folder, compose::FILE, compose::NODES_LINE, &services(&nodes, &list))?;
+        let new = services(&folder.read(compose::FILE)?, &nodes, &list);
+        let text = insert_below(&folder, compose::FILE, compose::NODES_LINE, &new)?;
         changes.replace(compose::FILE, text);
     }
     if list.kubernetes.is_some() {
         let text =
             insert_below(&folder, kubernetes::FILE, kubernetes::NODES_LINE, &pod_files(&nodes))?;
-        changes.replace(kubernetes::FILE, text);
+        let [before, after] = [listed.len(), list.nodes.len()].map(kubernetes::replicas_line);
+        let has_only_pods = kubernetes::has_only_pods(&list);
+        changes.replace(
+            kubernetes::FILE,
+            if has_only_pods { text.replacen(&before, &after, 1) } else { text },
+        );
     }
     changes.replace(NODE_LIST, format!("{}\n{}", folder.read(NODE_LIST)?, to_toml(&added)));
     changes.apply(&locked)?;
@@ -191,8 +203,8 @@ fn to_toml(list: &NodeList) -> String {
     toml::to_string(list).expect("the list has only texts and tables")
 }
 
-fn services(nodes: &[NewNode], list: &NodeList) -> String {
-    nodes.iter().map(|node| compose::service(node, &list.nodes[&node.name])).collect()
+fn services(file: &str, nodes: &[NewNode], list: &NodeList) -> String {
+    nodes.iter().map(|node| compose::service(file, node, &list.nodes[&node.name])).collect()
 }
 
 fn pod_files(nodes: &[NewNode]) -> String {

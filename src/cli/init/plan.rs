@@ -49,8 +49,9 @@ pub fn new_list(arguments: &InitArgs) -> Result<NodeList> {
 /// Checks the nodes of the arguments, and adds them to `list`.
 pub fn add_nodes(list: &mut NodeList, arguments: &InitArgs) -> Result<Vec<NewNode>> {
     let given = match &arguments.nodes[..] {
-        [] if list.compose => compose::default_nodes(),
-        [] => kubernetes::default_nodes(),
+        [] if list.compose => next_nodes(list, compose::node),
+        [] if list.kubernetes.is_some() => next_nodes(list, kubernetes::pod),
+        [] => return Err(invalid("--add names no node").hint("add --node NAME=https://HOST:PORT")),
         nodes => nodes.to_vec(),
     };
     check_count(list.nodes.len(), given.len())?;
@@ -84,6 +85,14 @@ pub fn add_nodes(list: &mut NodeList, arguments: &InitArgs) -> Result<Vec<NewNod
         list.nodes.insert(node.name.clone(), listed);
     }
     Ok(nodes)
+}
+
+/// Three nodes for a new folder, and else one, with the first names that are free.
+fn next_nodes(list: &NodeList, numbered: fn(usize) -> (String, String)) -> Vec<(String, String)> {
+    let is_free = |(name, _): &(String, String)| {
+        !list.nodes.keys().any(|taken| taken.as_str().eq_ignore_ascii_case(name))
+    };
+    (0..).map(numbered).filter(is_free).take(if list.nodes.is_empty() { 3 } else { 1 }).collect()
 }
 
 fn listing(node: &NewNode, list: &NodeList) -> Result<ListedNode> {

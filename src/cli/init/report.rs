@@ -6,7 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use serde_json::json;
 
 use super::arguments::InitArgs;
-use super::compose;
+use super::{compose, kubernetes};
 use crate::change::Timestamp;
 use crate::cli::output::{print, print_line, short};
 use crate::error::Result;
@@ -56,6 +56,9 @@ impl Report {
             let folder = arguments.out.display();
             text += &format!("Keep {folder} private: its {CA_KEY} signs certificates.\n");
         }
+        if arguments.kubernetes.is_some() && !kubernetes::has_only_pods(&self.list) {
+            text += "These nodes are not the pods of a StatefulSet, so the folder has only their Secret.\n";
+        }
         text += "\nNext:\n";
         for command in next {
             text += &format!("  {command}\n");
@@ -84,12 +87,11 @@ impl Report {
         if let Some(namespace) = &self.list.kubernetes {
             let kubectl = quoting::command("kubectl -n {}", &[namespace]);
             commands.push(quoting::command("kubectl apply -k {}", &[&quoting::path(folder)]));
-            if arguments.add {
-                let replicas = self.list.nodes.len();
+            let replicas = self.list.nodes.len();
+            let file = std::fs::read_to_string(folder.join(kubernetes::FILE)).unwrap_or_default();
+            if arguments.add && !file.contains(&kubernetes::replicas_line(replicas)) {
                 commands
                     .push(format!("{kubectl} scale statefulset syncline --replicas {replicas}"));
-            } else if !arguments.renew {
-                commands.push(format!("{kubectl} apply -f packaging/cluster/kubernetes.yaml"));
             }
             commands.push(format!("{kubectl} port-forward {first} 8079   # in another terminal"));
             admin = "https://127.0.0.1:8079".into();

@@ -49,7 +49,7 @@ pub fn run(arguments: &LockArgs) -> Outcome {
     let code = block_on(async {
         let within = arguments.wait.min(LONGEST_WAIT) + RESPONSE_TIMEOUT;
         let endpoints = target::endpoints(&arguments.url, arguments.database.as_deref())?;
-        let connect = |endpoint| target::client(endpoint, within);
+        let connect = |endpoint| target::client(&arguments.url, endpoint, within);
         let clients = endpoints.into_iter().map(connect).collect::<Result<_, _>>()?;
         // Containers share host names and process ids.
         let owner = format!(

@@ -21,9 +21,19 @@ pub(crate) struct Credentials {
 impl Credentials {
     /// For a command that sends one token to all of `urls`. A token in the environment outranks the folder's.
     pub fn for_urls(urls: &[&str]) -> Result<Credentials> {
+        // A command without TLS does not depend on the folder, which may not exist yet.
+        let has_tls = urls.iter().any(|url| url.starts_with("https://"));
+        Credentials::with_folder(
+            urls,
+            if has_tls { ClusterFolder::from_environment()? } else { None },
+        )
+    }
+
+    /// The same with this folder, whatever the environment names.
+    pub fn with_folder(urls: &[&str], folder: Option<ClusterFolder>) -> Result<Credentials> {
         let mut login = Login::from_environment()?;
         let mut token_file = Login::token_file().map(SecretFile::at);
-        let folder = folder_of(urls)?;
+        let folder = folder.filter(|folder| urls.iter().all(|url| folder.list.covers(url)));
         if let Some(folder) = &folder
             && login.token.is_none()
         {
@@ -48,13 +58,4 @@ impl Credentials {
         let ca = self.ca().or(ca);
         Peers::with_token_file(self.login.token, self.token_file, ca)
     }
-}
-
-fn folder_of(urls: &[&str]) -> Result<Option<ClusterFolder>> {
-    // A command without TLS does not depend on the folder, which may not exist yet.
-    if !urls.iter().any(|url| url.starts_with("https://")) {
-        return Ok(None);
-    }
-    let folder = ClusterFolder::from_environment()?;
-    Ok(folder.filter(|folder| urls.iter().all(|url| folder.list.covers(url))))
 }

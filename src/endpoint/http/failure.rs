@@ -88,6 +88,10 @@ fn refused_by_proxy(address: &str, status: StatusCode) -> Error {
 }
 
 fn no_gateway(address: &str, why: &str) -> Error {
+    if why.starts_with(crate::net::http::WRONG_PORT) {
+        return Error::invalid(codes::ENDPOINT_NOT_FOUND, format!("{address}: {why}"))
+            .hint("use the address in node.listen");
+    }
     Error::invalid(codes::ENDPOINT_NOT_FOUND, format!("there is no gateway at {address}: {why}")).hint(
         "start one beside the database: syncline gateway ENDPOINT --listen ADDR; a node needs no gateway",
     )

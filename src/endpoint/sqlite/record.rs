@@ -16,7 +16,6 @@ use crate::endpoint::chunk::Range;
 use crate::endpoint::{Plan, Sink, Type, canon};
 use crate::error::Result;
 use crate::sqlite_format::{damaged, split};
-use crate::store::sqlite::Db;
 
 /// The name for the rowid that a column takes least often.
 const ROWID: &str = "_rowid_";
@@ -117,10 +116,11 @@ fn rowid(key: Option<&[u8]>) -> Result<Option<Option<i64>>> {
     })
 }
 
-/// The page at the root of a rowid table.
+/// The page at the root of a rowid table. [`places`] rules out a column with the name [`ROWID`].
 fn root(connection: &Connection, table: &str) -> Result<Option<u32>> {
     let root = catalogue::entry(connection, table)?.map(|entry| entry.root);
-    let has_rowids = Db::of(connection).table_options(table).is_some_and(|it| !it.without_rowid);
+    let has_rowids =
+        connection.prepare(&format!("SELECT {ROWID} FROM main.{}", quoted(table))).is_ok();
     Ok(root.filter(|root| *root > 0 && has_rowids))
 }
 

@@ -74,6 +74,8 @@ pub(crate) struct Follower {
     trimmed: Instant,
     /// Set while the source's rows do not give its digest.
     damaged: Option<RebuildBackoff>,
+    /// The codes of the failures that the log has shown while there is no copy.
+    logged_failures: Vec<String>,
     /// The next poll does not wait.
     pub is_due: bool,
     /// A recount that runs beside the polls, and where it leaves its result.
@@ -98,6 +100,7 @@ impl Follower {
             full_check,
             trimmed: now,
             damaged: None,
+            logged_failures: Vec::new(),
             is_due: true,
             recount: None,
             ended: false,
@@ -156,6 +159,7 @@ impl Follower {
                 self.upstream.disconnect();
                 let state = if self.replica.is_some() { State::Stale } else { State::Loading };
                 shared.set_health(state, error.to_string());
+                self.log_failed_start(&error);
                 return Err(error);
             }
             Err(HealError::Copy(error)) if error.code() == codes::DISK_FULL => {
@@ -310,6 +314,16 @@ impl Follower {
     fn refresh_statistics(&mut self) {
         if let Some(Err(error)) = self.replica.as_mut().map(Replica::refresh_statistics) {
             tracing::warn!(%error, "could not refresh the copy's statistics");
+        }
+    }
+
+    /// The state stays `loading`, so no change of state logs the cause.
+    fn log_failed_start(&mut self, error: &crate::error::Error) {
+        let is_new = !self.logged_failures.iter().any(|code| code == error.code());
+        let is_of_peer = [codes::PEER_REFUSED, codes::PEER_UNREACHABLE].contains(&error.code());
+        if is_new && is_of_peer && self.replica.is_none() {
+            self.logged_failures.push(error.code().into());
+            tracing::warn!(database = %self.shared.options.name, "cannot load the first copy yet: {error}");
         }
     }
 

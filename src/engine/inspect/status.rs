@@ -31,6 +31,8 @@ pub type TableSummary = (String, u64, Digest);
 /// Everything `status` shows of a database.
 #[derive(Debug, Clone)]
 pub struct Status {
+    /// How far a `verify` has come, while one runs.
+    pub(crate) verifying: Option<crate::progress::Reading>,
     /// Its name.
     pub name: String,
     /// This node's role.
@@ -145,6 +147,7 @@ impl Database {
         let unusable_from = if role == Role::Writer { Grade::ReadOnly } else { Grade::Unavailable };
         let is_ready = shared.membership.has_own_disk() || shared.state().is_usable(role);
         Status {
+            verifying: shared.verifying.read(),
             name: shared.options.name.clone(),
             role,
             state: health.state,

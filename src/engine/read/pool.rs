@@ -207,7 +207,8 @@ impl ReadPool {
 
     /// A connection to the copy that serves now.
     pub fn checkout(&self) -> Result<(u64, ReadConnection)> {
-        let place = self.shared.serving.file()?;
+        let place =
+            self.shared.serving.file().map_err(|error| self.shared.explain_unformed(error))?;
         let this_thread = std::thread::current().id();
         let mut inner = lock(&self.pool.inner);
         inner.idle.retain(|idle| idle.generation == place.generation);

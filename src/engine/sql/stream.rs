@@ -11,7 +11,6 @@ use super::read_options::ReadOptions;
 use super::rights::{Caller, Rights};
 use crate::change::{Position, Value};
 use crate::engine::duration;
-
 use crate::error::Result;
 use crate::protocol::acknowledge::Level;
 use crate::store::sqlite::text::StatementKind;

@@ -105,6 +105,8 @@ pub(crate) struct Shared {
     pub backup: Mutex<BackupView>,
     pub saving_hints: Mutex<()>,
     pub orphans: orphans::Orphans,
+    /// How far a `verify` has come.
+    pub verifying: crate::progress::Gauge,
     pub addresses: AddressBook,
     /// Whether other nodes have published to a topic in this database.
     pub hosts_queue: AtomicBool,
@@ -170,9 +172,10 @@ impl Shared {
             meters: Meters::new(options.metrics_label()),
             write_rules,
             addresses: AddressBook::load(&options),
+            verifying: Default::default(),
             damage: damage::Damage::load(&options),
-            orphans: orphans::Orphans::load(&options),
 
+            orphans: orphans::Orphans::load(&options),
             options,
             directory,
             position: watch::Sender::default(),
@@ -195,7 +198,6 @@ impl Shared {
             queue: Mutex::default(),
             backup: Mutex::default(),
             saving_hints: Mutex::default(),
-
             coordination: Default::default(),
             contention: Default::default(),
             counters: Counters::default(),
@@ -321,6 +323,20 @@ impl Shared {
         if old.state != state {
             tracing::info!(database = %self.options.name, from = old.state.as_str(), to = state.as_str(), note, "state changed");
         }
+    }
+
+    /// Names the cause of `error` if that is a cluster which has never had a leader.
+    pub fn explain_unformed(&self, error: Error) -> Error {
+        let is_unformed = self.membership.is_managed()
+            && self.options.placed_id.is_none()
+            && self.writer_url().is_none()
+            && lock(&self.lineage).0.is_empty();
+        if !is_unformed || ![codes::NOT_READY, codes::WRITER_UNAVAILABLE].contains(&error.code()) {
+            return error;
+        }
+        let message = "the cluster has not formed yet, or this node has not reached its leader";
+        Error::unavailable(error.code(), message)
+            .hint("nothing was written; start all nodes, and `syncline cluster status` names a missing one")
     }
 
     /// How many undone commits this node holds.

@@ -28,7 +28,6 @@ use crate::engine::sql::rights::Rights;
 use crate::engine::sql::stream::{Stream, TransactionKind};
 use crate::engine::state::commit_kind::CommitKind;
 use crate::engine::state::task::client_gone;
-
 use crate::error::{Error, Kind, Result};
 use crate::protocol::acknowledge::Level;
 use crate::store::sqlite::text::{
@@ -818,7 +817,6 @@ impl<'a> Runner<'a> {
         *self.transaction = None;
         // The rest of the program belongs to no transaction that the client's absence could end.
         self.leader.store().deadline.watch_client(None);
-
         Ok(StatementResult::default())
     }
 

@@ -45,7 +45,6 @@ impl SqliteStore {
         let store =
             SqliteStore::open_for(encoding, Arc::new(NativeDisk), path, Sync::Off, u64::MAX)?;
         store.follow()?;
-
         connection::use_rollback_journal(store.db)?;
         Ok(store)
     }
@@ -76,6 +75,7 @@ impl SqliteStore {
 
     /// Recounts every row, and fails with `SOURCE_DAMAGED` unless they give the position's digest.
     pub(crate) fn prove(&mut self) -> Result<DatabaseDigest> {
+        crate::store::sqlite::recount::announce(self.ledger.digest());
         let counted = self.recount()?;
         if counted.total() != self.position.digest {
             return Err(source_damaged(&self.standing()?, &counted, self.ledger.digest()));

@@ -206,7 +206,6 @@ pub struct SqliteStore {
     pub(crate) is_vacuum_due: bool,
     /// The tables that applied commits have dropped since [`take_dropped_parents`](Self::take_dropped_parents).
     applied_drops: std::collections::BTreeSet<String>,
-
     /// What the operator can do, while the schema must keep to the functions of release 0.2.0.
     pub(crate) new_functions_obstacle: Option<&'static str>,
     group: Option<write::group::OpenGroup>,

@@ -89,7 +89,6 @@ impl SqliteStore {
             compresses_log: false,
             is_vacuum_due: false,
             applied_drops: Default::default(),
-
             statistics: Default::default(),
             new_functions_obstacle: None,
             rows: Default::default(),

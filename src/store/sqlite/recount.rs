@@ -5,6 +5,7 @@ use super::schema::Schema;
 use super::schema::keys::key_condition;
 use crate::change::{DatabaseDigest, RowHasher, TableDigest, TableShape, Value, ValueRef, quoted};
 use crate::error::Result;
+use crate::progress::{self, RowCounter};
 
 /// The statement that reads every row of a table, in the order of the table itself.
 pub(crate) fn select_rows(shape: &TableShape) -> String {
@@ -54,7 +55,9 @@ pub(crate) fn table(db: Db, shape: &TableShape) -> Result<TableDigest> {
     let mut sum = TableDigest::empty(shape.fingerprint());
     let mut hasher = RowHasher::default();
     let by_rowid = shape.keyed_by_rowid();
+    let mut counter = RowCounter::default();
     db.query(&select_rows(shape), &[], |row| {
+        counter.count();
         hasher.start(by_rowid.then(|| row.i64(0)));
         for i in usize::from(by_rowid)..row.columns() {
             hasher.push(row.value(i)?);
@@ -64,6 +67,11 @@ pub(crate) fn table(db: Db, shape: &TableShape) -> Result<TableDigest> {
         Ok(())
     })?;
     Ok(sum)
+}
+
+/// Reports that a recount begins, which should find the rows of `expected`.
+pub(crate) fn announce(expected: &DatabaseDigest) {
+    progress::report("rows checked", 0, expected.tables().map(|(_, table)| table.rows).sum());
 }
 
 pub(crate) fn database(db: Db) -> Result<DatabaseDigest> {

@@ -56,3 +56,17 @@ fn every_help_names_its_address_and_has_valid_examples() {
         }
     }
 }
+
+#[test]
+fn similar_commands_begin_with_their_situation_and_name_each_other() {
+    for neighbours in [
+        &["health", "status", "cluster status", "verify", "diff", "backup verify"][..],
+        &["resolve", "held resolve", "conflicts resolve", "backup keep"],
+    ] {
+        for command in neighbours {
+            let (_, help) = exit_and_text(&words(&format!("{command} --help")));
+            assert!(help.starts_with("When "), "{help}");
+            assert!(neighbours.iter().all(|other| help.contains(other)), "{help}");
+        }
+    }
+}

@@ -315,7 +315,11 @@ async fn the_stream_after_the_last_is_refused_in_either_form() {
     sockets[0].open(0).await;
     let again = json!({"baton": kept.json()["baton"], "requests": [{"type": "get_autocommit"}]});
     let gone = http::send(&address, head, again.to_string().as_bytes()).await;
-    assert_eq!(gone.code(), "STREAM_EXPIRED", "an idle baton makes room for a stream in use");
+    assert_eq!(
+        gone.code(),
+        "STREAMS_FULL",
+        "the idle stream has made room, and now needs some itself"
+    );
     // One connection alone may not take all of them.
     drop(sockets.split_off(1));
     for id in 250..256 {

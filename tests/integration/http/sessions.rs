@@ -185,7 +185,8 @@ async fn a_client_of_version_3_keeps_the_baton_of_a_lost_transaction_until_it_en
     let baton_after = async |path: &str, baton: &str, sql: &str| {
         let batch = json!({"steps": [{"stmt": {"sql": sql}}]});
         let body = json!({"baton": baton, "requests": [execute(sql)], "batch": batch}).to_string();
-        let text = send(&next.client, &head(&next, path), body.as_bytes()).await.text();
+        let answer = send(&next.client, &head(&next, path), body.as_bytes()).await;
+        let text = answer.text();
         assert!(text.contains("STREAM_EXPIRED"), "{text}");
         serde_json::from_str::<Json>(text.lines().next().unwrap()).unwrap()["baton"].clone()
     };

@@ -338,6 +338,8 @@ fn the_containers_of_init_reach_each_other_and_are_published_where_commands_look
         assert!(matches!(auth, Auth::Tokens(file) if outside(&file).exists()));
         assert_eq!(outside(&node.data_dir), operator.path(&format!("prod/{name}/data")));
         assert_eq!(service["user"].as_str(), Some(owner.trim()));
+        assert_eq!(service["image"].as_str(), Some("syncline"));
+        assert_eq!(list(service, "env_file"), ["settings.env", "credentials.env"]);
         let alias = list(&service["networks"]["default"], "aliases")[0];
         assert_eq!(node.advertise, Some(format!("https://{alias}:{}", node.listen.port)));
         let check = list(&service["healthcheck"], "test")[1];
@@ -352,6 +354,11 @@ fn the_containers_of_init_reach_each_other_and_are_published_where_commands_look
         }
     }
     assert_eq!(published.len(), 8);
+    assert!(
+        operator.path("prod/settings.env").exists()
+            && operator.path("prod/credentials.env").exists()
+    );
+    assert!(operator.succeeds("syncline init --add --out prod").contains("\ne "));
 
     let shipped = Yaml::load_from_str(file("packaging/cluster/compose.yaml").leak()).unwrap();
     let shipped = nodes(&shipped[0]);

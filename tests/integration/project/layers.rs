@@ -18,7 +18,7 @@ use crate::support::repository;
 const LAYERS: &[&[&str]] = &[
     // `planted` holds the bugs on purpose; every checker's target may ask it.
     &["error", "planted"],
-    &["codes", "quantity", "quoting", "backoff", "spelling"],
+    &["codes", "quantity", "quoting", "backoff", "spelling", "progress"],
     &["buffers", "background", "pacing", "reloading", "wire_error"],
     &["runtime"],
     &["change"],
@@ -29,6 +29,8 @@ const LAYERS: &[&[&str]] = &[
     &["engine"],
     &["api"],
     &["client", "config"],
+    &["exit"],
+    &["import"],
     &["cli", "allocator"],
     &["main"],
 ];

@@ -12,6 +12,8 @@ use syncline::config::{Config, Sources};
 
 use crate::support::program::PROGRAM;
 
+const UNITS: [&str; 3] = ["syncline.service", "syncline-sync.service", "syncline-gateway.service"];
+
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
@@ -22,8 +24,12 @@ fn file(name: &str) -> String {
 
 /// The unit's settings; those that stand several times, with a space between.
 fn unit() -> BTreeMap<String, String> {
+    settings_of("syncline.service")
+}
+
+fn settings_of(unit: &str) -> BTreeMap<String, String> {
     let mut settings = BTreeMap::<String, String>::new();
-    for line in file("packaging/syncline.service").lines() {
+    for line in file(&format!("packaging/{unit}")).lines() {
         let Some((name, value)) = line.split_once('=').filter(|_| !line.starts_with('#')) else {
             continue;
         };
@@ -109,18 +115,42 @@ fn the_unit_waits_for_the_drain() {
     assert!(Duration::from_secs(stop) > drain * 2, "{stop} s for a drain of {drain:?}");
 }
 
+#[test]
+fn all_units_have_one_sandbox_a_file_for_credentials_and_a_valid_command() {
+    let sandbox = |unit: &str| {
+        file(&format!("packaging/{unit}"))
+            .split_once("\nCapabilityBoundingSet=")
+            .unwrap()
+            .1
+            .to_owned()
+    };
+    for unit in UNITS {
+        let settings = settings_of(unit);
+        // A gateway takes its database from that file.
+        let endpoint = unit.contains("gateway").then_some("central.db");
+        Cli::try_parse_from(settings["ExecStart"].split(' ').chain(endpoint)).unwrap();
+        assert!(settings["EnvironmentFile"].contains("/etc/syncline/"), "{unit}");
+        assert_eq!(sandbox(unit), sandbox(UNITS[0]), "{unit}");
+    }
+    for unit in &UNITS[1..] {
+        assert!(installed().contains_key(&Path::new("/usr/lib/systemd/system").join(unit)));
+    }
+}
+
 /// systemd reads over what it does not know: a wrong name would leave a door open in silence.
 #[test]
 fn systemd_knows_every_setting_of_the_unit() {
     let dir = tempfile::tempdir().unwrap();
-    let installed = dir.path().join("syncline.service");
-    // The program is where the package puts it only once that is installed.
-    let here = format!("ExecStart={}", PROGRAM);
-    let text = file("packaging/syncline.service").replace("ExecStart=/usr/bin/syncline", &here);
-    fs::write(&installed, text).unwrap();
+    let installed = UNITS.map(|unit| dir.path().join(unit));
+    for (unit, path) in UNITS.iter().zip(&installed) {
+        // The program is where the package puts it only once that is installed.
+        let here = format!("ExecStart={}", PROGRAM);
+        let text = file(&format!("packaging/{unit}")).replace("ExecStart=/usr/bin/syncline", &here);
+        fs::write(path, text).unwrap();
+    }
     let verify = Command::new("systemd-analyze")
         .args(["verify", "--man=no", "--recursive-errors=no"])
-        .arg(&installed)
+        .args(&installed)
         .output();
     let Ok(verified) = verify else {
         eprintln!("skipped: systemd-analyze is not installed");
@@ -188,12 +218,14 @@ fn the_package_has_the_manual_in_its_folders() {
 
 /// A file that is compiled in, but not shipped, breaks only the builds of the crate and of the image.
 #[test]
-fn the_crate_and_the_image_get_the_files_that_help_prints() {
+fn the_crate_and_the_image_get_the_files_that_help_and_init_use() {
     let manifest: toml::Table = file("Cargo.toml").parse().unwrap();
-    let sources = file("src/cli/topic/alerts.rs") + &file("src/cli/topic/runbook.rs");
+    let sources = ["topic/alerts", "topic/runbook", "init/kubernetes"]
+        .map(|it| file(&format!("src/cli/{it}.rs")))
+        .concat();
     let included = sources.split("include_str!(\"../../../").skip(1);
     let paths: Vec<_> = included.map(|rest| rest.split('"').next().unwrap()).collect();
-    assert_eq!(paths.len(), 2);
+    assert_eq!(paths.len(), 4);
     for path in paths {
         assert!(texts(&manifest["package"]["include"]).contains(&&*format!("/{path}")), "{path}");
         assert!(file(".dockerignore").contains(&format!("\n!{path}\n")), "{path}");

@@ -129,7 +129,7 @@ fn children_that_stay_without_a_parent_are_a_finding_also_after_a_restart_or_a_f
     old.kill();
     node.restart();
     node.promote(true).unwrap();
-wait_until("the orphans are reported", || has_finding(&node));
+    wait_until("the orphans are reported", || has_finding(&node));
     node.sql("CREATE TABLE users (id INTEGER PRIMARY KEY)");
     node.sql("INSERT INTO users VALUES (1), (2)");
     wait_until("the finding has gone", || !has_finding(&node));

@@ -55,7 +55,7 @@ pub async fn run(arguments: &RunArgs) -> Outcome {
 
     let mut addresses = Vec::new();
     for url in &arguments.clients {
-        addresses.push(Endpoint::parse(url)?.base);
+        addresses.push(crate::cli::target::endpoint(url)?.base);
     }
     if addresses.is_empty() {
         addresses.push(Endpoint::parse(&list.clients)?.base);

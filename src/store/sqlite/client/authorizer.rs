@@ -235,7 +235,6 @@ fn is_part_of_creating(object: &Object, context: &AuthContext<'_>) -> bool {
 /// The message and hint for an action that is forbidden on every object.
 fn forbidden(context: &AuthContext<'_>) -> Option<(String, &'static str)> {
     use AuthAction::*;
-
     let (message, hint) = match context.action {
         Attach { .. } | Detach { .. } => (
             "ATTACH and DETACH are not open to clients",

@@ -190,7 +190,9 @@ impl ReadConnection {
     /// The metadata, the stored digests and the recounted digests, from one snapshot.
     pub fn recount(&self) -> Result<(Standing, DatabaseDigest, DatabaseDigest)> {
         source::in_snapshot(self.db, || {
-            Ok((source::standing(self.db)?, source::digests(self.db)?, recount::database(self.db)?))
+            let stored = source::digests(self.db)?;
+            recount::announce(&stored);
+            Ok((source::standing(self.db)?, stored, recount::database(self.db)?))
         })
     }
 

@@ -33,7 +33,6 @@ impl SqliteStore {
         Ok(parents)
     }
 
-
     /// Whether other tables refer to `table`, and can stay as they are when it is dropped.
     pub(crate) fn may_leave_children(&self, table: &str) -> Result<bool> {
         if !self.db.enforces_keys()

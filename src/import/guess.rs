@@ -3,9 +3,9 @@
 //! One non-numeric value (`n/a`, a total, a decimal comma) makes a column TEXT, and sums over it are then silently
 //! wrong. So the import reports that value and the option that would parse it.
 
-use super::super::output::printable;
-use super::arguments::types_option;
 use super::kinds::{Decimal, Fit, ImportType, fit};
+use super::options::types_option;
+use crate::quoting::printable;
 
 /// How much of a value is shown.
 const SHOWN: usize = 40;
@@ -25,6 +25,16 @@ pub struct Guess {
     codes: bool,
     /// The first that is a number or a code, such as `12E4`, and its line.
     doubtful: Option<(String, u64)>,
+    /// The first number with a point and its line, unless the user has named the decimal separator.
+    with_point: Option<(String, u64)>,
+    has_comma: bool,
+}
+
+/// Whether a field of the first line is a number or a date rather than a name.
+pub fn looks_like_data(text: &str) -> bool {
+    let text = text.trim().trim_start_matches(['-', '+']);
+    text.starts_with(|c: char| c.is_ascii_digit())
+        && text.chars().all(|c| c.is_ascii_digit() || ".,-/: TZ+".contains(c))
 }
 
 impl Guess {
@@ -43,6 +53,10 @@ impl Guess {
         if value.is_doubtful {
             self.doubtful.get_or_insert_with(shown);
         }
+        if decimal.is_none() && value.is_real && text.contains('.') {
+            self.with_point.get_or_insert_with(shown);
+        }
+        self.has_comma |= decimal.is_none() && !self.comma.is_text() && text.contains(',');
         match value.is_integer || value.is_real {
             true => self.numbers += 1,
             false => {
@@ -55,6 +69,16 @@ impl Guess {
     /// The type; text if nothing was seen.
     pub fn kind(&self) -> ImportType {
         self.asked.kind()
+    }
+
+    /// Whether the values are numbers with a decimal comma, and with no other separator.
+    pub fn has_decimal_commas(&self) -> bool {
+        self.has_comma && !self.comma.is_text() && self.point.is_text()
+    }
+
+    /// A value such as `2.500` and its line, if every point in the column could also separate thousands.
+    pub fn ambiguous_point(&self) -> Option<&(String, u64)> {
+        self.with_point.as_ref().filter(|_| !self.asked.is_text() && !self.comma.is_text())
     }
 
     /// Why a column of numbers is text, and what makes numbers of them.

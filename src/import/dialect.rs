@@ -3,10 +3,10 @@
 //! Spreadsheet exports may have a title above the header. Such a file would parse as a single column, so it is refused
 //! with a hint to use `--skip`.
 
-use super::super::exit::{Exit, Failure};
 use super::encodings;
-use super::records::{CsvLayout, CsvParser, CsvRecord};
+use super::records::{CsvLayout, CsvParser, CsvRecord, MAX_FIELDS, TOO_MANY_FIELDS};
 use crate::codes;
+use crate::exit::{Exit, Failure};
 
 const DELIMITERS: [u8; 4] = [b'|', b'\t', b';', b','];
 /// How many records are parsed for each candidate dialect.
@@ -35,6 +35,52 @@ pub fn check_text(sample: &[u8]) -> Result<(), Failure> {
         None => return Ok(()),
     };
     Err(Failure::new(Exit::Usage, codes::IMPORT_MALFORMED, &format!("the file is {what}"), hint))
+}
+
+/// Refuses JSON and SQL, which would parse as a table with strange names.
+pub fn check_is_csv(sample: &[u8]) -> Result<(), Failure> {
+    let (what, hint) = if is_json(sample) {
+        ("JSON", "import it with --jsonl instead of --csv")
+    } else if is_sql(sample) {
+        ("SQL", "run it with `syncline shell URL < FILE`")
+    } else {
+        return Ok(());
+    };
+    let hint = format!("{hint}; if it is CSV after all, give --delimiter");
+    Err(Failure::new(Exit::Usage, codes::IMPORT_MALFORMED, &format!("the file is {what}"), &hint))
+}
+
+fn is_json(sample: &[u8]) -> bool {
+    let start =
+        Vec::from_iter(sample.iter().copied().filter(|it| !it.is_ascii_whitespace()).take(3));
+    let object = start.strip_prefix(b"[").unwrap_or(&start);
+    object.starts_with(b"{\"") || object.starts_with(b"{}") || start == b"[]"
+}
+
+/// Whether the first line after the comments begins like a dump.
+fn is_sql(sample: &[u8]) -> bool {
+    const STARTS: [&str; 12] = [
+        "PRAGMA ",
+        "BEGIN;",
+        "BEGIN TRANSACTION",
+        "START TRANSACTION",
+        "CREATE TABLE ",
+        "CREATE VIRTUAL TABLE ",
+        "CREATE DATABASE ",
+        "INSERT INTO ",
+        "DROP TABLE ",
+        "/*!",
+        "/*M!",
+        "\\RESTRICT ",
+    ];
+    let mut lines = sample.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
+    let Some(first) = lines.find(|line| !line.is_empty() && !line.starts_with(b"--")) else {
+        return false;
+    };
+    let first = first.to_ascii_uppercase();
+    let is_setting = first.starts_with(b"SET ") && first.contains(&b'=') && first.ends_with(b";");
+    is_setting
+        || (sample.contains(&b';') && STARTS.iter().any(|it| first.starts_with(it.as_bytes())))
 }
 
 /// Refuses invalid UTF-8. `above` is the number of skipped lines.
@@ -79,6 +125,7 @@ pub fn delimiter_of(sample: &[u8], above: usize) -> Result<u8, Failure> {
         let mut records = CsvParser::new(sample, delimiter).with_layout(layout);
         let fields = match records.next() {
             Ok(Some(record)) => record.len(),
+            Err(wrong) if wrong.what == TOO_MANY_FIELDS => return (true, MAX_FIELDS, true),
             _ => 0,
         };
         // The sample's last record may be cut, but is hardly among these.

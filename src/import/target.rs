@@ -12,15 +12,14 @@
 
 use std::time::{Duration, Instant};
 
-use super::super::comparison::counted;
-use super::super::exit::{Exit, Failure};
-use super::super::output::note;
 use super::items::{ImportCheckpoint, Packed, StatementOrigin, stopped};
 use super::refused;
 use crate::backoff::Backoff;
 use crate::change::{Value, ValueRef, quoted};
 use crate::client::{self, Arguments, Client, Rows, SqlError, StepError, Transaction};
 use crate::codes;
+use crate::exit::{Exit, Failure};
+use crate::quantity::counted;
 
 /// How long to retry while the node is unreachable or busy.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -168,8 +167,9 @@ impl ImportTarget {
         match self.send_with_retries(packed, &mut is_in_doubt).await {
             Err(failure) if is_in_doubt && matches!(failure.exit, Exit::No | Exit::Usage) => {
                 // The rest of the text would advise as if nothing had been committed.
-                note(failure.text.lines().next().unwrap_or_default());
-                Err(outcome_unknown(packed))
+                let cause = failure.text.lines().next().unwrap_or_default();
+                let Failure { exit, text } = outcome_unknown(packed);
+                Err(Failure { exit, text: format!("{cause}\n{text}") })
             }
             sent => sent,
         }
@@ -238,13 +238,14 @@ impl ImportTarget {
     }
 
     /// Removes the checkpoint. A failure here does not fail the import, because the rows are committed and starting
-    /// over would duplicate them.
-    pub async fn leave(&self) {
+    /// over would duplicate them. It gives a note instead.
+    pub async fn leave(&self) -> Option<String> {
         let mut backoff = ImportBackoff::default();
         let why = loop {
             match self.tidy_up().await {
-                Ok(Ok(())) => return,
-                Ok(Err(error)) if error.message.contains("no such table") => return,
+                Ok(Ok(())) => return None,
+
+                Ok(Err(error)) if error.message.contains("no such table") => return None,
                 Ok(Err(error)) if error.is_busy() => {
                     if let Err(failure) = backoff.wait_or(|| refused(&error, "busy")).await {
                         break failure.text;
@@ -258,10 +259,10 @@ impl ImportTarget {
                 }
             }
         };
-        note(format_args!(
-            "note: all rows are imported, but the row of {:?} is still in unfinished_imports; delete it: {why}",
+        Some(format!(
+            "all rows are imported, but the row of {:?} is still in unfinished_imports; delete it: {why}",
             self.what
-        ));
+        ))
     }
 
     /// Removes the checkpoint and the created tables of an import without rows. Keeps them if another client has

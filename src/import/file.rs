@@ -26,7 +26,6 @@ use rusqlite::backup::{Backup, StepResult};
 use rusqlite::types::ValueRef as ColumnConverter;
 use rusqlite::{Connection, OptionalExtension, Params, Statement, params_from_iter};
 
-use super::super::exit::{Exit, Failure};
 use super::dependents::{broken_dependents, with_unknown_functions};
 use super::items::{InsertTarget, Packer};
 use super::order::{CircleOrder, CircleRow, References};
@@ -35,6 +34,7 @@ use crate::change::layout::is_system_table;
 use crate::change::{ValueRef, quoted, rowid_name};
 use crate::codes;
 use crate::endpoint::sqlite::{LossySql, mirrored_original, open_to_read};
+use crate::exit::{Exit, Failure};
 use crate::functions;
 use crate::quoting;
 use crate::spelling::is_near_miss;

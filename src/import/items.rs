@@ -15,10 +15,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::mpsc::Sender;
 use xxhash_rust::xxh3::Xxh3;
 
-use super::super::exit::{Exit, Failure};
 use crate::change::{ValueRef, quoted};
 use crate::client::{Arguments, PlainArguments, Transaction};
 use crate::codes;
+use crate::exit::{Exit, Failure};
 
 /// Rows of one INSERT: more of them are no faster, and the statement's text is kept by the node.
 const ROWS: usize = 200;
@@ -255,7 +255,7 @@ impl Packer {
         if passed {
             return Ok(());
         }
-        if self.open.as_ref().is_some_and(|open| open.goal.table != goal.table) {
+        if self.open.as_ref().is_some_and(|open| open.goal.insert != goal.insert) {
             self.close();
         }
         let open = self.open.get_or_insert_with(|| PendingInsert::new(goal));

@@ -14,9 +14,14 @@ use std::borrow::Cow;
 use std::io::{BufRead, ErrorKind};
 
 use super::encodings;
+use crate::codes;
+use crate::exit::{Exit, Failure};
 
 /// A record that is longer has a quote missing.
-const LONGEST: usize = 64 << 20;
+pub const LONGEST: usize = 64 << 20;
+/// No build of SQLite allows more columns.
+pub const MAX_FIELDS: usize = 32_767;
+pub const TOO_MANY_FIELDS: &str = "has more than 32,767 fields";
 
 /// What is wrong, and on which line.
 #[derive(Debug, PartialEq, Eq)]
@@ -26,6 +31,13 @@ pub struct Malformed {
     /// The sentence after "line N".
     pub what: String,
     pub hint: Cow<'static, str>,
+}
+
+impl From<Malformed> for Failure {
+    fn from(wrong: Malformed) -> Failure {
+        let message = format!("line {} {}", wrong.line, wrong.what);
+        Failure::new(Exit::No, codes::IMPORT_MALFORMED, &message, &wrong.hint)
+    }
 }
 
 /// Tolerated deviations from RFC 4180.
@@ -204,6 +216,11 @@ impl<R: BufRead> CsvParser<R> {
                     ParserAction::Field => {
                         record.ends.push((record.text.len(), std::mem::take(&mut quoted)));
                         at = ParserState::Start;
+                        if record.ends.len() == MAX_FIELDS {
+                            return Err(
+                                self.wrong(TOO_MANY_FIELDS.into(), "are its line ends missing?")
+                            );
+                        }
                     }
                     ParserAction::Record | ParserAction::Unexpected | ParserAction::LoneReturn => {
                         done = Some(byte);
@@ -399,6 +416,13 @@ mod tests {
             assert_eq!(wrong.line, line, "{text:?}: {wrong:?}");
             assert!(wrong.what.contains(word), "{text:?}: {wrong:?}");
         }
+    }
+
+    #[test]
+    fn a_record_is_refused_at_its_first_field_too_many() {
+        assert_eq!(all(",".repeat(MAX_FIELDS - 1).as_bytes()).unwrap()[0].len(), MAX_FIELDS);
+        let mut endless = CsvParser::new(std::io::BufReader::new(std::io::repeat(b',')), b',');
+        assert_eq!(endless.next().unwrap_err().what, TOO_MANY_FIELDS);
     }
 
     proptest! {

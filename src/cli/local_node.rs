@@ -1,0 +1,130 @@
+//! Finds the node of a command that was given no address.
+//!
+//! Only `shell` and the commands that change nothing look for one. Their URL then has a placeholder as its default value, which
+//! `SYNCLINE_URL` overrides like an argument.
+
+use std::net::{TcpStream, ToSocketAddrs};
+use std::path::Path;
+use std::time::Duration;
+
+use clap::Command;
+
+use crate::client::Endpoint;
+use crate::error::Result;
+use crate::net::cluster_folder::{ClusterFolder, ListedNode, NODE_LIST};
+use crate::net::host_name;
+use crate::net::http::Target;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Clone, Copy)]
+pub enum Port {
+    Client,
+    Admin,
+}
+
+const READING_COMMANDS: [(&str, Port); 11] = [
+    ("shell", Port::Client),
+    ("export", Port::Client),
+    ("health", Port::Client),
+    ("status", Port::Admin),
+    ("verify", Port::Admin),
+    ("cluster status", Port::Admin),
+    ("database list", Port::Admin),
+    ("held list", Port::Admin),
+    ("held show", Port::Admin),
+    ("conflicts list", Port::Admin),
+    ("conflicts show", Port::Admin),
+];
+
+impl Port {
+    /// The port that a placeholder stands for.
+    pub fn of(url: &str) -> Option<Port> {
+        [Port::Client, Port::Admin].into_iter().find(|port| port.placeholder() == url)
+    }
+
+    fn placeholder(self) -> &'static str {
+        match self {
+            Port::Client => "(local client address)",
+            Port::Admin => "(local admin address)",
+        }
+    }
+
+    fn address_of(self, node: &ListedNode) -> &str {
+        match self {
+            Port::Client => &node.client,
+            Port::Admin => &node.admin,
+        }
+    }
+
+    /// The variable that moves a node's port, and the port without it.
+    fn setting(self) -> (&'static str, &'static str) {
+        match self {
+            Port::Client => ("SYNCLINE__NODE__LISTEN", "127.0.0.1:8080"),
+            Port::Admin => ("SYNCLINE__NODE__ADMIN_LISTEN", "127.0.0.1:8079"),
+        }
+    }
+}
+
+/// Makes the URL optional, if `command` only reads. `path` has the words after `syncline`.
+pub fn allow_missing_url(command: Command, path: &str) -> Command {
+    let Some(&(_, port)) = READING_COMMANDS.iter().find(|(name, _)| *name == path) else {
+        return command;
+    };
+    let ends_with_id = command.get_positionals().any(|argument| argument.get_id() == "id");
+    // Unlike `mut_arg`, this keeps the order of the positional arguments.
+    command.allow_missing_positional(ends_with_id).mut_args(|argument| {
+        if argument.get_id() != "url" {
+            return argument;
+        }
+        let help = argument.get_help().map(ToString::to_string).unwrap_or_default();
+        let optional = argument.required(false).default_value(port.placeholder());
+        optional.hide_default_value(true).help(format!("{help}. Default: the local node"))
+    })
+}
+
+/// The folder that `SYNCLINE_DIR` names, or else the working directory if `init` has written it.
+pub fn folder() -> Result<Option<ClusterFolder>> {
+    match ClusterFolder::from_environment()? {
+        None if Path::new(NODE_LIST).is_file() => ClusterFolder::open(Path::new(".")).map(Some),
+        named => Ok(named),
+    }
+}
+
+pub fn find(port: Port) -> Result<Endpoint> {
+    let base = match folder()? {
+        Some(folder) => in_folder(&folder, port),
+        None => {
+            let (variable, default) = port.setting();
+            let listen = std::env::var(variable).ok().filter(|it| !it.is_empty());
+            let listen = listen.as_deref().unwrap_or(default);
+            format!(
+                "http://{}",
+                listen.replace("0.0.0.0:", "127.0.0.1:").replace("[::]:", "[::1]:")
+            )
+        }
+    };
+    Ok(Endpoint { base, database: None })
+}
+
+/// The first node that accepts a connection, with those on this machine first.
+fn in_folder(folder: &ClusterFolder, port: Port) -> String {
+    let mut urls = Vec::from_iter(folder.list.nodes.values().map(|node| port.address_of(node)));
+    let short = |host: &str| host.split('.').next().unwrap_or_default().to_ascii_lowercase();
+    let here = short(&host_name());
+    urls.sort_by_key(|url| {
+        !Target::read(url).is_ok_and(|it| it.is_loopback() || short(&it.host) == here)
+    });
+    // Outside Kubernetes, a pod is reached through `kubectl port-forward`.
+    let forwarded = format!("https://{}", port.setting().1);
+    if folder.list.kubernetes.is_some() {
+        urls.insert(0, &forwarded);
+    }
+    urls.iter().find(|url| accepts_connections(url)).unwrap_or(&urls[0]).to_string()
+}
+
+fn accepts_connections(url: &str) -> bool {
+    let Ok(target) = Target::read(url) else { return false };
+    let mut addresses = (target.host.as_str(), target.port).to_socket_addrs().into_iter().flatten();
+    addresses.any(|address| TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).is_ok())
+}

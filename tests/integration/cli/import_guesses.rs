@@ -1,0 +1,162 @@
+//! What `import` makes of doubtful CSV files, and of JSON.
+
+use std::io::Write;
+
+use super::import::{import, node, said};
+use crate::support::process::Node;
+use crate::support::program::exit_and_text;
+
+struct Importer {
+    node: Node,
+    dir: tempfile::TempDir,
+}
+
+impl Importer {
+    fn new() -> Importer {
+        let dir = tempfile::tempdir().unwrap();
+        Importer { node: node(dir.path()), dir }
+    }
+
+    /// `options` ends with the one that takes the file. Returns the exit code and the output.
+    fn import(&self, table: &str, options: &str, content: impl AsRef<[u8]>) -> (i32, String) {
+        let path = self.dir.path().join("input");
+        std::fs::write(&path, content).unwrap();
+        let mut arguments = vec!["--table", table];
+        arguments.extend(options.split(' ').chain(path.to_str()));
+        let output = import(&self.node, &arguments);
+        (output.status.code().unwrap(), said(&output))
+    }
+
+    fn imported(&self, table: &str, options: &str, content: impl AsRef<[u8]>) -> String {
+        let (code, text) = self.import(table, options, content);
+        assert_eq!(code, 0, "{text}");
+        text
+    }
+
+    /// The rows as JSON Lines.
+    fn sql(&self, sql: &str) -> String {
+        let (code, text) =
+            exit_and_text(&["shell", &self.node.listen.to_string(), "--format", "json", "-c", sql]);
+        assert_eq!(code, 0, "{text}");
+        text
+    }
+}
+
+#[test]
+fn a_point_beside_decimal_commas_is_not_guessed() {
+    let to = Importer::new();
+    let german = "price;quantity;weight\n12,50;3;0.5\n0,05;2.500;2.500\n";
+    let text = to.imported("t", "--csv", german);
+    assert!(
+        text.contains("quantity: its numbers stay text") && !text.contains("weight:"),
+        "{text}"
+    );
+    assert_eq!(
+        to.sql("SELECT quantity, weight FROM t LIMIT 1, 1"),
+        "{\"quantity\":\"2.500\",\"weight\":2.5}\n"
+    );
+
+    to.sql("CREATE TABLE old (price, quantity REAL, weight)");
+    let text = to.imported("old", "--csv", german);
+    assert!(text.contains("quantity: a point was read as the decimal separator"), "{text}");
+}
+
+#[test]
+fn a_first_row_that_looks_like_data_gets_a_note() {
+    let to = Importer::new();
+    assert!(to.imported("a", "--csv", "1,Ada\n2,Grace\n").contains("--no-header"));
+    assert!(
+        to.imported("b", "--columns day,name --csv", "2024-01-31,Ada\n2024-02-01,Bo\n")
+            .contains("--no-header")
+    );
+    assert!(!to.imported("c", "--csv", "id,2nd name\n2,Grace\n").contains("note"));
+}
+
+#[test]
+fn csv_refuses_json_sql_and_endless_records_with_the_cause() {
+    let to = Importer::new();
+    let commas = ",".repeat(1 << 20);
+    for (content, cause) in [
+        ("{\"id\":1}\n{\"id\":2}\n", "--jsonl"),
+        ("\u{feff}[\r\n  {\r\n    \"id\": 1\r\n  }\r\n]", "--jsonl"),
+        ("PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\n", "syncline shell"),
+        ("-- a dump\n\ninsert into t values (1);\n", "syncline shell"),
+        (&commas, "more than 32,767 fields"),
+        (&format!("a,b\n1,{commas}"), "more than 32,767 fields"),
+    ] {
+        let (code, text) = to.import("t", "--csv", content);
+        assert!(code != 0 && text.contains(cause), "{content:.40}: {text}");
+    }
+    to.imported("documents", "--delimiter tab --no-header --csv", "{\"id\":1}\n");
+    to.imported("brackets", "--csv", "[id],[name]\n1,a\n");
+}
+
+#[test]
+fn ordinary_variants_of_json_give_the_same_rows() {
+    let to = Importer::new();
+    let lines = concat!(
+        r#"{"id":1,"zip":"007","price":2.5,"mixed":"1","tags":["a b",{"k":null}],"ok":true}"#,
+        "\n",
+        r#"{"ID":9007199254740993,"price":3,"mixed":1,"zip":"Zoë\n","big":123456789012345678901,"ok":null}"#,
+        "\n",
+    );
+    let expected = concat!(
+        r#"{"id":1,"zip":"007","price":2.5,"mixed":"1","tags":"[\"a b\",{\"k\":null}]","ok":1,"big":null}"#,
+        "\n",
+        r#"{"id":9007199254740993,"zip":"Zoë\n","price":3.0,"mixed":1,"tags":null,"ok":null,"big":"123456789012345678901"}"#,
+        "\n",
+    );
+    let array = format!("[{}]", lines.trim_end().replace('\n', ","));
+    let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    gzip.write_all(lines.as_bytes()).unwrap();
+    let variants: [Vec<u8>; 6] = [
+        lines.into(),
+        format!("\u{feff}{}", lines.replace('\n', "\r\n\r\n")).into(),
+        array.replace(",", " ,\n  ").into(),
+        array.into(),
+        gzip.finish().unwrap(),
+        // This is what `shell --format json` prints.
+        expected.into(),
+    ];
+    for (index, variant) in variants.iter().enumerate() {
+        to.imported(&format!("t{index}"), "--primary-key id --jsonl", variant);
+        assert_eq!(to.sql(&format!("SELECT * FROM t{index}")), expected, "{index}");
+    }
+
+    let utf16 = Vec::from_iter(lines.encode_utf16().flat_map(u16::to_le_bytes));
+    for (content, cause) in [
+        (&utf16[..], "UTF-16"),
+        (b"{\"a\":\"Zo\xeb\"}", "not UTF-8"),
+        (b"id,name\n1,a\n", "--csv"),
+        (b"{\"a\":NaN}", "no NaN"),
+        (b"{\"a\":1,\"A\":2}", "twice"),
+        (b"[]", "no columns"),
+    ] {
+        let (code, text) = to.import("refused", "--jsonl", content);
+        assert!(code != 0 && text.contains(cause), "{cause}: {text}");
+    }
+}
+
+#[test]
+fn json_resumes_after_a_refused_row_and_a_missing_key_gets_its_default() {
+    let to = Importer::new();
+    to.sql("CREATE TABLE t (id INTEGER PRIMARY KEY, state TEXT DEFAULT 'new')");
+    let row = |id| {
+        if id % 2 == 0 {
+            format!("{{\"id\":{id}}}\n")
+        } else {
+            format!("{{\"state\":7,\"id\":{id}}}\n")
+        }
+    };
+    let whole: String = (1..=500).map(row).collect();
+    let options = "--batch 1KiB --jsonl";
+    let (code, text) = to.import("t", options, whole.replace("{\"id\":300}", "{\"id\":2}"));
+    assert!(code == 1 && text.contains("line 300"), "{text}");
+    let (code, text) = to.import("t", options, whole.replace("{\"id\":400}", "{\"other\":2}"));
+    assert!(code == 2 && text.contains("line 400: the table t has no column other"), "{text}");
+    assert!(to.imported("t", options, &whole).contains("resuming"));
+    assert_eq!(
+        to.sql("SELECT state, count(*) AS n FROM t GROUP BY 1"),
+        "{\"state\":\"7\",\"n\":250}\n{\"state\":\"new\",\"n\":250}\n"
+    );
+}
