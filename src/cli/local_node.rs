@@ -23,7 +23,8 @@ pub enum Port {
     Admin,
 }
 
-const READING_COMMANDS: [(&str, Port); 11] = [
+/// `held show` and `conflicts show` are missing, because clap could not tell a lone URL from their ID.
+const READING_COMMANDS: [(&str, Port); 9] = [
     ("shell", Port::Client),
     ("export", Port::Client),
     ("health", Port::Client),
@@ -32,9 +33,7 @@ const READING_COMMANDS: [(&str, Port); 11] = [
     ("cluster status", Port::Admin),
     ("database list", Port::Admin),
     ("held list", Port::Admin),
-    ("held show", Port::Admin),
     ("conflicts list", Port::Admin),
-    ("conflicts show", Port::Admin),
 ];
 
 impl Port {
@@ -71,9 +70,8 @@ pub fn allow_missing_url(command: Command, path: &str) -> Command {
     let Some(&(_, port)) = READING_COMMANDS.iter().find(|(name, _)| *name == path) else {
         return command;
     };
-    let ends_with_id = command.get_positionals().any(|argument| argument.get_id() == "id");
     // Unlike `mut_arg`, this keeps the order of the positional arguments.
-    command.allow_missing_positional(ends_with_id).mut_args(|argument| {
+    command.mut_args(|argument| {
         if argument.get_id() != "url" {
             return argument;
         }

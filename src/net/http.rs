@@ -404,7 +404,7 @@ pub(crate) fn root_cause(mut error: &dyn std::error::Error) -> String {
 /// The typical result of sending plain HTTP to a TLS port, and what to do about it.
 pub(crate) const NOT_HTTP: &str = "the answer is not HTTP";
 /// How a node begins its refusal of a request that another of its ports serves.
-pub const WRONG_PORT: &str = "this is the node's";
+pub(crate) const WRONG_PORT: &str = "this is the node's";
 pub(crate) const TRY_HTTPS: &str = "the server may use TLS: write https://";
 
 pub(crate) struct CountingSocket {

@@ -22,6 +22,8 @@ db = sqlite3.connect("app.db", isolation_level=None, timeout=60)
 db.create_function("own", 1, str, deterministic=True)
 db.execute("CREATE TABLE IF NOT EXISTS t (n)")
 def last_write(*_):
+    # If `run` is killed, Linux may send the signal once for each of its threads.
+    signal.signal(signal.SIGTERM, signal.SIG_IGN)
     db.execute("INSERT INTO t SELECT count(*) FROM t")
     os._exit(0)
 signal.signal(signal.SIGTERM, last_write)

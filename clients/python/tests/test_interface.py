@@ -58,7 +58,7 @@ def test_errors_have_both_kinds_of_code(db):
     error = pickle.loads(pickle.dumps(raised.value))
     assert (error.code, error.sqlite_errorname) == ("SQLITE_CONSTRAINT", "SQLITE_CONSTRAINT_UNIQUE")
     with pytest.raises(syncline.OperationalError) as raised:
-        db.execute("CREATE TEMP TABLE u (a)")
+        db.execute("ATTACH 'other.db' AS other")
     assert raised.value.code == "BLOCKED"
     assert raised.value.hint in str(raised.value)
 

@@ -50,7 +50,7 @@ use crate::api::node::Node;
 use crate::codes;
 use crate::engine::{Database, Outcome, Program};
 use crate::error::{Error, Result};
-use crate::store::sqlite::text::StatementKind;
+use crate::store::sqlite::text::{Control, StatementKind};
 
 const LINES: &str = "application/x-ndjson";
 
@@ -84,6 +84,9 @@ pub(in crate::api) async fn answer(
     let cursor: CursorBody<'_> = from_json(&body.bytes)?;
     let mut open =
         match PipelineStream::of(node, database, &principal, cursor.baton.as_ref(), false).await {
+            Err(error) if lost::applies(&head, &error) && lost::begins_again(&body.bytes) => {
+                PipelineStream::of(node, database, &principal, None, false).await?
+            }
             Err(error) if lost::applies(&head, &error) => {
                 return as_lines(node, &head, lost::response(&body.bytes, 1, &error));
             }
@@ -99,6 +102,8 @@ pub(in crate::api) async fn answer(
             Ok(program) => {
                 if leaves_session_unchanged(&program) {
                     next_turn = open.stream().next_turn();
+                } else if ends_in_transaction(&program, !open.stream().is_known_autocommit()) {
+                    next_turn = Some(NextTurn::InTransaction);
                 }
                 begin(node, database, open, program, options).await
             }
@@ -126,6 +131,27 @@ fn leaves_session_unchanged(program: &Program) -> bool {
         StatementKind::of(sql) == StatementKind::Query
             && !sql.to_ascii_lowercase().contains("syncline_")
     })
+}
+
+/// Whether a transaction is open after a batch whose steps all succeed.
+fn ends_in_transaction(program: &Program, mut is_open: bool) -> bool {
+    let mut outermost_savepoint = None;
+    for step in &program.steps {
+        let StatementKind::Control(control) = StatementKind::of(&step.statement.sql) else {
+            continue;
+        };
+        is_open = match control {
+            Control::Begin(_) => true,
+            Control::Commit | Control::Rollback => false,
+            Control::Savepoint(name) if !is_open => {
+                outermost_savepoint = Some(name);
+                true
+            }
+            Control::Release(name) => is_open && outermost_savepoint != Some(name),
+            Control::Savepoint(_) | Control::RollbackTo(_) => is_open,
+        };
+    }
+    is_open
 }
 
 struct CursorContext<'a> {

@@ -86,6 +86,9 @@ pub(super) async fn run(
     )
     .await
     {
+        Err(error) if lost::applies(head, &error) && lost::begins_again(body) => {
+            PipelineStream::of(node, database, principal, None, closes).await?
+        }
         Err(error) if lost::applies(head, &error) => {
             return Ok(lost::response(body, asked, &error));
         }

@@ -42,8 +42,8 @@ fn usage_errors_exit_with_2_and_say_what_is_wrong() {
     for (arguments, word) in [
         (&["serve", "--no-such-flag"][..], "--no-such-flag"),
         (&["frobnicate"], "frobnicate"),
-        (&["shell"], "URL"),
-        (&["shell", "localhost:8080", "-c", "SELECT 1"], "http(s)://HOST:PORT"),
+        (&["promote"], "URL"),
+        (&["shell", "localhost", "-c", "SELECT 1"], "http(s)://HOST:PORT"),
         (&["demo", "--for", "soon"], "30s"),
         (&["verify", "http://h:1", "--adopt", "--repair"], "cannot be used with"),
         (&["import", "http://h:1"], "--csv <FILE>"),

@@ -38,7 +38,7 @@ fn only_commands_that_read_find_the_local_node() {
         let (code, text) = run(line);
         assert_eq!(code, 0, "{line}: {text}");
     }
-    assert!(run("held show 7").1.contains("(HELD_"), "{:?}", run("held show 7"));
+
     for line in [
         "verify --repair",
         "verify --adopt",

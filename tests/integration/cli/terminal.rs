@@ -499,11 +499,11 @@ fn an_address_of_the_other_kind_is_told_so() {
     let node = node(dir.path(), "w");
     let status = command(&["status", &url(&node)]).output().unwrap();
     let shell = command(&["shell", &format!("http://{}", node.admin), "-c", "SELECT 1"]);
-    let expected = ["is at its admin address", "clients connect at `listen`"];
+    let expected = ["address in node.admin_listen", "address in node.listen"];
     for (output, expected) in [status, { shell }.output().unwrap()].into_iter().zip(expected) {
         let (_, err) = texts(&output);
         assert_eq!(output.status.code(), Some(2), "{err}");
-        assert!(err.contains("admin_listen") && err.contains(expected), "{err}");
+        assert!(err.contains(expected), "{err}");
     }
     let path = "/v1/databases/main/receipts/xyz";
     let (status, body) = process::request(node.listen, "GET", path, "").unwrap();

@@ -196,11 +196,28 @@ async fn a_client_of_version_3_keeps_the_baton_of_a_lost_transaction_until_it_en
         for sql in ["INSERT INTO t (a) VALUES ('COMMIT')", "ROLLBACK TO s", "RELEASE s"] {
             assert_eq!(baton_after(path, &lost, sql).await, lost, "{path}: {sql}");
         }
-        for sql in ["rollback", "COMMIT", "BEGIN"] {
+        for sql in ["rollback", "COMMIT"] {
             assert_eq!(baton_after(path, &lost, sql).await, Json::Null, "{path}: {sql}");
         }
         assert_eq!(baton_after(path, &with_setting, "SELECT 1").await, Json::Null);
     }
+
+    // A streamed response names its baton before the batch has ended.
+    let rows = "SELECT * FROM generate_series(1, 20000)";
+    for (sql, is_open) in
+        [(["BEGIN", rows, rows], true), (["SAVEPOINT s", rows, "RELEASE s"], false)]
+    {
+        let steps = sql.map(|sql| json!({"stmt": {"sql": sql}}));
+        let streamed = node.post("/v3/cursor", "", &json!({"batch": {"steps": steps}})).await;
+        let first: Json = serde_json::from_str(streamed.text().lines().next().unwrap()).unwrap();
+        let after = baton_after("/v3/cursor", first["baton"].as_str().unwrap(), "SELECT 1").await;
+        assert_eq!(after.is_string(), is_open, "{sql:?}");
+    }
+
+    let again = pipeline(Some(&lost), &["BEGIN", "INSERT INTO t (a) VALUES (1)", "ROLLBACK"]);
+    let answer = send(&next.client, &head(&next, "/v3/pipeline"), again.as_bytes()).await;
+    result(&answer, 2);
+    assert_eq!(node.value("SELECT count(*) FROM t").await, "0");
 }
 
 #[tokio::test(flavor = "multi_thread")]

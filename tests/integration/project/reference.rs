@@ -85,7 +85,6 @@ fn shown(command: &'static clap::Command) -> clap::Command {
     let groups = command.get_groups().filter(|group| group.get_args().all(is_shown));
     let shown = clap::Command::new(command.get_name())
         .about(command.get_about().cloned().unwrap_or_default())
-        .allow_missing_positional(command.is_allow_missing_positional_set())
         .groups(groups)
         .args(&arguments)
         .subcommands(command.get_subcommands().map(shown));
