@@ -74,7 +74,7 @@ pub fn run(ConflictsArgs { action }: &ConflictsArgs) -> Outcome {
                 format!("{id} is resolved\n")
             }
         })?;
-        if matches!(action, List { .. }) {
+        if matches!(action, List { json: false, .. }) {
             let held = client.held(&database).await?.len();
             if held > 0 {
                 note(format_args!(

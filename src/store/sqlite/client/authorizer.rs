@@ -336,6 +336,10 @@ impl AuthorizerState {
             | CreateTempView { view_name: name }
             | DropTempTable { table_name: name }
             | DropTempView { view_name: name } => self.authorize_name(name),
+            // Syncline's views are TEMP, so SQLite makes every trigger on them a TEMP trigger.
+            CreateTempTrigger { table_name: on, .. } if check_name(on).is_err() => {
+                self.authorize_name(on)
+            }
             CreateTrigger { trigger_name: name, table_name: on }
             | CreateTempTrigger { trigger_name: name, table_name: on }
             | CreateTempIndex { index_name: name, table_name: on }
