@@ -133,7 +133,7 @@ step_format() {
 lint_shell() {
     if has shellcheck; then
         run "lint of the test runner" shellcheck --severity=warning --external-sources --check-sourced \
-            test .ci/* tests/runner/{affected,optimize-library}
+            test .ci/* tests/runner/{affected,optimize-library} packaging/release
     else
         skip "lint of the test runner: shellcheck is not installed: ./test --install"
     fi
@@ -349,14 +349,12 @@ step_upgrade() {
     done
 }
 
-# The program without shared libraries.
+# The static program and the packages, in the profile that builds on all cores.
 step_static() {
-    local target=x86_64-unknown-linux-musl
-    if ! has musl-gcc || ! rustup target list --installed 2>/dev/null | grep -qx $target; then
-        skip "static program: musl-tools, or Rust's target $target, is not installed"
+    if has musl-gcc && has rustup; then
+        run "the files of a release" packaging/release --profile release
     else
-        run "static program" cargo build --release --locked --quiet --target $target &&
-            run "demo of the static program" target/$target/release/syncline demo --port 18480 --for 10s
+        skip "the files of a release: musl-tools or rustup is not installed: ./test --long --install"
     fi
 }
 

@@ -34,6 +34,7 @@ install_packages() {
     has mvn || missing+=(maven)
     has go || missing+=(golang-go)
     ! will_run applications || has fossil || missing+=(fossil)
+    ! will_run static || has musl-gcc || missing+=(musl-tools)
     if [ ${#missing[@]} -gt 0 ]; then
         if [ "$(id -u)" != 0 ]; then
             echo "not root: cannot install ${missing[*]}"
