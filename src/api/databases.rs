@@ -101,11 +101,14 @@ pub(super) async fn list(node: &Node, call: &ApiRequest) -> ApiResult {
         }
     };
     let databases: Vec<_> = page.into_iter().take(limit).map(|(_, entry)| entry).collect();
+    let names = databases.iter().map(|entry| &entry.name);
+    let administered: Vec<_> =
+        names.filter(|name| call.principal.on(name).has(Scopes::ADMIN)).collect();
     Ok(reply::json(
         StatusCode::OK,
         &json!({
             "databases": databases, "next": next, "clients": node.advertise,
-            "confirmed": doubt.is_none(), "doubt": doubt,
+            "confirmed": doubt.is_none(), "doubt": doubt, "administered": administered,
         }),
     ))
 }

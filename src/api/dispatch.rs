@@ -295,6 +295,12 @@ async fn dispatch_cold(
             admin::compare(node, database()?, (&call.principal, &call.head.headers)).await
         }
         Route::Query => admin::query(node, database()?, call).await,
+        Route::Tables => admin::inspect::tables(node, database()?, &call).await,
+        Route::SlowStatements => admin::inspect::statements(database()?).await,
+        Route::RestorePoints => admin::inspect::restore_points(node, database()?).await,
+        Route::VerifyBackup => admin::inspect::verify_backup(node, database()?).await,
+        Route::NodeShow => admin::nodes::describe(node).await,
+        Route::NodeList => admin::nodes::list(node, &call).await,
     }
 }
 
@@ -310,8 +316,9 @@ fn wrong_port(node: &Node, listener: Listener, head: &Parts, wants_socket: bool)
         Listener::Peers => ("peer", "node.peer_listen"),
     };
     let ((this, _), (other, key)) = (names(listener), names(right));
-    let port = node.ports.iter().find(|(listener, _)| *listener == right);
-    let port = port.map_or("which it has not opened".into(), |(_, port)| format!("port {port}"));
+    let address = node.addresses.iter().find(|(listener, _)| *listener == right);
+    let port =
+        address.map_or("which it has not opened".into(), |(_, it)| format!("port {}", it.port()));
     let message =
         format!("{WRONG_PORT} {this} address, and {path} is at its {other} address, {port}");
     Some(Error::invalid(codes::NOT_FOUND, message).hint(format!("use the address in {key}")))

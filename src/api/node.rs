@@ -1,8 +1,10 @@
 //! The state that all handlers share.
 
 use std::collections::HashMap;
+use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use hyper::header::{HeaderMap, HeaderValue};
 use tokio::sync::{Semaphore, watch};
@@ -20,7 +22,7 @@ use super::hrana::Streams;
 use super::http::connection::{Connections, ServerStage};
 use super::http::headers::{FORWARDED, RELAYED};
 use super::http::limits::HttpLimits;
-use super::http::routes::{Route, ServedBy};
+use super::http::routes::{Listener, Route, ServedBy};
 use super::http::tls::Tls;
 use super::topics::QueueDatabase;
 use super::uploads::Uploads;
@@ -36,8 +38,11 @@ pub(super) struct Node {
     pub name: HeaderValue,
     /// Where others reach it.
     pub advertise: String,
-    /// The ports that it listens on.
-    pub ports: Vec<(super::http::routes::Listener, u16)>,
+    /// The addresses that it listens on.
+    pub addresses: Vec<(Listener, SocketAddr)>,
+    pub started: Instant,
+    /// None if it has no database, and was told none.
+    pub data_dir: Option<PathBuf>,
     /// A client that uses another name than the advertised one may have come through a proxy that terminates TLS.
     pub behind_proxy: bool,
     pub databases: Arc<Databases>,

@@ -45,6 +45,7 @@ pub struct Server {
     node: String,
     advertise: String,
     behind_proxy: bool,
+    data_dir: Option<std::path::PathBuf>,
     databases: HashMap<String, Database>,
     default: Option<String>,
     limits: HttpLimits,
@@ -69,6 +70,7 @@ impl Server {
             node: node.into(),
             advertise: advertise.into(),
             behind_proxy: false,
+            data_dir: None,
             databases: HashMap::new(),
             default: None,
             limits: HttpLimits::default(),
@@ -148,6 +150,12 @@ impl Server {
         self
     }
 
+    /// Names the folder whose disk the node reports. The default is that of one of its databases.
+    pub(crate) fn data_dir(mut self, data_dir: &std::path::Path) -> Self {
+        self.data_dir = Some(data_dir.into());
+        self
+    }
+
     /// Sets how callers authenticate.
     pub fn logins(mut self, logins: Logins) -> Self {
         self.logins = logins;
@@ -223,7 +231,11 @@ impl Server {
             histories: Histories::of(&self.databases),
             guard: Arc::new(guard.logins(self.logins, self.audit.clone())),
             advertise: self.advertise.trim_end_matches('/').to_owned(),
-            ports: Vec::new(),
+            addresses: Vec::new(),
+            started: std::time::Instant::now(),
+            data_dir: self
+                .data_dir
+                .or_else(|| Some(self.databases.values().next()?.options().data_dir.clone())),
             behind_proxy: self.behind_proxy,
             peers: self.peers.clone(),
             coordinator: Coordinator::start_with(databases.clone()),
@@ -277,10 +289,10 @@ impl Server {
         let (drain, peers) = (self.limits.drain, self.peer_listener.take());
         let listeners =
             [(listen, Listener::Clients), (admin, Listener::Operators), (peers, Listener::Peers)];
-        let ports = listeners.iter().filter_map(|(socket, listener)| {
-            Some((*listener, socket.as_ref()?.local_addr().ok()?.port()))
+        let addresses = listeners.iter().filter_map(|(socket, listener)| {
+            Some((*listener, socket.as_ref()?.local_addr().ok()?))
         });
-        let node = Arc::new(Node { ports: ports.collect(), ..self.into_node(watched)? });
+        let node = Arc::new(Node { addresses: addresses.collect(), ..self.into_node(watched)? });
         super::findings::share_with_cluster(&node);
         for (socket, listener) in listeners {
             let Some(socket) = socket else { continue };

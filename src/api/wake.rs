@@ -66,6 +66,7 @@ struct ReportBody {
     #[serde(default)]
     on_disk: bool,
     capabilities: Option<Capabilities>,
+    address: Option<String>,
 }
 
 impl ReportBody {
@@ -98,6 +99,9 @@ pub(super) async fn register(node: &Node, database: &Database, call: ApiRequest)
         report.capabilities,
         is_from_node,
     )?;
+    if let Some(address) = report.address.filter(|_| is_from_node) {
+        database.set_reader_address(&report.node, address);
+    }
     let (audit, who) = (node.audit.clone(), call.principal.clone());
     let name = database.options().name.clone();
     // The writer may be busy for longer than the reader waits.

@@ -20,6 +20,9 @@ pub fn run(arguments: &ConfigArgs) -> Outcome {
     match &arguments.action {
         ConfigAction::Check { config: file } => {
             note_source(file.as_deref());
+            if file.is_none() && !Path::new(CONFIG).exists() {
+                note("note: checking the defaults and the environment; -c names a file");
+            }
             let config = load_to_start(file.as_deref(), Vec::new())?;
             let unchecked = check_backups_if_readable(&config).map_err(Failure::at_start)?;
             print_line(format_args!("ok: {}", summary(&config)))?;
@@ -186,6 +189,11 @@ fn locate(given: Option<&Path>) -> Option<PathBuf> {
             has_relative_to(&text).then(|| CONFIG.into())
         }
     }
+}
+
+/// Whether the working directory is a node's folder, whose configuration is read without `-c`.
+pub(super) fn has_own_file() -> bool {
+    locate(None).is_some()
 }
 
 /// A warning if the working directory has a configuration file that is not read.

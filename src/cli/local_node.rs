@@ -9,9 +9,15 @@ use std::time::Duration;
 
 use clap::Command;
 
+use super::configure;
+use super::exit::Failure;
+use super::output::note;
+use super::security::scheme;
 use crate::client::Endpoint;
 use crate::error::Result;
-use crate::net::cluster_folder::{ClusterFolder, ListedNode, NODE_LIST};
+use crate::net::cluster_folder::{
+    CA_CERTIFICATE, CONFIG, ClusterFolder, ListedNode, NODE_LIST, NodeList,
+};
 use crate::net::host_name;
 use crate::net::http::Target;
 
@@ -81,28 +87,51 @@ pub fn allow_missing_url(command: Command, path: &str) -> Command {
     })
 }
 
-/// The folder that `SYNCLINE_DIR` names, or else the working directory if `init` has written it.
+/// Where a command gets its token and CA: the folder that `SYNCLINE_DIR` names, or else the one of `init` that you are in.
 pub fn folder() -> Result<Option<ClusterFolder>> {
-    match ClusterFolder::from_environment()? {
-        None if Path::new(NODE_LIST).is_file() => ClusterFolder::open(Path::new(".")).map(Some),
-        named => Ok(named),
+    if let Some(named) = ClusterFolder::from_environment()? {
+        return Ok(Some(named));
     }
+    let is_in_node = configure::has_own_file();
+    let mut candidates =
+        [".", ".."].into_iter().take(if is_in_node { 2 } else { 1 }).map(Path::new);
+    if let Some(path) = candidates.find(|path| path.join(NODE_LIST).is_file()) {
+        return ClusterFolder::open(path).map(Some);
+    }
+    // A node's folder on its own machine has the CA, and neither the list nor the operator's token.
+    let has_authority = is_in_node && Path::new(CA_CERTIFICATE).is_file();
+    Ok(has_authority.then(|| ClusterFolder { path: ".".into(), list: NodeList::default() }))
 }
 
-pub fn find(port: Port) -> Result<Endpoint> {
-    let base = match folder()? {
-        Some(folder) => in_folder(&folder, port),
-        None => {
-            let (variable, default) = port.setting();
-            let listen = std::env::var(variable).ok().filter(|it| !it.is_empty());
-            let listen = listen.as_deref().unwrap_or(default);
-            format!(
-                "http://{}",
-                listen.replace("0.0.0.0:", "127.0.0.1:").replace("[::]:", "[::1]:")
-            )
+pub fn find(port: Port) -> Result<Endpoint, Failure> {
+    let (variable, default) = port.setting();
+    let moved = std::env::var(variable).ok().filter(|it| !it.is_empty());
+    let base = match (folder()?, moved) {
+        _ if configure::has_own_file() && ClusterFolder::from_environment()?.is_none() => {
+            let config = configure::load(None, Vec::new())?;
+            let listen = match port {
+                Port::Client => &config.node.listen,
+                Port::Admin => &config.node.admin_listen,
+            };
+            on_this_machine(scheme(&config), &listen.to_string())
+        }
+        (Some(_), Some(listen)) => on_this_machine("https", &listen),
+        (Some(folder), None) => in_folder(&folder, port),
+        (None, Some(listen)) => on_this_machine("http", &listen),
+        (None, None) => {
+            if Path::new(CONFIG).exists() {
+                note(format_args!(
+                    "note: using {default}; {CONFIG} in the working directory is not read"
+                ));
+            }
+            on_this_machine("http", default)
         }
     };
     Ok(Endpoint { base, database: None })
+}
+
+fn on_this_machine(scheme: &str, listen: &str) -> String {
+    format!("{scheme}://{}", listen.replace("0.0.0.0:", "127.0.0.1:").replace("[::]:", "[::1]:"))
 }
 
 /// The first node that accepts a connection, with those on this machine first.
@@ -118,7 +147,11 @@ fn in_folder(folder: &ClusterFolder, port: Port) -> String {
     if folder.list.kubernetes.is_some() {
         urls.insert(0, &forwarded);
     }
-    urls.iter().find(|url| accepts_connections(url)).unwrap_or(&urls[0]).to_string()
+    let found = urls.iter().find(|url| accepts_connections(url)).unwrap_or(&urls[0]);
+    if *found != urls[0] {
+        note(format_args!("note: {} does not answer, so this is the node at {found}", urls[0]));
+    }
+    found.to_string()
 }
 
 fn accepts_connections(url: &str) -> bool {

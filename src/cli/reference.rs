@@ -40,7 +40,7 @@ const HEAD: &str = "# Command line
 A node has a client address (`node.listen`, port 8080 by default) and an admin address (`node.admin_listen`, port 8079
 by default). Each command below says which one it needs. If you leave the URL out, most commands read `SYNCLINE_URL`.
 Without it, `shell` and the commands that show `[URL]`, which only read, look for the local node: in the folder of `init` that `SYNCLINE_DIR`
-names or that you are in, or else at the default ports, which `SYNCLINE__NODE__LISTEN` and `SYNCLINE__NODE__ADMIN_LISTEN` move.
+names or that you are in, which may be one node's, or else at the default ports, which `SYNCLINE__NODE__LISTEN` and `SYNCLINE__NODE__ADMIN_LISTEN` move.
 `HOST:PORT` without a scheme means `https`, but on loopback `http` unless `SYNCLINE_DIR` lists that address. For `diff`,
 `sync` and `backup`, it means a file.
 

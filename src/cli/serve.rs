@@ -268,7 +268,8 @@ fn duplicate(listener: &TcpListener) -> std::io::Result<TcpListener> {
 
 pub(super) fn server(config: &Config, security: &ServerSecurity, advertise: &str) -> Server {
     let server = Server::new(&config.node.name, advertise).limits(config.limits.http.clone());
-    security.apply_to(server.host_queues(config.node.host_queues), config)
+    let server = server.data_dir(&config.node.data_dir).host_queues(config.node.host_queues);
+    security.apply_to(server, config)
 }
 
 /// Opens every database, one after the other, on a thread that may block, and sends each to `opened`.

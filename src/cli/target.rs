@@ -64,7 +64,7 @@ impl TargetArgs {
 /// Parses a node's address. Without a scheme it needs a port, and has TLS unless it is on this machine.
 pub fn endpoint(url: &str) -> Result<Endpoint, Failure> {
     if let Some(port) = Port::of(url) {
-        return Ok(local_node::find(port)?);
+        return local_node::find(port);
     }
     let host_and_port = url.split('/').next().unwrap_or_default();
     let has_port = host_and_port.rsplit_once(':').is_some_and(|(_, it)| it.parse::<u16>().is_ok());

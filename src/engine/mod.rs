@@ -112,6 +112,7 @@ pub(crate) use held::list::ListedEntry;
 pub(crate) use held::replay::SuppliedValues;
 pub(crate) use held::rows::HeldRow;
 pub(crate) use held::submission::{Operator, Submission};
+pub(crate) use inspect::peers::KnownPeer;
 pub use inspect::status::{PreparedTransaction, Status};
 pub use leader::status::{FollowerStatus, ReplicationStatus};
 pub(crate) use local_only::stop::{finish_writes, publish_last_writes};

@@ -54,14 +54,17 @@ fn is_json(sample: &[u8]) -> bool {
     let start =
         Vec::from_iter(sample.iter().copied().filter(|it| !it.is_ascii_whitespace()).take(3));
     let object = start.strip_prefix(b"[").unwrap_or(&start);
-    object.starts_with(b"{\"") || object.starts_with(b"{}") || start == b"[]"
+    let begins_well = object.starts_with(b"{\"") || object.starts_with(b"{}") || start == b"[]";
+    // A first field that holds JSON is followed by other fields.
+    let line_end = sample.trim_ascii_start().iter().position(|byte| *byte == b'\n');
+    let last = line_end.and_then(|end| sample.trim_ascii_start()[..end].trim_ascii_end().last());
+    begins_well && last.is_none_or(|last| b"{}[],".contains(last))
 }
 
 /// Whether the first line after the comments begins like a dump.
 fn is_sql(sample: &[u8]) -> bool {
-    const STARTS: [&str; 12] = [
+    const STARTS: [&str; 11] = [
         "PRAGMA ",
-        "BEGIN;",
         "BEGIN TRANSACTION",
         "START TRANSACTION",
         "CREATE TABLE ",
@@ -80,6 +83,7 @@ fn is_sql(sample: &[u8]) -> bool {
     let first = first.to_ascii_uppercase();
     let is_setting = first.starts_with(b"SET ") && first.contains(&b'=') && first.ends_with(b";");
     is_setting
+        || first == b"BEGIN;"
         || (sample.contains(&b';') && STARTS.iter().any(|it| first.starts_with(it.as_bytes())))
 }
 

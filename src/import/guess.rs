@@ -27,7 +27,21 @@ pub struct Guess {
     doubtful: Option<(String, u64)>,
     /// The first number with a point and its line, unless the user has named the decimal separator.
     with_point: Option<(String, u64)>,
-    has_comma: bool,
+    /// Whether a value has a comma that can only be a decimal one.
+    has_decimal_comma: bool,
+}
+
+/// Whether `text` is a number such as `1,5`, perhaps with a unit such as `€` or `kg`, and no number with a decimal point.
+fn is_decimal_comma(text: &str) -> bool {
+    const MAX_UNIT_CHARS: usize = 4;
+    if text.len() > SHOWN || !text.contains(',') {
+        return false;
+    }
+    let number = text.trim_matches(|c: char| !c.is_ascii_digit());
+    let is_number = |decimal| ValueTraits::of(number, Some(decimal)).is_real;
+    text.chars().count() - number.chars().count() <= MAX_UNIT_CHARS
+        && is_number(Decimal::Comma)
+        && !is_number(Decimal::Point)
 }
 
 /// Whether a field of the first line is a number or a date rather than a name.
@@ -56,7 +70,8 @@ impl Guess {
         if decimal.is_none() && value.is_real && text.contains('.') {
             self.with_point.get_or_insert_with(shown);
         }
-        self.has_comma |= decimal.is_none() && !self.comma.is_text() && text.contains(',');
+        self.has_decimal_comma =
+            self.has_decimal_comma || decimal.is_none() && is_decimal_comma(text);
         match value.is_integer || value.is_real {
             true => self.numbers += 1,
             false => {
@@ -71,14 +86,27 @@ impl Guess {
         self.asked.kind()
     }
 
-    /// Whether the values are numbers with a decimal comma, and with no other separator.
-    pub fn has_decimal_commas(&self) -> bool {
-        self.has_comma && !self.comma.is_text() && self.point.is_text()
+    /// Takes a value beyond the sample, if it tells what a point means. Most values cost only a search.
+    pub fn watch_separators(&mut self, text: &str, line: u64) {
+        self.has_decimal_comma = self.has_decimal_comma || is_decimal_comma(text);
+        if self.may_be_ambiguous() && text.contains('.') && ValueTraits::of(text, None).is_real {
+            self.see(text, line, None);
+        }
+    }
+
+    /// Whether the values are numbers, and no point among them can only be a decimal one.
+    pub fn may_be_ambiguous(&self) -> bool {
+        !self.asked.is_text() && !self.comma.is_text()
+    }
+
+    /// Whether a value has a decimal comma, or all are numbers only if points separate thousands, as in `1.200.000`.
+    pub fn suggests_decimal_comma(&self) -> bool {
+        self.has_decimal_comma || !self.comma.is_text() && self.point.is_text()
     }
 
     /// A value such as `2.500` and its line, if every point in the column could also separate thousands.
     pub fn ambiguous_point(&self) -> Option<&(String, u64)> {
-        self.with_point.as_ref().filter(|_| !self.asked.is_text() && !self.comma.is_text())
+        self.with_point.as_ref().filter(|_| self.may_be_ambiguous())
     }
 
     /// Why a column of numbers is text, and what makes numbers of them.

@@ -18,7 +18,7 @@ use std::path::PathBuf;
 use serde::de::{self, Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
-use super::columns::{ColumnConverter, Destination, GuessedColumn, RowSource};
+use super::columns::{ColumnConverter, Destination, GuessedColumn, RowSource, same};
 use super::input::{Input, ReadProgress, Text};
 use super::items::{InsertTarget, Packer};
 use super::kinds::{Fit, ImportType, fit};
@@ -32,6 +32,8 @@ use crate::quoting::printable;
 pub struct JsonSource {
     objects: ObjectReader<Text>,
     sampled: Vec<KeySurvey>,
+    /// Several objects are on one line, so their numbers identify refused rows.
+    shares_lines: bool,
     whole_file: Option<PathBuf>,
     meter: ReadProgress,
 }
@@ -39,19 +41,25 @@ pub struct JsonSource {
 impl JsonSource {
     pub fn open(mut input: Input) -> Result<JsonSource, Failure> {
         let sampled = survey(&input.sample[..])?;
+        let shares_lines = shares_lines(&input.sample);
         let (whole_file, meter) = (input.whole.take(), input.meter.clone());
-        Ok(JsonSource { objects: ObjectReader::new(input.into_text()), sampled, whole_file, meter })
+        Ok(JsonSource {
+            objects: ObjectReader::new(input.into_text()),
+            sampled,
+            shares_lines,
+            whole_file,
+            meter,
+        })
     }
 }
 
 impl RowSource for JsonSource {
     fn guess_columns(&mut self, announce: &mut dyn FnMut()) -> Result<Vec<GuessedColumn>, Failure> {
-        let mut keys = std::mem::take(&mut self.sampled);
         if let Some(path) = &self.whole_file {
             announce();
-            keys = survey(Input::open(path)?.into_text())?;
+            self.sampled = survey(Input::open(path)?.into_text())?;
         }
-        if keys.is_empty() {
+        if self.sampled.is_empty() {
             if let Some(object) = self.objects.next()? {
                 members(&object)?;
             }
@@ -64,7 +72,7 @@ impl RowSource for JsonSource {
                 "create the table first",
             ));
         }
-        Ok(keys.into_iter().map(|key| (key.name.clone(), key.declared())).collect())
+        Ok(self.sampled.iter().map(|key| (key.name.clone(), key.declared())).collect())
     }
 
     fn feed(
@@ -77,7 +85,13 @@ impl RowSource for JsonSource {
         let index_of: HashMap<String, usize> = names.zip(0..).collect();
         // Consecutive objects with the same keys share a statement.
         let mut shape: Option<(Vec<usize>, InsertTarget)> = None;
+        let mut rowid = cells.iter().position(|cell| cell.is_rowid).map(|index| {
+            let is_given = self.sampled.iter().any(|key| same(&key.name, &cells[index].column));
+            (index, if is_given { Rowids::Given } else { Rowids::Unknown })
+        });
+        let (unit, mut number) = (if self.shares_lines { "object" } else { "line" }, 0);
         while let Some(object) = self.objects.next()? {
+            number += 1;
             let mut row = Vec::new();
             for (key, value) in members(&object)? {
                 let index = index_of.get(&key.to_ascii_lowercase());
@@ -85,8 +99,13 @@ impl RowSource for JsonSource {
             }
             row.sort_unstable_by_key(|(index, _)| *index);
             let present = Vec::from_iter(row.iter().map(|(index, _)| *index));
+            if let Some((index, rowids)) = &mut rowid {
+                rowids
+                    .see(present.contains(index), object.line)
+                    .map_err(|line| cells[*index].no_key(line))?;
+            }
             if shape.as_ref().is_none_or(|(columns, _)| *columns != present) {
-                let goal = insert_target(to, &present, object.line)?;
+                let goal = insert_target(to, &present, unit, object.line)?;
                 shape = Some((present, goal));
             }
             let mut values = Vec::with_capacity(row.len());
@@ -94,14 +113,49 @@ impl RowSource for JsonSource {
                 values.push(value.stored_in(&mut cells[*index], object.line)?);
             }
             self.meter.advance(object.size);
-            packer.row(&shape.as_ref().expect("it was set above").1, &values, object.line)?;
+            let place = if self.shares_lines { number } else { object.line };
+            packer.row(&shape.as_ref().expect("it was set above").1, &values, place)?;
         }
         Ok(cells.iter().filter_map(ColumnConverter::note).collect())
     }
 }
 
+/// Either all objects have the INTEGER PRIMARY KEY or none has, because a generated key could collide with a later row.
+#[derive(Clone, Copy)]
+enum Rowids {
+    Unknown,
+    Given,
+    /// With the line of the first such object.
+    Generated(u64),
+}
+
+impl Rowids {
+    /// The error is the line of an object that lacks its key.
+    fn see(&mut self, has_key: bool, line: u64) -> Result<(), u64> {
+        match (*self, has_key) {
+            (Rowids::Unknown, true) => *self = Rowids::Given,
+            (Rowids::Unknown, false) => *self = Rowids::Generated(line),
+            (Rowids::Given, false) => return Err(line),
+            (Rowids::Generated(first), true) => return Err(first),
+            (Rowids::Given, true) | (Rowids::Generated(_), false) => {}
+        }
+        Ok(())
+    }
+}
+
+fn shares_lines(sample: &[u8]) -> bool {
+    let mut objects = ObjectReader::new(sample);
+    let mut next_line = || Some(objects.next().ok()??.line);
+    next_line().is_some_and(|first| next_line() == Some(first))
+}
+
 /// The INSERT for the columns at these sorted places.
-fn insert_target(to: &Destination, present: &[usize], line: u64) -> Result<InsertTarget, Failure> {
+fn insert_target(
+    to: &Destination,
+    present: &[usize],
+    unit: &'static str,
+    line: u64,
+) -> Result<InsertTarget, Failure> {
     let names = Vec::from_iter(present.iter().map(|index| to.columns[*index].name.clone()));
     let malformed =
         |what: String, hint: &'static str| Err(Malformed { line, what, hint: hint.into() }.into());
@@ -114,7 +168,7 @@ fn insert_target(to: &Destination, present: &[usize], line: u64) -> Result<Inser
             "remove it, or give it a key with null",
         );
     }
-    Ok(InsertTarget::new(&to.table, &names, "line"))
+    Ok(InsertTarget::new(&to.table, &names, unit))
 }
 
 fn no_column(to: &Destination, key: &str, line: u64) -> Failure {

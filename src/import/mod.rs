@@ -62,6 +62,8 @@ const AHEAD: usize = 2;
 /// Is told how an import goes. Counts of rows include those of earlier runs.
 pub trait Observer {
     fn note(&mut self, text: &str);
+    /// The whole file is read once, before any row is sent.
+    fn survey(&mut self);
     fn begin(&mut self, rows_before: u64);
     /// `table` has got the latest rows, and `fraction` of the source has been read.
     fn committed(&mut self, table: Option<&str>, rows: u64, fraction: Option<f64>);
@@ -120,9 +122,7 @@ impl Import {
             _ => {
                 let mut make = Vec::new();
                 if is_new {
-                    let guessed = source.guess_columns(&mut || {
-                        observer.note("reading the whole file first, to choose the columns' types");
-                    })?;
+                    let guessed = source.guess_columns(&mut || observer.survey())?;
                     make.push(columns::create(table, &guessed, &options)?);
                 }
                 target.enter(&make, place.is_some()).await?;

@@ -90,6 +90,10 @@ impl<R: BufRead> ObjectReader<R> {
                 (ObjectOrArray, b'[') => ElementOrEnd,
                 (ElementOrEnd | CommaOrEnd, b']') => ObjectOrArray,
                 (CommaOrEnd, b',') => Element,
+                (Element, b']') | (ObjectOrArray, b',') => {
+                    let hint = "remove it: commas stand only between the objects of an array";
+                    return Err(wrong(self.line, "has a comma too many", hint));
+                }
                 (CommaOrEnd, _) => {
                     return Err(wrong(self.line, "lacks a comma or `]` after an object", ""));
                 }
@@ -200,7 +204,7 @@ mod tests {
         for (text, line, words) in [
             (&b"{}\n7"[..], 2, "does not have a JSON object"),
             (b"[[1]]", 1, "does not have a JSON object"),
-            (b"[{},\n]", 2, "does not have a JSON object"),
+            (b"[{},\n]", 2, "has a comma"),
             (b"[{}\n{}]", 2, "lacks a comma"),
             (b"[{},\n{}", 2, "ends within an array"),
             (b"{}\n{\"a\": {}\n{}\n", 2, "does not end"),

@@ -49,6 +49,7 @@ impl Dialect {
 }
 
 /// The columns in the file's order, with what their values show.
+#[derive(Clone)]
 struct Survey {
     columns: Vec<String>,
     guesses: Vec<Guess>,
@@ -57,9 +58,19 @@ struct Survey {
 }
 
 impl Survey {
-    /// A column whose values are numbers only with a decimal comma.
     fn column_with_commas(&self) -> Option<&str> {
-        Some(&self.columns[self.guesses.iter().position(Guess::has_decimal_commas)?])
+        Some(&self.columns[self.guesses.iter().position(Guess::suggests_decimal_comma)?])
+    }
+
+    /// Whether a value beyond the sample could change what a point means.
+    fn is_undecided(&self, options: &CsvOptions) -> bool {
+        options.decimal.is_none() && self.guesses.iter().any(Guess::may_be_ambiguous)
+    }
+
+    fn watch_separators(&mut self, record: &CsvRecord) {
+        for ((text, _), guess) in record.fields().zip(&mut self.guesses) {
+            guess.watch_separators(text, record.line);
+        }
     }
 }
 
@@ -130,7 +141,7 @@ impl CsvSource {
             _ => "a point was read as the decimal separator",
         };
         Some(format!(
-            "{}: {outcome}. {other} has decimal commas, so the point in {first:?} on line {line} may separate \
+            "{}: {outcome}. {other} suggests a decimal comma, so the point in {first:?} on line {line} may separate \
              thousands; --decimal , reads it that way",
             cell.column
         ))
@@ -148,16 +159,21 @@ impl CsvSource {
 
 impl RowSource for CsvSource {
     fn guess_columns(&mut self, announce: &mut dyn FnMut()) -> Result<Vec<GuessedColumn>, Failure> {
-        let is_suspect =
-            |guess: &Guess| guess.has_decimal_commas() || guess.ambiguous_point().is_some();
         if let Some(path) =
-            self.whole_file.as_ref().filter(|_| self.sample.guesses.iter().any(is_suspect))
+            self.whole_file.as_ref().filter(|_| self.sample.is_undecided(&self.options))
         {
             announce();
             let mut input = Input::open(path)?;
             skip_lines(&mut input.sample, self.dialect.above);
+            let mut records = self.dialect.parser(input.into_text());
+            if !self.options.no_header {
+                records.next()?;
+            }
+            let whole = self.whole.insert(self.sample.clone());
             // A malformed line ends the survey, as it will end the import.
-            self.whole = Some(survey(self.dialect.parser(input.into_text()), true, &self.options)?);
+            while let Ok(Some(record)) = records.next() {
+                whole.watch_separators(record);
+            }
         }
         let mut columns = Vec::new();
         for (index, (name, guess)) in
@@ -179,7 +195,7 @@ impl RowSource for CsvSource {
         let names = Vec::from_iter(cells.iter().map(|cell| cell.column.clone()));
         let goal = InsertTarget::new(&to.table, &names, "line");
         // Without a survey of the whole file, a doubtful point may come later.
-        let watches_points = self.whole.is_none() && self.sample.column_with_commas().is_some();
+        let watches_points = self.whole.is_none() && self.sample.is_undecided(&self.options);
         let mut blank = None;
         while let Some(record) = self.records.next()? {
             if record.len() != cells.len() {
@@ -194,13 +210,7 @@ impl RowSource for CsvSource {
                 });
             }
             if watches_points {
-                for (((text, _), value), guess) in
-                    record.fields().zip(&values).zip(&mut self.sample.guesses)
-                {
-                    if matches!(value, ValueRef::Real(_)) {
-                        guess.see(text, record.line, None);
-                    }
-                }
+                self.sample.watch_separators(record);
             }
             if values.iter().all(|value| matches!(value, ValueRef::Null)) {
                 blank.get_or_insert((0, record.line)).0 += 1;
@@ -348,6 +358,11 @@ mod tests {
             ("12,50;3", "1;2.500", "TEXT"),
             ("12;2.500", "12,50;1", "TEXT"),
             ("12;2.500", "1;1", "REAL"),
+            ("7;1", "1,5;2.500", "TEXT"),
+            ("1,50;2.500", "k.A.;n.a.", "TEXT"),
+            ("k.A.;2.500", "12,5 %;1", "TEXT"),
+            ("1.200.000;2.500", "1;1", "TEXT"),
+            ("rooms 1,2;2.500", "1;1", "REAL"),
             ("12,50;2.500", "1;0.5", "REAL"),
             ("1,250;2.500", "1;1", "REAL"),
         ] {

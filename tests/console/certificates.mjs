@@ -61,7 +61,10 @@ async function logIn(browser, host) {
   await page.until(`document.querySelector("#login").open`);
   await page.fill("#token", read("prod/admin.token").trim());
   await page.press("Enter");
-  await page.until(`!document.querySelector("#main").hidden`);
+  await page.until(`document.querySelector("#main")?.hidden === false`);
+  await page.click("[data-view=nodes]");
+  const expiry = new Date(new X509Certificate(read("prod/a/node.pem")).validTo).toISOString().slice(0, 10);
+  await page.until(`document.querySelector("#nodes").innerText.includes("${expiry}, in ")`);
 }
 
 async function test(name, authority, check) {

@@ -80,7 +80,7 @@ export class Page {
     for (const part of ["Page", "Runtime", "Log", "Network", "Audits"]) await this.send(`${part}.enable`);
   }
 
-  /** An open page asks its node every second, and draws the answer. */
+  /** An open page keeps asking its node, and draws the answer. */
   close() {
     return this.browser.send("Target.disposeBrowserContext", { browserContextId: this.context });
   }
@@ -119,7 +119,8 @@ export class Page {
   async until(expression, within = 30_000) {
     const end = Date.now() + within;
     for (;;) {
-      const value = await this.get(expression);
+      // A page that loads again has no document for a moment.
+      const value = await this.get(expression).catch((error) => (/context|navigated/.test(error.message) ? null : Promise.reject(error)));
       if (value) return value;
       if (Date.now() > end) throw new Error(`waited in vain for ${expression}; the page shows:\n${await this.get("document.body.innerText")}`);
       await new Promise((next) => setTimeout(next, 50));
@@ -135,7 +136,7 @@ export class Page {
   async click(selector) {
     const place = await this.until(`(() => {
       const element = document.querySelector(${JSON.stringify(selector)});
-      if (!element || element.disabled) return null;
+      if (!element || element.ariaDisabled === "true") return null;
       element.scrollIntoView({ block: "center", behavior: "instant" });
       const { x, y, width, height } = element.getBoundingClientRect();
       return width && { x: x + width / 2, y: y + height / 2 };
@@ -150,8 +151,26 @@ export class Page {
     await this.send("Input.insertText", { text });
   }
 
+  /** Chooses an option of a list, or sets the value of an input that takes no text. */
+  async choose(selector, value) {
+    await this.get(`(() => {
+      const element = Object.assign(document.querySelector(${JSON.stringify(selector)}), { value: ${JSON.stringify(value)} });
+      for (const type of ["input", "change"]) element.dispatchEvent(new Event(type));
+    })()`);
+  }
+
+  /** Presses Tab until the element has the focus. */
+  async tabTo(selector) {
+    const focused = `document.activeElement.matches(${JSON.stringify(selector)})`;
+    await this.until(`document.querySelector(${JSON.stringify(selector)})?.checkVisibility()`);
+    for (let presses = 0; !(await this.get(focused)); presses++) {
+      if (presses > 100) throw new Error(`the keyboard does not reach ${selector}`);
+      await this.press("Tab");
+    }
+  }
+
   async press(key, modifiers = 0) {
-    const code = { Enter: 13, Escape: 27, ArrowLeft: 37 }[key];
+    const code = { Tab: 9, Enter: 13, Escape: 27, Home: 36, ArrowLeft: 37 }[key];
     const text = key === "Enter" && !modifiers ? "\r" : undefined;
     for (const type of [text ? "keyDown" : "rawKeyDown", "keyUp"]) await this.send("Input.dispatchKeyEvent", { type, key, code: key, windowsVirtualKeyCode: code, modifiers, text: type === "keyUp" ? undefined : text });
   }

@@ -3,7 +3,7 @@
 /** Elements that stick out of the page sideways, unless something around them scrolls. */
 export function overflow() {
   const width = document.documentElement.clientWidth;
-  const scrolls = (element) => element.closest(".scroll, .lines, .tabs, .skip");
+  const scrolls = (element) => element.closest(".scroll, .lines, .skip");
   const out = [...document.querySelectorAll("body *")].filter((element) => {
     const { right, left, width: own } = element.getBoundingClientRect();
     return own > 0 && (right > width + 1 || left < -1) && !scrolls(element);
@@ -26,10 +26,6 @@ export function contrast() {
     return 0.2126 * r + 0.7152 * g + 0.0722 * b;
   };
   const behind = (element) => {
-    const box = element.closest(".box");
-    if (box) return getComputedStyle(box.querySelector("rect")).fill;
-    const store = element.closest(".store");
-    if (store) return getComputedStyle(store.querySelector("path")).fill;
     for (let at = element; at; at = at.parentElement) {
       const { backgroundColor } = getComputedStyle(at);
       if (parts(backgroundColor)[3] > 250) return backgroundColor;
@@ -41,7 +37,7 @@ export function contrast() {
   while (walker.nextNode()) {
     const element = walker.currentNode.parentElement;
     const hidden = !element.checkVisibility() || !walker.currentNode.data.trim() || ["NOSCRIPT", "SCRIPT"].includes(element.tagName);
-    if (hidden || element.closest(":disabled, dialog:not([open])")) continue;
+    if (hidden || element.closest("[aria-disabled=true], dialog:not([open])")) continue;
     const style = getComputedStyle(element);
     const [a, b] = [light(element instanceof SVGElement ? style.fill : style.color), light(behind(element))].sort((x, y) => y - x);
     const ratio = (a + 0.05) / (b + 0.05);
@@ -54,7 +50,7 @@ export function contrast() {
 export function names() {
   const label = (element) => element.getAttribute("aria-label") || element.innerText?.trim() || element.labels?.[0]?.innerText
     || document.getElementById(element.getAttribute("aria-labelledby") ?? "")?.textContent;
-  const used = [...document.querySelectorAll("button, a, input, textarea, select, [tabindex='0'], svg[role=img], section")];
+  const used = [...document.querySelectorAll("button, a, input, textarea, select, [tabindex='0'], [role=img], section")];
   const visible = used.filter((element) => element.checkVisibility());
   return visible.filter((element) => !label(element)).map((element) => element.outerHTML.slice(0, 80));
 }

@@ -1,10 +1,8 @@
-// A writer and a reader of the program, what a client does with them, and a door with a token before one.
+// Nodes of the program under each preset, and what a client does with them.
 
-import { spawn } from "node:child_process";
-import { copyFileSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { createServer, request } from "node:http";
+import { execFileSync, spawn } from "node:child_process";
+import { copyFileSync, mkdirSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer as createSocket } from "node:net";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 
 const PATIENCE = 60_000;
@@ -41,8 +39,9 @@ export async function until(what, ask) {
   }
 }
 
-async function json(url, body) {
-  const answer = await fetch(url, body && { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify(body) });
+async function json(url, body, token) {
+  const headers = { "content-type": "application/json", ...(token && { authorization: `Bearer ${token}` }) };
+  const answer = await fetch(url, { method: body ? "POST" : "GET", headers, body: body && JSON.stringify(body) });
   if (!answer.ok) throw new Error(`${url}: ${answer.status} ${await answer.text()}`);
   return answer.json();
 }
@@ -90,7 +89,7 @@ class Node {
 
   async run(sql, ...args) {
     const values = args.map((value) => ({ type: "text", value }));
-    const { results: [result] } = await json(`${this.url}/v2/pipeline`, { requests: [{ type: "execute", stmt: { sql, args: values } }, { type: "close" }] });
+    const { results: [result] } = await json(`${this.url}/v2/pipeline`, { requests: [{ type: "execute", stmt: { sql, args: values } }, { type: "close" }] }, this.token);
     if (result.type !== "ok") throw new Error(`${sql}: ${result.error.message}`);
     return result.response.result;
   }
@@ -110,46 +109,59 @@ class Node {
   }
 }
 
-/** A cluster in `folder`: a and b have the database, c only votes. */
-export async function startCluster(program, folder) {
-  const nodes = await Promise.all(["a", "b", "c"].map((name) => new Node(program, folder, name, "").prepare()));
+async function started(program, folder, name, settings) {
+  const node = await new Node(program, folder, name, settings).prepare();
+  await node.start();
+  return node;
+}
+
+/** A cluster of a, b and c, each with these settings below its database. A node in `voters` has no database. */
+export async function startCluster(program, folder, { settings = "", voters = [] } = {}) {
+  const nodes = await Promise.all(["a", "b", "c"].map((name) => new Node(program, folder, name, settings).prepare()));
   const cluster = `\n[cluster]\nlease = "3s"\nmembers = { ${nodes.map(({ name, url }) => `${name} = "${url}"`).join(", ")} }`;
   for (const node of nodes) {
     const file = join(node.folder, "syncline.toml");
     const config = readFileSync(file, "utf8");
-    writeFileSync(file, (node.name === "c" ? config.split("[databases")[0] : config) + cluster);
+    writeFileSync(file, (voters.includes(node.name) ? config.split("[databases")[0] : config) + cluster);
     await node.start();
   }
   return nodes;
 }
 
 /** A node in no cluster. */
-export async function startSingle(program, folder) {
-  const node = await new Node(program, folder, "single", "").prepare();
-  await node.start();
-  return node;
+export const startSingle = (program, folder, settings = "") => started(program, folder, "single", settings);
+
+/** A node that requires tokens. `scopes` has those of each token, by its name; clients use the token `admin`. */
+export async function startGuarded(program, folder, scopes) {
+  const file = join(folder, "tokens");
+  const create = ([name, scope]) => [name, execFileSync(program, ["token", "create", name, "--scope", scope, "--file", file], { stdio: "pipe" }).toString().trim()];
+  const tokens = Object.fromEntries(Object.entries(scopes).map(create));
+  const node = await started(program, folder, "guarded", `[databases.secret]\n[auth]\nmode = "tokens"\ntokens_file = ${JSON.stringify(file)}`);
+  return Object.assign(node, { tokens, token: tokens.admin });
 }
 
-/** A mirror of the SQLite file `source`. */
+/** A mirror of the SQLite file `source`, and its follower. */
 export async function startMirror(program, folder, source) {
-  const node = await new Node(program, folder, "mirror", `mirror.source = ${JSON.stringify(source)}`).prepare();
-  await node.start();
-  return node;
+  const mirror = await started(program, folder, "mirror", `mirror.source = ${JSON.stringify(source)}`);
+  return [mirror, await started(program, folder, "follower", `follow = ["${mirror.url}"]`)];
 }
 
-/** Two of many writers, whose stream is on the node `queue`. */
-export function startWriters(program, folder, queue) {
-  return Promise.all(["east", "west"].map(async (name) => {
-    const node = await new Node(program, folder, name, `preset = "writers"\n queue = "${queue.url}"\n merge = "versions"`).prepare();
-    await node.start();
-    return node;
-  }));
+/** Writers whose stream is on the node `queue`. */
+export function startWriters(program, folder, queue, names) {
+  return Promise.all(names.map((name) => started(program, folder, name, `preset = "writers"\n queue = "${queue.url}"\n merge = "versions"`)));
 }
 
-/** A writer and a reader in a folder that goes with them. */
+/** A leader and two destinations, joined by a queue on the node `queue`. */
+export async function startRelay(program, folder, queue) {
+  const relay = `preset = "relay"\n queue = "${queue.url}"`;
+  const origin = await started(program, folder, "origin", relay);
+  const destination = (name) => started(program, folder, name, `${relay}\n role = "follower"\n follow = ["${origin.url}"]`);
+  return [origin, ...(await Promise.all(["paris", "tokyo"].map(destination)))];
+}
+
+/** A writer and a reader. */
 export class Pair {
-  static async start(program) {
-    const folder = mkdtempSync(join(tmpdir(), "syncline-console-nodes-"));
+  static async start(program, folder) {
     const heal = `[databases.main.heal]\n check_every = "1s"`;
     const writer = await new Node(program, folder, "writer", `role = "writer"\n backing = "sqlite:main.db"\n ${heal}`).prepare();
     const reader = await new Node(program, folder, "reader", `role = "reader"\n working_copy = "memory"\n backing = ${JSON.stringify(`sqlite:${join(writer.folder, "main.db")}`)}\n ${heal}`).prepare();
@@ -174,20 +186,15 @@ export class Pair {
     copyFileSync(backup, this.backing);
     await this.writer.start();
   }
-
-  async stop() {
-    await this.reader.stop();
-    await this.writer.stop();
-    rmSync(this.folder, { recursive: true, force: true });
-  }
 }
 
-/** A client that writes, a little at a time, until it is stopped. */
+/** A client that writes and reads, a little at a time, until it is stopped. */
 export function traffic(node) {
   let goes = true;
   const ended = (async () => {
     while (goes) {
       await node.run("INSERT INTO visits(place) VALUES (hex(randomblob(4)))").catch(() => {});
+      await node.run("SELECT count(*) FROM visits").catch(() => {});
       await new Promise((next) => setTimeout(next, 40));
     }
   })();
@@ -195,28 +202,4 @@ export function traffic(node) {
     goes = false;
     return ended;
   };
-}
-
-/** Stands before a node and refuses requests without a token: as a node with tokens does. */
-export async function door(node, token) {
-  const asked = [];
-  const server = createServer((incoming, answer) => {
-    const shown = incoming.headers.authorization;
-    if (incoming.url.startsWith("/v1/")) asked.push(shown);
-    if (incoming.url.startsWith("/v1/") && shown !== `Bearer ${token}`) {
-      answer.writeHead(401, { "content-type": "application/json" });
-      return answer.end(JSON.stringify({ error: { code: "AUTH_REQUIRED", message: "a token is needed here" } }));
-    }
-    const { host } = new URL(node.admin);
-    const headers = { ...incoming.headers, host, connection: "close" };
-    delete headers.origin;
-    const passed = request(node.admin + incoming.url, { method: incoming.method, headers }, (got) => {
-      answer.writeHead(got.statusCode, got.headers);
-      got.pipe(answer);
-    });
-    passed.on("error", () => answer.destroy());
-    incoming.pipe(passed);
-  });
-  await new Promise((ready) => server.listen(0, "127.0.0.1", ready));
-  return { url: `http://127.0.0.1:${server.address().port}`, asked, close: () => server.close() };
 }

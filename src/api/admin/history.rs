@@ -5,7 +5,7 @@
 //! ```
 //!
 //! A sample tells how things stood (state, position, lag) and what was done in the second before it
-//! (commits, the groups they came in, how long they took, what HEAL did). A ring takes about 50 KiB, whatever
+//! (reads, commits and their groups, how long they took, and repairs). A ring takes about 100 KiB, whatever
 //! the database does. Sampling reads counters and never waits for storage.
 //!
 //! # What is left out
@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 use crate::api::http::params::query;
 use crate::api::http::reply::{self, ApiResult};
 use crate::codes;
-use crate::engine::{Database, MetricsSnapshot};
+use crate::engine::{Database, MetricsSnapshot, Times};
 use crate::error::Error;
 
 /// How often a sample is taken.
@@ -33,7 +33,7 @@ const KEPT: usize = 600;
 const KEPT_OF_ALL: usize = 100 * KEPT;
 
 /// What [`Sample::row`] gives, in order.
-const COLUMNS: [&str; 16] = [
+const COLUMNS: [&str; 20] = [
     "at",
     "state",
     "version",
@@ -50,6 +50,10 @@ const COLUMNS: [&str; 16] = [
     "full",
     "mismatches",
     "grade",
+    "epoch",
+    "reads",
+    "read_p50_us",
+    "read_p99_us",
 ];
 
 /// One second.
@@ -69,13 +73,20 @@ struct Sample {
     took: [Option<u64>; 2],
     healed: [u64; 4],
     mismatches: u64,
+    epoch: u64,
+    reads: u64,
+    /// Their latency, like `took`.
+    reads_took: [Option<u64>; 2],
 }
 
 impl Sample {
     /// The counters' differences between two snapshots, and the gauges of the later one.
     fn between(earlier: &MetricsSnapshot, later: &MetricsSnapshot) -> Sample {
         let times = later.times.since(&earlier.times);
-        let percentile = |percent| times.percentile(percent).map(|took| took.as_micros() as u64);
+        let reads = later.reads.since(&earlier.reads);
+        let percentiles = |times: &Times| {
+            [50, 99].map(|percent| times.percentile(percent).map(|took| took.as_micros() as u64))
+        };
         let healed = |rung: usize| later.healed[rung].saturating_sub(earlier.healed[rung]);
         Sample {
             at: later.at.0 / 1000,
@@ -87,9 +98,12 @@ impl Sample {
             stale_ms: later.stale.as_millis() as u64,
             commits: times.count(),
             groups: later.groups.saturating_sub(earlier.groups),
-            took: [50, 99].map(percentile),
+            took: percentiles(&times),
             healed: [0, 1, 2, 3].map(healed),
             mismatches: later.mismatches.saturating_sub(earlier.mismatches),
+            epoch: later.epoch.0,
+            reads: reads.count(),
+            reads_took: percentiles(&reads),
         }
     }
 
@@ -113,6 +127,10 @@ impl Sample {
             full,
             self.mismatches,
             self.grade,
+            self.epoch,
+            self.reads,
+            self.reads_took[0],
+            self.reads_took[1],
         ])
     }
 }
@@ -206,8 +224,8 @@ impl Histories {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::change::{Timestamp, Version};
-    use crate::engine::{State, Times};
+    use crate::change::{Epoch, Timestamp, Version};
+    use crate::engine::State;
 
     fn snapshot(second: u64, healed: [u64; 4]) -> MetricsSnapshot {
         MetricsSnapshot {
@@ -220,6 +238,8 @@ mod tests {
             stale: Duration::from_millis(40),
             groups: 5 * second,
             times: Times::default(),
+            reads: Times::default(),
+            epoch: Epoch(4),
             healed,
             mismatches: 0,
         }
@@ -231,7 +251,9 @@ mod tests {
         ring.take(KEPT, snapshot(1, [7, 0, 0, 0]));
         assert!(ring.samples.is_empty(), "nothing is known of the time before the first look");
         ring.take(KEPT, snapshot(2, [9, 1, 0, 0]));
-        let expected = json!([2000, "ok", 20, 3, 2, 40, 0, 5, null, null, 2, 1, 0, 0, 0, "ok"]);
+        let expected = json!([
+            2000, "ok", 20, 3, 2, 40, 0, 5, null, null, 2, 1, 0, 0, 0, "ok", 4, 0, null, null
+        ]);
         assert_eq!(ring.after(0), [expected]);
         assert_eq!(ring.samples[0].row().as_array().unwrap().len(), COLUMNS.len());
     }

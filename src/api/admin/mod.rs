@@ -1,4 +1,5 @@
-//! Operators' requests, at `admin_listen`. [`history`], [`compare()`] and [`query()`] serve the console.
+//! Operators' requests, at `admin_listen`. [`history`], [`inspect`], [`nodes`], [`compare()`] and [`query()`] serve the
+//! console.
 //!
 //! | request | does |
 //! | --- | --- |
@@ -16,6 +17,8 @@ pub(super) mod conflicts;
 pub(super) mod held;
 pub(super) mod held_forward;
 pub(super) mod history;
+pub(super) mod inspect;
+pub(super) mod nodes;
 pub(super) mod placed;
 mod query;
 
@@ -31,7 +34,7 @@ use super::http::handler::{ApiRequest, on_database};
 use super::http::params::query as query_value;
 use super::http::reply::{self, ApiResult};
 use super::node::Node;
-use crate::change::{Position, Timestamp};
+use crate::change::{Clock, Position, SystemClock, Timestamp};
 use crate::codes;
 use crate::engine::{Database, Keep, Status, VerifyMode};
 use crate::error::{Error, Result};
@@ -69,10 +72,20 @@ pub(super) async fn status(node: &Node, call: &ApiRequest) -> ApiResult {
     let hosted_queues = super::queue::hosted(node, &databases, principal).await.unwrap_or_default();
     let default = node.default.as_ref().map(|database| database.options().name.as_str());
     let default = default.filter(|name| principal.on(name).has(Scopes::ALL));
+    let scopes: serde_json::Map<_, _> = databases
+        .iter()
+        .map(|it| (it.name.clone(), principal.on(&it.name).names().into()))
+        .collect();
     Ok(reply::json(
         StatusCode::OK,
         &json!({
             "node": node.name(),
+            "now": SystemClock.now().to_string(),
+            "caller": {
+                "everywhere": principal.everywhere().names(),
+                "databases": scopes,
+                "administers_any": principal.anywhere().has(Scopes::ADMIN),
+            },
             "version": env!("CARGO_PKG_VERSION"),
             "advertise": node.advertise,
             "default": default,

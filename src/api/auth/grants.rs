@@ -67,6 +67,11 @@ impl Scopes {
         self.0 & wanted.0 != 0
     }
 
+    /// The names of all of them, also of those that another one includes.
+    pub(crate) fn names(self) -> Vec<&'static str> {
+        WORDS.iter().filter(|(_, scope, _)| self.has(*scope)).map(|(name, ..)| *name).collect()
+    }
+
     fn named(word: &str) -> Option<Scopes> {
         WORDS.iter().find(|(name, ..)| *name == word).map(|(.., all)| *all)
     }
@@ -185,6 +190,11 @@ impl Grants {
     /// The scopes on every database.
     pub fn everywhere(&self) -> Scopes {
         if self.site.is_some() { Scopes::default() } else { self.everywhere }
+    }
+
+    pub(crate) fn anywhere(&self) -> Scopes {
+        // A site's grants name no database.
+        self.databases.iter().fold(self.everywhere(), |all, (_, scopes)| all.or(*scopes))
     }
 
     /// The scopes on `database`. Nodes address a placed database as `NAME@ID`, which counts as `NAME`.

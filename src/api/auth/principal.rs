@@ -143,6 +143,11 @@ impl Principal {
         Error::new(Kind::Forbidden, codes::AUTH_SITE, message).hint(hint.to_owned())
     }
 
+    /// The scopes that it has on at least one database.
+    pub fn anywhere(&self) -> Scopes {
+        self.account.grants.anywhere()
+    }
+
     /// Its scopes on every database.
     pub fn everywhere(&self) -> Scopes {
         self.account.grants.everywhere()

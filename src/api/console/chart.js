@@ -1,16 +1,17 @@
 // Lines over the last ten minutes, drawn as SVG: one scale, a cursor that tells the values of a second.
 
-import { el, mark, say, svg } from "./dom.js";
-import { time } from "./words.js";
+import { el, mark, redraw, svg } from "./dom.js";
+import { time } from "./format.js";
 
-const HEIGHT = 150;
-const EDGE = { left: 52, right: 8, top: 8, bottom: 20 };
+const HEIGHT = 104;
+const EDGE = { left: 48, right: 8, top: 8, bottom: 20 };
 /** What the node keeps, and no chart goes beyond. */
 export const LONGEST = 600_000;
 /** How long a time a chart shows, each with its marks: the shortest that has room for every sample. */
 const SPANS = [[60_000, 15_000, "s"], [120_000, 30_000, "s"], [300_000, 60_000, "min"], [LONGEST, 120_000, "min"]];
 /** Samples further apart than this are not joined. */
 const GAP = 3500;
+const RECENT = 10_000;
 
 /** The time that charts of these samples show. */
 export function spanOf(samples, now) {
@@ -32,7 +33,7 @@ function decades(most, few) {
   const to = Math.max(Math.ceil(Math.log10(Math.max(most, 1e-3))), from + 1);
   const ticks = Array.from({ length: to - from + 1 }, (_, i) => 10 ** (from + i));
   const part = (value) => Math.max(0, Math.min(1, (Math.log10(Math.max(value, 1e-6)) - from) / (to - from)));
-  return { ticks: ticks.length > 4 ? ticks.filter((_, i) => i % 2 === 0) : ticks, part };
+  return { ticks: ticks.length > 3 ? ticks.filter((_, i) => i % 2 === 0) : ticks, part };
 }
 
 /** A chart of `series`: each a name, and what it takes from a sample (null for nothing). */
@@ -46,9 +47,7 @@ export class Chart {
     this.cursor = svg("line", { class: "cursor", y1: EDGE.top, y2: HEIGHT - EDGE.bottom, visibility: "hidden" });
     this.drawing.append(this.grid, this.area, ...this.lines, this.cursor);
     this.readout = el("p", "readout");
-    const legend = series.length > 1
-      ? series.map(({ name }, i) => el("span", `key key-${i}`, name)) : [];
-    this.figure = el("figure", "chart", el("figcaption", "", el("span", "chart-title", title), ...legend), this.drawing, this.readout);
+    this.figure = el("figure", "chart", el("figcaption", "", title), this.readout, this.drawing);
     this.title = title;
     this.listen();
   }
@@ -82,7 +81,7 @@ export class Chart {
 
   /** Draws these samples, as wide as there is room, what is now at the right edge. */
   draw(samples, now, [span, every, unit]) {
-    const width = Math.max(240, this.figure.clientWidth);
+    const width = Math.max(200, this.figure.clientWidth);
     Object.assign(this, { samples, now, span, every, unit, width });
     mark(this.drawing, "viewBox", `0 0 ${width} ${HEIGHT}`);
     const values = this.series.flatMap(({ take }) => samples.map(take)).filter((v) => v !== null);
@@ -139,39 +138,15 @@ export class Chart {
       mark(this.cursor, "x1", x);
       mark(this.cursor, "x2", x);
     }
-    const values = near && this.series.map(({ name, take }) => {
-      const value = take(near);
-      const text = value === null ? "–" : this.format(value);
-      return this.series.length > 1 ? `${name} ${text}` : text;
+    const parts = this.series.map(({ name, take }) => {
+      // A latency exists only for seconds in which something ran, so the newest one stands for now.
+      const sample = visible ? near : this.samples.findLast((one) => take(one) !== null && one.at > at - RECENT);
+      const value = sample ? take(sample) : null;
+      return `${name} ${value === null ? "–" : this.format(value)}`;
     });
-    const text = near ? `${visible ? time(near.at) : "now"}: ${values.join(" · ")}` : "no samples yet";
-    say(this.readout, text);
+    const when = visible ? [time(near.at)] : [];
+    redraw(this.readout, [when, parts], () => [...when, ...parts.map((part, i) => el("span", `key key-${i}`, part))]);
+    const text = [...when, ...parts].join(", ");
     mark(this.drawing, "aria-label", `${this.title}, over time; ${text}. Arrow keys move in time.`);
-  }
-}
-
-/** A strip of what the state was, over the same time. */
-export class Strip {
-  constructor(parent, words) {
-    this.words = words;
-    this.drawing = svg("svg", { viewBox: "0 0 1000 14", preserveAspectRatio: "none", role: "img" });
-    parent.append(this.drawing);
-  }
-
-  draw(samples, now, [span]) {
-    const runs = [];
-    for (const { at, grade, state: own } of samples) {
-      const state = own === "ok" || grade === "read-only" ? grade : own;
-      const last = runs.at(-1);
-      if (last && last.state === state && at - last.to <= GAP) last.to = at;
-      else runs.push({ state, from: at - 1000, to: at });
-    }
-    const place = (at) => Math.max(0, 1000 * (1 - (now - at) / span));
-    const shown = runs.filter((run) => place(run.to) > 0);
-    this.drawing.replaceChildren(...shown.map(({ state, from, to }) => svg("rect", {
-      x: place(from), width: Math.max(2, place(to) - place(from)), y: 0, height: 14, class: `state-${this.words(state)}`,
-    })));
-    const states = [...new Set(shown.map((run) => run.state))].join(", ");
-    mark(this.drawing, "aria-label", `States over that time: ${states || "not known yet"}`);
   }
 }

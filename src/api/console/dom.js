@@ -1,12 +1,10 @@
-// Elements. Whatever comes from a node is put in as text, never as markup: names of tables, values and
-// errors are written by others.
+// Elements. Whatever comes from a node is inserted as text, never as markup, because others write names, values and errors.
 
 const SVG = "http://www.w3.org/2000/svg";
 
-/** The element with this id. */
 export const by = (id) => document.getElementById(id);
 
-/** An element with a class, and a text or other elements in it. */
+/** An element with a class, and texts or other elements in it. */
 export function el(tag, className, ...inside) {
   const made = document.createElement(tag);
   if (className) made.className = className;
@@ -14,7 +12,6 @@ export function el(tag, className, ...inside) {
   return made;
 }
 
-/** An element of a drawing. */
 export function svg(tag, attributes = {}, ...inside) {
   const made = document.createElementNS(SVG, tag);
   for (const [name, value] of Object.entries(attributes)) made.setAttribute(name, value);
@@ -22,34 +19,61 @@ export function svg(tag, attributes = {}, ...inside) {
   return made;
 }
 
-/** Sets a text, if it is another one: what did not change is not drawn again, nor read out. */
+export const button = (label, className, onclick) => Object.assign(el("button", className, label), { type: "button", onclick });
+
+export const link = (text, href) => Object.assign(el("a", "", text), { href });
+
+export const heading = (scope, ...inside) => Object.assign(el("th", "", ...inside), { scope });
+
+/** A box that scrolls sideways, also by keyboard. */
+export function scrolling(label, content) {
+  return Object.assign(el("div", "scroll", content), { tabIndex: 0, role: "region", ariaLabel: label });
+}
+
+/** The parts of a node's sentence, with what stands between backticks as code. */
+export function prose(text) {
+  return text.split("`").map((part, i) => (i % 2 ? el("code", "", part) : part));
+}
+
+/** Sets a text only if it differs, so that a screen reader does not repeat it. */
 export function say(element, text) {
   const next = String(text ?? "");
   if (element.textContent !== next) element.textContent = next;
 }
 
-/** Says it, or hides the element if there is nothing to say. */
+export function show(element, visible) {
+  if (element.hidden === Boolean(visible)) element.hidden = !visible;
+}
+
 export function sayOrHide(element, text) {
   say(element, text);
-  show(element, Boolean(text));
+  show(element, text);
 }
 
-/** Shows or hides. */
-export function show(element, visible) {
-  if (element.hidden === visible) element.hidden = !visible;
-}
-
-/** Sets an attribute, if it is another one. */
 export function mark(element, name, value) {
   if (element.getAttribute(name) !== String(value)) element.setAttribute(name, value);
 }
 
-/** Keeps one child for each item, in order: made once, filled again and again. */
+/** Disables a button without taking the keyboard's focus from it. Its handler must check `isEnabled`. */
+export const enable = (element, enabled) => mark(element, "aria-disabled", !enabled);
+
+export const isEnabled = (element) => element.getAttribute("aria-disabled") !== "true";
+
+/** Builds the children again if `model` has changed. */
+export function redraw(parent, model, build) {
+  const key = JSON.stringify(model);
+  if (parent.drawn === key) return;
+  parent.drawn = key;
+  parent.replaceChildren(...build(model));
+}
+
+/** Keeps one child for each item, in order. A child is made once, so it keeps the focus while it is filled again. */
 export function list(parent, items, keyOf, make, fill) {
-  const kept = (parent.children_by_key ??= new Map());
+  const kept = (parent.childrenByKey ??= new Map());
   const wanted = new Set(items.map(keyOf));
   for (const [key, child] of kept) {
     if (!wanted.has(key)) {
+      if (child.contains(document.activeElement)) by("main").focus({ preventScroll: true });
       child.remove();
       kept.delete(key);
     }
@@ -57,51 +81,38 @@ export function list(parent, items, keyOf, make, fill) {
   let place = parent.firstElementChild;
   for (const item of items) {
     const key = keyOf(item);
-    let child = kept.get(key);
-    if (!child) {
-      child = make(item);
-      kept.set(key, child);
-    }
+    if (!kept.has(key)) kept.set(key, make(item));
+    const child = kept.get(key);
     fill?.(child, item);
     if (child === place) place = place.nextElementSibling;
     else parent.insertBefore(child, place);
   }
 }
 
-/** Shows rows of texts in the table `id`, or hides its box. The first text is the row's key; `button` may give it one. */
-export function showRows(id, rows, button) {
-  const kinds = [...by(id).parentElement.querySelectorAll("th")].map((head) => head.className);
-  const make = (row) => {
-    const made = cells(kinds);
-    if (button) made.lastElementChild.append(...button(row));
-    return made;
+/** Shows sentences in the list `id`. Each is a text or `{ text, level }`, and empty ones are left out. */
+export function showNotes(id, notes) {
+  const shown = notes.filter(Boolean).map((note) => (note.text ? note : { text: note, level: "" }));
+  list(by(id), [...shown.keys()], (i) => i, () => el("li"), (item, i) => {
+    mark(item, "class", shown[i].level ?? "");
+    redraw(item, shown[i].text, prose);
+  });
+}
+
+/** A cell is a text, or `{ text, level, href }`. */
+function fillCell(cell, content) {
+  const { text, level = "", href } = typeof content === "object" ? content : { text: content };
+  mark(cell, "data-level", level);
+  redraw(cell, [text, href], () => [href ? link(text, href) : text]);
+}
+
+/** Fills the table body `id`, or hides its box. A row is `{ key, cells, buttons }`; `buttons()` fills the last column. */
+export function showRows(id, rows) {
+  const classes = [...by(id).parentElement.querySelectorAll("th")].map((head) => head.className);
+  const make = ({ buttons }) => {
+    const row = el("tr", "", ...classes.map((className) => el("td", className)));
+    if (buttons) row.lastElementChild.append(...buttons());
+    return row;
   };
   show(by(id).closest(".scroll"), rows.length > 0);
-  list(by(id), rows, ([key]) => key, make, (made, [, ...texts]) => texts.forEach((text, i) => say(made.children[i], text)));
-}
-
-/** A row of a table with so many cells, those of numbers marked. */
-export function cells(kinds) {
-  return el("tr", "", ...kinds.map((kind) => el("td", kind)));
-}
-
-/** A digest as something to look at: equal ones look equal. */
-export function glyph(digest) {
-  const drawn = svg("svg", { viewBox: "0 0 64 12", class: "digest-glyph", role: "img" });
-  for (let i = 0; i < 16; i++) {
-    const byte = parseInt(digest.slice(2 * i, 2 * i + 2), 16) || 0;
-    const height = 3 + (9 * (byte & 15)) / 15;
-    drawn.append(svg("rect", {
-      x: i * 4, y: 12 - height, width: 3.2, height, rx: 0.6, class: `hue-${byte >> 5}`,
-    }));
-  }
-  mark(drawn, "aria-label", `digest ${digest}`);
-  return drawn;
-}
-
-/** Shows a digest's glyph, if it is another digest. */
-export function showGlyph(parent, digest) {
-  if (parent.dataset.digest === digest) return;
-  parent.dataset.digest = digest;
-  parent.replaceChildren(glyph(digest));
+  list(by(id), rows, ({ key }) => key, make, (row, { cells }) => cells.forEach((cell, i) => fillCell(row.cells[i], cell)));
 }

@@ -1,194 +1,172 @@
-// The held entries, grouped under the conflict that caused them. Each can be inspected, replayed or discarded.
+// The held writes, grouped under the one that the others build on. You can inspect, replay or discard each, or replay all.
 
-import { ask, of } from "./api.js";
-import { by, el, list, mark, say, sayOrHide, show } from "./dom.js";
-import { bothSides, contested } from "./sides.js";
-import { REASONS, count, number, place, time } from "./words.js";
+import { CHANGED, confirmed, describe, onClick, perform, tell } from "./actions.js";
+import { Cached, ask, of, post, postWithProgress } from "./api.js";
+import { loadConflicts, showConflicts } from "./conflicts.js";
+import { button, by, el, list, mark, say, show, showNotes } from "./dom.js";
+import { count, dateAndTime, number, sentence, versionOf } from "./format.js";
+import { bothSides } from "./sides.js";
 
-/** Lines of a held thing that are shown before the operator asks for all. */
-const FIRST = 12;
-/** Entries that one click adds to the list. */
 const PAGE = 20;
+const MAX_DIALOG_LINES = 12;
+const REFRESH = 30_000;
 
-/** Asks in a dialog; true for yes. */
-export function sure({ title, text, lines, yes, danger }) {
-  const dialog = by("ask");
-  say(by("ask-title"), title);
-  say(by("ask-text"), text);
-  by("ask-lines").replaceChildren(...lines.map((line) => el("li", "", line)));
-  say(by("ask-yes"), yes);
-  by("ask-yes").className = danger ? "danger" : "";
-  dialog.returnValue = "";
-  dialog.showModal();
-  by("ask-no").focus();
-  return new Promise((answer) => {
-    by("ask-yes").onclick = () => dialog.close("yes");
-    by("ask-no").onclick = () => dialog.close("");
-    dialog.onclose = () => answer(dialog.returnValue === "yes");
+const REASONS = {
+  undone: "Undone, because the history that was kept does not have it",
+  fenced: "Acknowledged from memory by a writer that was replaced",
+  poison: "Could not be applied",
+  conflict: "Lost a conflict with another writer",
+};
+
+const entries = new Cached();
+const keyOf = ({ name, held }) => `${name} ${held}`;
+/** How many more pages the operator has asked for: of the dependents of an entry, or of the "groups". */
+const pages = new Map();
+let shown;
+
+async function load({ database }) {
+  await loadConflicts(database);
+  await entries.refresh(keyOf(database), REFRESH, () => (database.held ? ask(of(database.name, "held")) : { held: [] }));
+}
+
+/** Not cached, because the current rows change. */
+const fetchEntry = (database, id) => ask(of(database, `held/${id}`), { patient: true });
+
+/** What a replay of one entry would do now. */
+function forecast({ hazards }) {
+  return hazards.length ? hazards.map(({ reason }) => sentence(reason)) : ["A replay would apply it without a warning."];
+}
+
+async function toggle(database, id, details, toggler) {
+  const opens = details.hidden;
+  try {
+    const entry = opens && (await fetchEntry(database, id));
+    const statements = entry && !entry.rows.length ? [el("ul", "lines mono", ...entry.detail.map((line) => el("li", "", line)))] : [];
+    details.replaceChildren(...(entry ? [...bothSides(entry.rows), ...statements, el("p", "forecast", el("strong", "", "Dry run: "), forecast(entry).join(" "))] : []));
+  } catch (error) {
+    details.replaceChildren(el("p", "result", describe(error)));
+  }
+  show(details, opens);
+  mark(toggler, "aria-expanded", opens);
+  say(toggler, opens ? "Hide both sides" : "Show both sides");
+}
+
+function decide(doing, work) {
+  showNotes("held-remaining", []);
+  return perform("held-result", doing, () => work().finally(() => entries.expire()));
+}
+
+function firstLines(detail) {
+  const rest = detail.length - MAX_DIALOG_LINES;
+  return rest > 0 ? [...detail.slice(0, MAX_DIALOG_LINES), `… and ${count(rest, "more line")}`] : detail;
+}
+
+async function replay(database, id) {
+  const entry = await fetchEntry(database, id);
+  const force = entry.hazards.some(({ needs_force }) => needs_force);
+  const text = [...(entry.hazards.length ? forecast(entry) : []), "The write becomes a new commit, or nothing changes and you get the reason."].join(" ");
+  const question = { title: `Replay write ${id}?`, text, lines: firstLines(entry.detail), yes: force ? "Replay it anyway" : "Replay it", danger: entry.hazards.length > 0 };
+  if (!(await confirmed(question))) return;
+  await decide(`Replaying write ${id}…`, async () => {
+    const { position, warnings } = await post(of(database, `held/${id}/replay`), { force });
+    const sentences = [`Write ${id} was replayed as version ${number(versionOf(position))}.`, ...warnings.map((warning) => `Warning: ${warning}.`)];
+    return [warnings.length ? "warn" : "good", sentences.join(" ")];
   });
 }
 
-/** A button that posts `body` once the operator has confirmed `text`. A refusal appears in the element `result`. */
-export function decision(label, text, result, path, body) {
-  const button = el("button", "quiet", label);
-  button.type = "button";
-  button.onclick = async () => {
-    if (!(await sure({ title: `${label}?`, text, lines: [], yes: label, danger: true }))) return;
-    const refusal = await ask(path, { method: "POST", body, patient: true }).then(() => "", (error) => `${error.message}. ${error.hint ?? ""}`);
-    sayOrHide(by(result), refusal);
-    mark(by(result), "data-level", "bad");
+async function discard(database, id) {
+  const { detail } = await fetchEntry(database, id);
+  const question = { title: `Discard write ${id}?`, text: "Its changes are then lost, because nothing else keeps them.", lines: firstLines(detail), yes: "Discard it", danger: true };
+  if (!(await confirmed(question))) return;
+  await decide(`Discarding write ${id}…`, () => post(of(database, `held/${id}/discard`)).then(() => ["good", `Write ${id} was discarded.`]));
+}
+
+function entryItem(database, { id, changes, tables, writer, position, reason, at }) {
+  const details = Object.assign(el("div"), { hidden: true });
+  const toggler = button("Show both sides", "quiet", () => toggle(database, id, details, toggler));
+  mark(toggler, "aria-expanded", false);
+  const action = (label, className, work) => {
+    const onclick = () => work(database, id).catch((error) => tell("held-result", "bad", describe(error)));
+    return Object.assign(button(label, className, onclick), { ariaLabel: `${label} write ${id}` });
   };
-  return button;
+  const origin = writer ? `from ${writer}` : `at version ${number(versionOf(position))}`;
+  const title = el("p", "entry-title", `${count(changes, "change")}${tables.length ? ` to ${tables.join(", ")}` : ""}, ${origin}`);
+  const why = el("p", "hint", `${REASONS[reason] ?? reason}. Held as write ${id} since ${dateAndTime(at)}.`);
+  return el("li", "", title, why, el("div", "row", toggler, action("Replay", "", replay), action("Discard", "quiet", discard)), details);
 }
 
-/** Lists of a cause and its dependents. In the node's order, the cause comes first. */
-function grouped(items) {
-  const groups = new Map();
-  for (const item of items) {
-    const cause = item.group ?? item.id;
-    if (!groups.has(cause)) groups.set(cause, []);
-    groups.get(cause).push(item);
-  }
-  return [...groups.values()];
+/** A row whose button shows one more page. */
+function moreRow(key, className, label) {
+  const showMore = () => {
+    pages.set(key, (pages.get(key) ?? 0) + 1);
+    dispatchEvent(new Event(CHANGED));
+  };
+  return { key: `more ${key}`, className, label, make: () => el("li", "", button("", "quiet more", showMore)) };
 }
 
-function replayText({ writer }, rows) {
-  const text = "It becomes a new commit at the writer, or nothing happens and the node reports the conflict.";
-  const changed = contested(rows).filter(({ old }) => old).length;
-  if (!changed) return text;
-  const outcome = writer ? "the replay may overwrite newer data" : "only syncline held replay --force can apply it";
-  return `${count(changed, "row is", "rows are")} not as its writer saw, so ${outcome}. ${text}`;
+const extra = (key) => PAGE * (pages.get(key) ?? 0);
+
+/** In the node's order, the first of a group is the one that the others build on. */
+function rowsOfGroup(database, [first, ...dependents]) {
+  const row = (entry, className) => ({ key: entry.id, className, make: () => entryItem(database, entry) });
+  const listed = dependents.slice(0, extra(first.id));
+  const left = dependents.length - listed.length;
+  const more = left ? [moreRow(first.id, "dependent", `Show what builds on it (${number(left)}${listed.length ? " left" : ""})`)] : [];
+  return [row(first, ""), ...listed.map((entry) => row(entry, "dependent")), ...more];
 }
 
-export class HeldPanel {
-  constructor(report) {
-    this.report = report;
-    /** How often the operator has asked for more: of the dependents of an entry, or of the "groups". */
-    this.pages = new Map();
-    this.items = [];
-  }
-
-  /** Asks what is held, if there may be something new. */
-  async look(database) {
-    const key = `${database.name} ${database.held}`;
-    const fresh = this.key === key && Date.now() - this.asked < 10_000;
-    if (fresh && this.database === database.name) return;
-    const other = this.database !== database.name;
-    Object.assign(this, { key, asked: Date.now(), database: database.name });
-    if (other) {
-      this.pages.clear();
-      sayOrHide(by("held-result"), "");
-    }
-    this.items = database.held > 0 ? (await ask(of(database.name, "held"))).held : [];
-    this.show();
-  }
-
-  /** Says why nothing is shown. */
-  refused(error) {
-    sayOrHide(by("held-result"), `${error.message}. ${error.hint}`);
-    mark(by("held-result"), "data-level", "bad");
-  }
-
-  show() {
-    const groups = grouped(this.items);
-    const shown = PAGE + this.extra("groups");
-    const rows = groups.slice(0, shown).flatMap((group) => this.rowsOf(group));
-    if (groups.length > shown) rows.push(this.moreRow("groups", "", `Show more (${number(groups.length - shown)} left)`));
-    if (!rows.length) rows.push({ key: "none", kind: "nothing", make: () => el("li", "", "Nothing is held.") });
-    list(by("held"), rows, ({ key }) => `${this.database} ${key}`, ({ make }) => make(), (made, { kind, label }) => {
-      mark(made, "class", kind);
-      if (label) say(made.firstChild, label);
-    });
-    const held = this.items.length;
-    const from = groups.every(([cause]) => cause.writer) ? `, from ${count(groups.length, "conflict", "conflicts")}` : "";
-    const summary = `${number(held)} transactions${from}. To replay all that are safe, run: syncline held replay URL --all`;
-    sayOrHide(by("held-summary"), held > 1 ? summary : "");
-  }
-
-  extra(key) {
-    return PAGE * (this.pages.get(key) ?? 0);
-  }
-
-  rowsOf([cause, ...dependents]) {
-    const row = (item, kind) => ({ key: item.id, kind, make: () => this.make(item) });
-    const shown = dependents.slice(0, this.extra(cause.id));
-    const rows = [row(cause, ""), ...shown.map((item) => row(item, "dependent"))];
-    const left = dependents.length - shown.length;
-    if (left) rows.push(this.moreRow(cause.id, "dependent", `Show what builds on it (${number(left)}${shown.length ? " left" : ""})`));
-    return rows;
-  }
-
-  /** A row whose button shows one more page. */
-  moreRow(key, kind, label) {
-    const onclick = () => {
-      this.pages.set(key, (this.pages.get(key) ?? 0) + 1);
-      this.show();
-    };
-    const make = () => el("li", "", Object.assign(el("button", "quiet more"), { type: "button", onclick }));
-    return { key: `more ${key}`, kind, label, make };
-  }
-
-  make(item) {
-    const changes = el("div");
-    const more = el("button", "quiet", "Show its changes");
-    const replay = el("button", "", "Replay");
-    const discard = el("button", "quiet", "Discard");
-    for (const button of [more, replay, discard]) button.type = "button";
-    mark(more, "aria-expanded", "false");
-    mark(replay, "aria-label", `Replay held ${item.id}`);
-    mark(discard, "aria-label", `Discard held ${item.id}`);
-    show(changes, false);
-    const origin = item.writer ? `from ${item.writer}` : `at version ${number(place(item.position).version)}`;
-    const title = el("p", "held-title", `#${item.id} · ${count(item.changes, "change", "changes")} ${origin}`);
-    const why = el("p", "hint", `${REASONS[item.reason] ?? item.reason}; held ${item.at.slice(0, 10)} ${time(item.at)}`);
-    more.onclick = () => this.open(item, changes, more);
-    replay.onclick = () => this.decide(item, "replay");
-    discard.onclick = () => this.decide(item, "discard");
-    return el("li", "", title, why, el("div", "row", more, replay, discard), changes);
-  }
-
-  /** Not cached, because the current rows change. */
-  entry(id) {
-    return ask(of(this.database, `held/${id}`));
-  }
-
-  async open(item, changes, more) {
-    const opens = changes.hidden;
-    try {
-      const { detail, rows } = opens ? await this.entry(item.id) : { detail: [] };
-      changes.replaceChildren(el("ul", "lines mono", ...detail.map((line) => el("li", "", line))), ...bothSides(rows));
-    } catch (error) {
-      changes.replaceChildren(el("p", "refusal", error.message));
-    }
-    show(changes, opens);
-    mark(more, "aria-expanded", opens);
-    say(more, opens ? "Hide its changes" : "Show its changes");
-  }
-
-  async decide(item, what) {
-    const { detail, rows } = await this.entry(item.id).catch(() => ({ detail: [] }));
-    const rest = detail.length - FIRST;
-    const lines = rest > 0 ? [...detail.slice(0, FIRST), `… and ${count(rest, "line", "lines")} more`] : detail;
-    const replays = what === "replay";
-    const agreed = await sure({
-      title: replays ? `Apply held #${item.id} again?` : `Forget held #${item.id}?`,
-      text: replays ? replayText(item, rows) : "Its changes are gone for good: nothing else keeps them.",
-      lines, yes: replays ? "Replay it" : "Discard it", danger: !replays,
-    });
-    if (!agreed) return;
-    const result = by("held-result");
-    try {
-      const { position, warnings = [] } = await ask(of(this.database, `held/${item.id}/${what}`), { method: "POST", patient: true });
-      const done = replays ? `was applied again, at version ${number(place(position).version)}` : "was discarded";
-      sayOrHide(result, [`#${item.id} ${done}.`, ...warnings.map((warning) => `Warning: ${warning}.`)].join(" "));
-      mark(result, "data-level", warnings.length ? "warn" : "good");
-      this.items = this.items.filter((other) => other.id !== item.id);
-      this.key = "";
-      this.show();
-    } catch (error) {
-      sayOrHide(result, `#${item.id}: ${error.message}. ${error.hint ?? ""}`);
-      mark(result, "data-level", "bad");
-      this.report(error);
-    }
-  }
+function summary(held, groups) {
+  if (!held.length) return "Nothing is held. A write that a copy has to undo, or cannot apply, waits here until you decide.";
+  const causes = groups.length < held.length ? `, in ${count(groups.length, "group")} of writes that build on each other` : "";
+  return `${count(held.length, "write is", "writes are")} held${causes}. Clients do not see ${held.length > 1 ? "them" : "it"}.`;
 }
+
+function draw({ database }) {
+  if (shown !== database.name) reset();
+  shown = database.name;
+  showConflicts(database);
+  say(by("held-title"), `Held writes in ${shown}`);
+  const { value, error } = entries.get(keyOf(database));
+  if (error) say(by("held-summary"), describe(error));
+  if (!value) return;
+  const groups = [...Map.groupBy(value.held, ({ id, group }) => group ?? id).values()];
+  const listed = PAGE + extra("groups");
+  const rows = groups.slice(0, listed).flatMap((group) => rowsOfGroup(shown, group));
+  if (groups.length > listed) rows.push(moreRow("groups", "", `Show more (${number(groups.length - listed)} left)`));
+  list(by("held"), rows, ({ key }) => key, ({ make }) => make(), (item, { className, label }) => {
+    mark(item, "class", className);
+    if (label) say(item.firstChild, label);
+  });
+  say(by("held-summary"), summary(value.held, groups));
+  show(by("bulk"), value.held.length);
+}
+
+function reset() {
+  pages.clear();
+  list(by("held"), [], String);
+  show(by("bulk"), false);
+  showNotes("held-remaining", []);
+  for (const id of ["held-result", "conflicts-result"]) tell(id);
+}
+
+function replayAll(database, isDryRun) {
+  const doing = isDryRun ? "Trying the replay on a temporary copy" : "Replaying";
+  return decide(`${doing}…`, async () => {
+    const onProgress = ({ done, total }) => tell("held-result", "busy", `${doing}: ${number(done)} of ${number(total)}…`);
+    const { replayed, remaining } = await postWithProgress(of(database, "held/replay"), { dry_run: isDryRun }, onProgress);
+    const reasons = remaining.slice(0, PAGE).map(({ id, reason }) => `Write ${id}: ${reason}.`);
+    showNotes("held-remaining", [...reasons, remaining.length > PAGE && `And ${number(remaining.length - PAGE)} more.`]);
+    const done = isDryRun ? `Dry run: ${count(replayed.length, "write")} would be replayed` : `${count(replayed.length, "write was", "writes were")} replayed`;
+    const left = remaining.length ? `, and ${count(remaining.length, "needs", "need")} your decision` : "";
+    return [remaining.length ? "warn" : "good", `${done}${left}.${isDryRun ? " Nothing was changed." : ""}`];
+  });
+}
+
+onClick("dry-run", () => replayAll(shown, true));
+onClick("replay-all", async () => {
+  const database = shown;
+  const text = "Each write that fits the current rows becomes a new commit, in the original order. The others stay held.";
+  if (await confirmed({ title: `Replay the held writes of ${database}?`, text, yes: "Replay them" })) await replayAll(database, false);
+});
+
+export const held = { element: "view-held", title: "Held writes and conflicts", needsCopy: true, scope: "admin", load, draw, enter: () => entries.expire() };

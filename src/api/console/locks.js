@@ -1,21 +1,34 @@
 // Held locks and the prepared transaction, each with a button that ends it.
 
+import { decision, tell } from "./actions.js";
 import { of } from "./api.js";
-import { by, show, showRows } from "./dom.js";
-import { decision } from "./held.js";
-import { span } from "./words.js";
+import { by, say, show, showRows } from "./dom.js";
+import { span } from "./format.js";
 
-const LISTED = 100;
+const MAX_LOCKS = 100;
 
-export function showLocks({ name, locks = [], prepared }) {
-  show(by("locks-card"), locks.length > 0 || Boolean(prepared));
-  const row = (it) => [it.token, it.name, it.owner, span(it.age_ms), it.expires_in_ms === null ? "" : span(it.expires_in_ms)];
-  showRows("locks", locks.slice(0, LISTED).map(row), ([token, lock, owner]) => [
-    decision("End lock", `${owner} loses ${lock}, and its writes are refused from then on.`,
-      "locks-result", of(name, `locks/${encodeURIComponent(lock)}/end?token=${token}`), {}),
-  ]);
-  const waiting = prepared ? [[`${name} ${prepared.id}`, String(prepared.id), prepared.decider, span(prepared.age_ms)]] : [];
-  showRows("prepared", waiting, ([, id, decider]) => ["Commit", "Abort"].map((label) =>
-    decision(label, `If ${decider} answers, its decision counts. Otherwise yours does, for ${name} alone, and the two may disagree.`,
-      "locks-result", of(name, `transactions/${id}/end`), { commit: label === "Commit" })));
+function lockRow(database, { token, name, owner, age_ms, expires_in_ms }) {
+  const end = () => decision({
+    label: "End lock", text: `${owner} loses ${name}, and its writes are refused from then on.`, done: `The lock ${name} has ended.`,
+    result: "locks-result", path: of(database, `locks/${encodeURIComponent(name)}/end?token=${token}`),
+  });
+  return { key: `${database} ${token}`, cells: [name, owner, span(age_ms), expires_in_ms === null ? "" : span(expires_in_ms)], buttons: () => [end()] };
 }
+
+function preparedRow(database, { id, decider, age_ms }) {
+  const end = (label) => decision({
+    label, text: `If ${decider} answers, its decision applies. Otherwise yours does, for ${database} alone, and the two may disagree.`,
+    done: "The transaction has ended.", result: "locks-result", path: of(database, `transactions/${id}/end`), body: { commit: label === "Commit" },
+  });
+  return { key: `${database} ${id}`, cells: [String(id), decider, span(age_ms)], buttons: () => ["Commit", "Abort"].map(end) };
+}
+
+function draw({ database: { name, locks, prepared }, may }) {
+  const allowed = (row) => (may("admin") ? row : { ...row, buttons: null });
+  say(by("locks-title"), `Locks and prepared transactions in ${name}`);
+  show(by("locks-none"), !locks.length && !prepared);
+  showRows("locks", locks.slice(0, MAX_LOCKS).map((lock) => allowed(lockRow(name, lock))));
+  showRows("prepared", prepared ? [allowed(preparedRow(name, prepared))] : []);
+}
+
+export const locks = { element: "view-locks", title: "Locks", needsCopy: true, draw, enter: () => tell("locks-result") };

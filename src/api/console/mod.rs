@@ -1,14 +1,17 @@
 //! The console: a web page for operators, at `/` of `admin_listen`.
 //!
-//! ```text
-//! index.html ── console.css          what it looks like, dark and light
-//!      └─ app.js                     the loop: ask, keep, show, once a second
-//!           ├─ api.js                requests, the token, what was asked and when
-//!           ├─ dom.js                elements whose text is never parsed as markup
-//!           ├─ words.js followers.js states, positions, times in words
-//!           ├─ picture.js chart.js   drawn as SVG
-//!           └─ panels: backup.js cluster.js copies.js databases.js tables.js held.js sides.js query.js queue.js writers.js locks.js mirror.js
-//! ```
+//! | files | subject |
+//! | --- | --- |
+//! | `index.html`, `console.css`, `theme.js` | the markup of all views, and their looks, dark and light |
+//! | `app.js`, `address.js` | the loop that asks and draws; the address of each view |
+//! | `api.js`, `actions.js`, `dom.js`, `format.js` | requests; questions and results; elements; numbers and times |
+//! | `topology.js`, `findings.js`, `states.js` | the nodes and what is wrong, in one form for all presets |
+//! | `overview.js`, `picture.js`, `events.js`, `chart.js` | Overview |
+//! | `nodes.js`, `replication.js` | Nodes |
+//! | `databases.js` | Databases |
+//! | `tables.js`, `rows.js`, `query.js`, `grid.js`, `statements.js`, `locks.js` | Data |
+//! | `held.js`, `sides.js`, `conflicts.js` | Held writes and conflicts |
+//! | `backups.js`, `restore.js` | Backups |
 //!
 //! The files are compiled in and hold no data of the node, so they need no token. The page uses the same routes as
 //! the command line, and those enforce the permissions.
@@ -18,8 +21,8 @@
 //!
 //! # What is left out
 //!
-//! Deciding a restore and promoting: the page says which command does it. Other nodes: a page reaches the
-//! node that it came from, and shows what that one knows.
+//! Restoring, choosing a history and promoting: the page shows the command. The page talks only to the node that it came
+//! from, and links to the consoles of the others.
 
 use hyper::StatusCode;
 use hyper::header::{
@@ -47,27 +50,34 @@ const PAGE: File = ("", HTML, include_bytes!("index.html"));
 const FILES: &[File] = &[
     ("console.css", CSS, include_bytes!("console.css")),
     ("icon.svg", "image/svg+xml", include_bytes!("icon.svg")),
+    ("actions.js", SCRIPT, include_bytes!("actions.js")),
+    ("address.js", SCRIPT, include_bytes!("address.js")),
     ("api.js", SCRIPT, include_bytes!("api.js")),
     ("app.js", SCRIPT, include_bytes!("app.js")),
+    ("backups.js", SCRIPT, include_bytes!("backups.js")),
     ("chart.js", SCRIPT, include_bytes!("chart.js")),
-    ("cluster.js", SCRIPT, include_bytes!("cluster.js")),
-    ("copies.js", SCRIPT, include_bytes!("copies.js")),
+    ("conflicts.js", SCRIPT, include_bytes!("conflicts.js")),
     ("databases.js", SCRIPT, include_bytes!("databases.js")),
     ("dom.js", SCRIPT, include_bytes!("dom.js")),
-    ("followers.js", SCRIPT, include_bytes!("followers.js")),
-    ("headline.js", SCRIPT, include_bytes!("headline.js")),
+    ("events.js", SCRIPT, include_bytes!("events.js")),
+    ("findings.js", SCRIPT, include_bytes!("findings.js")),
+    ("format.js", SCRIPT, include_bytes!("format.js")),
+    ("grid.js", SCRIPT, include_bytes!("grid.js")),
     ("held.js", SCRIPT, include_bytes!("held.js")),
     ("locks.js", SCRIPT, include_bytes!("locks.js")),
-    ("backup.js", SCRIPT, include_bytes!("backup.js")),
-    ("mirror.js", SCRIPT, include_bytes!("mirror.js")),
-    ("queue.js", SCRIPT, include_bytes!("queue.js")),
-    ("writers.js", SCRIPT, include_bytes!("writers.js")),
+    ("nodes.js", SCRIPT, include_bytes!("nodes.js")),
+    ("overview.js", SCRIPT, include_bytes!("overview.js")),
     ("picture.js", SCRIPT, include_bytes!("picture.js")),
     ("query.js", SCRIPT, include_bytes!("query.js")),
+    ("replication.js", SCRIPT, include_bytes!("replication.js")),
+    ("restore.js", SCRIPT, include_bytes!("restore.js")),
+    ("rows.js", SCRIPT, include_bytes!("rows.js")),
     ("sides.js", SCRIPT, include_bytes!("sides.js")),
+    ("statements.js", SCRIPT, include_bytes!("statements.js")),
+    ("states.js", SCRIPT, include_bytes!("states.js")),
     ("tables.js", SCRIPT, include_bytes!("tables.js")),
     ("theme.js", SCRIPT, include_bytes!("theme.js")),
-    ("words.js", SCRIPT, include_bytes!("words.js")),
+    ("topology.js", SCRIPT, include_bytes!("topology.js")),
 ];
 
 /// The page itself, or one of its files; an empty name is the page.

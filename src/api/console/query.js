@@ -1,76 +1,86 @@
-// The SQL box. What may run is decided by the node; here its answers are shown.
+// The SQL box, with its history and the query plan. The node decides what may run.
 
-import { ask, of } from "./api.js";
-import { by, el, say, show } from "./dom.js";
-import { count, number, place, span } from "./words.js";
+import { describe, tell } from "./actions.js";
+import { query } from "./api.js";
+import { button, by, el, enable, isEnabled, list, say, show } from "./dom.js";
+import { count, number, span, versionOf } from "./format.js";
+import { drawGrid } from "./grid.js";
 
-/** Bytes of a blob that are shown. */
-const BYTES = 24;
+const HISTORY_KEY = "syncline-sql";
+const MAX_HISTORY = 30;
+const MAX_KEPT_CHARACTERS = 20_000;
 
-/** A value as text, and what kind it is. */
-function shown(value) {
-  if (value === null) return ["null", "NULL"];
-  if (typeof value === "number") return ["num", String(value)];
-  if (typeof value === "string") return ["", value];
-  if ("integer" in value) return ["num", value.integer];
-  if ("real" in value) return ["num", value.real];
-  if ("text" in value) return ["", `${value.text}… (${number(value.bytes)} bytes)`];
-  const bytes = Uint8Array.from(atob(value.base64), (c) => c.charCodeAt(0));
-  const hex = Array.from(bytes.subarray(0, BYTES), (byte) => byte.toString(16).padStart(2, "0")).join("");
-  const all = value.bytes ?? bytes.length;
-  return ["blob", `x'${hex}${all > BYTES ? "…" : ""}' (${count(all, "byte", "bytes")})`];
+let database;
+
+/** A statement may contain values, so the history does not outlive the tab. */
+const history = () => JSON.parse(sessionStorage.getItem(HISTORY_KEY) ?? "[]");
+
+function remember(sql) {
+  if (sql.length > MAX_KEPT_CHARACTERS) return;
+  sessionStorage.setItem(HISTORY_KEY, JSON.stringify([sql, ...history().filter((other) => other !== sql)].slice(0, MAX_HISTORY)));
+  showHistory();
 }
 
-function cell(value) {
-  const [kind, text] = shown(value);
-  return el("td", kind === "num" ? "n" : kind, text);
-}
-
-function head({ name, type }) {
-  const made = el("th", "", name, ...(type ? [el("span", "type", type)] : []));
-  made.scope = "col";
-  return made;
-}
-
-function showResult({ columns, rows, more, position, took_ms }) {
-  const body = rows.map((row) => el("tr", "", ...row.map(cell)));
-  by("query-result").replaceChildren(
-    el("thead", "", el("tr", "", ...columns.map(head))), el("tbody", "", ...body));
-  show(by("query-box"), columns.length > 0);
-  const rest = more ? "; there are more: raise the limit, or ask for less" : "";
-  const where = position ? `, at version ${number(place(position).version)}` : "";
-  say(by("query-said"), `${count(rows.length, "row", "rows")}${where}, in ${span(took_ms)}${rest}`);
-}
-
-function showRefusal(error) {
-  by("query-error").replaceChildren(
-    ...(error.code ? [el("strong", "", error.code), " "] : []), error.message,
-    ...(error.hint ? [el("p", "hint", error.hint)] : []));
-}
-
-/** Makes the box work; `database` gives the name of the one that is shown. */
-export function queryBox(database, report) {
-  const run = async (event) => {
-    event?.preventDefault();
-    const button = by("run");
-    if (button.disabled) return;
-    button.disabled = true;
-    say(by("query-said"), "running…");
-    show(by("query-error"), false);
-    try {
-      const body = { sql: by("sql").value, rows: Number(by("limit").value) };
-      showResult(await ask(of(database(), "query"), { method: "POST", body, patient: true }));
-    } catch (error) {
-      show(by("query-box"), false);
-      say(by("query-said"), "");
-      showRefusal(error);
-      show(by("query-error"), true);
-      report(error);
-    }
-    button.disabled = false;
+function showHistory() {
+  const recall = (sql) => {
+    by("sql").value = sql;
+    by("sql").focus();
   };
-  by("query-form").addEventListener("submit", run);
-  by("sql").addEventListener("keydown", (event) => {
-    if (event.key === "Enter" && (event.ctrlKey || event.metaKey)) run(event);
-  });
+  show(by("history-card"), history().length);
+  list(by("history"), history(), (sql) => sql, (sql) => el("li", "", button(sql, "plain mono", () => recall(sql))));
 }
+
+function showResult(result) {
+  const { columns, rows, more, position, took_ms } = result;
+  drawGrid(by("query-result"), result);
+  show(by("query-box"), columns.length);
+  const version = position ? ` at version ${number(versionOf(position))}` : "";
+  return `${count(rows.length, "row")}${version}, in ${span(took_ms)}.${more ? " There are more: raise the limit, or narrow the query." : ""}`;
+}
+
+/** Each row of EXPLAIN QUERY PLAN has its id, its parent's id, a cost, and a text. */
+function showPlan({ rows }) {
+  const below = (parent) => el("ul", "", ...rows.filter((row) => row[1] === parent).map(([id, , , text]) => el("li", "", text.text ?? text, below(id))));
+  by("plan").replaceChildren(below(0));
+  show(by("plan"), rows.length);
+  return rows.length ? "SCAN reads a whole table or index, and SEARCH reads only a part of one." : "This statement has no plan.";
+}
+
+function clear() {
+  for (const id of ["query-box", "plan", "query-error"]) show(by(id), false);
+  say(by("query-said"), "");
+}
+
+async function run(prefix, limit, showAnswer) {
+  const [sql, asked] = [by("sql").value.trim(), database];
+  if (!sql || !isEnabled(by("run"))) return;
+  enable(by("run"), false);
+  clear();
+  say(by("query-said"), "Running…");
+  remember(sql);
+  try {
+    const answer = await query(asked, prefix + sql, limit);
+    if (asked === database) say(by("query-said"), showAnswer(answer));
+  } catch (error) {
+    clear();
+    tell("query-error", "bad", `${describe(error)}${error.code ? ` (${error.code})` : ""}`);
+  }
+  enable(by("run"), true);
+}
+
+function draw({ name }) {
+  if (name !== database) clear();
+  database = name;
+  say(by("query-title"), `Read ${name} with SQL`);
+}
+
+by("query-form").onsubmit = (event) => {
+  event.preventDefault();
+  run("", Number(by("limit").value), showResult);
+};
+by("explain").onclick = () => run("EXPLAIN QUERY PLAN ", undefined, showPlan);
+by("sql").onkeydown = (event) => {
+  if (event.key === "Enter" && (event.ctrlKey || event.metaKey)) by("query-form").requestSubmit();
+};
+
+export const sql = { element: "view-sql", title: "SQL", needsCopy: true, scope: "read", draw, enter: showHistory };

@@ -1,7 +1,7 @@
-// Both sides of a conflict: what a held transaction saw and wrote, beside the rows as they are now.
+// Both sides of a held write: what a held transaction saw and wrote, beside the rows as they are now.
 
-import { el, mark } from "./dom.js";
-import { count } from "./words.js";
+import { el, heading, scrolling } from "./dom.js";
+import { count } from "./format.js";
 
 const ROWS_SHOWN = 20;
 const CHARACTERS_SHOWN = 200;
@@ -12,7 +12,7 @@ const same = (a, b) => a.type === b.type && a.value === b.value && a.base64 === 
 /** A typed value as text. Texts are quoted, because "1" is not 1. */
 function literal({ type, value, base64 }) {
   if (type === "null") return "NULL";
-  if (type === "blob") return `blob of ${count(atob(base64).length, "byte", "bytes")}`;
+  if (type === "blob") return `blob of ${count(atob(base64).length, "byte")}`;
   if (type !== "text") return String(value);
   return JSON.stringify(value.slice(0, CHARACTERS_SHOWN)) + (value.length > CHARACTERS_SHOWN ? "…" : "");
 }
@@ -42,10 +42,6 @@ function withFindings(changes) {
   });
 }
 
-function heading(text, scope) {
-  return Object.assign(el("th", "", text), { scope });
-}
-
 function cell({ row, isMarked }, column) {
   if (!row[column]) return el("td", "null", "no column");
   const text = literal(row[column]);
@@ -56,29 +52,23 @@ function cell({ row, isMarked }, column) {
 function comparison({ table, op, old, new: held, current, clashes, isFirst, findings }) {
   const clashing = clashes.flatMap(({ columns }) => columns);
   const sides = [
-    { title: "Its writer saw", row: old, isMarked: () => false },
-    { title: "Held", row: held, isMarked: (column) => differs(old ?? current, held, column) || clashing.includes(column) },
-    { title: "Now", row: current, isMarked: (column) => isFirst && differs(old ?? held, current, column) },
-    ...clashes.map(({ columns, row }) => ({ title: "Other row", row, isMarked: (column) => columns.includes(column) })),
+    { title: "Before the write", row: old, isMarked: () => false },
+    { title: "The held write", row: held, isMarked: (column) => differs(old ?? current, held, column) || clashing.includes(column) },
+    { title: "The row now", row: current, isMarked: (column) => isFirst && differs(old ?? held, current, column) },
+    ...clashes.map(({ columns, row }) => ({ title: "The row in its way", row, isMarked: (column) => columns.includes(column) })),
   ].filter(({ row }) => row);
   const columns = [...new Set(sides.flatMap(({ row }) => Object.keys(row)))];
-  const head = el("tr", "", heading("Column", "col"), ...sides.map(({ title }) => heading(title, "col")));
-  const body = columns.map((column) => el("tr", "", heading(column, "row"), ...sides.map((side) => cell(side, column))));
+  const head = el("tr", "", heading("col", "Column"), ...sides.map(({ title }) => heading("col", title)));
+  const body = columns.map((column) => el("tr", "", heading("row", column), ...sides.map((side) => cell(side, column))));
   const title = `${VERBS[op]} ${table}`;
-  const box = el("div", "scroll", el("table", "grid", el("thead", "", head), el("tbody", "", ...body)));
-  mark(box, "tabindex", 0);
-  mark(box, "role", "region");
-  mark(box, "aria-label", title);
+  const box = scrolling(title, el("table", "grid", el("thead", "", head), el("tbody", "", ...body)));
   return el("div", "sides", el("p", "", el("strong", "", `${title}. `), findings.join(" ")), box);
 }
 
-/** The changes that meet other rows than their writer saw. */
-export const contested = (changes = []) => withFindings(changes).filter(({ findings }) => findings.length);
-
-/** A table for each contested change. */
+/** A table for each change, first for those that meet other rows than their writer saw. */
 export function bothSides(changes) {
-  const all = contested(changes);
+  const all = withFindings(changes).sort((a, b) => Boolean(b.findings.length) - Boolean(a.findings.length));
   const tables = all.slice(0, ROWS_SHOWN).map(comparison);
   const omitted = all.length - tables.length;
-  return omitted ? [...tables, el("p", "hint", `${count(omitted, "more row differs", "more rows differ")}.`)] : tables;
+  return omitted ? [...tables, el("p", "hint", `And ${count(omitted, "more row")}.`)] : tables;
 }

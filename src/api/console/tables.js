@@ -1,46 +1,95 @@
-// The tables with rows and digests, and which of them equal the writer's.
+// The tables of a database with their sizes, how they compare with the writer's, and the check of all rows.
 
-import { by, cells, list, mark, say, show, showGlyph } from "./dom.js";
-import { number, place } from "./words.js";
+import { CHANGED, describe, onClick, perform, tell } from "./actions.js";
+import { addressOf } from "./address.js";
+import { Cached, ask, of, post } from "./api.js";
+import { by, say, show, showNotes, showRows } from "./dom.js";
+import { ago, bytes, count, number, versionOf } from "./format.js";
+
+const MAX_TABLES = 200;
+
+/** Measuring reads every page, so the sizes are those of the moment when the view was opened. */
+const measured = new Cached();
+const keyOf = ({ name, tables }) => JSON.stringify([name, Object.keys(tables)]);
+let shown;
+
+function load({ database, may }) {
+  if (may("read")) return measured.refresh(keyOf(database), Infinity, () => ask(of(database.name, "tables")));
+}
+
+export const sizeOf = (objects) => (objects.some((one) => one.bytes === null) ? "–" : bytes(objects.reduce((sum, one) => sum + one.bytes, 0)));
 
 function compared(name, comparison) {
-  const one = comparison?.tables?.[name];
-  if (!one) return ["", ""];
-  if (one.equal) return ["good", comparison.same_version ? "✓ equal" : "✓ same digest"];
-  if (!comparison.same_version) return ["busy", "moving: the versions differ"];
-  if (!one.there) return ["bad", "✗ the writer has no such table"];
-  if (!one.here) return ["bad", "✗ missing here"];
-  return ["bad", "✗ different"];
+  const table = comparison?.tables?.[name];
+  if (!table) return "";
+  if (table.equal) return { text: "✓ equal", level: "good" };
+  if (!comparison.same_version) return "being written";
+  return { text: !table.there ? "✗ the writer has no such table" : !table.here ? "✗ missing here" : "✗ different", level: "bad" };
 }
 
-function hint(database, comparison) {
-  if (database.role === "writer") return "Each reader computes the same digests from its own rows; its console compares them with these.";
-  if (comparison?.error) return `Not compared: ${comparison.error}`;
-  if (!comparison) return "Comparing with the writer…";
-  const version = number(place(comparison.here).version);
-  if (comparison.equal === true) return `Compared with the writer at version ${version}: every table is equal, and so is the history.`;
-  if (comparison.equal === false) return `Compared with the writer at version ${version}: not equal.`;
-  return `Ongoing writes prevented a comparison at the same version: here ${version}, at the writer ${number(place(comparison.there).version)}. Tables with the same digest are equal.`;
-}
-
-/** Shows them. */
-export function showTables(database, comparison) {
-  const missing = Object.keys(comparison?.tables ?? {}).filter((name) => !(name in database.tables));
-  const names = [...Object.keys(database.tables), ...missing].sort();
-  const reads = database.role === "reader";
-  show(by("tables-writer"), reads);
-  say(by("tables-hint"), hint(database, comparison));
-  list(by("tables"), names, (name) => name, () => cells(["", "n", "digest", ""]), (row, name) => {
-    const table = database.tables[name];
-    const [level, text] = compared(name, comparison);
-    say(row.cells[0], name);
-    say(row.cells[1], table ? number(table.rows) : "–");
-    if (table) {
-      showGlyph(row.cells[2], table.digest);
-      mark(row.cells[2], "title", table.digest);
-    }
-    say(row.cells[3], text);
-    mark(row.cells[3], "class", `tell ${level}`);
-    show(row.cells[3], reads);
+function rowsOf({ database, comparison, may }, objects) {
+  const byTable = Map.groupBy(objects, ({ table }) => table);
+  const names = new Set([...byTable.keys(), ...Object.keys(database.tables), ...Object.keys(comparison?.tables ?? {})]);
+  const search = by("tables-search").value.trim().toLowerCase();
+  return [...names].filter((name) => name.toLowerCase().includes(search)).sort().map((name) => {
+    const parts = byTable.get(name) ?? [];
+    const [own, indexes] = [parts.filter(({ type }) => type !== "index"), parts.filter(({ type }) => type === "index")];
+    const rows = Object.hasOwn(database.tables, name) ? number(database.tables[name].rows) : "–";
+    const title = { text: name, href: may("read") ? addressOf("data", database.name, name) : undefined };
+    return { key: name, cells: [title, own[0]?.type ?? "table", rows, own.length ? sizeOf(own) : "–", indexes.length ? sizeOf(indexes) : "", compared(name, comparison)] };
   });
 }
+
+function comparisonNote(comparison) {
+  if (!comparison) return "";
+  if (comparison.error) return { text: `This copy was not compared with the writer: ${comparison.error}.`, level: "warn" };
+  const version = number(versionOf(comparison.here));
+  if (comparison.equal) return { text: `This copy equals the writer's at version ${version}.`, level: "good" };
+  if (comparison.equal === false) return { text: `This copy differs from the writer's at version ${version}.`, level: "bad" };
+  return "The writer has moved on during the comparison, so only the tables that are not being written are compared.";
+}
+
+function checkNotes({ database, comparison, now }) {
+  const { position, verified, verified_at, writers, digest } = database;
+  const when = verified_at ? `${ago(verified_at, now)}, ` : "";
+  return [
+    // Writers differ in their bookkeeping, so only the digest of their tables can be compared.
+    `This copy is at version ${number(versionOf(position))}, and its rows have the digest \`${(writers?.digest ?? digest).slice(0, 16)}\`. Equal copies have equal digests.`,
+    verified === "0" && !verified_at ? "No check has read all stored rows yet."
+      : `The last check read all stored rows ${when}at version ${number(verified)}, and they matched their digest.`,
+    comparisonNote(comparison),
+  ];
+}
+
+function draw(seen) {
+  const { database } = seen;
+  if (shown?.name !== database.name) tell("verified");
+  shown = database;
+  const { value, error } = measured.get(keyOf(database));
+  const rows = rowsOf(seen, value?.objects ?? []);
+  say(by("tables-title"), `Tables of ${database.name}`);
+  say(by("tables-compared"), database.role === "reader" ? "Compared with the writer" : "");
+  showRows("tables", rows.slice(0, MAX_TABLES));
+  showNotes("tables-notes", [
+    !rows.length && (by("tables-search").value ? "No table has such a name." : "There is no table yet."),
+    rows.length > MAX_TABLES && `And ${count(rows.length - MAX_TABLES, "more table")}. Search for a name to find one.`,
+    value?.objects.some(({ name, bytes: size }) => size === null && Object.hasOwn(database.tables, name)) && "Open a table to measure a size that is missing here.",
+    error && { text: describe(error), level: "bad" },
+    !seen.may("read") && "To see sizes and rows, you need a token with the scope `read`.",
+  ]);
+  showNotes("check-notes", checkNotes(seen));
+  show(by("verify"), seen.may("admin"));
+}
+
+async function verify({ name, mirror }) {
+  const { equal, position, findings } = await post(of(name, "verify"), { mode: "report" });
+  const version = number(versionOf(position));
+  if (equal) return ["good", `Every stored row of ${name} matches the digest of version ${version}.`];
+  const next = mirror ? "" : " `syncline verify --help` explains how to repair or adopt them.";
+  return ["bad", `Rows of ${name} differ at version ${version}: ${findings.join("; ")}.${next}`];
+}
+
+onClick("verify", () => perform("verified", "Reading every stored row…", () => verify(shown)));
+by("tables-search").oninput = () => dispatchEvent(new Event(CHANGED));
+
+export const tables = { element: "view-data", title: "Tables", needsCopy: true, load, draw, enter: () => measured.expire() };

@@ -23,7 +23,8 @@ pub(crate) enum Listener {
     Clients,
     /// `admin_listen`.
     Operators,
-    /// `peer_listen`: of the routes at `listen`, only [`Route::Replicate`], [`Route::Queue`] and [`Route::Channel`].
+    /// `peer_listen`: of the routes at `listen`, only [`Route::Replicate`], [`Route::Queue`], [`Route::Channel`] and
+    /// [`Route::NodeShow`].
     Peers,
 }
 
@@ -126,6 +127,12 @@ pub(crate) enum Route {
     History,
     Compare,
     Query,
+    Tables,
+    SlowStatements,
+    RestorePoints,
+    VerifyBackup,
+    NodeShow,
+    NodeList,
 }
 
 impl Route {
@@ -166,11 +173,11 @@ impl Route {
             LockEnd | TransactionEnd | HeldList | HeldShow | HeldSql | HeldReplay
             | HeldReplayAll | HeldResolve | HeldDiscard | ConflictList | ConflictShow
             | ConflictResolve | Verify | Promote | Resolve | RemoveFollower | History | Compare
-            | Query => ServedBy::OwnCopy,
+            | Query | Tables | SlowStatements | RestorePoints | VerifyBackup => ServedBy::OwnCopy,
             Health | Ready | Version | Greeting | Socket | Queue | Transaction | Metrics
             | Status | Channel | ClusterStatus | ClusterChange | Console | DatabaseList
             | DatabaseShow | DatabaseCreate | DatabaseDrop | DatabaseUndrop | DatabasePurge
-            | DatabaseMove | Dismiss | VerifyCopy => ServedBy::Handler,
+            | DatabaseMove | Dismiss | VerifyCopy | NodeShow | NodeList => ServedBy::Handler,
         }
     }
 }
@@ -304,6 +311,12 @@ pub(crate) const ROUTES: &[RouteSpec] = &[
     row(OPERATORS, Get,     "/v1/databases/{db}/history",             Route::History,      SEE),
     row(OPERATORS, Get,     "/v1/databases/{db}/compare",             Route::Compare,      SEE),
     row(OPERATORS, Post,    "/v1/databases/{db}/query",               Route::Query,        READ),
+    row(OPERATORS, Get,     "/v1/databases/{db}/tables",              Route::Tables,       READ),
+    row(OPERATORS, Get,     "/v1/databases/{db}/statements",          Route::SlowStatements, READ),
+    row(OPERATORS, Get,     "/v1/databases/{db}/restore-points",      Route::RestorePoints, ADMIN),
+    row(OPERATORS, Post,    "/v1/databases/{db}/restore-points/verify", Route::VerifyBackup, ADMIN),
+    row(OPERATORS, Get,     "/v1/nodes",                              Route::NodeList,     WATCH),
+    row(CLIENTS,   Get,     "/v1/node",                               Route::NodeShow,     WATCH),
 ];
 
 /// Every route: its listener, its method (or `UPGRADE`), and its path pattern.
@@ -370,7 +383,10 @@ pub(crate) fn find<'a>(
         row.listeners.contains(&listener)
             || matches!(
                 (listener, row.route),
-                (Listener::Peers, Route::Replicate | Route::Channel | Route::Queue)
+                (
+                    Listener::Peers,
+                    Route::Replicate | Route::Channel | Route::Queue | Route::NodeShow
+                )
             )
     };
     for row in ROUTES.iter().filter(is_served) {

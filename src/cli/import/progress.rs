@@ -37,6 +37,12 @@ impl Observer for ImportProgress {
         note(format_args!("note: {text}"));
     }
 
+    fn survey(&mut self) {
+        if !self.json {
+            note("reading the whole file first, to choose the columns' types");
+        }
+    }
+
     fn begin(&mut self, rows_before: u64) {
         if rows_before > 0 && !self.json {
             let rows = counted(rows_before as usize, "row");

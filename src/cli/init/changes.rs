@@ -63,7 +63,7 @@ impl Changes {
             if path.symlink_metadata().is_ok() {
                 let message = format!("{} exists already", path.display());
                 return Err(Error::invalid(codes::INIT_EXISTS, message).hint(
-                    "choose another folder with --out; --add adds a node, and --renew renews the certificates",
+                    "choose another folder with --out; --add adds a node, and --renew renews the certificates; for containers, settings.env has the backup and all other settings",
                 ));
             }
         }

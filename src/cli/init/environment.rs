@@ -19,6 +19,7 @@ const SETTINGS_HEAD: &str = "\
 
 const CREDENTIALS_HEAD: &str = "\
 # Secret variables for all nodes, such as AWS_ACCESS_KEY_ID, one to a line and without quotes.
+# Only under Docker Compose, put a value that has `$` or `#` in single quotes.
 ";
 
 pub fn create(changes: &mut Changes, arguments: &InitArgs) -> Result<()> {
@@ -27,7 +28,8 @@ pub fn create(changes: &mut Changes, arguments: &InitArgs) -> Result<()> {
         Place::parse(location)?;
         settings += &format!("SYNCLINE__BACKUP__TO={location}\n");
     }
-    let credentials = arguments.backup_credentials.as_deref().map(read_credentials).transpose()?;
+    let read = |file| read_credentials(file, arguments.compose);
+    let credentials = arguments.backup_credentials.as_deref().map(read).transpose()?;
     changes.create_public(SETTINGS, settings);
     changes.create_private(
         CREDENTIALS,
@@ -37,7 +39,7 @@ pub fn create(changes: &mut Changes, arguments: &InitArgs) -> Result<()> {
 }
 
 /// Takes the lines of a shell script too. Kustomize would keep their `export` and their quotes.
-fn read_credentials(file: &Path) -> Result<String> {
+fn read_credentials(file: &Path, is_for_compose: bool) -> Result<String> {
     let refused = |why: String| {
         Error::invalid(codes::ARGUMENT_INVALID, format!("{} cannot be used: {why}", file.display()))
             .hint("write one variable to a line, such as AWS_ACCESS_KEY_ID=…")
@@ -56,7 +58,26 @@ fn read_credentials(file: &Path) -> Result<String> {
             .filter(|(name, _)| is_name(name))
             .ok_or_else(|| refused(format!("line {number} sets no variable")))?;
         let unquoted = |quote| value.strip_prefix(quote)?.strip_suffix(quote);
-        lines += &format!("{name}={}\n", unquoted('"').or(unquoted('\'')).unwrap_or(value));
+        let value = unquoted('"').or(unquoted('\'')).unwrap_or(value);
+        // Compose expands `$` and ends a value at ` #`, except in single quotes.
+        if is_for_compose && value.contains(['$', '#']) {
+            lines += &format!("{name}='{}'\n", value.replace('\'', "\\'"));
+        } else {
+            lines += &format!("{name}={value}\n");
+        }
     }
     Ok(lines)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_secret_reaches_the_container_as_it_was_given() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "export A='du$mmy #x'\nB=\"plain\"\n").unwrap();
+        assert_eq!(read_credentials(file.path(), true).unwrap(), "A='du$mmy #x'\nB=plain\n");
+        assert_eq!(read_credentials(file.path(), false).unwrap(), "A=du$mmy #x\nB=plain\n");
+    }
 }

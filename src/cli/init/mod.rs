@@ -21,7 +21,8 @@ use super::exit::{Exit, Failure, Outcome};
 use super::new_path;
 use super::token;
 use crate::api::{Entry, Grants, hash_of};
-use crate::error::Result;
+use crate::codes;
+use crate::error::{Error, Result};
 use crate::net::cluster_folder::{
     ADMIN_TOKEN, CA_CERTIFICATE, CA_KEY, CONFIG, ClusterFolder, LOOPBACK_HOSTS, NODE_CERTIFICATE,
     NODE_KEY, NODE_LIST, NODE_TOKEN, NodeList, NodeName, TOKENS, node_file, unusable,
@@ -129,6 +130,11 @@ fn add(arguments: &InitArgs, validity: Validity) -> Result<Report> {
             insert_below(&folder, kubernetes::FILE, kubernetes::NODES_LINE, &pod_files(&nodes))?;
         let [before, after] = [listed.len(), list.nodes.len()].map(kubernetes::replicas_line);
         let has_only_pods = kubernetes::has_only_pods(&list);
+        if !has_only_pods && folder.path.join(kubernetes::WORKLOAD).exists() {
+            let message = "the nodes of this folder are the numbered pods of its StatefulSet";
+            return Err(Error::invalid(codes::INIT_NODES, message)
+                .hint("leave --node out to add the next pod"));
+        }
         changes.replace(
             kubernetes::FILE,
             if has_only_pods { text.replacen(&before, &after, 1) } else { text },

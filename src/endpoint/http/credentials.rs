@@ -36,6 +36,7 @@ impl Credentials {
         let folder = folder.filter(|folder| urls.iter().all(|url| folder.list.covers(url)));
         if let Some(folder) = &folder
             && login.token.is_none()
+            && !folder.list.nodes.is_empty()
         {
             token_file = Some(SecretFile::at(folder.path.join(ADMIN_TOKEN)));
             login.token = Some(folder.read(ADMIN_TOKEN)?.trim().to_owned());

@@ -6,6 +6,7 @@
 //! | `outside_change` | makes backups take a snapshot after `verify --adopt` or `--repair` |
 //! | `thread` | runs a configured backup |
 //! | `status` | what each backup has reported, and how old it is |
+//! | `inspect` | lists and checks the configured backup for the console |
 //! | `shutdown` | completes the backup before the database closes |
 //! | `record` | whether a placed copy may close, and what is remembered of its backup then |
 //! | `recover` | starts a database from its backup if no copy exists |
@@ -13,6 +14,7 @@
 //! | `other_writers` | finds a backup's running writer; closes a former leader's branch |
 //! | `revert` | commits the difference of a restore |
 
+mod inspect;
 mod other_writers;
 mod outside_change;
 pub(super) mod plan;

@@ -190,6 +190,11 @@ impl Cluster {
         self.0.manager.voters()
     }
 
+    /// The voters and the learners.
+    pub(crate) fn nodes(&self) -> Vec<Contact> {
+        self.0.manager.nodes()
+    }
+
     /// Waits until the voters differ from `known`.
     pub(crate) async fn next_voters(&self, known: &[Contact]) -> Vec<Contact> {
         self.0.manager.next_voters(known).await

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::Database;
 use super::verdict::Grade;
-use crate::change::{Timestamp, Version};
+use crate::change::{Epoch, Position, Timestamp, Version};
 use crate::engine::options::Role;
 use crate::engine::read::slots::OpenTransactions;
 use crate::engine::state::commit_times::Times;
@@ -37,6 +37,10 @@ pub struct MetricsSnapshot {
     pub groups: u64,
     /// How long their commits took.
     pub times: Times,
+    /// How long the statements that only read took.
+    pub reads: Times,
+    /// The epoch of this copy's last commit.
+    pub epoch: Epoch,
     /// What HEAL did by then, by rung.
     pub healed: [u64; 4],
     /// Digest mismatches found by then.
@@ -85,7 +89,7 @@ impl Database {
     /// Reads the counters. Never waits for storage.
     pub fn metrics_snapshot(&self) -> MetricsSnapshot {
         let shared = self.shared();
-        let version = self.position().version;
+        let Position { version, epoch, .. } = self.position();
         let (groups, times) = shared.counters.commits.read();
         let verdict = self.verdict();
         MetricsSnapshot {
@@ -101,6 +105,8 @@ impl Database {
             stale: self.stale(),
             groups,
             times,
+            reads: shared.counters.reads.read(),
+            epoch,
             healed: [0, 1, 2, 3].map(|rung| shared.counters.healed[rung].load(Relaxed)),
             mismatches: shared.counters.mismatches.load(Relaxed),
         }

@@ -16,7 +16,7 @@ pub(crate) struct ShownHazard {
     kind: &'static str,
     pub(super) reason: String,
     /// The entry's values may reach a row that its writer did not see.
-    #[serde(skip)]
+    #[serde(rename = "needs_force")]
     pub(super) needs_review: bool,
 }
 

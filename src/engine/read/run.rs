@@ -152,14 +152,20 @@ impl ReadRun<'_> {
             self.shared.options.limits.statement_time(self.stream.time_limit()).min(self.max_time);
         let (began, time) = (Instant::now(), Some(limit));
         let (client, deadline) = (&mut self.reader.client, &self.reader.deadline);
-        match &mut self.row_stream {
+        let ran = match &mut self.row_stream {
             None => client.run(statement, Budget { began, time, room: &mut self.room }, deadline),
             Some(row_stream) => client.run_each(statement, (began, time), deadline, &mut |row| {
                 // The sink refuses a row that is too large, which the hasher would copy.
                 deadline.set(Some(row_stream.row(index, row, limit)?));
                 hasher.as_mut().map_or(Ok(()), |hasher| hasher.row(row))
             }),
+        };
+        // A brief attempt that has failed usually runs again on a read thread.
+        if ran.is_ok() || self.max_time == Duration::MAX {
+            let took = ran.as_ref().map_or_else(|_| began.elapsed(), |result| result.duration);
+            self.shared.count_statement(&statement.sql, true, took, ran.is_err());
         }
+        ran
     }
 
     /// Keeps a read in its transaction's journal, so that the writer can check it before the first write.

@@ -71,6 +71,11 @@ impl Database {
         })
     }
 
+    /// The address will get this node's token, so only a caller with a node's authority may name it.
+    pub(crate) fn set_reader_address(&self, node: &str, address: String) {
+        lock(&self.shared().readers).set_address(node, address);
+    }
+
     /// A reader that was on this history stays on it, so only a new one is checked, or one that is ahead. What a reader
     /// has undone is evidence too: it may have followed the restore already.
     fn check_report(&self, node: &str, report: &Report) -> Vec<TaskResult<()>> {

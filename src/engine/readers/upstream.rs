@@ -13,7 +13,7 @@ use crate::error::Result;
 use crate::store::disk::Disk;
 use crate::store::sqlite::{Files, SqliteSource};
 use crate::store::{ServerPlace, Source};
-use crate::transport::readers::{Waker, news_stream, wake_stream};
+use crate::transport::readers::{Waker, news_stream, wake_stream_from};
 
 struct FileUpstream {
     disk: Arc<dyn Disk>,
@@ -82,7 +82,8 @@ pub(crate) fn listen(shared: &Arc<Shared>, thread: &mut FollowerThread) {
         node: shared.options.node.clone(),
         peers: shared.options.peers.clone(),
     };
-    match wake_stream(waker, move |_| wake(), move || reporting.report()) {
+    let address = Some(shared.options.advertise.clone());
+    match wake_stream_from(address, waker, move |_| wake(), move || reporting.report()) {
         Ok(stream) => thread.listeners.push(Box::new(stream)),
         Err(error) => {
             tracing::warn!(%error, "cannot get notifications from the writer; still polling")

@@ -65,6 +65,19 @@ pub(crate) struct BackupView {
     pub is_finishing: bool,
     /// The backup's writer that was running when this node wanted to restore it.
     pub running_writer: Option<String>,
+    /// The last check of the backup that an operator has run at this node.
+    pub last_verification: Option<BackupCheck>,
+}
+
+/// What replaying a whole backup has shown.
+#[derive(Clone, serde::Serialize)]
+pub(crate) struct BackupCheck {
+    pub at: String,
+    pub snapshots: u64,
+    pub commits: u64,
+    /// The newest version that was built and recounted.
+    pub version: Option<u64>,
+    pub problems: Vec<String>,
 }
 
 impl BackupView {

@@ -1,4 +1,4 @@
-//! A histogram of commit times. The difference of two readings is the histogram of the time between them.
+//! Histograms of the times of commits and reads. The difference of two readings is the histogram of the time between them.
 //!
 //! ```text
 //! bucket  0    1    2    3    4    5    6    7    8  …     two to each doubling
@@ -13,33 +13,47 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-/// Times of commits are counted in so many buckets: the last begins at about 12 s.
+/// Times are counted in so many buckets: the last begins at about 12 s.
 const BUCKETS: usize = 42;
 /// The first bucket ends above 2^FIRST µs.
 const FIRST: u32 = 3;
 
+/// Counts events by their duration, from any thread.
 #[derive(Debug)]
-pub(crate) struct CommitTimes {
-    groups: AtomicU64,
-    took: [AtomicU64; BUCKETS],
+pub(crate) struct TimeHistogram([AtomicU64; BUCKETS]);
+
+impl Default for TimeHistogram {
+    fn default() -> Self {
+        TimeHistogram(std::array::from_fn(|_| AtomicU64::new(0)))
+    }
 }
 
-impl Default for CommitTimes {
-    fn default() -> Self {
-        CommitTimes { groups: AtomicU64::new(0), took: std::array::from_fn(|_| AtomicU64::new(0)) }
+impl TimeHistogram {
+    pub fn read(&self) -> Times {
+        Times(std::array::from_fn(|i| self.0[i].load(Relaxed)))
     }
+
+    pub fn add(&self, events: u64, took: Duration) {
+        self.0[bucket(took)].fetch_add(events, Relaxed);
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct CommitTimes {
+    groups: AtomicU64,
+    took: TimeHistogram,
 }
 
 impl CommitTimes {
     /// The groups so far, and the times of their commits.
     pub fn read(&self) -> (u64, Times) {
-        (self.groups.load(Relaxed), Times(std::array::from_fn(|i| self.took[i].load(Relaxed))))
+        (self.groups.load(Relaxed), self.took.read())
     }
 
     /// A group of `commits` was made durable together.
     pub fn group(&self, commits: usize, took: Duration) {
         self.groups.fetch_add(1, Relaxed);
-        self.took[bucket(took)].fetch_add(commits as u64, Relaxed);
+        self.took.add(commits as u64, took);
     }
 }
 
@@ -56,7 +70,7 @@ fn begins(bucket: usize) -> Duration {
     Duration::from_micros(if bucket.is_multiple_of(2) { doubling } else { doubling / 2 * 3 })
 }
 
-/// How many commits took how long.
+/// How many commits or reads took how long.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Times([u64; BUCKETS]);
 

@@ -15,7 +15,7 @@
 //! | `coordination` | who waits for locks, and for a spanning transaction |
 //! | `contention` | which concurrent transactions often conflict |
 //! | `task` | work for another thread |
-//! | `meters`, `commit_times` | what is counted for metrics and for the console |
+//! | `meters`, `commit_times`, `slow_statements` | what is counted for metrics and for the console |
 
 pub(super) mod addresses;
 pub(super) mod backup_view;
@@ -38,6 +38,7 @@ pub(super) mod queue_view;
 mod refusals;
 pub(super) mod registry;
 pub(super) mod serving;
+pub(super) mod slow_statements;
 pub(super) mod tail;
 pub(super) mod task;
 pub(super) mod write_failures;
@@ -60,7 +61,7 @@ use crate::store::Standing;
 use crate::transport::readers::{Report, report_signature};
 use addresses::AddressBook;
 use backup_view::BackupView;
-use commit_times::CommitTimes;
+use commit_times::{CommitTimes, TimeHistogram};
 use freshness::Freshness;
 use health::{Health, State};
 use membership::{MemberState, Membership};
@@ -69,6 +70,7 @@ pub(crate) use mutex::lock;
 use queue_view::QueueView;
 use registry::{ReaderStatus, Registry};
 use serving::Serving;
+use slow_statements::SlowStatements;
 use write_failures::WriteFailures;
 use write_rules::WriteRules;
 
@@ -155,6 +157,8 @@ pub(crate) struct Counters {
     /// Bytes of the write-ahead log that wait for a checkpoint.
     pub wal_bytes: AtomicU64,
     pub commits: CommitTimes,
+    pub reads: TimeHistogram,
+    pub slow_statements: SlowStatements,
     /// How many interactive transactions are open at the writer, and when the oldest began.
     pub writing: Mutex<Option<(usize, Instant)>>,
 }
@@ -444,6 +448,14 @@ impl Shared {
                 self.options.writer.clone().or_else(|| lock(&self.source.writer_url).clone())
             }
         }
+    }
+
+    /// Counts one run of a client's statement.
+    pub fn count_statement(&self, sql: &str, is_read: bool, took: Duration, has_failed: bool) {
+        if is_read {
+            self.counters.reads.add(1, took);
+        }
+        self.counters.slow_statements.record(sql, took, has_failed, || self.now());
     }
 
     /// The signed report for the writer.

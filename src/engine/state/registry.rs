@@ -39,6 +39,8 @@ pub(crate) struct Registry {
     readers: BTreeMap<String, ReaderStatus>,
     /// What each reader's last report has shown.
     capabilities: BTreeMap<String, Capabilities>,
+    /// Where each reader says that it can be reached.
+    addresses: BTreeMap<String, String>,
     listens_since: Option<Instant>,
     /// The oldest version in the writer's log, as far as this process knows.
     log_start: Version,
@@ -77,6 +79,20 @@ impl Registry {
         if self.knows(node) && self.capabilities.get(node) != Some(&capabilities) {
             self.capabilities.insert(node.to_owned(), capabilities);
         }
+    }
+
+    pub fn set_address(&mut self, node: &str, address: String) {
+        self.addresses.retain(|known, _| self.readers.contains_key(known));
+        if self.knows(node) {
+            self.addresses.insert(node.to_owned(), address);
+        }
+    }
+
+    /// By node. Readers up to version 0.4.0 name none.
+    pub fn addresses(&self) -> BTreeMap<String, String> {
+        let mut addresses = self.addresses.clone();
+        addresses.retain(|node, _| self.knows(node));
+        addresses
     }
 
     /// Whether all copies that have reported support the capability, and all `listed` ones have reported.

@@ -481,7 +481,8 @@ impl<'a> Runner<'a> {
             _ => limits.statement_time(self.stream.time_limit()),
         };
         let time = Some(time.min(self.time_limit));
-        let budget = Budget { began: Instant::now(), time, room: &mut self.room };
+        let began = Instant::now();
+        let budget = Budget { began, time, room: &mut self.room };
         // Between statements the log's own rows are inserted.
         let db = self.leader.store().db();
         db.set_last_insert_rowid(self.stream.last_insert_rowid);
@@ -498,6 +499,11 @@ impl<'a> Runner<'a> {
             None => run(self.leader.store()),
             Some(max_size) => self.leader.store().run_within_size(&statement.sql, max_size, run),
         };
+        if self.kind == CommitKind::Client {
+            let took = ran.as_ref().map_or_else(|_| began.elapsed(), |result| result.duration);
+            let is_read = *kind == StatementKind::Query;
+            self.leader.shared().count_statement(&statement.sql, is_read, took, ran.is_err());
+        }
         if is_legacy_alter {
             db.set_legacy_alter_table(false).map_err(StatementFailure::Unit)?;
         }

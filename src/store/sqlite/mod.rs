@@ -91,7 +91,7 @@ pub(crate) use client::functions::LostCounters;
 pub(crate) use client::pragmas::PragmaRule;
 pub(crate) use client::quota::ResultQuota;
 pub(crate) use client::reader::ReadConnection;
-pub(crate) use client::{Budget, Deadline, Prepared, StatementRunner, text};
+pub(crate) use client::{Budget, Deadline, Prepared, StatementRunner, outline, text};
 pub(crate) use codes::lost_counter;
 pub(crate) use connection::{in_memory, open_for_others, set_temporary_directory};
 pub(crate) use expression::Evaluator;

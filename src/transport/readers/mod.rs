@@ -11,4 +11,5 @@ pub(crate) mod report_signature;
 mod wake;
 
 pub use news::{NewsStream, news_stream};
+pub(crate) use wake::wake_stream_from;
 pub use wake::{Report, Signature, WakeStream, Waker, wake_stream};

@@ -84,8 +84,18 @@ pub fn wake_stream(
     wake: impl Fn(Option<Position>) + Send + 'static,
     report: impl Fn() -> Report + Send + 'static,
 ) -> io::Result<WakeStream> {
+    wake_stream_from(None, waker, wake, report)
+}
+
+/// Like [`wake_stream`], and each report names the reader's own `address`.
+pub(crate) fn wake_stream_from(
+    address: Option<String>,
+    waker: Waker,
+    wake: impl Fn(Option<Position>) + Send + 'static,
+    report: impl Fn() -> Report + Send + 'static,
+) -> io::Result<WakeStream> {
     let listening = ConnectionThread::spawn("wake", waker.clone().listen(wake))?;
-    let reporting = ConnectionThread::spawn("report", waker.report(report))?;
+    let reporting = ConnectionThread::spawn("report", waker.report(address, report))?;
     Ok(WakeStream { _threads: [listening, reporting] })
 }
 
@@ -133,13 +143,16 @@ impl Waker {
         Err(io::ErrorKind::UnexpectedEof.into())
     }
 
-    async fn report(self, report: impl Fn() -> Report) {
+    async fn report(self, address: Option<String>, report: impl Fn() -> Report) {
         let client = HttpClient::new(self.peers.clone());
         loop {
             let Report { position, undone, signature, proof, on_disk } = report();
             let mut body =
                 serde_json::json!({ "node": self.node, "position": position.to_string() });
             body["capabilities"] = serde_json::json!(Capabilities::OWN);
+            if let Some(address) = &address {
+                body["address"] = address.as_str().into();
+            }
             if on_disk {
                 body["on_disk"] = true.into();
             }

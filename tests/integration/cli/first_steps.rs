@@ -64,6 +64,14 @@ fn the_folder_of_init_leads_to_a_running_node_and_an_unformed_cluster_says_so() 
     operator.serve("syncline serve -c prod/b");
     operator.waits_for("SYNCLINE_DIR=prod syncline health", "ok");
     operator.waits_for("cd prod && syncline status; true", "node b");
+    assert!(operator.run("cd prod && syncline health").1.contains("does not answer, so this is"));
+    let moved = format!("SYNCLINE__NODE__LISTEN={}", ports.address(0));
+    assert_ne!(operator.run(&format!("cd prod && {moved} syncline health")).0, 0);
+    assert_ne!(operator.run("cd prod/a && syncline health").0, 0);
+    assert!(operator.run("cd prod/b && syncline status").1.contains("node b"));
+    let alone =
+        "cp -r prod/b copy && cd copy && SYNCLINE_TOKEN=$(cat ../prod/admin.token) syncline status";
+    assert!(operator.run(alone).1.contains("node b"));
     let port = ports.address(1).port();
     for sql in ["SELECT 1", "CREATE TABLE t (a)"] {
         let (_, text) =

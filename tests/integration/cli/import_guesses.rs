@@ -59,6 +59,15 @@ fn a_point_beside_decimal_commas_is_not_guessed() {
     to.sql("CREATE TABLE old (price, quantity REAL, weight)");
     let text = to.imported("old", "--csv", german);
     assert!(text.contains("quantity: a point was read as the decimal separator"), "{text}");
+
+    // A table that exists needs no survey, so the evidence comes after the sample.
+    let padding = format!("{};1;1\n", "x".repeat(1 << 20)).repeat(9);
+    let text = to.imported(
+        "old",
+        "--csv",
+        format!("price;quantity;weight\n1;2.500;1\n{padding}1,5 €;1;1\n"),
+    );
+    assert!(text.contains("quantity: a point was read as the decimal separator"), "{text}");
 }
 
 #[test]
@@ -88,6 +97,8 @@ fn csv_refuses_json_sql_and_endless_records_with_the_cause() {
         assert!(code != 0 && text.contains(cause), "{content:.40}: {text}");
     }
     to.imported("documents", "--delimiter tab --no-header --csv", "{\"id\":1}\n");
+    to.imported("first_field", "--no-header --csv", "{\"a\":1}\t5\n");
+    to.imported("periods", "--csv", "Begin;End\n1;2\n");
     to.imported("brackets", "--csv", "[id],[name]\n1,a\n");
 }
 
@@ -159,4 +170,18 @@ fn json_resumes_after_a_refused_row_and_a_missing_key_gets_its_default() {
         to.sql("SELECT state, count(*) AS n FROM t GROUP BY 1"),
         "{\"state\":\"7\",\"n\":250}\n{\"state\":\"new\",\"n\":250}\n"
     );
+}
+
+#[test]
+fn json_invents_no_key_and_names_the_refused_object_of_a_long_line() {
+    let to = Importer::new();
+    let options = "--primary-key id --jsonl";
+    let (code, text) = to.import("a", options, "{\"id\":1}\n{\"v\":2}\n{\"id\":5}\n");
+    assert!(code == 1 && text.contains("line 2: the column id is the primary key"), "{text}");
+    let (code, text) = to.import("b", options, r#"[{"id":1},{"id":2},{"id":1},{"id":4}]"#);
+    assert!(code == 1 && text.contains("object 3: UNIQUE"), "{text}");
+
+    to.sql("CREATE TABLE c (id INTEGER PRIMARY KEY, v)");
+    to.imported("c", "--jsonl", "{\"v\":7}\n{\"v\":8}\n");
+    assert_eq!(to.sql("SELECT id FROM c WHERE v = 8"), "{\"id\":2}\n");
 }

@@ -10,23 +10,13 @@ use syncline::engine::{Database, DatabaseOptions};
 
 use crate::support::http::{Answer, Running, SOON, ServedWriter, send};
 
-const FILES: [&str; 15] = [
-    "console.css",
-    "icon.svg",
-    "api.js",
-    "app.js",
-    "chart.js",
-    "copies.js",
-    "databases.js",
-    "dom.js",
-    "held.js",
-    "picture.js",
-    "query.js",
-    "sides.js",
-    "tables.js",
-    "theme.js",
-    "words.js",
-];
+/// Every file of the console's folder but the page itself.
+fn files() -> Vec<String> {
+    let folder =
+        std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src/api/console")).unwrap();
+    let names = folder.map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    names.filter(|name| name != "mod.rs" && name != "index.html").collect()
+}
 
 async fn get(address: &str, path: &str, headers: &str) -> Answer {
     send(address, &format!("GET {path} HTTP/1.1\nhost: localhost\n{headers}"), b"").await
@@ -60,7 +50,9 @@ async fn position(node: &ServedWriter) -> Json {
 #[tokio::test]
 async fn every_file_comes_with_its_policy_and_is_asked_for_once() {
     let node = Running::start(|advertise| Server::new("a", advertise)).await;
-    for path in ["/".to_owned()].into_iter().chain(FILES.map(|name| format!("/console/{name}"))) {
+    for path in
+        ["/".to_owned()].into_iter().chain(files().iter().map(|name| format!("/console/{name}")))
+    {
         let answer = get(&node.admin, &path, "").await;
         assert_eq!(answer.status, 200, "{path}");
         let policy = answer.header("content-security-policy").expect("a policy");
@@ -88,7 +80,7 @@ async fn the_page_loads_nothing_from_elsewhere_and_runs_nothing_of_its_own_text(
     }
     assert!(!page.text().contains("onclick=") && !page.text().contains("style="));
     assert!(page.text().split("<script").skip(1).all(|tag| tag.contains("></script>")));
-    for name in FILES.iter().filter(|name| name.ends_with(".js")) {
+    for name in files().iter().filter(|name| name.ends_with(".js")) {
         let script = get(&node.admin, &format!("/console/{name}"), "").await;
         for never in ["innerHTML", "outerHTML", "insertAdjacentHTML", "document.write", "eval("] {
             assert!(!script.text().contains(never), "{name} uses {never}");
@@ -391,4 +383,46 @@ async fn a_reader_refuses_writes_in_the_box_and_does_not_forward_them() {
         assert_ne!(answer.code(), "NOT_WRITER", "it is not for the writer either");
     }
     assert_eq!(position(&pair.writer).await, before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sizes_are_those_of_the_pages_and_name_nothing_of_ours() {
+    let node = ServedWriter::start().await;
+    run(&node, "CREATE TABLE dbstat_like (id INTEGER PRIMARY KEY, v BLOB)").await;
+    run(&node, "CREATE INDEX by_length ON dbstat_like (length(v))").await;
+    run(&node, "CREATE VIEW seen AS SELECT 1").await;
+    run(&node, "INSERT INTO dbstat_like (v) VALUES (randomblob(1000000))").await;
+    let objects = async |query: &str| {
+        let path = format!("/v1/databases/main/tables{query}");
+        get(&node.running.admin, &path, "").await.json()["objects"].as_array().unwrap().clone()
+    };
+
+    let all = objects("").await;
+    assert!(all.iter().all(|it| !it["name"].as_str().unwrap().contains("syncline")), "{all:?}");
+    assert!(all.contains(&json!({"name": "seen", "type": "view", "table": "seen", "bytes": null})));
+    let [index, table] = &objects("?table=dbstat_like").await[..] else { panic!("{all:?}") };
+    assert_eq!(
+        *index,
+        json!({"name": "by_length", "type": "index", "table": "dbstat_like", "bytes": 4096})
+    );
+    assert!((1_000_000..1_020_000).contains(&table["bytes"].as_u64().unwrap()), "{table}");
+    assert_eq!(objects("?table=_syncline_log").await, [] as [Json; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_reads_and_writes_are_listed_without_their_values() {
+    let node = ServedWriter::start().await;
+    let many = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 77000)";
+    run(&node, "CREATE TABLE slow (v)").await;
+    run(&node, &format!("{many} INSERT INTO slow SELECT max(i) || 'secret' FROM n /* secret */"))
+        .await;
+    run(&node, &format!(r#"{many} SELECT max(i), "v" FROM n, slow WHERE v <> "secret""#)).await;
+
+    let answer = get(&node.running.admin, "/v1/databases/main/statements", "").await.json();
+    let listed = answer["statements"].as_array().unwrap().iter();
+    let texts: Vec<_> = listed.map(|it| it["sql"].as_str().unwrap()).collect();
+    for end in ["INSERT INTO slow SELECT max(i) || ? FROM n", r#""v" FROM n, slow WHERE v <> ?"#] {
+        assert!(texts.iter().any(|text| text.ends_with(end)), "{texts:?}");
+    }
+    assert!(texts.iter().all(|text| !text.contains("secret") && !text.contains("77")), "{texts:?}");
 }

@@ -19,6 +19,7 @@ mod catalogue_filter;
 pub(super) mod chance;
 pub(super) mod functions;
 pub(super) mod like;
+pub(crate) mod outline;
 pub(super) mod pragmas;
 pub(super) mod quota;
 pub(super) mod reader;

@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Instant;
 
 use rusqlite::Connection;
 use rusqlite::functions::FunctionFlags;
@@ -12,6 +13,7 @@ use super::functions::Context;
 use super::{Deadline, Row, StatementRunner};
 use crate::background::StopSignal;
 use crate::change::{DatabaseDigest, Object, Position, RequestId, Timestamp, Value, ValueRef};
+use crate::codes;
 use crate::error::{Error, Result};
 use crate::store::Standing;
 use crate::store::disk::Disk;
@@ -133,6 +135,22 @@ impl ReadConnection {
 
     fn pragma(&self, name: &str) -> Result<u64> {
         Ok(self.db.query_i64(&format!("PRAGMA main.{name}"), &[])?.unwrap_or(0) as u64)
+    }
+
+    /// The bytes of a table's or an index's pages. None if they cannot all be read before `deadline`.
+    pub fn stored_bytes(&self, name: &str, deadline: Instant) -> Result<Option<u64>> {
+        if Instant::now() >= deadline {
+            return Ok(None);
+        }
+        // With one row for each page, the statement can be interrupted.
+        let sql = "SELECT sum(pgsize) FROM temp.dbstat('main') WHERE name = ?1";
+        self.deadline.set(Some(deadline));
+        let bytes = self.db.query_i64(sql, &[ValueRef::Text(name)]);
+        self.deadline.set(None);
+        match bytes {
+            Err(error) if error.code() == codes::STATEMENT_TIMEOUT => Ok(None),
+            bytes => Ok(bytes?.map(|bytes| bytes as u64)),
+        }
     }
 
     /// The bytes of the file, and of its free pages.

@@ -1,0 +1,63 @@
+// What an operator starts: the question before it, and the message after it.
+
+import { post } from "./api.js";
+import { button, by, el, enable, isEnabled, mark, prose, say, show } from "./dom.js";
+import { sentence } from "./format.js";
+
+/** Fired at `window` after an action, so that the loop asks the node at once. */
+export const CHANGED = "syncline-changed";
+
+/** Asks in a dialog. Returns true for yes. */
+export function confirmed({ title, text, lines = [], yes, danger }) {
+  const dialog = by("ask");
+  say(by("ask-title"), title);
+  say(by("ask-text"), text);
+  by("ask-lines").replaceChildren(...lines.map((line) => el("li", "", line)));
+  say(by("ask-yes"), yes);
+  by("ask-yes").className = danger ? "danger" : "";
+  dialog.returnValue = "";
+  dialog.showModal();
+  by("ask-no").focus();
+  return new Promise((answer) => {
+    by("ask-yes").onclick = () => dialog.close("yes");
+    by("ask-no").onclick = () => dialog.close("");
+    dialog.onclose = () => answer(dialog.returnValue === "yes");
+  });
+}
+
+/** Shows a message in the element `id`, or hides the element if there is none. */
+export function tell(id, level = "", text = "") {
+  by(id).replaceChildren(...prose(text));
+  mark(by(id), "data-level", level);
+  show(by(id), text);
+}
+
+export const describe = (error) => [error.message, error.hint].filter(Boolean).map(sentence).join(" ");
+
+/** Shows `doing` in the element `id` while `work` runs, and then the `[level, text]` that it returns, or its error. */
+export async function perform(id, doing, work) {
+  tell(id, "busy", doing);
+  try {
+    tell(id, ...(await work()));
+  } catch (error) {
+    tell(id, "bad", describe(error));
+  }
+  dispatchEvent(new Event(CHANGED));
+}
+
+/** Makes the button `id` run `work`, one run at a time. */
+export function onClick(id, work) {
+  by(id).onclick = async () => {
+    if (!isEnabled(by(id))) return;
+    enable(by(id), false);
+    await work().finally(() => enable(by(id), true));
+  };
+}
+
+/** A button that posts `body` to `path` once the operator has confirmed `text`, and then shows `done` in `result`. */
+export function decision({ label, text, result, path, body, done }) {
+  return button(label, "quiet", async () => {
+    if (!(await confirmed({ title: `${label}?`, text, yes: label, danger: true }))) return;
+    await perform(result, "Waiting for the node…", () => post(path, body).then(() => ["good", done]));
+  });
+}

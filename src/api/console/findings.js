@@ -1,0 +1,128 @@
+// Everything that is wrong, each with its next step and the view that resolves it. The verdict is the worst of them.
+//
+// The page never shows better news than the node: every finding of the node and of its cluster is here. The page adds
+// what the node only displays, such as a silent reader or an open conflict.
+
+import { count, sentence } from "./format.js";
+import { GRADES, TITLES, stateOf } from "./states.js";
+import { nodesIn } from "./topology.js";
+
+const ORDER = ["bad", "warn", "busy"];
+
+/** Where the console has a button, the next step names that button, and not the node's command. */
+const OWN_STEPS = {
+  held: "Review the held writes, and replay or discard them.",
+  prepared: "Bring the deciding database back, or end the transaction.",
+};
+
+/** A cluster's problems have no code, so their text decides. */
+function viewOf(code, text = "") {
+  if (["held", "fenced"].includes(code) || /\bheld\b/.test(text)) return "held";
+  if (code === "prepared" || /wait for the decision/.test(text)) return "data/locks";
+  if (/backup|^restor(ing|e-|ed-)/.test(code) || /\bbackup\b/.test(text)) return "backups";
+  if (["source-damaged", "source-differs", "orphans"].includes(code)) return "data";
+  return ["dropped-kept", "few-copies"].includes(code) ? "databases" : "nodes";
+}
+
+/** Fills in the placeholders of a command. A database's name may begin like an option. */
+function filled(step, database) {
+  const option = `--database${database?.startsWith("-") ? "=" : " "}${database}`;
+  return step.replace(/(`syncline [^`]*?) URL\b/g, (_, command) => `${command} ${location.origin}`).replace("--database DB", () => option);
+}
+
+/** `database` is missing for a finding about the whole node. */
+function ofNode({ code, grade, what, hint }, database) {
+  const state = stateOf(code, Boolean(database?.mirror));
+  const text = what ? sentence(what) : state?.text ?? code;
+  // A state's note often contains its own next step.
+  const next = OWN_STEPS[code] ?? (hint || (what.includes("`") ? "" : state?.next ?? ""));
+  return {
+    code, text, next, level: state?.level ?? GRADES[grade], view: viewOf(code), database: database?.name,
+    title: TITLES[code] ?? state?.title ?? "This node needs attention",
+  };
+}
+
+function ofCluster({ databases, more, what, hint }) {
+  const all = databases.length + more;
+  const subject = all > 3 ? count(all, "database") : databases.join(", ");
+  const view = all > 1 ? "databases" : viewOf("", what);
+  return {
+    level: what.startsWith("no writes") ? "bad" : "warn", title: "The cluster needs attention", view,
+    text: all > 1 ? `${subject}: ${what}.` : sentence(what), database: all === 1 ? databases[0] : undefined,
+    next: view === "held" ? "Review the held writes in that node's console." : hint,
+  };
+}
+
+/** By role: what a silent node means, the next step, and the node's own findings that already say so. */
+const SILENCE = {
+  reader: ["Writes do not wait for it, and it catches up by itself.", "Check that its process runs.", []],
+  follower: ["It confirms no writes.", "Start it. If it is gone for good, run `syncline cluster remove URL NAME`.", ["follower-away", "node-away", "no-quorum"]],
+  destination: ["It catches up by itself when it returns.", "Check that its process runs, and that it reaches the queue.", []],
+  writer: ["Its newest writes may be missing here.", "Check that its process runs, and that this node or the queue can reach it.", ["writer-expired"]],
+  leader: ["Reads continue, and writes are refused.", "Start it, or promote a follower with `syncline promote`.", ["no-leader"]],
+};
+
+function ofOtherNodes(nodes, codes) {
+  const findings = [];
+  for (const { name, role, level, state, here } of nodes) {
+    if (here || !(role in SILENCE) || !["dead", "bad", "warn"].includes(level)) continue;
+    const [text, next, explainedBy] = SILENCE[role];
+    if (explainedBy.some((code) => codes.has(code))) continue;
+    const subject = `The ${role} ${name}`;
+    findings.push(level === "dead"
+      ? { level: "warn", title: `${subject} is unreachable`, text: `${subject} is unreachable. ${text}`, next, view: "nodes" }
+      : { level, title: `${subject} ${state}`, text: `${subject} ${state}.`, next: "It repairs itself if it can. If this lasts, open its console.", view: "nodes" });
+  }
+  return findings;
+}
+
+function ofDatabase({ name: database, writers, inexact, held }, codes) {
+  const warning = (title, text, next, view) => ({ level: "warn", title, text, next, view, database });
+  return [
+    held > 0 && !codes.has("held") && warning(TITLES.held, `${count(held, "write is", "writes are")} held.`, OWN_STEPS.held, "held"),
+    writers?.conflicts > 0 && warning("Writers have written different values",
+      `${count(writers.conflicts, "value has", "values have")} several versions.`, "Choose the version to keep.", "held"),
+    inexact.length > 0 && warning("Not everything is mirrored exactly",
+      `${count(inexact.length, "object differs", "objects differ")} from the application's file.`, "Check that the copies do not need them.", "nodes"),
+  ].filter(Boolean);
+}
+
+/** What keeps the page from knowing that the cluster is well. A token for one database may not see the cluster. */
+function doubts({ cluster, clusterError }) {
+  if (clusterError) {
+    return [{ level: "warn", title: "The state of the cluster is unknown", text: sentence(clusterError.message), next: "Open another node's console.", view: "nodes" }];
+  }
+  if (!cluster?.unchecked.length) return [];
+  const text = `Nodes of an older release do not report their findings: ${cluster.unchecked.join(", ")}.`;
+  return [{ level: "busy", title: "No problem is known", text, next: "Run `syncline status` at those nodes, and finish the upgrade.", view: "nodes" }];
+}
+
+/** The most serious first, and among equals those of the chosen database. */
+export function findingsOf(seen) {
+  const { status, cluster, database, topology } = seen;
+  const others = [...status.databases, ...status.placed.unwell].filter(({ name }) => name !== database?.name);
+  const reported = [
+    ...(database?.health.findings.map((finding) => [finding, database]) ?? []),
+    ...status.health.findings.map((finding) => [finding]),
+    // A cluster's problems include those.
+    ...(cluster ? [] : others).flatMap((other) => other.health.findings.map((finding) => [finding, other])),
+  ];
+  const problems = cluster?.problems ?? [];
+  const isRepeated = ({ what, databases }) => databases.every((name) => name === database?.name)
+    && reported.some(([finding]) => what === `at ${status.node}: ${finding.what}`);
+  const isSaidByCluster = ({ code }) => code === "node-away" && problems.some((problem) => !isRepeated(problem));
+  const codes = new Set(database?.health.findings.map(({ code }) => code));
+  const outsideCluster = nodesIn(topology).filter(({ name }) => !cluster?.nodes.some((node) => node.name === name));
+  const all = [
+    ...reported.filter(([finding]) => !isSaidByCluster(finding)).map((pair) => ofNode(...pair)),
+    ...problems.filter((problem) => !isRepeated(problem)).map(ofCluster),
+    ...ofOtherNodes(outsideCluster, codes),
+    ...(database ? ofDatabase(database, codes) : []),
+    ...doubts(seen),
+  ];
+  const complete = (finding) => {
+    const fill = (text) => filled(text, finding.database ?? seen.name);
+    return { ...finding, text: fill(finding.text), next: finding.next && sentence(fill(finding.next)) };
+  };
+  return all.map(complete).sort((a, b) => ORDER.indexOf(a.level) - ORDER.indexOf(b.level));
+}

@@ -1,0 +1,57 @@
+// Numbers, sizes, times and values as text.
+
+const numbers = new Intl.NumberFormat("en");
+const clock = new Intl.DateTimeFormat("en-GB", { hour: "2-digit", minute: "2-digit", second: "2-digit" });
+const SHOWN_BYTES = 24;
+
+/** Versions come as text, because they may be too large for a number. */
+export const number = (n) => numbers.format(typeof n === "string" ? BigInt(n) : n);
+
+export const count = (n, one, many = `${one}s`) => `${number(n)} ${String(n) === "1" ? one : many}`;
+
+/** A duration, in the unit that fits. */
+export function span(ms) {
+  if (ms < 1) return `${Math.max(0, Math.round(ms * 1000))} µs`;
+  if (ms < 1000) return `${ms < 10 ? Number(ms.toFixed(1)) : Math.round(ms)} ms`;
+  if (ms < 60_000) return `${Number((ms / 1000).toFixed(ms < 10_000 ? 1 : 0))} s`;
+  if (ms < 3_600_000) return `${Math.floor(ms / 60_000)} min`;
+  return ms < 172_800_000 ? `${Math.floor(ms / 3_600_000)} h` : `${number(Math.floor(ms / 86_400_000))} days`;
+}
+
+export function ago(at, now) {
+  const ms = now - Date.parse(at);
+  return ms < 1500 ? "just now" : `${span(Math.round(ms / 1000) * 1000)} ago`;
+}
+
+/** The time of day, in the browser's zone. */
+export const time = (at) => clock.format(new Date(at));
+
+export const dateAndTime = (at) => `${new Date(at).toLocaleDateString("en-CA")} ${time(at)}`;
+
+export function bytes(size) {
+  if (size < 2 ** 20) return `${Math.ceil(size / 1024)} KiB`;
+  return size < 2 ** 30 ? `${(size / 2 ** 20).toFixed(1)} MiB` : `${(size / 2 ** 30).toFixed(1)} GiB`;
+}
+
+export const versionOf = (position) => position.split(".")[1];
+
+/** Ends a node's message with a full stop, and begins it with a capital unless its first word may be a name. */
+export function sentence(text) {
+  const isWord = /^(a|an|the|this|no|it|its|there|only|every|all|at|if|acknowledged|writes|rows|too) (?!is\b|has\b|does\b)/.test(text);
+  const begun = isWord || /^(it|there|this) /.test(text) ? text[0].toUpperCase() + text.slice(1) : text;
+  return /[.?!…]$/.test(begun) ? begun : `${begun}.`;
+}
+
+/** A value of a query or of the change feed: its class for the style sheet, and its text. */
+export function shownValue(value) {
+  if (value === null) return ["null", "NULL"];
+  if (typeof value === "number") return ["n", String(value)];
+  if (typeof value === "string") return ["", value];
+  if ("integer" in value) return ["n", value.integer];
+  if ("real" in value) return ["n", value.real];
+  if ("text" in value) return ["", `${value.text}… (${count(value.bytes, "byte")})`];
+  const content = Uint8Array.from(atob(value.base64), (c) => c.charCodeAt(0));
+  const hex = Array.from(content.subarray(0, SHOWN_BYTES), (byte) => byte.toString(16).padStart(2, "0")).join("");
+  const length = value.bytes ?? content.length;
+  return ["blob", `x'${hex}${length > SHOWN_BYTES ? "…" : ""}' (${count(length, "byte")})`];
+}

@@ -1,0 +1,152 @@
+// The console in a cluster: the preset quorum with its backup, and tenants.
+
+import assert from "node:assert/strict";
+import { execSync } from "node:child_process";
+import { readdirSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { startCluster, startSingle, traffic, until } from "./nodes.mjs";
+
+const sleep = (ms) => new Promise((next) => setTimeout(next, ms));
+
+async function byRole(nodes) {
+  const roles = await Promise.all(nodes.map(async (node) => (await node.status()).role));
+  return [...nodes.filter((_, i) => roles[i] === "writer"), ...nodes.filter((_, i) => roles[i] !== "writer")];
+}
+
+async function ofBackups({ program, folder, test }, [leader, follower], location) {
+  await leader.run("INSERT INTO orders (item) VALUES ('kept')");
+  await sleep(1100);
+  const point = new Date().toISOString().slice(0, 19);
+  await sleep(1100);
+  await leader.run("DELETE FROM orders");
+  await until("the backup has everything", async () => (await leader.status()).backup.behind === 0);
+
+  await test("a follower shows what can be restored, with a command that works", { node: follower, hash: "#/backups" }, async (page) => {
+    await page.sees("#ranges", "You can restore any point from");
+    await page.choose("#point", "2001-01-01T00:00:01");
+    await page.sees("#point-error", "cannot restore");
+    await page.choose("#point", point);
+    await page.sees("#restore-to", `--at ${point}Z`);
+    const shell = (command) => execSync(command.replace(/^syncline/, program), { cwd: folder, stdio: "pipe" }).toString();
+    shell(await page.text("#restore-to"));
+    assert.equal(shell(`python3 -c "import sqlite3; print(*sqlite3.connect('main.db').execute('SELECT item FROM orders'))"`), "('kept',)\n");
+    assert.match(shell(`${await page.text("#restore-into")} --dry-run`), /orders/);
+
+    await page.click("#backup-verify");
+    await page.sees("#backup-checks", "match their digests");
+    await page.inspect("backups");
+    const snapshot = readdirSync(location, { recursive: true }).find((name) => name.endsWith(".db.zst"));
+    writeFileSync(join(location, snapshot), "not a snapshot any more");
+    await page.click("#backup-verify");
+    await page.sees("#backup-checks", "and failed");
+  });
+}
+
+export async function quorum(context) {
+  const { program, folder, keep, test } = context;
+  const location = join(folder, "the shop's backup");
+  const nodes = keep(await startCluster(program, folder, { settings: `backup.to = ${JSON.stringify(location)}` }));
+  await until("the cluster takes writes", () => nodes[0].run("CREATE TABLE IF NOT EXISTS visits (id INTEGER PRIMARY KEY, place TEXT)"));
+  const [leader, second, third] = await byRole(nodes);
+  await leader.run("CREATE TABLE orders (id INTEGER PRIMARY KEY, item TEXT)");
+  const stopTraffic = traffic(leader);
+  try {
+    await test("every node of a cluster is listed with its details and a link to its console", { node: second, hash: "#/nodes" }, async (page) => {
+      await page.until(`document.querySelectorAll("#nodes a").length === 2`);
+      const links = await page.get(`[...document.querySelectorAll("#nodes a")].map((link) => link.origin).sort()`);
+      assert.deepEqual(links, [leader.admin, third.admin].sort());
+      for (const row of await page.texts("#nodes tr")) assert.match(row, /(leader|follower).*http:\S+\s+\d+\.\d+\.\d+.*\d s.*iB \(\d+ %\).*iB\s+no TLS/s);
+      await page.go("overview");
+      await page.sees("#verdict-title", "All is well");
+      await page.draws("a:good", "b:good", "c:good");
+    });
+    await test("every view works in a cluster that loses a node", { node: leader }, async (page) => {
+      await page.draws("a:good", "b:good", "c:good");
+      await third.stop("SIGKILL");
+      await page.draws(`${leader.name}:good`, `${second.name}:good`, `${third.name}:dead`);
+      await page.sees("#findings", `${third.name} is down`);
+      await page.tour("quorum");
+    });
+  } finally {
+    await stopTraffic();
+  }
+  await ofBackups(context, [leader, second], location);
+  await second.stop("SIGKILL");
+  await test("a member without a quorum shows no copy as well", { node: leader, refusals: true }, async (page) => {
+    await page.sees("#findings", "No writes");
+    await page.until(`document.querySelector("#verdict").dataset.level === "bad" && !document.querySelector("#picture [data-level=good]")`);
+    await page.inspect("no-quorum");
+  });
+}
+
+export async function tenants({ program, folder, keep, test }) {
+  const [a, b, c] = keep(await startCluster(program, folder, { voters: ["c"] }));
+  await until("the cluster creates a database", () => a.create("tenant_10", { to: ["a", "b"] }).then(() => true));
+  for (let n = 11; n < 37; n++) await a.create(`tenant_${n}`, { to: ["a", "b"] });
+  await a.create("zebra", { to: ["c"] });
+  const body = JSON.stringify({ stmt: { sql: "CREATE TABLE t (v)" } });
+  await fetch(`${a.url}/tenant_10/v1/execute`, { method: "POST", headers: { "content-type": "application/json" }, body });
+
+  await test("a tenant without a copy here leads to the console of its node", { node: a, hash: "#zebra", refusals: true }, async (page) => {
+    await page.draws("c:good");
+    await page.go("data/sql");
+    await page.sees("#unavailable", "zebra");
+    assert.ok(!(await page.isVisible("#sql")), "no other database stands in for it");
+    await page.click("#unavailable a");
+    await page.until(`document.querySelector("#nodes a[href='${c.admin}/#/overview?database=zebra']")`);
+  });
+  await b.stop("SIGKILL");
+  await test("a voter without a database says what is wrong", { node: c }, async (page) => {
+    await page.sees("#findings", "b is down");
+    await page.until(`document.querySelector("#picture [data-level=dead]")`);
+    await page.inspect("voter");
+  });
+  await b.start();
+  await c.stop("SIGKILL");
+  await test("a tenant with a problem comes first, and every view works for another one", { node: a, hash: "#/databases", refusals: true }, async (page) => {
+    await page.sees("#list tr", "zebra");
+    await page.click("#list a[href$=tenant_10]");
+    await page.sees("#findings", "c is down");
+    await page.draws("a:good", "b:good");
+    await page.tour("tenants", "tenant_10");
+  });
+}
+
+export async function listOfDatabases({ program, folder, keep, test }) {
+  const node = keep(await startSingle(program, folder));
+  const exists = async (name) => (await fetch(`${node.admin}/v1/databases/${name}`)).ok;
+  for (let n = 10; n < 40; n++) await node.create(`tenant_${n}`);
+  const body = JSON.stringify({ stmt: { sql: "CREATE TABLE large AS SELECT randomblob(2000000) AS b" } });
+  await fetch(`${node.url}/tenant_37/v1/execute`, { method: "POST", headers: { "content-type": "application/json" }, body });
+
+  await test("databases are listed in pages, sorted, searched and opened", { node, hash: "#/databases" }, async (page) => {
+    await page.sees("#list", "tenant_10");
+    assert.equal((await page.texts("#list tr")).length, 25);
+    await page.click("#list-next");
+    await page.sees("#list tr", "tenant_34");
+    await page.choose("#list-sort", "size");
+    await page.sees("#list tr", "tenant_37");
+    await page.fill("#list-search", "tenant_39");
+    await page.until(`document.querySelector("#list").rows.length === 1`);
+    await page.click("#list a");
+    await page.until(`document.title.startsWith("Overview · tenant_39 at single")`);
+  });
+  await test("a database is created, dropped after a question, and brought back", { node, hash: "#/databases", refusals: true }, async (page) => {
+    for (const result of ["Created acme", "already"]) {
+      await page.fill("#create-name", "acme");
+      await page.click("#create");
+      await page.sees("#list-result", result);
+    }
+    await page.click(`[aria-label="Drop acme"]`);
+    await page.click("#ask-no");
+    assert.ok(await exists("acme"), "Cancel drops nothing");
+    await page.confirm(`[aria-label="Drop acme"]`);
+    await page.sees("#list-result", "brought back until");
+    await page.click("#list-dropped");
+    await page.sees("#list", "Undrop");
+    await page.inspect("dropped");
+    await page.click(`[aria-label="Undrop acme"]`);
+    await page.sees("#list-result", "acme is back");
+    assert.ok(await exists("acme"));
+  });
+}

@@ -1,0 +1,113 @@
+// The console of nodes that a queue joins: the presets writers and relay.
+
+import assert from "node:assert/strict";
+import { EVIL } from "./harness.mjs";
+import { startRelay, startSingle, startWriters, until } from "./nodes.mjs";
+
+const value = async (node, sql) => (await node.run(sql)).rows[0][0].value;
+
+async function ofConflicts(test, queue, [east, west, north]) {
+  await east.run("CREATE TABLE t (id INT NOT NULL PRIMARY KEY, note)");
+  await east.run("INSERT INTO t VALUES (1, 'first')");
+  await until("west has the row", () => value(west, "SELECT note FROM t"));
+  await queue.stop();
+  await east.run("UPDATE t SET note = ?", EVIL);
+  await west.run("UPDATE t SET note = 'newer'");
+  await queue.start();
+  await test("three writers are drawn as three, and a conflict is resolved by clicking", { node: east }, async (page) => {
+    await page.draws("east:good", "queue:good", "west:good", "north:good");
+    await page.sees("#verdict-title", "different values");
+    await north.stop("SIGKILL");
+    await page.draws("east:good", "queue:good", "west:good", "north:dead");
+    await page.tour("writers");
+    await page.go("overview");
+    await page.click("#findings a[href^='#/held']");
+    for (const version of [EVIL, "newer"]) await page.sees("#conflicts", version);
+    await page.confirm("#conflicts button[aria-label$='from east']");
+    await page.sees("#conflicts-hint", "No value has several versions");
+    await until("west has the chosen value", async () => (await value(west, "SELECT note FROM t")) === EVIL);
+  });
+}
+
+/** West loses a sign-up and its 25 updates, and then an update of a row that east has changed too. */
+async function holdWrites(queue, east, west) {
+  await east.run("CREATE TABLE users (id INT NOT NULL PRIMARY KEY, mail TEXT UNIQUE, name TEXT, visits INT)");
+  await east.run("INSERT INTO users VALUES (1, 'kim@example.com', 'Kim', 0)");
+  await until("west has the row", () => value(west, "SELECT id FROM users"));
+  await queue.stop();
+  await west.run("INSERT INTO users VALUES (3, 'sam@example.com', ?, 0)", EVIL);
+  for (let i = 0; i < 25; i++) await west.run("UPDATE users SET visits = visits + 1 WHERE id = 3");
+  await west.run("UPDATE users SET mail = 'k@example.com', name = 'Kim West' WHERE id = 1");
+  await west.stop("SIGKILL");
+  await queue.start();
+  await east.run("INSERT INTO users VALUES (2, 'sam@example.com', 'Sam East', 0), (4, 'k@example.com', 'Kay', 0)");
+  await east.run("UPDATE users SET name = 'Kim East' WHERE id = 1");
+  await until("east's writes are confirmed", async () => (await east.status()).writers.unconfirmed === 0);
+  await west.start();
+  await until("west's writes are held", async () => (await east.status()).held === 27);
+}
+
+async function ofHeldWrites(test, queue, [east, west]) {
+  await holdWrites(queue, east, west);
+  await test("held writes show both sides, and are tried and replayed in bulk", { node: east, hash: "#/held" }, async (page) => {
+    const entries = (n) => page.until(`document.querySelectorAll("#held .entry-title").length === ${n}`);
+    const marked = async (entry) => {
+      await page.click(`${entry} button[aria-expanded]`);
+      return page.until(`[...document.querySelectorAll("${entry} mark")].map((it) => JSON.parse(it.innerText)).sort().join()`);
+    };
+    await page.sees("#held-summary", "27 writes are held, in 2 groups");
+    await entries(2);
+    assert.equal(await marked("#held > li:first-child"), "sam@example.com,sam@example.com");
+    for (const name of ["Sam East", EVIL]) await page.sees("#held .sides", name);
+    assert.equal(await marked("#held > li:last-child"), "Kim East,Kim West,k@example.com,k@example.com");
+    await page.inspect("sides");
+    for (const shown of [22, 27]) {
+      await page.click("#held .more");
+      await entries(shown);
+    }
+
+    await east.run("DELETE FROM users WHERE id IN (2, 4)");
+    await until("east's writes are confirmed", async () => (await east.status()).writers.unconfirmed === 0);
+    await page.click("#dry-run");
+    await page.sees("#held-result", "Dry run: 26 writes would be replayed, and 1 needs your decision");
+    assert.equal((await east.status()).held, 27);
+    await page.confirm("#replay-all");
+    await page.sees("#held-result", "26 writes were replayed, and 1 needs your decision");
+    await entries(1);
+    assert.equal(await value(east, "SELECT visits FROM users WHERE id = 3"), "25");
+    await page.click("#held button[aria-label^=Replay]");
+    await page.sees("#ask", "overwrite");
+    await page.click("#ask-yes");
+    await page.sees("#held-result", "Warning: ");
+    assert.equal(await value(east, "SELECT name FROM users WHERE id = 1"), "Kim West");
+  });
+}
+
+export async function writers({ program, folder, keep, test }) {
+  const queue = keep(await startSingle(program, folder));
+  const nodes = keep(await startWriters(program, folder, queue, ["east", "west", "north"]));
+  await ofConflicts(test, queue, nodes);
+  await ofHeldWrites(test, queue, nodes);
+}
+
+export async function relay({ program, folder, keep, test }) {
+  const queue = keep(await startSingle(program, folder));
+  const [origin, paris, tokyo] = keep(await startRelay(program, folder, queue));
+  await origin.run("CREATE TABLE t (v)");
+  await test("a leader draws its queue with the destinations behind it, and a dead one", { node: origin }, async (page) => {
+    await page.draws("origin:good", "queue:good", "paris:good", "tokyo:good");
+    await tokyo.stop("SIGKILL");
+    await page.tour("relay");
+    await page.go("overview");
+    await page.draws("origin:good", "queue:good", "paris:good", "tokyo:dead");
+    await page.sees("#findings", "tokyo");
+    await page.inspect("relay-dead");
+  });
+  await test("a destination draws its way from the leader, and a queue that fails", { node: paris, refusals: true }, async (page) => {
+    await page.draws("origin:good", "queue:good", "paris:good");
+    await queue.stop("SIGKILL");
+    await page.until(`document.querySelector("#picture [data-level=bad] > .queue")`);
+    await page.inspect("relay-without-queue");
+    assert.notEqual(await page.text("#verdict-title"), "All is well");
+  });
+}
