@@ -39,7 +39,8 @@ pub fn run(settings: &Settings, args: &Args) -> Result<()> {
     let sqlite = rusqlite::version();
     publish("commit", args.commit.clone())?;
     let build = match args.profile.as_str() {
-        "pgo" => "the [production build](../packaging/README.md#a-production-build) (`cargo install` gives a slower program)".into(),
+        "release" => "the program of `cargo install`".into(),
+        "pgo" => "the [production build](../packaging/README.md#a-production-build)".into(),
         profile => format!("`cargo build --profile {profile}`"),
     };
     publish("build", format!("{build}, Rust {rust}, SQLite {sqlite}"))?;
