@@ -102,7 +102,9 @@ export class Harness {
       assert.ok((await page.get("window.fired")) === undefined && page.dialogs.length === 0, "a text became markup");
       assert.equal(await page.get(`document.querySelectorAll("main img").length`), 0);
       assert.deepEqual(page.requests.filter((url) => !url.startsWith(`${node.admin}/`) && !url.startsWith("data:")), []);
-      assert.deepEqual(page.complaints.filter((text) => !(refusals && text.startsWith("Failed to load resource"))), []);
+      // A follower's comparison with its leader is refused whenever that leader is not ready.
+      const isAllowed = (text) => text.startsWith("Failed to load resource") && (refusals || text.endsWith("/compare"));
+      assert.deepEqual(page.complaints.filter((text) => !isAllowed(text)), []);
       console.log(`ok ${name} ${took()}`);
     } catch (error) {
       this.failed += 1;

@@ -118,7 +118,7 @@ async function started(program, folder, name, settings) {
 /** A cluster of a, b and c, each with these settings below its database. A node in `voters` has no database. */
 export async function startCluster(program, folder, { settings = "", voters = [] } = {}) {
   const nodes = await Promise.all(["a", "b", "c"].map((name) => new Node(program, folder, name, settings).prepare()));
-  const cluster = `\n[cluster]\nlease = "3s"\nmembers = { ${nodes.map(({ name, url }) => `${name} = "${url}"`).join(", ")} }`;
+  const cluster = `\n[cluster]\nlease = "5s"\nmembers = { ${nodes.map(({ name, url }) => `${name} = "${url}"`).join(", ")} }`;
   for (const node of nodes) {
     const file = join(node.folder, "syncline.toml");
     const config = readFileSync(file, "utf8");

@@ -55,6 +55,7 @@ async function ofHeldWrites(test, queue, [east, west]) {
       await page.click(`${entry} button[aria-expanded]`);
       return page.until(`[...document.querySelectorAll("${entry} mark")].map((it) => JSON.parse(it.innerText)).sort().join()`);
     };
+    await page.sees("#held", "Lost a conflict with another writer: UNIQUE");
     await page.sees("#held-summary", "27 writes are held, in 2 groups");
     await entries(2);
     assert.equal(await marked("#held > li:first-child"), "sam@example.com,sam@example.com");
@@ -66,7 +67,7 @@ async function ofHeldWrites(test, queue, [east, west]) {
       await entries(shown);
     }
 
-    await east.run("DELETE FROM users WHERE id IN (2, 4)");
+    await east.run("DELETE FROM users WHERE id IN (1, 2, 4)");
     await until("east's writes are confirmed", async () => (await east.status()).writers.unconfirmed === 0);
     await page.click("#dry-run");
     await page.sees("#held-result", "Dry run: 26 writes would be replayed, and 1 needs your decision");
@@ -76,7 +77,7 @@ async function ofHeldWrites(test, queue, [east, west]) {
     await entries(1);
     assert.equal(await value(east, "SELECT visits FROM users WHERE id = 3"), "25");
     await page.click("#held button[aria-label^=Replay]");
-    await page.sees("#ask", "overwrite");
+    await page.sees("#ask", "deleted");
     await page.click("#ask-yes");
     await page.sees("#held-result", "Warning: ");
     assert.equal(await value(east, "SELECT name FROM users WHERE id = 1"), "Kim West");
@@ -103,7 +104,7 @@ export async function relay({ program, folder, keep, test }) {
     await page.sees("#findings", "tokyo");
     await page.inspect("relay-dead");
   });
-  await test("a destination draws its way from the leader, and a queue that fails", { node: paris, refusals: true }, async (page) => {
+  await test("a destination draws its way from the leader, and a queue that fails", { node: paris }, async (page) => {
     await page.draws("origin:good", "queue:good", "paris:good");
     await queue.stop("SIGKILL");
     await page.until(`document.querySelector("#picture [data-level=bad] > .queue")`);

@@ -17,13 +17,14 @@ async function atWork(test, { writer, reader }) {
     await page.go("data");
     await page.click("#verify");
     await page.sees("#verified", "Every stored row of main matches");
-    await page.sees("#check-notes", "The last check read all stored rows");
+    await page.sees("#check-notes", "The last successful check read all stored rows");
   });
   await test("a reader compares its tables, and does not call replication a repair", { node: reader }, async (page) => {
-    await page.draws("writer:good", "backing database:good", "reader:good");
+    await page.draws(`${new URL(writer.url).host}:good`, "backing database:good", "reader:good");
     await page.go("data");
     await page.sees("#tables", "✓ equal");
     await page.go("nodes");
+    await page.until(`document.querySelector("#nodes td").innerText === "writer"`);
     await page.sees("#repairs-hint", "has needed no repair");
     await page.tour("readers");
   });
@@ -40,9 +41,9 @@ async function withDeaths(test, { writer, reader }) {
     await page.sees("#events", "Lost contact with reader");
   });
   await Promise.all([
-    test("a reader says that its writer does not answer", { node: reader, refusals: true }, async (page) => {
+    test("a reader says that its writer does not answer", { node: reader }, async (page) => {
       await page.sees("#verdict-title", "is unreachable");
-      await page.draws("writer:dead", "backing database:good", "reader:good");
+      await page.draws(`${new URL(writer.url).host}:dead`, "backing database:good", "reader:good");
     }),
     test("the page of a node that does not answer says so, and is greyed", { node: writer, refusals: true }, async (page) => {
       await page.sees("#verdict-title", "All is well");
@@ -127,7 +128,7 @@ export async function mirror({ program, folder, keep, test }) {
     await page.tour("mirror");
   });
   await node.stop();
-  await test("a follower draws its dead leader", { node: follower, refusals: true }, (page) => page.draws("mirror:dead", "follower:warn"));
+  await test("a follower draws its dead leader", { node: follower }, (page) => page.draws("mirror:dead", "follower:warn"));
   write("DELETE FROM t");
   await node.start();
   await test("a mirror of an emptied file names the decision", { node }, async (page) => {

@@ -30,13 +30,15 @@ function linear(most, least) {
 /** A scale of powers of ten: what is usual and what is rare show both. */
 function decades(most, few) {
   const from = Math.floor(Math.log10(Math.max(few, 1e-3)));
-  const to = Math.max(Math.ceil(Math.log10(Math.max(most, 1e-3))), from + 1);
+  const needed = Math.max(Math.ceil(Math.log10(Math.max(most, 1e-3))) - from, 1);
+  // Only every other decade of a tall scale has a line, and the top must be one of them.
+  const to = from + needed + (needed > 2 ? needed % 2 : 0);
   const ticks = Array.from({ length: to - from + 1 }, (_, i) => 10 ** (from + i));
   const part = (value) => Math.max(0, Math.min(1, (Math.log10(Math.max(value, 1e-6)) - from) / (to - from)));
   return { ticks: ticks.length > 3 ? ticks.filter((_, i) => i % 2 === 0) : ticks, part };
 }
 
-/** A chart of `series`: each a name, and what it takes from a sample (null for nothing). */
+/** A chart of `series`: each a name with {} for its value, and what it takes from a sample (null for nothing). */
 export class Chart {
   constructor({ title, series, format, log = false, least = 1 }) {
     Object.assign(this, { series, format, log, least, samples: [] });
@@ -142,7 +144,7 @@ export class Chart {
       // A latency exists only for seconds in which something ran, so the newest one stands for now.
       const sample = visible ? near : this.samples.findLast((one) => take(one) !== null && one.at > at - RECENT);
       const value = sample ? take(sample) : null;
-      return `${name} ${value === null ? "–" : this.format(value)}`;
+      return name.replace("{}", value === null ? "–" : this.format(value));
     });
     const when = visible ? [time(near.at)] : [];
     redraw(this.readout, [when, parts], () => [...when, ...parts.map((part, i) => el("span", `key key-${i}`, part))]);

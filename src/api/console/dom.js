@@ -107,9 +107,15 @@ function fillCell(cell, content) {
 
 /** Fills the table body `id`, or hides its box. A row is `{ key, cells, buttons }`; `buttons()` fills the last column. */
 export function showRows(id, rows) {
-  const classes = [...by(id).parentElement.querySelectorAll("th")].map((head) => head.className);
+  const heads = [...by(id).parentElement.querySelectorAll("th")];
+  const cell = (head) => {
+    const made = el("td", head.className);
+    // On a phone, a row may be shown as a list, with these titles.
+    made.dataset.title = head.textContent;
+    return made;
+  };
   const make = ({ buttons }) => {
-    const row = el("tr", "", ...classes.map((className) => el("td", className)));
+    const row = el("tr", "", ...heads.map(cell));
     if (buttons) row.lastElementChild.append(...buttons());
     return row;
   };

@@ -3,7 +3,7 @@
 // The page never shows better news than the node: every finding of the node and of its cluster is here. The page adds
 // what the node only displays, such as a silent reader or an open conflict.
 
-import { count, sentence } from "./format.js";
+import { count, sentence, withFullStop } from "./format.js";
 import { GRADES, TITLES, stateOf } from "./states.js";
 import { nodesIn } from "./topology.js";
 
@@ -11,8 +11,8 @@ const ORDER = ["bad", "warn", "busy"];
 
 /** Where the console has a button, the next step names that button, and not the node's command. */
 const OWN_STEPS = {
-  held: "Review the held writes, and replay or discard them.",
-  prepared: "Bring the deciding database back, or end the transaction.",
+  held: "review the held writes, and replay or discard them.",
+  prepared: "bring the deciding database back, or end the transaction.",
 };
 
 /** A cluster's problems have no code, so their text decides. */
@@ -24,10 +24,12 @@ function viewOf(code, text = "") {
   return ["dropped-kept", "few-copies"].includes(code) ? "databases" : "nodes";
 }
 
-/** Fills in the placeholders of a command. A database's name may begin like an option. */
-function filled(step, database) {
+/** Fills in the placeholders of a command. For a finding of another node, only the cluster's commands work at this one. */
+function filled(text, { database, isOfCluster }) {
+  // A database's name may begin like an option.
   const option = `--database${database?.startsWith("-") ? "=" : " "}${database}`;
-  return step.replace(/(`syncline [^`]*?) URL\b/g, (_, command) => `${command} ${location.origin}`).replace("--database DB", () => option);
+  const command = isOfCluster ? /(`syncline (?:cluster|database) [^`]*?)URL\b/g : /(`syncline [^`]*?)URL\b/g;
+  return text.replace(command, (_, start) => start + location.origin).replace("--database DB", () => option);
 }
 
 /** `database` is missing for a finding about the whole node. */
@@ -47,19 +49,19 @@ function ofCluster({ databases, more, what, hint }) {
   const subject = all > 3 ? count(all, "database") : databases.join(", ");
   const view = all > 1 ? "databases" : viewOf("", what);
   return {
-    level: what.startsWith("no writes") ? "bad" : "warn", title: "The cluster needs attention", view,
+    level: what.startsWith("no writes") ? "bad" : "warn", title: "The cluster needs attention", view, isOfCluster: true,
     text: all > 1 ? `${subject}: ${what}.` : sentence(what), database: all === 1 ? databases[0] : undefined,
-    next: view === "held" ? "Review the held writes in that node's console." : hint,
+    next: view === "held" ? "review the held writes in that node's console." : hint,
   };
 }
 
 /** By role: what a silent node means, the next step, and the node's own findings that already say so. */
 const SILENCE = {
-  reader: ["Writes do not wait for it, and it catches up by itself.", "Check that its process runs.", []],
-  follower: ["It confirms no writes.", "Start it. If it is gone for good, run `syncline cluster remove URL NAME`.", ["follower-away", "node-away", "no-quorum"]],
-  destination: ["It catches up by itself when it returns.", "Check that its process runs, and that it reaches the queue.", []],
-  writer: ["Its newest writes may be missing here.", "Check that its process runs, and that this node or the queue can reach it.", ["writer-expired"]],
-  leader: ["Reads continue, and writes are refused.", "Start it, or promote a follower with `syncline promote`.", ["no-leader"]],
+  reader: ["Writes do not wait for it, and it catches up by itself.", "check that its process runs.", []],
+  follower: ["It confirms no writes.", "start it. If it is gone for good, run `syncline cluster remove URL NAME`.", ["follower-away", "node-away", "no-quorum"]],
+  destination: ["It catches up by itself when it returns.", "check that its process runs, and that it reaches the queue.", []],
+  writer: ["Its newest writes may be missing here.", "check that its process runs, and that this node or the queue can reach it.", ["writer-expired"]],
+  leader: ["Reads continue, and writes are refused.", "start it, or promote a follower with `syncline promote`.", ["no-leader"]],
 };
 
 function ofOtherNodes(nodes, codes) {
@@ -70,8 +72,8 @@ function ofOtherNodes(nodes, codes) {
     if (explainedBy.some((code) => codes.has(code))) continue;
     const subject = `The ${role} ${name}`;
     findings.push(level === "dead"
-      ? { level: "warn", title: `${subject} is unreachable`, text: `${subject} is unreachable. ${text}`, next, view: "nodes" }
-      : { level, title: `${subject} ${state}`, text: `${subject} ${state}.`, next: "It repairs itself if it can. If this lasts, open its console.", view: "nodes" });
+      ? { level: "warn", title: `${subject} is unreachable`, text: `${name} is unreachable. ${text}`, next: next.replace("NAME", () => name), view: "nodes" }
+      : { level, title: `${subject} ${state}`, text: `${subject} ${state}.`, next: "it repairs itself if it can. If this lasts, open its console.", view: "nodes" });
   }
   return findings;
 }
@@ -81,20 +83,20 @@ function ofDatabase({ name: database, writers, inexact, held }, codes) {
   return [
     held > 0 && !codes.has("held") && warning(TITLES.held, `${count(held, "write is", "writes are")} held.`, OWN_STEPS.held, "held"),
     writers?.conflicts > 0 && warning("Writers have written different values",
-      `${count(writers.conflicts, "value has", "values have")} several versions.`, "Choose the version to keep.", "held"),
+      `${count(writers.conflicts, "value has", "values have")} several versions.`, "choose the version to keep.", "held"),
     inexact.length > 0 && warning("Not everything is mirrored exactly",
-      `${count(inexact.length, "object differs", "objects differ")} from the application's file.`, "Check that the copies do not need them.", "nodes"),
+      `${count(inexact.length, "object differs", "objects differ")} from the application's file.`, "check that the copies do not need them.", "nodes"),
   ].filter(Boolean);
 }
 
 /** What keeps the page from knowing that the cluster is well. A token for one database may not see the cluster. */
 function doubts({ cluster, clusterError }) {
   if (clusterError) {
-    return [{ level: "warn", title: "The state of the cluster is unknown", text: sentence(clusterError.message), next: "Open another node's console.", view: "nodes" }];
+    return [{ level: "warn", title: "The state of the cluster is unknown", text: sentence(clusterError.message), next: "open another node's console.", view: "nodes" }];
   }
   if (!cluster?.unchecked.length) return [];
   const text = `Nodes of an older release do not report their findings: ${cluster.unchecked.join(", ")}.`;
-  return [{ level: "busy", title: "No problem is known", text, next: "Run `syncline status` at those nodes, and finish the upgrade.", view: "nodes" }];
+  return [{ level: "busy", title: "No problem is known", text, next: "run `syncline status` at those nodes, and finish the upgrade.", view: "nodes" }];
 }
 
 /** The most serious first, and among equals those of the chosen database. */
@@ -120,9 +122,6 @@ export function findingsOf(seen) {
     ...(database ? ofDatabase(database, codes) : []),
     ...doubts(seen),
   ];
-  const complete = (finding) => {
-    const fill = (text) => filled(text, finding.database ?? seen.name);
-    return { ...finding, text: fill(finding.text), next: finding.next && sentence(fill(finding.next)) };
-  };
+  const complete = (finding) => ({ ...finding, text: filled(finding.text, finding), next: finding.next && withFullStop(filled(finding.next, finding)) });
   return all.map(complete).sort((a, b) => ORDER.indexOf(a.level) - ORDER.indexOf(b.level));
 }

@@ -2,7 +2,7 @@
 
 const numbers = new Intl.NumberFormat("en");
 const clock = new Intl.DateTimeFormat("en-GB", { hour: "2-digit", minute: "2-digit", second: "2-digit" });
-const SHOWN_BYTES = 24;
+const SHOWN_BYTES = 12;
 
 /** Versions come as text, because they may be too large for a number. */
 export const number = (n) => numbers.format(typeof n === "string" ? BigInt(n) : n);
@@ -35,11 +35,12 @@ export function bytes(size) {
 
 export const versionOf = (position) => position.split(".")[1];
 
-/** Ends a node's message with a full stop, and begins it with a capital unless its first word may be a name. */
+export const withFullStop = (text) => (/[.?!…]$/.test(text) ? text : `${text}.`);
+
+/** A node's message may begin with the name of a node or a table, which keeps its case. */
 export function sentence(text) {
-  const isWord = /^(a|an|the|this|no|it|its|there|only|every|all|at|if|acknowledged|writes|rows|too) (?!is\b|has\b|does\b)/.test(text);
-  const begun = isWord || /^(it|there|this) /.test(text) ? text[0].toUpperCase() + text.slice(1) : text;
-  return /[.?!…]$/.test(begun) ? begun : `${begun}.`;
+  const beginsWithWord = /^(the|this|no|it|its|there|only|every|all|at|if|too|acknowledged|writes|rows|a \w+ (is|has|of|was)) /.test(text);
+  return withFullStop(beginsWithWord ? text[0].toUpperCase() + text.slice(1) : text);
 }
 
 /** A value of a query or of the change feed: its class for the style sheet, and its text. */

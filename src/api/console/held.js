@@ -32,17 +32,18 @@ async function load({ database }) {
 /** Not cached, because the current rows change. */
 const fetchEntry = (database, id) => ask(of(database, `held/${id}`), { patient: true });
 
-/** What a replay of one entry would do now. */
-function forecast({ hazards }) {
-  return hazards.length ? hazards.map(({ reason }) => sentence(reason)) : ["A replay would apply it without a warning."];
+/** What speaks against replaying the entry now. Only a dry run also finds the constraints that would fail. */
+const warningsOf = ({ hazards }) => hazards.map(({ reason }) => sentence(reason));
+
+function detailsOf(entry) {
+  const statements = entry.rows.length ? [] : [el("ul", "lines mono", ...entry.detail.map((line) => el("li", "", line)))];
+  return [...bothSides(entry.rows), ...statements, ...warningsOf(entry).map((text) => el("p", "warning", el("strong", "", "Warning: "), text))];
 }
 
 async function toggle(database, id, details, toggler) {
   const opens = details.hidden;
   try {
-    const entry = opens && (await fetchEntry(database, id));
-    const statements = entry && !entry.rows.length ? [el("ul", "lines mono", ...entry.detail.map((line) => el("li", "", line)))] : [];
-    details.replaceChildren(...(entry ? [...bothSides(entry.rows), ...statements, el("p", "forecast", el("strong", "", "Dry run: "), forecast(entry).join(" "))] : []));
+    details.replaceChildren(...(opens ? detailsOf(await fetchEntry(database, id)) : []));
   } catch (error) {
     details.replaceChildren(el("p", "result", describe(error)));
   }
@@ -64,7 +65,7 @@ function firstLines(detail) {
 async function replay(database, id) {
   const entry = await fetchEntry(database, id);
   const force = entry.hazards.some(({ needs_force }) => needs_force);
-  const text = [...(entry.hazards.length ? forecast(entry) : []), "The write becomes a new commit, or nothing changes and you get the reason."].join(" ");
+  const text = [...warningsOf(entry), "The write becomes a new commit, or nothing changes and you get the reason."].join(" ");
   const question = { title: `Replay write ${id}?`, text, lines: firstLines(entry.detail), yes: force ? "Replay it anyway" : "Replay it", danger: entry.hazards.length > 0 };
   if (!(await confirmed(question))) return;
   await decide(`Replaying write ${id}…`, async () => {
@@ -81,6 +82,12 @@ async function discard(database, id) {
   await decide(`Discarding write ${id}…`, () => post(of(database, `held/${id}/discard`)).then(() => ["good", `Write ${id} was discarded.`]));
 }
 
+/** A reason is a kind, and perhaps a colon with details. */
+function reasonInWords(reason) {
+  const [, kind, details] = /^(\w*)(?:: (?:written at \S+; )?)?(.*)$/s.exec(reason);
+  return sentence(kind in REASONS ? [REASONS[kind], details].filter(Boolean).join(": ") : reason);
+}
+
 function entryItem(database, { id, changes, tables, writer, position, reason, at }) {
   const details = Object.assign(el("div"), { hidden: true });
   const toggler = button("Show both sides", "quiet", () => toggle(database, id, details, toggler));
@@ -91,7 +98,7 @@ function entryItem(database, { id, changes, tables, writer, position, reason, at
   };
   const origin = writer ? `from ${writer}` : `at version ${number(versionOf(position))}`;
   const title = el("p", "entry-title", `${count(changes, "change")}${tables.length ? ` to ${tables.join(", ")}` : ""}, ${origin}`);
-  const why = el("p", "hint", `${REASONS[reason] ?? reason}. Held as write ${id} since ${dateAndTime(at)}.`);
+  const why = el("p", "hint", `${reasonInWords(reason)} Held as write ${id} since ${dateAndTime(at)}.`);
   return el("li", "", title, why, el("div", "row", toggler, action("Replay", "", replay), action("Discard", "quiet", discard)), details);
 }
 

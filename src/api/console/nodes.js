@@ -59,7 +59,7 @@ function consoleOf({ here }, facts, database) {
 function row(node, { cluster, status, name, now }) {
   const facts = node.entry?.facts;
   const address = facts?.address ?? node.entry?.address ?? node.address ?? node.member?.url ?? (node.here ? status.advertise : UNKNOWN);
-  const known = [node.name, roleOf(node, cluster), { text: node.state, level: node.level }, address];
+  const known = [facts?.name ?? node.name, roleOf(node, cluster), { text: node.state, level: node.level }, address];
   if (!facts) return { key: node.name, cells: [...known, node.here ? status.version : UNKNOWN, ...Array(5).fill(UNKNOWN)] };
   const memory = facts.memory === null ? UNKNOWN : bytes(facts.memory);
   const uptime = span(Math.max(1000, Math.floor(facts.uptime_ms / 1000) * 1000));

@@ -18,9 +18,9 @@ const LINKS = {
 
 const rate = (value) => number(Math.round(value * 10) / 10);
 const ms = (us) => (us === null ? null : us / 1000);
-const rateChart = (title, take) => new Chart({ title, series: [{ name: "per second", take }], format: rate, least: 10 });
+const rateChart = (title, take) => new Chart({ title, series: [{ name: "{} per second", take }], format: rate, least: 10 });
 const latencyChart = (title, prefix) => new Chart({ title, log: true, format: span, series: [
-  { name: "median", take: (sample) => ms(sample[`${prefix}p50_us`]) }, { name: "99th percentile", take: (sample) => ms(sample[`${prefix}p99_us`]) }] });
+  { name: "median {}", take: (sample) => ms(sample[`${prefix}p50_us`]) }, { name: "99th percentile {}", take: (sample) => ms(sample[`${prefix}p99_us`]) }] });
 /** A copy that has never reached its source counts its age from 1970. */
 const knownAge = ({ at, stale_ms }) => (stale_ms < at / 2 ? stale_ms : null);
 
@@ -28,7 +28,7 @@ const READS = [rateChart("Reads", (sample) => sample.reads), latencyChart("Read 
 const CHARTS = {
   writer: [...READS, rateChart("Writes committed", (sample) => sample.commits), latencyChart("Write latency", "")],
   reader: [...READS, rateChart("Writes applied", (sample) => sample.applied),
-    new Chart({ title: "Age of this copy", series: [{ name: "at most", take: knownAge }], format: span, least: 100 })],
+    new Chart({ title: "Age of this copy", series: [{ name: "at most {}", take: knownAge }], format: span, least: 100 })],
 };
 
 const history = { database: null, samples: [] };

@@ -3,33 +3,33 @@
 /** For each state: how serious it is, its name, a title, what it means, and the next step. */
 const STATES = {
   ok: ["good", "working"],
-  loading: ["busy", "loading", "Loading the first copy", "This node copies everything once, and then serves reads.", "Wait."],
+  loading: ["busy", "loading", "Loading the first copy", "This node copies everything once, and then serves reads.", "wait."],
   healing: ["busy", "catching up", "Catching up", "This copy is catching up or being repaired, and serves its last state meanwhile.",
-    "Wait. The node does this by itself."],
+    "wait. The node does this by itself."],
   stale: ["warn", "cut off", "This copy is cut off", "Reads are answered from the local copy, and writes are refused.",
-    "Check that the leader or the backing database runs, and that this node can reach it. The node resumes by itself."],
+    "check that the leader or the backing database runs, and that this node can reach it. The node resumes by itself."],
   restored: ["bad", "needs a decision", "The backing database was restored", "It lacks commits that this node knows of. Writes have stopped, and reads continue.",
-    "Choose the side to keep: `syncline resolve URL --database DB --keep node`, or `--keep backing`."],
+    "choose the side to keep: `syncline resolve URL --database DB --keep node`, or `--keep backing`."],
   fenced: ["bad", "replaced", "Another writer has taken over", "This node no longer writes. Writes that it had acknowledged from memory are held.",
-    "Stop this process, or start it as a reader. Then review the held writes."],
+    "stop this process, or start it as a reader. Then review the held writes."],
   "disk-full": ["bad", "disk full", "The disk is full", "A writer refuses writes, and a reader falls behind. No acknowledged write was lost.",
-    "Free some space. The node resumes by itself."],
+    "free some space. The node resumes by itself."],
   "source-damaged": ["bad", "damaged", "Stored rows do not match their digest", "A reader keeps what it has. A writer refuses writes unless it has an intact copy.",
-    "At the writer, check every row, and follow the hint."],
+    "at the writer, check every row, and follow the hint."],
   failed: ["bad", "failed", "The storage has failed", "The node acknowledges nothing more, and is about to stop.",
-    "Check the disk, and start the node again."],
+    "check the disk, and start the node again."],
 };
 
 /** At a mirror, these states are about the application's file. */
 const MIRROR_STATES = {
   loading: ["busy", "loading", "Waiting for the first copy", "This mirror reads the application's whole file once, and then serves reads.",
-    "Wait. If the file is missing, start the application, or check `mirror.source`."],
+    "wait. If the file is missing, start the application, or check `mirror.source`."],
   stale: ["warn", "behind the file", "The mirror is behind the application's file", "Reads are answered from the last state that was mirrored.",
-    "Wait while the mirror reads the file, or remove the cause. The mirror resumes by itself."],
+    "wait while the mirror reads the file, or remove the cause. The mirror resumes by itself."],
   restored: ["bad", "needs a decision", "The application's file has lost many rows", "The file may have been replaced. The copies keep the earlier state.",
-    "If the file is right, run `syncline resolve URL --database DB --keep source`. If not, `syncline export` gives the earlier state back."],
+    "if the file is right, run `syncline resolve URL --database DB --keep source`. If not, `syncline export` gives the earlier state back."],
   "source-damaged": ["bad", "damaged", "The application's file cannot be mirrored", "The copies keep the last state that was mirrored.",
-    "Check the file with `PRAGMA integrity_check`. If the file is lost, `syncline export` gives that state back."],
+    "check the file with `PRAGMA integrity_check`. If the file is lost, `syncline export` gives that state back."],
 };
 
 /** The titles of findings that are not states. */

@@ -56,7 +56,7 @@ function checkNotes({ database, comparison, now }) {
     // Writers differ in their bookkeeping, so only the digest of their tables can be compared.
     `This copy is at version ${number(versionOf(position))}, and its rows have the digest \`${(writers?.digest ?? digest).slice(0, 16)}\`. Equal copies have equal digests.`,
     verified === "0" && !verified_at ? "No check has read all stored rows yet."
-      : `The last check read all stored rows ${when}at version ${number(verified)}, and they matched their digest.`,
+      : `The last successful check read all stored rows ${when}at version ${number(verified)}.`,
     comparisonNote(comparison),
   ];
 }

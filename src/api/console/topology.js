@@ -70,8 +70,8 @@ function queue({ url, problem, unpublished, unread }, children) {
 }
 
 function backing({ state }, children) {
-  const trouble = { stale: "unreachable", restored: "restored from an older copy", "source-damaged": "damaged" }[state];
-  return thing("store", "backing database", "shared by the nodes", trouble ? "bad" : "good", trouble ?? "reachable", children);
+  const trouble = { stale: "unreachable", restored: "restored", "source-damaged": "damaged" }[state];
+  return thing("store", "backing database", "", trouble ? "bad" : "good", trouble ?? "reachable", children);
 }
 
 /** What only the leader knows: its queue with the nodes behind it, and the readers that are not among `known`. */
@@ -90,7 +90,7 @@ function behindLeader({ database, now }, known) {
 function withFile({ mirror, state }, leader) {
   if (!mirror) return leader;
   const text = mirror.lag_ms === null ? "not read yet" : `mirrored within ${span(Math.max(mirror.lag_ms, 1))}`;
-  return thing("file", mirror.source.split("/").pop(), "the application's file", stateOf(state, true)?.level ?? "bad", text, [leader]);
+  return thing("file", mirror.source.split("/").pop(), "source file", stateOf(state, true)?.level ?? "bad", text, [leader]);
 }
 
 function ofLeader(seen) {
