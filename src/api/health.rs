@@ -198,6 +198,7 @@ mod tests {
     fn status(role: Role, is_usable: bool) -> Status {
         Status {
             verifying: None,
+            conflicts: 0,
             backup: None,
             mirror: None,
             inexact: Vec::new(),

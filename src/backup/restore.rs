@@ -59,7 +59,7 @@ impl Catalog {
         self.history.ends_at().filter(|_| is_last)
     }
 
-    pub(super) fn last_version(&self) -> Version {
+    pub fn last_version(&self) -> Version {
         self.history.ranges.last().map(Range::last).unwrap_or_default()
     }
 

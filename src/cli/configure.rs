@@ -1,16 +1,17 @@
-//! `config check` and `config show`; and where every command gets its configuration from.
+//! `config check` and `config show`, and the checks with which every command loads its configuration.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use super::arguments::{ConfigAction, ConfigArgs};
+pub use super::config_file::load;
+use super::config_file::{load_by, locate};
 use super::exit::{Exit, Failure, Outcome};
 use super::new_path;
 use super::output::{note, print, print_line};
 use crate::backup::{Place, check_key_file};
-use crate::codes;
-use crate::config::{Config, Database, Flag, Problems, Sources, keys};
+use crate::config::{Config, Database, Flag, keys};
 use crate::engine::Role;
 use crate::net::cluster_folder::CONFIG;
 pub(super) use crate::net::host_name;
@@ -144,11 +145,6 @@ pub fn role_name(db: &Database) -> &'static str {
     }
 }
 
-/// Reads a node's configuration: the file, this process's environment, the flags.
-pub fn load(file: Option<&Path>, flags: Vec<Flag>) -> Result<Config, Failure> {
-    load_by(locate(file).as_deref(), flags, Config::load)
-}
-
 /// Like [`load`], and also checks the paths that the node would create.
 pub(super) fn load_to_start(file: Option<&Path>, flags: Vec<Flag>) -> Result<Config, Failure> {
     let config = load(file, flags)?;
@@ -176,24 +172,6 @@ pub(super) fn given_flags(
     all.into_iter()
         .filter_map(|(flag, key, value)| Some(Flag { flag, key, value: value? }))
         .collect()
-}
-
-/// A folder stands for its `syncline.toml`. The one in the working directory counts without `-c` only if it has
-/// `node.relative_to = "file"`, as `init` writes it: an unrelated file of this name must not change a node that runs on flags.
-fn locate(given: Option<&Path>) -> Option<PathBuf> {
-    match given {
-        Some(folder) if folder.is_dir() => Some(folder.join(CONFIG)),
-        Some(file) => Some(file.to_owned()),
-        None => {
-            let text = std::fs::read_to_string(CONFIG).ok()?;
-            has_relative_to(&text).then(|| CONFIG.into())
-        }
-    }
-}
-
-/// Whether the working directory is a node's folder, whose configuration is read without `-c`.
-pub(super) fn has_own_file() -> bool {
-    locate(None).is_some()
 }
 
 /// A warning if the working directory has a configuration file that is not read.
@@ -226,41 +204,8 @@ pub(super) fn log_source(given: Option<&Path>, config: &Config) {
     }
 }
 
-/// It reads lines and not TOML, so that a file with a syntax error is reported and not skipped.
-fn has_relative_to(text: &str) -> bool {
-    let mut settings = text.lines().filter_map(|line| line.split_once('='));
-    settings.any(|(key, value)| key.trim() == "relative_to" && !value.contains("working-directory"))
-}
-
 pub fn load_gateway(file: Option<&Path>, flags: Vec<Flag>) -> Result<Config, Failure> {
     let config = load_by(file, flags, Config::load_gateway)?;
     new_path::check_config(&config)?;
     Ok(config)
-}
-
-fn load_by(
-    file: Option<&Path>,
-    flags: Vec<Flag>,
-    load: fn(&Sources<'_>) -> Result<Config, Problems>,
-) -> Result<Config, Failure> {
-    let file = match file {
-        Some(path) => Some((path.display().to_string(), read(path)?)),
-        None => None,
-    };
-    let read = |path: &Path| std::fs::read_to_string(path);
-    // Skip variables that are not UTF-8: no valid setting is among them.
-    let text = |(name, value): (std::ffi::OsString, std::ffi::OsString)| {
-        Some((name.into_string().ok()?, value.into_string().ok()?))
-    };
-    let environment = std::env::vars_os().filter_map(text).collect();
-    let sources = Sources { file, environment, flags, host: host_name(), read: &read };
-    Ok(load(&sources)?)
-}
-
-fn read(path: &Path) -> Result<String, Failure> {
-    std::fs::read_to_string(path).map_err(|e| {
-        let message = format!("{} cannot be read: {e}", path.display());
-        let hint = "give the file's name after -c; `syncline config show` prints the keys and their defaults";
-        Failure::new(Exit::Usage, codes::CONFIG_UNREADABLE, &message, hint)
-    })
 }

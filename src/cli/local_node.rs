@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use clap::Command;
 
-use super::configure;
+use super::config_file;
 use super::exit::Failure;
 use super::output::note;
 use super::security::scheme;
@@ -92,7 +92,7 @@ pub fn folder() -> Result<Option<ClusterFolder>> {
     if let Some(named) = ClusterFolder::from_environment()? {
         return Ok(Some(named));
     }
-    let is_in_node = configure::has_own_file();
+    let is_in_node = config_file::has_own_file();
     let mut candidates =
         [".", ".."].into_iter().take(if is_in_node { 2 } else { 1 }).map(Path::new);
     if let Some(path) = candidates.find(|path| path.join(NODE_LIST).is_file()) {
@@ -107,8 +107,8 @@ pub fn find(port: Port) -> Result<Endpoint, Failure> {
     let (variable, default) = port.setting();
     let moved = std::env::var(variable).ok().filter(|it| !it.is_empty());
     let base = match (folder()?, moved) {
-        _ if configure::has_own_file() && ClusterFolder::from_environment()?.is_none() => {
-            let config = configure::load(None, Vec::new())?;
+        _ if config_file::has_own_file() && ClusterFolder::from_environment()?.is_none() => {
+            let config = config_file::load(None, Vec::new())?;
             let listen = match port {
                 Port::Client => &config.node.listen,
                 Port::Admin => &config.node.admin_listen,
@@ -119,10 +119,13 @@ pub fn find(port: Port) -> Result<Endpoint, Failure> {
         (Some(folder), None) => in_folder(&folder, port),
         (None, Some(listen)) => on_this_machine("http", &listen),
         (None, None) => {
+            let is_set = |port: Port| std::env::var_os(port.setting().0).is_some();
             if Path::new(CONFIG).exists() {
                 note(format_args!(
                     "note: using {default}; {CONFIG} in the working directory is not read"
                 ));
+            } else if is_set(Port::Client) || is_set(Port::Admin) {
+                note(format_args!("note: using {default}, because {variable} is not set"));
             }
             on_this_machine("http", default)
         }

@@ -12,6 +12,7 @@ mod backup;
 mod cluster;
 mod command;
 mod comparison;
+mod config_file;
 mod configure;
 mod confirm;
 mod conflicts;

@@ -27,21 +27,46 @@ pub struct Guess {
     doubtful: Option<(String, u64)>,
     /// The first number with a point and its line, unless the user has named the decimal separator.
     with_point: Option<(String, u64)>,
-    /// Whether a value has a comma that can only be a decimal one.
-    has_decimal_comma: bool,
+    commas: Commas,
 }
 
-/// Whether `text` is a number such as `1,5`, perhaps with a unit such as `€` or `kg`, and no number with a decimal point.
-fn is_decimal_comma(text: &str) -> bool {
-    const MAX_UNIT_CHARS: usize = 4;
-    if text.len() > SHOWN || !text.contains(',') {
-        return false;
+/// What the commas within a column's numbers can mean.
+#[derive(Debug, Clone, Copy, Default)]
+struct Commas {
+    /// As in `1,5` or `12,- €`.
+    only_decimal: bool,
+    /// As in `1,250`.
+    either: bool,
+    /// As in `1,2,3` or `1,234.50`.
+    never_decimal: bool,
+}
+
+impl Commas {
+    /// Counts a number that may have a currency before it, and a unit behind it.
+    fn see(&mut self, text: &str) {
+        const MAX_CURRENCY_BYTES: usize = 5;
+        if text.len() > SHOWN || !text.contains(',') {
+            return;
+        }
+        let (currency, rest) = text.split_at(text.find(|c: char| c.is_ascii_digit()).unwrap_or(0));
+        let end = rest.find(|c: char| !c.is_ascii_digit() && c != '.' && c != ',');
+        let (number, unit) = rest.split_at(end.unwrap_or(rest.len()));
+        let is_currency =
+            currency.len() <= MAX_CURRENCY_BYTES && !currency.contains(char::is_lowercase);
+        if !is_currency || !number.contains(',') || unit.contains(|c: char| c.is_ascii_digit()) {
+            return;
+        }
+        let is_number = |decimal| ValueTraits::of(number, Some(decimal)).is_real;
+        if number.ends_with(',') {
+            self.only_decimal |= unit.starts_with(['-', '–']);
+        } else if !is_number(Decimal::Comma) {
+            self.never_decimal = true;
+        } else if is_number(Decimal::Point) {
+            self.either = true;
+        } else {
+            self.only_decimal = true;
+        }
     }
-    let number = text.trim_matches(|c: char| !c.is_ascii_digit());
-    let is_number = |decimal| ValueTraits::of(number, Some(decimal)).is_real;
-    text.chars().count() - number.chars().count() <= MAX_UNIT_CHARS
-        && is_number(Decimal::Comma)
-        && !is_number(Decimal::Point)
 }
 
 /// Whether a field of the first line is a number or a date rather than a name.
@@ -70,8 +95,9 @@ impl Guess {
         if decimal.is_none() && value.is_real && text.contains('.') {
             self.with_point.get_or_insert_with(shown);
         }
-        self.has_decimal_comma =
-            self.has_decimal_comma || decimal.is_none() && is_decimal_comma(text);
+        if decimal.is_none() {
+            self.commas.see(text);
+        }
         match value.is_integer || value.is_real {
             true => self.numbers += 1,
             false => {
@@ -88,7 +114,7 @@ impl Guess {
 
     /// Takes a value beyond the sample, if it tells what a point means. Most values cost only a search.
     pub fn watch_separators(&mut self, text: &str, line: u64) {
-        self.has_decimal_comma = self.has_decimal_comma || is_decimal_comma(text);
+        self.commas.see(text);
         if self.may_be_ambiguous() && text.contains('.') && ValueTraits::of(text, None).is_real {
             self.see(text, line, None);
         }
@@ -99,9 +125,22 @@ impl Guess {
         !self.asked.is_text() && !self.comma.is_text()
     }
 
-    /// Whether a value has a decimal comma, or all are numbers only if points separate thousands, as in `1.200.000`.
-    pub fn suggests_decimal_comma(&self) -> bool {
-        self.has_decimal_comma || !self.comma.is_text() && self.point.is_text()
+    /// Whether a value has a comma that can only be a decimal one, and none contradicts it.
+    pub fn has_decimal_commas(&self) -> bool {
+        self.commas.only_decimal && !self.commas.never_decimal
+    }
+
+    /// Whether the values can be read with a decimal comma, such as `1,250` or `1.200.000`.
+    pub fn may_have_decimal_commas(&self) -> bool {
+        let Commas { only_decimal, either, never_decimal } = self.commas;
+        only_decimal
+            || (either && !never_decimal)
+            || (!self.comma.is_text() && self.point.is_text())
+    }
+
+    /// Whether the values are numbers, and one has a point that can only be a decimal one.
+    pub fn has_decimal_points(&self) -> bool {
+        self.with_point.is_some() && !self.asked.is_text() && self.comma.is_text()
     }
 
     /// A value such as `2.500` and its line, if every point in the column could also separate thousands.

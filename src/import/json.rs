@@ -51,6 +51,17 @@ impl JsonSource {
             meter,
         })
     }
+
+    /// Reads a file to its end if the sample lacks the key.
+    fn has_key(&self, name: &str) -> Result<bool, Failure> {
+        let is_among = |keys: &[KeySurvey]| keys.iter().any(|key| same(&key.name, name));
+        match &self.whole_file {
+            Some(path) if !is_among(&self.sampled) => {
+                Ok(is_among(&survey(Input::open(path)?.into_text())?))
+            }
+            _ => Ok(is_among(&self.sampled)),
+        }
+    }
 }
 
 impl RowSource for JsonSource {
@@ -85,10 +96,13 @@ impl RowSource for JsonSource {
         let index_of: HashMap<String, usize> = names.zip(0..).collect();
         // Consecutive objects with the same keys share a statement.
         let mut shape: Option<(Vec<usize>, InsertTarget)> = None;
-        let mut rowid = cells.iter().position(|cell| cell.is_rowid).map(|index| {
-            let is_given = self.sampled.iter().any(|key| same(&key.name, &cells[index].column));
-            (index, if is_given { Rowids::Given } else { Rowids::Unknown })
-        });
+        let mut rowid = None;
+        if let Some(index) = cells.iter().position(|cell| cell.is_rowid) {
+            rowid = Some((
+                index,
+                if self.has_key(&cells[index].column)? { Rowids::Given } else { Rowids::Unknown },
+            ));
+        }
         let (unit, mut number) = (if self.shares_lines { "object" } else { "line" }, 0);
         while let Some(object) = self.objects.next()? {
             number += 1;

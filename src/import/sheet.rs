@@ -58,8 +58,14 @@ struct Survey {
 }
 
 impl Survey {
-    fn column_with_commas(&self) -> Option<&str> {
-        Some(&self.columns[self.guesses.iter().position(Guess::suggests_decimal_comma)?])
+    /// A column that suggests a decimal comma. Spreadsheets use `;` where the comma is taken, so then a hint is enough.
+    fn column_with_commas(&self, delimiter: u8) -> Option<&str> {
+        let suggests: fn(&Guess) -> bool = match delimiter {
+            b';' => Guess::may_have_decimal_commas,
+            _ if self.guesses.iter().any(Guess::has_decimal_points) => return None,
+            _ => Guess::has_decimal_commas,
+        };
+        Some(&self.columns[self.guesses.iter().position(suggests)?])
     }
 
     /// Whether a value beyond the sample could change what a point means.
@@ -109,7 +115,10 @@ impl CsvSource {
     /// The first value of a column whose point may separate thousands, with its line, and the column that suggests so.
     fn ambiguity(&self, column: usize) -> Option<(&(String, u64), &str)> {
         let survey = self.whole.as_ref().unwrap_or(&self.sample);
-        Some((survey.guesses[column].ambiguous_point()?, survey.column_with_commas()?))
+        Some((
+            survey.guesses[column].ambiguous_point()?,
+            survey.column_with_commas(self.dialect.delimiter)?,
+        ))
     }
 
     fn converters(&self, to: &Destination) -> Result<Vec<ColumnConverter>, Failure> {
@@ -142,7 +151,7 @@ impl CsvSource {
         };
         Some(format!(
             "{}: {outcome}. {other} suggests a decimal comma, so the point in {first:?} on line {line} may separate \
-             thousands; --decimal , reads it that way",
+             thousands; --decimal , reads it that way, and --decimal . as a fraction",
             cell.column
         ))
     }
@@ -364,12 +373,34 @@ mod tests {
             ("1.200.000;2.500", "1;1", "TEXT"),
             ("rooms 1,2;2.500", "1;1", "REAL"),
             ("12,50;2.500", "1;0.5", "REAL"),
-            ("1,250;2.500", "1;1", "REAL"),
+            ("1,250;2.500", "1;1", "TEXT"),
+            ("1,250.5;2.500", "1;1", "REAL"),
         ] {
             let filler = "1;1\n".repeat(SAMPLE as usize / 4);
             std::fs::write(&path, format!("price;quantity\n{first}\n{filler}{last}\n")).unwrap();
             let columns = open(&path, &CsvOptions::default()).guess_columns(&mut || {}).unwrap();
             assert_eq!(columns[1].1, expected, "{first} … {last}");
+        }
+    }
+
+    #[test]
+    fn a_point_is_doubted_beside_units_and_not_beside_lists() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("small.csv");
+        for (text, expected) in [
+            ("n;p\n2.500;12,50 Euro", "TEXT"),
+            ("n;p\n2.500;12,- €", "TEXT"),
+            ("n;p\n2.500;EUR 1,50", "TEXT"),
+            ("n,p\n2.500,\"1,5 €/kg\"\n1,k.A.", "TEXT"),
+            ("n,days\n2.500,\"1,3\"\n1,\"1,3,5\"", "REAL"),
+            ("n,grades,price\n2.500,\"9,10\",19.99", "REAL"),
+            ("n,day\n2.500,\"Jan 5,2020\"", "REAL"),
+            ("n,ip\n2.500,10.100.200.123", "REAL"),
+            ("n,sum\n2.500,\"1,250\"", "REAL"),
+        ] {
+            std::fs::write(&path, text).unwrap();
+            let columns = open(&path, &CsvOptions::default()).guess_columns(&mut || {}).unwrap();
+            assert_eq!(columns[0].1, expected, "{text}");
         }
     }
 }

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { execSync } from "node:child_process";
-import { readdirSync, writeFileSync } from "node:fs";
+import { readdirSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { startCluster, startSingle, traffic, until } from "./nodes.mjs";
 
@@ -39,6 +39,9 @@ async function ofBackups({ program, folder, test }, [leader, follower], location
     writeFileSync(join(location, snapshot), "not a snapshot any more");
     await page.click("#backup-verify");
     await page.sees("#backup-checks", "and failed");
+    await page.sees("#ranges", "may not restore");
+    await page.go("overview");
+    await page.sees("#findings", "last check of the backup has failed");
   });
 }
 
@@ -76,6 +79,30 @@ export async function quorum(context) {
     await page.sees("#findings", "No writes");
     await page.until(`document.querySelector("#verdict").dataset.level === "bad" && !document.querySelector("#picture [data-level=good]")`);
     await page.inspect("no-quorum");
+  });
+}
+
+export async function lostBackup({ program, folder, keep, test }) {
+  const location = join(folder, "backup");
+  const node = keep(await startSingle(program, folder, `backup.to = ${JSON.stringify(location)}`));
+  for (const sql of ["CREATE TABLE t (v)", "INSERT INTO t VALUES (1)", "INSERT INTO t VALUES (2)"]) {
+    await node.run(sql);
+    await until("the backup has the write", async () => (await node.status()).backup.behind === 0);
+  }
+  const newest = readdirSync(location, { recursive: true }).filter((name) => name.includes("/commits/")).sort().at(-1);
+  await test("a backup that loses its newest object is a finding, until the object is back", { node, hash: "#/backups" }, async (page) => {
+    await page.sees("#backup-checks", "no object is missing");
+    renameSync(join(location, newest), join(folder, "aside"));
+    await page.click("#backup-list");
+    await page.sees("#backup-notes", "has lost commits");
+    await page.sees("#restore-to", "--position");
+    await page.go("overview");
+    await page.sees("#verdict-title", "The backup has a problem");
+    renameSync(join(folder, "aside"), join(location, newest));
+    await page.click("#findings a");
+    await page.sees("#backup-checks", "no object is missing");
+    await page.go("overview");
+    await page.sees("#verdict-title", "All is well");
   });
 }
 

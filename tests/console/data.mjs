@@ -11,7 +11,7 @@ async function fill(node) {
   await node.run("CREATE TABLE people (id INTEGER PRIMARY KEY, name TEXT NOT NULL DEFAULT 'nobody', team, photo BLOB)");
   await node.run("CREATE UNIQUE INDEX by_name ON people (name, team)");
   await node.run(`${numbers(120)} INSERT INTO people SELECT i, 'person ' || i, i % 3, randomblob(40) FROM n`);
-  await node.run("INSERT INTO people VALUES (9007199254740993, ?, NULL, NULL)", `O'Brien ${EVIL}`);
+  await node.run("INSERT INTO people VALUES (9007199254740993, ?, NULL, NULL)", `Émile O'Brien (${EVIL})`);
   await node.run("CREATE VIEW teams AS SELECT DISTINCT team FROM people");
   await node.run(`CREATE TABLE ${quoted(EVIL_TABLE)} (${quoted(EVIL_TABLE)})`);
   await node.run(`INSERT INTO ${quoted(EVIL_TABLE)} VALUES ('kept'), ('other')`);
@@ -20,7 +20,7 @@ async function fill(node) {
 const ids = (page) => page.texts("#rows tbody td:first-child");
 
 async function filter(page, column, comparison, value) {
-  await page.choose("#filter-column", column && quoted(column));
+  await page.choose("#filter-column", column && `shown.${quoted(column)}`);
   await page.choose("#filter-test", comparison);
   await page.choose("#filter-value", value);
   await page.click("#filter");
@@ -53,10 +53,10 @@ async function ofTables(test, node) {
     const { rows } = await node.run("SELECT id FROM people ORDER BY team DESC, id");
     assert.deepEqual(seen, rows.map(([id]) => id.value));
   });
-  await test("a filter takes any text, and a table any name", { node, hash: "#/data?table=people" }, async (page) => {
+  await test("a filter takes any text, and a table any name", { node, hash: "#/data?table=people", refusals: true }, async (page) => {
     await page.sees("#rows-page", "Rows 1 to 50");
     for (const [column, comparison, value, expected] of [
-      ["", "contains", "o'brien <IMG", ["9007199254740993"]],
+      ["", "contains", "émile o'brien (<IMG", ["9007199254740993"]],
       ["id", "=", "9007199254740993", ["9007199254740993"]],
       ["team", "is NULL", "", ["9007199254740993"]],
       ["id", "<", "3", ["1", "2"]],
@@ -65,6 +65,11 @@ async function ofTables(test, node) {
       await filter(page, column, comparison, value);
       assert.deepEqual(await ids(page), expected, value);
     }
+    await filter(page, "", "≠", "1");
+    assert.deepEqual((await ids(page)).slice(0, 3), ["2", "3", "5"]);
+    await node.run("ALTER TABLE people RENAME COLUMN photo TO picture");
+    await filter(page, "photo", "is NULL", "");
+    await page.sees("#rows-error", "No such column");
     await page.go("data");
     await page.click("#tables tr:first-child a");
     await page.sees("#table-title", EVIL_TABLE);
@@ -76,10 +81,10 @@ async function ofTables(test, node) {
 
 async function ofSql(test, node) {
   await test("the SQL box reads, explains, refuses writes, and remembers", { node, hash: "#/data/sql", refusals: true }, async (page) => {
-    await page.fill("#sql", "SELECT id, name, photo FROM people WHERE id > 119");
+    await page.fill("#sql", "SELECT id, name, picture, 7.0 AS real FROM people WHERE id > 119");
     await page.click("#run");
     await page.sees("#query-said", "2 rows at version");
-    for (const text of [EVIL, "9007199254740993", "40 bytes"]) await page.sees("#query-result", text);
+    for (const text of [EVIL, "9007199254740993", "40 bytes", "7.0"]) await page.sees("#query-result", text);
     await page.click("#explain");
     await page.sees("#plan", "SEARCH people USING INTEGER PRIMARY KEY");
     await page.fill("#sql", "DELETE FROM people");

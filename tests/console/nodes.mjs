@@ -151,6 +151,11 @@ export function startWriters(program, folder, queue, names) {
   return Promise.all(names.map((name) => started(program, folder, name, `preset = "writers"\n queue = "${queue.url}"\n merge = "versions"`)));
 }
 
+export function startFollowerOfWriter(program, folder, queue, writer) {
+  const settings = `preset = "writers"\n queue = "${queue.url}"\n merge = { default = "versions", name = "${writer.name}" }\n role = "follower"\n follow = ["${writer.url}"]`;
+  return started(program, folder, "follower", settings);
+}
+
 /** A leader and two destinations, joined by a queue on the node `queue`. */
 export async function startRelay(program, folder, queue) {
   const relay = `preset = "relay"\n queue = "${queue.url}"`;

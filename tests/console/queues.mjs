@@ -2,18 +2,36 @@
 
 import assert from "node:assert/strict";
 import { EVIL } from "./harness.mjs";
-import { startRelay, startSingle, startWriters, until } from "./nodes.mjs";
+import { startFollowerOfWriter, startRelay, startSingle, startWriters, until } from "./nodes.mjs";
 
 const value = async (node, sql) => (await node.run(sql)).rows[0][0].value;
 
-async function ofConflicts(test, queue, [east, west, north]) {
+async function writeApart(queue, values) {
+  await queue.stop();
+  for (const [node, note] of values) await node.run("UPDATE t SET note = ?", note);
+  await queue.start();
+}
+
+async function ofConflicts(test, queue, [east, west, north], follower) {
   await east.run("CREATE TABLE t (id INT NOT NULL PRIMARY KEY, note)");
   await east.run("INSERT INTO t VALUES (1, 'first')");
   await until("west has the row", () => value(west, "SELECT note FROM t"));
-  await queue.stop();
-  await east.run("UPDATE t SET note = ?", EVIL);
-  await west.run("UPDATE t SET note = 'newer'");
-  await queue.start();
+  await writeApart(queue, [[east, "older"], [west, "newer"]]);
+  await test("a writer's follower shows the conflict, and leaves it to the writer", { node: follower }, async (page) => {
+    await page.sees("#verdict-title", "different values");
+    await page.click("#findings a");
+    await page.sees("#conflicts", "older");
+    await page.sees("#held-elsewhere", "only a writer can decide");
+    assert.ok(!(await page.isVisible("#conflicts button")));
+  });
+  await test("a conflict whose versions change behind the question is not resolved", { node: east, hash: "#/held" }, async (page) => {
+    await page.click("#conflicts button[aria-label$='from east']");
+    await writeApart(queue, [[east, EVIL], [west, "newest"]]);
+    await until("east has west's value", async () => (await value(east, "SELECT note FROM t")) === "newest");
+    await page.click("#ask-yes");
+    await page.sees("#conflicts-result", "Nothing was changed");
+    assert.equal(await value(east, "SELECT note FROM t"), "newest");
+  });
   await test("three writers are drawn as three, and a conflict is resolved by clicking", { node: east }, async (page) => {
     await page.draws("east:good", "queue:good", "west:good", "north:good");
     await page.sees("#verdict-title", "different values");
@@ -22,7 +40,7 @@ async function ofConflicts(test, queue, [east, west, north]) {
     await page.tour("writers");
     await page.go("overview");
     await page.click("#findings a[href^='#/held']");
-    for (const version of [EVIL, "newer"]) await page.sees("#conflicts", version);
+    for (const version of [EVIL, "newest"]) await page.sees("#conflicts", version);
     await page.confirm("#conflicts button[aria-label$='from east']");
     await page.sees("#conflicts-hint", "No value has several versions");
     await until("west has the chosen value", async () => (await value(west, "SELECT note FROM t")) === EVIL);
@@ -87,7 +105,8 @@ async function ofHeldWrites(test, queue, [east, west]) {
 export async function writers({ program, folder, keep, test }) {
   const queue = keep(await startSingle(program, folder));
   const nodes = keep(await startWriters(program, folder, queue, ["east", "west", "north"]));
-  await ofConflicts(test, queue, nodes);
+  const follower = keep(await startFollowerOfWriter(program, folder, queue, nodes[1]));
+  await ofConflicts(test, queue, nodes, follower);
   await ofHeldWrites(test, queue, nodes);
 }
 

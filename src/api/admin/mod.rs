@@ -127,6 +127,7 @@ fn database_json(status: &Status) -> Value {
         "writer": status.writer,
         "tables": tables,
         "held": status.held,
+        "conflicts": status.conflicts,
         "replication": status.replication,
         "queue": status.queue,
         "writers": status.writers,

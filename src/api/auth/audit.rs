@@ -11,7 +11,7 @@
 //! | `restored` | a reader's report made the writer stop: the backing database was put back from a backup |
 //! | `verify`, `promote`, `resolve`, `held_replay`, `held_replay_all`, `held_resolve`, `held_discard`, `replay` | what operators and nodes decided |
 //! | `cluster_change`, `voters` | an operator or another node asked for a change of the cluster; the voters have changed |
-//! | `site_release`, `site_forget`, `site_delete_rows` | `syncline sites` changed a site through a gateway |
+//! | `site_release`, `site_approve`, `site_acknowledge`, `site_forget`, `site_delete_rows` | `syncline sites` changed a site through a gateway |
 //! | `gateway_write` | a session began that may write through a gateway, and make tables |
 //! | `denied` | a caller that is known, and lacked a scope, for a request or for a statement |
 //! | `tokens` | the file of tokens was another one; `who` is `node` |
@@ -166,6 +166,8 @@ fn describe(what: &str) -> &str {
         "denied" => "a caller lacks a scope",
         "schema" => "SQL changed the schema",
         "site_release" => "a site was released to its next source",
+        "site_approve" => "the deletes that wait at a site were approved",
+        "site_acknowledge" => "a site's notices were acknowledged",
         "site_forget" => "a site was removed from the list",
         "site_delete_rows" => "the deletion of a site's rows has begun",
         "gateway_write" => "a session may write through the gateway",

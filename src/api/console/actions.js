@@ -7,8 +7,18 @@ import { sentence } from "./format.js";
 /** Fired at `window` after an action, so that the loop asks the node at once. */
 export const CHANGED = "syncline-changed";
 
-/** Asks in a dialog. Returns true for yes. */
-export function confirmed({ title, text, lines = [], yes, danger }) {
+/** The database that the page shows. */
+let chosen;
+
+/** A question about one database must not be answered while another is shown. */
+export function setChosen(database) {
+  if (database !== chosen) by("ask").close("");
+  chosen = database;
+}
+
+/** Asks in a dialog, unless the question is about a `database` that is no longer shown. Returns true for yes. */
+export function confirmed({ database = chosen, title, text, lines = [], yes, danger }) {
+  if (database !== chosen) return false;
   const dialog = by("ask");
   say(by("ask-title"), title);
   say(by("ask-text"), text);
@@ -32,16 +42,14 @@ export function tell(id, level = "", text = "") {
   show(by(id), text);
 }
 
-export const describe = (error) => [error.message, error.hint].filter(Boolean).map(sentence).join(" ");
+export const describe = (error) => sentence([error.message, error.hint].filter(Boolean).join("; "));
 
 /** Shows `doing` in the element `id` while `work` runs, and then the `[level, text]` that it returns, or its error. */
 export async function perform(id, doing, work) {
+  const database = chosen;
   tell(id, "busy", doing);
-  try {
-    tell(id, ...(await work()));
-  } catch (error) {
-    tell(id, "bad", describe(error));
-  }
+  const [level, text] = await work().catch((error) => ["bad", describe(error)]);
+  tell(id, level, text && database !== chosen ? `In ${database}: ${text}` : text);
   dispatchEvent(new Event(CHANGED));
 }
 
@@ -54,10 +62,11 @@ export function onClick(id, work) {
   };
 }
 
-/** A button that posts `body` to `path` once the operator has confirmed `text`, and then shows `done` in `result`. */
-export function decision({ label, text, result, path, body, done }) {
+/** A button that posts `body` to `path` once the operator has confirmed `text`, and then shows `done` in `result`.
+ *  `recheck` throws if what the operator has confirmed has changed meanwhile. */
+export function decision({ label, text, result, path, body, done, recheck = async () => {} }) {
   return button(label, "quiet", async () => {
     if (!(await confirmed({ title: `${label}?`, text, yes: label, danger: true }))) return;
-    await perform(result, "Waiting for the node…", () => post(path, body).then(() => ["good", done]));
+    await perform(result, "Waiting for the node…", () => recheck().then(() => post(path, body)).then(() => ["good", done]));
   });
 }

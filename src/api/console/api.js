@@ -64,8 +64,16 @@ export async function postWithProgress(path, body, onProgress) {
 /** The path of one of a database's routes. */
 export const of = (database, rest) => `/v1/databases/${encodeURIComponent(database)}/${rest}`;
 
+/** JavaScript would make the real 1.0 an integer. */
+function keepReals(key, value, { source = "" } = {}) {
+  return Array.isArray(this) && Number.isInteger(value) && /[.e]/i.test(source) ? { real: source } : value;
+}
+
 /** Runs one statement that only reads. */
-export const query = (database, sql, rows = 1000) => post(of(database, "query"), { sql, rows });
+export async function query(database, sql, rows = 1000) {
+  const response = await send(of(database, "query"), { method: "POST", body: { sql, rows }, patient: true });
+  return JSON.parse(await response.text(), keepReals);
+}
 
 /** Keeps the answer to a request that is too costly for every turn of the loop. */
 export class Cached {

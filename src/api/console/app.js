@@ -3,7 +3,7 @@
 // A view is { element, title, draw }, and may have `load`, `enter`, `needsCopy` and the `scope` that it requires.
 // Only the open view sends requests, and a hidden tab sends none.
 
-import { CHANGED, describe } from "./actions.js";
+import { CHANGED, describe, setChosen } from "./actions.js";
 import { addressOf, readAddress } from "./address.js";
 import { Cached, Refusal, ask, of, token } from "./api.js";
 import { backups } from "./backups.js";
@@ -117,15 +117,18 @@ function showBar({ status, name, address, findings }) {
 }
 
 /** Why the view, or a part of it, cannot be shown. */
-function obstacle(view, { database, name, refusal }) {
+function obstacle(view, { database, name, refusal, cluster, may }) {
   if (database) {
-    if (!view.scope || last.status.caller.databases[name].includes(view.scope)) return [];
+    if (!view.scope || may(view.scope)) return [];
     const known = view === held ? `${count(database.held, "write is", "writes are")} held in ${name}. ` : "";
     return prose(`${known}To use this view, you need a token with the scope \`${view.scope}\` for ${name}.`);
   }
-  if (!name) return view.needsCopy ? ["No database is chosen. ", link("Choose one in Databases", addressOf("databases"))] : [];
   if (view === databases || view === nodes) return [];
-  return refusal ? [...prose(refusal), " ", link("Open the console of a node that has one", addressOf("nodes", name))] : [`Opening ${name}…`];
+  const choose = link("Choose one in Databases", addressOf("databases"));
+  if (!name) return ["No database is chosen. ", choose];
+  if (!refusal) return [`Opening ${name}…`];
+  const isElsewhere = cluster?.databases.some((one) => one.name === name);
+  return [...prose(refusal), " ", isElsewhere ? link("Open the console of a node that has a copy", addressOf("nodes", name)) : choose];
 }
 
 function draw() {
@@ -134,6 +137,7 @@ function draw() {
   const view = viewAt(seen.address);
   if (view !== openView) view.enter?.();
   openView = view;
+  setChosen(seen.name);
   show(by("main"), true);
   showBar(seen);
   const note = obstacle(view, seen);
@@ -142,7 +146,8 @@ function draw() {
   const focused = document.activeElement;
   for (const element of document.querySelectorAll(".view")) show(element, element.id === view.element && isAllowed(view, seen));
   if (focused.closest(".view[hidden]")) by("main").focus({ preventScroll: true });
-  document.title = `${view.title} · ${seen.name ? `${seen.name} at ` : ""}${seen.status.node}: ${seen.findings[0]?.title ?? "All is well"}`;
+  const verdict = last.failure ? "no answer" : seen.findings[0]?.title ?? "All is well";
+  document.title = `${view.title} · ${seen.name ? `${seen.name} at ` : ""}${seen.status.node}: ${verdict}`;
   if (isAllowed(view, seen)) view.draw(seen);
 }
 

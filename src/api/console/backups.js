@@ -22,8 +22,8 @@ async function list(database) {
 }
 
 function stateOf({ version, behind, age_ms, problem }) {
-  if (version === null) return `has had no known restore point for ${span(age_ms)}`;
-  const stored = `has everything up to version ${number(version)}`;
+  if (version === null) return `has no known restore point yet, after ${span(age_ms)}`;
+  const stored = `was sent everything up to version ${number(version)}`;
   if (behind) return `${stored}, and lacks ${count(behind, "commit")} of the last ${span(Math.max(age_ms, 1))}`;
   // A mirror that is behind its source has no commits yet for what it lacks.
   if (age_ms >= 1000) return `${stored}, which is ${span(age_ms)} old`;
@@ -84,8 +84,7 @@ function draw(seen) {
 onClick("backup-list", () => list(listing.database));
 onClick("backup-verify", () => perform("backup-result", "Restoring the backup to a temporary copy…", async () => {
   const { database } = listing;
-  await post(of(database, "restore-points/verify"));
-  if (listing.database === database) await list(database);
+  await post(of(database, "restore-points/verify")).finally(() => listing.database === database && list(database));
   return [];
 }));
 

@@ -7,13 +7,13 @@ import { count, dateAndTime, shownValue } from "./format.js";
 
 const MAX_CONFLICTS = 50;
 const MAX_CHARACTERS = 200;
-const REFRESH = 30_000;
+const REFRESH = 6000;
 
 const open = new Cached();
-const keyOf = ({ name, writers }) => `${name} ${writers?.conflicts}`;
+const keyOf = ({ name, conflicts }) => `${name} ${conflicts}`;
 
 export async function loadConflicts(database) {
-  if (database.writers?.conflicts) await open.refresh(keyOf(database), REFRESH, () => ask(of(database.name, "conflicts")));
+  if (database.conflicts) await open.refresh(keyOf(database), REFRESH, () => ask(of(database.name, "conflicts")));
 }
 
 /** Texts are quoted, because "1" is not 1. */
@@ -22,30 +22,40 @@ function literal(value) {
   return JSON.stringify(value.slice(0, MAX_CHARACTERS)) + (value.length > MAX_CHARACTERS ? "…" : "");
 }
 
-function item(database, { id, table, key, column, versions }) {
+/** A conflict keeps its id when its writers write again. */
+async function ensureUnchanged(database, { id, versions }) {
+  const now = await ask(of(database, `conflicts/${id}`));
+  if (JSON.stringify(now.versions) === JSON.stringify(versions)) return;
+  open.expire();
+  throw new Error("Nothing was changed, because the versions have changed meanwhile. Choose again among the new ones");
+}
+
+function item(database, conflict, mayDecide) {
+  const { id, table, key, column, versions } = conflict;
   const place = `${column} in row ${key.map(literal).join(", ")} of ${table}`;
   const row = ({ writer, at, value }, i) => {
     const keep = decision({
       label: "Keep this value", text: `At all writers, ${place} gets the value of ${writer}: ${literal(value)}.`,
       done: `Kept the value of ${writer}.`, result: "conflicts-result", path: of(database, `conflicts/${id}/resolve`), body: { take: writer },
+      recheck: () => ensureUnchanged(database, conflict),
     });
     keep.ariaLabel = `Keep this value, from ${writer}`;
-    const cells = [literal(value), at ? dateAndTime(at) : "", i ? "" : "clients see this one", keep];
+    const cells = [literal(value), at ? dateAndTime(at) : "", i ? "" : "clients see this one", mayDecide ? keep : ""];
     return el("tr", "", heading("row", writer), ...cells.map((cell) => el("td", "", cell)));
   };
   const head = el("tr", "", ...["Writer", "Value", "Written", "", ""].map((title) => heading("col", title)));
   return el("li", "", el("p", "entry-title", place), scrolling(place, el("table", "versions", el("thead", "", head), el("tbody", "", ...versions.map(row)))));
 }
 
-export function showConflicts(database) {
-  const { name, writers } = database;
-  show(by("conflicts-card"), writers);
-  if (!writers) return;
+export function showConflicts(database, mayDecide) {
+  const { name, conflicts, writers_digest } = database;
+  show(by("conflicts-card"), writers_digest);
+  if (!writers_digest) return;
   const { value, error } = open.get(keyOf(database));
-  const rest = writers.conflicts > MAX_CONFLICTS ? ` The first ${MAX_CONFLICTS} are shown.` : "";
-  const hint = writers.conflicts ? `${count(writers.conflicts, "value has", "values have")} several versions, until you keep one.${rest}` : "No value has several versions.";
+  const rest = conflicts > MAX_CONFLICTS ? ` The first ${MAX_CONFLICTS} are shown.` : "";
+  const hint = conflicts ? `${count(conflicts, "value has", "values have")} several versions, until you keep one.${rest}` : "No value has several versions.";
   say(by("conflicts-title"), `Conflicts in ${name}`);
   say(by("conflicts-hint"), error ? describe(error) : hint);
   const shown = value?.conflicts.slice(0, MAX_CONFLICTS) ?? [];
-  list(by("conflicts"), shown, (conflict) => JSON.stringify([name, conflict]), (conflict) => item(name, conflict));
+  list(by("conflicts"), shown, (conflict) => JSON.stringify([name, conflict, mayDecide]), (conflict) => item(name, conflict, mayDecide));
 }

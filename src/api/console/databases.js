@@ -14,6 +14,7 @@ const REFRESH = 4000;
 /** Sorting by a figure reads that of every database, so such a list is not refreshed as often. */
 const REFRESH_SORTED = 60_000;
 const LEVELS = { open: "good", creating: "busy", moving: "busy", unavailable: "bad" };
+const STATES = { configured: "permanent", closed: "idle" };
 
 const path = (name) => `/v1/databases/${encodeURIComponent(name)}`;
 const page = (query) => ask(`/v1/databases?${new URLSearchParams(query)}`);
@@ -60,7 +61,7 @@ function summary({ cluster, status }) {
 }
 
 function backupAge({ backup, backup_age_ms }) {
-  if (backup_age_ms === null) return backup ? "unknown" : "–";
+  if (backup_age_ms === null) return backup ? { text: "unknown", level: "warn" } : "–";
   return backup_age_ms === 0 ? "up to date" : span(backup_age_ms);
 }
 
@@ -69,7 +70,7 @@ function cellsOf(entry) {
   if (state === "dropped") return [name, state, dateAndTime(entry.dropped_at), dateAndTime(entry.kept_until)];
   return [
     { text: name, href: addressOf("overview", name) },
-    { text: problem ? `${state}: ${problem}` : state, level: problem && state !== "unavailable" ? "warn" : LEVELS[state] },
+    { text: [STATES[state] ?? state, problem].filter(Boolean).join(": "), level: problem && state !== "unavailable" ? "warn" : LEVELS[state] },
     leader ?? "–",
     `${state === "moving" ? `${members.join(", ")} → ` : ""}${nodes.join(", ")}${pinned ? " (pinned)" : ""}`,
     size === null ? "–" : bytes(size),
@@ -118,10 +119,11 @@ async function create() {
   enable(by("create"), true);
 }
 
-async function drop({ name }) {
+async function drop({ name, id }) {
   const text = "Its clients lose it at once. You can bring it back for a limited time, and then its files are deleted.";
   if (!(await confirmed({ title: `Drop ${name}?`, text, yes: "Drop it", danger: true }))) return;
   await change(`Dropping ${name}…`, async () => {
+    if ((await ask(path(name))).id !== id) throw new Error(`Nothing was dropped, because ${name} is now another database`);
     const { kept_until } = await ask(path(name), { method: "DELETE", patient: true });
     return `Dropped ${name}.${kept_until ? ` It can be brought back until ${dateAndTime(kept_until)}.` : ""}`;
   });

@@ -5,7 +5,7 @@
 
 import { count, sentence, withFullStop } from "./format.js";
 import { GRADES, TITLES, stateOf } from "./states.js";
-import { nodesIn } from "./topology.js";
+import { nodesIn, topologyOf } from "./topology.js";
 
 const ORDER = ["bad", "warn", "busy"];
 
@@ -61,7 +61,7 @@ const SILENCE = {
   follower: ["It confirms no writes.", "start it. If it is gone for good, run `syncline cluster remove URL NAME`.", ["follower-away", "node-away", "no-quorum"]],
   destination: ["It catches up by itself when it returns.", "check that its process runs, and that it reaches the queue.", []],
   writer: ["Its newest writes may be missing here.", "check that its process runs, and that this node or the queue can reach it.", ["writer-expired"]],
-  leader: ["Reads continue, and writes are refused.", "start it, or promote a follower with `syncline promote`.", ["no-leader"]],
+  leader: ["Reads continue, and writes are refused.", "start it, or promote a follower with `syncline promote`.", ["no-leader", "loading"]],
 };
 
 function ofOtherNodes(nodes, codes) {
@@ -78,15 +78,23 @@ function ofOtherNodes(nodes, codes) {
   return findings;
 }
 
-function ofDatabase({ name: database, writers, inexact, held }, codes) {
+function ofStoredData({ name: database, conflicts, inexact, held }, codes) {
   const warning = (title, text, next, view) => ({ level: "warn", title, text, next, view, database });
   return [
     held > 0 && !codes.has("held") && warning(TITLES.held, `${count(held, "write is", "writes are")} held.`, OWN_STEPS.held, "held"),
-    writers?.conflicts > 0 && warning("Writers have written different values",
-      `${count(writers.conflicts, "value has", "values have")} several versions.`, "choose the version to keep.", "held"),
+    conflicts > 0 && warning("Writers have written different values",
+      `${count(conflicts, "value has", "values have")} several versions.`, "choose the version to keep.", "held"),
     inexact.length > 0 && warning("Not everything is mirrored exactly",
       `${count(inexact.length, "object differs", "objects differ")} from the application's file.`, "check that the copies do not need them.", "nodes"),
   ].filter(Boolean);
+}
+
+/** What the page adds for one of this node's databases. The nodes of a cluster are among the cluster's problems. */
+function added(seen, database) {
+  const codes = new Set(database.health.findings.map(({ code }) => code));
+  const topology = database === seen.database ? seen.topology : topologyOf({ ...seen, database, name: database.name, comparison: undefined });
+  const nodes = nodesIn(topology).filter(({ name }) => !seen.cluster?.nodes.some((node) => node.name === name));
+  return [...ofOtherNodes(nodes, codes), ...ofStoredData(database, codes)].map((finding) => ({ ...finding, database: database.name }));
 }
 
 /** What keeps the page from knowing that the cluster is well. A token for one database may not see the cluster. */
@@ -101,7 +109,7 @@ function doubts({ cluster, clusterError }) {
 
 /** The most serious first, and among equals those of the chosen database. */
 export function findingsOf(seen) {
-  const { status, cluster, database, topology } = seen;
+  const { status, cluster, database } = seen;
   const others = [...status.databases, ...status.placed.unwell].filter(({ name }) => name !== database?.name);
   const reported = [
     ...(database?.health.findings.map((finding) => [finding, database]) ?? []),
@@ -113,13 +121,10 @@ export function findingsOf(seen) {
   const isRepeated = ({ what, databases }) => databases.every((name) => name === database?.name)
     && reported.some(([finding]) => what === `at ${status.node}: ${finding.what}`);
   const isSaidByCluster = ({ code }) => code === "node-away" && problems.some((problem) => !isRepeated(problem));
-  const codes = new Set(database?.health.findings.map(({ code }) => code));
-  const outsideCluster = nodesIn(topology).filter(({ name }) => !cluster?.nodes.some((node) => node.name === name));
   const all = [
     ...reported.filter(([finding]) => !isSaidByCluster(finding)).map((pair) => ofNode(...pair)),
     ...problems.filter((problem) => !isRepeated(problem)).map(ofCluster),
-    ...ofOtherNodes(outsideCluster, codes),
-    ...(database ? ofDatabase(database, codes) : []),
+    ...[database, ...status.databases.filter((other) => other !== database)].filter(Boolean).flatMap((one) => added(seen, one)),
     ...doubts(seen),
   ];
   const complete = (finding) => ({ ...finding, text: filled(finding.text, finding), next: finding.next && withFullStop(filled(finding.next, finding)) });

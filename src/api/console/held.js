@@ -1,6 +1,7 @@
 // The held writes, grouped under the one that the others build on. You can inspect, replay or discard each, or replay all.
 
 import { CHANGED, confirmed, describe, onClick, perform, tell } from "./actions.js";
+import { addressOf } from "./address.js";
 import { Cached, ask, of, post, postWithProgress } from "./api.js";
 import { loadConflicts, showConflicts } from "./conflicts.js";
 import { button, by, el, list, mark, say, show, showNotes } from "./dom.js";
@@ -23,6 +24,8 @@ const keyOf = ({ name, held }) => `${name} ${held}`;
 /** How many more pages the operator has asked for: of the dependents of an entry, or of the "groups". */
 const pages = new Map();
 let shown;
+/** Among many writers, only a writer decides, and not its followers. */
+let mayDecide;
 
 async function load({ database }) {
   await loadConflicts(database);
@@ -66,7 +69,7 @@ async function replay(database, id) {
   const entry = await fetchEntry(database, id);
   const force = entry.hazards.some(({ needs_force }) => needs_force);
   const text = [...warningsOf(entry), "The write becomes a new commit, or nothing changes and you get the reason."].join(" ");
-  const question = { title: `Replay write ${id}?`, text, lines: firstLines(entry.detail), yes: force ? "Replay it anyway" : "Replay it", danger: entry.hazards.length > 0 };
+  const question = { database, title: `Replay write ${id} in ${database}?`, text, lines: firstLines(entry.detail), yes: force ? "Replay it anyway" : "Replay it", danger: entry.hazards.length > 0 };
   if (!(await confirmed(question))) return;
   await decide(`Replaying write ${id}…`, async () => {
     const { position, warnings } = await post(of(database, `held/${id}/replay`), { force });
@@ -77,7 +80,7 @@ async function replay(database, id) {
 
 async function discard(database, id) {
   const { detail } = await fetchEntry(database, id);
-  const question = { title: `Discard write ${id}?`, text: "Its changes are then lost, because nothing else keeps them.", lines: firstLines(detail), yes: "Discard it", danger: true };
+  const question = { database, title: `Discard write ${id} of ${database}?`, text: "Its changes are then lost, because nothing else keeps them.", lines: firstLines(detail), yes: "Discard it", danger: true };
   if (!(await confirmed(question))) return;
   await decide(`Discarding write ${id}…`, () => post(of(database, `held/${id}/discard`)).then(() => ["good", `Write ${id} was discarded.`]));
 }
@@ -99,7 +102,8 @@ function entryItem(database, { id, changes, tables, writer, position, reason, at
   const origin = writer ? `from ${writer}` : `at version ${number(versionOf(position))}`;
   const title = el("p", "entry-title", `${count(changes, "change")}${tables.length ? ` to ${tables.join(", ")}` : ""}, ${origin}`);
   const why = el("p", "hint", `${reasonInWords(reason)} Held as write ${id} since ${dateAndTime(at)}.`);
-  return el("li", "", title, why, el("div", "row", toggler, action("Replay", "", replay), action("Discard", "quiet", discard)), details);
+  const actions = mayDecide ? [action("Replay", "", replay), action("Discard", "quiet", discard)] : [];
+  return el("li", "", title, why, el("div", "row", toggler, ...actions), details);
 }
 
 /** A row whose button shows one more page. */
@@ -129,9 +133,12 @@ function summary(held, groups) {
 }
 
 function draw({ database }) {
-  if (shown !== database.name) reset();
-  shown = database.name;
-  showConflicts(database);
+  const isFollower = database.writers_digest !== null && database.role === "reader";
+  if (shown !== database.name || mayDecide === isFollower) reset();
+  [shown, mayDecide] = [database.name, !isFollower];
+  show(by("held-elsewhere"), isFollower && database.held + database.conflicts > 0);
+  mark(by("held-elsewhere").firstElementChild, "href", addressOf("nodes", shown));
+  showConflicts(database, mayDecide);
   say(by("held-title"), `Held writes in ${shown}`);
   const { value, error } = entries.get(keyOf(database));
   if (error) say(by("held-summary"), describe(error));
@@ -145,7 +152,7 @@ function draw({ database }) {
     if (label) say(item.firstChild, label);
   });
   say(by("held-summary"), summary(value.held, groups));
-  show(by("bulk"), value.held.length);
+  show(by("bulk"), mayDecide && value.held.length);
 }
 
 function reset() {
@@ -159,10 +166,10 @@ function reset() {
 function replayAll(database, isDryRun) {
   const doing = isDryRun ? "Trying the replay on a temporary copy" : "Replaying";
   return decide(`${doing}…`, async () => {
-    const onProgress = ({ done, total }) => tell("held-result", "busy", `${doing}: ${number(done)} of ${number(total)}…`);
+    const onProgress = ({ done, total }) => shown === database && tell("held-result", "busy", `${doing}: ${number(done)} of ${number(total)}…`);
     const { replayed, remaining } = await postWithProgress(of(database, "held/replay"), { dry_run: isDryRun }, onProgress);
     const reasons = remaining.slice(0, PAGE).map(({ id, reason }) => `Write ${id}: ${reason}.`);
-    showNotes("held-remaining", [...reasons, remaining.length > PAGE && `And ${number(remaining.length - PAGE)} more.`]);
+    if (shown === database) showNotes("held-remaining", [...reasons, remaining.length > PAGE && `And ${number(remaining.length - PAGE)} more.`]);
     const done = isDryRun ? `Dry run: ${count(replayed.length, "write")} would be replayed` : `${count(replayed.length, "write was", "writes were")} replayed`;
     const left = remaining.length ? `, and ${count(remaining.length, "needs", "need")} your decision` : "";
     return [remaining.length ? "warn" : "good", `${done}${left}.${isDryRun ? " Nothing was changed." : ""}`];

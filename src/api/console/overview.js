@@ -53,7 +53,8 @@ async function load({ database }) {
 function evidence({ status, cluster, database, topology }) {
   if (cluster) return "No node of the cluster reports a problem.";
   const others = nodesIn(topology).filter(({ here, level }) => !here && level === "good").length;
-  const scope = status.cluster ? " Your token does not show the rest of the cluster." : "";
+  const unseen = database?.writers_digest && !database.writers ? " Only its writer knows about the queue and the other writers." : "";
+  const scope = status.cluster ? " Your token does not show the rest of the cluster." : unseen;
   if (database?.writers?.equal && others) return `This node reports no problem, and all writers have the same rows.${scope}`;
   return `This node reports no problem${others ? `, and hears from ${count(others, "other node")}` : ""}.${scope}`;
 }

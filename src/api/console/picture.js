@@ -28,5 +28,5 @@ function branch({ kind, name, role, level, state, here, children }) {
 }
 
 export function drawPicture(parent, topology) {
-  redraw(parent, topology ? shortened(topology) : null, (root) => [root ? el("ul", "", branch(root)) : el("p", "hint", "This node has no database.")]);
+  redraw(parent, topology ? shortened(topology) : null, (root) => [root ? el("ul", "", branch(root)) : el("p", "hint", "This node has nothing to show for this database.")]);
 }

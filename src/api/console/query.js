@@ -63,7 +63,7 @@ async function run(prefix, limit, showAnswer) {
     if (asked === database) say(by("query-said"), showAnswer(answer));
   } catch (error) {
     clear();
-    tell("query-error", "bad", `${describe(error)}${error.code ? ` (${error.code})` : ""}`);
+    if (asked === database) tell("query-error", "bad", `${describe(error)}${error.code ? ` (${error.code})` : ""}`);
   }
   enable(by("run"), true);
 }

@@ -39,8 +39,8 @@ function showQueue(queue) {
   show(by("queue-card"), queue);
   if (!queue) return;
   const { url, problem, unpublished, unread, rereads, resends, warnings } = queue;
-  const waiting = unpublished ? `${count(unpublished.commits, "commit is", "commits are")} not published yet`
-    : `${queue.unread_unknown ? "an unknown number of records is" : count(unread, "record is", "records are")} not read yet`;
+  const waiting = unpublished ? `${count(unpublished.commits, "commit waits", "commits wait")} to be published`
+    : `${queue.unread_unknown ? "an unknown number of records waits" : count(unread, "record waits", "records wait")} to be read`;
   showNotes("queue-notes", [
     `\`${url}\`: ${waiting}.`,
     problem && { text: problem, level: "bad" },

@@ -14,7 +14,7 @@ const word = (text) => (/^[\w/.:=@+-]+$/.test(text) ? text : `'${text.replaceAll
 /** The listing that is shown, with its ranges in seconds. */
 let shown = {};
 
-function drawTimeline({ ranges, first, last }) {
+function drawTimeline({ ranges, first, last, points }) {
   const share = (second) => (100 * (second - first)) / Math.max(last - first, 1);
   const placed = (className, from, to) => {
     const part = el("span", className);
@@ -27,21 +27,32 @@ function drawTimeline({ ranges, first, last }) {
   mark(by("timeline"), "aria-label", `Time line from ${readable(first)} to ${readable(last)}`);
   say(by("timeline-from"), readable(first));
   say(by("timeline-to"), readable(last));
-  showNotes("ranges", ranges.map(({ from, to, first_version, last_version }) => (
-    `You can restore any point from ${readable(from)} to ${readable(to)}: versions ${number(first_version)} to ${number(last_version)}.`)));
+  const isDamaged = points.last_check?.problems.length > 0;
+  mark(by("timeline"), "data-level", isDamaged ? "bad" : "good");
+  showNotes("ranges", [
+    ...ranges.map(({ from, to, first_version, last_version }) => (
+      `${isDamaged ? "The backup lists" : "You can restore any point from"} ${readable(from)} to ${readable(to)}: versions ${number(first_version)} to ${number(last_version)}.`)),
+    isDamaged && { text: "The last test has failed, so some of these points may not restore.", level: "bad" },
+    points.problems.length > 0 && { text: "Commits are missing, so the newest point here may be older than the database.", level: "bad" },
+  ]);
   Object.assign(by("point-slider"), { min: first, max: last });
 }
 
 /** `second` is null for the newest state, which also includes what the backup stores after this listing. */
 function choose(second) {
   const { database, points, ranges, last } = shown;
-  // After its last commit, a backup that has no gap still has the same state.
-  const isRestorable = second === null || ranges.some(({ from, to }, i) => second >= from && (second <= to || i === ranges.length - 1));
+  // After its last commit, a backup that lacks nothing still has the same state.
+  const isWhole = points.problems.length === 0;
+  const isRestorable = second === null || ranges.some(({ from, to }) => second >= from && second <= to) || (isWhole && second > last);
   by("point-slider").value = second ?? last;
   mark(by("point-slider"), "aria-valuetext", second === null ? "the newest state" : readable(second));
   tell("point-error", "warn", isRestorable ? "" : "The backup cannot restore this point in time.");
   show(by("commands"), isRestorable);
-  const options = [...(points.key_file ? ["--key-file", points.key_file] : []), ...(second === null ? [] : ["--at", `${iso(second)}Z`])];
+  // Where a gap follows, a time after the last commit is ambiguous, and only its version names it.
+  const ended = second === null ? ranges.at(-1) : ranges.find(({ to }) => to === second);
+  const isBeforeGap = ended && (!isWhole || ended !== ranges.at(-1));
+  const point = isBeforeGap ? ["--position", String(ended.last_version)] : second === null ? [] : ["--at", `${iso(second)}Z`];
+  const options = [...(points.key_file ? ["--key-file", points.key_file] : []), ...point];
   const command = (...rest) => ["syncline", "restore", points.location, ...options, ...rest].map(word).join(" ");
   say(by("restore-to"), command("--to", `./${database}.db`));
   say(by("restore-into"), command("--into", `${location.origin}/${database}`));

@@ -13,18 +13,22 @@ const PAGE = 50;
 const ANY_COLUMN = "";
 
 const identifier = (name) => `"${name.replaceAll('"', '""')}"`;
+/** Without its table, SQLite would read the name of a column that is gone as a text. */
+const columnOf = (name) => `shown.${identifier(name)}`;
 const text = (value) => `'${value.replaceAll("'", "''")}'`;
 const isNumber = (value) => /^-?(0|[1-9]\d*)(\.\d+)?$/.test(value);
-/** A column without a type converts nothing, so 7 is looked for as a number and as a text. */
-const spellings = (value) => (isNumber(value) ? `${value}, ${text(value)}` : text(value));
-const operand = (value) => (isNumber(value) ? value : text(value));
+const pattern = (value) => text(`(?i)${value.replace(/[\\.+*?()|[\]{}^$]/g, "\\$&")}`);
+
+/** A column without a type converts nothing, so a number is compared with numbers, and its spelling with texts. */
+const compare = (operator) => (column, value) => (
+  isNumber(value) ? `iif(typeof(${column}) = 'text', ${column} ${operator} ${text(value)}, ${column} ${operator} ${value})` : `${column} ${operator} ${text(value)}`);
 
 const TESTS = {
-  contains: (column, value) => `instr(lower(${column}), lower(${text(value)})) > 0`,
-  "=": (column, value) => `${column} IN (${spellings(value)})`,
-  "≠": (column, value) => `(${column} IN (${spellings(value)})) IS NOT 1`,
-  "<": (column, value) => `${column} < ${operand(value)}`,
-  ">": (column, value) => `${column} > ${operand(value)}`,
+  contains: (column, value) => `iif(typeof(${column}) IN ('blob', 'null'), 0, CAST(${column} AS TEXT) REGEXP ${pattern(value)})`,
+  "=": compare("="),
+  "≠": compare("IS NOT"),
+  "<": compare("<"),
+  ">": compare(">"),
   "is NULL": (column) => `${column} IS NULL`,
   "is not NULL": (column) => `${column} IS NOT NULL`,
 };
@@ -34,10 +38,10 @@ let open = null;
 
 function pageSql({ table, columns, condition, sort, offsets }) {
   // Without a total order, a row could be on two pages, or on none.
-  const key = columns.filter(({ pk }) => pk).sort((a, b) => a.pk - b.pk).map(({ name }) => identifier(name));
-  const order = [...(sort ? [`${identifier(sort.column)} ${sort.direction}`] : []), ...key];
+  const key = columns.filter(({ pk }) => pk).sort((a, b) => a.pk - b.pk).map(({ name }) => columnOf(name));
+  const order = [...(sort ? [`${columnOf(sort.column)} ${sort.direction}`] : []), ...key];
   const clauses = [condition && `WHERE ${condition}`, order.length && `ORDER BY ${order.join(", ")}`].filter(Boolean);
-  return `SELECT * FROM ${identifier(table)} ${clauses.join(" ")} LIMIT ${PAGE + 1} OFFSET ${offsets.at(-1)}`;
+  return `SELECT * FROM ${identifier(table)} AS shown ${clauses.join(" ")} LIMIT ${PAGE + 1} OFFSET ${offsets.at(-1)}`;
 }
 
 function sortingHead(column) {
@@ -88,7 +92,7 @@ function showColumns(columns) {
     const constraints = [pk && "primary key", notnull && "not null", hidden && "generated"].filter(Boolean);
     return { key: name, cells: [name, type, constraints.join(", "), dflt_value?.text ?? dflt_value ?? ""] };
   }));
-  const options = columns.map(({ name }) => Object.assign(el("option", "", name), { value: identifier(name) }));
+  const options = columns.map(({ name }) => Object.assign(el("option", "", name), { value: columnOf(name) }));
   by("filter-column").replaceChildren(Object.assign(el("option", "", "any column"), { value: ANY_COLUMN }), ...options);
 }
 
@@ -138,8 +142,10 @@ function draw({ database, address: { table } }) {
 function condition() {
   const [column, test, value] = ["filter-column", "filter-test", "filter-value"].map((id) => by(id).value);
   if (test === "contains" && !value) return "";
-  const columns = column === ANY_COLUMN ? open.columns.map(({ name }) => identifier(name)) : [column];
-  return columns.map((one) => TESTS[test](one, value)).join(" OR ");
+  if (column !== ANY_COLUMN) return TESTS[test](column, value);
+  // A list has no limit on its depth, unlike a chain of OR. "≠" means that no column has the value.
+  const results = open.columns.map(({ name }) => TESTS[test](columnOf(name), value)).join(", ");
+  return test === "≠" ? `0 NOT IN (${results})` : `1 IN (${results})`;
 }
 
 by("filter-test").append(...Object.keys(TESTS).map((test) => el("option", "", test)));

@@ -3,7 +3,8 @@
 /** For each state: how serious it is, its name, a title, what it means, and the next step. */
 const STATES = {
   ok: ["good", "working"],
-  loading: ["busy", "loading", "Loading the first copy", "This node copies everything once, and then serves reads.", "wait."],
+  loading: ["busy", "loading", "Loading the first copy", "This node copies everything once, and then serves reads.",
+    "wait. If nothing arrives, check the address in `follow`, and that the leader runs."],
   healing: ["busy", "catching up", "Catching up", "This copy is catching up or being repaired, and serves its last state meanwhile.",
     "wait. The node does this by itself."],
   stale: ["warn", "cut off", "This copy is cut off", "Reads are answered from the local copy, and writes are refused.",

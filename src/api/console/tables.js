@@ -71,7 +71,7 @@ function draw(seen) {
   say(by("tables-compared"), database.role === "reader" ? "Compared with the writer" : "");
   showRows("tables", rows.slice(0, MAX_TABLES));
   showNotes("tables-notes", [
-    !rows.length && (by("tables-search").value ? "No table has such a name." : "There is no table yet."),
+    !rows.length && (by("tables-search").value ? "No table has such a name." : database.state === "loading" ? "This copy is still loading." : "There is no table yet."),
     rows.length > MAX_TABLES && `And ${count(rows.length - MAX_TABLES, "more table")}. Search for a name to find one.`,
     value?.objects.some(({ name, bytes: size }) => size === null && Object.hasOwn(database.tables, name)) && "Open a table to measure a size that is missing here.",
     error && { text: describe(error), level: "bad" },

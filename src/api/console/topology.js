@@ -14,6 +14,8 @@ import { stateOf } from "./states.js";
 const SILENT_MS = 10_000;
 /** Once the node has a finding of its own, the page is as strict as the node. */
 const SILENT_WITH_FINDING_MS = 3000;
+/** A follower that has not heard from its leader for longer, such as one that pulls, does not know whether it lacks commits. */
+const FRESH_MS = 3000;
 
 const node = (name, role, level, state, more) => ({ kind: "node", name, role, level, state, children: [], ...more });
 const thing = (kind, name, role, level, state, children) => ({ kind, name, role, level, state, children });
@@ -26,7 +28,8 @@ function thisNode({ status, database }, role) {
   const { level, name } = stateOf(database.state, Boolean(database.mirror)) ?? { level: "bad", name: database.state };
   let state = name;
   if (database.state === "ok" && database.role === "reader") {
-    state = lag(Number(BigInt(database.source_version) - BigInt(versionOf(database.position))), database.stale_ms);
+    const behind = Number(BigInt(database.source_version) - BigInt(versionOf(database.position)));
+    state = behind <= 0 && database.stale_ms > FRESH_MS ? `was up to date ${span(database.stale_ms)} ago` : lag(behind, database.stale_ms);
   } else if (database.writers?.unconfirmed) {
     state = `${count(database.writers.unconfirmed, "write")} unconfirmed`;
   } else if (database.state === "ok") {
@@ -87,6 +90,9 @@ function behindLeader({ database, now }, known) {
   return [...direct, ...(database.queue ? [queue(database.queue, viaQueue)] : [])];
 }
 
+/** Only a writer hears from the other writers, and its followers do not. */
+const unseenWriters = (database, writer) => (database?.writers_digest ? [thing("gap", "other writers", "", "", `shown at ${writer}`, [])] : []);
+
 function withFile({ mirror, state }, leader) {
   if (!mirror) return leader;
   const text = mirror.lag_ms === null ? "not read yet" : `mirrored within ${span(Math.max(mirror.lag_ms, 1))}`;
@@ -104,9 +110,10 @@ function ofFollower(seen) {
   const { database, comparison, status } = seen;
   const { replication, writer: address } = database;
   const isQueued = replication?.ship === "queue";
-  const name = replication?.leader ?? (address ? hostOf(address) : "unknown");
-  const source = (level, state, children) => node(name, replication ? "leader" : "writer", level, state, { address, children });
-  const version = `at version ${number(database.source_version)}`;
+  const name = replication?.leader ?? (address ? hostOf(address) : "not found");
+  const role = replication && !database.writers_digest ? "leader" : "writer";
+  const source = (level, state, children) => node(name, role, level, state, { address, children: [...children, ...unseenWriters(database, name)] });
+  const version = `at version ${number(database.source_version)}${database.stale_ms > FRESH_MS ? `, ${span(database.stale_ms)} ago` : ""}`;
   if (isQueued) {
     const heard = database.state === "ok" ? ["good", version] : database.queue.problem ? ["", "not known here"] : ["dead", "silent"];
     return source(...heard, [queue(database.queue, [thisNode(seen, "destination")])]);
@@ -115,8 +122,12 @@ function ofFollower(seen) {
   const heard = isCutOff || comparison?.code === "WRITER_UNAVAILABLE" ? ["dead", "does not answer"] : ["good", version];
   if (!replication) return source(...heard, [backing(database, [thisNode(seen, "reader")])]);
   const siblings = replication.followers.filter((one) => one.node !== status.node && one.node !== name);
-  const unknown = siblings.map((one) => node(one.node, "follower", "", "known only to the leader", { address: one.url }));
-  return source(...heard, [thisNode(seen, "follower"), ...unknown]);
+  const others = siblings.map((one) => node(one.node, "follower", "", `shown at ${name}`, { address: one.url }));
+  // In a chain, this node gets its commits from another follower.
+  const relay = others.find((other) => other.address === replication.source);
+  const own = thisNode(seen, "follower");
+  relay?.children.push(own);
+  return source(...heard, relay ? others : [own, ...others]);
 }
 
 const MEMBER_STATES = {
@@ -143,14 +154,14 @@ export function bystander({ name, url, answers, voter }, { node: own }) {
 function ofCluster(seen, managed) {
   const { cluster, database, status } = seen;
   const members = managed.members.map((member) => {
-    const role = member.node !== managed.leader ? "follower" : database?.writers ? "writer" : "leader";
+    const role = member.node !== managed.leader ? "follower" : database?.writers_digest ? "writer" : "leader";
     return node(member.node, role, ...memberState(member, managed), { here: member.node === status.node });
   });
   const leader = members.find(({ name }) => name === managed.leader) ?? thing("gap", "no leader", "", "bad", "writes fail", []);
   const hasCopy = ({ name }) => members.some((member) => member.name === name);
   // A tenant is on a few nodes of a cluster that may have many.
   const others = managed.placed ? [] : cluster.nodes.filter((one) => !hasCopy(one)).map((one) => bystander(one, cluster));
-  const extra = leader.here && database?.role === "writer" ? behindLeader(seen, members) : [];
+  const extra = leader.here && database?.role === "writer" ? behindLeader(seen, members) : unseenWriters(database, leader.name);
   leader.children = [...members.filter((member) => member !== leader), ...others, ...extra];
   return leader.here && database ? withFile(database, leader) : leader;
 }

@@ -133,6 +133,7 @@ impl Database {
     }
 
     pub(in crate::engine) fn judge_backup(&self, verdict: &mut Verdict) {
+        self.judge_checked_backup(verdict);
         self.for_each_backup(|runner, backup, status| {
             if let Some((what, hint)) = finding(runner, backup, &status) {
                 verdict.add(Finding::BACKUP, Grade::Degraded, what, hint);

@@ -33,6 +33,8 @@ pub type TableSummary = (String, u64, Digest);
 pub struct Status {
     /// How far a `verify` has come, while one runs.
     pub(crate) verifying: Option<crate::progress::Reading>,
+    /// The columns with several versions, also at a follower of one of many writers.
+    pub(crate) conflicts: u64,
     /// Its name.
     pub name: String,
     /// This node's role.
@@ -148,6 +150,7 @@ impl Database {
         let is_ready = shared.membership.has_own_disk() || shared.state().is_usable(role);
         Status {
             verifying: shared.verifying.read(),
+            conflicts,
             name: shared.options.name.clone(),
             role,
             state: health.state,

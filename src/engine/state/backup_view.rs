@@ -67,6 +67,8 @@ pub(crate) struct BackupView {
     pub running_writer: Option<String>,
     /// The last check of the backup that an operator has run at this node.
     pub last_verification: Option<BackupCheck>,
+    /// What was missing when an operator last listed the backup at this node.
+    pub listed_damage: Option<String>,
 }
 
 /// What replaying a whole backup has shown.

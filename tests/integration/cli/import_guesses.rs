@@ -182,6 +182,8 @@ fn json_invents_no_key_and_names_the_refused_object_of_a_long_line() {
     assert!(code == 1 && text.contains("object 3: UNIQUE"), "{text}");
 
     to.sql("CREATE TABLE c (id INTEGER PRIMARY KEY, v)");
+    let late = format!("{{\"v\":\"{}\"}}\n", "x".repeat(1 << 20)).repeat(9) + "{\"id\":1}\n";
+    assert_eq!(to.import("c", "--jsonl", late).0, 1);
     to.imported("c", "--jsonl", "{\"v\":7}\n{\"v\":8}\n");
     assert_eq!(to.sql("SELECT id FROM c WHERE v = 8"), "{\"id\":2}\n");
 }
