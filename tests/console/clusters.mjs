@@ -104,6 +104,16 @@ export async function lostBackup({ program, folder, keep, test }) {
     await page.go("overview");
     await page.sees("#verdict-title", "All is well");
   });
+  await test("a failed test of a restore outlasts a restart", { node, hash: "#/backups", refusals: true }, async (page) => {
+    const snapshot = readdirSync(location, { recursive: true }).find((name) => name.endsWith(".db.zst"));
+    writeFileSync(join(location, snapshot), "not a snapshot any more");
+    await page.click("#backup-verify");
+    await page.sees("#backup-checks", "and failed");
+    await node.stop("SIGKILL");
+    await node.start();
+    await page.open(`${node.admin}/?again`);
+    await page.sees("#findings", "last check of the backup has failed");
+  });
 }
 
 export async function tenants({ program, folder, keep, test }) {

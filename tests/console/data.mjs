@@ -59,7 +59,7 @@ async function ofTables(test, node) {
       ["", "contains", "émile o'brien (<IMG", ["9007199254740993"]],
       ["id", "=", "9007199254740993", ["9007199254740993"]],
       ["team", "is NULL", "", ["9007199254740993"]],
-      ["id", "<", "3", ["1", "2"]],
+      ["id", "<", ".3e1", ["1", "2"]],
       ["name", "=", "' OR 1 --", []],
     ]) {
       await filter(page, column, comparison, value);

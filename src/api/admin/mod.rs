@@ -52,12 +52,14 @@ const MAX_NAMED: usize = 20;
 pub(super) async fn status(node: &Node, call: &ApiRequest) -> ApiResult {
     let principal = &call.principal;
     let mut databases = statuses(node, principal).await?;
+    let mut placed_id = None;
     if let Some(name) = query_value(&call.head.uri, "database")
         && !node.databases.configured().contains_key(&*name)
         && principal.on(&name).has(Scopes::ALL)
         && node.serves(&name).await?
         && let Some(database) = node.databases.own_copy(&name).await?
     {
+        placed_id = database.options().placed_id;
         databases.push(on_database(&database, |database| Ok(database.status())).await?);
     }
     let placed = placed::health(node, principal).await?;
@@ -93,6 +95,7 @@ pub(super) async fn status(node: &Node, call: &ApiRequest) -> ApiResult {
             "health": health,
             "hosted_queues": hosted_queues,
             "placed": {
+                "asked_id": placed_id.map(|id| format!("{id:016x}")),
                 "copies": placed.copies,
                 "open": placed.open,
                 "unwell": placed.unwell.iter().take(MAX_NAMED).map(database_json).collect::<Vec<_>>(),

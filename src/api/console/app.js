@@ -37,7 +37,7 @@ const last = { status: null, at: 0, wanted: null, refusal: null, failure: null }
 const cluster = new Cached();
 const comparison = new Cached();
 let isComparing = false;
-let openView;
+let opened = {};
 /** Ends the pause between two turns, or makes the next pause short. */
 let wake = () => {};
 
@@ -135,8 +135,10 @@ function draw() {
   if (!last.status) return;
   const seen = snapshot();
   const view = viewAt(seen.address);
-  if (view !== openView) view.enter?.();
-  openView = view;
+  const tenant = seen.status.placed.asked_id;
+  // A tenant that was dropped and created again has the same name, and nothing else in common.
+  if (view !== opened.view || tenant !== opened.tenant) view.enter?.();
+  opened = { view, tenant };
   setChosen(seen.name);
   show(by("main"), true);
   showBar(seen);

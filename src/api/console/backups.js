@@ -59,7 +59,7 @@ function stateNotes({ database, may }, { points, error }) {
 
 function checkNotes({ listed_at, bytes: size, problems, last_check: check }, now) {
   const listed = `Listed ${ago(listed_at, now)}: ${problems.length ? count(problems.length, "problem") : `${bytes(size)}, and no object is missing`}.`;
-  if (!check) return [listed, "No restore was tested at this node since it started. A test reads the whole backup, and needs room for one copy in the data directory."];
+  if (!check) return [listed, "No restore was tested at this node. A test reads the whole backup, and needs room for one copy in the data directory."];
   const tested = `A restore was tested ${ago(check.at, now)}`;
   if (check.problems.length) return [listed, { text: `${tested}, and failed.`, level: "bad" }, ...check.problems.map((text) => ({ text: sentence(text), level: "bad" }))];
   return [listed, { text: `${tested}: ${count(check.snapshots, "snapshot")} and ${count(check.commits, "commit")} match their digests, up to version ${number(check.version)}.`, level: "good" }];
@@ -76,7 +76,7 @@ function draw(seen) {
   say(by("backup-title"), `Backup of ${name}`);
   showNotes("backup-notes", stateNotes(seen, listing));
   show(by("restore-card"), points?.ranges?.length);
-  if (points?.ranges?.length) showRestore(name, points);
+  if (points?.ranges?.length) showRestore(name, points, Boolean(seen.database.mirror));
   show(by("backup-check-card"), points?.location || listing.error);
   showNotes("backup-checks", points?.location ? checkNotes(points, now) : []);
 }

@@ -2,7 +2,7 @@
 
 import { decision, describe } from "./actions.js";
 import { Cached, ask, of } from "./api.js";
-import { by, el, heading, list, say, scrolling, show } from "./dom.js";
+import { by, el, list, say, show } from "./dom.js";
 import { count, dateAndTime, shownValue } from "./format.js";
 
 const MAX_CONFLICTS = 50;
@@ -40,11 +40,10 @@ function item(database, conflict, mayDecide) {
       recheck: () => ensureUnchanged(database, conflict),
     });
     keep.ariaLabel = `Keep this value, from ${writer}`;
-    const cells = [literal(value), at ? dateAndTime(at) : "", i ? "" : "clients see this one", mayDecide ? keep : ""];
-    return el("tr", "", heading("row", writer), ...cells.map((cell) => el("td", "", cell)));
+    const origin = [writer, at && dateAndTime(at), i === 0 && "shown to clients"].filter(Boolean).join(", ");
+    return el("div", "version", el("div", "", el("p", "mono", literal(value)), el("p", "hint", origin)), mayDecide ? keep : "");
   };
-  const head = el("tr", "", ...["Writer", "Value", "Written", "", ""].map((title) => heading("col", title)));
-  return el("li", "", el("p", "entry-title", place), scrolling(place, el("table", "versions", el("thead", "", head), el("tbody", "", ...versions.map(row)))));
+  return el("li", "", el("p", "entry-title", place), ...versions.map(row));
 }
 
 export function showConflicts(database, mayDecide) {

@@ -16,7 +16,7 @@ const identifier = (name) => `"${name.replaceAll('"', '""')}"`;
 /** Without its table, SQLite would read the name of a column that is gone as a text. */
 const columnOf = (name) => `shown.${identifier(name)}`;
 const text = (value) => `'${value.replaceAll("'", "''")}'`;
-const isNumber = (value) => /^-?(0|[1-9]\d*)(\.\d+)?$/.test(value);
+const isNumber = (value) => /^-?(\d+\.?\d*|\.\d+)(e[+-]?\d+)?$/i.test(value);
 const pattern = (value) => text(`(?i)${value.replace(/[\\.+*?()|[\]{}^$]/g, "\\$&")}`);
 
 /** A column without a type converts nothing, so a number is compared with numbers, and its spelling with texts. */

@@ -1,6 +1,7 @@
 //! Lists and checks the configured backup, at any node that has its settings.
 //!
-//! Damage that a listing or a check finds is a finding of this node, until the next one finds none.
+//! Damage that a listing or a check finds is a finding of this node, until the next one finds none. Only the check's
+//! result outlasts a restart, because a leader that starts stores missing objects again.
 
 use std::path::{Path, absolute};
 
@@ -108,11 +109,13 @@ fn ranges_of(catalog: &Catalog) -> Vec<RestorableRange> {
 }
 
 impl Database {
-    /// A version that this leader has stored. The empty commit that begins an epoch may count as stored before it is.
+    /// A version that this leader has stored. A placed database counts the empty commit that begins an epoch as
+    /// stored before it is.
     fn stored_version(&self) -> Option<Version> {
         let stored = lock(&self.shared().backup).configured.as_ref()?.report.stored?.version;
         let first = lock(&self.shared().lineage).last()?.first;
-        (self.role() == Role::Writer && stored > first).then_some(stored)
+        let may_be_deferred = self.options().placed_id.is_some() && stored <= first;
+        (self.role() == Role::Writer && !may_be_deferred).then_some(stored)
     }
 
     /// None if this node has no backup settings. Blocks on the backup's store.
@@ -162,15 +165,21 @@ impl Database {
                     found
                 }
             }
-            Err(error) => Verification { problems: vec![error], ..Verification::default() },
+            Err(error) if error.kind() == Kind::Corrupt => {
+                Verification { problems: vec![error], ..Verification::default() }
+            }
+            // The store does not answer, or the first snapshot is still under way.
+            Err(error) => return Err(error),
         };
         let check = BackupCheck {
+            location: options.to.clone(),
             at: self.shared().now().to_string(),
             snapshots: found.snapshots,
             commits: found.commits,
             version: found.newest.map(|position| position.version.0),
             problems: found.problems.iter().map(describe).collect(),
         };
+        check.save(self.options());
         lock(&self.shared().backup).last_verification = Some(check.clone());
         Ok(check)
     }

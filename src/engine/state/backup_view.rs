@@ -8,12 +8,14 @@ use std::collections::{BTreeMap, VecDeque};
 use std::thread::Thread;
 use std::time::{Duration, Instant};
 
+use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
 use super::freshness::Freshness;
 use crate::backup::lease::LeaseHealth;
 use crate::backup::origin::BackupReport;
 use crate::change::{Position, Timestamp, Version};
+use crate::engine::options::DatabaseOptions;
 use crate::error::Result;
 
 const MAX_EXTERNAL_BACKUPS: usize = 16;
@@ -71,9 +73,11 @@ pub(crate) struct BackupView {
     pub listed_damage: Option<String>,
 }
 
-/// What replaying a whole backup has shown.
-#[derive(Clone, serde::Serialize)]
+/// What replaying a whole backup has shown. It is kept in `NAME.backup-check`, so that a restart does not hide damage.
+#[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct BackupCheck {
+    /// The `backup.to` that was checked.
+    pub location: String,
     pub at: String,
     pub snapshots: u64,
     pub commits: u64,
@@ -82,7 +86,32 @@ pub(crate) struct BackupCheck {
     pub problems: Vec<String>,
 }
 
+impl BackupCheck {
+    const FILE: &str = "backup-check";
+
+    /// None if the file is missing or unreadable, or is about another location.
+    fn load(options: &DatabaseOptions) -> Option<BackupCheck> {
+        let location = &options.backup.as_ref()?.to;
+        let bytes = options.disk.read(&options.data_file(Self::FILE)).ok()??;
+        serde_json::from_slice::<BackupCheck>(&bytes)
+            .ok()
+            .filter(|check| check.location == *location)
+    }
+
+    /// Blocks on storage.
+    pub fn save(&self, options: &DatabaseOptions) {
+        let bytes = serde_json::to_vec(self).expect("it is plain data");
+        if let Err(error) = options.disk.write_atomic(&options.data_file(Self::FILE), &bytes) {
+            tracing::warn!(database = %options.name, %error, "could not save the result of the backup's check");
+        }
+    }
+}
+
 impl BackupView {
+    pub fn load(options: &DatabaseOptions) -> BackupView {
+        BackupView { last_verification: BackupCheck::load(options), ..BackupView::default() }
+    }
+
     /// Makes the configured backup store now.
     pub fn wake_thread(&self) {
         if let Some(thread) = &self.thread {

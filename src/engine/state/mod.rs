@@ -178,7 +178,7 @@ impl Shared {
             addresses: AddressBook::load(&options),
             verifying: Default::default(),
             damage: damage::Damage::load(&options),
-
+            backup: Mutex::new(BackupView::load(&options)),
             orphans: orphans::Orphans::load(&options),
             options,
             directory,
@@ -200,7 +200,6 @@ impl Shared {
             membership,
             readers: Mutex::default(),
             queue: Mutex::default(),
-            backup: Mutex::default(),
             saving_hints: Mutex::default(),
             coordination: Default::default(),
             contention: Default::default(),
