@@ -171,6 +171,14 @@ impl SqliteEndpoint {
         std::mem::replace(&mut self.connection, connection)
     }
 
+    fn begin_reading(&self) -> Result<Horizon> {
+        // A transaction begins with its first read.
+        self.connection
+            .execute_batch("BEGIN; SELECT count(*) FROM sqlite_schema")
+            .map_err(failed)?;
+        Ok(Horizon::Serial)
+    }
+
     /// The underlying connection.
     pub fn connection(&mut self) -> &mut Connection {
         &mut self.connection
@@ -216,11 +224,7 @@ impl Endpoint for SqliteEndpoint {
 
     fn begin(&mut self) -> Result<Horizon> {
         self.end()?;
-        // A transaction begins with its first read.
-        self.connection
-            .execute_batch("BEGIN; SELECT count(*) FROM sqlite_schema")
-            .map_err(failed)?;
-        Ok(Horizon::Serial)
+        self.begin_reading()
     }
 
     fn begin_apart(&mut self) -> Result<Horizon> {
@@ -234,7 +238,8 @@ impl Endpoint for SqliteEndpoint {
         let copy = query_only(copy)?;
         prepare(&copy).map_err(failed)?;
         self.own = Some(self.read_by(copy));
-        Ok(Horizon::Serial)
+        // Nobody writes to the copy, but tables are read from their pages only in a transaction.
+        self.begin_reading()
     }
 
     fn end(&mut self) -> Result<()> {

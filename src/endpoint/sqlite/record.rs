@@ -182,7 +182,8 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::endpoint::PlannedColumn;
+    use crate::endpoint::sqlite::{Access, SqliteEndpoint};
+    use crate::endpoint::{Endpoint, PlannedColumn};
 
     const EVERY: Rowids = Rowids { after: None, upto: None };
 
@@ -361,6 +362,23 @@ mod tests {
             )
             .unwrap();
         assert!(RecordReader::of(&utf16, &plain).unwrap().is_none());
+    }
+
+    /// The snapshot of a file with a rollback journal is a copy. SQL would take twice as long to read it.
+    #[test]
+    fn a_snapshot_is_read_from_its_pages_in_every_journal_mode() {
+        for mode in ["wal", "delete"] {
+            let folder = tempfile::tempdir().unwrap();
+            let file = folder.path().join("a.db");
+            let sql =
+                format!("PRAGMA journal_mode = {mode}; CREATE TABLE t (id INTEGER PRIMARY KEY, v)");
+            Connection::open(&file).unwrap().execute_batch(&sql).unwrap();
+            let mut endpoint = SqliteEndpoint::open(&file, Access::Read).unwrap();
+            endpoint.begin_apart().unwrap();
+            let snapshot = endpoint.connection();
+            let records = RecordReader::of(snapshot, &plan(snapshot, "t", 1)).unwrap();
+            assert!(records.is_some(), "{mode}");
+        }
     }
 
     /// Every byte of the table's pages, changed one at a time: an error or other rows, and no panic, no endless loop.
