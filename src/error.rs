@@ -199,6 +199,14 @@ impl Error {
     pub fn hint_text(&self) -> &str {
         &self.0.hint
     }
+
+    /// What failed, and then the next step. Unlike `Display`, it leaves out the code.
+    pub(crate) fn message_with_hint(&self) -> String {
+        match self.hint_text() {
+            "" => self.message().to_owned(),
+            hint => format!("{}; {hint}", self.message()),
+        }
+    }
 }
 
 impl fmt::Display for Error {

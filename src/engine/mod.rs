@@ -143,7 +143,7 @@ pub(crate) use state::commit_kind::CommitKind;
 pub use state::commit_times::Times;
 pub use state::health::State;
 pub use state::registry::ReaderStatus;
-pub(crate) use state::task::{client_gone, no_thread};
+pub(crate) use state::task::{Presence, client_gone, no_thread};
 pub(crate) use write::replay::Recheck;
 pub use writers::confirmation::Confirmation;
 pub use writers::conflicts::{Conflict, ConflictVersion, Resolution};

@@ -9,13 +9,12 @@
 
 use hyper::StatusCode;
 use serde_json::json;
-use tokio::sync::oneshot;
 
 use crate::api::http::handler::{ApiRequest, client_gone, on_database};
 use crate::api::http::params::query;
 use crate::api::http::reply::{self, ApiResult};
 use crate::api::node::Node;
-use crate::engine::Database;
+use crate::engine::{Database, Presence};
 
 pub(in crate::api) async fn tables(
     node: &Node,
@@ -58,11 +57,11 @@ pub(in crate::api) async fn restore_points(node: &Node, database: &Database) -> 
 /// A client that disconnects ends the check.
 pub(in crate::api) async fn verify_backup(node: &Node, database: &Database) -> ApiResult {
     let permit = node.snapshot_permit()?;
-    let (client, _waiting) = oneshot::channel::<()>();
+    let (_waiting, client) = Presence::new();
     let check = on_database(database, move |database| {
         let _permit = permit;
         database.verify_backup(&mut |_, _, _| {
-            if client.is_closed() { Err(client_gone()) } else { Ok(()) }
+            if client.is_gone() { Err(client_gone()) } else { Ok(()) }
         })
     });
     Ok(reply::json(StatusCode::OK, &json!(check.await?)))

@@ -5,7 +5,6 @@ use bytes::Bytes;
 use serde::Serialize;
 
 use super::blob::BASE64;
-use crate::api::http::reply::with_hint;
 use crate::buffers::{Buffers, Share};
 use crate::change::{Value, ValueRef};
 use crate::codes;
@@ -224,7 +223,7 @@ impl Json {
         self.raw(r#"{"message":"#);
         match error.code().starts_with("SQLITE_") {
             true => self.put(error.message()),
-            false => self.put(&with_hint(error)),
+            false => self.put(&error.message_with_hint()),
         };
         self.raw(r#","code":"#).put(error.code());
         if error.extended() != error.code() || error.code().starts_with("SQLITE_") {

@@ -19,7 +19,7 @@ use super::relayed::{PipelineResponse, WithResult, parse, rewrite};
 use super::request::from_json;
 use super::surrogates::read_sql;
 use crate::api::http::handler::ApiRequest;
-use crate::api::http::reply::{self, ApiResult, status, with_hint};
+use crate::api::http::reply::{self, ApiResult, status};
 use crate::api::node::Node;
 use crate::codes;
 use crate::engine::Database;
@@ -44,7 +44,7 @@ pub(in crate::api) async fn answer(
         Ok(response) => Ok(response),
         Err(error) => Ok(reply::json(
             status(&error),
-            &json!({"message": with_hint(&error), "code": error.code()}),
+            &json!({"message": error.message_with_hint(), "code": error.code()}),
         )),
     }
 }

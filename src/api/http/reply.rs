@@ -92,7 +92,7 @@ pub(crate) fn set_error_chunk(
 /// only as a part of the message.
 pub(crate) fn error_body(error: &Error) -> serde_json::Value {
     json!({
-        "message": with_hint(error),
+        "message": error.message_with_hint(),
         "code": error.code(),
         "error": error_object(error),
     })
@@ -105,14 +105,6 @@ pub(crate) fn error_object(error: &Error) -> serde_json::Value {
         "hint": error.hint_text(),
         "retry": error.kind().retry().as_str(),
     })
-}
-
-/// What went wrong, then what to do about it.
-pub(crate) fn with_hint(error: &Error) -> String {
-    match error.hint_text() {
-        "" => error.message().to_owned(),
-        hint => format!("{}; {hint}", error.message()),
-    }
 }
 
 pub(crate) fn error(error: &Error) -> Response {

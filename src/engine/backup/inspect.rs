@@ -43,13 +43,6 @@ struct RestorableRange {
     snapshots: Vec<String>,
 }
 
-fn describe(error: &Error) -> String {
-    match error.hint_text() {
-        "" => error.message().into(),
-        hint => format!("{}; {hint}", error.message()),
-    }
-}
-
 fn shown(path: &Path) -> String {
     absolute(path).unwrap_or_else(|_| path.into()).display().to_string()
 }
@@ -137,13 +130,13 @@ impl Database {
             }
             Err(error) => vec![error],
         };
-        points.problems = problems.iter().map(describe).collect();
+        points.problems = problems.iter().map(Error::message_with_hint).collect();
 
         let mut view = lock(&self.shared().backup);
         // A store that does not answer says nothing about its objects.
         match problems.first() {
             Some(error) if error.kind() != Kind::Corrupt => {}
-            damage => view.listed_damage = damage.map(describe),
+            damage => view.listed_damage = damage.map(Error::message_with_hint),
         }
         points.last_check = view.last_verification.clone();
         Some(points)
@@ -177,7 +170,7 @@ impl Database {
             snapshots: found.snapshots,
             commits: found.commits,
             version: found.newest.map(|position| position.version.0),
-            problems: found.problems.iter().map(describe).collect(),
+            problems: found.problems.iter().map(Error::message_with_hint).collect(),
         };
         check.save(self.options());
         lock(&self.shared().backup).last_verification = Some(check.clone());
