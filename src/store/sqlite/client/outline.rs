@@ -8,8 +8,9 @@ use std::collections::HashSet;
 use crate::sqlite_format::sql::{SqlToken, TokenKind, tokens};
 
 const MAX_BYTES: usize = 2000;
-/// Bounds the time for a statement that consists of values.
-const MAX_TOKENS: usize = 10_000;
+/// Bounds the time for a statement that consists of values, which the next write waits for. So many tokens take about
+/// a tenth of a millisecond.
+const MAX_TOKENS: usize = 1_000;
 
 /// Lists of values and of rows are shortened, so that their length does not make two statements differ.
 pub(crate) fn without_literals(sql: &str) -> String {
@@ -122,6 +123,19 @@ mod tests {
             let outline = without_literals(&format!("SELECT {}1", part.repeat(100_000)));
             assert!(outline.len() <= MAX_BYTES + 8 && outline.ends_with('…'), "{outline}");
         }
+    }
+
+    #[test]
+    fn only_the_start_of_a_bulk_insert_is_read() {
+        let insert =
+            |rows| format!("INSERT INTO t VALUES {}(?, ?) RETURNING id", "(?, ?), ".repeat(rows));
+        assert_eq!(without_literals(&insert(100)), "INSERT INTO t VALUES (?, …) RETURNING id");
+        let outline = without_literals(&insert(500));
+        assert!(
+            outline.starts_with("INSERT INTO t VALUES (?, …)") && outline.ends_with(" …"),
+            "{outline}"
+        );
+        assert_eq!(without_literals(&insert(1_000)), outline);
     }
 
     #[test]
