@@ -194,6 +194,9 @@ impl Runner<'_> {
         let answer = hasher.finish(ran.as_ref());
         match ran.map_err(Stop::from) {
             Err(stop @ Stop::Group(_)) => Err(stop),
+            Err(Stop::Step(error)) if self.leader.store().has_lost_group() => {
+                self.lost(error).map(|_| false)
+            }
             _ => Ok(answer == Some(recorded.answer)),
         }
     }

@@ -278,6 +278,9 @@ impl<'a> Runner<'a> {
         self.draws = Draws::default();
         match self.bounded(statement, &StatementKind::Other) {
             Ok(result) => Ok(Ok(result)),
+            Err(StatementFailure::Statement(error)) if self.leader.store().has_lost_group() => {
+                Err(error)
+            }
             Err(StatementFailure::Statement(error)) => Ok(Err(error)),
             Err(StatementFailure::Unit(error) | StatementFailure::Transaction(error)) => Err(error),
         }
@@ -306,10 +309,24 @@ impl<'a> Runner<'a> {
         if !step.runs(outcomes, is_autocommit) {
             return Ok(StepOutcome::Skipped);
         }
-        match self.step(&step.statement, kind) {
+        let stepped = self.step(&step.statement, kind);
+        match self.notice_lost_group(stepped) {
             Ok(result) => Ok(StepOutcome::Done(result)),
             Err(Stop::Step(error)) => Ok(StepOutcome::Failed(error)),
             Err(Stop::Group(interrupt)) => Err(interrupt),
+        }
+    }
+
+    /// Any failed step may have made SQLite roll the group back, with the client's transaction.
+    fn notice_lost_group(&mut self, stepped: Stepped) -> Stepped {
+        match stepped {
+            Err(Stop::Step(error)) if self.leader.store().has_lost_group() => {
+                if self.transaction.is_none() {
+                    return self.lost(error);
+                }
+                self.fail_in_transaction(StatementFailure::Transaction(error))
+            }
+            stepped => stepped,
         }
     }
 
@@ -717,7 +734,7 @@ impl<'a> Runner<'a> {
     }
 
     /// SQLite ended the transaction: the client's own, or the whole group's.
-    fn lost(&mut self, error: Error) -> Stepped {
+    pub(super) fn lost(&mut self, error: Error) -> Stepped {
         self.units += 1;
         *self.transaction = None;
         match (Stop::from(error), self.mode) {

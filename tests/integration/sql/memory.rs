@@ -8,6 +8,7 @@ use crate::support::peers::{Peer, Site};
 use crate::support::{sized, wait_until};
 
 const REFUSED: [&str; 1] = ["STATEMENT_MEMORY"];
+const ROLLED_BACK: &str = "TRANSACTION_ROLLED_BACK";
 
 fn limited(mut options: DatabaseOptions, bytes: usize) -> Database {
     options.limits.statement_memory = bytes;
@@ -56,6 +57,33 @@ fn a_statement_beyond_the_limit_fails_and_the_database_goes_on() {
     assert_equal(&writer, &reader);
 }
 
+/// SQLite rolls a transaction back even if the statement that lacks memory only reads.
+#[test]
+fn a_refused_read_ends_the_transaction_that_has_written() {
+    let dir = tempfile::tempdir().unwrap();
+    let writer = limited(options(dir.path()), 64 << 20);
+    let reader = Database::open(reader_options(dir.path(), "b")).unwrap();
+    let mut session = writer.session();
+    ok(&mut session, &["CREATE TABLE t (a)", "INSERT INTO t VALUES (1)"]);
+    let read = "SELECT length(hex(zeroblob(50000000 + a))) FROM t";
+    for begin in ["BEGIN", "BEGIN IMMEDIATE", "BEGIN CONCURRENT"] {
+        let steps = [begin, "INSERT INTO t VALUES (2)", read, "INSERT INTO t VALUES (3)", "COMMIT"];
+        for per_request in [steps.len(), 3, 1] {
+            let mut codes: Vec<String> =
+                steps.chunks(per_request).flat_map(|steps| run(&mut session, steps)).collect();
+            // A later request is refused as a whole, and not step by step.
+            codes.dedup();
+            let rows = count(&mut session, "t");
+            // A concurrent transaction may read outside of the writer's transaction, and then goes on.
+            let is_whole = codes == REFUSED && rows == 3;
+            let is_undone = codes == [REFUSED[0], ROLLED_BACK] && rows == 1;
+            assert!(is_whole || is_undone, "{begin}, {per_request}: {codes:?}, {rows} rows");
+            assert_equal(&writer, &reader);
+            ok(&mut session, &["DELETE FROM t WHERE a > 1"]);
+        }
+    }
+}
+
 /// Each limit makes other allocations fail.
 #[test]
 fn a_refusal_at_any_point_leaves_the_copies_equal() {
@@ -91,7 +119,7 @@ fn a_refusal_at_any_point_leaves_the_copies_equal() {
                 let batch = ["BEGIN", sql, "COMMIT"];
                 let codes = run(&mut session, if in_transaction { &batch } else { &batch[1..2] });
                 assert!(
-                    codes.first().is_none_or(|code| code == REFUSED[0]),
+                    [REFUSED[0], ROLLED_BACK].map(String::from).starts_with(&codes),
                     "step {step}: {sql}: {codes:?}"
                 );
                 refusals += codes.len();

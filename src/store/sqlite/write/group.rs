@@ -154,6 +154,17 @@ impl SqliteStore {
         self.group.is_some()
     }
 
+    /// Whether SQLite has rolled the open group back. It does so when memory runs out, also in a statement that only
+    /// reads, or that a virtual table runs while another one is prepared.
+    pub(crate) fn has_lost_group(&self) -> bool {
+        self.has_group() && self.db.is_autocommit()
+    }
+
+    /// Without the group's transaction, a write would be stored at once, and no other copy would get it.
+    pub(super) fn ensure_group_is_open(&self) -> Result<()> {
+        if self.has_lost_group() { Err(super::run::transaction_ended()) } else { Ok(()) }
+    }
+
     /// The position that the next unit builds on, with the commits of the open group.
     pub(crate) fn head(&self) -> Position {
         self.group.as_ref().map_or(self.position, |group| group.head)
@@ -165,6 +176,7 @@ impl SqliteStore {
 
     /// Begins a unit: with a savepoint, it can be undone alone.
     pub(crate) fn begin_unit(&mut self, savepoint: bool) -> Result<()> {
+        self.ensure_group_is_open()?;
         if savepoint {
             self.statements.savepoint.execute(&[])?;
         }
@@ -338,6 +350,7 @@ impl SqliteStore {
         at: Timestamp,
         request: Option<(&RequestId, &[u8])>,
     ) -> Result<Option<Position>> {
+        self.ensure_group_is_open()?;
         if self.db.has_broken_keys() {
             return Err(broken_key());
         }
@@ -535,6 +548,7 @@ impl SqliteStore {
 
     /// Writes log, digests and position of the group's own commits; the transaction stays open.
     pub(crate) fn prepare_commit(&mut self) -> Result<()> {
+        self.ensure_group_is_open()?;
         let commits = std::mem::take(&mut self.group().commits);
         for (commit, n) in commits.iter().zip(1..) {
             assert_eq!(commit.version().0, self.position.version.0 + n, "versions have no gap");

@@ -93,6 +93,7 @@ impl SqliteStore {
         budget: Budget<'_>,
         draws: &mut Draws,
     ) -> Result<StatementResult, StatementFailure> {
+        self.ensure_group_is_open().map_err(StatementFailure::Transaction)?;
         let facts =
             self.client.prepared(&statement.sql).map_err(StatementFailure::Statement)?.facts;
         if !facts.maintains && !facts.optimizes {
@@ -264,7 +265,7 @@ impl SqliteStore {
     }
 }
 
-fn transaction_ended() -> Error {
+pub(super) fn transaction_ended() -> Error {
     Error::invalid(codes::TRANSACTION_ENDED, "the statement ended the whole transaction")
 }
 
