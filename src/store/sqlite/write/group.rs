@@ -99,6 +99,10 @@ impl Point {
 pub(crate) const PROBE: &str = "CREATE TEMP TABLE _syncline_probe (id INTEGER PRIMARY KEY, \
     parent REFERENCES _syncline_probe DEFERRABLE INITIALLY DEFERRED)";
 
+pub(super) fn transaction_ended() -> Error {
+    Error::invalid(codes::TRANSACTION_ENDED, "the statement ended the whole transaction")
+}
+
 pub(crate) fn broken_key() -> Error {
     Error::invalid(codes::SQLITE_CONSTRAINT, "FOREIGN KEY constraint failed")
         .with_extended("SQLITE_CONSTRAINT_FOREIGNKEY")
@@ -162,7 +166,7 @@ impl SqliteStore {
 
     /// Without the group's transaction, a write would be stored at once, and no other copy would get it.
     pub(super) fn ensure_group_is_open(&self) -> Result<()> {
-        if self.has_lost_group() { Err(super::run::transaction_ended()) } else { Ok(()) }
+        if self.has_lost_group() { Err(transaction_ended()) } else { Ok(()) }
     }
 
     /// The position that the next unit builds on, with the commits of the open group.

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use super::generated_keys::{GeneratedKeys, KeyRules, KeySpace};
-use super::group::{Point, UnhookedChanges};
+use super::group::{Point, UnhookedChanges, transaction_ended};
 use super::key_order::{Footprint, Tick, Ticks};
 use crate::change::{BodyReader, Change, Decoder, Value, ValueRef};
 use crate::codes;
@@ -263,10 +263,6 @@ impl SqliteStore {
             (false, false) => RowsKept::Some,
         })
     }
-}
-
-pub(super) fn transaction_ended() -> Error {
-    Error::invalid(codes::TRANSACTION_ENDED, "the statement ended the whole transaction")
 }
 
 enum RowsKept {
