@@ -27,7 +27,8 @@ impl Failover {
     /// The `undone` statements get the ids 1, 2 and so on. The new leader runs the `newer` ones.
     fn after(undone: &[&str], newer: &[&str]) -> Failover {
         let site = Site::new();
-        let mut old = site.leader("acknowledge = 'disk'");
+        // A full-text index would otherwise add the commit that switches the format, unless the kill comes first.
+        let mut old = site.leader("acknowledge = 'disk'\nformat_upgrade = 'never'");
         let mut new = site.follower("b", &old, "");
         SCHEMA.iter().for_each(|sql| drop(old.sql(sql)));
         equal(&[&old, &new]);
