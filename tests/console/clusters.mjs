@@ -177,7 +177,11 @@ export async function listOfDatabases({ program, folder, keep, test }) {
     await page.click(`[aria-label="Drop acme"]`);
     await page.click("#ask-no");
     assert.ok(await exists("acme"), "Cancel drops nothing");
-    await page.confirm(`[aria-label="Drop acme"]`);
+    // In a slow browser, the next question opens before the event that ends the previous one.
+    await page.click(`[aria-label="Drop acme"]`);
+    await page.get(`["#ask-no", "[aria-label='Drop acme']"].forEach((selector) => document.querySelector(selector).click())`);
+    await page.get("new Promise((drawn) => requestAnimationFrame(drawn))");
+    await page.click("#ask-yes");
     await page.sees("#list-result", "brought back until");
     await page.click("#list-dropped");
     await page.sees("#list", "Undrop");

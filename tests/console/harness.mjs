@@ -29,9 +29,11 @@ const VIEWS = {
 /** What a test does with a page, beyond what Chromium offers. */
 const helpers = {
   /** Waits until the element has this text. */
-  sees(selector, part) {
-    return this.until(`document.querySelector(${JSON.stringify(selector)})?.checkVisibility()
-      && document.querySelector(${JSON.stringify(selector)}).innerText.includes(${JSON.stringify(part)})`);
+  async sees(selector, part) {
+    const element = `document.querySelector(${JSON.stringify(selector)})`;
+    await this.until(`${element}?.checkVisibility() && ${element}.innerText.includes(${JSON.stringify(part)})`).catch(async (error) => {
+      throw new Error(`${selector} has ${JSON.stringify(await this.text(selector))}; ${error.message}`);
+    });
   },
 
   isVisible(selector) {

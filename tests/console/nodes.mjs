@@ -98,6 +98,10 @@ class Node {
     return (await json(`${this.admin}/v1/status`)).databases[0];
   }
 
+  async conflicts() {
+    return (await json(`${this.admin}/v1/databases/main/conflicts`)).conflicts;
+  }
+
   /** Creates a database at run time. */
   async create(name, body = {}) {
     const answer = await fetch(`${this.admin}/v1/databases/${name}`, { method: "PUT", headers: { "content-type": "application/json" }, body: JSON.stringify(body) });

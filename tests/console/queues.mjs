@@ -24,12 +24,22 @@ async function ofConflicts(test, queue, [east, west, north], follower) {
     await page.sees("#held-elsewhere", "only a writer can decide");
     assert.ok(!(await page.isVisible("#conflicts button")));
   });
+  await test("a conflict that ends behind the question is not resolved", { node: east, hash: "#/held", refusals: true }, async (page) => {
+    await page.click("#conflicts button[aria-label$='from east']");
+    await east.run("UPDATE t SET note = 'settled'");
+    await until("the conflict has ended", async () => (await east.conflicts()).length === 0);
+    await page.click("#ask-yes");
+    await page.sees("#conflicts-result", "Nothing was changed, because the conflict was resolved");
+    assert.equal(await value(east, "SELECT note FROM t"), "settled");
+  });
+  await until("west has the value", async () => (await value(west, "SELECT note FROM t")) === "settled");
+  await writeApart(queue, [[east, "older"], [west, "newer"]]);
   await test("a conflict whose versions change behind the question is not resolved", { node: east, hash: "#/held" }, async (page) => {
     await page.click("#conflicts button[aria-label$='from east']");
     await writeApart(queue, [[east, EVIL], [west, "newest"]]);
-    await until("east has west's value", async () => (await value(east, "SELECT note FROM t")) === "newest");
+    await until("east lists west's value", async () => (await east.conflicts())[0].versions[0].value === "newest");
     await page.click("#ask-yes");
-    await page.sees("#conflicts-result", "Nothing was changed");
+    await page.sees("#conflicts-result", "Nothing was changed, because the versions");
     assert.equal(await value(east, "SELECT note FROM t"), "newest");
   });
   await test("three writers are drawn as three, and a conflict is resolved by clicking", { node: east }, async (page) => {

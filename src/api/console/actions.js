@@ -12,7 +12,7 @@ let chosen;
 
 /** A question about one database must not be answered while another is shown. */
 export function setChosen(database) {
-  if (database !== chosen) by("ask").close("");
+  if (database !== chosen) by("ask").close();
   chosen = database;
 }
 
@@ -25,13 +25,17 @@ export function confirmed({ database = chosen, title, text, lines = [], yes, dan
   by("ask-lines").replaceChildren(...lines.map((line) => el("li", "", line)));
   say(by("ask-yes"), yes);
   by("ask-yes").className = danger ? "danger" : "";
-  dialog.returnValue = "";
   dialog.showModal();
   by("ask-no").focus();
   return new Promise((answer) => {
-    by("ask-yes").onclick = () => dialog.close("yes");
-    by("ask-no").onclick = () => dialog.close("");
-    dialog.onclose = () => answer(dialog.returnValue === "yes");
+    const close = (isYes) => {
+      dialog.close();
+      answer(isYes);
+    };
+    by("ask-yes").onclick = () => close(true);
+    by("ask-no").onclick = () => close(false);
+    // This event waits for the next frame, so it may belong to the previous question.
+    dialog.onclose = () => dialog.open || answer(false);
   });
 }
 

@@ -24,10 +24,11 @@ function literal(value) {
 
 /** A conflict keeps its id when its writers write again. */
 async function ensureUnchanged(database, { id, versions }) {
-  const now = await ask(of(database, `conflicts/${id}`));
-  if (JSON.stringify(now.versions) === JSON.stringify(versions)) return;
+  const now = await ask(of(database, `conflicts/${id}`)).catch((error) => (error.code === "CONFLICT_UNKNOWN" ? null : Promise.reject(error)));
+  if (JSON.stringify(now?.versions) === JSON.stringify(versions)) return;
   open.expire();
-  throw new Error("Nothing was changed, because the versions have changed meanwhile. Choose again among the new ones");
+  const reason = now ? "the versions have changed meanwhile. Choose again among the new ones" : "the conflict was resolved or overwritten meanwhile";
+  throw new Error(`Nothing was changed, because ${reason}`);
 }
 
 function item(database, conflict, mayDecide) {
