@@ -67,7 +67,7 @@ impl ReplayTerms {
     ) -> Result<Attempt<Plan>> {
         let point = store.begin_nested()?;
         let attempt = match self.submit(store, planner, submitter, id) {
-            Err(error) if is_about_entry(&error) && !store.db().is_autocommit() => {
+            Err(error) if is_about_entry(&error) && !store.has_lost_group() => {
                 Attempt::Refused { kind: "refused", error }
             }
             attempt => attempt?,

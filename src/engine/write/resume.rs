@@ -204,6 +204,7 @@ impl Runner<'_> {
     fn repeat_write(&mut self, recorded: &mut Recorded) -> Result<bool, Stop> {
         std::mem::swap(&mut self.draws, &mut recorded.draws);
         let ran = self.in_transaction(&recorded.statement, &StatementKind::Other);
+        let ran = self.notice_lost_group(ran);
         std::mem::swap(&mut self.draws, &mut recorded.draws);
         // Its rows are dropped, so they leave room for the next ones.
         if ran.as_ref().is_ok_and(|result| !result.rows.is_empty()) {

@@ -267,7 +267,7 @@ impl<'a> Runner<'a> {
         let (written, nothing) = ((system.work)(self), StatementResult::default());
         match self.leader.store().end_plain_writes().and(written) {
             Ok(()) => self.close_or_undo(&nothing).map(|()| nothing),
-            Err(error) if self.leader.store().db().is_autocommit() => self.lost(error),
+            Err(error) if self.leader.store().has_lost_group() => self.lost(error),
             Err(error) => self.undo_for(error.into()),
         }
     }
@@ -318,7 +318,7 @@ impl<'a> Runner<'a> {
     }
 
     /// Any failed step may have made SQLite roll the group back, with the client's transaction.
-    fn notice_lost_group(&mut self, stepped: Stepped) -> Stepped {
+    pub(super) fn notice_lost_group(&mut self, stepped: Stepped) -> Stepped {
         match stepped {
             Err(Stop::Step(error)) if self.leader.store().has_lost_group() => {
                 if self.transaction.is_none() {

@@ -267,6 +267,33 @@ fn a_statement_that_fails_inside_a_transaction_leaves_no_phantom_rows() {
 }
 
 #[test]
+fn nothing_is_written_after_sqlite_has_rolled_the_group_back() {
+    type Write = fn(&mut SqliteStore) -> bool;
+    let writes: [Write; 4] = [
+        |store| store.run(&Statement::new("INSERT INTO t VALUES (3)", []), Budget::ample()).is_ok(),
+        |store| store.begin_unit(true).is_ok(),
+        |store| store.commit_unit(Timestamp(9), None).is_ok(),
+        |store| store.prepare_commit().is_ok(),
+    ];
+    for (index, write) in writes.iter().enumerate() {
+        let mut store = writer();
+        run_one(&mut store, "CREATE TABLE t(a)").unwrap();
+        let before = (store.position(), dump(&store));
+        store.begin().unwrap();
+        store.begin_unit(true).unwrap();
+        assert!(
+            store.run(&Statement::new("INSERT INTO t VALUES (2)", []), Budget::ample()).is_ok()
+        );
+        store.db().execute_batch("ROLLBACK").unwrap();
+        assert!(!write(&mut store), "write {index}");
+        store.rollback().unwrap();
+        assert_eq!((store.position(), dump(&store)), before, "write {index}");
+        run_one(&mut store, "INSERT INTO t VALUES (4)").unwrap();
+        assert_replicates(&mut store);
+    }
+}
+
+#[test]
 fn updates_of_many_different_sets_of_columns_replicate() {
     let mut store = writer();
     run_one(&mut store, "CREATE TABLE t(k TEXT NOT NULL PRIMARY KEY, a UNIQUE, b, c REAL, d)")

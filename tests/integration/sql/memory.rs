@@ -84,50 +84,82 @@ fn a_refused_read_ends_the_transaction_that_has_written() {
     }
 }
 
-/// Each limit makes other allocations fail.
-#[test]
-fn a_refusal_at_any_point_leaves_the_copies_equal() {
-    const SCHEMA: [&str; 5] = [
-        "CREATE TABLE t (id INTEGER PRIMARY KEY AUTOINCREMENT, a UNIQUE, b REAL, c AS (length(a)) STORED)",
-        "CREATE TABLE w (k PRIMARY KEY, t REFERENCES t ON DELETE CASCADE, v) WITHOUT ROWID",
-        "CREATE VIRTUAL TABLE f USING fts5(body)",
-        "CREATE TRIGGER r AFTER INSERT ON t BEGIN INSERT INTO f VALUES (hex(new.a)); END",
-        "INSERT INTO t (a, b) VALUES (zeroblob(9000), 1)",
-    ];
-    const STATEMENTS: [&str; 8] = [
-        "INSERT INTO t (a, b) SELECT randomblob(value * 900), value FROM generate_series(1, 9) RETURNING id",
-        "INSERT OR REPLACE INTO w SELECT a, id, zeroblob(30000) FROM t",
-        "UPDATE t SET a = randomblob(20000) WHERE id % 4 = 0",
-        "UPDATE w SET v = zeroblob(50000)",
-        "SELECT json_group_array(hex(a)) REGEXP 'x' FROM t GROUP BY b ORDER BY 1",
-        "CREATE INDEX IF NOT EXISTS i ON w (v)",
-        "DROP INDEX IF EXISTS i",
-        "DELETE FROM t WHERE id % 3 > 0",
-    ];
-    let mut refusals = 0;
+const SCHEMA: [&str; 5] = [
+    "CREATE TABLE t (id INTEGER PRIMARY KEY AUTOINCREMENT, a UNIQUE, b REAL, c AS (length(a)) STORED)",
+    "CREATE TABLE w (k PRIMARY KEY, t REFERENCES t ON DELETE CASCADE, v) WITHOUT ROWID",
+    "CREATE VIRTUAL TABLE f USING fts5(body)",
+    "CREATE TRIGGER r AFTER INSERT ON t BEGIN INSERT INTO f VALUES (hex(new.a)); END",
+    "INSERT INTO t (a, b) VALUES (zeroblob(9000), 1)",
+];
+
+const STATEMENTS: [&str; 8] = [
+    "INSERT INTO t (a, b) SELECT randomblob(value * 900), value FROM generate_series(1, 9) RETURNING id",
+    "INSERT OR REPLACE INTO w SELECT a, id, zeroblob(30000) FROM t",
+    "UPDATE t SET a = randomblob(20000) WHERE id % 4 = 0",
+    "UPDATE w SET v = zeroblob(50000)",
+    "SELECT json_group_array(hex(a)) REGEXP 'x' FROM t GROUP BY b ORDER BY 1",
+    "CREATE INDEX IF NOT EXISTS i ON w (v)",
+    "DROP INDEX IF EXISTS i",
+    "DELETE FROM t WHERE id % 3 > 0",
+];
+
+/// Calls `refusals` with a writer and its reader under many small limits, each of which makes other allocations fail.
+fn under_small_limits(refusals: impl Fn(&Database, &Database) -> usize) {
     let steps = sized(12, 60, 1000);
+    let mut total = 0;
     for step in 1..=steps {
         let dir = tempfile::tempdir().unwrap();
         let unlimited = limited(options(dir.path()), 1 << 30);
         ok(&mut unlimited.session(), &SCHEMA);
+        ok(&mut unlimited.session(), &["CREATE TABLE committed (a)"]);
         unlimited.close();
-        let writer = limited(options(dir.path()), step * 300_000 / steps);
+        let limit = step * 300_000 / steps;
+        println!("with a limit of {limit} bytes");
+        let writer = limited(options(dir.path()), limit);
         let reader = Database::open(reader_options(dir.path(), "b")).unwrap();
-        let mut session = writer.session();
+        total += refusals(&writer, &reader);
+        assert_equal(&writer, &reader);
+    }
+    assert!(total > steps);
+}
+
+#[test]
+fn a_refusal_at_any_point_leaves_the_copies_equal() {
+    under_small_limits(|writer, _| {
+        let (mut session, mut refusals) = (writer.session(), 0);
         for in_transaction in [false, true] {
             for sql in STATEMENTS {
                 let batch = ["BEGIN", sql, "COMMIT"];
                 let codes = run(&mut session, if in_transaction { &batch } else { &batch[1..2] });
-                assert!(
-                    [REFUSED[0], ROLLED_BACK].map(String::from).starts_with(&codes),
-                    "step {step}: {sql}: {codes:?}"
-                );
+                let allowed = [REFUSED[0], ROLLED_BACK].map(String::from);
+                assert!(allowed.starts_with(&codes), "{sql}: {codes:?}");
                 refusals += codes.len();
             }
         }
-        assert_equal(&writer, &reader);
-    }
-    assert!(refusals > steps);
+        refusals
+    });
+}
+
+/// Another client's schema change makes the writer prepare and run the transaction's statements again.
+#[test]
+fn a_refusal_in_a_repeated_transaction_stores_only_what_was_committed() {
+    under_small_limits(|writer, reader| {
+        let (mut session, mut other) = (writer.session(), writer.session());
+        // A transaction that changes the schema keeps the writer.
+        ok(&mut other, &["PRAGMA busy_timeout = 20"]);
+        let (mut refusals, mut committed) = (0, 0);
+        for (index, sql) in STATEMENTS.iter().enumerate() {
+            ok(&mut session, &["BEGIN CONCURRENT"]);
+            refusals += run(&mut session, &[sql]).len();
+            let has_inserted = run(&mut session, &["INSERT INTO committed VALUES (1)"]).is_empty();
+            run(&mut other, &[&format!("CREATE TABLE other_{index} (a)")]);
+            let has_committed = run(&mut session, &["COMMIT"]).is_empty();
+            committed += i64::from(has_inserted && has_committed);
+        }
+        assert_equal(writer, reader);
+        assert_eq!(count(&mut reader.session(), "committed"), committed);
+        refusals
+    });
 }
 
 #[test]

@@ -163,7 +163,7 @@ fn run_member(runner: &mut Runner<'_>, member: &JointMember) -> Result<Option<Ve
     runner.reset_counters();
     let outcomes = match run_steps(runner, &member.steps) {
         Ok(outcomes) => outcomes,
-        Err(error) if runner.leader.store().db().is_autocommit() => return Err(error),
+        Err(error) if runner.leader.store().has_lost_group() => return Err(error),
         Err(error) if matches!(error.kind(), Kind::Storage | Kind::Corrupt) => return Err(error),
         Err(_) => return Ok(None),
     };

@@ -8,8 +8,7 @@ use std::collections::HashSet;
 use crate::sqlite_format::sql::{SqlToken, TokenKind, tokens};
 
 const MAX_BYTES: usize = 2000;
-/// Bounds the time for a statement that consists of values, which the next write waits for. So many tokens take about
-/// a tenth of a millisecond.
+/// Bounds the time for a statement that consists of values, which the next write waits for.
 const MAX_TOKENS: usize = 1_000;
 
 /// Lists of values and of rows are shortened, so that their length does not make two statements differ.
