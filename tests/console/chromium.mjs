@@ -119,8 +119,9 @@ export class Page {
   async until(expression, within = 30_000) {
     const end = Date.now() + within;
     for (;;) {
-      // A page that loads again has no document for a moment.
-      const value = await this.get(expression).catch((error) => (/context|navigated/.test(error.message) ? null : Promise.reject(error)));
+      // A page that loads again has no document for a moment, and an element that is not drawn yet is null.
+      const isEarly = (error) => /context|navigated|Cannot read properties of null/.test(error.message);
+      const value = await this.get(expression).catch((error) => (isEarly(error) ? null : Promise.reject(error)));
       if (value) return value;
       if (Date.now() > end) throw new Error(`waited in vain for ${expression}; the page shows:\n${await this.get("document.body.innerText")}`);
       await new Promise((next) => setTimeout(next, 50));
