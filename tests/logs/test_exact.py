@@ -42,7 +42,7 @@ POSTGRES = COMMON | {
     "jsonb[]": ["""ARRAY['{"a": 1.0}'::jsonb]"""],
     "numrange": ["'[1.50,2.0)'"],
     "inet": ["'10.0.0.1/8'"],
-    "bit(3)": ["NULL", "B'101'"],
+    "bit(3)": ["B'101'"],
     "mood": ["'sad'", "'it''s ok'"],
     "mood[]": ["'{sad}'"],
     "price": ["10.50", "3"],
@@ -84,6 +84,11 @@ POSTGRES_SCHEMA = [
 ]
 
 
+def default_of(engine, kind):
+    """MySQL takes no plain default for its long types."""
+    return "" if engine == "mysql" and re.match("text|blob|json", kind) else f" DEFAULT {TYPES[engine][kind][0]}"
+
+
 class RandomTable:
     def __init__(self, chance, engine, name, parent):
         self.chance, self.engine, self.name = chance, engine, name
@@ -91,8 +96,7 @@ class RandomTable:
         self.types = chance.sample(sorted(TYPES[engine]), 4)
         parts = [f"id {self.key} PRIMARY KEY", "n int", "parent int"]
         for number, kind in enumerate(self.types):
-            may_default = not re.match("text|blob|json", kind) or engine != "mysql"
-            default = f" DEFAULT {TYPES[engine][kind][0]}" if may_default and chance.random() < 0.3 else ""
+            default = default_of(engine, kind) if chance.random() < 0.3 else ""
             parts.append(f"c{number} {kind}{default}")
         constraints = [f"CONSTRAINT {name}_positive CHECK (n > 0)", f"CONSTRAINT {name}_link {parent}"]
         parts += [f"CONSTRAINT {name}_once UNIQUE (n)", *(it for it in constraints if chance.random() < 0.6)]
@@ -131,6 +135,8 @@ def printed_schema(database, table):
             f"SELECT replace(sql, '\"', '') FROM sqlite_master WHERE tbl_name = '{table}' ORDER BY name"
         )
     text = re.sub(r" AUTO_INCREMENT=\d+", "", database.sql(f"SHOW CREATE TABLE {table}")[0][1])
+    # A collation implies its character set, which MySQL prints only if the column's definition has named either.
+    text = re.sub(r" CHARACTER SET \w+(?= COLLATE)", "", text)
     return sorted(line.strip(" ,") for line in text.split("\n"))
 
 
@@ -163,6 +169,16 @@ def test_random_schemas_and_values_arrive_as_the_engine_prints_them(scene, engin
         a.sql("INSERT INTO parents VALUES (2)")
         wait_until("the updates have arrived", lambda: b.sql("SELECT 1 FROM parents WHERE id = 2"))
         assert_printed_alike(a, b, tables, printed_rows)
+
+
+@each(*SERVERS)
+def test_every_type_keeps_its_default(scene, engine):
+    columns = ", ".join(f"c{number} {kind}{default_of(engine, kind)}" for number, kind in enumerate(TYPES[engine]))
+    table = f"CREATE TABLE t (id int PRIMARY KEY, {columns})"
+    a, b = scene.database(engine, *[USER_TYPES] * (engine == "postgres"), table), scene.database(engine)
+    scene.run("sync", a, b, "--create")
+    in_a, in_b = printed_schema(a, "t"), printed_schema(b, "t")
+    assert in_a == in_b, [pair for pair in zip(in_a, in_b, strict=False) if pair[0] != pair[1]]
 
 
 @each("direct", "gateway")

@@ -42,11 +42,14 @@ pub fn is_harmless(tokens: &[DdlToken]) -> bool {
         match token {
             DdlToken::Word(word) => !token.is("SELECT") && (!is_call || is_one_of(CALLS, word)),
             DdlToken::Name(_) => !is_call,
-            DdlToken::Sign("::") => {
-                matches!(next, Some(DdlToken::Word(word)) if is_one_of(TYPES, word))
-            }
+            DdlToken::Sign("::") => match next {
+                Some(DdlToken::Word(word)) => is_one_of(TYPES, word),
+                // Without quotes it would mean `bit(1)`.
+                Some(DdlToken::Name(name)) => name == "bit",
+                _ => false,
+            },
             DdlToken::Sign(sign) => !matches!(*sign, "." | ";"),
-            DdlToken::Text(_) | DdlToken::Number(_) => true,
+            DdlToken::Text(_) | DdlToken::Number(_) | DdlToken::Bytes(_) => true,
         }
     })
 }
@@ -61,7 +64,7 @@ pub fn own_type(declared: &str, engine: Engine) -> Option<String> {
         DdlToken::Number(_) => true,
         DdlToken::Text(_) => engine == Engine::Mysql,
         DdlToken::Sign(sign) => ["(", ")", "[", "]", ","].contains(sign),
-        DdlToken::Name(_) => false,
+        DdlToken::Name(_) | DdlToken::Bytes(_) => false,
     };
     let Some(DdlToken::Word(first)) = tokens.first() else { return None };
     let is_known = engine != Engine::Postgres || is_one_of(TYPES, first);

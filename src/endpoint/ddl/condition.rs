@@ -245,7 +245,7 @@ impl ConditionParser<'_> {
                 return self.length(word);
             }
             DdlToken::Word(name) | DdlToken::Name(name) => self.column(name)?,
-            DdlToken::Sign(_) => return None,
+            DdlToken::Sign(_) | DdlToken::Bytes(_) => return None,
         };
         self.as_type(value)
     }

@@ -62,9 +62,8 @@ pub fn is_null(default: &[DdlToken], column: &Column) -> bool {
 fn as_it_is(default: &[DdlToken], to: Engine) -> DefaultValue {
     let sql = written(default, to);
     match default {
-        [DdlToken::Text(_) | DdlToken::Number(_)] | [DdlToken::Sign(_), DdlToken::Number(_)] => {
-            DefaultValue::Literal(sql)
-        }
+        [DdlToken::Text(_) | DdlToken::Number(_) | DdlToken::Bytes(_)]
+        | [DdlToken::Sign(_), DdlToken::Number(_)] => DefaultValue::Literal(sql),
         // MySQL takes these without brackets, also where it takes no other call.
         [word, ..] if word.is("current_timestamp") || word.is("NULL") => DefaultValue::Literal(sql),
         _ => DefaultValue::Expression(sql),
@@ -87,6 +86,8 @@ fn value(default: &[DdlToken], column: &Column, to: Engine) -> DefaultOutcome {
         [DdlToken::Word(charset), text @ DdlToken::Text(_)] if charset.starts_with('_') => {
             return value(std::slice::from_ref(text), column, to);
         }
+        // In a column of text, the value of `0x61` is not its spelling.
+        [.., DdlToken::Number(number)] if number.contains(['x', 'X']) => None,
         [DdlToken::Number(number)] | [DdlToken::Sign("+"), DdlToken::Number(number)] => {
             literal(number, column, to)
         }

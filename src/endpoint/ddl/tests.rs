@@ -126,6 +126,17 @@ fn values_of_postgres_lose_their_types() {
     }
 }
 
+#[test]
+fn a_hexadecimal_default_does_not_become_its_own_spelling() {
+    for default in ["0x61", "X'61'"] {
+        let definition = format!("{MYSQL}CREATE TABLE t (x text DEFAULT {default})");
+        let t = made_by("CREATE TABLE t (x TEXT)", definition);
+        assert_eq!(default_of(&t, "x", Engine::Postgres), None, "{default}");
+        assert_eq!(default_of(&t, "x", Engine::Mysql).as_deref(), Some(default));
+        assert_eq!(left_out(&[t], Engine::Postgres).len(), 1, "{default}");
+    }
+}
+
 /// Another machine may say anything of its tables: brackets without end took all of the stack.
 #[test]
 fn nested_expressions_are_not_followed_for_ever() {

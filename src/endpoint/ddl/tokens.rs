@@ -12,6 +12,8 @@ pub enum DdlToken {
     Text(String),
     /// A number without a sign.
     Number(String),
+    /// The digits of MySQL's `X'00ff'`. MariaDB takes it as a string where `0x00ff` is a number.
+    Bytes(String),
     /// An operator, a bracket, a comma.
     Sign(&'static str),
 }
@@ -104,7 +106,7 @@ fn token(text: &str, first: char, engine: Engine) -> Option<(DdlToken, usize)> {
                 _ if digits.is_empty() => DdlToken::Text(digits),
                 _ if !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) => return None,
                 'b' => DdlToken::Number(u64::from_str_radix(&digits, 2).ok()?.to_string()),
-                _ => DdlToken::Number(format!("0x{digits}")),
+                _ => DdlToken::Bytes(digits),
             };
             (token, end + 1)
         }
@@ -195,6 +197,7 @@ pub fn written(tokens: &[DdlToken], engine: Engine) -> String {
             DdlToken::Word(word) | DdlToken::Number(word) => sql.push_str(word),
             DdlToken::Name(inside) => sql.push_str(&name(inside, engine)),
             DdlToken::Text(inside) => sql.push_str(&text(inside, engine)),
+            DdlToken::Bytes(digits) => sql.push_str(&format!("X'{digits}'")),
             DdlToken::Sign(sign) => sql.push_str(sign),
         }
     }

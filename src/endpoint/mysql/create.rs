@@ -52,7 +52,9 @@ fn definition(
     let not_null = if column.not_null { " NOT NULL" } else { " NULL" };
     let value = match &carried.default {
         _ if carried.is_numbered => " AUTO_INCREMENT".into(),
-        Some(DefaultValue::Literal(sql)) if !is_long(&declared) => format!(" DEFAULT {sql}"),
+        Some(DefaultValue::Literal(sql)) if sql == "NULL" || !is_long(&declared) => {
+            format!(" DEFAULT {sql}")
+        }
         // Older servers compute no default.
         Some(DefaultValue::Literal(sql) | DefaultValue::Expression(sql)) if dialect.computes() => {
             format!(" DEFAULT ({sql})")
