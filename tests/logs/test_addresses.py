@@ -120,7 +120,7 @@ def test_the_url_of_an_orm_chooses_the_schema(scene):
     assert "service" in assert_refused(scene, f"{a}?service=shop")
 
 
-@each("postgres", "mysql")
+@each("postgres", "mariadb")
 def test_connect_timeout_ends_a_login_that_gets_no_answer(scene, scheme):
     port = scene.port()
     scene.own(socket.create_server(("127.0.0.1", port)))

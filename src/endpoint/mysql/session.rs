@@ -107,7 +107,7 @@ impl MysqlSession {
             let asked = "SELECT VERSION(), @@max_allowed_packet, CONNECTION_ID()";
             connection.query_first::<(String, u64, u64), _>(asked).await
         });
-        let answer = set.ok_or_else(|| silent(&self.place))?;
+        let answer = set.ok_or_else(|| login_timed_out(&self.place))?;
         let (version, packet, id) = answer.map_err(failed)?.expect("it is one row");
         let (place, connection_id) = (self.place.clone(), connection.id());
         self.probe = Arc::new(ActivityProbe {
@@ -383,8 +383,12 @@ impl Drop for MysqlSession {
 }
 
 fn dial(place: &MysqlPlace) -> Result<Conn> {
-    let answer = wait(place.limit(), place.connect()).ok_or_else(|| silent(place))?;
+    let answer = wait(place.limit(), place.connect()).ok_or_else(|| login_timed_out(place))?;
     answer.map_err(|error| not_reached(&place.to_string(), error))
+}
+
+fn login_timed_out(place: &MysqlPlace) -> Error {
+    unreachable_at(&place.to_string(), &format!("it does not answer within {:?}", place.limit()))
 }
 
 fn silent(place: &MysqlPlace) -> Error {
