@@ -56,6 +56,10 @@ fn conformed(value: ValueRef<'_>, agreed: Type) -> Option<Value> {
         Type::Time { digits } => moment::time(text_in(value)?, digits).map(Value::Text),
         Type::Uuid => uuid(value).map(Value::Text),
         Type::Json => document(value, normal_decimal).map(Value::Text),
+        // B may be SQLite, which stores a document that is only a number as that number.
+        Type::Document { keeps_scale: true } if text_in(value).is_some_and(json::is_number) => {
+            document(value, normal_decimal).map(Value::Text)
+        }
         Type::Document { keeps_scale: true } => document(value, scaled_decimal).map(Value::Text),
         Type::Document { keeps_scale: false } => {
             document(value, integer_or_double).map(Value::Text)
@@ -102,7 +106,13 @@ fn fraction_digits(text: &str) -> usize {
 fn integer_or_double(text: &str) -> Option<String> {
     let normal = normal_decimal(text)?;
     let is_integer = text.parse::<i64>().is_ok() || text.parse::<u64>().is_ok();
-    Some(if is_integer || normal.contains('.') { normal } else { normal + ".0" })
+    Some(if is_integer || normal.contains('.') {
+        normal
+    } else if normal == "0" && text.starts_with('-') {
+        "-0.0".into()
+    } else {
+        normal + ".0"
+    })
 }
 
 fn text_in(value: ValueRef<'_>) -> Option<&str> {
@@ -364,6 +374,10 @@ mod tests {
             under(Type::Document { keeps_scale: false }, document),
             text(r#"{"a":1.5,"b":[10.0,100.0],"c":7}"#)
         );
+        for (written, in_mysql) in [("10.00", "10.0"), ("10", "10"), ("[-0.00, -0]", "[-0.0,0]")] {
+            assert_eq!(under(Type::Document { keeps_scale: false }, written), text(in_mysql));
+        }
+        assert_eq!(under(Type::Document { keeps_scale: true }, " 10.00"), text("10"));
     }
 
     #[test]

@@ -8,8 +8,6 @@ use std::fmt::{self, Write as _};
 use serde::de::{Deserialize, Deserializer, Error as _, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
-use super::form::normal_decimal;
-
 /// Spells a number inside a document.
 pub(super) type NumberForm = fn(&str) -> Option<String>;
 
@@ -18,6 +16,11 @@ pub(super) fn canonical(text: &str, number: NumberForm) -> Option<String> {
     let mut out = String::with_capacity(text.len());
     write(&mut out, text.trim(), 0, number)?;
     Some(out)
+}
+
+/// Whether a document is only a number.
+pub(super) fn is_number(text: &str) -> bool {
+    matches!(text.trim_start().as_bytes(), [b'-' | b'0'..=b'9', ..])
 }
 
 const DEEPEST: usize = 100;
@@ -49,8 +52,7 @@ fn write(out: &mut String, text: &str, depth: usize, number: NumberForm) -> Opti
         b'"' => out.push_str(&quoted(&serde_json::from_str::<String>(text).ok()?)),
         b'-' | b'0'..=b'9' => {
             serde_json::from_str::<&RawValue>(text).ok()?;
-            // SQLite may store a document that is only a number as that number.
-            out.push_str(&if depth == 0 { normal_decimal(text) } else { number(text) }?);
+            out.push_str(&number(text)?);
         }
         _ => match text {
             "true" | "false" | "null" => out.push_str(text),
@@ -100,7 +102,7 @@ fn quoted(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     fn canonical(text: &str) -> Option<String> {
-        super::canonical(text, super::normal_decimal)
+        super::canonical(text, super::super::form::normal_decimal)
     }
 
     #[test]
