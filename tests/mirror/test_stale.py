@@ -179,6 +179,25 @@ def test_a_lagging_export_that_the_application_has_written_to(scene):
     assert_refused(scene, standby, "dates from position")
 
 
+def test_a_failback_is_not_ok_before_the_file_is_compared(scene):
+    app, old, standby = with_standby(scene)
+    # The comparison must take longer than a request.
+    app.insert("notes", notes(50_000))
+    scene.catch_up(old, standby)
+    app.close()
+    new_source = scene.folder / "new.db"
+    new_source.unlink()
+    scene.command("export", standby.url, "--to", new_source)
+    scene.command("promote", standby.admin_url)
+    scene.wait_for_state(standby, "ok")
+    write(scene, PAY, new_source)
+    scene.catch_up(standby, old)
+
+    scene.command("promote", old.admin_url)
+    assert old.status()["state"] != "ok", "the application would start on a stale file"
+    assert_refused(scene, old, "not exported")
+
+
 def test_a_stopped_mirror_fails_a_backup_and_a_handover(scene):
     app, old, standby = with_standby(scene)
     app.close()

@@ -48,6 +48,10 @@ pub(super) struct MirrorView {
     pub lease_error: Option<String>,
     /// What the last probe found.
     pub openers: Option<Openers>,
+    /// A round has completed since this node last began to lead. The counters also cover its earlier epochs.
+    pub has_read_source: bool,
+    /// The bytes that were read before this node last began to lead.
+    pub read_earlier: u64,
     pub rounds: u64,
     pub fills: u64,
     pub scans: BTreeMap<&'static str, u64>,

@@ -95,7 +95,7 @@ impl Database {
             source: options.source.display().to_string(),
             is_open: view.is_open,
             lease_error: view.lease_error.clone(),
-            lag_ms: (view.rounds > 0).then_some(lag.as_millis() as u64),
+            lag_ms: view.has_read_source.then_some(lag.as_millis() as u64),
             rounds: view.rounds,
             fills: view.fills,
             scans: ScanCause::ALL.map(ScanCause::as_str).map(scans_of).into(),
@@ -138,8 +138,8 @@ pub(super) fn judge(shared: &Shared, verdict: &mut Verdict) {
         verdict.needs_decision |= state == State::Restored;
         let grade = if has_copy { Grade::ReadOnly } else { Grade::Unavailable };
         verdict.add(state.as_str(), grade, problem.to_string(), "");
-    } else if view.rounds == 0 {
-        let read = state.progress.read_bytes.load(Ordering::Relaxed) >> 20;
+    } else if !view.has_read_source {
+        let read = (state.progress.read_bytes.load(Ordering::Relaxed) - view.read_earlier) >> 20;
         let what = format!("reading the whole source: {read} MiB so far");
         match has_copy {
             true => verdict.add(State::Stale.as_str(), Grade::Degraded, what, ""),

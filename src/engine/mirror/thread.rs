@@ -60,12 +60,22 @@ pub(super) fn start(shared: Arc<Shared>, queue: WriteQueue) -> Result<Background
     state.progress.is_interrupted.store(false, Ordering::Relaxed);
     let last_commit = shared.serving.snapshot()?.standing()?.at;
     state.freshness.observe(age_of(last_commit, shared.now()), shared.now());
+    forget_earlier_source(state);
 
     let work = move |stop: StopSignal| {
         shared.stop_on_panic("mirror", || Mirror::new(&shared, queue, stop).run());
         lock(&MirrorState::of(&shared).requests).take();
     };
     Background::spawn("syncline-mirror", work).map_err(no_thread)
+}
+
+/// After a failback, what this node knew about its file says nothing about the file that is there now.
+fn forget_earlier_source(state: &MirrorState) {
+    let mut view = lock(&state.view);
+    view.has_read_source = false;
+    view.read_earlier = state.progress.read_bytes.load(Ordering::Relaxed);
+    view.problem = None;
+    view.differences.clear();
 }
 
 fn time_for_tables() -> Duration {
@@ -331,6 +341,7 @@ impl<'a> Mirror<'a> {
         let mut inexact = watch.inexact_objects();
         inexact.extend(form::unconverted_tables(self.shared, &watch));
         let mut view = lock(&self.state.view);
+        view.has_read_source = true;
         view.rounds += 1;
         view.fills += u64::from(round.was_fill);
         view.busy += round.held_snapshot;
