@@ -17,9 +17,9 @@ use super::introductions;
 use super::promote::renew_leadership;
 use super::transitions::{HELLO_TIMEOUT, ask, depose, try_lock_role};
 use super::upstream::{dispute, known_urls};
-use crate::change::member::NodeView;
+use crate::change::member::{NodeView, Roster};
 use crate::engine::database::Database;
-use crate::engine::options::Ship;
+use crate::engine::options::{Role, Ship};
 use crate::engine::state::membership::PinnedSource;
 use crate::engine::state::{Shared, lock};
 use crate::error::Result;
@@ -161,17 +161,24 @@ impl PeerProber {
 ///
 /// Such a source delivers every commit, so the follower would never leave it. But the leader gets no confirmations that
 /// way, and its writes may be waiting for them. While the leader is unreachable, the follower keeps its source.
+///
+/// A former leader on a new disk is in no list yet, and may have learned of its successor from a destination.
 fn return_to_leader(shared: &Shared) {
+    let replication = &shared.options.replication;
+    let has_published = shared.options.role == Role::Writer
+        && replication.queue.is_some()
+        && replication.ship != Ship::Queue;
     let state = shared.membership.state();
     let Some(&root) = state.source.as_ref().and_then(|(_, route)| route.first()) else { return };
     let id = state.file.id;
     let roster = &state.file.record.roster;
-    if root == roster.leader.id || !roster.lists(id) {
+    let is_expected = |roster: &Roster| has_published || roster.lists(id);
+    if root == roster.leader.id || !is_expected(roster) {
         return;
     }
     drop(state);
     for other in ask(shared, &known_urls(shared, None), &PeerRequest::Hello, HELLO_TIMEOUT) {
-        let is_waiting = other.record.leads && other.record.roster.lists(id);
+        let is_waiting = other.record.leads && is_expected(&other.record.roster);
         let may_follow = judge(&shared.own_view(), &other) == Succession::Follow;
         if is_waiting && may_follow && other.contact.id != root {
             shared.membership.state().redirect.get_or_insert(other.contact.url);

@@ -205,6 +205,36 @@ fn a_listed_follower_returns_from_a_destination_to_its_leader() {
     wait_until("the follower has returned", || source(&listed) == leader.url());
 }
 
+/// Any node can tell the wiped leader of its successor. Here its configuration makes that a destination.
+#[test]
+fn a_wiped_leader_returns_from_a_destination_and_confirms_writes() {
+    let (site, broker) = (Site::new(), TestBroker::start("node").unwrap());
+    let queue = format!("queue = '{}'", broker.url);
+    let mut old = site.leader(&queue);
+    let new = site.follower("new", &old, &queue);
+    old.wait_counted(1);
+    let west = west(&site, "west", &new, &broker.url);
+    old.insert(1);
+    equal(&[&old, &new, &west]);
+
+    old.kill();
+    new.promote(true).unwrap();
+    assert_eq!(new.write(2, "syncline-acknowledge: disk").code, "");
+    equal(&[&new, &west]);
+    old.configure(&format!("role = 'leader'\nfollow = ['{}']", west.url()));
+    new.signal(libc::SIGSTOP);
+    old.wipe();
+    old.start();
+    old.wait_ready();
+    let source = || old.status()["replication"]["source"].take();
+    wait_until("it follows the destination", || source() == west.url());
+    new.signal(libc::SIGCONT);
+    wait_until("it has returned", || source() == new.url());
+    new.wait_counted(1);
+    new.insert(3);
+    assert_eq!(equal(&[&new, &old, &west]), [1, 2, 3]);
+}
+
 fn at(node: &Peer, words: &[&str], more: &[&str]) -> (i32, String) {
     exit_and_text(&[words, &[&format!("http://{}", node.admin)], more].concat())
 }
