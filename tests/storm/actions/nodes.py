@@ -44,7 +44,7 @@ def set_level(world):
     world.operate("cluster set", *arguments, "all")
 
 
-@action("quorum !placed", alone=True)
+@action("quorum !placed !previous", alone=True)
 def lower_level(world):
     """The operator lowers the level while no client writes, dismisses the finding, and raises the level again."""
     node = world.any_member()
