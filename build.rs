@@ -77,7 +77,8 @@ const PATCHES: &[(&str, &str)] = &[
     (
         "  /* Recalculate checksums within the wal file if required. */\n",
         r"
-  if( isCommit && WAL_SYNC_FLAGS(sync_flags)!=0 ) rc = synclineGrowWal(&w, iOffset);
+  rc = synclineTakeSpace(pWal, iFrame, nTruncate);
+  if( rc==SQLITE_OK && isCommit && WAL_SYNC_FLAGS(sync_flags)!=0 ) rc = synclineGrowWal(&w, iOffset);
   if( rc==SQLITE_OK ) rc = synclineFlushFrames(&w, iOffset);
   if( rc ) return rc;
 ",
@@ -130,6 +131,43 @@ static int synclineIndexControl(unixFile*, int, void*);
         r"
   rc = sqlite3OsFileControl(pWal->pDbFd, SYNCLINE_FCNTL_CHECK_INDEX, pWal->pWalFd);
   if( rc==SQLITE_IOERR_SHMLOCK ) return rc;
+",
+    ),
+    // A full disk: file controls that allocate a commit's growth, and a note of which file has found no space.
+    (
+        "/*\n** Write data from a buffer into a file.  Return SQLITE_OK on success\n** or some other error code on failure.\n*/\nstatic int unixWrite(",
+        include_str!("src/store/sqlite/disk_space.c"),
+    ),
+    (
+        "/*\n** Information and control of an open file handle.\n*/\nstatic int unixFileControl",
+        "#define SYNCLINE_FCNTL_ALLOCATE_AHEAD 0x535b\n#define SYNCLINE_FCNTL_ALLOCATE 0x535c\n",
+    ),
+    (
+        "    case SQLITE_FCNTL_EXTERNAL_READER: {\n",
+        r"
+    case SYNCLINE_FCNTL_ALLOCATE_AHEAD:
+      pFile->ctrlFlags |= SYNCLINE_UNIXFILE_ALLOCATES;
+      return SQLITE_OK;
+    case SYNCLINE_FCNTL_ALLOCATE:
+      return synclineAllocate(pFile, pArg);
+",
+    ),
+    (
+        "      storeLastErrno(pFile, 0); /* not a system error */\n      return SQLITE_FULL;\n",
+        "      synclineIsTempFull = pFile->zPath==0;\n",
+    ),
+    // A transaction that has written frames, but no commit, cuts them off before it releases the write lock.
+    ("  u8 truncateOnCommit; ", "  u8 hasUncommitted;\n"),
+    (
+        "  /* If this is the first frame written into the log, write the WAL\n",
+        "  pWal->hasUncommitted = 1;\n",
+    ),
+    ("      pWal->iCallback = iFrame;\n", "      pWal->hasUncommitted = 0;\n"),
+    (
+        "    walUnlockExclusive(pWal, WAL_WRITE_LOCK, 1);\n    pWal->writeLock = 0;\n    pWal->iReCksum = 0;\n",
+        r"
+    if( pWal->hasUncommitted ) walLimitSize(pWal, walFrameOffset(walIndexHdr(pWal)->mxFrame+1, pWal->szPage));
+    pWal->hasUncommitted = 0;
 ",
     ),
     // random() and randomblob().

@@ -229,7 +229,7 @@ codes! {
         "a snapshot was given up, because the leader changed or the backup stopped",
         "try again";
     BACKUP_IN_USE, area: Backups, retry: No,
-        "an empty node, or a new `run`, does not start from a backup whose writer is still running",
+        "an empty node, or a new `run`, does not start from a backup whose writer is still running; or another `run` has taken over",
         "for a test copy, set backup.restore_from in place of backup.to; to replace that node, stop it and \
          restart this one";
     BACKUP_KEY, area: Backups, retry: No,
@@ -1135,7 +1135,7 @@ codes! {
         "let the node read and write the file and its directory";
     SPILL_FAILED, area: Machine, retry: Yes,
         "a large transaction could not be kept in a temporary file",
-        "make room in the temporary directory (TMPDIR), or write less in one transaction";
+        "check the folder that the message names, set TMPDIR to another one, or write less in one transaction";
     SQLITE_BUSY, area: Sql, retry: Yes,
         "the database is busy or paused, or another transaction has changed what this one has seen (SQLITE_BUSY_SNAPSHOT)",
         "try again; if a transaction was open, run it again from the start";
@@ -1219,8 +1219,8 @@ codes! {
         "a stream with this id is open already",
         "use another id, or close it first";
     STREAM_EXPIRED, area: Requests, retry: No,
-        "this baton names no open stream: it expired, was used, or a load balancer sent the request to another node",
-        "begin again without a baton; what the stream had not committed was rolled back";
+        "the stream's session has ended: it expired or lost its writer, its baton was used, or a load balancer sent the request to another node",
+        "what it had not committed was rolled back; send ROLLBACK in a transaction, and otherwise begin again without a baton";
     STREAM_NEEDED, area: Requests, retry: Yes,
         "a rename or rebuild needs the writers' queue, which is unavailable",
         "nothing was renamed; repeat it when `syncline status` shows the queue as connected";

@@ -7,12 +7,14 @@ use super::name::{BranchId, DatabaseId, NoteKind, NoteName};
 use super::notes::Begun;
 use super::origin::{LogSlice, ReadRequest};
 use super::standing::{
-    Branch, Notes, Verdict, claims_due, contests_due, is_promoted_after, verdict,
+    Branch, LeftOut, Notes, Verdict, claims_due, contests_due, displaced_by, is_promoted_after,
+    verdict,
 };
 use super::survey::{notes_of, read_branches, read_lineage};
 use crate::change::Lineage;
 use crate::codes;
 use crate::error::{Error, Kind, Result};
+use crate::quoting;
 
 /// What a writer knows of its own branch and of the others.
 pub(super) struct Claimant {
@@ -20,9 +22,11 @@ pub(super) struct Claimant {
     /// The leader's history, as far as it was acknowledged at the last read.
     pub own: Branch,
     pub verdict: Verdict,
+    /// The commits of replaced runs that this history lacks.
+    pub displaced: Vec<LeftOut>,
     /// Saves reading a segment of each rival at every listing.
     known_lineages: Vec<Lineage>,
-    /// Whether a `run --wait 0` has continued this branch.
+    /// Whether another `run` has taken the lease, or a `run --wait 0` has continued this branch.
     is_taken_over: bool,
 }
 
@@ -33,7 +37,8 @@ impl Claimant {
         ensure_key_fits(job, &listing)?;
         let id = branch_of(&leader).id;
         if !notes_of(&listing).begun.contains(&id) {
-            let begun = Begun::new(job.origin.leader()?, job.keep_for);
+            let lease = job.lease.as_ref().map(|it| it.name.clone());
+            let begun = Begun::new(job.origin.leader()?, job.keep_for, lease);
             job.archive.put_begun(leader.database, id, &begun)?;
             (listing, leader) = list_and_read(job)?;
         }
@@ -50,6 +55,7 @@ impl Claimant {
             database: leader.database,
             own,
             verdict: Verdict::Alone,
+            displaced: Vec::new(),
             known_lineages: vec![leader.lineage],
             is_taken_over: false,
         };
@@ -63,22 +69,31 @@ impl Claimant {
         if !notes.begun.contains(&self.own.id) {
             return Ok(false);
         }
-        if self.verdict != Verdict::Alone || !notes.is_undisputed(self.own.id) {
+        if !self.is_settled() || !notes.is_undisputed(self.own.id) {
             self.claim(job, &job.archive.contents()?.listing)?;
         }
         Ok(true)
     }
 
+    /// Whether an operator's `backup keep` could change nothing for this writer.
+    pub fn is_settled(&self) -> bool {
+        self.verdict == Verdict::Alone && self.displaced.is_empty()
+    }
+
     fn claim(&mut self, job: &BackupJob, listing: &Listing) -> Result<()> {
         let stored = read_branches(&job.archive, listing, &self.known_lineages)?;
         let mut notes = notes_of(listing);
+        if !notes.replaced.contains(&self.own.id) && self.yields_to_successor(job, &stored)? {
+            job.archive.put_note(self.note(self.own.id, NoteKind::Replaced))?;
+            notes.replaced.insert(self.own.id);
+        }
+        self.is_taken_over |= notes.replaced.contains(&self.own.id);
         let is_stored = stored.iter().any(|branch| branch.id == self.own.id);
         let failover_may_lose = !is_stored && job.origin.leader()?.may_lose_commits;
         let due = claims_due(&self.own, &stored, &notes, failover_may_lose);
         if !due.is_empty() && self.still_leads(job)? {
             for branch in due {
-                let note = NoteName { database: self.database, branch, kind: NoteKind::Claimed };
-                job.archive.put_note(note)?;
+                job.archive.put_note(self.note(branch, NoteKind::Claimed))?;
                 notes.claimed.insert(branch);
             }
         } else if !due.is_empty() && !is_stored {
@@ -90,24 +105,67 @@ impl Claimant {
         if let Some(first) = due.last()
             && job.origin.leader()?.yields_to_takeover
         {
-            let note = NoteName { database: self.database, branch: *first, kind: NoteKind::Begun };
-            self.is_taken_over |= match job.archive.read_begun(&note) {
-                Err(error) if error.kind() == Kind::Corrupt => false,
-                begun => begun?.takes_over,
-            };
+            self.is_taken_over |= self.begun(job, *first)?.takes_over;
         }
         if !due.is_empty() && self.contests_recoveries(job)? {
             for branch in due {
-                let note = NoteName { database: self.database, branch, kind: NoteKind::Contested };
-                job.archive.put_note(note)?;
+                job.archive.put_note(self.note(branch, NoteKind::Contested))?;
                 notes.contested.insert(branch);
             }
         }
         self.verdict = verdict(&self.own, &stored, &notes);
+        self.displaced = displaced_by(&self.own, &stored, &notes);
         let rivals = stored.iter().filter(|branch| !self.own.contains(branch));
         self.known_lineages =
             rivals.chain(stored.last()).chain([&self.own]).map(Branch::lineage).collect();
         Ok(())
+    }
+
+    fn note(&self, branch: BranchId, kind: NoteKind) -> NoteName {
+        NoteName { database: self.database, branch, kind }
+    }
+
+    /// A note that is missing or damaged says nothing.
+    fn begun(&self, job: &BackupJob, branch: BranchId) -> Result<Begun> {
+        match job.archive.read_begun(&self.note(branch, NoteKind::Begun)) {
+            Err(error) if error.kind() == Kind::Corrupt => Ok(Begun::default()),
+            read => read,
+        }
+    }
+
+    /// A successor cannot mark an epoch that it has not seen, so the replaced writer does. But a rival that is no `run`
+    /// must not win by that.
+    fn yields_to_successor(&self, job: &BackupJob, stored: &[Branch]) -> Result<bool> {
+        if job.lease.as_ref().is_none_or(|it| it.successor().is_none()) {
+            return Ok(false);
+        }
+        for rival in stored.iter().filter(|it| it.stands() && !self.own.contains(it)) {
+            if self.begun(job, rival.id)?.lease.is_none() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Which commits of replaced runs this history lacks, and the next step.
+    pub fn displaced_commits(&self, job: &BackupJob) -> Option<(String, String)> {
+        let describe =
+            |it: &LeftOut| format!("versions {} to {} of branch {}", it.first, it.last, it.branch);
+        let all: Vec<String> = self.displaced.iter().map(describe).collect();
+        let what = format!(
+            "this database lacks commits of a `run` that was replaced; {} keeps {}",
+            job.archive.place,
+            all.join(", and ")
+        );
+        let branch = self.displaced.first()?.branch;
+        let restore =
+            quoting::command("syncline restore LOCATION --branch {} --to FILE", &[&branch]);
+        let keep = quoting::command("syncline backup keep LOCATION {}", &[&self.own.id]);
+        let first = match self.verdict {
+            Verdict::Outrun => "a restart before the first write gets them back; otherwise ",
+            _ => "",
+        };
+        Some((what, format!("{first}`{restore}` shows them; to dismiss them, run `{keep}`")))
     }
 
     fn contests_recoveries(&self, job: &BackupJob) -> Result<bool> {
@@ -142,7 +200,17 @@ impl Claimant {
         let own = self.own.id;
         let place = &job.archive.place;
         let message = match &self.verdict {
-            Verdict::Alone => return None,
+            Verdict::Alone | Verdict::Outrun => return None,
+            Verdict::Displaced(other) => {
+                let message = format!(
+                    "another `syncline run` has taken over {place}, and its branch {other} lacks this database's last commits"
+                );
+                let restore =
+                    quoting::command("syncline restore LOCATION --branch {} --to FILE", &[&own]);
+                return Some(Error::diverged(codes::BACKUP_SUPERSEDED, message).hint(format!(
+                    "the next start follows that branch; the backup keeps these commits, and `{restore}` shows them"
+                )));
+            }
             Verdict::Continued(other) => {
                 format!(
                     "{place} has branch {other}, which is ahead of this database's branch {own}"

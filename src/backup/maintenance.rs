@@ -13,6 +13,7 @@ use super::archive::Archive;
 use super::catalog::{Catalog, lineage_up_to};
 use super::history::Span;
 use super::incomplete::ensure_running;
+use super::lease::LeaseHealth;
 use super::name::{BranchId, DatabaseId, KeptName, NoteName, SnapshotName, epoch_at};
 use super::notes::Begun;
 use super::origin::{LogSlice, Origin, Progress, ReadRequest};
@@ -53,6 +54,8 @@ pub(crate) struct BackupJob {
     pub clock: Arc<dyn Clock>,
     /// Whether every start may restore the backup and begin an epoch, as a container without a volume does.
     pub restores_at_each_start: bool,
+    /// The lease of a `run`.
+    pub lease: Option<LeaseHealth>,
 }
 
 /// A snapshot of acknowledged commits, in a local file.

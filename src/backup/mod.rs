@@ -26,7 +26,7 @@
 //! | `objects`, `cipher`, `archive`, `recent` | folders and buckets; encryption; compressed objects on top of both; a cache for merging |
 //! | `records`, `segment`, `catalog` | the format of a file of commits; reading a backup's commits across its files |
 //! | `standing`, `notes`, `survey`, `claims` | which branch counts (pure); the objects that say so; reading them; writing them |
-//! | `lease`, `emptiness` | how one `run` waits for another; whether a location without a backup is the right one |
+//! | `lease`, `emptiness` | how one `run` waits for another, or replaces it; whether a location without a backup is the right one |
 //! | `incomplete` | what a process says if it stops before its backup is complete |
 //! | `origin`, `remote`, `export` | what a backup asks of a node; the same over HTTP; a database file as a response |
 //! | `shipper`, `maintenance` | stores new commits; takes snapshots, merges and expires |

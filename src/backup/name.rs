@@ -176,6 +176,8 @@ pub(crate) enum NoteKind {
     Closed,
     /// This epoch follows a start from the backup, although the earlier database still had a leader.
     Contested,
+    /// Another `run` has taken the lease of this epoch's writer.
+    Replaced,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -191,8 +193,10 @@ impl NoteName {
         let (database, file) = text.split_once("/notes/")?;
         let database = DatabaseId(u64::from_str_radix(database, 16).ok()?);
         let branch = file.split_once('.')?.0.parse().ok()?;
-        let kinds =
-            [NoteKind::Begun, NoteKind::Claimed, NoteKind::Closed, NoteKind::Contested].into_iter();
+        let kinds = {
+            use NoteKind::{Begun, Claimed, Closed, Contested, Replaced};
+            [Begun, Claimed, Closed, Contested, Replaced].into_iter()
+        };
         kinds.map(|kind| NoteName { database, branch, kind }).find(|name| name.to_string() == text)
     }
 }
@@ -204,6 +208,7 @@ impl fmt::Display for NoteName {
             NoteKind::Claimed => "claimed",
             NoteKind::Closed => "closed",
             NoteKind::Contested => "contested",
+            NoteKind::Replaced => "replaced",
         };
         write!(f, "{}/notes/{}.{kind}", self.database, self.branch)
     }

@@ -31,12 +31,15 @@ pub(crate) struct Begun {
     /// The writer is a `run --wait 0`, to which another `run` yields.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub takes_over: bool,
+    /// The name of the writer's lease, if it is a `run`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lease: Option<String>,
 }
 
 impl Begun {
-    pub fn new(leader: LeaderInfo, keep_for: Option<Duration>) -> Begun {
+    pub fn new(leader: LeaderInfo, keep_for: Option<Duration>, lease: Option<String>) -> Begun {
         let LeaderInfo { address, address_proof, member, takes_over, .. } = leader;
-        Begun { keep_for, address, address_proof, member, takes_over }
+        Begun { keep_for, address, address_proof, member, takes_over, lease }
     }
 
     /// Under some presets, every start has a new member id. So an equal address counts too.

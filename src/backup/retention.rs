@@ -11,6 +11,7 @@
 //!   wrong clock expires nothing.
 //! - A snapshot stays until the one that replaces it has been read back intact.
 //! - A version that a `kept` note names stays, with all later ones, until `backup expire` deletes that note.
+//! - A displaced branch stays, with every version since its fork, until an operator closes it.
 //! - Expiry needs no upload, and leaves a whole backup behind wherever it stops.
 //!
 //! # What is left out
@@ -27,9 +28,9 @@ use super::name::{BranchId, KeptName, NoteKind, NoteName, SnapshotName};
 use super::notes::Begun;
 use super::origin::Progress;
 use super::restore::is_damage;
-use super::standing::Branch;
+use super::standing::{Branch, BranchState};
 use super::survey::Survey;
-use crate::change::{Lineage, Timestamp};
+use crate::change::{Lineage, Timestamp, Version};
 use crate::codes;
 use crate::error::{Error, Result};
 
@@ -120,14 +121,16 @@ impl Retention<'_> {
             self.objects().filter(|(_, modified)| *modified > cutoff).map(|(id, _)| id).collect();
         // Without the highest open epoch, a lower one would come to stand.
         let highest = self.branches.iter().filter(|it| it.contends()).map(|it| it.id).max();
+        let must_stay = |it: &Branch| {
+            it.stands() || it.state == BranchState::Displaced || Some(it.id) == highest
+        };
         let mut branches: Vec<&Branch> = self.branches.iter().collect();
-        branches.retain(|it| it.stands() || Some(it.id) == highest || unexpired.contains(&it.id));
+        branches.retain(|it| must_stay(it) || unexpired.contains(&it.id));
         branches.sort_by_key(|it| std::cmp::Reverse(it.id));
 
         let mut lineages: Vec<Lineage> = self.writer.into_iter().cloned().collect();
         for branch in branches {
-            let decides = branch.stands() || Some(branch.id) == highest;
-            if !decides && lineages.iter().any(|lineage| continues(lineage, branch)) {
+            if !must_stay(branch) && lineages.iter().any(|lineage| continues(lineage, branch)) {
                 continue;
             }
             let lineage = branch.lineage();
@@ -145,13 +148,21 @@ impl Retention<'_> {
         Ok(lineages)
     }
 
+    /// The last version that `lineage` shares with a standing branch, if its own is displaced.
+    fn fork_if_displaced(&self, lineage: &Lineage) -> Option<Version> {
+        let id = BranchId::of(lineage.last()?);
+        let branch =
+            self.branches.iter().find(|it| it.id == id && it.state == BranchState::Displaced)?;
+        self.branches.iter().filter(|it| it.stands()).map(|it| it.fork(branch)).min()
+    }
+
     /// The names of the objects that restore every point in time of `lineage` from `cutoff` on.
     fn needed_by(&self, lineage: &Lineage, cutoff: Timestamp) -> Vec<String> {
         let history = History::of(self.listing, lineage);
         let base_of = |kept: &KeptName| {
             Some(history.range_of(kept.version)?.base_of(kept.version).name.version)
         };
-        let base = self
+        let mut base = self
             .listing
             .kept
             .iter()
@@ -159,6 +170,10 @@ impl Retention<'_> {
             .map(Some)
             .fold(history.base_at(cutoff), Ord::min);
         let snapshots = history.ranges.iter().flat_map(|range| &range.snapshots);
+        if let Some(fork) = self.fork_if_displaced(lineage) {
+            base = base
+                .min(snapshots.clone().map(|it| it.name.version).filter(|it| *it <= fork).max());
+        }
         let snapshots = snapshots.filter(|it| Some(it.name.version) >= base);
         let mut needed: Vec<String> = snapshots.map(|it| it.name.to_string()).collect();
 

@@ -2,7 +2,7 @@
 //!
 //! Its records are a header in JSON, and then each commit's frame, followed by the commit's parts if it has any.
 
-use std::io::{BufWriter, Read, Seek};
+use std::io::{self, BufWriter, Read, Seek};
 
 use serde::{Deserialize, Serialize};
 use tempfile::SpooledTempFile;
@@ -10,7 +10,6 @@ use tempfile::SpooledTempFile;
 use super::archive::Archive;
 use super::name::{DatabaseId, SegmentName};
 use super::records::{read_record, write_record};
-use super::scratch::scratch_failed;
 use crate::change::{Chain, Commit, Decoder, Lineage, Timestamp, Version};
 use crate::codes;
 use crate::error::{Error, Result};
@@ -49,7 +48,7 @@ impl SegmentWriter {
         let header = Header { format: FORMAT, database, after, lineage };
         let header = serde_json::to_vec(&header).expect("it is plain data");
         let mut content = BufWriter::new(SpooledTempFile::new(IN_MEMORY));
-        write_record(&mut content, &header).map_err(scratch_failed)?;
+        write_record(&mut content, &header).map_err(spill_failed)?;
         Ok(SegmentWriter { name, content })
     }
 
@@ -57,8 +56,7 @@ impl SegmentWriter {
         let header = commit.header();
         assert_eq!(header.version, self.name.last.next(), "versions have no gap");
         assert_eq!(header.epoch, self.name.epoch, "a segment has one epoch");
-        let mut write =
-            |bytes: &[u8]| write_record(&mut self.content, bytes).map_err(scratch_failed);
+        let mut write = |bytes: &[u8]| write_record(&mut self.content, bytes).map_err(spill_failed);
         write(commit.frame())?;
         if commit.parts() > 0 {
             each_part(commit, parts, write)?;
@@ -69,13 +67,19 @@ impl SegmentWriter {
     }
 
     pub fn store(self, archive: &Archive) -> Result<SegmentName> {
-        let mut content =
-            self.content.into_inner().map_err(|it| scratch_failed(it.into_error()))?;
-        let size = content.stream_position().map_err(scratch_failed)?;
-        content.rewind().map_err(scratch_failed)?;
+        let mut content = self.content.into_inner().map_err(|it| spill_failed(it.into_error()))?;
+        let size = content.stream_position().map_err(spill_failed)?;
+        content.rewind().map_err(spill_failed)?;
         archive.put(&self.name.to_string(), content, size)?;
         Ok(self.name)
     }
+}
+
+fn spill_failed(error: io::Error) -> Error {
+    let directory = tempfile::env::temp_dir();
+    let message = format!("a segment could not be kept in {}: {error}", directory.display());
+    Error::unavailable(codes::SCRATCH_FAILED, message)
+        .hint("free space there, or set TMPDIR to another folder")
 }
 
 impl Archive {

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use super::catalog::{Catalog, lineage_up_to};
 use super::claims::{Claimant, epoch_changed, undisputed_predecessor};
+use super::lease::LeaseHealth;
 use super::maintenance::{BackupJob, Maintenance, is_snapshot_due};
 use super::origin::{BackupReport, LogSlice, Progress, ReadRequest, Tip};
 use super::segment::SegmentWriter;
-use super::standing::Verdict;
 use crate::change::{Commit, Lineage, Version};
 use crate::codes;
 use crate::error::{Error, Kind, Result};
@@ -65,6 +65,8 @@ pub(crate) struct Shipper {
     failure: Option<String>,
     /// Why this database's branch does not stand alone. It outlasts a session, until the next one has a verdict.
     displacement: Option<String>,
+    /// Which commits of replaced runs this database lacks, and the next step. It outlasts a session too.
+    displaced_commits: Option<(String, String)>,
     maintenance: Maintenance,
     /// While this is set, there is no session, and the tip includes the deferred commits.
     may_defer: bool,
@@ -81,6 +83,7 @@ impl Shipper {
             tip: None,
             failure: None,
             displacement: None,
+            displaced_commits: None,
             maintenance: Maintenance::default(),
             may_defer: false,
             listed_at: None,
@@ -185,6 +188,10 @@ impl Shipper {
         BackupReport { place: self.job.archive.place.to_string(), stored: self.tip, problem }
     }
 
+    pub fn displaced_commits(&self) -> Option<(String, String)> {
+        self.displaced_commits.clone()
+    }
+
     /// What to do while the configured `keep_for` is shorter than the one in force.
     pub fn retention_advice(&self) -> Option<String> {
         self.maintenance.advice()
@@ -259,13 +266,23 @@ impl Shipper {
         self.failure = failure.map(Error::to_string);
         if let Some(session) = &self.session {
             self.displacement = session.claimant.displacement(&self.job).map(|it| it.to_string());
+            let displaced = session.claimant.displaced_commits(&self.job);
+            // A `run` often has no port at which to show a finding.
+            if let Some((what, hint)) = &displaced
+                && displaced != self.displaced_commits
+            {
+                tracing::warn!("{what}; {hint}");
+            }
+            self.displaced_commits = displaced;
         }
     }
 
-    /// A displaced writer keeps looking, so that it notices `backup keep` even while it is idle.
+    /// A displaced writer keeps looking, so that it notices `backup keep` even while it is idle. So does a successor,
+    /// whose predecessor can store its last commits at any time.
     fn is_review_due(&self) -> bool {
+        let is_successor = self.job.lease.as_ref().is_some_and(LeaseHealth::has_predecessor);
         self.session.as_ref().is_some_and(|session| {
-            (session.has_unreviewed_upload || session.claimant.verdict != Verdict::Alone)
+            (session.has_unreviewed_upload || !session.claimant.is_settled() || is_successor)
                 && session.reviewed_at.elapsed() >= self.review_every
         })
     }

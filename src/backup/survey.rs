@@ -1,6 +1,6 @@
 //! All branches of a backup as one listing shows them, and the choice of one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::archive::{Archive, Contents};
@@ -89,7 +89,7 @@ impl Survey {
         ))
     }
 
-    pub(super) fn lacks_snapshot(&self) -> Error {
+    pub fn lacks_snapshot(&self) -> Error {
         let message = format!(
             "{} lacks a snapshot, or the segment that records which snapshots are valid",
             self.archive.place
@@ -137,6 +137,15 @@ impl Survey {
     pub fn is_claimed(&self, branch: BranchId) -> bool {
         let claim = self.note(branch, NoteKind::Claimed);
         self.listing.notes.iter().any(|note| note.name == claim)
+    }
+
+    /// The epochs whose writers have lost their leases to another `run`.
+    pub fn replaced(&self) -> BTreeSet<BranchId> {
+        notes_of(&self.listing).replaced
+    }
+
+    pub fn mark_replaced(&self, branch: BranchId) -> Result<()> {
+        self.archive.put_note(self.note(branch, NoteKind::Replaced))
     }
 
     /// The newest branch that continues all of `branch` through restarts of its writer and promotions alone.

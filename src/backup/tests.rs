@@ -224,6 +224,7 @@ fn job(leader: &Arc<Leader>, place: &Arc<FaultyPlace>, keep_for: Duration) -> Ba
     let scratch = leader.folder.path().to_owned();
     BackupJob {
         restores_at_each_start: false,
+        lease: None,
         origin: leader.clone(),
         archive,
         keep_for: Some(keep_for),

@@ -1,21 +1,33 @@
 //! What `serve` needs in a container: a place for temporary files, and an address that can be published.
 
+use std::path::PathBuf;
+
 use crate::config::Config;
 use crate::store::sqlite::set_temporary_directory;
 
-/// Large sorts and transactions spill to temporary files. On a read-only root, these go to the data directory.
+/// Large sorts and transactions spill to temporary files. These go to the data directory, because the system's folder is
+/// often small, in memory or read-only. `SQLITE_TMPDIR` names another folder for SQLite's files, and `TMPDIR` for ours.
+/// If only one is set, it counts for both.
 ///
 /// # Safety
 ///
 /// No SQLite connection may be open.
 pub unsafe fn choose_temporary_directory(config: &Config) {
-    let Err(error) = tempfile::tempfile() else { return };
-    let data_dir = &config.node.data_dir;
-    tracing::info!(%error, "the temporary directory cannot be written; using {}", data_dir.display());
-    let _ = tempfile::env::override_temp_dir(data_dir);
-    if std::env::var_os("SQLITE_TMPDIR").is_none() {
-        // SAFETY: the caller has promised it.
-        unsafe { set_temporary_directory(data_dir) };
+    let (of_sqlite, ours) = (writable_folder("SQLITE_TMPDIR"), writable_folder("TMPDIR"));
+    let ours = ours.as_ref().or(of_sqlite.as_ref()).unwrap_or(&config.node.data_dir);
+    let _ = tempfile::env::override_temp_dir(ours);
+    // SAFETY: the caller has promised it.
+    unsafe { set_temporary_directory(of_sqlite.as_ref().unwrap_or(ours)) };
+}
+
+fn writable_folder(variable: &str) -> Option<PathBuf> {
+    let folder = PathBuf::from(std::env::var_os(variable).filter(|value| !value.is_empty())?);
+    match tempfile::tempfile_in(&folder) {
+        Err(error) if error.kind() != std::io::ErrorKind::StorageFull => {
+            tracing::warn!(%error, "ignoring {variable}, because {} cannot be written", folder.display());
+            None
+        }
+        _ => Some(folder),
     }
 }
 

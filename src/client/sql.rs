@@ -75,11 +75,6 @@ enum PipelineResult {
 
 /// The node no longer knows a stream: it was idle for too long, or the node was started anew.
 const EXPIRED: &str = codes::STREAM_EXPIRED;
-/// The message for a client that had a transaction open in such a stream.
-const LOST: &str =
-    "the open transaction was rolled back: it was idle for too long, or the node was restarted";
-const LIMITS: &str = "begin it again; the node's limits.idle_transaction and limits.idle_stream say how long it may \
-                      be idle";
 
 impl Stream {
     pub(super) fn new(client: Client) -> Stream {
@@ -122,26 +117,32 @@ impl Stream {
         args: &[Value],
         mut each: impl FnMut(Part) -> std::result::Result<bool, String>,
     ) -> Result<std::result::Result<bool, SqlError>> {
-        let may_expire = self.baton.is_some();
+        let may_expire = self.baton.is_some() && !self.in_transaction;
         let mut ran = self.cursor(sql, args, &mut each).await;
-        match &mut ran {
-            // With a baton, the stream goes on, and has only lost a counter.
-            Ok(Err(error)) if may_expire && self.baton.is_none() && error.code == EXPIRED => {
-                match self.in_transaction {
-                    true => (error.message, error.hint) = (LOST.into(), Some(LIMITS.into())),
-                    false => ran = self.cursor(sql, args, &mut each).await,
-                }
-            }
-            _ => {}
+        // With a baton, the stream goes on, and has only lost a counter.
+        if may_expire
+            && self.baton.is_none()
+            && matches!(&ran, Ok(Err(error)) if error.code == EXPIRED)
+        {
+            ran = self.cursor(sql, args, &mut each).await;
         }
-        // A stream cannot be reused after a failure or an abandoned cursor.
-        if !matches!(ran, Ok(Ok(true) | Err(_))) || self.baton.is_none() {
+        if self.baton.is_none() {
             *self = Stream::new(self.client.clone());
+        } else if !matches!(ran, Ok(Ok(true) | Err(_))) {
+            self.restart_outside_transaction();
         } else if self.in_transaction && matches!(ran, Ok(Err(_))) {
             // A read that is stopped may take its transaction with it.
             self.refresh_in_transaction().await?;
         }
         ran
+    }
+
+    /// Gives up a baton that may be used. A transaction keeps it, so that the node refuses the remaining statements. On a
+    /// new stream, they would commit one by one.
+    fn restart_outside_transaction(&mut self) {
+        if !self.in_transaction {
+            *self = Stream::new(self.client.clone());
+        }
     }
 
     async fn refresh_in_transaction(&mut self) -> Result<()> {
@@ -160,7 +161,7 @@ impl Stream {
     ) -> Result<std::result::Result<bool, SqlError>> {
         let args: Vec<Json> = args.iter().map(to_json).collect();
         let steps = json!([{"stmt": {"sql": sql, "args": args, "want_rows": true}}]);
-        let body = json!({"baton": self.baton.take(), "batch": {"steps": steps}});
+        let body = json!({"baton": self.baton, "batch": {"steps": steps}});
         let url = format!("{}/v3/cursor", self.base);
         let mut response = self.client.post_streaming(&url, &body).await?;
         let mut failed = None;
@@ -182,7 +183,7 @@ impl Stream {
                 Ok(true) => {}
                 Ok(false) => return Ok(Ok(false)),
                 Err(message) => {
-                    self.baton = None;
+                    self.restart_outside_transaction();
                     return Ok(Err(output_failed(message)));
                 }
             }
@@ -193,28 +194,24 @@ impl Stream {
     /// Sends requests, keeping the baton. An idle stream expires at the node: outside of a
     /// transaction nothing is lost by it, so a new one takes its place.
     async fn pipeline(&mut self, requests: &[Json]) -> Result<Vec<PipelineResult>> {
-        let mut first = self.send(requests).await;
-        let again = match &mut first {
-            Err(Failure::Refused(refusal)) if self.in_transaction && refusal.code == EXPIRED => {
-                (refusal.message, refusal.hint) = (LOST.into(), LIMITS.into());
-                false
-            }
-            Err(Failure::Refused(refusal)) => {
-                self.baton.is_some() && !self.in_transaction && refusal.status == 404
-            }
-            _ => false,
-        };
-        if first.is_err() {
-            // Whatever the reason, this baton is of no more use.
+        let first = self.send(requests).await;
+        let is_gone = matches!(&first, Err(Failure::Refused(refusal)) if refusal.status == 404);
+        let again = is_gone && self.baton.is_some() && !self.in_transaction;
+        if is_gone {
             *self = Stream::new(self.client.clone());
+        } else if first.is_err() {
+            self.restart_outside_transaction();
         }
         if again { self.send(requests).await } else { first }
     }
 
     async fn send(&mut self, requests: &[Json]) -> Result<Vec<PipelineResult>> {
         let body = json!({"baton": self.baton, "requests": requests});
-        let url = format!("{}/v2/pipeline", self.base);
+        // Release 0.5.0 keeps the baton of a lost transaction only under version 3.
+        let version = if self.in_transaction { 3 } else { 2 };
+        let url = format!("{}/v{version}/pipeline", self.base);
         let answer: PipelineReply = self.client.send(Method::POST, &url, body.to_string()).await?;
+        self.in_transaction &= answer.baton.is_some();
         self.baton = answer.baton;
         if let Some(base) = answer.base_url {
             self.base = base;
@@ -404,8 +401,6 @@ mod tests {
         assert!(stream.in_transaction());
         let failure = stream.execute("INSERT INTO t VALUES (1)", &[]).await.unwrap_err();
         assert_eq!(failure.code(), "STREAM_EXPIRED");
-        let words = format!("{failure} {}", failure.hint().unwrap());
-        assert!(words.contains("idle for too long") && words.contains("limits.idle_"), "{words}");
         assert!(!stream.in_transaction());
         assert_eq!(seen.iter().count(), 2, "the statement must not run outside of its transaction");
     }

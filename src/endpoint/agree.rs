@@ -18,7 +18,7 @@
 //! What a column holds decides, not its name: SQLite keeps timestamps in a DATE, doubles in a DECIMAL, and the text of
 //! a document. `docs/reference/sync.md` has the table for users.
 
-use super::table::{Column, Table, Type, is_meant, paired_names};
+use super::table::{Column, OldForm, Table, Type, is_meant, paired_names};
 use super::{Engine, Plan, PlannedColumn};
 use crate::codes;
 use crate::error::{Error, Result};
@@ -79,9 +79,13 @@ pub fn agree(a: Sided<'_>, b: Sided<'_>, wishes: &Wishes) -> Result<Agreement> {
             true => Type::Stored,
             false => agree_sides((a.0, x), (b.0, y)).ok_or_else(|| incomparable(a.1, x, y))?,
         };
+        // A `cidr` always has its netmask, as an `inet` has only in its old form.
+        let keeps_old_form =
+            y.old_form == Some(OldForm::Verbatim) || x.declared == "cidr" || y.declared == "cidr";
         for (plan, column) in plans.iter_mut().zip([x, y]) {
             let (name, declared) = (column.name.clone(), column.declared.clone());
-            plan.columns.push(PlannedColumn { name, declared, agreed });
+            let is_printed = column.old_form.is_some() && !keeps_old_form;
+            plan.columns.push(PlannedColumn { name, declared, agreed, is_printed });
         }
     }
     let [mut a_plan, mut b_plan] = plans;
@@ -224,7 +228,8 @@ pub fn agree_column(a: &Column, b: &Column) -> Option<Type> {
 fn held((engine, column): Owned<'_>) -> Type {
     let is_kept = match engine {
         Engine::Sqlite => true,
-        Engine::Postgres => column.declared == "json",
+        // Of the documents, only a domain over `json` has an old form.
+        Engine::Postgres => column.declared == "json" || column.old_form.is_some(),
         // MariaDB's is a LONGTEXT, with a collation; MySQL's is a type of its own.
         Engine::Mysql => column.declared.contains(" COLLATE "),
     };
@@ -309,7 +314,17 @@ mod tests {
     fn column(declared: &str, kind: Type, size: Option<u32>, scale: Option<u32>) -> Column {
         let (name, declared) = ("v".into(), declared.into());
         let (not_null, generated, folds_case) = (false, false, false);
-        Column { name, declared, kind, not_null, generated, folds_case, size, scale }
+        Column {
+            name,
+            declared,
+            kind,
+            not_null,
+            generated,
+            folds_case,
+            size,
+            scale,
+            old_form: None,
+        }
     }
 
     #[test]

@@ -50,7 +50,12 @@ mod tests {
     use crate::endpoint::PlannedColumn;
 
     fn span(numbers: impl Iterator<Item = i64>) -> Option<(i64, i64, bool)> {
-        let id = PlannedColumn { name: "id".into(), declared: "int".into(), agreed: Type::Integer };
+        let id = PlannedColumn {
+            name: "id".into(),
+            declared: "int".into(),
+            agreed: Type::Integer,
+            is_printed: false,
+        };
         let plan = Plan { columns: vec![id], key: 1, ..Plan::without_table() };
         let keys: Vec<Key> = numbers.map(|n| canon::encode_key([ValueRef::Integer(n)])).collect();
         KeySpan::of(&plan, keys.iter()).map(|span| (span.first, span.last, span.has_gaps))

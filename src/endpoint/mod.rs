@@ -219,6 +219,13 @@ pub trait Endpoint: Send {
         false
     }
 
+    /// Whether this is a gateway or node of 0.5.0 or earlier. Both sides then read every column in its
+    /// [old form](Column::old_form).
+    #[doc(hidden)]
+    fn needs_old_forms(&self) -> bool {
+        false
+    }
+
     /// The site to whose rows this endpoint is limited, if any.
     fn site(&self) -> Option<&site::Site> {
         None

@@ -161,6 +161,22 @@ pub struct Column {
     pub size: Option<u32>,
     /// Digits of a decimal after the decimal point; for `--create`.
     pub scale: Option<u32>,
+    /// Set if the endpoint has two forms of its values. A plan chooses one with `is_printed`.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub old_form: Option<OldForm>,
+}
+
+/// The form in which releases up to 0.5.0 read a column, where the engine's own client prints another.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum OldForm {
+    /// Only an older gateway or client needs it: `inet` as `192.0.2.7/32`.
+    Obsolete,
+    /// The text as it was written, while printing drops a part: `xml` with its declaration. If this column is B's, both
+    /// sides use that form, so that B gives back what it takes.
+    Verbatim,
 }
 
 /// What happens to children when their parent is deleted.

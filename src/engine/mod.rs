@@ -134,6 +134,7 @@ pub use relay::status::{DestinationStatus, Lag, QueueStatus};
 #[cfg(test)]
 pub(crate) use roles::admits;
 pub use sql::fence::{Fence, LockToken};
+pub(crate) use sql::lost::{Assumed, begins_again, is_open_after, only_nests, session_lost};
 pub use sql::program::{Condition, Outcome, Program, Step, StepOutcome};
 pub use sql::read_options::{ReadOptions, duration};
 pub use sql::rights::{Caller, Rights};

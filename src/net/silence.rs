@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use super::wait::wait;
 
-/// How long a connection is quiet before the server is asked.
-const STEP: Duration = Duration::from_secs(5);
+/// How often the server is asked before it counts as silent.
+const PROBES: u32 = 3;
 /// How long a server may give no sign of working on our request.
 pub(crate) const MAX_SILENCE: Duration = Duration::from_secs(15);
 /// The answer may have arrived while the server was asked.
@@ -26,7 +26,7 @@ pub(crate) fn wait_unless_silent<F: Future>(
     let began = Instant::now();
     let mut alive_at = began;
     loop {
-        let step = limit.saturating_sub(began.elapsed()).min(STEP).min(patience);
+        let step = limit.saturating_sub(began.elapsed()).min(patience / PROBES);
         if let Some(answer) = wait(step, request.as_mut()) {
             return Ok(answer);
         }

@@ -8,6 +8,9 @@
 //!
 //! The second check is needed only then, because a [`Queue`](super::Queue) never reconnects by itself.
 //!
+//! An empty answer never counts as the end of a topic. The end is an offset, or, for a broker without offsets, a mark
+//! that the reader appends to its own queue: when the mark comes back, so has every record before it.
+//!
 //! The caller must expect repeated messages. Records that expired before they were read are simply missing.
 
 use std::num::NonZeroU64;
@@ -21,12 +24,17 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::connection::Connection;
 use super::fragments::{Assembler, is_fragment};
-use super::seam::{Broker, Record, Topic};
+use super::seam::{Broker, Record, Topic, unavailable};
+use super::sqs::LONGEST_VISIBILITY;
 use crate::change::Timestamp;
 use crate::error::Result;
 
 const OFFSETS_MAX_AGE: Duration = Duration::from_secs(1);
 const VERIFY_WAIT: Duration = Duration::from_secs(5);
+/// A mark can be lost, as when its queue is purged. So it is repeated until it comes back.
+const MARK_EVERY: Duration = Duration::from_secs(10);
+/// A broker that answers may need so long to give out a record, as when its reader has to subscribe again.
+const LONGEST_DELAY: Duration = Duration::from_secs(30);
 
 /// A place in a topic. Brokers use offsets again, so it names its record by hash, too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -44,6 +52,14 @@ pub(crate) struct QueueMessage {
     pub bookmark: Bookmark,
 }
 
+/// The end of a queue without offsets. It is no fragment, so readers take it for another program's record.
+struct EndMark {
+    /// The beginning of each of its records. It is random, because marks of an earlier process may still be queued.
+    prefix: String,
+    sent: u64,
+    sent_at: Instant,
+}
+
 pub(crate) struct Reader {
     connection: Connection,
     assembler: Assembler,
@@ -56,6 +72,10 @@ pub(crate) struct Reader {
     /// The topic's offsets, as of `measured_at`.
     offsets: Range<u64>,
     measured_at: Option<Instant>,
+    /// Set by `fix_end`, until it has been read.
+    awaited_mark: Option<EndMark>,
+    /// How many records it has read.
+    pub records_read: u64,
     /// How often the topic had lost this reader's place, so that it went on from the oldest record.
     pub restarts: u64,
     /// When a record last arrived, even if it completed no message.
@@ -73,6 +93,8 @@ impl Reader {
             is_verified: false,
             offsets: 0..0,
             measured_at: None,
+            awaited_mark: None,
+            records_read: 0,
             restarts: 0,
             heard_at: Instant::now(),
         }
@@ -108,14 +130,24 @@ impl Reader {
         self.is_verified = false;
     }
 
-    /// Whether it has read all records before `offset` that the topic still has.
+    /// Whether it has read all records before `offset` that the topic still has. Without offsets, the end that
+    /// [`fix_end`](Self::fix_end) has marked takes the place of `offset`.
     pub fn has_reached(&self, offset: u64) -> bool {
+        if !self.has_offsets() {
+            return self.awaited_mark.is_none();
+        }
         self.next.max(self.offsets.start) >= offset.min(self.offsets.end)
     }
 
     /// About how many records wait for this reader.
     pub fn unread(&self) -> u64 {
         self.offsets.end.saturating_sub(self.next.max(self.offsets.start))
+    }
+
+    /// How long reads may succeed and bring nothing, although the topic has more.
+    pub fn longest_delay(&self) -> Duration {
+        let in_flight = if self.has_offsets() { 0 } else { LONGEST_VISIBILITY };
+        LONGEST_DELAY + Duration::from_secs(in_flight)
     }
 
     /// The offset of the next record to be published.
@@ -126,14 +158,35 @@ impl Reader {
         Ok(self.offsets.end)
     }
 
-    /// Like [`end`](Self::end), and goes back to the oldest record if the topic has lost this reader's place.
-    pub async fn check_place(&mut self) -> Result<u64> {
+    /// Returns where the topic ends now, for [`has_reached`](Self::has_reached).
+    pub async fn fix_end(&mut self) -> Result<u64> {
+        self.check_place().await?;
+        if !self.has_offsets() {
+            let prefix = format!("end {:016x} ", getrandom::u64().map_err(unavailable)?);
+            self.awaited_mark = Some(EndMark { prefix, sent: 0, sent_at: Instant::now() });
+            self.send_mark_if_due().await?;
+        }
+        Ok(self.offsets.end)
+    }
+
+    async fn send_mark_if_due(&mut self) -> Result<()> {
+        let is_due = |mark: &&mut EndMark| mark.sent == 0 || mark.sent_at.elapsed() >= MARK_EVERY;
+        let Some(mark) = self.awaited_mark.as_mut().filter(is_due) else { return Ok(()) };
+        // A broker may drop a record that it has seen before.
+        let record = Bytes::from(format!("{}{}", mark.prefix, mark.sent));
+        mark.sent += 1;
+        mark.sent_at = Instant::now();
+        self.connection.call(|queue| queue.publish_to_self(record)).await
+    }
+
+    /// Measures the topic, and goes back to the oldest record if the topic has lost this reader's place.
+    async fn check_place(&mut self) -> Result<()> {
         if self.has_lost_place().await? {
             self.restarts += 1;
             self.seek(0);
         }
         self.is_verified = true;
-        Ok(self.offsets.end)
+        Ok(())
     }
 
     /// The next whole messages; none if there are none within about `wait`. Cancelling it loses nothing.
@@ -143,6 +196,7 @@ impl Reader {
         if !self.is_verified || are_offsets_stale {
             self.check_place().await?;
         }
+        self.send_mark_if_due().await?;
 
         let from = self.next;
         let records = self.connection.call_and_wait(wait, |queue| queue.read(from, wait)).await?;
@@ -194,6 +248,8 @@ impl Reader {
 
     /// Moves past a record, and returns the message that it completes.
     fn accept(&mut self, record: &Record) -> Option<QueueMessage> {
+        self.records_read += 1;
+        self.awaited_mark.take_if(|mark| record.bytes.starts_with(mark.prefix.as_bytes()));
         // A record of another program is no sign that the publisher is alive.
         if is_fragment(record) {
             self.heard_at = Instant::now();

@@ -125,12 +125,18 @@ pub trait Queue: Send {
     /// Appends a record, and waits for the broker's acknowledgement.
     fn publish(&mut self, record: Bytes) -> Call<'_, ()>;
 
-    /// The next records at or after `from`; none if there are none within about `wait`.
+    /// Like [`publish`](Self::publish), for a record that only this node needs. It fails unless this node will get it.
+    #[doc(hidden)]
+    fn publish_to_self(&mut self, record: Bytes) -> Call<'_, ()> {
+        self.publish(record)
+    }
+
+    /// The next records at or after `from`; none if none arrive within about `wait`, which does not prove the end.
     ///
     /// A broker without offsets ignores `from`, and first deletes the records that the previous call returned.
     fn read(&mut self, from: u64, wait: Duration) -> Call<'_, Vec<Record>>;
 
-    /// From the oldest record's offset to that of the next to be published. Without offsets: as long as the backlog.
+    /// From the oldest record's offset to that of the next to be published. Without offsets: about as long as the backlog.
     fn offsets(&mut self) -> Call<'_, Range<u64>>;
 
     /// A call may take any time while this count rises. By default it never does, so a call must end within 15 s.

@@ -299,8 +299,8 @@ pub trait ServerStore: Store {
 
 /// The location of a database on a server. It is displayed without its password.
 pub trait ServerPlace: fmt::Debug + fmt::Display + Send + Sync {
-    /// Opens it for writing, and creates Syncline's tables if needed. The server ends a transaction that exceeds
-    /// `limit`, so that a new writer need not wait for it.
+    /// Opens it for writing, and creates Syncline's tables if needed. A transaction may take any time, but either
+    /// end gives it up once the other has been silent for `limit`.
     fn open(&self, limit: Duration) -> Result<Box<dyn ServerStore>>;
 
     /// Opens an initialised database for reading.

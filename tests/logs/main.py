@@ -14,7 +14,7 @@ from contextlib import closing
 from pathlib import Path
 
 from scene import Scene, SharedServers
-from servers import IS_NEWEST, Skipped
+from servers import MYSQL_BIN, Skipped
 
 LOG_LINES = 12
 
@@ -32,7 +32,7 @@ def cases_of(name, test):
     def title(arguments):
         return " ".join([name, *(getattr(argument, "__name__", str(argument)) for argument in arguments)])
 
-    cases = [arguments for arguments in getattr(test, "cases", [()]) if IS_NEWEST or "mysql" not in arguments]
+    cases = [arguments for arguments in getattr(test, "cases", [()]) if MYSQL_BIN or "mysql" not in arguments]
     for arguments in cases:
         yield Case(title(arguments), test, arguments, None)
     for plant in getattr(test, "plants", []):

@@ -1,6 +1,7 @@
 """Private servers on 127.0.0.1, and the accidents that they can have.
 
-By default these are the system's PostgreSQL and MariaDB. SYNCLINE_NEWEST selects the servers of `install newest`.
+By default these are the system's PostgreSQL and MariaDB. POSTGRES_BIN names the folder of another PostgreSQL, and MYSQL_BIN
+adds MySQL.
 """
 
 import hashlib
@@ -17,7 +18,8 @@ from node import PATIENCE, reserve_port, wait_until
 from sessions import DRIVER_ERRORS, Connectable, MysqlSession, PostgresSession
 
 INSTALLED = Path(__file__).resolve().parents[2] / "target/servers"
-IS_NEWEST = bool(os.environ.get("SYNCLINE_NEWEST"))
+POSTGRES_BIN = os.environ.get("POSTGRES_BIN")
+MYSQL_BIN = os.environ.get("MYSQL_BIN")
 
 # The servers refuse to run as root.
 USER = "nobody" if os.getuid() == 0 else None
@@ -31,13 +33,13 @@ def find_program(engine):
     if engine == "mariadb":
         path = shutil.which("mariadbd") or "/usr/sbin/mariadbd"
     elif engine == "mysql":
-        path = INSTALLED / "mysql-server/bin/mysqld"
-    elif IS_NEWEST:
-        path = INSTALLED / "postgresql/bin/postgres"
+        path = MYSQL_BIN and Path(MYSQL_BIN, "mysqld")
+    elif POSTGRES_BIN:
+        path = Path(POSTGRES_BIN, "postgres")
     else:
         path = max(Path("/usr/lib/postgresql").glob("*/bin/postgres"), default=None)
     if not path or not os.path.exists(path):
-        raise Skipped(f"{engine} is not installed: ./test {'--long ' * IS_NEWEST}--install")
+        raise Skipped(f"{engine} is not installed: ./test --install")
     return Path(path)
 
 

@@ -2,6 +2,8 @@
 
 `tests/fixtures/vVERSION/log-ENGINE/` has B's file, and MariaDB's binary log. No fixture can hold a slot of PostgreSQL,
 so `./test upgrade` covers resuming from one. `tests/README.md` says how to write a fixture.
+
+`constraints-ENGINE/` has the entries of B's state that an interrupted first load has left for its missing constraints.
 """
 
 import json
@@ -16,6 +18,7 @@ from node import lock_port
 from scene import Scene
 from servers import USER, new_server
 from test_command import of_type, wait_status
+from test_loads import SCHEMA, constraints, load_bare
 
 FIXTURES = Path(__file__).resolve().parents[1] / "fixtures"
 PREVIOUS = os.environ.get("SYNCLINE_PREVIOUS")
@@ -72,6 +75,61 @@ def test_a_rolling_upgrade_needs_no_comparison(scene, engine):
     return None
 
 
+ADDRESSES = "CREATE TABLE t (id inet PRIMARY KEY, other inet, v int)"
+
+
+def previous(scene, *arguments):
+    assert scene.launch([PREVIOUS or scene.program, *arguments]).wait() == 0, f"{arguments} failed"
+
+
+def serve(scene, program, database):
+    port = scene.port()
+    scene.launch([program, "gateway", database, "--listen", f"127.0.0.1:{port}"])
+    wait_until("the gateway listens", lambda: socket.create_connection(("127.0.0.1", port))).close()
+    return f"http://127.0.0.1:{port}"
+
+
+@each("gateway", "client")
+def test_a_rolling_upgrade_keeps_the_form_of_inet_until_both_ends_are_new(scene, older):
+    """Up to 0.5.0, an address was read with /32. Two forms in one comparison would never be equal."""
+    a = scene.database("postgres", ADDRESSES, "INSERT INTO t VALUES ('192.0.2.1', '::1', 1)")
+    server, file, reference = scene.database("postgres", ADDRESSES), scene.database("sqlite"), scene.database("sqlite")
+    previous(scene, "sync", a, reference, "--create")
+    old = PREVIOUS or scene.program
+    client, gateway = (scene.program, old) if older == "gateway" else (old, scene.program)
+    for addresses in ((a, serve(scene, gateway, server)), (serve(scene, gateway, a), file)):
+        for command in (["sync", "--create"], ["diff"]):
+            assert scene.launch([client, *command, *addresses]).wait() == 0, f"{command} failed"
+    assert server.rows("t") == a.rows("t")
+    assert file.rows("t") == reference.rows("t")
+
+    scene.run("sync", scene.gateway(a).url, file)
+    assert file.rows("t") == [("192.0.2.1", "::1", 1)]
+
+
+@each("gateway", "client")
+def test_a_rolling_upgrade_copies_a_double_with_a_scale(scene, older):
+    """Up to 0.5.0, MySQL's -0.100 was read as -0.09999999999999998. A row in two forms would be held."""
+    table = "CREATE TABLE t (id double(9,3) PRIMARY KEY, v double(9,3))"
+    a, b = scene.database("mariadb", table, "INSERT INTO t VALUES (-0.1, 1.235)"), scene.database("mariadb", table)
+    old = PREVIOUS or scene.program
+    client, gateway = (scene.program, old) if older == "gateway" else (old, scene.program)
+    url = serve(scene, gateway, b)
+    for command in ("sync", "diff"):
+        assert scene.launch([client, command, a, url]).wait() == 0, f"{command} failed"
+    assert b.rows("t") == a.rows("t")
+
+
+def test_a_rolling_upgrade_corrects_addresses_below_the_mark(scene):
+    a = scene.database("postgres", ADDRESSES.replace("id inet", "id int"))
+    a.sql("INSERT INTO t SELECT i, '192.0.2.1', i FROM generate_series(1, 3000) i")
+    b = scene.database("sqlite")
+    flags = ("--create", "--version-column", "t=v")
+    previous(scene, "sync", a, b, *flags)
+    scene.run("sync", a, b, *flags)
+    assert b.sql("SELECT other, count(*) FROM t GROUP BY 1") == [("192.0.2.1", 3000)]
+
+
 def fixed_source(scene, engine):
     server = scene.own(new_server(engine, []))
     server.port = server.id = PORTS[engine][0]
@@ -124,14 +182,14 @@ def replace_binary_log(server, fixture):
     server.start()
 
 
-def cases():
-    found = {(path.parent.name, path.name.removeprefix("log-")) for path in FIXTURES.glob("v*/log-*")}
+def cases(kind):
+    found = {(path.parent.name, path.name.removeprefix(f"{kind}-")) for path in FIXTURES.glob(f"v*/{kind}-*")}
     if version := os.environ.get("SYNCLINE_WRITE_FIXTURE"):
         found |= {(f"v{version}", engine) for engine in PORTS}
     return sorted(found)
 
 
-@each(*cases())
+@each(*cases("log"))
 def test_the_saved_state_opens_and_goes_on(scene, version, engine):
     fixture = FIXTURES / version / f"log-{engine}"
     if not fixture.exists():
@@ -154,3 +212,34 @@ def test_the_saved_state_opens_and_goes_on(scene, version, engine):
     recorded = json.loads((fixture / "expected.json").read_text())
     tables = {name for name in recorded if name.endswith("/table/t")}
     assert tables and tables == {name for name in state(b) if name.endswith("/table/t")}, "a second state was begun"
+
+
+def write_pending_constraints(scene, engine, fixture):
+    a, b = scene.database(engine, *SCHEMA), scene.database(engine)
+    sync = load_bare(scene, a, b)
+    sync.round()
+    sync.kill()
+    assert not constraints(b)
+    entries = {name: value for name, value in state(b).items() if name.startswith("constraint/")}
+    fixture.mkdir(parents=True)
+    (fixture / "entries.json").write_text(json.dumps(entries, indent=2, sort_keys=True) + "\n")
+
+
+@each(*cases("constraints"))
+def test_the_pending_constraints_of_a_load_are_added(scene, version, engine):
+    fixture = FIXTURES / version / f"constraints-{engine}"
+    if not fixture.exists():
+        with Scene(PREVIOUS, scene.shared) as earlier:
+            write_pending_constraints(earlier, engine, fixture)
+
+    bare = ("CREATE TABLE owners (id int PRIMARY KEY, code int)", "CREATE TABLE pets (id int PRIMARY KEY, owner int)")
+    a, b = scene.database(engine, *SCHEMA), scene.database(engine, *bare)
+    scene.run("sync", a, b)
+    assert not constraints(b), "a sync adds them without the entries"
+    for name, value in json.loads((fixture / "entries.json").read_text()).items():
+        b.sql(f"INSERT INTO _syncline_sync VALUES ('{name}', '{value}')")
+
+    assert "one_code" in scene.run("diff", a, b, code=1).stdout
+    scene.run("sync", a, b)
+    assert constraints(b) == {"one_code", "owned"}
+    scene.run("diff", a, b)

@@ -190,3 +190,17 @@ def test_many_neighbouring_rows_change_in_different_columns(scene, engine):
         a.sql(change)
         sync.round()
         assert_equal(a, b)
+
+
+@each("mysql")
+def test_a_locked_row_of_a_small_table_does_not_delay_the_others(scene, engine):
+    """MySQL would scan so small a table, and wait for every row of it."""
+    table = ("CREATE TABLE t (id varchar(9) PRIMARY KEY, n int)", "INSERT INTO t VALUES ('a', 1), ('z', 1)")
+    a, b = scene.database("sqlite", *table), scene.database(engine, *table)
+    a.sql(*(f"INSERT INTO t VALUES ('{key}', 1)" for key in "bcdefghij"))
+    scene.own(b.connect()).sql("BEGIN", "SELECT * FROM t WHERE id = 'a' FOR UPDATE")
+    waits = "SHOW GLOBAL STATUS LIKE 'Innodb_row_lock_waits'"
+    before = b.sql(waits)
+    scene.run("sync", a, b)
+    assert b.sql(waits) == before, "sync waited for a lock"
+    assert_equal(a, b)

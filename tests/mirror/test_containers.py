@@ -152,12 +152,14 @@ def test_a_run_that_holds_its_lease_contests_a_recovery(scene):
 def test_a_run_whose_lease_has_lapsed_yields(scene):
     old = Machine(scene)
     old.run(INSERT)
-    frozen = old.start()
-    ask(frozen, COUNT)
+    frozen = old.start(command=["sh", "-c", "echo; exec cat"])
+    frozen.stdout.readline()
     frozen.send_signal(signal.SIGSTOP)
     Machine(scene, "b").run(INSERT)
     frozen.send_signal(signal.SIGCONT)
-    old.end(frozen)
+    frozen.wait(PATIENCE)
+    old.end(frozen, exits=4)
+    assert "BACKUP_INCOMPLETE" not in old.log, old.log
     assert stored_rows(scene) == [0, 1]
 
 

@@ -300,10 +300,12 @@ def test_an_older_form_is_announced_unless_it_is_converted_at_once(scene):
 def test_an_idle_run_yields_to_a_successor_that_does_not_wait(scene):
     old = Machine(scene)
     old.run(INSERT)
-    process = old.start()
-    ask(process, COUNT)
+    process = old.start(command=["sh", "-c", "echo; exec cat"])
+    process.stdout.readline()
     Machine(scene, "b").run(INSERT, flags=["--wait", "0"])
-    old.end(process)
+    process.wait(PATIENCE)
+    old.end(process, exits=4)
+    assert "BACKUP_INCOMPLETE" not in old.log, old.log
     assert stored_rows(scene) == [0, 1]
 
 

@@ -228,9 +228,26 @@ step_logs() {
         skip "sync --log: its tests need Linux and Python 3.11"
         return
     fi
-    build_program || return
-    run_lines logs tests/logs/run $PROGRAM "$@"
-    [ $tier != long ] || SYNCLINE_NEWEST=1 run_lines "logs on the newest servers" tests/logs/run $PROGRAM "$@"
+    build_program && run_lines logs tests/logs/run $PROGRAM "$@"
+}
+
+# The tests that use a database server, on the newest PostgreSQL and MySQL. Arguments choose a step and its filters instead.
+step_newest() {
+    local servers=$PWD/target/servers
+    if [ ! -e "$servers/postgresql/installed" ] || [ ! -e "$servers/mysql-server/installed" ]; then
+        skip "the newest PostgreSQL and MySQL: not installed: tests/logs/install newest"
+        return
+    fi
+    export POSTGRES_BIN=$servers/postgresql/bin MYSQL_BIN=$servers/mysql-server/bin
+    if [ $# -gt 0 ]; then
+        declare -F "step_$1" >/dev/null || usage
+        "step_$1" "${@:2}"
+        return
+    fi
+    run_tests "unit on the newest servers" syncline postgres mysql endpoint::conformance::sites::
+    run_tests "integration on the newest servers" integration sync:: postgres coordination::spanning:: engine::demotion::
+    TMPDIR=$disk RUST_TEST_THREADS=$cores run_tests "faults on the newest servers" faults sync::sites:: postgres every_script
+    step_logs "$@"
 }
 
 # Arguments go to tests/storm/run, and replace the setups of the tier.

@@ -66,9 +66,9 @@ step_install() {
     tests/brokers/install
     if [ $tier = long ]; then
         if has micromamba; then tests/brokers/install minio; fi
-        if has micromamba; then tests/logs/install newest; fi
         if has npm; then tests/brokers/install azurite; fi
     fi
+    if will_run newest && has micromamba; then tests/logs/install newest; fi
     if will_run interface && ! has cargo-semver-checks; then
         # Its own profile optimizes all libraries, which takes longer than the checks do.
         cargo install cargo-semver-checks --locked --debug --root target/tools \

@@ -24,7 +24,32 @@ pub struct AwsState {
     /// SQS refuses everything with this message.
     pub refusal: Option<String>,
     pub queues: BTreeMap<String, VecDeque<Json>>,
+    /// A queue gives out nothing before this time, unless the messages of its last answer are deleted.
+    pub in_flight_until: BTreeMap<String, Instant>,
+    /// SQS may return fewer messages than it has, and than were asked for.
+    pub answers_singly: bool,
+    /// The queue of each read that got nothing.
+    pub empty_reads: Vec<String>,
+    /// The attempt ID of the last read that got messages, by queue.
+    attempts: BTreeMap<String, String>,
     expiries: BTreeMap<String, Instant>,
+}
+
+impl AwsState {
+    fn has_visible(&self, url: &str) -> bool {
+        let is_blocked = self.in_flight_until.get(url).is_some_and(|it| *it > Instant::now());
+        !is_blocked && !self.queues[url].is_empty()
+    }
+
+    fn receive(&mut self, url: &str, most: u64, visibility: Duration) -> Json {
+        if !self.has_visible(url) {
+            self.empty_reads.push(url.into());
+            return json!({});
+        }
+        self.in_flight_until.insert(url.into(), Instant::now() + visibility);
+        let most = if self.answers_singly { 1 } else { most.min(10) as usize };
+        json!({"Messages": self.queues[url].iter().take(most).collect::<Vec<_>>()})
+    }
 }
 
 pub struct Aws {
@@ -139,11 +164,17 @@ impl Aws {
             }
             "ReceiveMessage" => {
                 let wait = Duration::from_secs(number("WaitTimeSeconds"));
-                let waited =
-                    self.sent.wait_timeout_while(state, wait, |it| it.queues[url].is_empty());
-                let state = waited.unwrap().0;
-                let most = number("MaxNumberOfMessages").min(10) as usize;
-                json!({"Messages": state.queues[url].iter().take(most).collect::<Vec<_>>()})
+                let attempt = text("ReceiveRequestAttemptId");
+                if state.attempts.get(url).is_some_and(|it| !it.is_empty() && it == attempt) {
+                    state.in_flight_until.remove(url);
+                }
+                let waited = self.sent.wait_timeout_while(state, wait, |it| !it.has_visible(url));
+                let visibility = Duration::from_secs(number("VisibilityTimeout"));
+                let mut state = waited.unwrap().0;
+                if state.has_visible(url) {
+                    state.attempts.insert(url.into(), attempt.into());
+                }
+                state.receive(url, number("MaxNumberOfMessages"), visibility)
             }
             "DeleteMessageBatch" => {
                 let entries = request["Entries"].as_array().unwrap();
@@ -151,6 +182,8 @@ impl Aws {
                     entries.iter().all(|entry| entry["ReceiptHandle"] != it["ReceiptHandle"])
                 };
                 state.queues.get_mut(url).unwrap().retain(stays);
+                state.in_flight_until.remove(url);
+                state.attempts.remove(url);
                 json!({})
             }
             _ => panic!("{action} is not among the actions that the manual lists"),

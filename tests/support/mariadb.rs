@@ -1,4 +1,4 @@
-//! Private MariaDB servers for the tests of one process.
+//! Private MariaDB or MySQL servers for the tests of one process.
 //!
 //! Like `postgres.rs`: the first test that asks starts the one that all share, with what concerns durability
 //! at its default, and a shell stops it when the process ends, however it ends. Where MariaDB is not
@@ -6,9 +6,9 @@
 //!
 //! A test that stops or crashes a server starts its own ([`Server::own`]).
 //!
-//! `SYNCLINE_MYSQL=DIR` takes the `mysqld` in that folder in place of MariaDB, for `sync::values`: other tests need types
-//! that MySQL does not have. MariaDB's client is still needed.
+//! If `MYSQL_BIN` names a folder, the servers are its `mysqld`. MariaDB's client programs are still needed.
 
+use std::ffi::OsString;
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
@@ -47,13 +47,14 @@ const HOLD: &str = r#"
 trap '' PIPE
 dir=$1 port=$2 mysql=$3 PATH=$PATH:/usr/sbin
 mkdir "$dir/temporary"
-small="--no-defaults --datadir=$dir/data --skip-name-resolve --innodb-log-file-size=32M
-    --innodb-buffer-pool-size=32M --tmpdir=$dir/temporary"
+small="--no-defaults --datadir=$dir/data --skip-name-resolve --innodb-buffer-pool-size=32M --tmpdir=$dir/temporary"
 if [ -n "$mysql" ]; then
     program=$mysql/mysqld
-    "$program" $small --initialize-insecure >"$dir/log" 2>&1 || exit 1
+    small="$small --innodb-redo-log-capacity=32M --mysqlx=OFF --cte-max-recursion-depth=10000000"
+    "$program" $small --initialize-insecure --innodb-flush-method=nosync >"$dir/log" 2>&1 || exit 1
 else
     program=mariadbd
+    small="$small --innodb-log-file-size=32M"
     mariadb-install-db $small --auth-root-authentication-method=normal --skip-test-db \
         --innodb-flush-log-at-trx-commit=0 >"$dir/log" 2>&1 || exit 1
 fi
@@ -68,7 +69,7 @@ if openssl version >/dev/null 2>&1; then
 fi
 start() {
     "$program" $small $tls --socket="$dir/socket" --pid-file="$dir/pid" --bind-address=127.0.0.1 --port="$port" \
-        --skip-log-bin --loose-mysqlx=OFF --innodb-flush-log-at-trx-commit=1 --max-connections=150 \
+        --skip-log-bin --max-allowed-packet=16M --innodb-flush-log-at-trx-commit=1 --max-connections=150 \
         --character-set-server=utf8mb4 </dev/null >>"$dir/log" 2>&1 &
     server=$!
     for i in $(seq 600); do
@@ -111,7 +112,8 @@ impl Server {
     }
 
     fn start() -> Option<Server> {
-        is_installed().then(|| Server::hold().expect("MariaDB is installed, so it must start"))
+        let is_expected = is_mysql() || is_installed();
+        is_expected.then(|| Server::hold().expect("it is installed, so it must start"))
     }
 
     fn hold() -> Result<Server, Box<dyn std::error::Error>> {
@@ -120,7 +122,7 @@ impl Server {
         let port = ports.port(0);
         let mut shell = Command::new("sh");
         shell.args(["-c", HOLD, "sh"]).arg(&directory).arg(port.to_string());
-        shell.arg(std::env::var_os("SYNCLINE_MYSQL").unwrap_or_default());
+        shell.arg(mysql_bin().map(fs::canonicalize).transpose()?.unwrap_or_default());
         shell.stdin(Stdio::piped()).stdout(Stdio::piped()).current_dir("/");
         // The server refuses to run as root: then as the user that its package made.
         if fs::metadata("/proc/self").is_ok_and(|me| me.uid() == 0) {
@@ -135,7 +137,7 @@ impl Server {
         let server = Server { directory, port, _ports: ports, databases: AtomicU32::new(0), shell };
         if !server.is_answered() {
             let log = fs::read_to_string(server.directory.join("log")).unwrap_or_default();
-            return Err(format!("MariaDB did not start: {log}").into());
+            return Err(format!("the server did not start: {log}").into());
         }
         server.sql("mysql", &format!("CREATE USER {USER} IDENTIFIED BY '{PASSWORD}'"));
         server.sql("mysql", &format!("GRANT ALL ON *.* TO {USER} WITH GRANT OPTION"));
@@ -202,6 +204,29 @@ impl Server {
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8(output.stdout).expect("it prints UTF-8")
     }
+}
+
+fn mysql_bin() -> Option<OsString> {
+    std::env::var_os("MYSQL_BIN").filter(|folder| !folder.is_empty())
+}
+
+/// Whether the servers are MySQL instead of MariaDB.
+pub fn is_mysql() -> bool {
+    mysql_bin().is_some()
+}
+
+/// A table whose column `seq` has these numbers. It needs an alias.
+pub fn numbers(first: u32, last: u32) -> String {
+    if !is_mysql() {
+        return format!("seq_{first}_to_{last}");
+    }
+    let rows = format!("SELECT {first} UNION ALL SELECT seq + 1 FROM n WHERE seq < {last}");
+    format!("(WITH RECURSIVE n (seq) AS ({rows}) SELECT seq FROM n)")
+}
+
+/// The collation that sorts texts by their bytes, including spaces at their end.
+pub fn exact_collation() -> &'static str {
+    if is_mysql() { "utf8mb4_0900_bin" } else { "utf8mb4_nopad_bin" }
 }
 
 /// The name of the database that a URL leads to.

@@ -219,9 +219,9 @@ fn id(flag: &str) -> Result<u32, Box<dyn std::error::Error>> {
     Ok(String::from_utf8(output.stdout)?.trim().parse()?)
 }
 
-/// Where the server's programs are: in the folder that `SYNCLINE_POSTGRES` names, or where the newest package put them.
+/// Where the server's programs are: in the folder that `POSTGRES_BIN` names, or where the newest package put them.
 fn programs() -> Option<PathBuf> {
-    if let Some(chosen) = std::env::var_os("SYNCLINE_POSTGRES") {
+    if let Some(chosen) = std::env::var_os("POSTGRES_BIN") {
         return Some(chosen.into());
     }
     let has_all =

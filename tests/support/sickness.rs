@@ -1,6 +1,7 @@
 //! Faults of a node that stays alive, and what the node says about itself meanwhile.
 
 use std::fs;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -42,24 +43,32 @@ impl Sickness {
     }
 }
 
-/// A small file system over a node's folder. Only root can have one.
+/// A small file system over a folder, which keeps a node's configuration. Only root can have one.
 pub struct SmallDisk(PathBuf);
 
 impl SmallDisk {
     pub fn mount(folder: &Path) -> Option<SmallDisk> {
-        let configuration = fs::read(folder.join("syncline.toml")).unwrap();
+        let configuration = fs::read(folder.join("syncline.toml")).ok();
         let mounted = Command::new("mount")
             .args(["-t", "tmpfs", "-o", "size=24m,mode=700", "tmpfs"])
             .arg(folder)
             .output();
         let disk =
             mounted.ok().filter(|it| it.status.success()).map(|_| SmallDisk(folder.into()))?;
-        fs::write(folder.join("syncline.toml"), configuration).unwrap();
+        if let Some(configuration) = configuration {
+            fs::write(folder.join("syncline.toml"), configuration).unwrap();
+        }
         Some(disk)
     }
 
+    pub fn folder(&self) -> &Path {
+        &self.0
+    }
+
+    /// Takes all the space that is free now.
     pub fn fill(&self) {
-        fs::write(self.0.join("filler"), vec![1; 24 << 20]).unwrap_err();
+        let filler = fs::File::options().create(true).append(true).open(self.0.join("filler"));
+        filler.unwrap().write_all(&vec![1; 24 << 20]).unwrap_err();
     }
 
     pub fn free(&self) {

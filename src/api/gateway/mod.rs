@@ -172,7 +172,13 @@ impl Gateway {
             if let Some(lease) = lease {
                 session.state().keep(lease, false);
             }
-            Ok(Welcome { protocol: hello.protocol, session: name, engine, knows_exact_types: true })
+            Ok(Welcome {
+                protocol: hello.protocol,
+                session: name,
+                engine,
+                knows_exact_types: true,
+                knows_printed_forms: true,
+            })
         });
         if hello.write {
             let outcome = begun.as_ref().map_or_else(Error::code, |_| "ok");

@@ -195,7 +195,11 @@ impl Drop for Spool {
 }
 
 fn failed(error: io::Error) -> Error {
-    let message = format!("the gateway cannot store a request or response: {error}");
+    let directory = tempfile::env::temp_dir();
+    let message = format!(
+        "the gateway cannot store a request or response in {}: {error}",
+        directory.display()
+    );
     Error::unavailable(codes::GATEWAY_SPOOL_FULL, message)
         .hint("try again; check that the gateway's TMPDIR is writable and has free space")
 }

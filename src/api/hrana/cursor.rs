@@ -35,7 +35,6 @@ use tokio::sync::mpsc;
 use super::base_url::base_url;
 use super::json::Json;
 use super::lines::{CursorLines, last_line};
-use super::lost;
 use super::pipeline::{self, PipelineStream, belongs_to_writer, describe};
 use super::program::batch;
 use super::relayed::{self, or_null};
@@ -43,14 +42,15 @@ use super::request::{self, Text, from_json};
 use super::stream::{NextTurn, StreamHolder};
 use super::streamed_batch::{BatchStart, Running, begin};
 use super::surrogates::read_sql;
+use crate::api::auth::principal::Principal;
 use crate::api::http::handler::ApiRequest;
 use crate::api::http::headers;
 use crate::api::http::reply::{self, ApiResult, Response};
 use crate::api::node::Node;
 use crate::codes;
-use crate::engine::{Database, Outcome, Program};
+use crate::engine::{Assumed, Database, Outcome, Program, is_open_after};
 use crate::error::{Error, Result};
-use crate::store::sqlite::text::{Control, StatementKind};
+use crate::store::sqlite::text::StatementKind;
 
 const LINES: &str = "application/x-ndjson";
 
@@ -82,13 +82,11 @@ pub(in crate::api) async fn answer(
     pipeline::ensure_within_share(node, database, &connection, &body.bytes)?;
     let options = headers::options(&head.headers)?;
     let cursor: CursorBody<'_> = from_json(&body.bytes)?;
+    let context = CursorContext { node, database, head: &head };
     let mut open =
         match PipelineStream::of(node, database, &principal, cursor.baton.as_ref(), false).await {
-            Err(error) if lost::applies(&head, &error) && lost::begins_again(&body.bytes) => {
-                PipelineStream::of(node, database, &principal, None, false).await?
-            }
-            Err(error) if lost::applies(&head, &error) => {
-                return as_lines(node, &head, lost::response(&body.bytes, 1, &error));
+            Err(error) if error.code() == codes::STREAM_EXPIRED => {
+                return context.run_as_pipeline(&body.bytes, &principal).await;
             }
             open => open?,
         };
@@ -102,26 +100,26 @@ pub(in crate::api) async fn answer(
             Ok(program) => {
                 if leaves_session_unchanged(&program) {
                     next_turn = open.stream().next_turn();
-                } else if ends_in_transaction(&program, !open.stream().is_known_autocommit()) {
+                } else if may_end_in_transaction(&program, !open.stream().is_known_autocommit()) {
                     next_turn = Some(NextTurn::InTransaction);
                 }
                 begin(node, database, open, program, options).await
             }
-            Err(error) => BatchStart::Finished(open, Vec::new(), Err(error)),
+            // Nothing has run. The pipeline gives the error.
+            Err(_) => BatchStart::NeedsWriter(open),
         }
     };
-    let context = CursorContext { node, database, head: &head };
     match begun {
-        BatchStart::Finished(open, early, ran) => return buffered(&context, open, &early, ran),
+        BatchStart::Finished(open, early, ran) => buffered(&context, open, &early, ran),
         BatchStart::Streaming(first, rest, running) => {
-            return Ok(streamed(&context, first, rest, running, next_turn));
+            Ok(streamed(&context, first, rest, running, next_turn))
         }
         // The pipeline takes the stream again: nothing has run.
-        BatchStart::NeedsWriter(open) => open.release(false),
+        BatchStart::NeedsWriter(open) => {
+            open.release(false);
+            context.run_as_pipeline(&body.bytes, &principal).await
+        }
     }
-    let response =
-        pipeline::run(node, database, &head, &as_pipeline(&body.bytes)?, &principal).await?;
-    as_lines(node, &head, response)
 }
 
 /// A streamed response sends its baton first. That baton can describe the session only if the batch cannot change it.
@@ -133,25 +131,9 @@ fn leaves_session_unchanged(program: &Program) -> bool {
     })
 }
 
-/// Whether a transaction is open after a batch whose steps all succeed.
-fn ends_in_transaction(program: &Program, mut is_open: bool) -> bool {
-    let mut outermost_savepoint = None;
-    for step in &program.steps {
-        let StatementKind::Control(control) = StatementKind::of(&step.statement.sql) else {
-            continue;
-        };
-        is_open = match control {
-            Control::Begin(_) => true,
-            Control::Commit | Control::Rollback => false,
-            Control::Savepoint(name) if !is_open => {
-                outermost_savepoint = Some(name);
-                true
-            }
-            Control::Release(name) => is_open && outermost_savepoint != Some(name),
-            Control::Savepoint(_) | Control::RollbackTo(_) => is_open,
-        };
-    }
-    is_open
+fn may_end_in_transaction(program: &Program, is_open: bool) -> bool {
+    is_open_after(&program.steps, is_open, Assumed::Success)
+        || is_open_after(&program.steps, is_open, Assumed::Failure)
 }
 
 struct CursorContext<'a> {
@@ -226,6 +208,17 @@ impl CursorContext<'_> {
         lines.head(baton, base.as_deref());
         lines
     }
+
+    /// Runs the batch in `body` as a pipeline, and rewrites its results as lines.
+    async fn run_as_pipeline(&self, body: &[u8], principal: &Principal) -> ApiResult {
+        let CursorContext { node, database, head: request } = *self;
+        let response =
+            pipeline::run(node, database, request, &as_pipeline(body)?, principal).await?;
+        relayed::rewrite(response, |bytes, head| {
+            head.headers.insert(CONTENT_TYPE, HeaderValue::from_static(LINES));
+            relayed::lines(bytes, last_line(&request.headers), &node.limits.buffers)
+        })
+    }
 }
 
 fn as_pipeline(body: &[u8]) -> Result<Vec<u8>> {
@@ -234,11 +227,4 @@ fn as_pipeline(body: &[u8]) -> Result<Vec<u8>> {
     json.raw(r#"{"baton":"#).raw(or_null(cursor.baton));
     json.raw(r#","requests":[{"type":"batch","batch":"#).raw(cursor.batch.get()).raw("}]}");
     Ok(json.bytes)
-}
-
-fn as_lines(node: &Node, request: &Parts, response: Response) -> ApiResult {
-    relayed::rewrite(response, |bytes, head| {
-        head.headers.insert(CONTENT_TYPE, HeaderValue::from_static(LINES));
-        relayed::lines(bytes, last_line(&request.headers), &node.limits.buffers)
-    })
 }

@@ -2,35 +2,36 @@
 //!
 //! The requests are sent byte for byte, with their session's state. Stored SQL is sent ahead of them, and those extra
 //! results are stripped. The writer hands a stream back as soon as it can, so that the stream's next reads run
-//! locally and its next writes find a new leader.
+//! locally and its next writes find a new leader. Until then the stream cannot move: if a request does not reach it, or
+//! its response is lost, the session is lost too. Nothing can commit a transaction whose baton is forgotten.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use hyper::Method;
 use hyper::header::{HeaderMap, HeaderValue};
+use hyper::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::json::Json;
 use super::request::Text;
-use super::stream::{Remote, SqlStream, StreamLocation, expired};
-use crate::api::forward::{WriterRequest, ensure_not_forwarded, for_client, try_writers, writer};
+use super::stream::{Remote, SqlStream, StreamLocation};
+use crate::api::forward::{WriterRequest, ensure_not_forwarded, for_client, try_writers};
 use crate::api::http::headers::{ACKNOWLEDGED, RECEIPT};
-use crate::api::http::reply::{self, Response};
+use crate::api::http::reply::Response;
 use crate::api::node::Node;
 use crate::change::Position;
 use crate::codes;
-use crate::engine::{Database, StreamState};
-use crate::error::{Error, Result};
+use crate::engine::{Database, StreamState, session_lost};
+use crate::error::{Error, Kind, Result};
 use crate::net::forward::{NodeResponse, outcome_unknown, was_not_started};
 use crate::store::sqlite::lost_counter;
 
 /// How long to wait for a wake-up before polling: the wake stream may be broken, as after the writer's restart.
 const WAKE_GRACE: Duration = Duration::from_millis(20);
 
-const MISDIRECTED: hyper::StatusCode = hyper::StatusCode::MISDIRECTED_REQUEST;
+const MISDIRECTED: StatusCode = StatusCode::MISDIRECTED_REQUEST;
 
 pub(super) struct RemainingRequests<'a> {
     pub node: &'a Node,
@@ -49,6 +50,19 @@ pub(super) enum ForwardOutcome {
     Done(Option<Position>, Option<HeaderValue>),
     /// The writer refused the whole, with this answer.
     Refused(Box<Response>),
+    /// The stream was at the writer, and has lost its session. Nothing has run, unless the error's outcome is unknown.
+    Lost(Error),
+}
+
+impl ForwardOutcome {
+    /// The writer's refusal, if any. The caller has dealt with a loss, or has forwarded a local stream.
+    pub fn refusal(self) -> Option<Box<Response>> {
+        match self {
+            ForwardOutcome::Done(..) => None,
+            ForwardOutcome::Refused(response) => Some(response),
+            ForwardOutcome::Lost(_) => unreachable!("only a stream at the writer can be lost"),
+        }
+    }
 }
 
 #[derive(Deserialize)]
@@ -72,9 +86,23 @@ impl RemainingRequests<'_> {
     /// Runs it, writes its results behind those already in `out`, and moves `stream` to the writer.
     pub async fn run(&self, stream: &mut SqlStream, out: &mut Json) -> Result<ForwardOutcome> {
         ensure_not_forwarded(self.headers, self.database)?;
-        let Some((url, answered)) = self.send_to_writer(stream, self.body(stream).into()).await?
-        else {
-            return Ok(ForwardOutcome::Refused(Box::new(reply::error(&expired()))));
+        let body = Bytes::from(self.body(stream));
+        let (url, answered) = match &stream.place {
+            StreamLocation::Local(session) => {
+                assert!(session.is_autocommit(), "a transaction cannot move to the writer");
+                // Nothing has run while the writer is unreachable or not ready, so the request is repeated.
+                let (stream, body) = (&*stream, &body);
+                let attempt = |url: String| async move {
+                    self.post_with_settings(&url, stream, body.clone()).await
+                };
+                try_writers(self.database, self.wait(), attempt).await?
+            }
+            StreamLocation::Writer(remote) => {
+                match unless_lost(self.post(&remote.url, stream, body).await) {
+                    Ok(answered) => (remote.url.clone(), answered),
+                    Err(error) => return Ok(ForwardOutcome::Lost(error)),
+                }
+            }
         };
         if !answered.status.is_success() {
             return refused(&url, answered);
@@ -97,28 +125,6 @@ impl RemainingRequests<'_> {
             self.await_receipt(&answered.headers).await,
             answered.headers.get(ACKNOWLEDGED).cloned(),
         ))
-    }
-
-    /// Returns the writer's address and response; none if the stream was at a node that no longer leads, and has ended
-    /// there. A local stream retries while the writer is unreachable or not ready, since nothing has run then.
-    async fn send_to_writer(
-        &self,
-        stream: &SqlStream,
-        body: Bytes,
-    ) -> Result<Option<(String, NodeResponse)>> {
-        if let StreamLocation::Writer(remote) = &stream.place {
-            let answered = self.post(&remote.url, stream, body).await;
-            let is_misdirected = answered.as_ref().is_ok_and(|it| it.status == MISDIRECTED);
-            let is_replaced = || writer(self.database).is_ok_and(|url| url != remote.url);
-            if (is_misdirected || was_not_started(&answered)) && is_replaced() {
-                return Ok(None);
-            }
-            return Ok(Some((remote.url.clone(), answered?)));
-        }
-        let body = &body;
-        let attempt =
-            |url: String| async move { self.post_with_settings(&url, stream, body.clone()).await };
-        try_writers(self.database, self.wait(), attempt).await.map(Some)
     }
 
     /// A writer of version 0.3.0 would ignore some settings of a local stream, and one of 0.4.0 its lost counters. If they
@@ -222,6 +228,21 @@ impl RemainingRequests<'_> {
     fn wait(&self) -> Duration {
         let wait = self.node.limits.forward_wait;
         self.timeout.map_or(wait, |timeout| timeout.min(wait))
+    }
+}
+
+/// The response to a request for a stream at the writer, unless that stream is out of reach.
+fn unless_lost(answered: Result<NodeResponse>) -> Result<NodeResponse> {
+    if was_not_started(&answered) {
+        return Err(session_lost());
+    }
+    let answered = answered?;
+    if matches!(answered.status, StatusCode::NOT_FOUND | MISDIRECTED) {
+        return Err(session_lost());
+    }
+    match answered.error() {
+        Some(error) if error.kind() == Kind::Unknown => Err(error),
+        _ => Ok(answered),
     }
 }
 

@@ -1,76 +1,111 @@
-//! Answers a client of version 3 whose stream is gone.
+//! Answers requests over HTTP that cannot reach their stream.
 //!
-//! These clients drop a baton only when a response has none. After a 404 they would send it for ever. But once they have
-//! dropped it, they silently open a new stream, in which the rest of a transaction would commit statement by statement. So
-//! a client gets the baton of a lost transaction back until it ends that transaction, or begins another.
+//! A lost transaction is reported in the results, under HTTP 200. After any other status, some clients close their stream
+//! for good, and others drop the baton and silently open a new stream, in which the rest of the transaction would commit
+//! statement by statement. So the client keeps a baton until it ends the transaction, or begins another.
+//!
+//! If the node still knows the stream's settings, a new session takes them over and refuses the statements itself.
+//! Otherwise, as after a restart, this module refuses them, and the stream ends with its transaction.
+
+use std::borrow::Cow;
 
 use hyper::StatusCode;
 use hyper::http::request::Parts;
-use serde_json::Value;
 
 use super::baton;
-use super::json::Json;
+use super::json::{Json, too_large};
+use super::operation::Operation;
+use super::program::StoredSql;
+use super::request::{Request, RequestType};
 use super::stream::expired;
-use crate::api::http::reply::{self, Response};
-use crate::error::Error;
-use crate::store::sqlite::text::{Control, StatementKind};
+use crate::api::http::headers::FORWARDED;
+use crate::api::http::reply::{self, ApiResult};
+use crate::codes;
+use crate::engine::{Assumed, Description, Program, is_open_after, only_nests, session_lost};
+use crate::error::{Error, Result};
+use crate::store::sqlite::text::control;
 
-/// Whether the stream is gone, and the client one of version 3.
-pub(super) fn applies(head: &Parts, error: &Error) -> bool {
-    error.code() == expired().code() && head.uri.path().contains("/v3/")
-}
-
-/// The error for each of the `requests` in `body`.
-pub(super) fn response(body: &[u8], requests: usize, error: &Error) -> Response {
-    let body: Value = serde_json::from_slice(body).unwrap_or_default();
-    let last = steps(&body).into_iter().rfind(|step| *step != Step::Other);
-    let kept = lost_transaction(&body).filter(|_| last != Some(Step::Ends));
-
-    let mut out = Json::default();
-    out.raw(r#"{"results":["#);
-    for _ in 0..requests {
-        out.comma().raw(r#"{"type":"error","error":"#).error(error).raw("}");
+/// Whether `error` says that this node does not have the stream, and is reported in the results instead of with 404.
+pub(super) fn is_reported_in_results(head: &Parts, baton: &str, error: &Error) -> bool {
+    // A forwarding node knows the stream's settings, so it replaces the session itself.
+    if error.code() != codes::STREAM_EXPIRED || head.headers.contains_key(FORWARDED) {
+        return false;
     }
-    out.raw(r#"],"baton":"#).put(&kept).raw(r#","base_url":null}"#);
-    reply::full(StatusCode::OK, "application/json", out.bytes)
+    // Clients of version 3 would send their baton for ever after a 404.
+    baton::is_in_transaction(baton) || head.uri.path().contains("/v3/")
 }
 
-/// Whether the request replaces a lost transaction, and so runs on a new stream.
-pub(super) fn begins_again(body: &[u8]) -> bool {
-    let body: Value = serde_json::from_slice(body).unwrap_or_default();
-    lost_transaction(&body).is_some() && steps(&body).first() == Some(&Step::Begins)
-}
-
-fn lost_transaction(body: &Value) -> Option<&str> {
-    body["baton"].as_str().filter(|baton| baton::is_in_transaction(baton))
-}
-
-/// What a part of a request does to a transaction.
-#[derive(PartialEq, Eq)]
-enum Step {
-    Begins,
-    Ends,
-    Other,
-}
-
-/// The steps of a pipeline or a batch in their order. A sequence counts as its first statement.
-fn steps(json: &Value) -> Vec<Step> {
-    let of_member = |(name, value): (&String, &Value)| match (name.as_str(), value) {
-        ("type", Value::String(verb)) if verb == "close" => vec![Step::Ends],
-        // Stored SQL is lost with the stream, and may have been a ROLLBACK.
-        ("sql_id", Value::Number(_)) => vec![Step::Ends],
-        ("sql", Value::String(sql)) => {
-            vec![match StatementKind::of(sql.split(';').next().unwrap_or_default()) {
-                StatementKind::Control(Control::Begin(_)) => Step::Begins,
-                StatementKind::Control(Control::Commit | Control::Rollback) => Step::Ends,
-                _ => Step::Other,
-            }]
+/// Whether the requests replace a lost transaction, and so run on a new stream.
+pub(super) fn begins_again(baton: &str, requests: Vec<Request<'_>>) -> bool {
+    if !baton::is_in_transaction(baton) {
+        return false;
+    }
+    let mut texts = StoredSql::new(Default::default());
+    for request in requests {
+        match program_of(request, &mut texts) {
+            Ok(Some(program)) => return crate::engine::begins_again(&program.steps),
+            Ok(None) => {}
+            Err(_) => return false,
         }
-        _ => steps(value),
-    };
-    match json {
-        Value::Array(items) => items.iter().flat_map(steps).collect(),
-        Value::Object(members) => members.iter().flat_map(of_member).collect(),
-        _ => Vec::new(),
     }
+    false
+}
+
+/// The response for a stream that this node does not have.
+pub(super) fn response(baton: &str, requests: Vec<Request<'_>>, mut out: Json) -> ApiResult {
+    let was_open = baton::is_in_transaction(baton);
+    let error = if was_open { session_lost() } else { expired() };
+    out.raw(r#"{"results":["#);
+    let is_open = refuse(requests, was_open, &error, &mut out)?;
+    out.raw(r#"],"baton":"#)
+        .optional((was_open && is_open).then_some(baton))
+        .raw(r#","base_url":null}"#);
+    Ok(reply::full(StatusCode::OK, "application/json", out.finish(false)?))
+}
+
+/// Writes `error` as the result of each request. Returns whether the client is in a transaction afterwards.
+pub(super) fn refuse(
+    requests: Vec<Request<'_>>,
+    was_open: bool,
+    error: &Error,
+    out: &mut Json,
+) -> Result<bool> {
+    let mut texts = StoredSql::new(Default::default());
+    let mut is_open = was_open;
+    for request in requests {
+        let verb = request.verb;
+        let is_control = request.sql.as_ref().is_some_and(|sql| control(&sql.0).is_some());
+        // SQL that was stored before the loss is unknown, and so ends nothing.
+        let Program { steps } = program_of(request, &mut texts).ok().flatten().unwrap_or_default();
+        out.comma();
+        match verb {
+            // Some clients ask one of these two questions before they send ROLLBACK, and give up at an error.
+            RequestType::GetAutocommit if was_open => {
+                out.raw(r#"{"type":"ok","response":{"type":"get_autocommit","is_autocommit":"#);
+                out.put(&!is_open).raw("}}")
+            }
+            RequestType::Describe if was_open && is_control => {
+                out.raw(r#"{"type":"ok","response":{"type":"describe","result":"#);
+                out.description(&Description { is_readonly: true, ..Default::default() }).raw("}}")
+            }
+            RequestType::Execute if was_open && is_open && only_nests(&steps) => {
+                out.raw(r#"{"type":"ok","response":{"type":"execute","result":"#);
+                out.result(&Default::default()).raw("}}")
+            }
+            _ => out.raw(r#"{"type":"error","error":"#).error(error).raw("}"),
+        };
+        if out.is_full() {
+            return Err(too_large(out.limit));
+        }
+        is_open = verb != RequestType::Close && is_open_after(&steps, is_open, Assumed::Failure);
+    }
+    Ok(is_open)
+}
+
+/// The statements that a request would run, if any.
+fn program_of(request: Request<'_>, texts: &mut StoredSql) -> Result<Option<Program>> {
+    if matches!(request.verb, RequestType::StoreSql | RequestType::CloseSql) {
+        return texts.keep(&request, &mut Json::default()).map(|()| None);
+    }
+    Ok(Operation::of(request, texts)?.program().map(Cow::into_owned))
 }

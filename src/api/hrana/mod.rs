@@ -23,6 +23,7 @@
 //! [`pipeline`] runs it all,
 //! [`forward_remaining`]
 //! sends the rest of a pipeline to the writer, and [`relayed`] rewrites what comes back for a cursor.
+//! [`lost`] answers for a stream that is gone.
 //! [`plain_argument`] parses arguments without types, and [`surrogates`] repairs text.
 //! [`base_url`] decides whether a client is told where its stream goes on.
 

@@ -1,5 +1,6 @@
 //! A request for a session, with its stored SQL resolved and its arguments parsed.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use super::json::Json;
@@ -33,6 +34,15 @@ impl Operation {
             RequestType::GetAutocommit => Operation::GetAutocommit,
             _ => return Err(out_of_place()),
         })
+    }
+
+    /// The statements that it runs, if any.
+    pub fn program(&self) -> Option<Cow<'_, Program>> {
+        match self {
+            Operation::Execute(program) | Operation::Batch(program) => Some(Cow::Borrowed(program)),
+            Operation::Sequence(sql) => Some(Cow::Owned(Program::sequence(sql))),
+            Operation::Describe(_) | Operation::GetAutocommit => None,
+        }
     }
 
     /// Runs it on `session` and writes its response. What it wrote leaves its receipt in `receipt`, even if

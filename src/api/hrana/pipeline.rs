@@ -11,7 +11,7 @@ use super::json::{Json, too_large};
 use super::lost;
 use super::operation::Operation;
 use super::request::{Pipeline, RawPipeline, Request, RequestType, Text, from_json, parse};
-use super::stream::{SqlStream, StreamGuard, StreamHolder, StreamLocation, expired};
+use super::stream::{SqlStream, StreamGuard, StreamHolder, StreamLocation};
 use super::surrogates::read_sql;
 use crate::api::auth::principal::Principal;
 use crate::api::http::connection::ClientConnection;
@@ -75,22 +75,17 @@ pub(super) async fn run(
     let pipeline = parse(body)?;
     one_write_for_each_key(&pipeline, &options)?;
     let closes = pipeline.requests.last().is_some_and(|last| last.verb == RequestType::Close);
-    node.streams.await_response(pipeline.baton.as_ref().map(|baton| &*baton.0)).await;
-    let asked = pipeline.requests.len();
-    let mut open = match PipelineStream::of(
-        node,
-        database,
-        principal,
-        pipeline.baton.as_ref(),
-        closes,
-    )
-    .await
-    {
-        Err(error) if lost::applies(head, &error) && lost::begins_again(body) => {
+    let baton = pipeline.baton.as_ref().map_or("", |baton| &*baton.0);
+    node.streams.await_response(baton).await;
+    let mut out = Json::limited(database.options().limits.response_bytes, &node.limits.buffers);
+    out.is_plain = is_plain;
+    let opened = PipelineStream::of(node, database, principal, pipeline.baton.as_ref(), closes);
+    let mut open = match opened.await {
+        Err(error) if lost::is_reported_in_results(head, baton, &error) => {
+            if !lost::begins_again(baton, parse(body)?.requests) {
+                return lost::response(baton, pipeline.requests, out);
+            }
             PipelineStream::of(node, database, principal, None, closes).await?
-        }
-        Err(error) if lost::applies(head, &error) => {
-            return Ok(lost::response(body, asked, &error));
         }
         open => open?,
     };
@@ -106,13 +101,12 @@ pub(super) async fn run(
         headers: &head.headers,
         body,
         options,
-        out: Json::limited(database.options().limits.response_bytes, &node.limits.buffers),
+        out,
         receipt: None,
         acknowledged: None,
         kept_session: None,
         is_kept_in_autocommit: false,
     };
-    run.out.is_plain = is_plain;
     let ran = run.all(pipeline.requests, open.stream()).await;
     match ran {
         Ok(None) if closes => run.finish(head, None, None),
@@ -127,15 +121,11 @@ pub(super) async fn run(
             back => run.finish(head, None, back),
         },
         Ok(Some(refusal)) => {
-            let is_lost = refusal.status() == StatusCode::NOT_FOUND;
-            open.release(is_lost);
-            if is_lost && lost::applies(head, &expired()) {
-                return Ok(lost::response(body, asked, &expired()));
-            }
+            open.release(false);
             Ok(*refusal)
         }
         Err(error) => {
-            open.release(error.kind() == Kind::Unknown);
+            open.release(error.kind() == Kind::Unknown || error.code() == codes::STREAM_EXPIRED);
             Err(error)
         }
     }
@@ -263,8 +253,23 @@ impl PipelineRun<'_> {
     ) -> Result<Option<Box<Response>>> {
         stream.take_headers(self.headers)?;
         self.out.raw(r#"{"results":["#);
-        if belongs_to_writer(self.database, &self.options, stream) {
-            return Box::pin(self.forward(stream, 0)).await;
+        // At most two rounds, because only a stream at the writer can be lost.
+        while belongs_to_writer(self.database, &self.options, stream) {
+            let error = match Box::pin(self.forward(stream, 0)).await? {
+                ForwardOutcome::Lost(error) => error,
+                outcome => return Ok(outcome.refusal()),
+            };
+            let was_open = !stream.is_known_autocommit();
+            // Requests that may have run must not run again.
+            if error.kind() == Kind::Unknown {
+                let is_open = lost::refuse(requests, was_open, &error, &mut self.out)?;
+                return stream
+                    .replace_lost(self.database, is_open)
+                    .map(|()| None)
+                    .map_err(|_| error);
+            }
+            stream.replace_lost(self.database, was_open)?;
+            stream.take_headers(self.headers)?;
         }
         for (i, request) in requests.into_iter().enumerate() {
             let mark = self.out.bytes.len();
@@ -277,7 +282,7 @@ impl PipelineRun<'_> {
                 }
                 Err(error) if error.code() == codes::NOT_WRITER => {
                     self.out.bytes.truncate(mark);
-                    return Box::pin(self.forward(stream, i)).await;
+                    return Ok(Box::pin(self.forward(stream, i)).await?.refusal());
                 }
                 Err(error) => {
                     self.out.bytes.truncate(mark);
@@ -293,11 +298,7 @@ impl PipelineRun<'_> {
     }
 
     /// Callers box this future. It is several times the size of theirs, which every request copies.
-    async fn forward(
-        &mut self,
-        stream: &mut SqlStream,
-        from: usize,
-    ) -> Result<Option<Box<Response>>> {
+    async fn forward(&mut self, stream: &mut SqlStream, from: usize) -> Result<ForwardOutcome> {
         // This node may have stepped down since the request arrived.
         if from == 0 {
             ensure_leads(self.headers, self.database).await?;
@@ -327,14 +328,11 @@ impl PipelineRun<'_> {
             return Err(Error::new(Kind::Unknown, codes::OUTCOME_UNKNOWN, message)
                 .hint("send writes that belong together as one transaction"));
         }
-        match forwarded? {
-            ForwardOutcome::Done(receipt, acknowledged) => {
-                self.acknowledged = acknowledged;
-                self.receipt = receipt.or(self.receipt);
-                Ok(None)
-            }
-            ForwardOutcome::Refused(response) => Ok(Some(response)),
+        if let Ok(ForwardOutcome::Done(receipt, acknowledged)) = &forwarded {
+            self.acknowledged.clone_from(acknowledged);
+            self.receipt = receipt.or(self.receipt);
         }
+        forwarded
     }
 
     /// Runs one request and writes its response, up to the last bracket.
@@ -349,7 +347,9 @@ impl PipelineRun<'_> {
                 self.out.raw(r#"{"type":"close"}"#);
             }
             _ => {
-                let ask = Operation::of(request, texts)?;
+                // The SQL that the request names may have been stored in a lost session.
+                let ask = Operation::of(request, texts)
+                    .map_err(|error| session.loss().unwrap_or(error))?;
                 let before = session.receipt();
                 session.set_lone_client(self.node.connections.has_lone_client());
                 let ran = ask.run(session, &self.options, &mut self.out, &mut self.receipt).await;

@@ -7,10 +7,14 @@
 //!
 //! Values are plain JSON, a blob is `{"base64": …}`. Several statements are one transaction: after an error nothing of
 //! them stays. It is a pipeline of one batch that closes its stream, and goes where that goes.
+//!
+//! That batch is written as text, statement by statement. A tree of JSON values would take 200 times the request's size.
+
+use std::collections::BTreeMap;
 
 use serde::Deserialize;
+use serde_json::Number;
 use serde_json::value::RawValue;
-use serde_json::{Map, Value as Plain, json};
 
 use super::json::Json;
 use super::pipeline;
@@ -21,25 +25,36 @@ use crate::api::http::handler::ApiRequest;
 use crate::api::http::headers::VALUES;
 use crate::api::http::reply::ApiResult;
 use crate::api::node::Node;
+use crate::buffers::{Buffers, Share};
 use crate::codes;
 use crate::engine::Database;
 use crate::error::{Error, Result};
 use crate::store::sqlite::text;
 
+/// About the memory that a statement takes while its batch runs, apart from its text. It may be far more than that text.
+const STATEMENT_BYTES: usize = 1 << 10;
+/// The same for an argument.
+const ARGUMENT_BYTES: usize = 96;
+
 #[derive(Deserialize)]
-struct StatementsBody {
-    statements: Vec<PlainStatement>,
+struct StatementsBody<'a> {
+    #[serde(borrow)]
+    statements: Vec<&'a RawValue>,
 }
 
 #[derive(Deserialize)]
-#[serde(untagged)]
-enum PlainStatement {
-    Bare(String),
-    With {
-        q: String,
-        #[serde(default)]
-        params: Plain,
-    },
+#[serde(expecting = "a statement: a string, or an object with `q`")]
+struct PlainStatement<'a> {
+    #[serde(borrow)]
+    q: Text<'a>,
+    #[serde(borrow, default)]
+    params: Option<&'a RawValue>,
+}
+
+#[derive(Deserialize)]
+struct PlainBlob<'a> {
+    #[serde(borrow)]
+    base64: &'a RawValue,
 }
 
 #[derive(Deserialize)]
@@ -84,10 +99,12 @@ pub(in crate::api) async fn answer(
     // The answer is rewritten from typed values.
     head.headers.remove(VALUES);
     let body = read_sql(node, &head.headers, body).await?;
-    let asked: StatementsBody = from_json(&body.bytes)?;
-    let transaction = asked.statements.len() > 1;
-    let pipeline = as_pipeline(asked.statements)?;
-    let answered = pipeline::run(node, database, &head, &pipeline, &principal).await?;
+    let StatementsBody { statements } = from_json(&body.bytes)?;
+    let transaction = statements.len() > 1;
+    let batch = PlainBatch::of(statements, &node.limits.buffers)?;
+    drop(body);
+    let answered = pipeline::run(node, database, &head, &batch.json.bytes, &principal).await?;
+    drop(batch);
     rewrite(answered, |bytes, _| {
         let mut out = Json::counted(&node.limits.buffers);
         out.raw("[");
@@ -103,72 +120,123 @@ pub(in crate::api) async fn answer(
     })
 }
 
-fn as_pipeline(statements: Vec<PlainStatement>) -> Result<Vec<u8>> {
-    let several = statements.len() > 1;
-    let mut steps = Vec::with_capacity(statements.len() + 3);
-    if several {
-        steps.push(json!({"stmt": {"sql": "BEGIN"}}));
-    }
-    for query in statements {
-        let stmt = statement(query)?;
-        steps.push(match steps.len() {
-            0 => json!({"stmt": stmt}),
-            here => json!({"stmt": stmt, "condition": {"type": "ok", "step": here - 1}}),
-        });
-    }
-    if several {
-        let last = steps.len() - 1;
-        steps.push(json!({"stmt": {"sql": "COMMIT"}, "condition": {"type": "ok", "step": last}}));
-        let is_open = json!({"type": "not", "cond": {"type": "is_autocommit"}});
-        steps.push(json!({"stmt": {"sql": "ROLLBACK"}, "condition": is_open}));
-    }
-    let requests = json!([{"type": "batch", "batch": {"steps": steps}}, {"type": "close"}]);
-    Ok(json!({"requests": requests}).to_string().into_bytes())
+/// The pipeline for a request's statements, with the memory that running it will take.
+struct PlainBatch {
+    json: Json,
+    steps: usize,
+    arguments: usize,
+    share: Share,
 }
 
-fn statement(query: PlainStatement) -> Result<Plain> {
-    let (sql, params) = match query {
-        PlainStatement::Bare(sql) => (sql, Plain::Null),
-        PlainStatement::With { q, params } => (q, params),
-    };
-    if text::control(&sql).is_some() {
-        return Err(Error::invalid(
-            codes::REQUEST_INVALID,
-            "a transaction cannot be begun or ended here: all statements of a request run in one transaction",
-        )
-        .hint("send them together, or use /v2/pipeline"));
+impl PlainBatch {
+    fn of(statements: Vec<&RawValue>, buffers: &Buffers) -> Result<PlainBatch> {
+        let mut batch =
+            PlainBatch { json: Json::default(), steps: 0, arguments: 0, share: buffers.share() };
+        let is_transaction = statements.len() > 1;
+        batch.json.raw(r#"{"requests":[{"type":"batch","batch":{"steps":["#);
+        if is_transaction {
+            batch.step("BEGIN", None)?;
+        }
+        for statement in statements {
+            batch.statement(statement)?;
+        }
+        if is_transaction {
+            batch.step("COMMIT", None)?;
+            batch.json.raw(r#",{"condition":{"type":"not","cond":{"type":"is_autocommit"}},"#);
+            batch.json.raw(r#""stmt":{"sql":"ROLLBACK"}}"#);
+        }
+        batch.json.raw(r#"]}},{"type":"close"}]}"#);
+        Ok(batch)
     }
-    match params {
-        Plain::Null => Ok(json!({"sql": sql})),
-        Plain::Array(values) => {
-            let values: Vec<Plain> = values.into_iter().map(argument).collect::<Result<_>>()?;
-            Ok(json!({"sql": sql, "args": values}))
+
+    fn statement(&mut self, statement: &RawValue) -> Result<()> {
+        let PlainStatement { q, params } = match statement.get().as_bytes() {
+            bare @ [b'"', ..] => PlainStatement { q: from_json(bare)?, params: None },
+            object => from_json(object)?,
+        };
+        if text::control(&q.0).is_some() {
+            return Err(Error::invalid(
+                codes::REQUEST_INVALID,
+                "a transaction cannot be begun or ended here: all statements of a request run in one transaction",
+            )
+            .hint("send them together, or use /v2/pipeline"));
         }
-        Plain::Object(values) => {
-            let named = |(name, value)| Ok(json!({"name": name, "value": argument(value)?}));
-            let values: Vec<Plain> = values.into_iter().map(named).collect::<Result<_>>()?;
-            Ok(json!({"sql": sql, "named_args": values}))
+        self.step(&q.0, params)
+    }
+
+    /// Appends a step that runs only if the one before it has succeeded.
+    fn step(&mut self, sql: &str, params: Option<&RawValue>) -> Result<()> {
+        self.json.comma().raw("{");
+        if let Some(previous) = self.steps.checked_sub(1) {
+            self.json.raw(r#""condition":{"type":"ok","step":"#).put(&previous).raw("},");
         }
-        _ => Err(Error::invalid(codes::ARGS_INVALID, "`params` is neither a list nor an object")),
+        self.json.raw(r#""stmt":{"sql":"#).put(sql);
+        if let Some(params) = params {
+            self.params(params.get().as_bytes())?;
+        }
+        self.json.raw("}}");
+        self.steps += 1;
+        self.cover()
+    }
+
+    fn params(&mut self, params: &[u8]) -> Result<()> {
+        match params {
+            [b'[', ..] => {
+                self.json.raw(r#","args":["#);
+                for value in from_json::<Vec<&RawValue>>(params)? {
+                    self.json.comma();
+                    self.argument(value.get())?;
+                }
+            }
+            [b'{', ..] => {
+                self.json.raw(r#","named_args":["#);
+                for (name, value) in from_json::<BTreeMap<String, &RawValue>>(params)? {
+                    self.json.comma().raw(r#"{"name":"#).put(&name).raw(r#","value":"#);
+                    self.argument(value.get())?;
+                    self.json.raw("}");
+                }
+            }
+            _ => {
+                let message = "`params` is neither a list nor an object";
+                return Err(Error::invalid(codes::ARGS_INVALID, message));
+            }
+        }
+        self.json.raw("]");
+        Ok(())
+    }
+
+    /// Appends a plain value with its type.
+    fn argument(&mut self, value: &str) -> Result<()> {
+        let json = self.json.raw(r#"{"type":"#);
+        match value.as_bytes() {
+            b"null" => json.raw(r#""null""#),
+            b"false" => json.raw(r#""integer","value":0"#),
+            b"true" => json.raw(r#""integer","value":1"#),
+            [b'"', ..] => json.raw(r#""text","value":"#).raw(value),
+            [b'[', ..] => return Err(invalid_argument()),
+            object @ [b'{', ..] => {
+                let PlainBlob { base64 } = from_json(object).map_err(|_| invalid_argument())?;
+                json.raw(r#""blob","base64":"#).raw(base64.get())
+            }
+            number if from_json::<Number>(number)?.is_i64() => {
+                json.raw(r#""integer","value":"#).raw(value)
+            }
+            _ => json.raw(r#""float","value":"#).raw(value),
+        }
+        .raw("}");
+        self.arguments += 1;
+        self.cover()
+    }
+
+    fn cover(&mut self) -> Result<()> {
+        let parsed = self.steps * STATEMENT_BYTES + self.arguments * ARGUMENT_BYTES;
+        self.share.cover(self.json.bytes.len() + parsed)
     }
 }
 
-/// A plain value with its type.
-fn argument(value: Plain) -> Result<Plain> {
-    Ok(match value {
-        Plain::Null => json!({"type": "null"}),
-        Plain::Bool(yes) => json!({"type": "integer", "value": u8::from(yes).to_string()}),
-        Plain::Number(n) if n.is_i64() => json!({"type": "integer", "value": n.to_string()}),
-        Plain::Number(n) => json!({"type": "float", "value": n}),
-        Plain::String(text) => json!({"type": "text", "value": text}),
-        Plain::Object(blob) if blob.contains_key("base64") => {
-            json!({"type": "blob", "base64": blob["base64"]})
-        }
-        _ => {
-            return Err(Error::invalid(codes::ARGS_INVALID, "an argument is not a valid value")
-                .hint("send null, a number, a string, or {\"base64\": \"…\"} for a blob"));
-        }
-    })
+fn invalid_argument() -> Error {
+    Error::invalid(codes::ARGS_INVALID, "an argument is not a valid value")
+        .hint("send null, a number, a string, or {\"base64\": \"…\"} for a blob")
 }
 
 /// What each statement gave, up to the first that failed; BEGIN and COMMIT count only if they did.
@@ -211,9 +279,7 @@ fn done(result: &ParsedStep<'_>, out: &mut Json) {
 /// A value without its type.
 fn plain(value: &Value<'_>, out: &mut Json) {
     match (&value.value, &value.base64) {
-        (_, Some(base64)) => {
-            out.put(&Map::from_iter([("base64".to_owned(), Plain::from(&*base64.0))]))
-        }
+        (_, Some(base64)) => out.raw(r#"{"base64":"#).put(&*base64.0).raw("}"),
         (Some(Scalar::Text(text)), _) if value.is_integer() => out.raw(text),
         (Some(Scalar::Text(text)), _) => out.put(&**text),
         (Some(Scalar::Integer(n)), _) => out.put(n),

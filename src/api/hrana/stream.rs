@@ -1,7 +1,7 @@
 //! Streams that outlive their request.
 //!
 //! ```text
-//!   request ──take(baton)──▶ in use ──keep──▶ idle under a new baton ──10 s──▶ parked, or expired in a transaction
+//!   request ──take(baton)──▶ in use ──keep──▶ idle under a new baton ──10 s──▶ parked; a transaction is lost
 //!                              │  ╰──restore: nothing ran; the old baton stays good
 //!                              ╰─ dropped (the caller went away): ended, rolled back
 //! ```
@@ -58,6 +58,8 @@ pub(super) struct Remote {
 /// What a stream keeps while it is idle for long. A [`Session`] would keep its database from being closed.
 pub(super) enum Parked {
     Local(Box<StreamState>),
+    /// Its transaction was rolled back, and its client has yet to end it.
+    Lost(Box<StreamState>),
     Writer(Remote),
 }
 
@@ -77,19 +79,20 @@ pub(in crate::api) struct SqlStream<Place = StreamLocation> {
 }
 
 impl<Place> SqlStream<Place> {
-    fn moved<New>(self, to: impl FnOnce(Place) -> New) -> Box<SqlStream<New>> {
+    /// Returns the stream at its new place, and its old place.
+    pub(super) fn moved<New>(self, to: New) -> (Box<SqlStream<New>>, Place) {
         let SqlStream { database, principal, place, texts, claim, turn, has_waited_for_receipt } =
             self;
-        let place = to(place);
-        Box::new(SqlStream {
+        let moved = SqlStream {
             database,
             principal,
-            place,
+            place: to,
             texts,
             claim,
             turn,
             has_waited_for_receipt,
-        })
+        };
+        (Box::new(moved), place)
     }
 
     fn belongs_to(&self, database: &str, principal: &Principal) -> bool {
@@ -98,25 +101,29 @@ impl<Place> SqlStream<Place> {
 }
 
 impl SqlStream<Parked> {
-    fn wake(self, database: &Database) -> Box<SqlStream> {
-        self.moved(|parked| match parked {
-            Parked::Writer(remote) => StreamLocation::Writer(remote),
+    fn wake(self, database: &Database) -> Result<Box<SqlStream>> {
+        let mut session = database.session();
+        let place = match &self.place {
+            Parked::Writer(remote) => StreamLocation::Writer(remote.clone()),
             Parked::Local(state) => {
-                let mut session = database.session();
-                session.recall(&state).expect("this node has written that state");
-                StreamLocation::Local(session)
+                session.recall(state).map(|()| StreamLocation::Local(session))?
             }
-        })
+            Parked::Lost(state) => {
+                session.replace_lost(state, true).map(|()| StreamLocation::Local(session))?
+            }
+        };
+        Ok(self.moved(place).0)
     }
 }
 
 impl SqlStream {
-    pub(super) fn park(self) -> Box<SqlStream<Parked>> {
-        assert!(self.is_known_autocommit(), "a transaction cannot be parked");
-        self.moved(|place| match place {
-            StreamLocation::Writer(remote) => Parked::Writer(remote),
-            StreamLocation::Local(session) => Parked::Local(Box::new(session.remembered())),
-        })
+    /// What it keeps if it is idle for long. None if this node does not know its settings.
+    pub(super) fn parked(&self) -> Option<Parked> {
+        match &self.place {
+            _ if !self.is_known_autocommit() => Some(Parked::Lost(Box::new(self.session_state()?))),
+            StreamLocation::Writer(remote) => Some(Parked::Writer(remote.clone())),
+            StreamLocation::Local(session) => Some(Parked::Local(Box::new(session.remembered()))),
+        }
     }
 
     pub(super) fn is_known_autocommit(&self) -> bool {
@@ -161,6 +168,19 @@ impl SqlStream {
             session.set_caller(rights, Arc::new(SqlCaller { principal, database }));
         }
         self.principal = principal.clone();
+    }
+
+    /// Continues here after the session at the writer was lost. Fails if the writer has not reported the settings.
+    pub(super) fn replace_lost(
+        &mut self,
+        database: &Database,
+        is_in_transaction: bool,
+    ) -> Result<()> {
+        let state = self.session_state().ok_or_else(expired)?;
+        let mut session = database.session();
+        session.replace_lost(&state, is_in_transaction)?;
+        self.place = StreamLocation::Local(session);
+        self.renew(&self.principal.clone())
     }
 
     pub(super) fn take_headers(&mut self, headers: &HeaderMap) -> Result<()> {
@@ -210,7 +230,7 @@ pub(in crate::api) struct Streams {
     /// Signals that a slot was filled.
     filled: Notify,
     idle: Duration,
-    /// Whether streams outside a transaction outlast `idle`, and this process.
+    /// Whether the settings of streams outlast `idle`, and streams without any outlast this process.
     keeps_sessions: bool,
     /// How long a resumed stream waits for this copy to get its last write.
     receipt_wait: Duration,
@@ -323,8 +343,8 @@ impl Streams {
 
     /// Waits a moment for the response that told `baton`, if it is not over: the Rust and Python SDKs use a
     /// baton as soon as they have the last row, and some leave before.
-    pub(super) async fn await_response(&self, baton: Option<&str>) {
-        let Some(key) = baton.and_then(key_of) else { return };
+    pub(super) async fn await_response(&self, baton: &str) {
+        let Some(key) = key_of(baton) else { return };
         let is_answering = || matches!(self.table().slots.get(&key), Some(Slot::Answering));
         if !is_answering() {
             return;
@@ -384,11 +404,13 @@ impl Streams {
         if !belongs {
             return Err(expired());
         }
-        Ok(Some(match std::mem::replace(slot, Slot::InUse) {
-            Slot::Idle(stream, _) => stream,
-            Slot::Parked(stream, _) => stream.wake(database),
+        match std::mem::replace(slot, Slot::InUse) {
+            Slot::Idle(stream, _) => Ok(Some(stream)),
+            Slot::Parked(stream, _) => {
+                stream.wake(database).map(Some).inspect_err(|_| drop(table.slots.remove(&key)))
+            }
             Slot::InUse | Slot::Answering => unreachable!("it was idle"),
-        }))
+        }
     }
 
     async fn resume(

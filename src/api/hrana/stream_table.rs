@@ -8,7 +8,7 @@ use std::collections::{HashMap, VecDeque};
 use std::time::Instant;
 
 use super::baton::UsedTurns;
-use super::stream::{Parked, SqlStream};
+use super::stream::{Parked, SqlStream, StreamLocation};
 
 pub(super) enum Slot {
     InUse,
@@ -16,7 +16,7 @@ pub(super) enum Slot {
     Answering,
     /// With its expiry time.
     Idle(Box<SqlStream>, Instant),
-    /// That time has passed outside a transaction.
+    /// That time has passed.
     Parked(Box<SqlStream<Parked>>, Instant),
 }
 
@@ -66,8 +66,8 @@ impl StreamTable {
         self.slots.remove(key)
     }
 
-    /// Returns the streams that have ended.
-    pub fn expire(&mut self, now: Instant, may_park: bool) -> Vec<Slot> {
+    /// Parks or ends the streams that have been idle for too long. Returns their sessions, for the caller to drop.
+    pub fn expire(&mut self, now: Instant, may_park: bool) -> Vec<StreamLocation> {
         let mut expired = Vec::new();
         while let Some(&entry) = self.idle.front().filter(|(deadline, _)| *deadline <= now) {
             self.idle.pop_front();
@@ -76,13 +76,15 @@ impl StreamTable {
             if current(&self.slots, &entry).is_none() {
                 continue;
             }
-            match self.slots.remove(&key) {
-                Some(Slot::Idle(stream, _)) if may_park && stream.is_known_autocommit() => {
-                    self.slots.insert(key, Slot::Parked(stream.park(), deadline));
-                    self.parked.push_back(entry);
-                }
-                slot => expired.extend(slot),
-            }
+            let Some(Slot::Idle(stream, _)) = self.slots.remove(&key) else { continue };
+            let Some(parked) = stream.parked().filter(|_| may_park) else {
+                expired.push(stream.place);
+                continue;
+            };
+            let (stream, session) = (*stream).moved(parked);
+            self.slots.insert(key, Slot::Parked(stream, deadline));
+            self.parked.push_back(entry);
+            expired.push(session);
         }
         expired
     }

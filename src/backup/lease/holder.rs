@@ -7,8 +7,10 @@ use std::time::Instant;
 use serde::{Deserialize, Serialize};
 
 use super::note::{LeaseNote, lifetime, new_name, short_pause};
-use crate::background::{Background, StopSignal};
+use super::succession::{Lookout, take_over};
+use crate::background::{Background, StopGuard, StopSignal};
 use crate::backup::archive::Archive;
+use crate::backup::objects::Listed;
 use crate::error::Result;
 use crate::store::sqlite::watch::FileIdentity;
 
@@ -31,15 +33,23 @@ struct Renewals {
     /// When the last successful request was sent.
     renewed_at: Instant,
     failure: Option<String>,
+    /// Whether this lease was taken from a `run` that may still be alive.
+    has_predecessor: bool,
+    /// The `run` that has taken this one, as a message names it.
+    successor: Option<String>,
 }
 
 /// What other threads see of a lease.
 #[derive(Clone)]
-pub(crate) struct LeaseHealth(Arc<Mutex<Renewals>>);
+pub(crate) struct LeaseHealth {
+    /// The name of its object.
+    pub name: String,
+    renewals: Arc<Mutex<Renewals>>,
+}
 
 impl LeaseHealth {
     fn renewals(&self) -> MutexGuard<'_, Renewals> {
-        let mut renewals = self.0.lock().unwrap_or_else(|it| it.into_inner());
+        let mut renewals = self.renewals.lock().unwrap_or_else(|it| it.into_inner());
         if renewals.state == LeaseState::Held && renewals.renewed_at.elapsed() >= lifetime() {
             renewals.state = LeaseState::Lapsed;
         }
@@ -48,6 +58,32 @@ impl LeaseHealth {
 
     pub fn state(&self) -> LeaseState {
         self.renewals().state
+    }
+
+    pub fn has_predecessor(&self) -> bool {
+        self.renewals().has_predecessor
+    }
+
+    /// Describes the `run` that has taken this lease, if one has. That is never undone.
+    pub fn successor(&self) -> Option<String> {
+        self.renewals().successor.clone()
+    }
+
+    /// It has a thread of its own, so that a slow listing delays no renewal.
+    fn watch_for_successor(&self, mut lookout: Lookout, stop: &StopSignal) {
+        let mut has_failed = false;
+        loop {
+            stop.sleep(if has_failed { short_pause() } else { lifetime() / RENEWALS_PER_LIFETIME });
+            if stop.is_set() {
+                return;
+            }
+            let found = lookout.look(self.state() == LeaseState::Held);
+            has_failed = found.is_err();
+            if let Ok(Some(successor)) = found {
+                self.renewals().successor = Some(successor.describe_run());
+                return;
+            }
+        }
     }
 
     /// Why the lease is not being renewed, once that has lasted for a while.
@@ -60,9 +96,9 @@ impl LeaseHealth {
 /// What a data directory remembers of its last lease. Losing it only costs a wait.
 #[derive(Serialize, Deserialize)]
 pub(super) struct LeaseRecord {
-    pub name: String,
+    name: String,
     /// The store has this counter at most, unless a clone of the directory renews the lease.
-    pub counter: u64,
+    counter: u64,
     /// A copy of the directory has another.
     folder: FileIdentity,
 }
@@ -71,6 +107,10 @@ impl LeaseRecord {
     pub fn load(path: &Path) -> Option<LeaseRecord> {
         let record: LeaseRecord = serde_json::from_slice(&std::fs::read(path).ok()?).ok()?;
         (FileIdentity::at(path.parent()?).ok()? == record.folder).then_some(record)
+    }
+
+    pub fn describes(&self, name: &str, note: &LeaseNote) -> bool {
+        self.name == name && note.counter <= self.counter
     }
 
     fn save(path: &Path, name: &str, counter: u64) -> Option<()> {
@@ -97,7 +137,8 @@ pub(super) struct Announcement {
 impl Announcement {
     /// Sends no request yet.
     pub fn new(archive: &Archive, record: &Path) -> Announcement {
-        let note = LeaseNote { host: crate::net::host_name(), ..LeaseNote::default() };
+        let host = crate::net::host_name();
+        let note = LeaseNote { host, is_blind: Some(false), ..LeaseNote::default() };
         Announcement {
             archive: archive.clone(),
             name: new_name(),
@@ -165,21 +206,50 @@ pub(crate) struct Lease {
     health: LeaseHealth,
     /// Only None while it is being dropped.
     thread: Option<Background>,
+    _lookout: StopGuard,
 }
 
 impl Lease {
+    /// `others` is the last listing, if there was one, and `own_last` the previous lease of this data directory. Blocks
+    /// on the store.
     pub(super) fn hold(
         mut announcement: Announcement,
         state: LeaseState,
+        others: Option<&[Listed]>,
+        own_last: Option<&LeaseRecord>,
     ) -> std::io::Result<Lease> {
-        let renewals = Renewals { state, renewed_at: announcement.sent_at, failure: None };
-        let health = LeaseHealth(Arc::new(Mutex::new(renewals)));
+        announcement.note.is_blind = Some(state != LeaseState::Held);
+        // Another `run` may have taken the previous lease meanwhile, and has left its mark under that name.
+        if let (LeaseState::Unreachable, Some(last)) = (state, own_last) {
+            (announcement.name, announcement.note.counter) = (last.name.clone(), last.counter);
+            announcement.record();
+        }
+        let Announcement { archive, name, note, sent_at: renewed_at, .. } = announcement.clone();
+        let lookout = Lookout::new(&archive, &name, others);
+        let renewals =
+            Renewals { state, renewed_at, failure: None, has_predecessor: false, successor: None };
+        let health = LeaseHealth { name, renewals: Arc::new(Mutex::new(renewals)) };
+
+        // The renewals go on after a takeover, so that the next start waits for this run's last commits.
         let shared = health.clone();
         let thread = Background::spawn("syncline-lease", move |stop: StopSignal| {
             announcement.renew_until(&shared, &stop);
             announcement.withdraw();
         })?;
-        Ok(Lease { health, thread: Some(thread) })
+        let shared = health.clone();
+        let watch = move |stop: StopSignal| shared.watch_for_successor(lookout, &stop);
+        let lookout = Background::spawn("syncline-lookout", watch)?.detach();
+
+        if let (LeaseState::Held, Some(others)) = (state, others) {
+            let is_own =
+                |name: &str, note: &LeaseNote| own_last.is_some_and(|it| it.describes(name, note));
+            // A predecessor that has no mark still finds this lease's renewals.
+            let has_predecessor = take_over(&archive, &note, others, is_own)
+                .inspect_err(|error| tracing::info!(%error, "the takeover is not recorded"))
+                .unwrap_or(true);
+            health.renewals().has_predecessor = has_predecessor;
+        }
+        Ok(Lease { health, thread: Some(thread), _lookout: lookout })
     }
 
     pub fn health(&self) -> LeaseHealth {

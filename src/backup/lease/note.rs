@@ -1,4 +1,4 @@
-//! The object of a lease: `leases/RANDOM.lease`.
+//! The object of a lease, `leases/RANDOM.lease`, and the mark of its successor, `leases/RANDOM.lease.taken`.
 
 use std::io::Read;
 use std::time::Duration;
@@ -11,6 +11,7 @@ use crate::codes;
 use crate::error::{Kind, Result};
 
 const FOLDER: &str = "leases";
+const MARK_SUFFIX: &str = ".taken";
 const MAX_BYTES: u64 = 4 << 10;
 
 /// A lease that has not changed for so long is dead.
@@ -34,6 +35,20 @@ pub(super) struct LeaseNote {
     /// Rises with each renewal.
     pub counter: u64,
     pub is_released: bool,
+    /// Whether its `run` has started without taking it, because the store failed. Release 0.5.0 does not say.
+    pub is_blind: Option<bool>,
+}
+
+impl LeaseNote {
+    pub fn describe_run(&self) -> String {
+        let host = if self.host.is_empty() { "an unknown host" } else { &self.host };
+        format!("another `syncline run`, on {},", host.escape_debug())
+    }
+
+    /// A waiter stores its lease only once, and then withdraws it.
+    pub fn is_renewed_by_holder(&self) -> bool {
+        self.counter > 1 && !self.is_released && self.is_blind != Some(true)
+    }
 }
 
 /// Each attempt has a new name, because a withdrawal that has timed out can still arrive.
@@ -46,11 +61,22 @@ pub(super) fn random() -> u64 {
     std::hash::RandomState::new().hash_one(std::process::id())
 }
 
+pub(super) fn mark_of(lease: &str) -> String {
+    format!("{lease}{MARK_SUFFIX}")
+}
+
+pub(super) fn is_mark(name: &str) -> bool {
+    name.ends_with(MARK_SUFFIX)
+}
+
+/// Whether it names a lease, or the mark of one.
 pub(in crate::backup) fn is_lease(name: &str) -> bool {
+    let name = name.strip_suffix(MARK_SUFFIX).unwrap_or(name);
     name.strip_prefix(FOLDER).is_some_and(|rest| rest.starts_with('/') && rest.ends_with(".lease"))
 }
 
 impl Archive {
+    /// Includes the marks.
     pub(super) fn list_leases(&self) -> Result<Vec<Listed>> {
         let mut listed = self.objects.list(FOLDER)?;
         listed.retain(|object| is_lease(&object.name));

@@ -5,10 +5,11 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use super::holder::{Announcement, Lease, LeaseRecord, LeaseState};
-use super::note::{LeaseNote, lifetime, random, short_pause};
+use super::note::{LeaseNote, is_mark, lifetime, random, short_pause};
 use crate::background::StopSignal;
 use crate::backup::archive::Archive;
 use crate::backup::incomplete::ensure_running;
+use crate::backup::objects::Listed;
 use crate::backup::scratch_failed;
 use crate::change::Timestamp;
 use crate::codes;
@@ -38,8 +39,10 @@ struct Waiter<'r> {
     sightings: HashMap<String, Sighting>,
     /// After an outage, a holder needs time to renew, whatever the store's dates say.
     has_failed: bool,
-    /// The host of a lease that was live at the last listing.
-    rival: Option<String>,
+    /// The objects of the last listing, without this waiter's lease.
+    others: Option<Vec<Listed>>,
+    /// A lease that was live then.
+    rival: Option<LeaseNote>,
     failed_announcements: u32,
 }
 
@@ -50,6 +53,7 @@ impl Waiter<'_> {
             own_last: LeaseRecord::load(&request.record),
             sightings: HashMap::new(),
             has_failed: false,
+            others: None,
             rival: None,
             failed_announcements: 0,
         }
@@ -65,35 +69,29 @@ impl Waiter<'_> {
         Ok(())
     }
 
-    fn find_rival(&mut self, own: Option<&str>) -> Result<Option<String>> {
+    fn find_rival(&mut self, own: Option<&str>) -> Result<Option<LeaseNote>> {
         let archive = &self.request.archive;
         let asked_at = Instant::now();
-        let listed = archive.list_leases()?;
+        let mut listed = archive.list_leases()?;
         let own_date = listed.iter().find(|it| Some(&*it.name) == own).map(|it| it.modified);
+        listed.retain(|it| Some(&*it.name) != own);
         let mut rival = None;
-        for object in listed.into_iter().filter(|it| Some(&*it.name) != own) {
+        for object in listed.iter().filter(|it| !is_mark(&it.name)) {
             let is_outdated = !self.has_failed
                 && own_date.is_some_and(|now| now.since(object.modified) > lifetime());
-            if !is_outdated {
-                let Some(note) = archive.read_lease(&object.name)? else { continue };
-                if self.is_live(&object.name, (note.clone(), object.modified), asked_at) {
-                    rival = Some(note.host);
-                    continue;
-                }
-            }
-            // A holder that comes back stores its lease again.
-            if own.is_some() {
-                let _ = archive.objects.delete(&object.name);
+            if !is_outdated
+                && let Some(note) = archive.read_lease(&object.name)?
+                && self.is_live(&object.name, (note.clone(), object.modified), asked_at)
+            {
+                rival = Some(note);
             }
         }
+        self.others = Some(listed);
         Ok(rival)
     }
 
     fn is_live(&mut self, name: &str, state: (LeaseNote, Timestamp), asked_at: Instant) -> bool {
-        let is_own = self
-            .own_last
-            .as_ref()
-            .is_some_and(|own| own.name == name && state.0.counter <= own.counter);
+        let is_own = self.own_last.as_ref().is_some_and(|own| own.describes(name, &state.0));
         if state.0.is_released || is_own {
             return false;
         }
@@ -160,10 +158,13 @@ pub(crate) fn acquire(
                     request.archive.place
                 );
             }
-            let hold =
-                |(own, state): (_, Option<_>)| Lease::hold(own, state.expect("all have a state"));
+            let hold = |((own, state), waiter): ((_, Option<_>), &Waiter<'_>)| {
+                let state = state.expect("all have a state");
+                Lease::hold(own, state, waiter.others.as_deref(), waiter.own_last.as_ref())
+            };
             return announced
                 .into_iter()
+                .zip(&waiters)
                 .map(hold)
                 .collect::<std::io::Result<_>>()
                 .map_err(scratch_failed);
@@ -173,13 +174,8 @@ pub(crate) fn acquire(
             && let Some(waiter) = waiters.iter_mut().find(|it| it.rival.is_some())
         {
             ensure_running(stop)?;
-            let host =
-                waiter.rival.as_deref().filter(|it| !it.is_empty()).unwrap_or("an unknown host");
-            let what = format!(
-                "another `syncline run`, on {}, uses {}",
-                host.escape_debug(),
-                waiter.request.archive.place
-            );
+            let rival = waiter.rival.as_ref().expect("it was found for its rival");
+            let what = format!("{} uses {}", rival.describe_run(), waiter.request.archive.place);
             if Instant::now() >= deadline {
                 return Err(gave_up(&what));
             }

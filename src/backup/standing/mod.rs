@@ -10,13 +10,16 @@
 //! On the left, a failover has undone the last commits, and the higher epoch wins. On the right, both histories went on,
 //! and an operator has to choose. The difference is a `claimed` note:
 //!
-//! 1. Of the epochs that are not closed, the highest and all claimed ones *contend*. A contender *stands* unless another
-//!    contains its commits. A default restore needs exactly one standing branch.
+//! 1. Of the epochs that are not closed, the highest and all claimed or replaced ones *contend*. A contender *stands*
+//!    unless another contains its commits. A default restore needs exactly one standing branch.
 //! 2. A writer announces its epoch, and lists afterwards. So of two writers, at least one sees the other.
 //! 3. Before its first segment, a writer claims the standing branches whose commits it lacks: their writers may be dead.
 //! 4. A writer that goes on claims its own epoch when it sees another that is at least as high.
 //! 5. A writer that still leads *contests* a recovery that has continued its commits. A branch of that recovery then
 //!    does not replace a shorter one from before it. Otherwise an idle production would get staging's commits back.
+//! 6. An epoch is *replaced* if another `run` has taken its writer's lease. That successor has a higher epoch. While it has
+//!    written nothing, the replaced branch contains it, and stands. Otherwise the replaced branch is *displaced*: it does
+//!    not stand, and does not expire until an operator closes it. Release 0.5.0 sees only the claims, and so a conflict.
 //!
 //! # What is left out
 //!
@@ -40,6 +43,7 @@ pub(super) struct Notes {
     pub claimed: BTreeSet<BranchId>,
     pub closed: BTreeSet<BranchId>,
     pub contested: BTreeSet<BranchId>,
+    pub replaced: BTreeSet<BranchId>,
 }
 
 impl Notes {
@@ -51,6 +55,7 @@ impl Notes {
                 NoteKind::Claimed => notes.claimed.insert(branch),
                 NoteKind::Closed => notes.closed.insert(branch),
                 NoteKind::Contested => notes.contested.insert(branch),
+                NoteKind::Replaced => notes.replaced.insert(branch),
             };
         }
         notes
@@ -81,6 +86,8 @@ pub(crate) enum BranchState {
     Standing,
     /// It contends, but a standing branch has all its commits.
     Contained,
+    /// Its writer has lost its lease, and the successor's branch lacks some of its commits.
+    Displaced,
     /// There is a higher epoch, and nobody has claimed this one.
     Superseded,
     Closed,
@@ -102,7 +109,7 @@ impl Branch {
     }
 
     /// The history of a node at `head`, whether it is stored or not.
-    pub(super) fn of_node(lineage: &Lineage, head: Version) -> Branch {
+    pub fn of_node(lineage: &Lineage, head: Version) -> Branch {
         let entry = lineage.last().expect("a node with commits has an epoch");
         Branch::new(BranchId::of(entry), head, Arc::new(lineage.clone()))
     }
@@ -118,7 +125,10 @@ impl Branch {
     }
 
     pub fn contends(&self) -> bool {
-        matches!(self.state, BranchState::Standing | BranchState::Contained)
+        matches!(
+            self.state,
+            BranchState::Standing | BranchState::Contained | BranchState::Displaced
+        )
     }
 
     /// The last version that both have in common.
@@ -144,7 +154,10 @@ pub(super) fn rank(branches: &mut [Branch], notes: &Notes) {
     for branch in longest_first {
         branch.state = if notes.closed.contains(&branch.id) {
             BranchState::Closed
-        } else if Some(branch.id.epoch) != highest && !notes.claimed.contains(&branch.id) {
+        } else if Some(branch.id.epoch) != highest
+            && !notes.claimed.contains(&branch.id)
+            && !notes.replaced.contains(&branch.id)
+        {
             BranchState::Superseded
         } else if standing.iter().any(|longer| notes.covers(longer, branch)) {
             BranchState::Contained
@@ -154,6 +167,18 @@ pub(super) fn rank(branches: &mut [Branch], notes: &Notes) {
         };
     }
     assert_eq!(standing.is_empty(), highest.is_none(), "a branch stands unless all are closed");
+
+    // Only a branch that still stands can displace another. So a successor without commits of its own displaces none.
+    let Some(newest) = standing.iter().max_by_key(|branch| branch.id) else { return };
+    for branch in branches.iter_mut().filter(|it| it.stands() && it.id.epoch < newest.id.epoch) {
+        if notes.replaced.contains(&branch.id) {
+            branch.state = if newest.contains(branch) {
+                BranchState::Contained
+            } else {
+                BranchState::Displaced
+            };
+        }
+    }
 }
 
 /// The epochs that the writer of `own` has to claim now. `stored` is ranked.
@@ -195,7 +220,7 @@ pub(super) fn claims_due(
 /// The epochs that the writer of `own` has to contest if it still leads: one for each recovery that has continued it.
 pub(super) fn contests_due(own: &Branch, stored: &[Branch], notes: &Notes) -> Vec<BranchId> {
     let Verdict::Continued(longer) = verdict(own, stored, notes) else { return Vec::new() };
-    if notes.closed.contains(&own.id) {
+    if notes.closed.contains(&own.id) || notes.replaced.contains(&own.id) {
         return Vec::new();
     }
     // A drill may have started from another drill, which can still write.
@@ -213,14 +238,18 @@ pub(super) enum Verdict {
     Alone,
     /// It gives them, and later commits of this other branch.
     Continued(BranchId),
+    /// It gives them, and the last commits of the `run` that this writer has replaced.
+    Outrun,
+    /// It gives this branch of the writer's successor.
+    Displaced(BranchId),
     /// It fails, or gives one of these other branches.
     Disputed(Vec<BranchId>),
     /// It leaves them out, because the writer's epoch is closed.
     Closed,
 }
 
-/// The verdict for the time when all of `own` is stored.
-pub(super) fn verdict(own: &Branch, stored: &[Branch], notes: &Notes) -> Verdict {
+/// The ranked branches at the time when all of `own` is stored.
+fn with_own(own: &Branch, stored: &[Branch], notes: &Notes) -> Vec<Branch> {
     let mut branches = stored.to_vec();
     match branches.iter_mut().find(|branch| branch.id == own.id) {
         // A second process may back up the same leader, and be ahead.
@@ -228,14 +257,43 @@ pub(super) fn verdict(own: &Branch, stored: &[Branch], notes: &Notes) -> Verdict
         None => branches.push(own.clone()),
     }
     rank(&mut branches, notes);
+    branches
+}
+
+/// The verdict for the time when all of `own` is stored.
+pub(super) fn verdict(own: &Branch, stored: &[Branch], notes: &Notes) -> Verdict {
+    let mut branches = with_own(own, stored, notes);
+    let is_displaced =
+        branches.iter().any(|it| it.id == own.id && it.state == BranchState::Displaced);
     branches.retain(Branch::stands);
     match &branches[..] {
         [only] if only.id == own.id => Verdict::Alone,
+        [only] if is_displaced => Verdict::Displaced(only.id),
+        [only]
+            if only.contains(own) && only.last > own.last && is_predecessor(only, own, notes) =>
+        {
+            Verdict::Outrun
+        }
         [only] if only.contains(own) && only.last > own.last => Verdict::Continued(only.id),
         _ if notes.closed.contains(&own.id) => Verdict::Closed,
         [only] if only.contains(own) => Verdict::Alone,
         all => Verdict::Disputed(all.iter().map(|it| it.id).filter(|id| *id != own.id).collect()),
     }
+}
+
+fn is_predecessor(other: &Branch, own: &Branch, notes: &Notes) -> bool {
+    notes.replaced.contains(&other.id) && other.id.epoch < own.id.epoch
+}
+
+/// The commits of replaced writers that `own` lacks, and that no operator has dismissed.
+pub(super) fn displaced_by(own: &Branch, stored: &[Branch], notes: &Notes) -> Vec<LeftOut> {
+    let mut branches = with_own(own, stored, notes);
+    branches.retain(|it| matches!(it.state, BranchState::Standing | BranchState::Displaced));
+    branches.retain(|it| is_predecessor(it, own, notes) && !own.contains(it));
+    branches
+        .iter()
+        .map(|it| LeftOut { branch: it.id, first: own.fork(it).next(), last: it.last })
+        .collect()
 }
 
 /// Whether a start from the backup lies between the two epochs.

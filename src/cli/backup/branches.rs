@@ -53,6 +53,7 @@ fn print_branch(survey: &Survey, branch: &Branch, json: bool) -> Result<()> {
     let state = match branch.state {
         BranchState::Standing => "standing",
         BranchState::Contained | BranchState::Superseded => "superseded",
+        BranchState::Displaced => "displaced",
         BranchState::Closed => "closed",
     };
     let address = survey.begun(*id)?.and_then(|begun| begun.address);

@@ -55,6 +55,7 @@ fn job(arguments: &BackupArgs) -> Result<BackupJob, Failure> {
     new_path::check_backup("--to", to)?;
     Ok(BackupJob {
         restores_at_each_start: false,
+        lease: None,
         origin: Arc::new(node(arguments)?),
         archive: Archive::open(&Place::parse(to)?, arguments.key_file.as_deref())?,
         keep_for: arguments.keep_for,

@@ -14,11 +14,12 @@ use std::time::Duration;
 
 use rustix::fs::Mode;
 use rustix::process::{
-    Pid, Signal, kill_current_process_group, kill_process_group, test_kill_process_group,
+    Pid, Signal, kill_current_process_group, kill_process, kill_process_group,
+    test_kill_process_group,
 };
 use tokio::signal::unix::{self, SignalKind};
 
-/// For the processes that a command leaves behind when it ends by itself.
+/// For the processes that a command leaves behind when it ends by itself, and for a command that must end.
 const LEFTOVER_GRACE: Duration = Duration::from_secs(5);
 const LEFTOVER_POLL: Duration = Duration::from_millis(10);
 
@@ -128,6 +129,8 @@ pub(super) struct Child {
     pid: Pid,
     /// False at a terminal, where the command stays in the foreground group so that it may read.
     has_own_group: bool,
+    /// Once it is known, the id may belong to another process.
+    status: Option<ExitStatus>,
 }
 
 impl Child {
@@ -153,21 +156,22 @@ impl Child {
         };
         // SAFETY: the closure only makes system calls, and allocates nothing.
         let child = unsafe { command.pre_exec(prepare) }.spawn()?;
-        Ok(Child { pid: Pid::from_child(&child), has_own_group })
+        Ok(Child { pid: Pid::from_child(&child), has_own_group, status: None })
     }
 
     /// Forwards signals until the command ends, and returns its exit code as a shell would. After a signal to stop, the
     /// command's other processes get `grace` to end too.
     pub async fn wait(
-        self,
+        &mut self,
         signals: &mut SignalInbox,
         grace: Duration,
         on_hang_up: impl Fn(),
     ) -> i32 {
         loop {
-            if let Some(status) = self.reap() {
+            self.reap();
+            if let Some(status) = self.status {
                 let grace = if signals.is_stopping { grace } else { LEFTOVER_GRACE };
-                self.end_leftovers(signals, grace).await;
+                self.end_processes(signals, grace).await;
                 return status.code().unwrap_or(128 + status.signal().unwrap_or(0));
             }
             let signal = signals.next().await;
@@ -188,30 +192,47 @@ impl Child {
         }
     }
 
-    /// Collects the processes that have ended. Returns the command's status if it is among them.
-    fn reap(&self) -> Option<ExitStatus> {
+    /// Ends the command soon, whether it cooperates or not.
+    pub async fn end(mut self, signals: &mut SignalInbox) {
+        self.end_processes(signals, LEFTOVER_GRACE).await;
+    }
+
+    /// Collects the processes that have ended, and records the command's status if it is among them.
+    fn reap(&mut self) {
         let command = self.pid.as_raw_nonzero().get();
         let awaited = if cfg!(target_os = "linux") { -1 } else { command };
-        let mut found = None;
         loop {
             let mut status = 0;
             // SAFETY: the call only writes to `status`.
             match unsafe { libc::waitpid(awaited, &raw mut status, REAP_OPTIONS) } {
-                ..=0 => return found,
-                pid if pid == command => found = Some(ExitStatus::from_raw(status)),
+                ..=0 => return,
+                pid if pid == command => self.status = Some(ExitStatus::from_raw(status)),
                 _ => {}
             }
         }
     }
 
+    fn has_processes(&self) -> bool {
+        if self.has_own_group {
+            test_kill_process_group(self.pid).is_ok()
+        } else {
+            self.status.is_none()
+        }
+    }
+
     /// A shell that dies of SIGTERM leaves its children running. They must not write after the last round.
-    async fn end_leftovers(&self, signals: &mut SignalInbox, grace: Duration) {
+    async fn end_processes(&mut self, signals: &mut SignalInbox, grace: Duration) {
         for (signal, grace) in [(Signal::TERM, grace), (Signal::KILL, LEFTOVER_GRACE)] {
-            if !self.has_own_group || kill_process_group(self.pid, signal).is_err() {
+            if !self.has_processes() {
                 return;
             }
+            let _ = if self.has_own_group {
+                kill_process_group(self.pid, signal)
+            } else {
+                kill_process(self.pid, signal)
+            };
             let ended = async {
-                while test_kill_process_group(self.pid).is_ok() {
+                while self.has_processes() {
                     tokio::time::sleep(LEFTOVER_POLL).await;
                     self.reap();
                 }

@@ -7,11 +7,11 @@
 //! # Invariants
 //!
 //! - The command starts only after every file is accepted, and its mirror has opened it.
-//! - No failure of a mirror or a backup ends the command.
+//! - No failure of a mirror or a backup ends the command. Only another `run` that has taken a lease does.
 //! - The exit code is 0 only if the backups have every commit of the command.
 //! - Standard input and output belong to the command.
 //!
-//! Left out: restarting the command, and stopping it on another machine.
+//! Left out: restarting the command.
 
 mod arguments;
 mod child;
@@ -216,11 +216,20 @@ async fn run_with(
         InexactWarnings { is_allowed: arguments.allow_inexact, known: BTreeSet::new() };
     inexact.update(&databases);
     let code = match Child::start(&arguments.command, umask) {
-        Ok(child) => {
+        Ok(mut child) => {
             supervisor::ready();
-            tokio::select! {
-                code = child.wait(signals, patience(config, true), || security.reload_in_background()) => code,
+            let ended = tokio::select! {
+                code = child.wait(signals, patience(config, true), || security.reload_in_background()) => Ok(code),
+                lost = leases.lost() => Err(lost),
                 never = inexact.watch(&databases) => match never {},
+            };
+            match ended {
+                Ok(code) => code,
+                Err(lost) => {
+                    tracing::error!("{lost}");
+                    child.end(signals).await;
+                    Exit::Decision as i32
+                }
             }
         }
         Err(error) => cannot_run(arguments, &error),

@@ -16,6 +16,7 @@ use crate::error::{Error, Result};
 use crate::store::disk::{Disk, NativeDisk, beside, directory_of, link_target};
 
 const LOCK_POLL: Duration = Duration::from_millis(50);
+const SUCCESSOR_POLL: Duration = Duration::from_millis(100);
 /// After that, the next `run` waits for the lease to die.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -73,12 +74,28 @@ impl Leases {
 
     /// Whether another `run` may have started since the leases were taken. `has_restored` says whether a file was missing.
     pub fn are_in_doubt(&self, has_restored: bool) -> bool {
-        self.0.iter().any(|(_, lease)| match lease.health().state() {
+        self.0.iter().map(|(_, lease)| lease.health()).any(|lease| match lease.state() {
+            _ if lease.successor().is_some() => true,
             LeaseState::Held | LeaseState::Refused => false,
             LeaseState::Lapsed => true,
             // The store has come back since.
             LeaseState::Unreachable => has_restored,
         })
+    }
+
+    /// Returns once another `run` has taken one of the leases.
+    pub async fn lost(&self) -> Error {
+        loop {
+            for (database, lease) in &self.0 {
+                if let Some(successor) = lease.health().successor() {
+                    let message = format!("{successor} has taken over the backup of {database}");
+                    return Error::diverged(codes::BACKUP_IN_USE, message).hint(
+                        "the command is being ended; a new `run` waits until that one has ended",
+                    );
+                }
+            }
+            tokio::time::sleep(SUCCESSOR_POLL).await;
+        }
     }
 
     pub async fn release(self) {

@@ -109,6 +109,7 @@ fn plan(endpoint: &mut dyn Endpoint, table: &Table) -> Plan {
         name: column.name.clone(),
         declared: here.column(&column.name).expect("it has the column").declared.clone(),
         agreed: column.kind,
+        is_printed: false,
     });
     Plan {
         table: table.name.clone(),

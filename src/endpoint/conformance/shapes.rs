@@ -22,6 +22,7 @@ fn column(name: &str, kind: Type, not_null: bool) -> Column {
         folds_case: false,
         size: (not_null && matches!(kind, Type::Text { .. } | Type::Bytes)).then_some(60),
         scale: None,
+        old_form: None,
     }
 }
 

@@ -147,6 +147,10 @@ impl Endpoint for HttpEndpoint {
         self.session.borrow().knows_exact_types
     }
 
+    fn needs_old_forms(&self) -> bool {
+        !self.session.borrow().knows_printed_forms
+    }
+
     fn tables(&mut self) -> Result<Vec<Table>> {
         if self.is_current() {
             let (tables, skipped) = self.known.catalogue(self.session.get_mut())?;

@@ -44,6 +44,7 @@ pub(super) struct RemoteSession {
     site: Option<Site>,
     protocol: u32,
     pub knows_exact_types: bool,
+    pub knows_printed_forms: bool,
     transport: Transport,
     /// It holds a snapshot there, which is gone with it.
     pub has_snapshot: bool,
@@ -78,6 +79,7 @@ impl RemoteSession {
             site: site.cloned(),
             protocol: PROTOCOL,
             knows_exact_types: false,
+            knows_printed_forms: false,
             has_snapshot: false,
         };
         session.close_earlier_sessions();
@@ -134,6 +136,7 @@ impl RemoteSession {
         }
         self.protocol = protocol;
         self.knows_exact_types = welcome.knows_exact_types;
+        self.knows_printed_forms = welcome.knows_printed_forms;
         self.session_path = format!("{}/{}", self.gateway_path, welcome.session);
         Ok(welcome.engine)
     }
@@ -183,9 +186,10 @@ impl RemoteSession {
         if !may_repeat {
             return Err(expired);
         }
-        let protocol = self.protocol;
+        // A gateway that was downgraded meanwhile would misread the call.
+        let known = (self.protocol, self.knows_printed_forms);
         self.begin()?;
-        if self.protocol < protocol {
+        if (self.protocol, self.knows_printed_forms) < known {
             return Err(expired);
         }
         self.exchange(body, call.writes(), then)

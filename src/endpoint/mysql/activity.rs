@@ -46,7 +46,8 @@ impl ActivityProbe {
         // A thread that waits for its client is not working: its bytes or ours do not arrive.
         let sql = format!(
             "SELECT 1 FROM information_schema.processlist WHERE {id} AND command NOT IN ('Sleep', 'Binlog Dump') \
-             AND coalesce(state, '') NOT IN ('Writing to net', 'Reading from net', 'Sending to client', 'Receiving from client')"
+             AND coalesce(state, '') NOT IN ('Writing to net', 'Reading from net', 'Sending to client', 'Receiving from client') \
+             LIMIT 1"
         );
         let answer = wait(self.place.limit(), async {
             let mut other = self.place.connect().await?;

@@ -12,6 +12,7 @@ use super::declared::{Declared, quoted};
 use super::references;
 use super::session::MysqlSession;
 use crate::endpoint::ddl::MYSQL;
+use crate::endpoint::table::OldForm;
 use crate::endpoint::{Column, ForeignKey, Skipped, SkippedKind, Table, Type};
 use crate::error::Result;
 
@@ -118,6 +119,7 @@ fn column(line: &TextRow, is_document: impl Fn(&str) -> bool) -> Column {
         folds_case: parts.is_text() && !parts.is_exact(),
         size: if is_decimal { number(7) } else { number(6) },
         scale: if is_decimal { number(8) } else { None },
+        old_form: (parts.word == "double" && parts.scale.is_some()).then_some(OldForm::Obsolete),
         name,
         declared,
     }
@@ -196,6 +198,8 @@ pub(super) fn without_transactions(session: &mut MysqlSession) -> Result<Vec<(St
 /// A foreign key of some table that refers to the table asked about.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Referrer {
+    /// The constraint's name.
+    pub name: String,
     /// The table, with its database, as SQL writes it.
     pub child: String,
     /// Its name, with its database only if that is another one.
@@ -220,6 +224,7 @@ pub(super) fn referrers(session: &mut MysqlSession, table: &str) -> Result<Vec<R
         WHERE k.referenced_table_schema = DATABASE() AND k.referenced_table_name = ? \
         ORDER BY k.table_schema, k.table_name, k.constraint_name, k.ordinal_position";
     let referrer = |key: &[TextRow]| Referrer {
+        name: field(&key[0], 2),
         child: format!("{}.{}", quoted(&field(&key[0], 0)), quoted(&field(&key[0], 1))),
         child_name: match field(&key[0], 7) == "1" {
             true => field(&key[0], 1),

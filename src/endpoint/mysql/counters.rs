@@ -22,7 +22,7 @@ const SEQUENCE_DEFAULTS: &str = "SELECT table_name, column_name, column_default,
     ORDER BY table_name, ordinal_position";
 
 pub(super) fn list(session: &mut MysqlSession) -> Result<Vec<Counter>> {
-    let values = fresh_texts(session, NEXT_VALUES, &[])?;
+    let values = session.texts(NEXT_VALUES, &[])?;
     let values: HashMap<_, _> = values.iter().map(|row| (field(row, 0), field(row, 1))).collect();
     let mut counters = Vec::new();
     for row in session.texts(NUMBERED_COLUMNS, &[])? {
@@ -61,18 +61,9 @@ pub(super) fn advance(session: &mut MysqlSession, counter: &Counter) -> Result<(
     }
     // Unlike SETVAL, ALTER TABLE would also move the counter back.
     let sql = format!("{NEXT_VALUES} AND table_name = ?");
-    let current = fresh_texts(session, &sql, &[&counter.name])?.pop();
+    let current = session.texts(&sql, &[&counter.name])?.pop();
     if current.and_then(|row| field(&row, 1).parse::<i128>().ok()).is_some_and(|it| it < next) {
         session.run(&format!("ALTER TABLE {name} AUTO_INCREMENT = {next}"))?;
     }
     Ok(())
-}
-
-/// MySQL otherwise answers from statistics that can be a day old.
-fn fresh_texts(session: &mut MysqlSession, sql: &str, arguments: &[&str]) -> Result<Vec<TextRow>> {
-    let server = session.server();
-    if !server.is_maria && server.version >= (8, 0, 3) {
-        session.run("SET SESSION information_schema_stats_expiry = 0")?;
-    }
-    session.texts(sql, arguments)
 }

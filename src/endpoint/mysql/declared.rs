@@ -151,6 +151,12 @@ pub(super) fn quoted(name: &str) -> String {
     format!("`{}`", name.replace('`', "``"))
 }
 
+/// A hint for a statement that locks rows of this table. MySQL would rather scan a table that it believes to be small,
+/// and so lock rows that the statement does not mean, such as those of other sites.
+pub(super) fn index_hint(table: &str) -> String {
+    if table.contains("*/") { String::new() } else { format!("/*+ INDEX({}) */ ", quoted(table)) }
+}
+
 pub(super) fn list<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
     names.into_iter().map(|name| quoted(name)).collect::<Vec<_>>().join(", ")
 }

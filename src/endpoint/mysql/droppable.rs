@@ -3,10 +3,10 @@
 //! NOT NULL and MariaDB's checks of a column go only with MODIFY, which resets whatever it does not repeat. So the
 //! statements start from the lines of SHOW CREATE TABLE.
 
-use super::catalogue::{field, referrers};
+use super::catalogue::{Referrer, field, referrers};
 use super::declared::quoted;
 use super::references::definition;
-use super::session::MysqlSession;
+use super::session::{MysqlSession, ServerInfo};
 use crate::endpoint::Table;
 use crate::endpoint::site::{Droppable, is_key};
 use crate::error::Result;
@@ -17,14 +17,17 @@ const FOREIGN_KEYS: &str = "SELECT DISTINCT table_name, constraint_name, table_s
 
 pub(super) fn of_table(session: &mut MysqlSession, table: &Table) -> Result<Vec<Droppable>> {
     let mut found = foreign_keys(session, table)?;
-    let has_foreign_keys = !found.is_empty() || !referrers(session, &table.name)?.is_empty();
-    let is_maria = session.server().is_maria;
+    let referrers = referrers(session, &table.name)?;
+    let has_foreign_keys = !found.is_empty() || !referrers.is_empty();
+    let ServerInfo { is_maria, version, .. } = session.server();
+    // Since MySQL 8.4, a foreign key cannot outlast the unique key that it refers to.
+    let dependents = if !is_maria && version >= (8, 4, 0) { &referrers[..] } else { &[] };
     let definition = definition(session, &table.name)?.unwrap_or_default();
     for line in Clause::lines(&definition) {
         if line.masked.starts_with('`') {
             found.extend(of_column(table, &line));
         } else if line.masked.starts_with("UNIQUE KEY ") {
-            found.extend(unique_key(table, &line, has_foreign_keys));
+            found.extend(unique_key(table, &line, has_foreign_keys, dependents));
         } else if line.masked.starts_with("CONSTRAINT ") && line.masked.contains("` CHECK (") {
             found.extend(check(table, &line, is_maria));
         }
@@ -147,7 +150,12 @@ fn of_column(table: &Table, line: &Clause<'_>) -> Vec<Droppable> {
     found
 }
 
-fn unique_key(table: &Table, line: &Clause<'_>, has_foreign_keys: bool) -> Option<Droppable> {
+fn unique_key(
+    table: &Table,
+    line: &Clause<'_>,
+    has_foreign_keys: bool,
+    dependents: &[Referrer],
+) -> Option<Droppable> {
     let names = line.names();
     let (name, columns) = names.split_first()?;
     if is_key(table, columns) {
@@ -160,7 +168,12 @@ fn unique_key(table: &Table, line: &Clause<'_>, has_foreign_keys: bool) -> Optio
         change += &format!(", ADD INDEX {}", &line.sql[parts]);
     }
     let fragments = [format!("for key '{name}'"), format!("for key '{}.{name}'", table.name)];
-    let statement = alter(&table.name, &change);
+    let drop_first = |key: &Referrer| {
+        format!("ALTER TABLE {} DROP FOREIGN KEY {}; ", key.child, quoted(&key.name))
+    };
+    let first: String =
+        dependents.iter().filter(|key| key.parent_columns == columns).map(drop_first).collect();
+    let statement = alter(&table.name, &change).map(|last| first + &last);
     Some(Droppable::new(&table.name, format!("the unique key {name}"), statement, fragments))
 }
 

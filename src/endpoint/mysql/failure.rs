@@ -76,6 +76,8 @@ pub(super) fn code(error: &Error) -> Option<u16> {
 
 /// A unique key has this value already.
 pub(super) const DUPLICATE: u16 = 1062;
+/// A row does not fit into the sort buffer.
+pub(super) const OUT_OF_SORT_MEMORY: u16 = 1038;
 
 fn of_server(server: ServerError) -> Error {
     let said = format!("{} ({})", server.message, server.code);
@@ -94,9 +96,8 @@ fn of_server(server: ServerError) -> Error {
         }
         (1021 | 1114, _) => Error::unavailable(codes::DISK_FULL, said)
             .hint("free space on the server's disk, and run the same command again"),
-        // The session was opened read-only.
         (1792, _) => Error::new(Kind::Forbidden, codes::ENDPOINT_FORBIDDEN, said)
-            .hint("this side is only read: nothing is ever written to it"),
+            .hint("the session is read-only: A is never written, and B must not have transaction_read_only"),
         (1290 | 1836, _) => Error::unavailable(codes::ENDPOINT_READ_ONLY, said)
             .hint("the server takes no writes: is it a replica?"),
         (1053 | 1927, _) | (_, "08") => Error::unavailable(codes::ENDPOINT_LOST, said).hint(LATER),

@@ -11,7 +11,7 @@
 //! back before it is committed, and a row that is not as it must be is refused. Foreign keys are enforced, and
 //! cannot be deferred ([`cycle`]); a delete that would cascade is refused ([`guard`]).
 //!
-//! How keys sort is in [`order`], what types mean in [`declared`].
+//! How keys sort is in [`order`], what types mean in [`declared`], and which variables a session sets in [`settings`].
 //!
 //! Left out: taking back what was made, for the server commits each table that it makes. Tables of engines without
 //! transactions are read and written anyway, and [`warnings`](crate::endpoint::Endpoint::warnings) tell what that
@@ -37,6 +37,7 @@ mod references;
 mod registry;
 mod reinsert;
 mod session;
+mod settings;
 mod site;
 mod state;
 mod swaps;

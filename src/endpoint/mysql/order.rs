@@ -19,6 +19,7 @@
 use mysql_async::Value as Sql;
 
 use super::declared::{Declared, quoted};
+use super::value::{as_stored, printed_scale};
 use crate::change::Value;
 use crate::endpoint::canon::form::uuid_bytes;
 use crate::endpoint::{Plan, PlannedColumn, Type};
@@ -120,7 +121,8 @@ pub(super) fn spellings(column: &PlannedColumn, value: &Value) -> Option<Vec<Sql
             only(decimal(declared, value))
         }
         (Type::Real { single }, Value::Real(r)) if single == (declared.word == "float") => {
-            only(Some(float(*r, single)))
+            let stored = printed_scale(column).map_or(Some(*r), |scale| as_stored(*r, scale))?;
+            only(Some(float(stored, single)))
         }
         (Type::Uuid, Value::Text(text)) => Some(spelled(declared, text)),
         (Type::Text { padded: true }, _) if declared.word != "char" => None,

@@ -6,10 +6,12 @@ use std::collections::{HashMap, HashSet};
 
 use mysql_async::{Row as SqlRow, Value as Sql};
 
-use super::declared::{Declared, list, quoted};
+use super::declared::{Declared, index_hint, is_long, list, quoted};
+use super::failure::{OUT_OF_SORT_MEMORY, code};
 use super::order::{self, SortBy};
 use super::session::MysqlSession;
-use super::value::{MysqlRenderer, raw};
+use super::settings::SORTED_CHARACTERS;
+use super::value::{MysqlRenderer, printed_scale, raw};
 use crate::change::Value;
 use crate::endpoint::chunk::Range;
 use crate::endpoint::key_span::KeySpan;
@@ -60,6 +62,49 @@ fn each(
     })
 }
 
+/// Like [`each`], but returns false, before any row, if a row does not fit into the server's sort buffer.
+fn try_sorting(
+    session: &mut MysqlSession,
+    plan: &Plan,
+    sql: &str,
+    arguments: Vec<Sql>,
+    sink: &mut Sink<'_>,
+) -> Result<bool> {
+    let mut has_begun = false;
+    let read = each(session, plan, sql, arguments, &mut |key, row| {
+        has_begun = true;
+        sink(key, row)
+    });
+    match read {
+        Err(error) if !has_begun && code(&error) == Some(OUT_OF_SORT_MEMORY) => Ok(false),
+        read => read.map(|()| true),
+    }
+}
+
+/// The rows of a [`selection`], of any size, under an ORDER BY clause that may end in a LIMIT.
+///
+/// MySQL carries whole rows through its sort buffer, with JSON and geometry values, unless it reads a LONGTEXT column.
+/// Then it sorts row ids. So if the buffer overflows, the server copies the rows into a temporary table with such a
+/// column. A larger buffer would not do: a merge needs room for fifteen rows, and a row can have a gigabyte.
+fn each_sorted(
+    session: &mut MysqlSession,
+    plan: &Plan,
+    (selection, order): (&str, &str),
+    arguments: Vec<Sql>,
+    sink: &mut Sink<'_>,
+) -> Result<()> {
+    let sql = format!("{selection} ORDER BY {order}");
+    if try_sorting(session, plan, &sql, arguments.clone(), sink)? {
+        return Ok(());
+    }
+    // The LIMIT keeps the optimizer from doing without the temporary table.
+    let sql = format!(
+        "SELECT * FROM (SELECT selected.*, CAST(NULL AS CHAR(16777216)) AS _syncline_long \
+         FROM ({selection}) selected LIMIT 18446744073709551615) copied ORDER BY {order}"
+    );
+    each(session, plan, &sql, arguments, sink)
+}
+
 /// The rows of ranges, in the order of their keys.
 pub(super) fn ranges(
     session: &mut MysqlSession,
@@ -102,9 +147,9 @@ fn in_order(
     let mut last: Option<Key> = None;
     for ranges in ranges.chunks(if is_indexed(plan) { RANGES } else { SCANNED }) {
         let (condition, arguments) = within(plan, order, ranges)?;
-        let sql = format!("{} ORDER BY {}", selection(plan, condition), order.join(", "));
+        let (selection, order) = (selection(plan, condition), order.join(", "));
         let mut at = 0;
-        each(session, plan, &sql, arguments, &mut |key, row| {
+        each_sorted(session, plan, (&selection, &order), arguments, &mut |key, row| {
             check_ascending(plan, &mut last, key)?;
             while ranges.get(at).is_some_and(|range| range.ends_before(key)) {
                 at += 1;
@@ -189,7 +234,7 @@ fn halved(
     })
 }
 
-/// See [`page::limited`]. Also `None` if the server cannot order the keys.
+/// See [`page::limited`]. Also `None` if the server cannot order the keys, or cannot sort these rows at little cost.
 pub(super) fn page(
     session: &mut MysqlSession,
     unordered: &mut HashSet<String>,
@@ -198,16 +243,24 @@ pub(super) fn page(
     sink: &mut Sink<'_>,
 ) -> Result<Option<Option<Key>>> {
     let order = order_of(plan).filter(|_| !unordered.contains(&plan.table));
-    let Some(order) = order else { return Ok(None) };
+    // A key that the server sorts too late would fall behind the LIMIT, and be missed.
+    let is_sorted_in_full = plan.columns[..plan.key].iter().all(|column| {
+        !is_long(&column.declared) && Declared::of(&column.declared).size <= Some(SORTED_CHARACTERS)
+    });
+    let Some(order) = order.filter(|_| is_sorted_in_full) else { return Ok(None) };
     let (condition, arguments) =
         within(plan, &order, &[Range { after: after.cloned(), upto: None }])?;
     let sql = format!("{} ORDER BY {} LIMIT {n}", selection(plan, condition), order.join(", "));
-    let read =
-        page::limited(plan, (after, n), |sink| each(session, plan, &sql, arguments, sink), sink);
+    let mut is_sorted = false;
+    let query = |sink: &mut Sink<'_>| {
+        is_sorted = try_sorting(session, plan, &sql, arguments, sink)?;
+        Ok(())
+    };
+    let read = page::limited(plan, (after, n), query, sink);
     if read.as_ref().is_err_and(|error| error.code() == OUT_OF_ORDER) {
         unordered.insert(plan.table.clone());
     }
-    read
+    Ok(read?.filter(|_| is_sorted))
 }
 
 /// Counts keys behind another one, up to the n-th.
@@ -248,14 +301,14 @@ pub(super) fn nth_key(
     let (condition, arguments) = within(plan, &order, &range)?;
     // With an exact condition, the server can skip the earlier keys.
     let is_exact = order::integer_key(plan).is_some() && condition.is_some() == after.is_some();
-    let sql = format!("{} ORDER BY {}", selection(&keys, condition), order.join(", "));
+    let selection = selection(&keys, condition);
     let mut seen = if is_exact { n.saturating_sub(1) } else { 0 };
     nth.left -= seen;
     while nth.left > 0 {
         // The condition may let through a few more, which come first.
         let (page, before) = (nth.left, seen);
-        let sql = format!("{sql} LIMIT {page} OFFSET {seen}");
-        each(session, &keys, &sql, arguments.clone(), &mut |key, _| {
+        let order = format!("{} LIMIT {page} OFFSET {seen}", order.join(", "));
+        each_sorted(session, &keys, (&selection, &order), arguments.clone(), &mut |key, _| {
             seen += 1;
             nth.take(key);
             Ok(())
@@ -299,19 +352,18 @@ fn looked_up(
     lock: bool,
     sink: &mut RawSink<'_>,
 ) -> Result<()> {
-    let suffix = if lock { " FOR UPDATE" } else { "" };
     for keys in keys.chunks(SPANNED_KEYS) {
         // A range would also lock the rows in its gaps, and might lock the next site's first row.
         let is_allowed = |span: &KeySpan| !lock || !span.has_gaps && plan.site.is_none();
         let span = KeySpan::of(plan, keys.iter().copied()).filter(is_allowed);
         if let Some((span, column)) = span.zip(order::integer_key(plan)) {
-            let sql = selection(plan, Some(format!("{column} BETWEEN ? AND ?"))) + suffix;
+            let sql = lookup(plan, format!("{column} BETWEEN ? AND ?"), lock);
             let bounds = vec![Sql::Int(span.first), Sql::Int(span.last)];
             each_wanted(session, plan, &sql, bounds, keys, sink)?;
             continue;
         }
         for keys in keys.chunks(KEYS) {
-            if let Some((sql, arguments)) = listed(plan, keys, suffix)? {
+            if let Some((sql, arguments)) = listed(plan, keys, lock)? {
                 each_wanted(session, plan, &sql, arguments, keys, sink)?;
             }
         }
@@ -319,8 +371,16 @@ fn looked_up(
     Ok(())
 }
 
+fn lookup(plan: &Plan, condition: String, lock: bool) -> String {
+    let sql = selection(plan, Some(condition));
+    if !lock {
+        return sql;
+    }
+    sql.replacen("SELECT ", &format!("SELECT {}", index_hint(&plan.table)), 1) + " FOR UPDATE"
+}
+
 /// A query that lists these keys. `None` if the table can hold none of them.
-fn listed(plan: &Plan, keys: &[&Key], suffix: &str) -> Result<Option<(String, Vec<Sql>)>> {
+fn listed(plan: &Plan, keys: &[&Key], lock: bool) -> Result<Option<(String, Vec<Sql>)>> {
     let columns = &plan.columns[..plan.key];
     let mut spelled = Vec::new();
     for key in keys {
@@ -335,7 +395,7 @@ fn listed(plan: &Plan, keys: &[&Key], suffix: &str) -> Result<Option<(String, Ve
     }
     let mut arguments = Vec::new();
     let condition = order::any_of(columns, &spelled, &mut arguments);
-    Ok(Some((selection(plan, Some(condition)) + suffix, arguments)))
+    Ok(Some((lookup(plan, condition, lock), arguments)))
 }
 
 /// Passes on the rows with these keys. A range or a collation may match others too.
@@ -409,8 +469,8 @@ pub(super) fn since(
             arguments.push(bound);
         }
     }
-    let sql = format!("{} ORDER BY {by}", selection(plan, Some(condition)));
-    each(session, plan, &sql, arguments, &mut |key, row| {
+    let selection = selection(plan, Some(condition));
+    each_sorted(session, plan, (&selection, &by), arguments, &mut |key, row| {
         // A column may keep more digits than what was agreed on.
         match plan.has_reached(row, version, strict)? {
             true => sink(key, row),
@@ -428,6 +488,10 @@ fn sorts_as_versions(plan: &Plan) -> bool {
 
 fn version_bound(column: &PlannedColumn, value: &Value) -> Option<Sql> {
     match (column.agreed, value) {
+        // The stored value may lie just below the printed one.
+        (_, Value::Real(r)) if column.is_printed => {
+            printed_scale(column).map(|scale| Sql::Double(r - 0.1_f64.powi(scale as i32)))
+        }
         (Type::Decimal { .. }, _) => order::decimal(Declared::of(&column.declared), value),
         (Type::Real { .. }, Value::Real(r)) => {
             Some(order::float(*r, Declared::of(&column.declared).word == "float"))
@@ -444,7 +508,6 @@ pub(super) fn newest(session: &mut MysqlSession, plan: &Plan) -> Result<Option<K
     version::highest(&plan, |most, sink| {
         let most = most.filter(|_| sorts_as_versions(&plan));
         let most = most.map_or(String::new(), |most| format!(" LIMIT {most}"));
-        let sql = format!("{there} ORDER BY {by} DESC{most}");
-        each(session, &plan, &sql, Vec::new(), sink)
+        each_sorted(session, &plan, (&there, &format!("{by} DESC{most}")), Vec::new(), sink)
     })
 }

@@ -27,8 +27,6 @@ impl RecordStore for MysqlEndpoint {
             ),
         };
         let changed = self.session.execute(sql, arguments.into_iter().map(Into::into).collect())?;
-        // The server may be configured without autocommit.
-        self.session.run("COMMIT")?;
         Ok(changed == 1)
     }
 }

@@ -15,7 +15,9 @@ use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Row as SqlRow, Value as Sql};
 
 use super::activity::ActivityProbe;
+use super::declared::quoted;
 use super::failure::{failed, not_reached, unreachable_at};
+use super::settings;
 use crate::codes;
 use crate::endpoint::sqlite::Access;
 use crate::error::{Error, Result};
@@ -24,14 +26,6 @@ use crate::net::rate::RateLimit;
 use crate::net::wait;
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Without NO_ZERO_DATE, because other sessions may store such dates, and time as UTC. A reader that pauses does
-/// not lose the connection, and no lock is waited for longer than a batch should take. Sorted keys are compared
-/// in full.
-const SETTINGS: &str = "SET NAMES utf8mb4, time_zone = '+00:00', \
-    sql_mode = 'STRICT_ALL_TABLES,NO_AUTO_VALUE_ON_ZERO,NO_ENGINE_SUBSTITUTION', \
-    net_write_timeout = 86400, net_read_timeout = 86400, wait_timeout = 86400, \
-    innodb_lock_wait_timeout = 10, lock_wait_timeout = 10, max_sort_length = 4096";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct ServerInfo {
@@ -56,6 +50,8 @@ pub(super) struct MysqlSession {
     probe: Arc<ActivityProbe>,
     snapshot: Snapshot,
     server: ServerInfo,
+    /// The SET statement with the session's variables.
+    settings: String,
     /// The driver owns the socket, so the limit applies to the statements and rows that pass through here.
     pub rate: RateLimit,
     /// A watch forbids reconnecting, because a new connection might reach another server than its log comes from.
@@ -78,6 +74,7 @@ impl MysqlSession {
             rate: RateLimit::default(),
             may_reconnect: true,
             server,
+            settings: String::new(),
         };
         session.connect()?;
         Ok(session)
@@ -91,23 +88,27 @@ impl MysqlSession {
         &self.place
     }
 
+    pub fn settings(&self) -> &str {
+        &self.settings
+    }
+
     fn connect(&mut self) -> Result<()> {
         if !self.may_reconnect {
             return Err(unreachable_at(&self.place.to_string(), "the connection was lost"));
         }
         let mut connection = dial(&self.place)?;
-        let access = self.access;
-        let set = wait(self.place.limit(), async {
-            connection.query_drop(SETTINGS).await?;
-            let level = "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ";
+        let prepared = wait(self.place.limit(), async {
+            self.settings = settings::apply(&mut connection).await?;
+            // `init_connect` may have chosen another database.
+            let database = self.place.options().db_name().expect("the URL names one");
+            connection.query_drop(format!("USE {}", quoted(database))).await?;
+            let mode = if self.access == Access::Read { ", READ ONLY" } else { "" };
+            let level = format!("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ{mode}");
             connection.query_drop(level).await?;
-            if access == Access::Read {
-                connection.query_drop("SET SESSION TRANSACTION READ ONLY").await?;
-            }
             let asked = "SELECT VERSION(), @@max_allowed_packet, CONNECTION_ID()";
             connection.query_first::<(String, u64, u64), _>(asked).await
         });
-        let answer = set.ok_or_else(|| login_timed_out(&self.place))?;
+        let answer = prepared.ok_or_else(|| login_timed_out(&self.place))?;
         let (version, packet, id) = answer.map_err(failed)?.expect("it is one row");
         let (place, connection_id) = (self.place.clone(), connection.id());
         self.probe = Arc::new(ActivityProbe {
@@ -376,8 +377,12 @@ impl MysqlSession {
 
 impl Drop for MysqlSession {
     fn drop(&mut self) {
-        if let Some(connection) = self.connection.take() {
-            wait(CLOSE_TIMEOUT, connection.disconnect());
+        if let Some(mut connection) = self.connection.take() {
+            wait(CLOSE_TIMEOUT, async {
+                // A proxy may hand the server's session to its next client, who must not inherit our variables.
+                connection.reset().await?;
+                connection.disconnect().await
+            });
         }
     }
 }

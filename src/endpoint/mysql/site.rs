@@ -1,7 +1,7 @@
 //! A MySQL or MariaDB database as the central database of sites.
 
 use super::catalogue::{TextRow, UNIQUE, field, fields, referrers};
-use super::declared::quoted;
+use super::declared::{index_hint, quoted};
 use super::session::MysqlSession;
 use super::{MysqlEndpoint, droppable};
 use crate::endpoint::Table;
@@ -60,7 +60,8 @@ impl Central for MysqlEndpoint {
     fn delete_rows(&mut self, deletion: &Deletion<'_>) -> Result<u64> {
         let (table, scope) = deletion.parts[0];
         let sql = format!(
-            "DELETE FROM {} WHERE {} LIMIT {}",
+            "DELETE {}FROM {} WHERE {} LIMIT {}",
+            index_hint(&table.name),
             quoted(&table.name),
             scope.condition(),
             deletion.limit

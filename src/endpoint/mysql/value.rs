@@ -57,6 +57,24 @@ fn got<'a>(sql: &'a Sql, column: &SqlColumn) -> DecodedValue<'a> {
     })
 }
 
+/// The digits after the point to which a DOUBLE(M,D) is read, if the plan wants it as the client prints it.
+///
+/// The server rounds only the fraction, and adds it to the whole part. So it stores -0.1 as -0.09999999999999998.
+pub(super) fn printed_scale(column: &PlannedColumn) -> Option<u32> {
+    column.is_printed.then(|| Declared::of(&column.declared).scale).flatten()
+}
+
+pub(super) fn as_printed(stored: f64, scale: u32) -> f64 {
+    format!("{stored:.*}", scale as usize).parse().expect("floats can be read as they are written")
+}
+
+/// The inverse of [`as_printed`], by the server's own steps. `None` if a double has too few digits to be sure.
+pub(super) fn as_stored(printed: f64, scale: u32) -> Option<f64> {
+    let (whole, unit) = (printed.floor(), 10_u64.checked_pow(scale)? as f64);
+    let is_sure = (printed.abs() + 1.0) * unit < 1e15;
+    is_sure.then(|| whole + ((printed - whole) * unit).round_ties_even() / unit)
+}
+
 pub(super) fn clock(hours: u32, minutes: u8, seconds: u8, micros: u32) -> String {
     match micros {
         0 => format!("{hours:02}:{minutes:02}:{seconds:02}"),
@@ -119,7 +137,10 @@ impl<'a> MysqlRenderer<'a> {
         let columns = row.columns_ref();
         for (i, column) in self.plan.columns.iter().enumerate() {
             let got = got(row.as_ref(i).expect("it was selected"), &columns[i]);
-            let value = got.as_ref();
+            let value = match (got.as_ref(), printed_scale(column)) {
+                (ValueRef::Real(stored), Some(scale)) => ValueRef::Real(as_printed(stored, scale)),
+                (value, _) => value,
+            };
             let ready = form::is_ready(value, column.agreed);
             let owned = if ready { None } else { Some(form::conform(value, column.agreed)) };
             let value = owned.as_deref().map_or(value, Value::as_ref);

@@ -2,7 +2,7 @@
 
 use mysql_async::Value as Sql;
 
-use super::declared::{list, quoted};
+use super::declared::{index_hint, list, quoted};
 use super::order;
 use super::read::KEYS;
 use super::session::MysqlSession;
@@ -84,13 +84,11 @@ pub(super) fn insert(
 
 /// Deletes the rows with these raw keys, which are there.
 pub(super) fn delete_raw(session: &mut MysqlSession, plan: &Plan, raws: &[Vec<Sql>]) -> Result<()> {
+    let (hint, table) = (index_hint(&plan.table), quoted(&plan.table));
     for portion in raws.chunks(KEYS) {
         let mut arguments = Vec::new();
         let condition = any_raw(plan, portion, &mut arguments);
-        session.execute(
-            &format!("DELETE FROM {} WHERE {condition}", quoted(&plan.table)),
-            arguments,
-        )?;
+        session.execute(&format!("DELETE {hint}FROM {table} WHERE {condition}"), arguments)?;
     }
     Ok(())
 }

@@ -13,6 +13,7 @@ use tokio_postgres::Row;
 use tokio_postgres::types::FromSql;
 
 use super::base::Base;
+use super::canonical::is_text;
 use super::locks::MAY_LOCK;
 use super::order_index::{IS_BYTEWISE, ORDER_INDEX};
 use super::relation::{ColumnStorage, IncomingKey, Relation};
@@ -20,6 +21,7 @@ use super::sequences;
 use super::session::{SyncSession, quote};
 use crate::change::quoted;
 use crate::codes;
+use crate::endpoint::table::OldForm;
 use crate::endpoint::{Column, ForeignKey, OnDelete, Skipped, SkippedKind, Table};
 use crate::error::{Error, Result};
 
@@ -147,10 +149,15 @@ fn relation(row: &Row) -> Result<Relation> {
 }
 
 /// Domains with what lies under them, whatever lies between.
-pub(super) const DOMAINS: &str = "WITH RECURSIVE d(oid, base, typmod, not_null) AS ( \
+const DOMAINS: &str = "WITH RECURSIVE d(oid, base, typmod, not_null) AS ( \
         SELECT oid, typbasetype, typtypmod, typnotnull FROM pg_type WHERE typtype = 'd' \
         UNION ALL SELECT d.oid, t.typbasetype, CASE WHEN d.typmod >= 0 THEN d.typmod ELSE t.typtypmod END, \
             d.not_null OR t.typnotnull FROM d JOIN pg_type t ON t.oid = d.base AND t.typtype = 'd')";
+
+/// SQL for whether the cast of the type `b` to `text` may differ from its output function, which every other such cast
+/// calls. The listed types have a cast of their own that gives the same text.
+const CAST_MAY_DIFFER: &str = "b.typname NOT IN ('name', 'char', 'cidr', 'citext') AND EXISTS (SELECT FROM pg_cast \
+    WHERE castsource = b.oid AND casttarget = 'text'::regtype AND castmethod <> 'i')";
 
 fn columns(session: &mut SyncSession, of: &mut RelationSet) -> Result<()> {
     let sql = format!(
@@ -164,7 +171,8 @@ fn columns(session: &mut SyncSession, of: &mut RelationSet) -> Result<()> {
             sequences.settable, \
             has_column_privilege(a.attrelid, a.attnum, 'SELECT'), b.typtype = 'e', sequences.manual, \
             EXISTS (SELECT FROM pg_index i JOIN pg_class x ON x.oid = i.indexrelid WHERE i.indrelid = a.attrelid \
-                AND a.attnum = ANY (i.indkey) AND starts_with(x.relname, '{ORDER_INDEX}')) AS has_order_index \
+                AND a.attnum = ANY (i.indkey) AND starts_with(x.relname, '{ORDER_INDEX}')) AS has_order_index, \
+            {CAST_MAY_DIFFER} AS cast_may_differ \
          FROM pg_attribute a LEFT JOIN d ON d.oid = a.atttypid \
             AND EXISTS (SELECT 1 FROM pg_type x WHERE x.oid = d.base AND x.typtype <> 'd') \
          JOIN pg_type b ON b.oid = coalesce(d.base, a.atttypid) \
@@ -190,19 +198,29 @@ fn column(row: &Row) -> Result<(Column, ColumnStorage)> {
     let typmod: i32 = row.get(5);
     let (size, scale) = sizes(base, typmod);
     let digits = u8::try_from(typmod).ok().filter(|digits| *digits <= 6).unwrap_or(6);
+    let cast_may_differ = is_text(base) && row.get("cast_may_differ");
+    let declared: String = row.get(2);
+    let old_form = match under {
+        "xml" => Some(OldForm::Verbatim),
+        // A domain over `json` was taken for a document, and had its keys sorted.
+        "json" if declared != "json" => Some(OldForm::Obsolete),
+        _ => cast_may_differ.then_some(OldForm::Obsolete),
+    };
     let column = Column {
         name: row.get(1),
-        declared: row.get(2),
+        declared,
         kind: base.kind(digits),
         not_null: row.get(6),
         generated: row.get(7),
         folds_case: under == "citext" || row.get(9),
         size,
         scale,
+        old_form,
     };
     let storage = ColumnStorage {
         base,
         cast: row.get(3),
+        cast_may_differ,
         digits,
         size,
         scale,

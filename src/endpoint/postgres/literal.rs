@@ -5,23 +5,39 @@
 //! locally.
 
 use super::base::Base;
+use super::canonical::is_text;
 use super::relation::{ColumnStorage, Planned};
 use super::session::quote;
-use crate::change::{Value, ValueRef, hex};
+use crate::change::{Value, ValueRef, hex, quoted};
 use crate::endpoint::Type;
 use crate::endpoint::canon::form;
 
+/// The expression by which a column is read. What is read as text comes from its type's output function, as in `psql`
+/// and in the log.
+pub(super) fn selected((planned, storage): &Planned<'_>) -> String {
+    let name = quoted(&planned.name);
+    if !is_text(storage.base) {
+        name
+    } else if planned.is_printed {
+        // `concat` calls that function, but turns NULL into an empty text. IS NOT NULL would look at a row's fields.
+        format!("(CASE WHEN {name} IS DISTINCT FROM NULL THEN pg_catalog.concat({name}) END)")
+    } else {
+        format!("{name}::text")
+    }
+}
+
 /// The expression by which a column's values have the order of their canonical keys; none if there is none.
-pub(super) fn ordered((planned, storage): Planned<'_>, quoted: &str) -> Option<String> {
+pub(super) fn ordered(column @ (planned, storage): Planned<'_>) -> Option<String> {
+    let selected = selected(&column);
     let exact = storage.base.is_exact(storage.digits, planned.agreed);
     match storage.base {
         _ if !exact => None,
-        Base::Numeric if matches!(planned.agreed, Type::Number { .. }) => Some(quoted.to_owned()),
+        Base::Numeric if matches!(planned.agreed, Type::Number { .. }) => Some(selected),
         // Their canonical text does not compare as they do.
         Base::Numeric | Base::Json => None,
-        Base::Other => Some(format!("{quoted}::text COLLATE \"C\"")),
-        Base::Text | Base::Char if !storage.bytewise => Some(format!("{quoted} COLLATE \"C\"")),
-        _ => Some(quoted.to_owned()),
+        Base::Other => Some(format!("{selected} COLLATE \"C\"")),
+        Base::Text | Base::Char if !storage.bytewise => Some(format!("{selected} COLLATE \"C\"")),
+        _ => Some(selected),
     }
 }
 

@@ -13,8 +13,8 @@
 use std::collections::HashSet;
 
 use super::base::Base;
-use super::canonical::{PostgresRenderer, is_text};
-use super::literal;
+use super::canonical::PostgresRenderer;
+use super::literal::{self, selected};
 use super::relation::{Planned, Relation};
 use super::session::{SyncSession, quote_array};
 use super::tuples::TupleFields;
@@ -87,7 +87,7 @@ impl<'a> TableReader<'a> {
     fn order(&self) -> Result<Option<Vec<String>>> {
         let columns = self.columns()?;
         let key = columns[..self.plan.key].iter();
-        let order = key.map(|column| literal::ordered(*column, &quoted(&column.0.name)));
+        let order = key.map(|column| literal::ordered(*column));
         Ok(order.collect::<Option<Vec<_>>>().filter(|order| !order.is_empty()))
     }
 
@@ -391,7 +391,7 @@ impl<'a> TableReader<'a> {
         let place = self.plan.version.expect("the plan has a version");
         let column = self.columns()?[place];
         let name = quoted(&column.0.name);
-        let by = match literal::ordered(column, &name) {
+        let by = match literal::ordered(column) {
             None if literal::is_comparable(column) || literal::keeps_order(column) => Some(name),
             by => by,
         };
@@ -529,9 +529,4 @@ fn among(plan: &Plan, key: &[Planned<'_>], keys: &[Key]) -> Result<Option<String
         [name] => format!("{name} = ANY({})", arrays[0]),
         _ => format!("({}) IN (SELECT * FROM unnest({}) _k)", names.join(", "), arrays.join(", ")),
     }))
-}
-
-/// The expression by which a column is read.
-fn selected((column, storage): &Planned<'_>) -> String {
-    quoted(&column.name) + if is_text(storage.base) { "::text" } else { "" }
 }

@@ -39,6 +39,8 @@ pub(super) struct ColumnStorage {
     pub base: Base,
     /// The type to cast text to: without a length, so that what is too long is refused and not cut.
     pub cast: String,
+    /// Its cast to `text` may differ from what the type's output function prints.
+    pub cast_may_differ: bool,
     /// It gives back every text that it takes, as it was.
     pub verbatim: bool,
     /// Fractional-second digits, of a type that has some.

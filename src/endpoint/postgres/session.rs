@@ -9,7 +9,7 @@
 //! # Poolers
 //!
 //! A pooler may give each transaction another server connection, which other clients use in between. So nothing outlives
-//! a transaction, with or without a pooler:
+//! a transaction:
 //!
 //! - Every statement runs in a transaction, which begins with SET LOCAL for all of our settings.
 //! - The driver prepares each COPY under a name. That statement is closed before the transaction ends.
@@ -17,7 +17,8 @@
 //! - Nothing is sent after COMMIT or ROLLBACK until that is answered. PgBouncer loses count of pipelined requests at a
 //!   COPY, and would release the connection too early.
 //!
-//! Only a watch keeps state in its sessions, and it refuses such a pooler first.
+//! Without a pooler, the settings also hold between transactions. Only a watch keeps other state in its sessions, and it
+//! refuses such a pooler first.
 //!
 //! # What is left out
 //!
@@ -58,14 +59,8 @@ const MAX_BYTES_AFTER_CANCEL: usize = 128 << 20;
 const UNDO: &str = "ROLLBACK TO reading; RELEASE reading";
 /// Bytes that are sent at once.
 const CHUNK: usize = 1 << 16;
-/// JIT would take longer than the catalogue queries do.
-const SETTINGS: &str = "SET LOCAL statement_timeout = 0; SET LOCAL row_security = off; \
-    SET LOCAL client_encoding = 'UTF8'; SET LOCAL standard_conforming_strings = on; \
-    SET LOCAL datestyle = 'ISO, YMD'; SET LOCAL timezone = 'UTC'; SET LOCAL intervalstyle = 'postgres'; \
-    SET LOCAL extra_float_digits = 3; SET LOCAL bytea_output = 'hex'; SET LOCAL jit = off; \
-    SET LOCAL client_min_messages = warning;";
-/// The settings that decide which tables we see. Their values are the user's choice.
-const USER_SETTINGS: [&str; 2] = ["role", "search_path"];
+/// The settings that decide which tables we see, and what a `money` value means. Their values are the user's choice.
+const USER_SETTINGS: [&str; 3] = ["role", "search_path", "lc_monetary"];
 /// `replica` turns off foreign keys and triggers. Only a privileged user may reset it, but only such a user can have set
 /// it. This takes the transaction's snapshot, so it must follow the locks.
 const RESET_REPLICATION_ROLE: &str = "SELECT set_config('session_replication_role', NULL, true) \
@@ -78,11 +73,13 @@ pub(super) struct SyncSession {
     pub(super) place: PostgresPlace,
     access: Access,
     open: Option<TransactionKind>,
+    /// The SET LOCAL statements for the settings that all our sessions need.
+    settings: String,
     /// Statements that undo what another client of a pool has done to [`USER_SETTINGS`].
     resets: String,
     /// Whether the user has chosen `session_replication_role = replica` for our sessions.
     is_replica: bool,
-    /// The server ends a transaction that is idle for this long. Zero means never.
+    /// The server ends a transaction that is idle, or whose result is not read, for this long. Zero means never.
     pub idle_timeout: Duration,
     traffic: Traffic,
     /// Whether the state table existed when it was last looked for.
@@ -132,12 +129,18 @@ impl SyncSession {
     pub fn open(place: &PostgresPlace, access: Access) -> Result<SyncSession> {
         let mut inner = PostgresSession::open(place, &ERRORS, None)?;
         inner.leave_if_silent(place)?;
+        let limit = place.connect_limit().max(place.limit());
+        let settings = inner.settings(limit)?;
+        if inner.is_direct() {
+            inner.wait(limit, inner.client.batch_execute(&settings.for_session()))?;
+        }
         let (place, traffic) = (place.clone(), Traffic::default());
         let mut session = SyncSession {
             inner,
             place,
             access,
             open: None,
+            settings: settings.for_transaction(),
             resets: String::new(),
             is_replica: false,
             idle_timeout: Duration::ZERO,
@@ -170,7 +173,8 @@ impl SyncSession {
         let options = self.place.config().get_options().unwrap_or_default();
         let names = USER_SETTINGS.iter().filter(|name| !options.contains(&format!("{name}=")));
         let resets: String = names.map(|name| format!("SET LOCAL {name} TO DEFAULT;")).collect();
-        let show = "SELECT format('role %I and search_path %L', current_user, current_setting('search_path'))";
+        let show = "SELECT format('role %I, search_path %L and lc_monetary %L', \
+            current_user, current_setting('search_path'), current_setting('lc_monetary'))";
         let shown = self.texts(&format!("{show}; {resets} {show}"))?;
         let [Some(found), Some(default)] = &shown[..] else {
             return Err(lost("it gave no answer"));
@@ -212,13 +216,17 @@ impl SyncSession {
 
     /// BEGIN, and our settings. It takes no snapshot, so LOCK can still come first.
     fn begin_sql(&self, isolation: &str) -> String {
-        format!(
-            "BEGIN ISOLATION LEVEL {isolation}; {SETTINGS} SET LOCAL lock_timeout = {}; \
-             SET LOCAL idle_in_transaction_session_timeout = {}; {}",
-            LOCK_TIMEOUT.as_millis(),
-            self.idle_timeout.as_millis(),
-            self.resets
-        )
+        let SyncSession { settings, resets, .. } = self;
+        let (lock, idle) = (LOCK_TIMEOUT.as_millis(), self.idle_timeout.as_millis());
+        let mut sql = format!(
+            "BEGIN ISOLATION LEVEL {isolation}; {settings} {resets} SET LOCAL lock_timeout = {lock};"
+        );
+        if idle > 0 {
+            sql += &format!(
+                "SET LOCAL idle_in_transaction_session_timeout = {idle}; SET LOCAL tcp_user_timeout = {idle};"
+            );
+        }
+        sql
     }
 
     /// Waits for a request in the open transaction. If there is none, the request gets its own, in the same round trip.

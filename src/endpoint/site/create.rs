@@ -116,6 +116,7 @@ fn shared_table(table: &Table, site: &Site, engine: Engine) -> Result<Table> {
         folds_case: false,
         size: (engine == Engine::Mysql).then_some(MAX_VALUE_CHARS as u32),
         scale: None,
+        old_form: None,
     };
     Ok(structure_of(table, &site_column, engine))
 }

@@ -214,6 +214,7 @@ fn columns(connection: &Connection, table: &str) -> Result<(Vec<Column>, Vec<Str
             folds_case: folds,
             size,
             scale,
+            old_form: None,
             name,
             declared,
         });

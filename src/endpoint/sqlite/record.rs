@@ -191,7 +191,12 @@ mod tests {
     fn plan(connection: &Connection, table: &str, key: usize) -> Plan {
         let mut select = connection.prepare("SELECT name FROM pragma_table_info(?)").unwrap();
         let names = select.query_map([table], |row| row.get::<_, String>(0)).unwrap();
-        let column = |name| PlannedColumn { name, declared: String::new(), agreed: Type::Stored };
+        let column = |name| PlannedColumn {
+            name,
+            declared: String::new(),
+            agreed: Type::Stored,
+            is_printed: false,
+        };
         let columns = names.map(|name| column(name.unwrap())).collect();
         Plan { table: table.into(), columns, key, version: None, filter: None, site: None }
     }

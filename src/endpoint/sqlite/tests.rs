@@ -16,6 +16,7 @@ fn plan(columns: &[(&str, &str)]) -> Plan {
         name: (*name).into(),
         declared: (*declared).into(),
         agreed: Type::Stored,
+        is_printed: false,
     });
     let (table, columns) = ("t".into(), columns.collect());
     Plan { table, columns, key: 1, version: None, filter: None, site: None }

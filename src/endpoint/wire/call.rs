@@ -29,6 +29,10 @@ pub struct Welcome {
     /// Whether plans may use the types that release 0.5.0 has added.
     #[serde(default)]
     pub knows_exact_types: bool,
+    /// Whether it describes columns with `old_form`, and obeys `is_printed` in a plan. An older client never sets that.
+    #[doc(hidden)]
+    #[serde(default)]
+    pub knows_printed_forms: bool,
 }
 
 /// A method of [`super::super::Endpoint`], with what is small of its arguments; the rest comes in frames.

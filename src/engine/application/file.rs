@@ -68,7 +68,7 @@ pub(super) fn provide(
             fs::copy(path, &built).map_err(scratch_failed)?;
             SqliteStore::open_scratch(&built)?
         }
-        ChosenCopy::Kept(path) => {
+        ChosenCopy::Kept(path) | ChosenCopy::Behind { path, .. } => {
             tracing::info!("{} is missing; restoring it from {}", source.display(), path.display());
             let mut store = SqliteStore::open_copy_of(path, &built)?;
             let hint = "move the data directory away, so that the backup is restored";
@@ -144,8 +144,20 @@ fn admit_differences(
     Ok(())
 }
 
+/// Renames the closed file with its WAL, and returns its new path.
+pub(super) fn set_aside(options: &DatabaseOptions) -> Result<PathBuf> {
+    let source = source_of(options);
+    let kept = orphan_path(&source);
+    for suffix in ["-wal", "-shm"] {
+        let _ = fs::remove_file(beside(&kept, suffix));
+    }
+    fs::rename(&source, &kept).map_err(scratch_failed)?;
+    let _ = fs::rename(beside(&source, "-wal"), beside(&kept, "-wal"));
+    Ok(kept)
+}
+
 /// A free name for a file that is set aside. An earlier one may hold commits that are nowhere else.
-pub(super) fn orphan_path(file: &Path) -> PathBuf {
+fn orphan_path(file: &Path) -> PathBuf {
     let numbered = (2..u32::MAX).map(|number| format!(".orphaned-{number}"));
     let mut paths = std::iter::once(".orphaned".into()).chain(numbered).map(|it| beside(file, &it));
     paths.find(|path| !path.exists()).expect("no folder has so many files")

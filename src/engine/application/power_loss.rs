@@ -3,10 +3,7 @@
 //! With `synchronous = NORMAL`, SQLite does not sync the WAL at a commit, while the mirror syncs its copy. So the copy can
 //! have commits that the file has lost. That is no stale file which someone has put there, and needs no decision.
 
-use std::fs;
-
-use super::file::{orphan_path, source_of};
-use crate::backup::scratch_failed;
+use super::file::{set_aside, source_of};
 use crate::codes;
 use crate::engine::database::Database;
 use crate::engine::mirror::{LOST_WAL, was_mirroring};
@@ -40,17 +37,11 @@ pub(super) fn explains(database: &Database, refusal: &Error) -> bool {
 
 /// Renames the closed file, so that it is restored from the copy.
 pub(super) fn set_file_aside(options: &DatabaseOptions) -> Result<()> {
-    let source = source_of(options);
-    let kept = orphan_path(&source);
-    for suffix in ["-wal", "-shm"] {
-        let _ = fs::remove_file(beside(&kept, suffix));
-    }
-    fs::rename(&source, &kept).map_err(scratch_failed)?;
-    let _ = fs::rename(beside(&source, "-wal"), beside(&kept, "-wal"));
+    let kept = set_aside(options)?;
     tracing::warn!(
         "{} has lost its last commits, as after a power loss; rebuilding it from Syncline's copy, which has them. The old \
          file is now {}",
-        source.display(),
+        source_of(options).display(),
         kept.display()
     );
     Ok(())

@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use super::file::{self, Launch, Provided, source_of};
 use super::own_copy::{self, ChosenCopy};
-use super::power_loss;
 use super::rollback::RollbackRecord;
+use super::{power_loss, takeover};
 use crate::backup::{Place, Surroundings, scratch_failed};
 use crate::change::layout::is_system_table;
 use crate::codes;
@@ -125,9 +125,27 @@ impl Database {
     pub(crate) fn open_for_command(options: DatabaseOptions, launch: &Launch) -> Result<Database> {
         let source = source_of(&options);
         let (database, copy) = prepare(options.clone(), Some(launch), source.exists())?;
-        let may_have_lost_power =
-            matches!(copy, ChosenCopy::Kept(_)) && power_loss::may_have_happened(&options)?;
-        let Err(error) = database.start_for_command(&copy, launch) else { return Ok(database) };
+        let is_own = matches!(copy, ChosenCopy::Kept(_) | ChosenCopy::Behind { .. });
+        let may_have_lost_power = is_own && power_loss::may_have_happened(&options)?;
+        let error = if let ChosenCopy::Behind { is_replaced, .. } = copy {
+            let stored = takeover::ensure_unused(&options)
+                .and_then(|()| database.accept_file(&copy, launch))
+                .and_then(|_| takeover::store_last_commits(&database, is_replaced));
+            match stored {
+                Ok(stands) => {
+                    database.close();
+                    if !stands {
+                        takeover::give_way(&options, launch.keeps_source)?;
+                    }
+                    drop(database);
+                    return Database::open_for_command(options, launch);
+                }
+                Err(error) => error,
+            }
+        } else {
+            let Err(error) = database.start_for_command(&copy, launch) else { return Ok(database) };
+            error
+        };
         let has_lost_power = may_have_lost_power && power_loss::explains(&database, &error);
         let error = abandon(&database, &copy, error);
         if has_lost_power {
@@ -146,7 +164,8 @@ impl Database {
         )))
     }
 
-    fn start_for_command(&self, copy: &ChosenCopy, launch: &Launch) -> Result<()> {
+    /// Provides the file, and has the mirror judge it.
+    fn accept_file(&self, copy: &ChosenCopy, launch: &Launch) -> Result<Provided> {
         if matches!(copy, ChosenCopy::None) {
             check_location(self.options(), launch)?;
         }
@@ -160,6 +179,11 @@ impl Database {
                 self.log_reading(self.read_source(launch.keeps_source || has_advanced))?
             }
         }
+        Ok(provided)
+    }
+
+    fn start_for_command(&self, copy: &ChosenCopy, launch: &Launch) -> Result<()> {
+        let provided = self.accept_file(copy, launch)?;
         self.start_services()?;
         // A machine that is lost during the first snapshot leaves a backup that is neither empty nor usable.
         if provided == Provided::Created {

@@ -325,7 +325,8 @@ fn take_over(
     let keep_for = database.options().backup.as_ref().map(|backup| backup.keep_for);
     // A single backup has no default period, and records one only when it stores.
     let keep_for = keep_for.filter(|_| lock(&database.shared().backup).host != Host::SingleBackup);
-    let begun = Begun::new(database.own_info(), keep_for);
+    let lease = lock(&database.shared().backup).lease.as_ref().map(|it| it.name.clone());
+    let begun = Begun::new(database.own_info(), keep_for, lease);
     let announced = BranchId { epoch, tag: tag_for(database, &store, Tag(random()?)) };
     let announcement = archive.put_begun(survey.database, announced, &begun);
 

@@ -199,7 +199,10 @@ impl Database {
         let view = lock(&self.shared().backup);
         let (host, takes_over, has_accepted_loss) =
             (view.host, view.takes_over, view.has_accepted_loss);
-        let holds_lease = view.lease.as_ref().is_some_and(|it| it.state() == LeaseState::Held);
+        let holds_lease = view
+            .lease
+            .as_ref()
+            .is_some_and(|it| it.state() == LeaseState::Held && it.successor().is_none());
         drop(view);
         LeaderInfo {
             yields_to_recovery: host != Host::Node && !holds_lease,

@@ -138,6 +138,9 @@ impl Database {
             if let Some((what, hint)) = finding(runner, backup, &status) {
                 verdict.add(Finding::BACKUP, Grade::Degraded, what, hint);
             }
+            if let Some((what, hint)) = &backup.displaced {
+                verdict.add("displaced", Grade::Degraded, what.clone(), hint);
+            }
         });
         if let Some(problem) =
             lock(&self.shared().backup).lease.as_ref().and_then(LeaseHealth::problem)

@@ -31,6 +31,7 @@ const MAINTENANCE_POLL: Duration = Duration::from_secs(1);
 
 pub(in crate::engine) fn job_of(database: &Database, options: &BackupOptions) -> Result<BackupJob> {
     let is_run = lock(&database.shared().backup).host.is_run();
+    let lease = lock(&database.shared().backup).lease.clone();
     let archive = Archive::open(&Place::parse(&options.to)?, options.key_file.as_deref())?;
     Ok(BackupJob {
         origin: Arc::new(OwnDatabase(Arc::downgrade(&database.0))),
@@ -40,6 +41,7 @@ pub(in crate::engine) fn job_of(database: &Database, options: &BackupOptions) ->
         scratch: database.scratch_folder()?,
         clock: database.options().clock.clone(),
         restores_at_each_start: is_run,
+        lease,
     })
 }
 
@@ -122,6 +124,7 @@ impl Worker {
         database.record_backup_report(Runner::ThisNode, &report);
         if let Some(tracked) = &mut lock(&database.shared().backup).configured {
             tracked.advice = shipper.retention_advice();
+            tracked.displaced = shipper.displaced_commits();
             tracked.checked_at = checked_at;
         }
         let name = &database.options().name;

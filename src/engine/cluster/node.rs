@@ -103,7 +103,8 @@ impl Cluster {
                 .create_dir_all(&data_dir)
                 .map_err(io_failed("the data directory cannot be made"))?;
             let locked = lock_voter(&data_dir)?;
-            let disk = DiskWatch::of(&data_dir, lease * STALL_LEASES, MAX_RESERVE_BYTES);
+            let disk = DiskWatch::of(&data_dir, MAX_RESERVE_BYTES);
+            disk.watch_for_stalls(lease * STALL_LEASES);
             let (storage, folder): (Arc<dyn Disk>, &Path) = match is_alone {
                 true => (Arc::new(MemoryDisk::new()), Path::new("/")),
                 false => (Arc::new(NativeDisk), &data_dir),

@@ -8,7 +8,8 @@
 //!
 //! From its first BEGIN that is not READONLY, or its first write, a transaction of a node that is not
 //! the writer belongs to the writer: such a program is refused with `NOT_WRITER` before anything of it
-//! has run, and the server above forwards it.
+//! has run, and the server above forwards it. A transaction that is open here never moves: if this node stops being the
+//! writer, the transaction is [lost](crate::engine::sql::lost).
 
 mod write;
 
@@ -26,6 +27,7 @@ use crate::engine::read::row_stream::Sink;
 use crate::engine::read::transaction::ReadTransaction;
 use crate::engine::sql::fence::Fence;
 use crate::engine::sql::journal::is_conflict;
+use crate::engine::sql::lost::{Assumed, begins_again, is_open_after, only_nests, session_lost};
 use crate::engine::sql::pragmas::StatementSettings;
 use crate::engine::sql::program::{
     ClassifiedProgram, Outcome, Program, StepOutcome, transaction_aborted,
@@ -97,11 +99,7 @@ pub struct Session {
 
 impl Drop for Session {
     fn drop(&mut self) {
-        if let Some(SessionTransaction::Writing(id)) = self.open
-            && let Ok(queue) = self.database.write_queue()
-        {
-            queue.abandon(id);
-        }
+        self.abandon_writing();
     }
 }
 
@@ -202,6 +200,7 @@ impl Session {
         sink: Option<Box<dyn Sink>>,
     ) -> Result<Outcome> {
         let ran = self.run_somewhere(ClassifiedProgram::of(program), options, sink).await;
+        let ran = ran.map_err(|error| self.unless_in_transaction(error));
         self.release_admission();
         self.database.shared().meters.ran(&ran);
         ran
@@ -213,11 +212,8 @@ impl Session {
         options: &RequestOptions,
         mut sink: Option<Box<dyn Sink>>,
     ) -> Result<Outcome> {
-        // A BEGIN replaces a lost transaction, unless its condition skips it inside a transaction.
-        if let Some((step, StatementKind::Control(Control::Begin(_)))) = program.iter().next()
-            && step.runs(&[], false)
-        {
-            self.open.take_if(|open| matches!(open, SessionTransaction::Lost(_)));
+        if self.loss().is_some() && begins_again(&program.steps) {
+            self.open = None;
         }
         if self.open.is_none() {
             self.confirms_reads = self.defer_immediate(&mut program);
@@ -298,17 +294,52 @@ impl Session {
         }
     }
 
-    /// Fails every statement of a lost transaction, up to its end. Only ROLLBACK succeeds.
+    /// Fails every statement of a lost transaction, up to its end. Only ROLLBACK and what merely nests succeed.
     fn refuse_lost(&mut self, program: &ClassifiedProgram, why: fn() -> Error) -> Result<Outcome> {
-        // As in SQLite, a COMMIT that fails for a conflict leaves a ROLLBACK to be sent.
-        let ends =
-            if is_conflict(&why()) { program.has_rollback() } else { ends_transaction(program) };
-        self.open = (!ends).then_some(SessionTransaction::Lost(why));
-        match program.kinds[..] {
-            [StatementKind::Control(Control::Rollback)] => {
-                Ok(Outcome::of_step(StepOutcome::Done(Default::default())))
-            }
-            _ => Err(why()),
+        let assumed = if is_conflict(&why()) { Assumed::Conflict } else { Assumed::Failure };
+        self.lose_transaction(program, assumed, why);
+        let has_rolled_back =
+            program.kinds == [StatementKind::Control(Control::Rollback)] && self.open.is_none();
+        if has_rolled_back || only_nests(&program.steps) {
+            return Ok(Outcome::of_step(StepOutcome::Done(Default::default())));
+        }
+        Err(why())
+    }
+
+    /// The open transaction is gone, and `program` has failed. The stream stays in it unless `program` ends it.
+    fn lose_transaction(
+        &mut self,
+        program: &ClassifiedProgram,
+        assumed: Assumed,
+        why: fn() -> Error,
+    ) {
+        let is_open = is_open_after(&program.steps, true, assumed);
+        self.open = is_open.then_some(SessionTransaction::Lost(why));
+    }
+
+    /// `NOT_WRITER` tells the caller to continue the stream at another node, where its transaction would be missing.
+    fn unless_in_transaction(&mut self, error: Error) -> Error {
+        if error.code() != codes::NOT_WRITER || self.open.is_none() {
+            return error;
+        }
+        self.abandon_writing();
+        self.open = Some(SessionTransaction::Lost(writer_demoted));
+        writer_demoted()
+    }
+
+    fn abandon_writing(&self) {
+        if let Some(SessionTransaction::Writing(id)) = self.open
+            && let Ok(queue) = self.database.write_queue()
+        {
+            queue.abandon(id);
+        }
+    }
+
+    /// The error of every statement, if the stream is in a lost transaction.
+    pub(crate) fn loss(&self) -> Option<Error> {
+        match self.open {
+            Some(SessionTransaction::Lost(why)) => Some(why()),
+            Some(SessionTransaction::Reading(_) | SessionTransaction::Writing(_)) | None => None,
         }
     }
 
@@ -440,12 +471,22 @@ impl Session {
 
     /// What is known of a statement without running it, as the stream's open transaction sees it.
     pub async fn describe(&mut self, sql: &str) -> Result<Description> {
+        let described = self.describe_here(sql).await;
+        let described = described.map_err(|error| self.unless_in_transaction(error));
+        self.release_admission();
+        described
+    }
+
+    async fn describe_here(&mut self, sql: &str) -> Result<Description> {
         // Carried out by the engine: SQLite is never asked to prepare these.
         if text::control(sql).is_some() {
             return Ok(Description { is_readonly: true, ..Description::default() });
         }
         if let Some(columns) = Stream::describe_pragma(&StatementKind::of(sql)) {
             return Ok(Description { columns, is_readonly: true, ..Description::default() });
+        }
+        if let Some(error) = self.loss() {
+            return Err(error);
         }
         let sql: Arc<str> = sql.into();
         if let Some(SessionTransaction::Writing(id)) = self.open {
@@ -491,10 +532,17 @@ impl Session {
         remembered.recall(&mut self.stream)
     }
 
-    /// Continues with the state of a lost session, without what applied only to its transaction.
-    pub(crate) fn recall_after_rollback(&mut self, remembered: &StreamState) -> Result<()> {
-        self.recall(remembered)?;
+    /// Lets a new session take the place of a lost one, without what applied only to the transaction. If the client
+    /// `is_in_transaction`, its statements fail until it ends that transaction.
+    pub(crate) fn replace_lost(
+        &mut self,
+        state: &StreamState,
+        is_in_transaction: bool,
+    ) -> Result<()> {
+        assert!(self.open.is_none(), "a new session has no transaction");
+        self.recall(state)?;
         self.stream.defer_next = false;
+        self.open = is_in_transaction.then_some(SessionTransaction::Lost(session_lost));
         Ok(())
     }
 
@@ -516,12 +564,6 @@ impl Session {
         self.stream.lost != LostCounters::default()
     }
 
-    /// Lets a new session accept the ROLLBACK of a transaction that was lost with an earlier session.
-    pub(crate) fn expect_rollback(&mut self) {
-        assert!(self.open.is_none(), "a new session has no transaction");
-        self.open = Some(SessionTransaction::Lost(transaction_aborted));
-    }
-
     /// Whether the stream is in no transaction.
     pub fn is_autocommit(&self) -> bool {
         self.open.is_none()
@@ -541,16 +583,8 @@ fn has_end(program: &ClassifiedProgram) -> bool {
     program.has_control(|control| matches!(control, Control::Commit | Control::Rollback))
 }
 
-/// Whether the program reaches a COMMIT or ROLLBACK if all its other steps fail.
-fn ends_transaction(program: &ClassifiedProgram) -> bool {
-    let mut outcomes = Vec::new();
-    for (step, kind) in program.iter() {
-        let is_end = matches!(kind, StatementKind::Control(Control::Commit | Control::Rollback));
-        if is_end && step.runs(&outcomes, false) {
-            return true;
-        }
-        // Conditions take a skipped step for a failed one.
-        outcomes.push(StepOutcome::Skipped);
-    }
-    false
+fn writer_demoted() -> Error {
+    let message = "this node has stopped being the writer, and the transaction was rolled back";
+    Error::new(Kind::Conflict, codes::TRANSACTION_TIMEOUT, message)
+        .hint("roll back, and begin it again")
 }

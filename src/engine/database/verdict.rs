@@ -206,7 +206,10 @@ impl Verdict {
 pub(in crate::engine) fn judge_disk(shared: &Shared, state: &MemberState, verdict: &mut Verdict) {
     let membership = &shared.membership;
     let grade = if shared.role() == Role::Writer { Grade::ReadOnly } else { Grade::Degraded };
-    verdict.add_disk(membership.is_stalled(state), membership.disk.is_low(), grade);
+    let is_low = shared.disk().is_low();
+    verdict.add_disk(membership.is_stalled(state), is_low, grade);
+    // The data directory may lie on another disk than the backing database.
+    verdict.add_disk(false, !is_low && membership.disk.is_low(), Grade::Degraded);
 }
 
 /// Adds nothing if a worse finding already says why no write works.

@@ -44,12 +44,12 @@ pub(crate) trait Upstream: Send {
         Ok(false)
     }
 
-    /// The offset at which its queue ends now. None if it is no queue.
+    /// Fixes where its queue ends now, for `queue_rest`. None if it is no queue.
     fn queue_end(&mut self) -> Result<Option<u64>> {
         Ok(None)
     }
 
-    /// What polls have yet to take from its queue, up to the offset `end`.
+    /// What polls have yet to take from its queue, up to `end`.
     fn queue_rest(&self, _end: u64) -> QueueRest {
         QueueRest::default()
     }
@@ -164,13 +164,8 @@ impl Follower {
             }
             Err(HealError::Copy(error)) if error.code() == codes::DISK_FULL => {
                 shared.set_health(State::DiskFull, error.to_string());
-                if let Some(replica) =
-                    self.replica.as_mut().filter(|_| shared.membership.disk.is_low())
-                {
-                    // The failed commit has left its pages in the write-ahead log.
-                    let _ = replica.store.checkpoint_rest(true);
-                    self.trim();
-                }
+                shared.disk().measure();
+                self.trim();
                 return Err(error);
             }
             Err(HealError::Copy(error)) if error.kind() == Kind::Storage => {
@@ -183,6 +178,9 @@ impl Follower {
     }
 
     fn bring_into_step(&mut self) -> Result<(), HealError> {
+        if let Some(replica) = &mut self.replica {
+            replica.free_space().map_err(HealError::Copy)?;
+        }
         let damage = self.shared.known_damage();
         let to_repair = damage.filter(|_| self.shared.membership.state().cluster.is_repair_due);
         // `connect` may wait for news, of which an idle leader has none.

@@ -23,9 +23,10 @@ use crate::change::member::{EPOCHS_PER_TERM, Promotion, Roster, term_of};
 use crate::change::{Captured, Epoch, Position, Tag, Version};
 use crate::codes;
 use crate::engine::options::OnTimeout;
+use crate::engine::replica::Replica;
 use crate::engine::replica::files::random;
 use crate::engine::replica::refill::Refill;
-use crate::engine::replica::{Replica, retention_cutoff};
+use crate::engine::replica::space::retention_cutoff;
 use crate::engine::state::health::State;
 use crate::engine::state::tail::Tail;
 use crate::engine::state::{Shared, lock};
@@ -35,7 +36,7 @@ use crate::error::{Error, Kind, Result};
 use crate::protocol::acknowledge::confirmations::needed;
 use crate::protocol::acknowledge::{Level, roster};
 use crate::store::Store;
-use crate::store::sqlite::Sync;
+use crate::store::sqlite::{SqliteStore, Sync};
 
 /// The log is trimmed by at most so many steps between two groups.
 const TRIM_STEPS: usize = 16;
@@ -53,7 +54,6 @@ pub(in crate::engine) struct OwnDiskLeader {
     replica: Replica,
     sync: Sync,
     epoch_state: EpochState,
-    was_disk_low: bool,
     /// The version and the time of the last trim that left nothing to do.
     trimmed: Option<(Version, Instant)>,
 }
@@ -119,7 +119,6 @@ impl OwnDiskLeader {
             // An earlier leader may have shipped a group and crashed before its sync.
             epoch_state: EpochState::InDoubt,
             trimmed: None,
-            was_disk_low: false,
         };
         leader.begin_epoch(promotion)?;
         leader.replica.serve_clients()?;
@@ -134,7 +133,6 @@ impl OwnDiskLeader {
             sync: Sync::Full,
             epoch_state: EpochState::Open,
             trimmed: None,
-            was_disk_low: false,
         })
     }
 
@@ -248,13 +246,6 @@ impl OwnDiskLeader {
         Ok(position)
     }
 
-    /// Emptying the write-ahead log returns what a commit that found no space has left in it.
-    fn free_space(&mut self) -> Result<()> {
-        self.replica.ensure_in_place()?;
-        self.replica.store.checkpoint_rest(true)?;
-        self.trim()
-    }
-
     /// Drops old commits from the log, within the limits of retention and with regard to the slowest follower.
     fn trim(&mut self) -> Result<()> {
         let Replica { store, shared, .. } = &mut self.replica;
@@ -264,9 +255,9 @@ impl OwnDiskLeader {
             .filter(|follower| !follower.lost)
             .map(|follower| follower.position.version);
         let keep = needed.fold(shared.backed_up_to(store.position().version), Version::min);
+        let cutoff = retention_cutoff(shared, shared.disk().is_low());
         for _ in 0..TRIM_STEPS {
-            let trimmed =
-                store.trim(retention_cutoff(shared), shared.options.log_keep_size, keep)?;
+            let trimmed = store.trim(cutoff, shared.options.log_keep_size, keep)?;
             shared.log_trimmed_to(trimmed.oldest.unwrap_or(store.position().version.next()));
             if !trimmed.more {
                 self.trimmed = Some((store.position().version, Instant::now()));
@@ -305,19 +296,18 @@ impl Leader for OwnDiskLeader {
 
     fn renew(&mut self) -> Result<()> {
         self.ensure_leader()?;
-        let is_disk_low = self.shared().membership.disk.is_low();
-        let was_disk_low = std::mem::replace(&mut self.was_disk_low, is_disk_low);
-        if is_disk_low {
-            return self.free_space().map_err(|error| self.failed(error));
-        }
-        // A load balancer sends no write that could show the recovery.
-        if was_disk_low && self.shared().state() == State::DiskFull {
+        let is_disk_low = self.shared().disk().is_low();
+        // A load balancer sends no write that could show the recovery, so this makes one.
+        if !is_disk_low && self.shared().state() == State::DiskFull {
+            self.replica.sync().map_err(|error| self.failed(error))?;
             self.shared().set_health(State::Ok, "");
         }
         // Without new commits, only their age can make more of the log due.
         let head = self.replica.store.position().version;
         let pause = self.shared().options.log_keep_for / 100;
-        if self.trimmed.is_some_and(|(version, at)| version == head && at.elapsed() < pause) {
+        let is_trimmed =
+            self.trimmed.is_some_and(|(version, at)| version == head && at.elapsed() < pause);
+        if is_trimmed && !is_disk_low {
             return Ok(());
         }
         self.replica.ensure_in_place().map_err(|error| self.failed(error))?;
@@ -393,6 +383,7 @@ impl Leader for OwnDiskLeader {
 
     fn failed(&mut self, error: Error) -> Error {
         if error.code() == codes::DISK_FULL {
+            self.shared().disk().measure();
             self.shared()
                 .set_health(State::DiskFull, "no space is left for the database; reads continue");
         } else if matches!(error.kind(), Kind::Storage | Kind::Corrupt) {
@@ -403,6 +394,14 @@ impl Leader for OwnDiskLeader {
 
     fn adopt(&mut self) -> Result<Unacknowledged> {
         <dyn Leader>::adopt_stored_rows(self)
+    }
+
+    fn file_on_disk(&mut self) -> &SqliteStore {
+        &self.replica.store
+    }
+
+    fn free_space(&mut self) -> Result<()> {
+        self.replica.free_space().map_err(|error| self.failed(error))
     }
 
     fn flush_or_save(&mut self) -> Result<()> {

@@ -40,8 +40,9 @@ pub(super) fn call<T: DeserializeOwned>(
     request: &PeerRequest,
 ) -> Result<T> {
     let membership = &shared.membership;
+    let may_idle = matches!(request, PeerRequest::Fetch { .. }) && membership.is_managed();
     let timeout = match request {
-        PeerRequest::Fetch { .. } if membership.is_managed() => IDLE_FETCH + FETCH_TIMEOUT,
+        PeerRequest::Fetch { .. } if may_idle => IDLE_FETCH + FETCH_TIMEOUT,
         PeerRequest::Fetch { .. } => FETCH_TIMEOUT,
         _ => READ_TIMEOUT,
     };
@@ -56,6 +57,8 @@ pub(super) fn call<T: DeserializeOwned>(
             biased;
             () = membership.interrupt.notified() => Err(closing()),
             response = response => response,
+            // The follower must shrink its WAL now, not after a minute without news.
+            () = membership.disk.tightened(), if may_idle => Err(closing()),
         }
     })
 }

@@ -17,11 +17,12 @@ use std::cmp::Ordering::{Equal, Greater, Less};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::backing::Backing;
+use super::backing::{Backing, BackingFiles};
 use super::condition::{Condition, Event, OwnCopy};
 use crate::change::{Commit, Position, Version};
 use crate::codes;
 use crate::engine::options::WorkingCopy;
+use crate::engine::replica::space::{must_shrink_wal, shrink_wal};
 use crate::engine::replica::{Location, Replica};
 use crate::engine::state::Shared;
 use crate::engine::state::health::State;
@@ -205,6 +206,7 @@ impl BackedLeader {
         if !matches!(state, State::Ok | State::DiskFull | State::Stale | State::SourceDamaged) {
             return Ok(());
         }
+        self.shared.disk().make_room_for_metadata();
         self.flush()?;
         self.release_epoch()?;
         self.checkpoint_fully()
@@ -373,6 +375,7 @@ impl Leader for BackedLeader {
             return cause;
         }
         if error.code() == codes::DISK_FULL {
+            self.shared.disk().measure();
             let note = "no space is left for the database; reads continue";
             self.shared.set_health(State::DiskFull, note);
         } else if is_unavailable(&error) {
@@ -416,6 +419,28 @@ impl Leader for BackedLeader {
             }
         }
         Ok(())
+    }
+
+    fn file_on_disk(&mut self) -> &SqliteStore {
+        if self.backing.files().is_none() {
+            return &self.replica.store;
+        }
+        self.file().expect("the backing database is a file")
+    }
+
+    fn free_space(&mut self) -> Result<()> {
+        if !self.shared.disk().is_tight() || self.ensure_leader().is_err() {
+            return Ok(());
+        }
+        let shared = self.shared.clone();
+        let freed = match self.backing.files().map(BackingFiles::is_checkpointing) {
+            None => self.replica.free_space(),
+            Some(false) if must_shrink_wal(&shared, self.file_on_disk()) => {
+                shrink_wal(&shared, || self.checkpoint_fully())
+            }
+            Some(_) => Ok(()),
+        };
+        freed.map_err(|error| self.failed(error))
     }
 
     fn flush_or_save(&mut self) -> Result<()> {

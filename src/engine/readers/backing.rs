@@ -184,6 +184,12 @@ impl BackingFiles {
         Ok(files)
     }
 
+    /// Whether the background thread has taken the checkpointer. A checkpoint that ended meanwhile would clear the mark's
+    /// warning of torn pages too early.
+    pub fn is_checkpointing(&self) -> bool {
+        Arc::strong_count(&self.checkpointer) > 1
+    }
+
     fn identity_of(&self, path: &Path) -> Result<Option<FileId>> {
         identity(self.disk.as_ref(), path)
     }

@@ -25,7 +25,7 @@ use crate::background::{Background, StopSignal};
 use crate::change::{Epoch, Version};
 use crate::engine::database::Keep;
 use crate::engine::options::OnRestore;
-use crate::engine::replica::retention_cutoff;
+use crate::engine::replica::space::retention_cutoff;
 use crate::engine::state::health::State;
 use crate::engine::state::task::no_thread;
 use crate::engine::state::{Shared, lock};
@@ -270,7 +270,9 @@ impl BackedLeader {
             let is_known = self.has_in_history(reader.position)?;
             keep = keep.min(if is_known { reader.position.version } else { Version(0) });
         }
-        let (cutoff, size) = (retention_cutoff(&shared), shared.options.log_keep_size);
+        // A server's log takes no room on this node's disk.
+        let is_disk_low = self.backing.files().is_some() && shared.disk().is_low();
+        let (cutoff, size) = (retention_cutoff(&shared, is_disk_low), shared.options.log_keep_size);
         let Trimmed { oldest, mut more } = self.durable().trim(cutoff, size, keep)?;
         let flushed = self.durable().position().version;
         let oldest = oldest.unwrap_or(flushed.next());

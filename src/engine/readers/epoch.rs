@@ -59,17 +59,19 @@ pub(super) fn take_epoch_after_restore(
     Ok(())
 }
 
-/// Connects as a writer. The server ends a transaction that lasts longer than a takeover would wait.
+/// Connects as a writer. If the writer falls silent, the server ends its transaction before the lease expires.
 pub(super) fn open_backing_server(
     shared: &Shared,
     place: &dyn ServerPlace,
 ) -> Result<Box<dyn ServerStore>> {
+    shared.prepare_backing_disk();
     place.open(shared.options.lease / 2)
 }
 
 /// Opens the backing file for writing. If another process keeps SQLite's lock, the error names it.
 pub(super) fn open_backing_file(shared: &Shared, path: &Path) -> Result<SqliteStore> {
     let options = &shared.options;
+    shared.prepare_backing_disk();
     let file = open_synced(options, path).map_err(|error| match error.code() {
         codes::SQLITE_BUSY => {
             let holder = holder_of(options);

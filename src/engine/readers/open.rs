@@ -19,6 +19,7 @@ use crate::codes;
 use crate::engine::database::WriterRole;
 use crate::engine::options::{BackingPlace, OnRestore};
 use crate::engine::replica::files::current_copy;
+use crate::engine::replica::space::shrink_wal;
 use crate::engine::replica::{Replica, explain_corrupt_copy};
 use crate::engine::state::Shared;
 use crate::engine::state::health::State;
@@ -127,7 +128,7 @@ fn await_decision(mut leader: BackedLeader, why: &str) -> Result<WriterRole> {
 pub(super) fn start(mut leader: BackedLeader) -> Result<WriterRole> {
     let shared = leader.shared.clone();
     if shared.state() != State::Restored {
-        leader.checkpoint_fully()?;
+        shrink_wal(&shared, || leader.checkpoint_fully())?;
     }
     let backing = (!leader.backing.is_itself()).then_some(recount_in_background as BackingRecount);
     let mut writer = WriterRole::start(Box::new(leader))?;

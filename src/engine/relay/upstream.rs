@@ -114,7 +114,8 @@ impl QueueUpstream {
             }
         })?;
         let unread = polled.is_ok().then(|| consumer.reader.unread());
-        if polled.is_ok() && consumer.is_forwarder_silent() {
+        // An error drops the delivery. Its commits may have been read long ago, and SQS would not give them again.
+        if polled.is_ok() && !consumer.delivery.has_commits() && consumer.is_forwarder_silent() {
             polled = Err(silent());
         }
         // Clients' writes, and their tokens, go to this address.
@@ -174,13 +175,19 @@ impl Upstream for QueueUpstream {
     }
 
     fn queue_end(&mut self) -> Result<Option<u64>> {
-        run_blocking(self.consumer.reader.check_place()).map(Some)
+        run_blocking(self.consumer.reader.fix_end()).map(Some)
     }
 
     fn queue_rest(&self, end: u64) -> QueueRest {
         let consumer = &self.consumer;
         let records = if consumer.has_delivered(end) { 0 } else { consumer.reader.unread().max(1) };
-        QueueRest { records, announced: consumer.source_version }
+        QueueRest {
+            records,
+            announced: consumer.source_version,
+            records_read: consumer.reader.records_read,
+            is_answering: self.fallback.is_none() && lock(&self.shared.queue).unread.is_some(),
+            longest_delay: consumer.reader.longest_delay(),
+        }
     }
 
     fn pace(&self) -> Option<Duration> {

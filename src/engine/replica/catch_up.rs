@@ -19,7 +19,7 @@ use super::files::{
 };
 use super::log_view::LogView;
 use super::{Location, Replica, held_store};
-use crate::change::Version;
+use crate::change::{Commit, Lineage, Position, Version};
 use crate::codes;
 use crate::engine::options::Role;
 use crate::engine::state::{Shared, lock};
@@ -115,8 +115,10 @@ impl Replica {
                 "the source began with rows that no commit has".into(),
             ));
         }
-        self.shared.membership.disk.make_room_for_commit().map_err(HealError::Copy)?;
-        let applied = self.store.apply(&lineage, &commits, &mut |c, i| source.part(c.version(), i));
+        let mut applied = self.apply_with_room(&lineage, &commits, source);
+        if commits.len() > 1 && applied.as_ref().is_err_and(|it| it.code() == codes::DISK_FULL) {
+            applied = self.apply_one_by_one(&lineage, &commits, source);
+        }
         match applied {
             Ok(after) => assert_eq!(after.version.0, before.0 + commits.len() as u64, "a gap"),
             Err(error) if matches!(error.kind(), Kind::Diverged | Kind::Corrupt) => {
@@ -149,6 +151,35 @@ impl Replica {
             self.vacuum_as_copy().map_err(HealError::Copy)?;
         }
         Ok(if self.store.position() == position { CatchUp::InStep } else { CatchUp::Behind })
+    }
+
+    fn apply_with_room(
+        &mut self,
+        lineage: &Lineage,
+        commits: &[Commit],
+        source: &mut dyn Source,
+    ) -> Result<Position> {
+        if self.location != Location::Memory {
+            self.free_space()?;
+            self.shared.disk().make_room_for_commit()?;
+        }
+        self.store.apply(lineage, commits, &mut |c, i| source.part(c.version(), i))
+    }
+
+    /// A batch needs room in the WAL and in the file at once. Single commits let the WAL shrink in between.
+    fn apply_one_by_one(
+        &mut self,
+        lineage: &Lineage,
+        commits: &[Commit],
+        source: &mut dyn Source,
+    ) -> Result<Position> {
+        for commit in commits.chunks(1) {
+            self.shared.disk().measure();
+            self.apply_with_room(lineage, commit, source)?;
+            self.ensure_in_place()?;
+            self.publish();
+        }
+        Ok(self.store.position())
     }
 
     /// A copy that cannot vacuum is still a right one, so only a failing disk stops it.

@@ -6,6 +6,7 @@
 //! | `held_store` | keeps undone commits that the copy itself cannot keep |
 //! | `copy_file` | keeps the copy under a fixed name, for other programs to read |
 //! | `refill` | builds a leader's copy anew, from a mirror's source |
+//! | `space` | what a copy does on a full disk |
 //! | `files` | names in the data directory |
 //!
 //! A replica checkpoints by itself, unless the replica is [external](Location::External).
@@ -16,12 +17,12 @@ pub(super) mod files;
 pub(super) mod held_store;
 mod log_view;
 pub(super) mod refill;
+pub(super) mod space;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
-use crate::change::{Timestamp, Version};
+use crate::change::Version;
 use crate::codes;
 use crate::engine::options::{FormatUpgrade, Role, WorkingCopy};
 use crate::engine::sql::stream::Settings;
@@ -37,9 +38,6 @@ use files::{FIXED, beside, copy_failed, copy_path, current_copy, current_number}
 
 /// The log of a copy in memory keeps no more than this; its source has the rest.
 const MEMORY_LOG: u64 = 64 << 20;
-
-/// Deleted rows stay in the log, so on a full disk it keeps only what a failover is likely to need.
-const KEEP_ON_FULL_DISK: Duration = Duration::from_secs(10);
 
 /// Where a replica's file lies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -144,6 +142,7 @@ impl Replica {
 
     /// Opens the copy that is being served, whose last owner has closed it.
     pub fn resume(shared: &Arc<Shared>) -> Result<Replica> {
+        shared.disk().make_room_for_metadata();
         let mut replica =
             Replica::open(shared, Some(current_number(&shared.options)?), Encoding::Utf8)?;
         replica.files = replica.files_at_path()?;
@@ -289,9 +288,22 @@ impl Replica {
         Ok(())
     }
 
+    fn is_disk_low(&self) -> bool {
+        self.location != Location::Memory && self.shared.disk().is_low()
+    }
+
+    /// On a nearly full disk, gives back what the WAL of a copy in the data directory takes. Call it between groups.
+    pub fn free_space(&mut self) -> Result<()> {
+        if !self.is_in_data_dir() || !space::must_shrink_wal(&self.shared, &self.store) {
+            return Ok(());
+        }
+        self.ensure_in_place()?;
+        space::shrink_wal(&self.shared, || self.store.checkpoint_rest(true).map(drop))
+    }
+
     /// Does a round of work on the query planner's statistics, and returns whether it has stored any. Call it between groups.
     pub fn refresh_statistics(&mut self) -> Result<bool> {
-        if self.shared.membership.disk.is_low() {
+        if self.is_disk_low() {
             return Ok(false);
         }
         self.store.refresh_statistics(|| self.shared.background_pace())
@@ -315,15 +327,7 @@ impl Replica {
         let most = if self.location == Location::Memory { MEMORY_LOG } else { u64::MAX };
         let size = self.shared.options.log_keep_size.min(most);
         let keep_after = self.shared.before_deferred_commits(self.store.position().version);
-        Ok(self.store.trim(retention_cutoff(&self.shared), size, keep_after)?.more)
+        let cutoff = space::retention_cutoff(&self.shared, self.is_disk_low());
+        Ok(self.store.trim(cutoff, size, keep_after)?.more)
     }
-}
-
-/// A log may drop the commits made before this moment.
-pub(crate) fn retention_cutoff(shared: &Shared) -> Timestamp {
-    let mut keep_for = shared.options.log_keep_for;
-    if shared.membership.disk.is_low() {
-        keep_for = keep_for.min(KEEP_ON_FULL_DISK);
-    }
-    Timestamp(shared.now().0.saturating_sub(keep_for.as_micros() as u64))
 }

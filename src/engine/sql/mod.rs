@@ -5,6 +5,7 @@
 //! | `program` | statements with conditions, and their outcomes |
 //! | `rebuilds` | the renames and table rebuilds in a program |
 //! | `journal`, `snapshot` | what an open transaction has run, and the state that it has seen |
+//! | `lost` | when a transaction that Syncline has rolled back is over for its client |
 //! | `stream` | a client's settings and counters, apart from any connection |
 //! | `stream_state` | the same, serialized for forwarding |
 //! | `pragmas` | the PRAGMAs that the engine answers itself |
@@ -13,6 +14,7 @@
 
 pub(super) mod fence;
 pub(super) mod journal;
+pub(super) mod lost;
 pub(super) mod pragmas;
 pub(super) mod program;
 pub(super) mod read_options;

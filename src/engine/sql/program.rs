@@ -167,20 +167,25 @@ impl Outcome {
 impl Step {
     /// Whether the step runs after steps with these outcomes.
     pub(crate) fn runs(&self, outcomes: &[StepOutcome], autocommit: bool) -> bool {
-        self.condition.as_ref().is_none_or(|condition| holds(condition, outcomes, autocommit))
+        let is_ok = |step: usize| outcomes.get(step).map(|it| matches!(it, StepOutcome::Done(_)));
+        self.condition.as_ref().is_none_or(|condition| holds(condition, &is_ok, autocommit))
+    }
+
+    /// Whether the step runs after steps that have all succeeded or all failed.
+    pub(super) fn runs_if_all(&self, have_succeeded: bool, autocommit: bool) -> bool {
+        let is_ok = |_: usize| Some(have_succeeded);
+        self.condition.as_ref().is_none_or(|condition| holds(condition, &is_ok, autocommit))
     }
 }
 
-/// Whether a condition holds after the steps so far.
-fn holds(condition: &Condition, outcomes: &[StepOutcome], autocommit: bool) -> bool {
+/// Whether a condition holds. `is_ok` says whether a step has succeeded, if it has had its turn.
+fn holds(condition: &Condition, is_ok: &impl Fn(usize) -> Option<bool>, autocommit: bool) -> bool {
     match condition {
-        Condition::Ok(step) => matches!(outcomes.get(*step), Some(StepOutcome::Done(_))),
-        Condition::Error(step) => {
-            matches!(outcomes.get(*step), Some(StepOutcome::Failed(_) | StepOutcome::Skipped))
-        }
-        Condition::Not(not) => !holds(not, outcomes, autocommit),
-        Condition::And(all) => all.iter().all(|c| holds(c, outcomes, autocommit)),
-        Condition::Or(any) => any.iter().any(|c| holds(c, outcomes, autocommit)),
+        Condition::Ok(step) => is_ok(*step) == Some(true),
+        Condition::Error(step) => is_ok(*step) == Some(false),
+        Condition::Not(not) => !holds(not, is_ok, autocommit),
+        Condition::And(all) => all.iter().all(|c| holds(c, is_ok, autocommit)),
+        Condition::Or(any) => any.iter().any(|c| holds(c, is_ok, autocommit)),
         Condition::IsAutocommit => autocommit,
     }
 }

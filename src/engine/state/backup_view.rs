@@ -196,6 +196,8 @@ pub(crate) struct TrackedBackup {
     pub every: Duration,
     /// Something that the operator should know, but that is not a failure.
     pub advice: Option<String>,
+    /// Which commits of a replaced `run` this database lacks, and the next step.
+    pub displaced: Option<(String, String)>,
     pub heard: Instant,
     /// When the configured backup last listed its location. None until the maintenance after that has ended.
     pub checked_at: Option<Instant>,
@@ -217,6 +219,7 @@ impl TrackedBackup {
             report: BackupReport { place: place.into(), ..BackupReport::default() },
             every,
             advice: None,
+            displaced: None,
             heard: Instant::now(),
             checked_at: None,
             sends_heartbeats: false,

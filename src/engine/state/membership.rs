@@ -4,6 +4,7 @@
 //! empty file `NAME.anchor`, by inode and birth time: a copied or restored directory has another one.
 
 use std::io;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
@@ -160,6 +161,7 @@ pub(crate) struct Membership {
     relies_on_followers: AtomicBool,
     /// This process began to lead with an empty copy, and every write since has had to wait for followers.
     pub wrote_nothing_alone: AtomicBool,
+    /// The disk of the data directory. Commits go to [`Shared::disk`](super::Shared::disk).
     pub disk: DiskWatch,
     stall_after: Duration,
     /// See [`wake_waiting_clients`](Self::wake_waiting_clients).
@@ -196,6 +198,15 @@ pub(crate) fn stored_member(options: &DatabaseOptions) -> Option<MemberFile> {
     (file.anchor.is_some() && file.anchor == anchor(options).ok()?).then_some(file)
 }
 
+pub(super) fn watch_directory(options: &DatabaseOptions, directory: &Path) -> DiskWatch {
+    if options.disk.vfs() != NativeDisk.vfs() {
+        return DiskWatch::default();
+    }
+    // A file name without a folder has an empty parent.
+    let directory = if directory.as_os_str().is_empty() { Path::new(".") } else { directory };
+    DiskWatch::of(directory, options.wal_room())
+}
+
 impl Membership {
     /// `new_id` is for a directory that has no id, or that is not the one in which its id was drawn.
     pub fn load(
@@ -213,10 +224,10 @@ impl Membership {
         }
         let own_disk = file.own_disk || options.replication.own_disk;
         let stall_after = channels.as_ref().map_or(LEASE_BY_HAND, |it| it.lease) * STALL_LEASES;
-        let disk = match own_disk && options.disk.vfs() == NativeDisk.vfs() {
-            true => DiskWatch::of(&options.data_dir, stall_after, options.wal_room()),
-            false => DiskWatch::default(),
-        };
+        let disk = watch_directory(options, &options.data_dir);
+        if own_disk {
+            disk.watch_for_stalls(stall_after);
+        }
         Ok(Membership {
             own_disk: AtomicBool::new(own_disk),
             relies_on_followers: AtomicBool::default(),

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `health`, `damage` | the states of a database; what is known to be wrong with its copy |
 //! | `write_failures` | since when no write has worked |
+//! | `disks` | which disk the commits go to |
 //! | `serving` | which file serves reads |
 //! | `membership`, `leadership` | this node among nodes with disks of their own; its epoch while it leads |
 //! | `refusals` | the nodes that refuse this leader's history |
@@ -27,6 +28,7 @@ pub(super) mod coordination;
 mod copy_support;
 pub(super) mod corruption;
 pub(super) mod damage;
+mod disks;
 pub(super) mod freshness;
 pub(super) mod health;
 pub(super) mod leadership;
@@ -45,7 +47,7 @@ pub(super) mod write_failures;
 pub(super) mod write_rules;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
@@ -58,6 +60,7 @@ use crate::engine::sql::pragmas::BusyLimits;
 use crate::error::Error;
 use crate::pacing::Pace;
 use crate::store::Standing;
+use crate::store::disk_watch::DiskWatch;
 use crate::transport::readers::{Report, report_signature};
 use addresses::AddressBook;
 use backup_view::BackupView;
@@ -102,6 +105,8 @@ pub(crate) struct Shared {
     pub undone: Mutex<Option<Position>>,
     pub source: SourceView,
     pub membership: Membership,
+    /// See [`disk`](Self::disk).
+    backing_disk: OnceLock<DiskWatch>,
     pub readers: Mutex<Registry>,
     pub queue: Mutex<QueueView>,
     pub backup: Mutex<BackupView>,
@@ -198,6 +203,7 @@ impl Shared {
             undone: Mutex::default(),
             source: SourceView::default(),
             membership,
+            backing_disk: OnceLock::new(),
             readers: Mutex::default(),
             queue: Mutex::default(),
             saving_hints: Mutex::default(),

@@ -179,7 +179,7 @@ impl Scheduler {
     pub fn is_small(&self, job: &WriteJob) -> bool {
         job.program.steps.iter().all(|step| step.statement.bytes() <= MAX_BYTES)
             && self.is_repeatable(job)
-            && !self.leader.shared().membership.disk.is_low()
+            && !self.leader.shared().disk().is_tight()
     }
 }
 

@@ -16,17 +16,14 @@ use super::leader::Leader;
 use super::prepared::{awaits_decision, is_prepared};
 use super::unacknowledged::Unacknowledged;
 use crate::change::{Position, Timestamp};
-use crate::codes;
 use crate::engine::replica::Replica;
+use crate::engine::replica::space::ensure_room_to_grow;
 use crate::engine::state::Shared;
 use crate::engine::state::commit_kind::CommitKind;
 use crate::engine::state::task::closing;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::protocol::acknowledge::Level;
 use crate::store::sqlite::SqliteStore;
-
-/// On a full disk, a file with so many free pages takes writes.
-const SPARE_PAGES: i64 = 64;
 
 /// Fails if the preset, or the present state of the database, forbids such a commit.
 #[deny(clippy::wildcard_enum_match_arm)]
@@ -38,7 +35,7 @@ pub(crate) fn admit(replica: &Replica, kind: CommitKind) -> Result<()> {
         }
         replica.store.ensure_columns_are_generated()?;
     }
-    let disk = &replica.shared.membership.disk;
+    let disk = replica.shared.disk();
     match kind {
         CommitKind::Replay | CommitKind::Restore | CommitKind::Adopt | CommitKind::FormatSwitch => {
             ensure_not_prepared(replica)?;
@@ -57,6 +54,7 @@ pub(crate) fn admit(replica: &Replica, kind: CommitKind) -> Result<()> {
         }
         // The changes are already committed elsewhere, under presets that prepare nothing.
         CommitKind::MirrorRound => disk.make_room_for_commit(),
+        // Most rounds write nothing, so only one that has found no space borrows the reserve, for the next.
         CommitKind::Merge => Ok(()),
     }
 }
@@ -87,16 +85,7 @@ fn ensure_not_prepared(replica: &Replica) -> Result<()> {
 
 /// On a full disk, the reserve is for statements that free pages. Other writes need free pages in the file.
 pub(in crate::engine) fn ensure_space(replica: &Replica) -> Result<()> {
-    let disk = &replica.shared.membership.disk;
-    if !disk.is_low() {
-        return Ok(());
-    }
-    let free_pages = replica.store.db().query_i64("PRAGMA freelist_count", &[])?.unwrap_or(0);
-    if free_pages >= SPARE_PAGES {
-        return disk.make_room_for_commit();
-    }
-    Err(Error::unavailable(codes::DISK_FULL, "the disk is full, except for its reserve")
-        .hint("enlarge the disk or free space on it; DELETE and DROP still work, in small batches"))
+    ensure_room_to_grow(&replica.shared, &replica.store, 0)
 }
 
 /// Whether the work reads an upload, an old log or suspect rows. Damage that it finds there must not stop the database.

@@ -78,7 +78,7 @@ impl FormatSwitch {
             }
             return;
         }
-        if shared.state() != State::Ok || shared.membership.disk.is_low() {
+        if shared.state() != State::Ok || shared.disk().is_low() {
             return;
         }
         match switch(leader) {

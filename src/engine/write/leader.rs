@@ -70,6 +70,12 @@ pub(crate) trait Leader: Any + Send {
         self.replica().vacuum()
     }
 
+    /// The store whose file takes room on [the disk](Shared::disk).
+    fn file_on_disk(&mut self) -> &SqliteStore;
+
+    /// Shrinks that file's WAL, if the disk is nearly full. Called between groups.
+    fn free_space(&mut self) -> Result<()>;
+
     /// Flushes, or else saves the unflushed commits where the next start finds them.
     fn flush_or_save(&mut self) -> Result<()>;
 
@@ -85,7 +91,7 @@ impl dyn Leader {
 
     /// [`Leader::begin`], whose failures the verdict must know.
     pub fn begin_group(&mut self, level: Level) -> Result<()> {
-        let begun = self.begin(level);
+        let begun = self.free_space().and_then(|()| self.begin(level));
         begun.inspect_err(|error| self.note_failed_write(error, Duration::ZERO))
     }
 
@@ -103,7 +109,7 @@ impl dyn Leader {
 
     /// Renews the lease, and finds out whether writes that have failed work again. Call it between groups.
     pub fn renew_and_check(&mut self) -> Result<()> {
-        let renewed = self.renew();
+        let renewed = self.free_space().and_then(|()| self.renew());
         renewed.inspect_err(|error| self.note_failure(error, Duration::ZERO))?;
         if lock(&self.shared().write_failures).is_empty() {
             return Ok(());
@@ -133,10 +139,15 @@ impl dyn Leader {
 
 /// The error of a write that a failing storage may or may not have kept.
 pub(crate) fn outcome_unknown(cause: &Error) -> Error {
+    let first = if cause.code() == codes::DISK_FULL {
+        "free space on the disk"
+    } else {
+        "restart the node"
+    };
     Error::new(
         Kind::Unknown,
         codes::OUTCOME_UNKNOWN,
         format!("the storage failed while this write was being made durable: {}", cause.message()),
     )
-    .hint("restart the node, then ask with the receipt or repeat with the same Idempotency-Key")
+    .hint(format!("{first}, then ask with the receipt or repeat with the same Idempotency-Key"))
 }

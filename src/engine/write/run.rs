@@ -9,7 +9,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::commit::{admit, ensure_space};
+use super::commit::admit;
 use super::format::new_functions_obstacle;
 use super::idempotency::{IdempotentRequest, StoredAnswers};
 use super::job::SystemWrite;
@@ -19,6 +19,7 @@ use super::unacknowledged::Waiver;
 use crate::change::{Position, Timestamp, quoted};
 use crate::codes;
 use crate::engine::replica::Replica;
+use crate::engine::replica::space::ensure_room_to_grow;
 use crate::engine::sql::pragmas::write_in_query_only;
 use crate::engine::sql::program::{
     ClassifiedProgram, Step, StepOutcome, misplaced, no_savepoint, transaction_aborted,
@@ -37,6 +38,9 @@ use crate::store::sqlite::{
     Budget, Draws, Footprint, Point, ResultQuota, SqliteStore, Statement, StatementFailure,
     StatementResult, broken_key, check_name,
 };
+
+/// The first words of the statements that free pages.
+const FREEING_STATEMENTS: &[&str] = &["DELETE", "DROP"];
 
 /// Why a program could not go on in its group.
 pub(crate) enum GroupAbort {
@@ -464,20 +468,30 @@ impl<'a> Runner<'a> {
 
     /// On a full disk, the reserve is for statements that free pages. Others run only if the file has free pages for them.
     fn check_space(&mut self, statement: &Statement, kind: &StatementKind) -> Result<()> {
-        let Replica { shared, store, .. } = self.leader.replica();
-        let disk = &shared.membership.disk;
-        if !disk.is_low()
+        if !self.leader.shared().disk().is_tight()
             || !matches!(kind, StatementKind::Schema | StatementKind::Other | StatementKind::Query)
+            || self.leader.store().client.prepared(&statement.sql)?.readonly
         {
             return Ok(());
         }
-        if store.client.prepared(&statement.sql)?.readonly {
-            return Ok(());
+        if begins_with(&statement.sql, FREEING_STATEMENTS) {
+            return self.leader.shared().disk().make_room_for_commit();
         }
-        if begins_with(&statement.sql, &["DELETE", "DROP"]) {
-            return disk.make_room_for_commit();
-        }
-        ensure_space(self.leader.replica())
+        self.ensure_room_to_grow()
+    }
+
+    fn must_fit_free_pages(&mut self, statement: &Statement) -> bool {
+        self.kind == CommitKind::Client
+            && self.leader.shared().disk().is_low()
+            && !begins_with(&statement.sql, FREEING_STATEMENTS)
+            && self.leader.store().client.prepared(&statement.sql).is_ok_and(|it| !it.readonly)
+    }
+
+    fn ensure_room_to_grow(&mut self) -> Result<()> {
+        // The rows go to the log, and from a copy in memory to the file's tables too.
+        let needed = 2 * self.leader.store().unlogged_bytes();
+        let shared = self.leader.shared().clone();
+        ensure_room_to_grow(&shared, self.leader.file_on_disk(), needed)
     }
 
     /// Runs a statement in the open unit, within its limits.
@@ -490,6 +504,7 @@ impl<'a> Runner<'a> {
             self.leader.store().new_functions_obstacle =
                 new_functions_obstacle(self.leader.shared());
         }
+        let must_fit = self.must_fit_free_pages(statement);
         let limits = &self.leader.shared().options.limits;
         let is_in_migration = self.transaction.as_ref().is_some_and(|open| open.is_migration);
         let time = match kind {
@@ -536,6 +551,10 @@ impl<'a> Runner<'a> {
             store
                 .ensure_write_was_not_skipped(&statement.sql)
                 .map_err(StatementFailure::Statement)?;
+        }
+        // Only now is it known whether the free pages were enough.
+        if ran.is_ok() && must_fit {
+            self.ensure_room_to_grow().map_err(StatementFailure::Unit)?;
         }
         ran
     }

@@ -15,6 +15,18 @@ pub(super) const OWN_PROCESS: &str = "SELECT concat(pg_backend_pid(), ' ', extra
 /// Once one session has found the server silent, the other sessions of that time do not wait as long again.
 const PATIENCE_AFTER_SILENCE: Duration = Duration::from_secs(2);
 
+/// What a session's server process is doing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Activity {
+    Working,
+    /// Our bytes or its own are in transit, or do not arrive at all.
+    WaitsForClient,
+    /// A COMMIT waits for a synchronous standby.
+    WaitsForStandby,
+    /// The process is gone, or the server does not answer.
+    Silent,
+}
+
 pub(super) struct ActivityProbe {
     place: PostgresPlace,
     /// The result of [`OWN_PROCESS`].
@@ -27,6 +39,10 @@ impl ActivityProbe {
     pub fn new(place: &PostgresPlace, process: Option<String>) -> ActivityProbe {
         let earlier_silences = place.silences.load(Ordering::Relaxed);
         ActivityProbe { place: place.clone(), process, earlier_silences }
+    }
+
+    pub fn knows_process(&self) -> bool {
+        self.process.is_some()
     }
 
     fn follows_silence(&self) -> bool {
@@ -43,31 +59,44 @@ impl ActivityProbe {
         }
     }
 
-    /// A server that answers but cannot tell, for example because it has no connection to spare, counts as working.
     pub fn is_working(&self) -> bool {
+        matches!(self.activity(), Activity::Working | Activity::WaitsForStandby)
+    }
+
+    /// A server that answers but cannot tell, for example because it has no connection to spare, counts as working.
+    pub fn activity(&self) -> Activity {
+        let working_if = |is_true| if is_true { Activity::Working } else { Activity::Silent };
         let place = &self.place.current();
-        let Ok(tls) = place.connector() else { return true };
+        let Ok(tls) = place.connector() else { return Activity::Working };
         let connected = match connect(place, &tls) {
             Ok(connected) => connected,
-            Err(ConnectError::Driver(error)) => return error.as_db_error().is_some(),
-            Err(ConnectError::TimedOut | ConnectError::NoAddress(_)) => return false,
+            Err(ConnectError::Driver(error)) => return working_if(error.as_db_error().is_some()),
+            Err(ConnectError::TimedOut | ConnectError::NoAddress(_)) => return Activity::Silent,
         };
         let driver = net::spawn(connected.connection);
         let answer = net::wait(place.connect_limit(), connected.client.simple_query(&self.query()));
         match answer {
             Some(Ok(messages)) => {
-                messages.iter().any(|it| matches!(it, SimpleQueryMessage::Row(_)))
+                let activity = messages.iter().find_map(|message| match message {
+                    SimpleQueryMessage::Row(row) => row.get(0),
+                    _ => None,
+                });
+                match activity {
+                    Some("client") => Activity::WaitsForClient,
+                    Some("standby") => Activity::WaitsForStandby,
+                    other => working_if(other.is_some()),
+                }
             }
-            Some(Err(error)) => error.as_db_error().is_some(),
+            Some(Err(error)) => working_if(error.as_db_error().is_some()),
             // A pooler whose connections are all busy lets the query wait.
             None => {
                 driver.abort();
-                self.process.is_none()
+                working_if(self.process.is_none())
             }
         }
     }
 
-    /// A process that waits for its client is not working: its bytes or ours do not arrive.
+    /// Selects the most active of the processes that may be ours. Only the role that logged in can see their waits.
     fn query(&self) -> String {
         let is_ours = match &self.process {
             Some(process) => {
@@ -76,7 +105,10 @@ impl ActivityProbe {
             None => "pid <> pg_backend_pid() AND usename = session_user AND backend_type = 'client backend'".into(),
         };
         format!(
-            "SELECT FROM pg_stat_activity WHERE {is_ours} AND wait_event_type IS DISTINCT FROM 'Client'"
+            "SET LOCAL TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL ROLE NONE; \
+             SELECT CASE WHEN wait_event_type = 'Client' THEN 'client' \
+             WHEN wait_event = 'SyncRep' THEN 'standby' ELSE 'working' END \
+             FROM pg_stat_activity WHERE {is_ours} ORDER BY 1 DESC LIMIT 1"
         )
     }
 }

@@ -183,8 +183,7 @@ impl PostgresPlace {
         }
     }
 
-    /// Nothing waits longer than `limit`, neither here nor in the server's sessions: a takeover may count on
-    /// it.
+    /// Sets how long we wait for a silent server, and how long the server waits for a silent writer.
     pub fn within(mut self, limit: Duration) -> PostgresPlace {
         let limit = limit.max(Duration::from_millis(100));
         self.limit = limit;
@@ -309,9 +308,10 @@ fn encryption(mode: Option<&str>, here: bool) -> Result<(SslMode, Verification)>
     })
 }
 
-/// Detects a dead peer within the limit.
+/// Detects a dead peer of an idle connection. `tcp_user_timeout` would also end a connection whose server is too busy
+/// with one statement to read the next.
 fn keep_alive(config: &mut Config, limit: Duration) {
-    config.tcp_user_timeout(limit).keepalives(true);
+    config.keepalives(true);
     let second = Duration::from_secs(1);
     config.keepalives_idle(limit.max(second)).keepalives_interval((limit / 4).max(second));
     config.keepalives_retries(3);

@@ -5,10 +5,6 @@
 //!
 //! Left out: certainty. The pool's other clients could, by chance, hide both signs in every round.
 
-use std::time::Duration;
-
-use tokio_postgres::SimpleQueryMessage;
-
 use super::place::PostgresPlace;
 use super::session::PostgresSession;
 use crate::error::Result;
@@ -17,38 +13,30 @@ const ROUNDS: usize = 5;
 /// A pooler logs in to the server by itself, so the server never sees our startup message.
 const NAME_AT_LOGIN: &str =
     "SELECT setting FROM pg_settings WHERE name = 'application_name' AND source = 'client'";
-const PROCESS: &str =
+pub(super) const PROCESS: &str =
     "SELECT concat(pg_backend_pid(), ' ', extract(epoch FROM pg_postmaster_start_time()))";
 
 /// Whether other clients use the server's session between our transactions. No transaction may be open.
 pub(crate) fn is_session_shared(place: &PostgresPlace, session: &PostgresSession) -> Result<bool> {
-    let name = value(session, place.limit(), NAME_AT_LOGIN)?;
+    let name = session.value(place.limit(), NAME_AT_LOGIN)?;
     if name.as_deref() == place.config().get_application_name() {
         return Ok(false);
     }
     // A pool of sessions may have none to spare, so the second client's failure proves nothing.
     let second = PostgresSession::open(place, session.errors, None).ok();
-    let ours = value(session, place.limit(), PROCESS)?;
+    let ours = session.value(place.limit(), PROCESS)?;
     for _ in 0..ROUNDS {
         let theirs =
-            second.as_ref().and_then(|second| value(second, place.limit() / 4, PROCESS).ok());
+            second.as_ref().and_then(|second| second.value(place.limit() / 4, PROCESS).ok());
         if theirs.as_ref() == Some(&ours) {
             return Ok(true);
         }
         // Twice, because two clients that take turns on two connections would each keep theirs.
         for _ in 0..2 {
-            if value(session, place.limit(), PROCESS)? != ours {
+            if session.value(place.limit(), PROCESS)? != ours {
                 return Ok(true);
             }
         }
     }
     Ok(false)
-}
-
-fn value(session: &PostgresSession, limit: Duration, sql: &str) -> Result<Option<String>> {
-    let messages = session.wait(limit, session.client.simple_query(sql))?;
-    Ok(messages.iter().find_map(|message| match message {
-        SimpleQueryMessage::Row(row) => row.get(0).map(str::to_owned),
-        _ => None,
-    }))
 }

@@ -13,11 +13,13 @@ use futures_util::Stream;
 use tokio::task::JoinHandle;
 use tokio_postgres::{AsyncMessage, Client, SimpleQueryMessage};
 
-use super::activity::{ActivityProbe, OWN_PROCESS};
+use super::activity::{Activity, ActivityProbe, OWN_PROCESS};
 use super::address::ServerAddress;
 use super::connect::{ConnectError, Connected, connect};
 use super::place::PostgresPlace;
+use super::pooler;
 use super::reason::{DriverResult, is_statement_error};
+use super::settings::SessionSettings;
 use crate::error::{Error, Result};
 use crate::net::{self, silence::wait_unless_silent};
 
@@ -105,14 +107,53 @@ impl PostgresSession {
         let name = place.config().get_application_name().unwrap_or_default();
         let sql =
             format!("{OWN_PROCESS} convert_from(decode('{}', 'hex'), 'UTF8')", hex::encode(name));
-        let messages =
-            self.wait(place.connect_limit().max(place.limit()), self.client.simple_query(&sql))?;
-        let process = messages.iter().find_map(|message| match message {
-            SimpleQueryMessage::Row(row) => row.get(0).map(str::to_owned),
-            _ => None,
-        });
+        let process = self.value(place.connect_limit().max(place.limit()), &sql)?;
         self.probe = Some(ActivityProbe::new(place, process));
         Ok(())
+    }
+
+    /// Whether [`Self::leave_if_silent`] has found that the server itself has logged us in, and no pooler.
+    pub fn is_direct(&self) -> bool {
+        self.probe.as_ref().is_some_and(ActivityProbe::knows_process)
+    }
+
+    /// Asks for the server's version. The one that a pooler reports at login can be from before an upgrade.
+    pub fn settings(&self, limit: Duration) -> Result<SessionSettings> {
+        let number = self.value(limit, "SHOW server_version_num")?;
+        let number: u32 = number.and_then(|text| text.parse().ok()).unwrap_or(0);
+        Ok(SessionSettings { version: number / 10_000 })
+    }
+
+    /// The first value of a query outside any transaction. It needs no settings, and leaves none.
+    pub(super) fn value(&self, limit: Duration, query: &str) -> Result<Option<String>> {
+        // If SERIALIZABLE is the default, a standby refuses every query, and a deferrable one waits for writers.
+        let sql = format!("SET LOCAL TRANSACTION ISOLATION LEVEL READ COMMITTED; {query}");
+        let messages = self.wait(limit, self.client.simple_query(&sql))?;
+        Ok(messages.iter().find_map(|message| match message {
+            SimpleQueryMessage::Row(row) => row.get(0).map(str::to_owned),
+            _ => None,
+        }))
+    }
+
+    /// Like [`Self::leave_if_silent`], for a session that is known to keep its server process, even behind a pooler.
+    pub fn watch_own_process(&mut self, place: &PostgresPlace) -> Result<()> {
+        let process = self.value(place.limit(), pooler::PROCESS)?;
+        self.probe = Some(ActivityProbe::new(place, process));
+        Ok(())
+    }
+
+    /// `Working` if bytes have moved since the last call. Otherwise asks the server, if the session is watched.
+    pub fn activity(&self) -> Activity {
+        if self.has_moved.swap(false, Ordering::Relaxed) {
+            return Activity::Working;
+        }
+        self.probe.as_ref().map_or(Activity::Silent, ActivityProbe::activity)
+    }
+
+    /// Closes the connection at once, which fails every pending call.
+    pub fn disconnect(&self) {
+        self.abandon();
+        self.driver.abort();
     }
 
     pub fn abandon(&self) {

@@ -3,12 +3,18 @@
 //!
 //! A FIFO queue gives out ten messages, and no more until those are deleted. So a reader gets ten in two round trips.
 //! Every request is billed.
+//!
+//! Nothing that SQS answers proves that a queue is empty. Its counts may lag by a minute, and a read may return fewer
+//! messages than there are. After a read whose answer was lost, it returns none until the visibility timeout ends,
+//! unless that read is repeated with its *attempt ID*.
 
 mod api;
 mod names;
 
+use std::collections::HashMap;
 use std::fmt;
 use std::ops::Range;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -38,7 +44,7 @@ const LONGEST_RETENTION: u64 = 14 * 24 * 3600;
 const LONGEST_WAIT: u64 = 20;
 /// A reader that restarts waits for at least so many seconds until the messages that it had not deleted come again.
 const SHORTEST_VISIBILITY: u64 = 5;
-const LONGEST_VISIBILITY: u64 = 600;
+pub(super) const LONGEST_VISIBILITY: u64 = 600;
 const MOST_MESSAGES: usize = 10;
 const SLOW_READ: Duration = Duration::from_secs(2);
 /// Over a thin link, a read asks for what arrives in this time.
@@ -46,9 +52,13 @@ const LONGEST_READ: Duration = Duration::from_secs(30);
 /// The time that smaller messages take says nothing about the link.
 const LARGE_BATCH: usize = 16 << 10;
 
+/// The attempt ID of the last read of each queue, by its URL. It outlasts the connection.
+type Attempts = Arc<Mutex<HashMap<String, u64>>>;
+
 pub(super) struct Sqs {
     address: BrokerAddress,
     endpoint: Target,
+    attempts: Attempts,
 }
 
 impl Sqs {
@@ -63,7 +73,8 @@ impl Sqs {
             .or_else(|| variable("AWS_ENDPOINT_URL_SQS"))
             .or_else(|| variable("AWS_ENDPOINT_URL"));
         let endpoint = given.unwrap_or_else(|| format!("https://sqs.{region}.amazonaws.com"));
-        Ok(Sqs { endpoint: Target::read(&endpoint).map_err(invalid)?, address })
+        let endpoint = Target::read(&endpoint).map_err(invalid)?;
+        Ok(Sqs { address, endpoint, attempts: Attempts::default() })
     }
 
     async fn credentials(&self) -> Result<Credentials> {
@@ -99,6 +110,7 @@ impl Broker for Sqs {
                 retention: topic.retention().as_secs().min(LONGEST_RETENTION),
                 urls: Vec::new(),
                 listed: Instant::now(),
+                attempts: self.attempts.clone(),
                 last_read: None,
                 backlog: None,
                 visibility: SHORTEST_VISIBILITY,
@@ -128,6 +140,7 @@ struct SqsQueue {
     /// The queues of all readers.
     urls: Vec<String>,
     listed: Instant,
+    attempts: Attempts,
     last_read: Option<LastRead>,
     /// The messages that waited for this reader, and when that was asked.
     backlog: Option<(u64, Instant)>,
@@ -143,7 +156,7 @@ struct LastRead {
     began: Instant,
     may_have_waited: Duration,
     /// It got fewer messages than it asked for.
-    has_drained: bool,
+    is_short: bool,
 }
 
 fn items(list: &Json) -> impl Iterator<Item = &Json> {
@@ -163,6 +176,15 @@ fn record_of(message: &Json) -> Record {
     let sent = number(&message["Attributes"]["SentTimestamp"]);
     let at = sent.map(|ms| Timestamp(ms.saturating_mul(1000)));
     Record { offset: 0, at, bytes: bytes.unwrap_or_default().into() }
+}
+
+fn send_request(url: &str, record: &[u8]) -> Json {
+    json!({
+        "QueueUrl": url,
+        "MessageBody": BASE64_STANDARD.encode(record),
+        "MessageGroupId": "0",
+        "MessageDeduplicationId": xxh3_64(record).to_string(),
+    })
 }
 
 impl SqsQueue {
@@ -218,6 +240,18 @@ impl SqsQueue {
         Ok(url.into())
     }
 
+    /// A new connection repeats the last read of the one before it, whose messages may still be in flight. It does so
+    /// only once, because SQS does not promise to accept an ID after five minutes, or after a deletion.
+    fn next_attempt(&self, url: &str, is_first_read: bool) -> Result<u64> {
+        let mut attempts = self.attempts.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(interrupted) = attempts.remove(url).filter(|_| is_first_read) {
+            return Ok(interrupted);
+        }
+        let attempt = getrandom::u64().map_err(unavailable)?;
+        attempts.insert(url.into(), attempt);
+        Ok(attempt)
+    }
+
     /// Deletes the messages of the last read, and returns how many to ask for next.
     ///
     /// Messages come again if their visibility timeout ends before they are deleted. So after a slow read, the count and
@@ -256,14 +290,18 @@ impl Queue for SqsQueue {
             if self.listed.elapsed() >= LIST_EVERY || self.urls.is_empty() {
                 self.list().await?;
             }
-            let body = BASE64_STANDARD.encode(&record);
-            let id = xxh3_64(&record).to_string();
-            let send = |url: &String| {
-                self.api.send("SendMessage", json!({"QueueUrl": url, "MessageBody": body, "MessageGroupId": "0", "MessageDeduplicationId": id}))
-            };
+            let send = |url: &String| self.api.send("SendMessage", send_request(url, &record));
             // One reader's broken queue must not stop the others. That reader finds a gap.
             let results = join_all(self.urls.iter().map(send).collect::<Vec<_>>()).await;
             results.into_iter().reduce(Result::or).transpose().map(drop)
+        })
+    }
+
+    fn publish_to_self(&mut self, record: Bytes) -> Call<'_, ()> {
+        Box::pin(async move {
+            self.api.renew_credentials().await?;
+            let url = self.own_url().await?;
+            self.api.send("SendMessage", send_request(&url, &record)).await.map(drop)
         })
     }
 
@@ -271,10 +309,12 @@ impl Queue for SqsQueue {
         Box::pin(async move {
             self.api.renew_credentials().await?;
             let url = self.own_url().await?;
+            let is_first = self.last_read.is_none();
             let most = self.finish_last_read(&url).await?;
             let began = Instant::now();
             let request = json!({
                 "QueueUrl": url,
+                "ReceiveRequestAttemptId": self.next_attempt(&url, is_first)?.to_string(),
                 "MaxNumberOfMessages": most,
                 "WaitTimeSeconds": (wait.as_secs_f64().ceil() as u64).clamp(1, LONGEST_WAIT),
                 "VisibilityTimeout": self.visibility,
@@ -283,13 +323,13 @@ impl Queue for SqsQueue {
             let response = self.api.send("ReceiveMessage", request).await?;
             let records: Vec<_> = items(&response["Messages"]).map(record_of).collect();
             let entry = |(id, message): (usize, &Json)| json!({"Id": id.to_string(), "ReceiptHandle": message["ReceiptHandle"]});
-            let has_drained = records.len() < most;
+            let is_short = records.len() < most;
             self.last_read = Some(LastRead {
                 entries: items(&response["Messages"]).enumerate().map(entry).collect(),
                 bytes: records.iter().map(|record| record.bytes.len()).sum(),
                 began,
-                may_have_waited: if has_drained { wait } else { Duration::ZERO },
-                has_drained,
+                may_have_waited: if is_short { wait } else { Duration::ZERO },
+                is_short,
             });
             Ok(records)
         })
@@ -297,7 +337,9 @@ impl Queue for SqsQueue {
 
     fn offsets(&mut self) -> Call<'_, Range<u64>> {
         Box::pin(async {
-            if self.last_read.as_ref().is_some_and(|last| last.has_drained) {
+            // A short answer suggests an empty queue, which saves a request. An empty one may hide any backlog.
+            let received = self.last_read.as_ref().map_or(0, |last| last.entries.len() as u64);
+            if received > 0 && self.last_read.as_ref().is_some_and(|last| last.is_short) {
                 self.backlog = None;
                 return Ok(0..0);
             }
@@ -307,7 +349,9 @@ impl Queue for SqsQueue {
             self.api.renew_credentials().await?;
             let url = self.own_url().await?;
             let found = self.attributes(&url).await?;
-            let count = number(&found["ApproximateNumberOfMessages"]).unwrap_or(0);
+            let visible = number(&found["ApproximateNumberOfMessages"]).unwrap_or(0);
+            let in_flight = number(&found["ApproximateNumberOfMessagesNotVisible"]).unwrap_or(0);
+            let count = visible.saturating_add(in_flight.saturating_sub(received));
             self.backlog = Some((count, Instant::now()));
             Ok(0..count)
         })

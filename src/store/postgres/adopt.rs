@@ -45,7 +45,7 @@ fn adopt_inside(
     plan: &Adoption,
     catalogue: &Catalogue,
 ) -> Result<Position> {
-    session.disable_timeouts()?;
+    session.allow_pauses()?;
     let tables = survey::tables(session, catalogue, plan)?;
     let names: Vec<&str> = tables.iter().map(|table| table.name.as_str()).collect();
     session.batch(&format!("LOCK TABLE {} IN SHARE MODE", names.join(", ")))?;

@@ -1,6 +1,8 @@
 //! The store's session: settings, server requirements and transactions.
 //!
-//! Calls block, and a session that timed out is not used again ([`PostgresSession`]). The store opens another.
+//! Calls block for as long as the server works on them. The place's limit applies only to silence: we give up a server
+//! that shows no activity, and the server ends a writer's transaction that stays idle. A session that was given up is not
+//! used again ([`PostgresSession`]). The store opens another.
 //!
 //! A pooler in transaction mode would pass our settings on to other clients, and mix up prepared statements of the same
 //! name. So it is refused before anything is set. In case it goes undetected, or its mode changes later, each session sets
@@ -9,25 +11,38 @@
 //! Left out: a pool. A store has one session, and opens another for what reads for long.
 
 use std::collections::HashMap;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::SinkExt;
 use tokio_postgres::binary_copy::{BinaryCopyOutRow, BinaryCopyOutStream};
-use tokio_postgres::types::Type;
+use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Row, Statement};
 
 use super::failure::{self, refused, timed_out, unavailable};
+use super::lease::Pulse;
 use super::parameter::Parameter;
 use crate::codes;
-use crate::error::{Error, Result};
+use crate::error::{Error, Kind, Result};
 use crate::net;
 use crate::net::postgres::{
-    DriverResult, PostgresPlace, PostgresSession, is_session_shared, is_statement_error,
+    Activity, DriverResult, PostgresPlace, PostgresSession, is_session_shared, is_statement_error,
 };
+use crate::net::silence::wait_unless_silent;
+
+/// The longest wait for a server that appears to be working, as one with a hung disk does.
+const MAX_WAIT: Duration = Duration::from_secs(3600);
+/// The slowest link that a request is given time for, in bytes per second.
+const MIN_LINK_RATE: u32 = 16_000;
+/// More than the buffers between us and the server hold.
+const MAX_BYTES_IN_TRANSIT: usize = 8 << 20;
+/// From this size on, a request can take seconds to reach the server.
+const LARGE_REQUEST_BYTES: usize = 16 << 10;
+/// Every transaction of ours holds this advisory lock in shared mode, so that others can recognize it.
+pub(super) const TRANSACTION_MARK: u32 = u32::from_be_bytes(*b"sync");
 
 /// A failed call, or an unexpected result.
 pub(crate) struct CallError {
@@ -41,27 +56,21 @@ impl CallError {
         let lost = !is_statement_error(&error);
         CallError { error, lost }
     }
+
+    pub fn of_driver(cause: tokio_postgres::Error) -> CallError {
+        CallError::of(failure::error(cause))
+    }
 }
 
-/// Applies the timeout to a call that runs on the connections' thread.
-pub(crate) async fn within<T>(
-    limit: Duration,
-    future: impl Future<Output = DriverResult<T>>,
-) -> Result<T, CallError> {
-    let answer = tokio::time::timeout(limit, future).await;
-    let answer = answer.map_err(|_| timed_out(limit)).and_then(|a| a.map_err(failure::error));
-    answer.map_err(CallError::of)
-}
-
-/// A server timeout would end the wait for a synchronous standby. A reload of the server's configuration can turn
-/// `synchronous_commit` off in an open session, or strengthen it, so each transaction fixes its own value. The SELECT
-/// also fails in an aborted transaction, where a bare COMMIT would silently roll back.
-const COMMIT: &str = "SELECT set_config('statement_timeout', '0', true), set_config('synchronous_commit', \
+/// A reload of the server's configuration can turn `synchronous_commit` off in an open session, or strengthen it, so each
+/// transaction fixes its own value. The SELECT also fails in an aborted transaction, where a bare COMMIT would silently
+/// roll back.
+const COMMIT: &str = "SELECT set_config('synchronous_commit', \
     coalesce(nullif(current_setting('synchronous_commit'), 'off'), 'on'), true); COMMIT";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// Transactions that hold locks: the server ends them below the place's limit.
+    /// Transactions that hold locks: the server ends one that is idle for the place's limit.
     Write,
     /// Reads that may take long, and hold nothing back.
     Read,
@@ -71,9 +80,14 @@ pub(crate) struct StoreSession {
     inner: PostgresSession,
     limit: Duration,
     prepared: HashMap<String, Statement>,
-    version: u32,
     /// A setting that no other session has.
     mark: String,
+    /// The server's process, unless a COMMIT was left to it.
+    process: Option<u32>,
+    /// The bytes of the largest request in the current or last transaction.
+    largest_request: usize,
+    /// Beats while the calling thread makes progress, or waits for the server.
+    pub pulse: Pulse,
 }
 
 impl StoreSession {
@@ -88,13 +102,21 @@ impl StoreSession {
         purpose: Purpose,
         notifications: Option<mpsc::Sender<String>>,
     ) -> Result<StoreSession> {
-        let inner = PostgresSession::open(place, &failure::ERRORS, notifications)?;
+        let mut inner = PostgresSession::open(place, &failure::ERRORS, notifications)?;
         if is_session_shared(place, &inner)? {
             return Err(failure::pooled());
         }
-        let (limit, prepared) = (place.limit(), HashMap::new());
+        inner.watch_own_process(place)?;
         let mark = format!("syncline.session_{:016x}", getrandom::u64().map_err(unavailable)?);
-        let mut session = StoreSession { inner, limit, prepared, version: 0, mark };
+        let mut session = StoreSession {
+            inner,
+            limit: place.limit(),
+            prepared: HashMap::new(),
+            mark,
+            process: None,
+            largest_request: 0,
+            pulse: Pulse::default(),
+        };
         if let Some(schema) = place.schema() {
             session.batch(&format!("SET search_path = {}", crate::change::quoted(schema)))?;
         }
@@ -104,16 +126,15 @@ impl StoreSession {
 
     fn set_up(&mut self, purpose: Purpose) -> Result<()> {
         let ms = self.limit.as_millis();
-        let (statement, idle) = match purpose {
-            Purpose::Write => (ms * 3 / 4, ms / 4),
-            Purpose::Read => (0, 0),
+        let idle = match purpose {
+            Purpose::Write => ms,
+            Purpose::Read => 0,
         };
+        let settings = self.inner.settings(self.limit)?.for_session();
+        // The search path is the user's choice, but a reload of the server's configuration must not change it under us.
         self.batch(&format!(
-            "SET statement_timeout = {statement}; SET idle_in_transaction_session_timeout = {idle}; \
-             SET lock_timeout = {}; SET client_min_messages = warning; \
-             SET default_transaction_isolation = 'read committed'; SET row_security = off; \
-             SET datestyle = 'ISO'; SET timezone = 'UTC'; \
-             SET plan_cache_mode = 'force_generic_plan'; SET {} = ''",
+            "{settings} SET idle_in_transaction_session_timeout = {idle}; SET lock_timeout = {}; \
+             SET plan_cache_mode = 'force_generic_plan'; SET {} = ''; SET search_path FROM CURRENT",
             (ms / 2).max(1),
             self.mark
         ))?;
@@ -121,7 +142,7 @@ impl StoreSession {
             "SELECT current_setting('server_version_num'), current_setting('fsync'), \
              current_setting('synchronous_commit'), current_setting('server_encoding'), \
              coalesce(current_schema(), ''), current_setting('transaction_read_only'), \
-             current_setting('{}')",
+             pg_backend_pid(), current_setting('{}')",
             self.mark
         ))?;
         let fact = |i: usize| row.get(i).map_or("", String::as_str);
@@ -130,54 +151,86 @@ impl StoreSession {
         if purpose == Purpose::Write && fact(5) == "on" {
             return Err(failure::read_only());
         }
-        self.version = version;
-        if purpose == Purpose::Write && self.has_transaction_timeout() {
-            self.batch(&format!("SET transaction_timeout = {}", ms * 3 / 4))?;
-        }
+        self.process = fact(6).parse().ok();
         Ok(())
     }
 
-    fn has_transaction_timeout(&self) -> bool {
-        self.version >= 170_000
-    }
-
-    /// For the open transaction, when no other writer can be waiting to take over.
-    pub fn disable_timeouts(&mut self) -> Result<()> {
-        let mut sql = "SET LOCAL statement_timeout = 0; \
-                       SET LOCAL idle_in_transaction_session_timeout = 0"
-            .to_owned();
-        if self.has_transaction_timeout() {
-            sql.push_str("; SET LOCAL transaction_timeout = 0");
-        }
-        self.batch(&sql)
+    /// Lets the open transaction be idle for any time, as it is while we wait for another copy or read a long result.
+    pub fn allow_pauses(&mut self) -> Result<()> {
+        self.batch("SET LOCAL idle_in_transaction_session_timeout = 0")
     }
 
     pub fn is_lost(&self) -> bool {
         self.inner.is_lost()
     }
 
-    fn wait<T>(&self, call: impl Future<Output = DriverResult<T>>) -> Result<T> {
-        self.inner.wait(self.limit, call)
+    /// The server process of a lost session, if it can only roll back. It may still be waiting for the rest of a statement.
+    pub fn abandoned_process(&self) -> Option<u32> {
+        assert!(self.is_lost(), "the session is in use");
+        self.process
     }
 
-    /// Waits for a task on the connections' thread, which applies its own timeout.
+    /// Returns none if the server has fallen silent, and then closes the connection.
+    fn wait_while_active<F: Future>(&self, future: Pin<&mut F>) -> Option<F::Output> {
+        // Neither end can see bytes in the network's buffers, so a large request is given time to arrive.
+        let in_transit = self.largest_request.min(MAX_BYTES_IN_TRANSIT);
+        let transfer_time = Duration::from_secs(in_transit as u64) / MIN_LINK_RATE;
+        let mut worked_at = Instant::now();
+        let shows_life = || {
+            self.pulse.beat();
+            match self.inner.activity() {
+                Activity::Working => {
+                    worked_at = Instant::now();
+                    true
+                }
+                Activity::WaitsForClient | Activity::WaitsForStandby => {
+                    worked_at.elapsed() < transfer_time
+                }
+                Activity::Silent => false,
+            }
+        };
+        self.pulse.beat();
+        let answer = wait_unless_silent(MAX_WAIT, self.limit, future, shows_life);
+        answer.inspect_err(|_| self.inner.disconnect()).ok()
+    }
+
+    fn wait<T>(&self, call: impl Future<Output = DriverResult<T>>) -> Result<T> {
+        if self.is_lost() {
+            return Err(unavailable("the connection was lost"));
+        }
+        let answer = self.wait_while_active(pin!(call)).ok_or_else(|| timed_out(self.limit))?;
+        answer.map_err(|cause| self.fail(CallError::of_driver(cause)))
+    }
+
+    /// Waits for a task on the connections' thread.
     pub fn wait_for_task(
         &mut self,
-        work: impl Future<Output = Result<(), CallError>>,
+        task: impl Future<Output = Result<(), CallError>>,
     ) -> Result<()> {
         if self.inner.is_abandoned() {
             return Err(unavailable("the connection was lost"));
         }
-        net::block_on(work).map_err(|failed| {
-            if failed.lost {
-                self.inner.abandon();
+        let mut task = pin!(task);
+        // Without its connection the task ends at once. Only the task knows whether it has sent a COMMIT.
+        let outcome = self.wait_while_active(task.as_mut()).unwrap_or_else(|| {
+            net::block_on(task).map_err(|failed| match failed.error.kind() {
+                Kind::Unknown => CallError::of(failure::outcome_unknown(&timed_out(self.limit))),
+                _ => CallError::of(timed_out(self.limit)),
+            })
+        });
+        outcome.map_err(|failed| {
+            if failed.lost && failed.error.kind() == Kind::Unknown {
+                self.process = None;
             }
-            failed.error
+            self.fail(failed)
         })
     }
 
-    pub fn limit(&self) -> Duration {
-        self.limit
+    fn fail(&self, failed: CallError) -> Error {
+        if failed.lost {
+            self.inner.disconnect();
+        }
+        failed.error
     }
 
     pub fn client(&self) -> Arc<Client> {
@@ -198,8 +251,12 @@ impl StoreSession {
     }
 
     /// BEGIN with the check of the marker, which fails in any other session.
-    pub fn begin_sql(&self, how: &str) -> String {
-        format!("BEGIN {how}; SELECT current_setting('{}')", self.mark)
+    pub fn begin_sql(&mut self, how: &str) -> String {
+        self.largest_request = 0;
+        format!(
+            "BEGIN {how}; SELECT current_setting('{}'), pg_advisory_xact_lock_shared({TRANSACTION_MARK})",
+            self.mark
+        )
     }
 
     pub fn begin(&mut self, how: &str) -> Result<()> {
@@ -208,7 +265,7 @@ impl StoreSession {
     }
 
     /// A prepared statement, kept by its text; in a transaction.
-    pub fn prepare(&mut self, sql: &str) -> Result<Statement> {
+    fn prepare(&mut self, sql: &str) -> Result<Statement> {
         if let Some(statement) = self.prepared.get(sql) {
             return Ok(statement.clone());
         }
@@ -233,24 +290,35 @@ impl StoreSession {
 
     /// Runs one statement in a transaction and gives how many rows it changed.
     pub fn execute(&mut self, sql: &str, parameters: Vec<Parameter>) -> Result<u64> {
-        let statement = self.prepare(sql)?;
-        let sent = self.send(&statement, parameters);
+        let sent = self.send(sql, parameters)?;
         self.wait(sent)
     }
 
-    pub fn send_begin(&self) -> impl Future<Output = DriverResult<u64>> + Send + use<> {
+    pub fn send_begin(&mut self) -> impl Future<Output = DriverResult<u64>> + Send + use<> {
         let (client, sql) = (self.client(), self.begin_sql(""));
         async move { client.batch_execute(&sql).await.map(|()| 0) }
     }
 
     /// Sends a statement off; its answer is to be waited for, in the order of sending.
     pub fn send(
-        &self,
-        statement: &Statement,
+        &mut self,
+        sql: &str,
         parameters: Vec<Parameter>,
-    ) -> impl Future<Output = DriverResult<u64>> + Send + use<> {
-        let (client, statement) = (self.client(), statement.clone());
-        async move { client.execute_raw(&statement, parameters).await }
+    ) -> Result<impl Future<Output = DriverResult<u64>> + Send + use<>> {
+        let (client, statement) = (self.client(), self.prepare(sql)?);
+        let bytes = parameters.iter().map(Parameter::size).sum();
+        self.largest_request = self.largest_request.max(bytes);
+        // The server counts a transaction as idle until a whole message has arrived. So a large statement is parsed
+        // again, which puts a short message before its parameters.
+        let parsed_again = (bytes >= LARGE_REQUEST_BYTES).then(|| sql.to_owned());
+        Ok(async move {
+            let Some(sql) = parsed_again else {
+                return client.execute_raw(&statement, parameters).await;
+            };
+            let values = parameters.iter().map(|value| value as &(dyn ToSql + Sync));
+            let typed: Vec<_> = values.zip(statement.params().to_vec()).collect();
+            client.execute_typed(&sql, &typed).await
+        })
     }
 
     pub fn commit(&mut self) -> Result<()> {
@@ -259,10 +327,10 @@ impl StoreSession {
 
     /// Commits when it is polled. `OUTCOME_UNKNOWN` if the answer is lost, or if a failover may undo the commit.
     pub fn commit_task(&self) -> impl Future<Output = Result<(), CallError>> + Send + use<> {
-        let (client, limit) = (self.client(), self.limit);
+        let client = self.client();
         let standby_skipped = self.inner.standby_skipped.clone();
         async move {
-            match within(limit, client.batch_execute(COMMIT)).await {
+            match client.batch_execute(COMMIT).await.map_err(CallError::of_driver) {
                 Ok(()) if standby_skipped.swap(false, Ordering::AcqRel) => {
                     Err(CallError { error: failure::standby_skipped(), lost: false })
                 }
@@ -283,6 +351,7 @@ impl StoreSession {
 
     /// Brings rows in COPY's text format, and gives how many there were.
     pub fn copy_in(&mut self, copy: &str, rows: Vec<u8>) -> Result<u64> {
+        self.largest_request = self.largest_request.max(rows.len());
         self.wait(async {
             let mut sink = pin!(self.inner.client.copy_in(copy).await?);
             sink.send(Bytes::from(rows)).await?;
@@ -301,7 +370,8 @@ impl StoreSession {
         let rows = self.wait(self.inner.client.copy_out(&copy))?;
         let mut rows = pin!(BinaryCopyOutStream::new(rows, types));
         let abandon = |_: &Error| self.inner.abandon();
-        while let Some(row) = self.inner.next(self.limit, rows.as_mut()).inspect_err(abandon)? {
+        while let Some(row) = self.inner.next(MAX_WAIT, rows.as_mut()).inspect_err(abandon)? {
+            self.pulse.beat();
             each(&row).inspect_err(abandon)?;
         }
         Ok(())

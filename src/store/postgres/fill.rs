@@ -30,7 +30,7 @@ const EMPTY: [&str; 5] = [
     "UPDATE _syncline_position SET log = 0",
     "DELETE FROM _syncline_part",
     "DELETE FROM _syncline_sequence",
-    "DELETE FROM _syncline_setting WHERE name <> '_syncline_request'",
+    "DELETE FROM _syncline_setting WHERE name !~ '^_syncline_'",
 ];
 
 /// Returns a row if others have added something to a table that could refuse or change the rows that fill it.
@@ -57,7 +57,7 @@ impl PostgresStore {
     fn replace_inside(&mut self, work: &mut WriteTx, source: &mut dyn Source) -> Result<()> {
         work.pipeline.finish(self.session()?)?;
         adopt::refuse_to_remake(self.session()?)?;
-        self.session()?.disable_timeouts()?;
+        self.session()?.allow_pauses()?;
         self.clear(work)?;
         let standing = source.snapshot(&mut |item| self.take_item(work, item))?;
         self.flush_rows(work)?;

@@ -25,6 +25,7 @@ mod fill;
 mod form;
 mod held;
 mod jsonb;
+mod lease;
 mod listen;
 mod log;
 mod parameter;
@@ -61,6 +62,7 @@ use crate::store::sqlite::Catalogue;
 use apply::WriteTx;
 use connect::{Purpose, StoreSession};
 use failure::unavailable;
+use lease::{LeaseKeeper, Pulse};
 use parameter::text;
 use pipeline::Expect;
 use source::Model;
@@ -86,6 +88,10 @@ pub struct PostgresStore {
     lineage: Lineage,
     /// Tells the last background recount to give up.
     recount_interrupted: Arc<AtomicBool>,
+    /// Shared with the session and the lease keeper.
+    pulse: Pulse,
+    /// Runs while this handle holds the epoch.
+    lease_keeper: Option<LeaseKeeper>,
 }
 
 impl PostgresStore {
@@ -105,6 +111,8 @@ impl PostgresStore {
             tag: Tag::default(),
             lineage: Lineage::default(),
             recount_interrupted: Arc::default(),
+            pulse: Pulse::default(),
+            lease_keeper: None,
         };
         let session = store.session()?;
         state::create(session)?;
@@ -151,7 +159,12 @@ impl PostgresStore {
             if self.open {
                 return Err(unavailable("the connection was lost"));
             }
-            self.session = Some(StoreSession::open(&self.place, Purpose::Write)?);
+            let mut session = StoreSession::open(&self.place, Purpose::Write)?;
+            session.pulse = self.pulse.clone();
+            if let Some(process) = self.session.as_ref().and_then(StoreSession::abandoned_process) {
+                lease::end_transactions(&mut session, Some(process))?;
+            }
+            self.session = Some(session);
         }
         Ok(self.session.as_mut().expect("it was put there"))
     }

@@ -28,6 +28,19 @@ impl fmt::Debug for BoundValue {
 }
 
 impl Parameter {
+    /// About how many bytes it takes to send.
+    pub fn size(&self) -> usize {
+        let size = |value: &BoundValue| match &value.0 {
+            Value::Text(text) => 4 + text.len(),
+            Value::Blob(blob) => 4 + blob.len(),
+            Value::Null | Value::Integer(_) | Value::Real(_) => 12,
+        };
+        match self {
+            Parameter::One(value) => size(value),
+            Parameter::Many(values) => values.iter().map(size).sum(),
+        }
+    }
+
     /// The type that a value of ours has by itself.
     pub fn own_type(&self) -> Type {
         match self {

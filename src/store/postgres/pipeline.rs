@@ -9,11 +9,10 @@
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
-use std::time::Duration;
 
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-use super::connect::{CallError, StoreSession, within};
+use super::connect::{CallError, StoreSession};
 use super::failure;
 use super::parameter::Parameter;
 use super::state::BoundStatement;
@@ -75,20 +74,15 @@ impl Expect {
     }
 }
 
-/// Reads results in order, each within the limit. An unread result would block those after it.
-async fn collect(
-    mut sent: UnboundedReceiver<(Expect, InFlight)>,
-    limit: Duration,
-) -> Result<(), CallError> {
+/// Reads results in order. An unread result would block those after it.
+async fn collect(mut sent: UnboundedReceiver<(Expect, InFlight)>) -> Result<(), CallError> {
     let mut outcome = Ok(());
     while let Some((expect, pending)) = sent.recv().await {
         let answer = match pending {
-            InFlight::Answered(answer) => {
-                answer.map_err(|cause| CallError::of(failure::error(cause)))
-            }
-            InFlight::Awaited(awaited) => within(limit, awaited).await,
+            InFlight::Answered(answer) => answer,
+            InFlight::Awaited(awaited) => awaited.await,
         };
-        let answer = expect.answered(answer);
+        let answer = expect.answered(answer.map_err(CallError::of_driver));
         if matches!(&answer, Err(CallError { lost: true, .. })) {
             return outcome.and(answer);
         }
@@ -116,18 +110,17 @@ impl StatementPipeline {
         if self.outstanding >= MAX_IN_FLIGHT {
             self.finish(session)?;
         }
-        let statement = session.prepare(sql).map_err(|error| expect.failed(error))?;
-        self.sent(session.limit(), expect, session.send(&statement, parameters));
+        let answer = session.send(sql, parameters).map_err(|error| expect.failed(error))?;
+        self.sent(expect, answer);
         Ok(())
     }
 
-    pub fn begin(&mut self, session: &StoreSession) {
-        self.sent(session.limit(), Expect::Done, session.send_begin());
+    pub fn begin(&mut self, session: &mut StoreSession) {
+        self.sent(Expect::Done, session.send_begin());
     }
 
     fn sent(
         &mut self,
-        limit: Duration,
         expect: Expect,
         answer: impl Future<Output = DriverResult<u64>> + Send + 'static,
     ) {
@@ -139,7 +132,7 @@ impl StatementPipeline {
         };
         let (collector, _) = self.collector.get_or_insert_with(|| {
             let (sender, sent) = unbounded_channel();
-            (sender, Box::pin(beside(collect(sent, limit))))
+            (sender, Box::pin(beside(collect(sent))))
         });
         // The collector is gone if the connection was lost; `finish` reports that.
         let _ = collector.send((expect, pending));

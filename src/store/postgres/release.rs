@@ -88,7 +88,7 @@ fn release_inside(
     place: &PostgresPlace,
     now: Timestamp,
 ) -> Result<Traces> {
-    session.disable_timeouts()?;
+    session.allow_pauses()?;
     if !state::exists(session)? {
         return Err(not_adopted(place));
     }

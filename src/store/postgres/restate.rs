@@ -72,7 +72,7 @@ impl PostgresStore {
     fn count_locked(&mut self) -> Result<DatabaseDigest> {
         let names: Vec<String> = self.tables.values().map(|table| table.name.clone()).collect();
         let session = self.session()?;
-        session.disable_timeouts()?;
+        session.allow_pauses()?;
         if !names.is_empty() {
             session.batch(&format!("LOCK TABLE {} IN SHARE MODE", names.join(", ")))?;
         }

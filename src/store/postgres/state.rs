@@ -5,7 +5,7 @@
 //! | `_syncline_position` | one row: where the copy stands, who holds the epoch, and how many bytes the log keeps |
 //! | `_syncline_tables` | rows, digest and fingerprint of each table |
 //! | `_syncline_schema` | SQLite's schema: the text of each object, in order |
-//! | `_syncline_sequence`, `_syncline_setting` | `sqlite_sequence`; `user_version`, `application_id`, and the bytes that `_syncline_request` keeps |
+//! | `_syncline_sequence`, `_syncline_setting` | `sqlite_sequence`; `user_version`, `application_id`, the bytes that `_syncline_request` keeps, and an extension of the lease |
 //! | `_syncline_lineage` | the epochs |
 //! | `_syncline_log` | the commits, several in a row as they were grouped |
 //! | `_syncline_part` | the bodies of large commits, in parts |
@@ -136,7 +136,8 @@ fn sixteen(bytes: &[u8]) -> Result<u128> {
 }
 
 const STANDING: &str = "SELECT epoch, tag, version, chain, digest, at, verified, \
-    node, directory, pid, advertise, lease, layout, \
+    node, directory, pid, advertise, \
+    greatest(lease, (SELECT value FROM _syncline_setting WHERE name = '_syncline_lease')), layout, \
     ARRAY(SELECT epoch FROM _syncline_lineage ORDER BY epoch), \
     ARRAY(SELECT tag FROM _syncline_lineage ORDER BY epoch), \
     ARRAY(SELECT first FROM _syncline_lineage ORDER BY epoch) FROM _syncline_position";

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::connect::StoreSession;
+use super::lease::{self, LeaseKeeper};
 use super::parameter::{int, text};
 use super::refusals::PostgresRefusals;
 use super::{
@@ -59,7 +60,10 @@ impl Source for PostgresStore {
         &mut self,
         each: &mut dyn FnMut(SnapshotItem<'_>) -> Result<()>,
     ) -> Result<Standing> {
-        source::snapshot(&self.place, each)
+        source::snapshot(&self.place, &mut |item| {
+            self.pulse.beat();
+            each(item)
+        })
     }
 
     fn answers(
@@ -122,22 +126,30 @@ impl Store for PostgresStore {
     /// Waits for any old transaction that locks the position row, so that its outcome is known. Terminates it if it
     /// does not end.
     fn take_epoch_above(&mut self, floor: Epoch, tag: Tag, holder: &Holder) -> Result<Position> {
+        let keeper = LeaseKeeper::start(&self.place, &self.pulse, tag, holder.lease)?;
         match self.take_epoch_once(floor, tag, holder) {
             Err(error) if error.code() == codes::BACKING_LOCKED => {
-                self.session()?.query(END_OLD_SESSIONS, &[])?;
+                lease::end_transactions(self.session()?, None)?;
                 self.take_epoch_once(floor, tag, holder)?;
             }
             taken => taken?,
         }
+        self.lease_keeper = Some(keeper);
         self.load()?;
         Ok(self.position)
     }
 
     fn renew(&mut self, lease: Timestamp) -> Result<()> {
-        self.behind_fence([("UPDATE _syncline_position SET lease = $1", vec![int(lease.0)])])
+        let renew = ("UPDATE _syncline_position SET lease = $1", vec![int(lease.0)]);
+        self.behind_fence([renew, (lease::DELETE_EXTENSION, Vec::new())])?;
+        if let Some(keeper) = &self.lease_keeper {
+            keeper.renewed(lease);
+        }
+        Ok(())
     }
 
     fn release(&mut self) -> Result<()> {
+        self.lease_keeper = None;
         let sql = "UPDATE _syncline_position SET node = NULL, lease = 0";
         self.behind_fence([(sql, Vec::new())])
     }
@@ -163,7 +175,10 @@ impl ServerStore for PostgresStore {
     }
 
     fn recount_in_snapshot(&mut self) -> Result<(Standing, DatabaseDigest, DatabaseDigest)> {
-        source::recount(&self.place, &|| true)
+        source::recount(&self.place, &|| {
+            self.pulse.beat();
+            true
+        })
     }
 
     fn background_recount(&mut self) -> Option<BackgroundRecount> {
@@ -227,17 +242,6 @@ impl ServerPlace for PostgresPlace {
     }
 }
 
-/// Terminates Syncline sessions with an uncommitted write of the position row.
-///
-/// A process that was stopped between two messages of one statement leaves a session that no time limit
-/// before PostgreSQL 17 ends: the server waits for the rest of what it takes for a command on its way.
-const END_OLD_SESSIONS: &str = "SELECT pg_terminate_backend(activity.pid) \
-    FROM pg_locks AS lock JOIN pg_stat_activity AS activity USING (pid) \
-    WHERE lock.relation = '_syncline_position'::regclass AND lock.mode = 'RowExclusiveLock' \
-    AND lock.granted AND activity.datname = current_database() AND activity.usename = current_user \
-    AND activity.application_name = current_setting('application_name') \
-    AND activity.pid <> pg_backend_pid()";
-
 impl News for Listener {
     fn wait(&mut self, limit: Duration) -> Result<bool> {
         Listener::wait(self, limit)
@@ -273,6 +277,7 @@ impl PostgresStore {
         for (sql, parameters) in state::write_lineage(&row.lineage, &lineage) {
             session.execute(sql, parameters)?;
         }
+        session.batch(lease::DELETE_EXTENSION)?;
         let sql = "UPDATE _syncline_position SET epoch = $1, tag = $2, \
                    node = $3, directory = $4, pid = $5, advertise = $6, lease = $7";
         let mut parameters = vec![int(entry.epoch.0), int(tag.0), text(&holder.node)];

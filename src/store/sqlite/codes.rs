@@ -93,8 +93,7 @@ pub(crate) fn error(code: i32, message: &str) -> Error {
             "the database's -shm file may have been removed; close other programs that have the file open, then \
              restart the node",
         ),
-        ffi::SQLITE_FULL => Error::new(Kind::Unavailable, codes::DISK_FULL, message)
-            .hint("free space on the disk that holds the database; writing resumes by itself"),
+        ffi::SQLITE_FULL => super::disk_space::full(message),
         ffi::SQLITE_INTERRUPT => Error::new(
             Kind::Invalid,
             codes::STATEMENT_TIMEOUT,

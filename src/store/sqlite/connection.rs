@@ -1,6 +1,6 @@
 //! Opens and configures connections.
 
-use std::ffi::{CString, c_char, c_int, c_void};
+use std::ffi::{c_char, c_int, c_void};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::ptr;
@@ -15,6 +15,7 @@ use super::client::authorizer::Authorizer;
 use super::client::functions::{self, Context};
 use super::client::like::PATTERN_LIMIT;
 use super::codes::from_rusqlite;
+use super::disk_space::allocate_ahead;
 use super::raw::Db;
 use crate::background::StopSignal;
 use crate::change::layout::system_tables_sql;
@@ -23,17 +24,6 @@ use crate::error::{Error, Result};
 use crate::pacing;
 use crate::store::Encoding;
 use crate::store::disk::Disk;
-
-/// Makes SQLite keep the temporary files of this process in `directory`.
-///
-/// # Safety
-///
-/// No connection may be open, since SQLite reads the setting without a lock.
-pub(crate) unsafe fn set_temporary_directory(directory: &Path) {
-    let Ok(path) = CString::new(directory.as_os_str().as_bytes()) else { return };
-    // SAFETY: the text is never freed. Only `PRAGMA temp_store_directory` would do that, which clients cannot run.
-    unsafe { ffi::sqlite3_temp_directory = path.into_raw() };
-}
 
 /// When a commit is on the disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -131,6 +121,7 @@ pub(crate) fn open_encoded(
     db.configure(ffi::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
     set_encoding(db, encoding)?;
     use_wal(db, path)?;
+    allocate_ahead(&connection);
     // The engine runs checkpoints, to keep them off the commit path. Large sorts and journals spill to files, and the file
     // of the TEMP tables shrinks again.
     db.execute_batch(

@@ -17,6 +17,7 @@
 //! | [`schema`] | table shapes, keys and schema steps |
 //! | [`recount`], [`checkpoint`] | recomputes digests; checkpoints the WAL |
 //! | [`wal_index`] | notices that the `-shm` file was removed |
+//! | [`disk_space`] | keeps the WAL from filling a disk for good; the folder of temporary files |
 //! | [`statistics`] | keeps the query planner's statistics current |
 //! | [`vacuum`] | gives free pages back |
 //! | [`export`], [`revert`] | copies for backups; commits the difference to such a copy |
@@ -38,6 +39,7 @@ mod checkpoint;
 mod client;
 mod codes;
 mod connection;
+mod disk_space;
 mod export;
 mod expression;
 mod left_out;
@@ -93,7 +95,8 @@ pub(crate) use client::quota::ResultQuota;
 pub(crate) use client::reader::ReadConnection;
 pub(crate) use client::{Budget, Deadline, Prepared, StatementRunner, outline, text};
 pub(crate) use codes::lost_counter;
-pub(crate) use connection::{in_memory, open_for_others, set_temporary_directory};
+pub(crate) use connection::{in_memory, open_for_others};
+pub(crate) use disk_space::set_temporary_directory;
 pub(crate) use expression::Evaluator;
 pub(crate) use left_out::{Inexact, inexact_objects};
 pub(crate) use mirror::notes::MirrorForm;

@@ -47,3 +47,22 @@ static int synclineGrowWal(WalWriter *p, i64 iEnd){
   /* The frames themselves may still fit. */
   return rc==SQLITE_FULL ? SQLITE_OK : rc;
 }
+
+#define SYNCLINE_ALLOCATION_STEP (128*1024)
+
+/*
+** Takes the disk space that the frames up to iFrame will need later: in the index and, if they commit a database of nPage
+** pages, in the database file. Call it before the last flush, so that an error leaves no commit frame behind.
+*/
+static int synclineTakeSpace(Wal *pWal, u32 iFrame, Pgno nPage){
+  volatile u32 *aIndex;
+  i64 aRange[2];
+  int rc = walIndexPage(pWal, walFramePage(iFrame), &aIndex);
+  if( rc ) return rc==SQLITE_IOERR_SHMSIZE ? SQLITE_FULL : rc;
+
+  aRange[0] = (i64)pWal->hdr.nPage * pWal->szPage / SYNCLINE_ALLOCATION_STEP * SYNCLINE_ALLOCATION_STEP;
+  aRange[1] = (i64)nPage * pWal->szPage / SYNCLINE_ALLOCATION_STEP * SYNCLINE_ALLOCATION_STEP;
+  if( aRange[1]<=aRange[0] ) return SQLITE_OK;
+  rc = sqlite3OsFileControl(pWal->pDbFd, SYNCLINE_FCNTL_ALLOCATE, aRange);
+  return rc==SQLITE_FULL ? rc : SQLITE_OK;
+}

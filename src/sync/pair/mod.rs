@@ -124,10 +124,17 @@ pub(super) struct Catalogues {
 
 impl Catalogues {
     pub fn read(a: &mut dyn Endpoint, b: &mut dyn Endpoint) -> Result<Catalogues> {
+        let mut tables = [a.tables()?, b.tables()?];
+        if a.needs_old_forms() || b.needs_old_forms() {
+            // A column that offers no choice is read in its old form.
+            for column in tables.iter_mut().flatten().flat_map(|table| &mut table.columns) {
+                column.old_form = None;
+            }
+        }
         Ok(Catalogues {
             engines: (a.engine(), b.engine()),
             is_exact: a.knows_exact_types() && b.knows_exact_types(),
-            tables: [a.tables()?, b.tables()?],
+            tables,
             not_compared: not_compared(a.skipped()?, b.skipped()?),
         })
     }

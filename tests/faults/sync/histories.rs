@@ -167,6 +167,7 @@ fn column(name: &str, kind: Type) -> Column {
         folds_case: false,
         size: None,
         scale: None,
+        old_form: None,
     }
 }
 

@@ -12,11 +12,15 @@ fn start(dir: &tempfile::TempDir, variable: &str, value: &str) -> Node {
     node
 }
 
-/// SQLite would go on to `/var/tmp`, which a test cannot make read-only. So this looks where its file is.
 #[test]
 fn without_a_temporary_directory_a_sort_spills_to_the_data_directory() {
+    // An empty variable counts as unset.
+    ["", "/missing"].into_iter().for_each(assert_spills_to_the_data_directory);
+}
+
+fn assert_spills_to_the_data_directory(tmpdir: &str) {
     let dir = tempfile::tempdir().unwrap();
-    let node = start(&dir, "TMPDIR", dir.path().join("missing").to_str().unwrap());
+    let node = start(&dir, "TMPDIR", tmpdir);
     let sort = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 40000) \
                 SELECT count(*) FROM (SELECT DISTINCT randomblob(500) FROM n)";
     let has_spilled = || {

@@ -82,12 +82,14 @@ fn a_person_edits_completes_cancels_and_goes_on_after_errors() {
     );
     std::thread::sleep(std::time::Duration::from_millis(500));
     says("\x03", &["stopped waiting", fresh]);
-    // A node that dies takes the open transaction with it, and that is said.
+    // A node that dies takes the open transaction with it. Its remaining lines, which may be pasted, must not commit.
     says("BEGIN; DELETE FROM flights;\r", &["\n", open]);
     node.kill();
-    says("DELETE FROM flights;\r", &["UNREACHABLE", "the open transaction is lost with it", fresh]);
+    says("DELETE FROM flights;\r", &["UNREACHABLE", open]);
     node.start();
     node.wait_ready();
+    says("DELETE FROM flights;\r", &["STREAM_EXPIRED", open]);
+    says("ROLLBACK;\r", &["\n", fresh]);
     says("SELECT count(*) AS still FROM flights;\r", &["still = 1", fresh]);
     shell.types(".quit\r");
     assert!(shell.ends().success());

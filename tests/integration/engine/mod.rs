@@ -3,6 +3,7 @@
 mod callers;
 mod concurrent;
 mod demotion;
+mod full_disk;
 mod groups;
 mod held;
 mod key_order;

@@ -186,6 +186,39 @@ fn readers_that_take_nothing_leave_room_for_small_answers() {
     }
 }
 
+/// `POST /` built a tree of JSON values for its batch: 200 times the request's size, and counted nowhere.
+#[test]
+fn plain_statements_cost_about_what_their_batch_costs_and_are_counted() {
+    const ROWS: usize = 20_000;
+    let insert = "INSERT INTO t VALUES (?, ?, ?, ?)";
+    let rows = || (0..ROWS).map(|n| json!([n, "abc", 1.5, null]));
+    let step = |row| json!({"stmt": {"sql": insert, "plain_args": row}});
+    let control = |sql| [json!({"stmt": {"sql": sql}})];
+    let steps = control("BEGIN").into_iter().chain(rows().map(step)).chain(control("COMMIT"));
+    let batch = json!({"batch": {"steps": Vec::from_iter(steps)}});
+    let statements = rows().map(|row| json!({"q": insert, "params": row}));
+    let plain = json!({"statements": Vec::from_iter(statements)});
+
+    // The response, the stored rows, and the growth of the peak of memory.
+    let run = |buffers, path, body: &serde_json::Value| {
+        let (node, _dir) = node(&[("buffers", buffers), ("statement", "5m")]);
+        execute(node.listen, "CREATE TABLE t (a, b, c, d)", &[]).unwrap();
+        let before = node.memory("VmHWM");
+        let (_, response) = request(node.listen, "POST", path, &body.to_string()).unwrap();
+        let counted = execute(node.listen, "SELECT count(*) FROM t", &[]).unwrap();
+        let stored: usize = counted["rows"][0][0]["value"].as_str().unwrap().parse().unwrap();
+        (response, stored, node.memory("VmHWM") - before)
+    };
+    let (_, stored_by_batch, for_batch) = run("256MiB", "/v1/batch", &batch);
+    let (_, stored, for_plain) = run("256MiB", "/", &plain);
+    assert_eq!((stored_by_batch, stored), (ROWS, ROWS));
+    assert!(for_plain < 2 * for_batch, "{for_plain} KiB, and {for_batch} KiB for the batch");
+
+    // Its text alone would fit.
+    let (response, stored, _) = run("24MiB", "/", &plain);
+    assert!(response.contains("BUFFERS_FULL") && stored == 0, "{stored} rows");
+}
+
 /// Each that follows the feed and takes nothing of a large commit keeps a piece or two of it, and no thread.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "its size is the point: ./test --ci"]

@@ -7,6 +7,7 @@ mod feed;
 mod forwarding;
 mod limits;
 mod logins;
+mod lost_transactions;
 mod protocol;
 mod proxy;
 mod reach;

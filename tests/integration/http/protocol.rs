@@ -113,7 +113,7 @@ async fn requests_of_the_websocket_are_errors_of_their_own() {
     }
 }
 
-/// Version 2 says 404 when a stream is gone; the clients of version 3 drop their baton only if an answer has none.
+/// Version 2 says 404 when a stream outside a transaction is gone; the clients of version 3 drop their baton only if an answer has none.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_stream_is_told_in_the_words_of_each_version() {
     let node = ServedWriter::start().await;
@@ -300,6 +300,13 @@ async fn statements_are_answered_in_the_oldest_form() {
     let rows =
         json!([[null, 1, blob, 9007199254740993_i64], ["x", 2.5, blob, 9007199254740993_i64]]);
     assert_eq!(read[0]["results"]["rows"], rows);
+
+    let values = json!([false, -7, u64::MAX, 1e3, "a\"\né", {"base64": "AP8="}]);
+    let typed = ask(json!([{"q": "SELECT ?, ?, ?, ?, ?, ?", "params": values}])).await.json();
+    assert_eq!(typed[0]["results"]["rows"], json!([[0, -7, u64::MAX as f64, 1e3, "a\"\né", blob]]));
+    for params in [json!([[1]]), json!([{}]), json!(1)] {
+        assert_eq!(ask(json!([{"q": "SELECT ?", "params": params}])).await.code(), "ARGS_INVALID");
+    }
 
     let failed = ask(json!(["DELETE FROM t", "SELECT * FROM missing", "DELETE FROM t"])).await;
     let failed = (failed.status, failed.json());

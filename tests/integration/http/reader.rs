@@ -102,7 +102,8 @@ async fn a_transaction_over_a_reader_lives_at_the_writer() {
     let mine = baton(&begun);
     assert_eq!(value(&run(&pair.writer, "SELECT count(*) FROM t").await, 0), "0");
     let at_writer = pipeline(&pair.writer, "", Some(&mine), json!([execute("COMMIT")])).await;
-    assert_eq!(at_writer.status, 404, "the reader's baton is not the writer's");
+    let code = &at_writer.json()["results"][0]["error"]["code"];
+    assert_eq!(code, "STREAM_EXPIRED", "the reader's baton is not the writer's");
     let inside = pipeline(
         &pair.reader,
         "",

@@ -268,14 +268,11 @@ async fn a_baton_is_good_for_its_caller_alone() {
         let go_on = json!({"baton": baton, "requests": [execute("SELECT 1")]});
         for stranger in ["read", "ddl"] {
             let answer = pipeline(node, stranger, &go_on).await;
-            assert_eq!(
-                (answer.status, answer.code().as_str()),
-                (404, "STREAM_EXPIRED"),
-                "{stranger}"
-            );
+            let code = &answer.json()["results"][0]["error"]["code"];
+            assert_eq!(code, "STREAM_EXPIRED", "{stranger}");
         }
         let end = json!({"baton": baton, "requests": [execute("ROLLBACK"), {"type": "close"}]});
-        assert_eq!(pipeline(node, "write", &end).await.status, 200);
+        assert_eq!(pipeline(node, "write", &end).await.json()["results"][0]["type"], "ok");
     }
     assert_eq!(pair.rows().await, "1one");
 }

@@ -109,11 +109,10 @@ async fn a_session_with_something_to_lose_ends_with_its_node() {
     let first: Json = serde_json::from_str(streamed.text().lines().next().unwrap()).unwrap();
     batons.push(first["baton"].as_str().unwrap().into());
     for (i, baton) in batons.iter().enumerate() {
-        assert_eq!(
-            ask(&next, Some(baton), &["INSERT INTO t (a) VALUES (1)"]).await.code(),
-            "STREAM_EXPIRED",
-            "{i}"
-        );
+        let answer = ask(&next, Some(baton), &["INSERT INTO t (a) VALUES (1)"]).await;
+        let is_in_transaction = [0, 1, batons.len() - 1].contains(&i);
+        let code = if is_in_transaction { error_code(&answer, 0) } else { answer.code() };
+        assert_eq!(code, "STREAM_EXPIRED", "{i}");
     }
 
     let plain = baton(&ask(&node.running, None, &["SELECT 1"]).await);
@@ -179,7 +178,7 @@ async fn a_disconnect_ends_a_transaction_whose_request_would_commit_it() {
 
 /// Without a baton, these clients would open a new stream for the transaction's next statement.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_of_version_3_keeps_the_baton_of_a_lost_transaction_until_it_ends_it() {
+async fn a_client_keeps_the_baton_of_a_lost_transaction_until_it_ends_it() {
     let node = with_table().await;
     let next = restarted(&node, HttpLimits::default()).await;
     let baton_after = async |path: &str, baton: &str, sql: &str| {
@@ -192,13 +191,15 @@ async fn a_client_of_version_3_keeps_the_baton_of_a_lost_transaction_until_it_en
     };
     let lost = baton(&ask(&node.running, None, &["BEGIN", "SELECT * FROM t"]).await);
     let with_setting = baton(&ask(&node.running, None, &["PRAGMA query_only = ON"]).await);
-    for path in ["/v3/pipeline", "/v3/cursor"] {
-        for sql in ["INSERT INTO t (a) VALUES ('COMMIT')", "ROLLBACK TO s", "RELEASE s"] {
+    for path in ["/v2/pipeline", "/v3/pipeline", "/v3/cursor"] {
+        for sql in ["INSERT INTO t (a) VALUES ('COMMIT')", "RELEASE s"] {
             assert_eq!(baton_after(path, &lost, sql).await, lost, "{path}: {sql}");
         }
         for sql in ["rollback", "COMMIT"] {
             assert_eq!(baton_after(path, &lost, sql).await, Json::Null, "{path}: {sql}");
         }
+    }
+    for path in ["/v3/pipeline", "/v3/cursor"] {
         assert_eq!(baton_after(path, &with_setting, "SELECT 1").await, Json::Null);
     }
 

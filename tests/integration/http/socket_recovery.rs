@@ -8,7 +8,8 @@ use syncline::api::HttpLimits;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::support::http::{Pair, SOON, ServedWriter, listener, url};
+use crate::support::http::{Pair, SOON, ServedWriter, listener, send, url};
+use crate::support::pipeline;
 use crate::support::socket::{Socket, execute};
 use crate::support::voters::{QUORUM, Voters};
 
@@ -70,8 +71,6 @@ async fn an_idle_transaction_fails_until_its_client_ends_it() {
         wait_for_expiry(socket).await;
         let insert = json!({"stmt": {"sql": "INSERT INTO t VALUES (0)"}});
         for request in [
-            execute(1, "SAVEPOINT a"),
-            execute(1, "ROLLBACK TO a"),
             execute(1, "RELEASE a"),
             sequence("INSERT INTO t VALUES (0); COMMIT"),
             batch(
@@ -197,6 +196,32 @@ async fn a_stream_recovers_whichever_response_of_the_writer_is_lost() {
     run_all(socket, &["ROLLBACK"]).await;
     *fault.lock().unwrap() = Fault::None;
     assert_eq!(socket.value(1, ROWS).await, "1,2,3,4");
+}
+
+/// The COMMIT has succeeded, so the error must not say otherwise, and the statement after it must not run twice.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_over_http_outlives_a_lost_response_too() {
+    let (pair, fault) = pair_with_proxy().await;
+    let mut baton = Json::Null;
+    let mut codes = async |statements: &[&str], fault_now| {
+        *fault.lock().unwrap() = fault_now;
+        let requests: Json = statements.iter().map(|sql| pipeline::execute(sql)).collect();
+        let body = json!({"baton": baton, "requests": requests}).to_string();
+        let head = "POST /v2/pipeline HTTP/1.1\nhost: localhost";
+        let answer = send(&pair.reader.client, head, body.as_bytes()).await;
+        baton = pipeline::baton(&answer).into();
+        (0..statements.len()).map(|i| pipeline::error_code(&answer, i)).collect::<Vec<_>>()
+    };
+    assert_eq!(codes(&["BEGIN", "INSERT INTO t VALUES (1)"], Fault::None).await, ["none"; 2]);
+    let end = ["COMMIT", "INSERT INTO t VALUES (2)"];
+    assert_eq!(codes(&end, Fault::LoseResponse).await, ["OUTCOME_UNKNOWN"; 2]);
+
+    assert_eq!(codes(&["BEGIN"], Fault::None).await, ["none"]);
+    let insert = "INSERT INTO t VALUES (0)";
+    assert_eq!(codes(&[insert], Fault::LoseResponse).await, ["OUTCOME_UNKNOWN"]);
+    let rest = [insert, "ROLLBACK", "INSERT INTO t VALUES (3)"];
+    assert_eq!(codes(&rest, Fault::None).await, ["STREAM_EXPIRED", "none", "none"]);
+    assert_eq!(connect(&pair.writer.client, "hrana3").await.value(1, ROWS).await, "1,2,3");
 }
 
 /// The stream would continue without the fence that it set inside the transaction.

@@ -146,14 +146,14 @@ async fn a_transaction_lives_across_requests_under_changing_batons() {
     assert_eq!(asked.json()["results"][1]["response"]["is_autocommit"], false);
 
     let old = node.pipeline(Some(&first), json!([execute("COMMIT")])).await;
-    assert_eq!((old.status, old.code().as_str()), (404, "STREAM_EXPIRED"));
+    assert_eq!(error_code(&old, 0), "STREAM_EXPIRED");
     let end = json!([execute("COMMIT"), {"type": "close"}]);
     let committed = node.pipeline(Some(&second), end).await;
     assert!(committed.json()["baton"].is_null());
     assert!(committed.header("syncline-receipt").is_some());
     assert_eq!(node.value("SELECT count(*) FROM t").await, "1");
     let closed = node.pipeline(Some(&second), json!([execute("SELECT 1")])).await;
-    assert_eq!(closed.status, 404);
+    assert_eq!(error_code(&closed, 0), "STREAM_EXPIRED");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -205,7 +205,7 @@ async fn an_idle_stream_expires_and_its_transaction_with_it() {
     // Waits for the writer until the stream's expiry frees it.
     node.run("INSERT INTO t VALUES (2)").await;
     let answer = node.pipeline(Some(&old), json!([execute("COMMIT")])).await;
-    assert_eq!((answer.status, answer.code().as_str()), (404, "STREAM_EXPIRED"));
+    assert_eq!(error_code(&answer, 0), "STREAM_EXPIRED");
     assert_eq!(node.value("SELECT group_concat(a) FROM t").await, "2");
 }
 

@@ -134,6 +134,20 @@ fn a_cancelled_wait_for_the_standby_is_not_acknowledged() {
     nodes.end_equal(rows.trim().parse().unwrap());
 }
 
+/// The server's process is busy with our COMMIT, but makes no progress.
+#[test]
+fn the_wait_for_an_absent_standby_ends() {
+    let Some(server) = Server::own() else { return };
+    let nodes = Nodes::with_lease(&server, Duration::from_secs(2));
+    require_standby(&server, "absent");
+    expect_soon("it is reported", || {
+        nodes.writer.status().state != State::Ok || is_failing(&nodes.writer)
+    });
+    require_standby(&server, "");
+    expect_soon("it writes", || nodes.insert(1).is_empty());
+    nodes.end_equal(1);
+}
+
 fn is_failing(writer: &Database) -> bool {
     writer.verdict().findings.iter().any(|finding| finding.code == "writes-failing")
 }

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::support::aws::{Aws, SESSION_TOKEN};
+use crate::support::brokers::{finish, topic};
 use crate::support::peers::{Site, equal};
-use crate::support::program::command;
+use crate::support::program::{command, exit_and_text};
 use crate::support::relay::{Forward, east, west};
 use crate::support::wait_until;
 
@@ -126,4 +128,60 @@ fn credentials_come_from_profiles_and_roles_and_are_renewed() {
             .unwrap()
             .contains("AccessDenied this role may not send, with (hidden)")
     });
+}
+
+/// A read whose answer was lost blocks the queue, and SQS may give out fewer messages than it has. A promotion took
+/// either for the end of the queue, and lost the rest.
+#[test]
+fn a_promotion_takes_neither_an_empty_answer_nor_a_short_one_for_the_end() {
+    const QUEUE: &str = "q/test-main-commits--west.fifo";
+    let (site, aws) = (Site::new(), Aws::start());
+    let queue = aws.queue_url("id:secret@");
+    let mut east = east(&site, &queue, "");
+    let mut west = west(&site, "west", &east, &queue);
+    wait_until("the leader publishes to west", || aws.state().in_flight_until.contains_key(QUEUE));
+    west.stop();
+    for id in 1..=10 {
+        east.sql(&format!("INSERT INTO t VALUES ({id}, randomblob(150000))"));
+    }
+    wait_until("all is published", || east.status()["queue"]["unpublished"]["commits"] == 0);
+    east.kill();
+
+    aws.state().in_flight_until.insert(QUEUE.into(), Instant::now() + Duration::from_secs(3600));
+    aws.state().answers_singly = true;
+    west.restart();
+    aws.state().empty_reads.clear();
+    let url = format!("http://{}", west.admin);
+    let promotion = thread::spawn(move || exit_and_text(&["promote", &url, "--accept-loss"]));
+    // These reads take longer than a promotion waits for a queue that fails.
+    wait_until("the queue has seemed empty five times", || {
+        promotion.is_finished()
+            || aws.state().empty_reads.iter().filter(|it| *it == QUEUE).count() >= 5
+    });
+    let unread = west.status()["queue"]["unread"].take();
+    aws.state().in_flight_until.clear();
+
+    let (code, said) = promotion.join().unwrap();
+    assert!(code == 0 && !said.contains("are unread"), "{said}");
+    assert_eq!(west.ids(), Vec::from_iter(1..=10), "{said}");
+    assert!(unread.as_u64() > Some(0), "status has not counted the withheld records");
+}
+
+/// A promotion interrupts its destination's read, and must not have to wait until SQS gives those messages out again.
+#[test]
+fn a_new_connection_gets_the_messages_that_the_last_one_left_in_flight() {
+    let aws = Aws::start();
+    let (broker, topic) =
+        (syncline::queue::broker(&aws.queue_url("id:secret@")).unwrap(), topic("main"));
+    let mut first = finish(broker.open(&topic)).unwrap();
+    finish(first.offsets()).unwrap();
+    finish(first.publish("a record".into())).unwrap();
+    let records = finish(first.read(0, Duration::ZERO)).unwrap();
+    assert_eq!(records.len(), 1);
+    drop(first);
+    aws.state().in_flight_until.values_mut().for_each(|it| *it += Duration::from_secs(3600));
+
+    let mut second = finish(broker.open(&topic)).unwrap();
+    assert_eq!(finish(second.read(0, Duration::ZERO)).unwrap(), records);
+    assert_eq!(finish(second.read(0, Duration::ZERO)).unwrap(), []);
 }

@@ -7,13 +7,18 @@ use rusqlite::Connection;
 use serde_json::{Value as Json, json};
 
 use super::sample::{self, FIRST, LATER, SECOND};
-use super::{assert_verified, copy_data, expected, fixture_to_write, fixtures, save, version};
+use super::{
+    assert_recorded, assert_verified, copy_data, expected, fixture_to_write, fixtures, operate,
+    pass_for_the_original, save, version,
+};
 use crate::support::process::{Node, request};
 use crate::support::program::{exit_and_text, previous_version};
-use crate::support::wait_until;
+use crate::support::tenants::admin;
+use crate::support::{retry, wait_until};
 
 const KEY: &str = "000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f";
 const LEADER: &str = "preset = 'leader'\nacknowledge = 'disk'\nformat_upgrade = 'now'\n";
+const RESTORE_POINTS: &str = "/v1/databases/main/restore-points";
 
 #[test]
 fn plain_backups_restore_and_go_on() {
@@ -74,6 +79,68 @@ fn write_fixture(backup: &Backup, fixture: &Path) {
     node.stop();
     copy_data(Path::new(&backup.location), &fixture.join("objects"));
     save(fixture, &[], &json!({"version_after_first": after_first}));
+}
+
+/// The backup was damaged only while it was checked, so nothing but the stored result tells of that.
+#[test]
+fn a_failed_check_is_reported_until_a_new_one_lets_the_node_go_on() {
+    if let Some(fixture) = fixture_to_write("backup-check") {
+        write_check_fixture(&Backup::new(None), &fixture);
+    }
+    for fixture in fixtures("backup-check") {
+        eprintln!("{}", fixture.display());
+        let backup = Backup::new(None);
+        copy_data(&fixture, backup.dir.path());
+        pass_for_the_original(backup.dir.path());
+        let mut node = backup.node();
+        // A result holds only for its own location, which an upgrade does not move.
+        let mut recorded = expected(&fixture);
+        let file = node.folder().join("main.backup-check");
+        let stored = fs::read_to_string(&file).unwrap();
+        let old_location = recorded["location"].to_string();
+        recorded["location"] = json!(backup.location);
+        fs::write(file, stored.replace(&old_location, &recorded["location"].to_string())).unwrap();
+
+        node.start();
+        node.wait_ready();
+        let points = retry("it lists", || admin(node.admin, "GET", RESTORE_POINTS, &Json::Null));
+        assert_recorded(&[points["last_check"].clone()], &json!([recorded]));
+        let status = operate("status", &node, &[]).unwrap_err();
+        assert!(status.contains("the last check of the backup has failed"), "{status}");
+
+        wait_backed_up(&node);
+        assert_eq!(check(&node)["problems"], json!([]));
+        retry("all is well", || operate("status", &node, &[]));
+    }
+}
+
+fn write_check_fixture(backup: &Backup, fixture: &Path) {
+    let mut node = backup.node();
+    node.program = previous_version();
+    node.start();
+    node.wait_ready();
+    sample::write(&node, "main", FIRST);
+    wait_backed_up(&node);
+
+    let first_in = |folder: &Path| fs::read_dir(folder).unwrap().next().unwrap().unwrap().path();
+    let snapshot = first_in(&first_in(Path::new(&backup.location)).join("snapshots"));
+    let intact = fs::read(&snapshot).unwrap();
+    fs::write(&snapshot, vec![0; intact.len()]).unwrap();
+    let failed = check(&node);
+    assert_ne!(failed["problems"], json!([]));
+    fs::write(&snapshot, intact).unwrap();
+
+    node.stop();
+    copy_data(Path::new(&backup.location), &fixture.join("objects"));
+    save(fixture, &[node], &failed);
+}
+
+/// Has the node replay its backup, and returns the result that it keeps.
+fn check(node: &Node) -> Json {
+    let path = format!("{RESTORE_POINTS}/verify");
+    let (status, answer) = request(node.admin, "POST", &path, "{}").unwrap();
+    assert_eq!(status, 200, "{answer}");
+    admin(node.admin, "GET", RESTORE_POINTS, &Json::Null).unwrap()["last_check"].take()
 }
 
 fn wait_backed_up(node: &Node) {

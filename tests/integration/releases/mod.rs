@@ -7,6 +7,7 @@ mod backups;
 mod deployment;
 mod fleet;
 mod gateways;
+mod guard;
 mod held;
 mod mirror;
 mod own_disks;

@@ -56,6 +56,68 @@ fn placed_databases_take_writes_during_a_rolling_upgrade() {
     }
 }
 
+/// `main` has a lower level, and `shop` fewer copies and a lower level. Only the last was not dismissed.
+#[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn dismissed_findings_open_and_go_on() {
+    let ports = || [31_090, 31_093, 31_096].map(|first| Ports::wait_for(first, 3)).into();
+    if let Some(fixture) = fixture_to_write("findings") {
+        write_findings_fixture(&fixture, ports());
+    }
+    for fixture in fixtures("findings") {
+        let dir = tempfile::tempdir().unwrap();
+        let nodes = start_copy(&fixture, dir.path(), ports());
+        assert_eq!(dismiss(&nodes[2], "low-level", &[]), "shop: dismissed low-level\n");
+        insist("cluster status", &nodes[2], &[]);
+
+        // The dismissal has recorded how many copies are intended.
+        insist("database move", &nodes[2], &["shop", "--to", "a"]);
+        wait_finding(&nodes[2], "it is set to 1 of its 2 copies");
+    }
+}
+
+fn write_findings_fixture(fixture: &Path, ports: Vec<Ports>) {
+    let dir = tempfile::tempdir().unwrap();
+    let mut nodes = start_previous(dir.path(), ports);
+    insist("database create", &nodes[0], &["shop"]);
+    insist("database move", &nodes[0], &["shop", "--to", "a,b"]);
+    for database in ["main", "shop"] {
+        insist("cluster set", &nodes[0], &["--database", database, "--acknowledge", "disk"]);
+    }
+    dismiss(&nodes[0], "few-copies", &["--database", "shop"]);
+    dismiss(&nodes[0], "low-level", &["--database", "main"]);
+    for node in &mut nodes {
+        node.stop();
+    }
+    for node in &nodes {
+        copy_data(node.folder(), &fixture.join(node.folder().file_name().unwrap()));
+    }
+}
+
+/// Waits until the node has such a finding, and returns what was dismissed.
+fn dismiss(node: &Node, finding: &str, rest: &[&str]) -> String {
+    retry(finding, || {
+        let printed = operate("dismiss", node, &[&[finding], rest].concat())?;
+        if printed.contains(": dismissed") { Ok(printed) } else { Err(printed) }
+    })
+}
+
+fn wait_finding(node: &Node, part: &str) {
+    retry(part, || match operate("cluster status", node, &[]) {
+        Err(printed) if printed.contains(part) => Ok(()),
+        Ok(printed) | Err(printed) => Err(printed),
+    });
+}
+
+fn start_copy(fixture: &Path, dir: &Path, ports: Vec<Ports>) -> Vec<Node> {
+    eprintln!("{}", fixture.display());
+    copy_data(fixture, dir);
+    pass_for_the_original(dir);
+    let mut nodes = configure(dir, ports);
+    start_all(&mut nodes);
+    nodes
+}
+
 /// Nodes store each other's addresses, so a fixture always runs on the same ports.
 fn all_versions_open(kind: &str, first_ports: &[u16]) {
     let ports = || first_ports.iter().map(|first| Ports::wait_for(*first, 3)).collect();
@@ -63,17 +125,13 @@ fn all_versions_open(kind: &str, first_ports: &[u16]) {
         write_fixture(&fixture, ports());
     }
     for fixture in fixtures(kind) {
-        eprintln!("{}", fixture.display());
         opens_and_goes_on(&fixture, ports());
     }
 }
 
 fn opens_and_goes_on(fixture: &Path, ports: Vec<Ports>) {
     let dir = tempfile::tempdir().unwrap();
-    copy_data(fixture, dir.path());
-    pass_for_the_original(dir.path());
-    let mut nodes = configure(dir.path(), ports);
-    start_all(&mut nodes);
+    let nodes = start_copy(fixture, dir.path(), ports);
     for node in &nodes {
         sample::wait_for(node, "shop", &[FIRST, SECOND]);
     }

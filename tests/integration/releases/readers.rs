@@ -192,15 +192,18 @@ fn held_entries_of_both_kinds_open_and_go_on() {
         let (writer, on_disk) = writer_and_reader(dir.path(), WRITER, None);
         let in_memory = reader_in_memory(dir.path(), &writer, None);
         let expected = expected(&fixture);
-        for (turn, (kind, node)) in [("table", &on_disk), ("store", &in_memory)].iter().enumerate()
-        {
+        // An entry shows what a replay would overwrite, so both nodes are asked before the first replay.
+        for (kind, node) in [("table", &on_disk), ("store", &in_memory)] {
             in_step(&writer, node);
-            let entries = shown_entries(node);
             // Release 0.4.0 named no tables for an undone commit.
             let mut recorded = expected[kind].clone();
             recorded[0]["tables"] = json!(["notes"]);
             recorded[1]["tables"] = json!(["late"]);
-            assert_recorded(&entries, &recorded);
+            assert_recorded(&shown_entries(node), &recorded);
+        }
+        for (turn, node) in [&on_disk, &in_memory].into_iter().enumerate() {
+            in_step(&writer, node);
+            let entries = listed("held list", node);
             operate("held replay", node, &[&entries[turn]["id"].to_string()]).unwrap();
             operate("held discard", node, &[&entries[1 - turn]["id"].to_string()]).unwrap();
             assert!(listed("held list", node).is_empty());

@@ -340,8 +340,12 @@ fn keys_that_are_one_for_the_other_side_are_named() {
                     ('7ba7b810-9dad-11d1-80b4-00c04fd430c8', 'two')";
     let (pg, maria) = (postgres::Server::get().unwrap(), mariadb::Server::get().unwrap());
     pg.sql(postgres.rsplit('/').next().unwrap(), made);
-    maria.sql(mariadb::name_in(&mariadb), made);
-    for server in [&*postgres, &*mariadb] {
+    // MySQL has no type for UUIDs.
+    let mariadb = Some(mariadb).filter(|_| !mariadb::is_mysql());
+    if let Some(url) = &mariadb {
+        maria.sql(mariadb::name_in(url), made);
+    }
+    for server in [&*postgres].into_iter().chain(mariadb.as_deref()) {
         for (a, b, side) in [(lite, server, "in A"), (server, lite, "in B")] {
             let (mut from, mut to) = (opened(a, Access::Read), opened(b, Access::Write));
             let (from, to) = (from.as_mut(), to.as_mut());
@@ -360,7 +364,9 @@ fn keys_that_are_one_for_the_other_side_are_named() {
     }
     let rows = "SELECT x FROM t ORDER BY k";
     assert_eq!(pg.sql(postgres.rsplit('/').next().unwrap(), rows), "one\ntwo\n");
-    assert_eq!(maria.sql(mariadb::name_in(&mariadb), rows), "one\ntwo\n");
+    if let Some(url) = &mariadb {
+        assert_eq!(maria.sql(mariadb::name_in(url), rows), "one\ntwo\n");
+    }
 }
 
 /// Many equal rows that must go: in one run, and in few batches, for each reads the whole table.

@@ -286,7 +286,7 @@ fn rows_that_the_server_rewrites_are_held() {
             ("late", &late),
             ("late", &late),
             ("moved", &moved),
-            ("net", r#"net: a (inet) would keep "1.2.3.4/32" in place of "1.2.3.4""#),
+            ("net", r#"net: a (inet) would keep "1.2.3.5" in place of "1.2.3.5/32""#),
             ("upper", r#"upper: x (text) would keep "QUIET" in place of "quiet""#),
         ];
         wanted.sort();

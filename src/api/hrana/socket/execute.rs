@@ -15,7 +15,7 @@ use super::cursor::SocketCursor;
 use super::message::{
     ClientMessage, HranaVersion, response_error, response_error_raw, response_ok,
 };
-use super::recovery::{LostSession, RequestControl, transaction_lost};
+use super::recovery::{LostSession, RequestControl};
 use crate::api::auth::principal::Principal;
 use crate::api::hrana::forward_remaining::{ForwardOutcome, RemainingRequests};
 use crate::api::hrana::json::{Json, too_large};
@@ -27,7 +27,7 @@ use crate::api::hrana::stream::{SqlStream, StreamGuard, StreamHolder, StreamLoca
 use crate::api::http::handler::panicked;
 use crate::api::http::reply;
 use crate::api::node::Node;
-use crate::buffers::{Buffers, Share};
+use crate::buffers::Share;
 use crate::change::Position;
 use crate::codes;
 use crate::engine::{Database, Program, RequestOptions};
@@ -217,7 +217,7 @@ impl StreamState {
         let Some(control) = RequestControl::of(&work.job) else { return self.run(work).await };
         let caller = work.caller.clone();
         let was_abandoned = self.is_abandoned;
-        if was_abandoned && !control.begins() && !control.is_commit_or_rollback() {
+        if was_abandoned && !control.begins && !control.is_commit_or_rollback() {
             Box::pin(self.end(&caller)).await;
             return Err(RequestFailure::CloseSocket);
         }
@@ -237,11 +237,11 @@ impl StreamState {
         }
         if control.is_commit_or_rollback() {
             self.is_abandoned = self.holds();
-        } else if control.begins() && was_abandoned && self.holds() {
+        } else if control.begins && was_abandoned && self.holds() {
             // A COMMIT that was sent behind this BEGIN must not commit the abandoned transaction.
             Box::pin(self.end(&caller)).await;
             return Err(RequestFailure::CloseSocket);
-        } else if control.begins() {
+        } else if control.begins {
             self.is_abandoned = self.is_in_lost_transaction();
         }
         result
@@ -254,34 +254,28 @@ impl StreamState {
     ) -> RequestResult<Bytes> {
         if !self.has_session() {
             let lost = self.lost.as_ref().ok_or(RequestFailure::CloseSocket)?;
-            let asks_autocommit =
-                matches!(work.job, StreamAction::Operation(Operation::GetAutocommit));
-            if asks_autocommit && lost.in_transaction && lost.belongs_to(&work.caller) {
-                // Some clients ask before they send ROLLBACK.
-                let mut out = response_ok(work.request_id, usize::MAX, &Buffers::default());
-                out.raw(r#"{"type":"get_autocommit","is_autocommit":false}}"#);
-                return Ok(out.bytes.into());
-            }
             self.taken = Some(lost.revive(&work.caller, control)?);
         }
-        let local_rollback = (control.is_rollback() && self.is_remote()).then(|| work.duplicate());
+        let needs_no_writer = control.is_rollback() || control.only_nests;
+        let duplicate = (needs_no_writer && self.is_remote()).then(|| work.duplicate());
         let result = self.run(work).await;
-        match (result, local_rollback) {
+        match (result, duplicate) {
             (Err(failure), Some(work)) => {
-                Box::pin(self.roll_back_without_writer(work, control, failure)).await
+                Box::pin(self.run_without_writer(work, control, failure)).await
             }
             (result, _) => result,
         }
     }
 
-    /// Answers a ROLLBACK that did not reach its transaction. Nothing can commit a transaction whose baton is forgotten.
-    async fn roll_back_without_writer(
+    /// Repeats a failed request that succeeds in a lost transaction, if the session was lost. A ROLLBACK gives the
+    /// session up, because nothing can commit a transaction whose baton is forgotten.
+    async fn run_without_writer(
         &mut self,
         work: QueuedRequest,
         control: &RequestControl,
         failure: RequestFailure,
     ) -> RequestResult<Bytes> {
-        if self.is_remote() && self.stream_of(&work.caller).is_ok() {
+        if control.is_rollback() && self.is_remote() && self.stream_of(&work.caller).is_ok() {
             self.lose_session();
         }
         match &self.lost {
@@ -439,14 +433,10 @@ impl StreamState {
                 results.raw("]");
                 Ok(results.bytes)
             }
-            Ok(ForwardOutcome::Refused(response)) => {
-                if response.status() == hyper::StatusCode::NOT_FOUND {
-                    self.lose_session();
-                    if self.is_in_lost_transaction() {
-                        return Err(transaction_lost().into());
-                    }
-                }
-                Err(refusal(response.body()))
+            Ok(ForwardOutcome::Refused(response)) => Err(refusal(response.body())),
+            Ok(ForwardOutcome::Lost(error)) => {
+                self.lose_session();
+                Err(error.into())
             }
             Err(error) => {
                 if error.kind() == Kind::Unknown {

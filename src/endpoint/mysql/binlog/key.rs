@@ -8,7 +8,7 @@ use std::net::Ipv4Addr;
 use uuid::Uuid;
 
 use super::super::declared::Declared;
-use super::super::value::{bits, unsigned};
+use super::super::value::{as_printed, bits, printed_scale, unsigned};
 use super::charset::Charset;
 use super::input::Input;
 use super::rows::{Cell, Encoding, LoggedColumn, Rows};
@@ -149,6 +149,7 @@ struct KeyColumn {
     position: usize,
     meaning: Meaning,
     agreed: Type,
+    printed_scale: Option<u32>,
 }
 
 /// What happened to one row.
@@ -194,7 +195,12 @@ impl KeyLayout {
             let charset =
                 Declared::of(&column.declared).collation.map(&mut *charset_of).transpose()?;
             let Some(meaning) = Meaning::of(column, charset) else { return Ok(None) };
-            key.push(KeyColumn { position, meaning, agreed: planned.agreed });
+            key.push(KeyColumn {
+                position,
+                meaning,
+                agreed: planned.agreed,
+                printed_scale: printed_scale(planned),
+            });
         }
         let is_timestamp =
             |column: &Column| column.declared.starts_with("timestamp") && !is_old(column);
@@ -248,6 +254,9 @@ impl KeyLayout {
                     column.meaning.value(columns[column.position].encoding, stored)?
                 }
             };
+            if let (Value::Real(real), Some(scale)) = (&mut value, column.printed_scale) {
+                *real = as_printed(*real, scale);
+            }
             if !form::is_ready(value.as_ref(), column.agreed) {
                 let conformed = form::conform(value.as_ref(), column.agreed).into_owned();
                 value = conformed;

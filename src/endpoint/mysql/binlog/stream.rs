@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::super::catalogue::field;
 use super::super::failure::{code, failed, not_reached, unreachable_at};
 use super::super::session::MysqlSession;
+use super::super::settings::END_TRANSACTION;
 use super::event::{Decoder, EventSink, LogPlace};
 use super::gtid::GtidSet;
 use super::input::Input;
@@ -22,10 +23,10 @@ const THROUGH_GTID: u16 = 4;
 const ERROR_READING_LOG: u16 = 1236;
 
 /// Heartbeats come every 200 ms. The server cannot purge the file that it is sending, so it drops a reader that has
-/// been stuck for ten minutes.
+/// been stuck for ten minutes. Under `skip_replication`, MariaDB would leave out the events of sessions that have it.
 const SETTINGS: &str = "SET @master_binlog_checksum = 'CRC32', @source_binlog_checksum = 'CRC32', \
     @master_heartbeat_period = 200000000, @source_heartbeat_period = 200000000, \
-    @mariadb_slave_capability = 4, net_write_timeout = 600";
+    @mariadb_slave_capability = 4, net_write_timeout = 600 /*M! , skip_replication = OFF */";
 const IDENTITY: &str = "SELECT HEX(CONCAT_WS(' ', @@server_id, @@hostname, @@port, @@datadir))";
 
 /// Where a stream begins.
@@ -50,6 +51,9 @@ impl LogStream {
     ) -> Result<LogStream> {
         let address = session.place().to_string();
         let mut packets = log_in(session.place()).map_err(|error| not_reached(&address, error))?;
+        for statement in [END_TRANSACTION, session.settings(), SETTINGS] {
+            execute(&mut packets, statement).map_err(failed)?;
+        }
         let identity = identify(&mut packets).map_err(failed)?;
         if !session.show(IDENTITY)?.iter().any(|row| field(row, 0).as_bytes() == identity) {
             return Err(unreachable_at(&address, "two connections reached different servers")
@@ -91,6 +95,11 @@ pub(crate) fn is_unreadable(error: &Error) -> bool {
     code(error) == Some(ERROR_READING_LOG)
 }
 
+fn execute(packets: &mut Packets, statement: &str) -> mysql_async::Result<()> {
+    packets.command(&[&[COM_QUERY], statement.as_bytes()])?;
+    packets.receive().map(drop)
+}
+
 fn identify(packets: &mut Packets) -> mysql_async::Result<Vec<u8>> {
     packets.command(&[&[COM_QUERY], IDENTITY.as_bytes()])?;
     // The number of columns, the column and a delimiter precede the row, and another delimiter follows.
@@ -103,8 +112,6 @@ fn identify(packets: &mut Packets) -> mysql_async::Result<Vec<u8>> {
 }
 
 fn request(packets: &mut Packets, start: &StreamStart) -> mysql_async::Result<()> {
-    packets.command(&[&[COM_QUERY], SETTINGS.as_bytes()])?;
-    packets.receive()?;
     // The server disconnects a replica with the same id. People choose small ones.
     let server_id = (getrandom::u32().expect("the system has randomness") | 1 << 31).to_le_bytes();
     match start {

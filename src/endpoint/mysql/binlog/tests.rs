@@ -49,8 +49,12 @@ fn layout(declared: &str) -> KeyLayout {
     let kind = Declared::of(declared).kind();
     let mut table = shapes::table("t", 1, &[("id", kind)]);
     table.columns[0].declared = declared.into();
-    let columns =
-        vec![PlannedColumn { name: "id".into(), declared: declared.into(), agreed: kind }];
+    let columns = vec![PlannedColumn {
+        name: "id".into(),
+        declared: declared.into(),
+        agreed: kind,
+        is_printed: false,
+    }];
     let plan = Plan { columns, key: 1, ..Plan::without_table() };
     KeyLayout::new(&Followed { table, plan }, false, &mut |_| Ok(Charset::Utf8)).unwrap().unwrap()
 }

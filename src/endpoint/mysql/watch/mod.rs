@@ -67,8 +67,6 @@ pub(crate) fn open(address: &str, options: &WatchOptions) -> Result<Box<dyn Watc
     let mut source = MysqlEndpoint::open(address, Access::Read)?;
     let session = &mut source.session;
     session.may_reconnect = false;
-    // Otherwise a query between rounds could begin a transaction, and keep its locks.
-    session.run("SET autocommit = 1, completion_type = 'NO_CHAIN'")?;
     let variables = Variables::read(session)?;
     let scope = Scope {
         database: server::select(session, "DATABASE()")?,

@@ -27,8 +27,6 @@ pub(super) struct KeyColumn {
     pub agreed: Type,
     /// Whether rows are looked up by a literal of the value.
     pub needs_literal: bool,
-    /// An `inet` is logged without the netmask of a single host, but is read with it.
-    pub is_inet: bool,
     pub is_utf8: bool,
 }
 
@@ -90,9 +88,6 @@ impl KeyColumn {
             Base::Timestamptz => Value::Text(text.replacen("+00", "", 1)),
             Base::Numeric if text.contains('.') && !matches!(self.agreed, Type::Text { .. }) => {
                 Value::Text(text.trim_end_matches('0').trim_end_matches('.').to_owned())
-            }
-            Base::Other if self.is_inet && !text.contains('/') => {
-                Value::Text(format!("{text}/{}", if text.contains(':') { 128 } else { 32 }))
             }
             Base::Numeric
             | Base::Text

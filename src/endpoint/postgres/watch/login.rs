@@ -23,19 +23,11 @@ const SASL: u32 = 10;
 const SASL_CONTINUE: u32 = 11;
 const SASL_FINAL: u32 = 12;
 
-const SETTINGS: [(&str, &str); 11] = [
+/// These follow the settings that all our sessions have, and so override them.
+const OWN_SETTINGS: [(&str, &str); 3] = [
     ("replication", "database"),
     // No conversion, because `test_decoding` would not do one.
     ("client_encoding", "SQL_ASCII"),
-    // The plugins must print keys as the endpoint's session does.
-    ("datestyle", "ISO, YMD"),
-    ("timezone", "UTC"),
-    ("intervalstyle", "postgres"),
-    ("extra_float_digits", "3"),
-    ("bytea_output", "hex"),
-    ("client_min_messages", "error"),
-    ("statement_timeout", "0"),
-    ("idle_session_timeout", "0"),
     // A new slot keeps WAL while it waits for open transactions, and does not notice that its client has died.
     ("lock_timeout", "30min"),
 ];
@@ -56,7 +48,11 @@ fn log_in(mut connection: Connection, config: &Config, server: &Server) -> Resul
     let user = config.get_user().unwrap_or(&server.user);
     let timeout = server.stall_timeout.as_millis().to_string();
     let mut parameters = vec![("user", user), ("wal_sender_timeout", timeout.as_str())];
-    parameters.extend(SETTINGS);
+    // The plugins must print keys as the endpoint's session does.
+    parameters.push(("search_path", &server.search_path));
+    for (name, value) in server.settings().all().chain(OWN_SETTINGS) {
+        parameters.push((name, value));
+    }
     parameters.extend(config.get_dbname().map(|name| ("database", name)));
     parameters.extend(config.get_options().map(|options| ("options", options)));
     parameters.extend(config.get_application_name().map(|name| ("application_name", name)));

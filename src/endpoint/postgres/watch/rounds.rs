@@ -76,11 +76,9 @@ impl PostgresWatch {
         }
         let connection = login::connect(&source.place, &server)?;
         // Only now is it clear that the sessions are ours, so that they may keep state.
-        let millis = server.stall_timeout.as_millis();
         for session in [&mut source.session, &mut side] {
             session.idle_timeout = server.stall_timeout;
-            session
-                .batch(&format!("SET tcp_user_timeout = {millis}; SET idle_session_timeout = 0"))?;
+            session.batch(&server.settings().for_session())?;
             catalog::prepare(session, server.version, options.publication.as_deref())?;
         }
         Ok(PostgresWatch {

@@ -10,6 +10,7 @@ use crate::endpoint::postgres::failure::lost;
 use crate::endpoint::postgres::session::{SyncSession, quote};
 use crate::endpoint::watch::WatchOptions;
 use crate::error::{Error, Result};
+use crate::net::postgres::SessionSettings;
 
 /// SQL for a text that differs between running servers.
 pub(super) const INSTANCE: &str = "extract(epoch FROM pg_postmaster_start_time())::text";
@@ -31,6 +32,8 @@ pub(super) struct Server {
     pub version: i32,
     pub instance: String,
     pub user: String,
+    /// Decides which names a `regclass` and its relatives print with their schema.
+    pub search_path: String,
     /// Whether the log's texts are the bytes that the endpoint reads.
     pub is_utf8: bool,
     /// How long a stopped sync can keep its snapshot and its temporary slot.
@@ -76,10 +79,15 @@ impl Server {
             version,
             instance: row.get("instance"),
             user: row.get("login"),
+            search_path: row.get("search_path"),
             is_utf8: row.get("is_utf8"),
             stall_timeout,
             stall_bytes: row.get::<_, bool>("is_unlimited").then_some(max_wal_bytes),
         })
+    }
+
+    pub fn settings(&self) -> SessionSettings {
+        SessionSettings { version: self.version.unsigned_abs() }
     }
 }
 
@@ -88,6 +96,7 @@ fn settings_sql(options: &WatchOptions) -> String {
     // Temporary slots do not count as taken: one may be left from the connection that we have just lost.
     format!(
         "SELECT {INSTANCE} AS instance, session_user::text AS login, pg_is_in_recovery() AS is_standby, \
+            current_setting('search_path') AS search_path, \
             current_setting('wal_level') AS wal_level, {IS_SYNCHRONOUS} AS is_synchronous, \
             current_setting('server_encoding') IN ('UTF8', 'SQL_ASCII') AS is_utf8, \
             current_setting('max_wal_senders')::int AS max_senders, \

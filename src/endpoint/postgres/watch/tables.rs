@@ -1,6 +1,6 @@
 //! The followed tables: whether the log covers them, and where their keys are.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 use super::backlog::{Layouts, key_bytes};
 use super::catalog::{Catalog, PartStorage, TablePart};
@@ -8,10 +8,8 @@ use super::keys::{KeyColumn, KeyLayout};
 use super::server::Server;
 use crate::change::quoted;
 use crate::endpoint::postgres::base::Base;
-use crate::endpoint::postgres::describe::DOMAINS;
 use crate::endpoint::postgres::read::TableReader;
 use crate::endpoint::postgres::relation::{Planned, Relation};
-use crate::endpoint::postgres::session::SyncSession;
 use crate::endpoint::postgres::{PostgresEndpoint, literal};
 use crate::endpoint::watch::{Followed, TableProblems};
 use crate::endpoint::{Key, Plan, reached_end, stop_reading};
@@ -41,7 +39,6 @@ impl Coverage {
         server: &Server,
         publication: Option<&str>,
     ) -> Result<Coverage> {
-        let casts = text_casts(&mut source.session)?;
         let mut coverage = Coverage::default();
         for Followed { table, plan } in followed {
             let columns = source.relations.get(&table.name).and_then(|it| it.planned(plan).ok());
@@ -54,7 +51,7 @@ impl Coverage {
                         format!("GRANT SELECT ON {} TO {}", parts[0].sql, quoted(&server.user));
                     problems.push(format!("the user may not read {}: {grant};", table.name));
                 }
-                let key = columns[..plan.key].iter().map(|it| key_column(*it, &casts, server));
+                let key = columns[..plan.key].iter().map(|it| key_column(*it, server));
                 let key = key.collect::<Option<Vec<_>>>().unwrap_or_default();
                 coverage.add_layouts(&table.name, &parts, &key);
                 problems.extend(parts.iter().filter_map(storage_problem));
@@ -107,31 +104,13 @@ impl Coverage {
     }
 }
 
-/// The types whose cast to `text`, which reads use, may differ from their output, which the log has. Says for each
-/// whether it is an `inet`.
-fn text_casts(session: &mut SyncSession) -> Result<HashMap<String, bool>> {
-    let rows = session.rows(&format!(
-        "{DOMAINS} SELECT format_type(t.oid, -1), castsource = 'inet'::regtype \
-         FROM pg_cast, LATERAL (SELECT castsource UNION SELECT d.oid FROM d WHERE base = castsource) t(oid) \
-         WHERE casttarget = 'text'::regtype AND castmethod = 'f' \
-            AND castsource <> ALL ('{{name, cidr}}'::regtype[])"
-    ))?;
-    Ok(rows.iter().map(|row| (row.get(0), row.get(1))).collect())
-}
-
-fn key_column(
-    column: Planned<'_>,
-    casts: &HashMap<String, bool>,
-    server: &Server,
-) -> Option<KeyColumn> {
-    let (planned, storage) = column;
-    let is_inet = casts.get(&storage.cast).copied().filter(|_| storage.base == Base::Other);
-    (is_inet != Some(false)).then(|| KeyColumn {
+/// `None` if the column is not read in the form that the log has.
+fn key_column(column @ (planned, storage): Planned<'_>, server: &Server) -> Option<KeyColumn> {
+    (planned.is_printed || !storage.cast_may_differ).then(|| KeyColumn {
         name: planned.name.clone(),
         base: storage.base,
         agreed: planned.agreed,
         needs_literal: literal::is_comparable(column),
-        is_inet: is_inet == Some(true),
         is_utf8: server.is_utf8,
     })
 }

@@ -61,7 +61,6 @@ fn layout(base: Base) -> KeyLayout {
         base,
         agreed: base.kind(6),
         needs_literal: true,
-        is_inet: false,
         is_utf8: true,
     };
     KeyLayout { table: "t".into(), version: 1, columns: vec![column], logs_old_key: true }

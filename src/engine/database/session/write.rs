@@ -5,14 +5,13 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::oneshot;
 
-use super::{
-    RequestOptions, Routed, Session, SessionTransaction, ends_transaction, has_end, in_place,
-};
+use super::{RequestOptions, Routed, Session, SessionTransaction, in_place, writer_demoted};
 use crate::change::Position;
 use crate::codes;
 use crate::engine::database::preset::Demand;
 use crate::engine::read::transaction::ReadTransaction;
 use crate::engine::sql::journal::{conflict, is_conflict};
+use crate::engine::sql::lost::{Assumed, is_open_after};
 use crate::engine::sql::program::{ClassifiedProgram, Outcome, StepOutcome, transaction_aborted};
 use crate::engine::state::commit_kind::CommitKind;
 use crate::engine::state::task::{Presence, closing};
@@ -88,8 +87,8 @@ impl Session {
             level: if is_linearizable { Some(level.max(self.database.policy())) } else { asked },
             timeout: options.timeout,
         };
-        let may_stay_open =
-            (self.open.is_some() || program.may_write_later()) && !has_end(&program);
+        let may_stay_open = (self.open.is_some() || program.may_write_later())
+            && is_open_after(&program.steps, self.open.is_some(), Assumed::Failure);
         // The writer only syncs: followers are waited for below.
         let level = level.min(Level::Disk);
         if !matches!(continues, Continues::Writing(_)) {
@@ -198,11 +197,10 @@ impl Session {
                 journal.give_up();
                 return Err(error);
             }
-            self.open = (!program.has_rollback()).then_some(SessionTransaction::Lost(conflict));
+            self.lose_transaction(program, Assumed::Conflict, conflict);
             return Err(error);
         }
-        let lost = SessionTransaction::Lost(transaction_aborted);
-        self.open = (!ends_transaction(program)).then_some(lost);
+        self.lose_transaction(program, Assumed::Failure, transaction_aborted);
         if program.is_only(Control::Commit) && error.kind() != Kind::Unknown {
             return Ok(Outcome::of_step(StepOutcome::Failed(error)));
         }
@@ -246,12 +244,6 @@ fn stalled_in_write() -> Error {
         "this node's disk stalled while the write was under way",
     )
     .hint("repeat with the same Idempotency-Key, at another node")
-}
-
-fn writer_demoted() -> Error {
-    let message = "this node has stopped being the writer, and the transaction was rolled back";
-    Error::new(Kind::Conflict, codes::TRANSACTION_TIMEOUT, message)
-        .hint("roll back, and begin it again")
 }
 
 /// A write that brings its own id must be one transaction: its id is kept in it.

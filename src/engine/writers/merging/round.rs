@@ -30,6 +30,8 @@ impl dyn Leader {
             .merge_state()
             .into_iter()
             .for_each(|merge_state| *lock(&merge_state.merger) = None);
+        // After a crash, this round may have to collect a DELETE that a full disk has taken.
+        let _ = self.shared().disk().make_room_for_commit();
         self.merging(|_, _| Ok(()))
     }
 
@@ -56,6 +58,9 @@ impl dyn Leader {
         });
         self.store().replace_commit_limit(limit);
         *lock(&merge_state.failure) = done.as_ref().err().map(ToString::to_string);
+        if done.is_err() {
+            let _ = shared.disk().make_room_for_commit();
+        }
         let ((mut merger, result), commit) = done?;
         commit.waive(Waiver::RepeatedIfLost);
         announce(&shared, merge_state, &mut merger, self.store());

@@ -10,6 +10,7 @@ use std::io::{Read, Seek, SeekFrom, Write};
 use crate::change::{BodyWriter, ChainHasher, Commit, Header};
 use crate::codes;
 use crate::error::{Error, Result};
+use crate::store::sqlite::disk_space::temporary_directory_full;
 
 /// A body larger than this travels in parts.
 pub(crate) const PART: usize = 1 << 20;
@@ -27,12 +28,14 @@ pub(crate) struct BodySpool {
 }
 
 fn spill_failed(error: std::io::Error) -> Error {
-    let full = error.raw_os_error() == Some(libc::ENOSPC);
-    let error = Error::unavailable(
-        if full { codes::DISK_FULL } else { codes::SPILL_FAILED },
-        format!("a large transaction could not be kept in a temporary file: {error}"),
-    );
-    error.hint("make room in the temporary directory (TMPDIR), or write less in one transaction")
+    let directory = tempfile::env::temp_dir();
+    if error.kind() == std::io::ErrorKind::StorageFull {
+        return temporary_directory_full(&directory);
+    }
+    let message =
+        format!("a large transaction could not be kept in {}: {error}", directory.display());
+    Error::unavailable(codes::SPILL_FAILED, message)
+        .hint("check that folder, set TMPDIR to another one, or write less in one transaction")
 }
 
 impl BodySpool {

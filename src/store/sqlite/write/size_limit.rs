@@ -13,6 +13,7 @@ use super::run::StatementFailure;
 use crate::codes;
 use crate::error::{Error, Result};
 use crate::store::disk::capacity;
+use crate::store::sqlite::disk_space::is_about_temporary_directory;
 use crate::store::sqlite::meta::state;
 use crate::store::sqlite::text::begins_with;
 use crate::store::sqlite::{SqliteStore, StatementResult};
@@ -33,6 +34,17 @@ impl SqliteStore {
 
     fn page_size(&self) -> Result<i64> {
         self.number("PRAGMA main.page_size")
+    }
+
+    /// The bytes of the file's free pages.
+    pub(crate) fn free_bytes(&self) -> Result<u64> {
+        Ok((self.number("PRAGMA main.freelist_count")? * self.page_size()?) as u64)
+    }
+
+    /// What the open group has yet to write to the log.
+    pub(crate) fn unlogged_bytes(&self) -> u64 {
+        let sealed: usize = self.group_commits().iter().map(|commit| commit.frame().len()).sum();
+        sealed as u64 + self.capture.spool.len()
     }
 
     pub(super) fn begin_size_account(&mut self) -> Result<()> {
@@ -180,7 +192,9 @@ impl SqliteStore {
 
     /// SQLite has one error for its page limit and for a full disk.
     fn is_page_limit(&self, error: &Error, allowed: u64) -> bool {
-        error.code() == codes::DISK_FULL && !capacity(&self.path).is_ok_and(|it| it.free <= allowed)
+        error.code() == codes::DISK_FULL
+            && !is_about_temporary_directory(error)
+            && !capacity(&self.path).is_ok_and(|it| it.free <= allowed)
     }
 }
 

@@ -31,6 +31,8 @@ impl Centre {
     pub fn mariadb() -> Option<Centre> {
         let server = mariadb::Server::own()?;
         server.sql("mysql", "SET GLOBAL max_allowed_packet = 256 * 1024 * 1024");
+        // Since MySQL 9.6, md5() is in a component.
+        server.sql("mysql", "/*!90600 INSTALL COMPONENT 'file://component_classic_hashing' */");
         Some(Centre { url: server.database(), engine: Engine::Mariadb(server) })
     }
 
@@ -68,7 +70,11 @@ impl Centre {
     /// Adds what only the centre has: a column in two tables, a constraint, and the audit triggers.
     pub fn customize(&self) {
         self.sql("ALTER TABLE customers ADD COLUMN reviewed INTEGER");
-        self.sql("ALTER TABLE orders ADD COLUMN reviewed INTEGER CHECK (quantity >= 0)");
+        // SQLite can add a check only with a column, and MySQL's check of a column cannot name another.
+        let add = if matches!(self.engine, Engine::Mariadb(_)) { ", ADD" } else { "" };
+        self.sql(&format!(
+            "ALTER TABLE orders ADD COLUMN reviewed INTEGER{add} CHECK (quantity >= 0)"
+        ));
         self.sql("CREATE TABLE audit (action TEXT, line TEXT)");
         for table in &TABLES {
             self.add_audit_trigger(table, "INSERT", "NEW.");

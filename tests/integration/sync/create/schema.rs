@@ -174,10 +174,17 @@ fn omitted_features_of_postgres_are_named() {
 
 #[test]
 fn omitted_features_of_mysql_are_named() {
-    let schema = "CREATE TABLE t (id int PRIMARY KEY, email varchar(50) COLLATE utf8mb4_general_ci UNIQUE, \
-        body text, FULLTEXT words (body), KEY head (body(5))) WITH SYSTEM VERSIONING";
-    let Some(text) = notes(Engine::Mysql, Engine::Sqlite, schema) else { return };
-    assert_mentions(&text, &["FULLTEXT index words", "prefix index head", "SYSTEM VERSIONING"]);
+    let is_maria = !crate::support::mariadb::is_mysql();
+    let option = if is_maria { "WITH SYSTEM VERSIONING" } else { "" };
+    let schema = format!(
+        "CREATE TABLE t (id int PRIMARY KEY, email varchar(50) COLLATE utf8mb4_general_ci UNIQUE, \
+        body text, FULLTEXT words (body), KEY head (body(5))) {option}"
+    );
+    let Some(text) = notes(Engine::Mysql, Engine::Sqlite, &schema) else { return };
+    assert_mentions(&text, &["FULLTEXT index words", "prefix index head"]);
+    if is_maria {
+        assert_mentions(&text, &["SYSTEM VERSIONING"]);
+    }
     assert_mentions(&text, &["case-insensitive comparison in UNIQUE (email)"]);
 }
 

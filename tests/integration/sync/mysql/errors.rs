@@ -25,9 +25,11 @@ fn a_server_that_is_not_reached_is_told_apart() {
     let nobody = url.replace(&server.address().to_string(), "127.0.0.1:1");
     let nowhere = url.replace(&server.address().to_string(), "no-such-host.invalid");
     server.sql("mysql", "CREATE USER stranger IDENTIFIED BY 'x'");
+    // MySQL asks an unknown user for a password by an arbitrary method.
+    let of_nobody = if is_mysql() { "password" } else { "nobody" };
     for (url, kind, code, word) in [
         (server.url(USER, "wrong", name), Kind::Forbidden, "ENDPOINT_LOGIN", USER),
-        (server.url("nobody", "x", name), Kind::Forbidden, "ENDPOINT_LOGIN", "nobody"),
+        (server.url("nobody", "x", name), Kind::Forbidden, "ENDPOINT_LOGIN", of_nobody),
         (
             server.url(USER, PASSWORD_IN_URL, "nothing"),
             Kind::Invalid,
@@ -67,7 +69,7 @@ fn an_untrusted_certificate_is_refused() {
 /// MariaDB's own way to keep passwords: the driver panicked where it was built without it.
 #[test]
 fn accounts_of_mariadb_ed25519_are_let_in() {
-    let Some(server) = Server::get() else { return };
+    let Some(server) = Server::get().filter(|_| !is_mysql()) else { return };
     let url = server.database();
     server.sql(
         "mysql",
@@ -148,7 +150,9 @@ fn rights_that_are_missing_are_named() {
     let secret = plan(&mut owner, "secret");
     let error = reader.read(&secret, &[Range::ALL], &mut |_, _| Ok(())).unwrap_err();
     assert_eq!((error.kind(), error.code()), (Kind::Forbidden, "ENDPOINT_FORBIDDEN"));
-    let grant = format!("GRANT SELECT ON `{name}`.`secret` TO 'reader'");
+    // MySQL's message does not name the database.
+    let database = if is_mysql() { String::new() } else { format!("`{name}`.") };
+    let grant = format!("GRANT SELECT ON {database}`secret` TO 'reader'");
     assert!(error.hint_text().contains(&grant), "{error}");
     let open = plan(&mut reader, "open");
     assert_eq!(all(&mut reader, &open), []);
@@ -224,9 +228,11 @@ fn kill_sessions(server: &Server, database: &str) {
 /// Two transactions that wait for each other: ours ends, which is a transient error, and comes through later.
 #[test]
 fn a_deadlock_is_tried_again() {
-    let sql =
-        "CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t SELECT seq, 0 FROM seq_1_to_50";
-    let Some((server, url, mut b)) = made(sql) else { return };
+    let rows = numbers(1, 50);
+    let sql = format!(
+        "CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t SELECT seq, 0 FROM {rows} n"
+    );
+    let Some((server, url, mut b)) = made(&sql) else { return };
     let plan = plan(&mut b, "t");
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let mut other = runtime.block_on(Conn::from_url(&url)).unwrap();

@@ -108,7 +108,10 @@ fn check(endpoint: &mut dyn Endpoint, plan: &Plan, count: usize) {
 
 #[test]
 fn every_kind_of_key_comes_in_the_order_of_its_bytes() {
-    let tables = KEYS.iter().map(|(name, column, values)| {
+    let is_known = |column: &str| !is_mysql() || !matches!(column, "k uuid" | "k inet6");
+    let keys: Vec<_> = KEYS.iter().filter(|(_, column, _)| is_known(column)).collect();
+    let tables = keys.iter().map(|(name, column, values)| {
+        let column = column.replace("utf8mb4_nopad_bin", exact_collation());
         let values = values.iter().map(|value| format!("({value}, 1)")).collect::<Vec<_>>();
         format!(
             "CREATE TABLE t_{name} ({column} PRIMARY KEY, v int) DEFAULT CHARSET utf8mb4; \
@@ -118,7 +121,7 @@ fn every_kind_of_key_comes_in_the_order_of_its_bytes() {
     });
     let sql = format!("SET sql_mode = '', time_zone = '+00:00'; {}", tables.collect::<String>());
     let Some((_, _, mut a)) = made(&sql) else { return };
-    for (name, _, values) in KEYS {
+    for (name, _, values) in keys {
         let plan = plan(&mut a, &format!("t_{name}"));
         assert_eq!(plan.key, 1, "{name}");
         check(&mut a, &plan, values.len());
@@ -142,12 +145,13 @@ fn every_kind_of_key_comes_in_the_order_of_its_bytes() {
 #[test]
 #[ignore = "it is slower than its neighbours: ./test --ci"]
 fn keys_of_several_columns_come_in_order() {
-    let sql = "CREATE TABLE pairs (t varchar(9), n bigint unsigned, d date, v int, PRIMARY KEY (t, n, d)) DEFAULT CHARSET utf8mb4;
-        CREATE TABLE plain (a int, b int, c varchar(9) COLLATE utf8mb4_nopad_bin, PRIMARY KEY (a, b, c));
-        INSERT INTO plain SELECT x.seq, y.seq, z.seq FROM seq_1_to_3 x, seq_8_to_11 y, seq_8_to_11 z;
+    let (exact, x, y, z) = (exact_collation(), numbers(1, 3), numbers(8, 11), numbers(0, 1));
+    let sql = format!("CREATE TABLE pairs (t varchar(9), n bigint unsigned, d date, v int, PRIMARY KEY (t, n, d)) DEFAULT CHARSET utf8mb4;
+        CREATE TABLE plain (a int, b int, c varchar(9) COLLATE {exact}, PRIMARY KEY (a, b, c));
+        INSERT INTO plain SELECT x.seq, y.seq, z.seq FROM {x} x, {y} y, {y} z;
         INSERT INTO pairs SELECT elt(x.seq, 'a', 'B', ''), y.seq, if(z.seq, '2024-01-01', '0001-01-01'), 0
-            FROM seq_1_to_3 x, seq_8_to_11 y, seq_0_to_1 z";
-    let Some((_, _, mut a)) = made(sql) else { return };
+            FROM {x} x, {y} y, {z} z");
+    let Some((_, _, mut a)) = made(&sql) else { return };
     for (name, count) in [("plain", 48), ("pairs", 24)] {
         let plan = plan(&mut a, name);
         check(&mut a, &plan, count);
@@ -159,15 +163,20 @@ fn keys_of_several_columns_come_in_order() {
 fn ranges_and_keys_are_found_by_the_index() {
     let Some(server) = Server::own() else { return };
     let url = server.database();
-    let sql =
-        "CREATE TABLE t (a int, b varchar(9) COLLATE utf8mb4_nopad_bin, v int, PRIMARY KEY (a, b));
-        INSERT INTO t SELECT x.seq, y.seq, 0 FROM seq_1_to_20 x, seq_1_to_1000 y";
-    server.sql(name_in(&url), sql);
+    let (exact, x, y) = (exact_collation(), numbers(1, 20), numbers(1, 1000));
+    let sql = format!(
+        "CREATE TABLE t (a int, b varchar(9) COLLATE {exact}, v int, PRIMARY KEY (a, b));
+        INSERT INTO t SELECT x.seq, y.seq, 0 FROM {x} x, {y} y"
+    );
+    server.sql(name_in(&url), &sql);
     let mut a = MysqlEndpoint::open(&url, Access::Write).unwrap();
     let plan = plan(&mut a, "t");
     let every = all(&mut a, &plan);
-    let status = "SELECT CAST(sum(variable_value) AS SIGNED) FROM information_schema.global_status
-        WHERE variable_name IN ('HANDLER_READ_KEY', 'HANDLER_READ_NEXT')";
+    let schema = if is_mysql() { "performance_schema" } else { "information_schema" };
+    let status = &format!(
+        "SELECT CAST(sum(variable_value) AS SIGNED) FROM {schema}.global_status
+        WHERE variable_name IN ('HANDLER_READ_KEY', 'HANDLER_READ_NEXT')"
+    );
     let mut rows_read = 0;
     let mut read = || -> u64 {
         let before =
@@ -239,10 +248,13 @@ fn uuids_in_text_are_found_however_they_are_spelled() {
 
 #[test]
 fn keys_that_collide_only_here_are_refused_and_touch_no_other_row() {
-    let sql = "CREATE TABLE folded (k varchar(9) PRIMARY KEY, v int) DEFAULT CHARSET utf8mb4;
-        CREATE TABLE apart (k varchar(9) COLLATE utf8mb4_nopad_bin PRIMARY KEY);
-        INSERT INTO folded VALUES ('a', 1)";
-    let Some((_, _, mut b)) = made(sql) else { return };
+    let sql = format!(
+        "CREATE TABLE folded (k varchar(9) COLLATE utf8mb4_general_ci PRIMARY KEY, v int);
+        CREATE TABLE apart (k varchar(9) COLLATE {} PRIMARY KEY);
+        INSERT INTO folded VALUES ('a', 1)",
+        exact_collation()
+    );
+    let Some((_, _, mut b)) = made(&sql) else { return };
     assert!(table(&mut b, "folded").columns[0].folds_case);
     assert!(!table(&mut b, "apart").columns[0].folds_case);
     let plan = plan(&mut b, "folded");
@@ -270,11 +282,12 @@ fn keys_that_collide_only_here_are_refused_and_touch_no_other_row() {
 /// of every row with every range.
 #[test]
 fn many_ranges_of_folded_keys_are_read_at_once() {
-    let Some((_, _, mut a)) = made(
+    let Some((_, _, mut a)) = made(&format!(
         "CREATE TABLE t (k varchar(40), n int, PRIMARY KEY (k, n)) CHARACTER SET utf8mb4 COLLATE utf8mb4_general_ci; \
-         INSERT INTO t SELECT CONCAT(CHAR(65 + seq % 26), md5(seq)), seq FROM seq_1_to_40000; \
+         INSERT INTO t SELECT CONCAT(CHAR(65 + seq % 26), left(sha2(seq, 256), 32)), seq FROM {} n; \
          INSERT INTO t VALUES ('', 0), ('a', 1), ('é', 1)",
-    ) else {
+        numbers(1, 40_000)
+    )) else {
         return;
     };
     let plan = plan(&mut a, "t");

@@ -51,8 +51,8 @@ fn rows_above_the_limit_are_read() {
 }
 
 /// More than lies in the buffers of a connection, and a million rows.
-const MANY: &str = "seq_1_to_200000";
-const MILLION: &str = "seq_1_to_1000000";
+const MANY: u32 = 200_000;
+const MILLION: u32 = 1_000_000;
 const ROWS: &str = "CREATE TABLE t (id int PRIMARY KEY, a varchar(60), b double, c bigint, d varbinary(20));
     INSERT INTO t SELECT seq, concat('some text of row ', seq), seq / 7, -seq, repeat('z', seq % 20) FROM ";
 
@@ -63,7 +63,7 @@ fn a_million_rows_are_read_in_little_memory() {
     if ran_in_own_process() {
         return;
     }
-    let Some((_, url, _)) = made(&format!("{ROWS}{MILLION}")) else { return };
+    let Some((_, url, _)) = made(&format!("{ROWS}{} n", numbers(1, MILLION))) else { return };
     let mut a = MysqlEndpoint::open(&url, Access::Read).unwrap();
     let plan = plan(&mut a, "t");
     let before = peak();
@@ -84,7 +84,7 @@ fn peak() -> u64 {
 /// A reader that has seen enough keeps its snapshot, and the server stops sending.
 #[test]
 fn a_result_that_is_not_wanted_any_more_is_ended() {
-    let Some((server, url, mut a)) = made(&format!("{ROWS}{MANY}")) else { return };
+    let Some((server, url, mut a)) = made(&format!("{ROWS}{} n", numbers(1, MANY))) else { return };
     let plan = plan(&mut a, "t");
     a.begin().unwrap();
     let mut seen = 0;

@@ -17,7 +17,7 @@ use syncline::endpoint::sqlite::{Access, SqliteEndpoint};
 use syncline::endpoint::{Applied, Batch, Endpoint, Key, Plan, Range, Row, Table, canon};
 use syncline::error::{Error, Result};
 
-use crate::support::mariadb::{Server, name_in};
+use crate::support::mariadb::{Server, exact_collation, is_mysql, name_in, numbers};
 
 /// A new database with these tables, and a handle that may write.
 fn made(sql: &str) -> Option<(&'static Server, String, MysqlEndpoint)> {

@@ -11,8 +11,16 @@ const EVERY: &str = "CREATE TABLE every (
     tt tinytext, lt longtext, bl blob, da date, t0 time, t6 time(6), dt datetime, dt3 datetime(3), dt6 datetime(6),
     ts timestamp NULL, ts6 timestamp(6) NULL DEFAULT NULL ON UPDATE CURRENT_TIMESTAMP(6), y year, js json, uu uuid, i6 inet6,
     en enum('a','b','x y'), se set('p','q','r'), la varchar(20) CHARACTER SET latin1, g geometry,
-    ge bigint GENERATED ALWAYS AS (id * 2) VIRTUAL, hidden int INVISIBLE DEFAULT 3
+    ge bigint GENERATED ALWAYS AS (si * 2) VIRTUAL, hidden int INVISIBLE DEFAULT 3
 ) DEFAULT CHARSET utf8mb4";
+
+/// MySQL has no types for UUIDs and addresses.
+fn every() -> String {
+    match is_mysql() {
+        true => EVERY.replace("uu uuid, i6 inet6", "uu char(36), i6 varchar(45)"),
+        false => EVERY.into(),
+    }
+}
 
 /// Rows that hold what is hard: ends, nothing, empty, zero dates, long times, padding, two scripts.
 const ROWS: &str = "SET sql_mode='NO_AUTO_VALUE_ON_ZERO', time_zone='+00:00';
@@ -29,8 +37,8 @@ const ROWS: &str = "SET sql_mode='NO_AUTO_VALUE_ON_ZERO', time_zone='+00:00';
 
 #[test]
 fn every_type_goes_to_sqlite_and_back() {
-    let Some((_, _, mut a)) = made(&format!("{EVERY}; {ROWS}")) else { return };
-    let Some((_, _, mut c)) = made(EVERY) else { return };
+    let Some((_, _, mut a)) = made(&format!("{}; {ROWS}", every())) else { return };
+    let Some((_, _, mut c)) = made(&every()) else { return };
     let mut b = sqlite();
     let made_there = b.create_statements(&[table(&mut a, "every")]).unwrap();
     b.create(&made_there).unwrap();
@@ -53,7 +61,7 @@ fn every_type_goes_to_sqlite_and_back() {
 
 #[test]
 fn values_are_what_the_server_means() {
-    let Some((_, _, mut a)) = made(&format!("{EVERY}; {ROWS}")) else { return };
+    let Some((_, _, mut a)) = made(&format!("{}; {ROWS}", every())) else { return };
     let plan = plan(&mut a, "every");
     let rows = all(&mut a, &plan);
     let values = |nth: usize| plan.values(&rows[nth].1).unwrap();
@@ -61,6 +69,9 @@ fn values_are_what_the_server_means() {
         let at = plan.columns.iter().position(|column| column.name == name).unwrap();
         values(nth)[at].clone()
     };
+    // MySQL keeps the document, and MariaDB its text.
+    let document =
+        if is_mysql() { r#"{"a":null,"b":[1,2.5]}"# } else { r#"{"b": [1, 2.50], "a": null}"# };
     for (name, value) in [
         ("id", Value::Integer(1)),
         ("bu", text("18446744073709551615")),
@@ -77,8 +88,14 @@ fn values_are_what_the_server_means() {
         ("t6", text("-00:00:00.000001")),
         ("dt3", text("2024-02-29 23:59:59.12")),
         ("ts6", text("2038-01-19 03:14:07.999999")),
-        ("js", text(r#"{"b": [1, 2.50], "a": null}"#)),
-        ("uu", text("6ba7b810-9dad-11d1-80b4-00c04fd430c8")),
+        ("js", text(document)),
+        (
+            "uu",
+            text(&format!(
+                "{}-9dad-11d1-80b4-00c04fd430c8",
+                if is_mysql() { "6BA7B810" } else { "6ba7b810" }
+            )),
+        ),
         ("en", text("x y")),
         ("la", text("é€")),
         ("hidden", Value::Integer(3)),
@@ -92,7 +109,7 @@ fn values_are_what_the_server_means() {
 
 #[test]
 fn types_are_described() {
-    let Some((_, _, mut a)) = made(EVERY) else { return };
+    let Some((_, _, mut a)) = made(&every()) else { return };
     let table = table(&mut a, "every");
     let kind = |name: &str| table.column(name).unwrap().kind;
     for (name, wanted) in [
@@ -106,7 +123,7 @@ fn types_are_described() {
         ("ts6", Type::Timestamptz { digits: 6 }),
         ("t0", Type::Time { digits: 0 }),
         ("js", Type::Json),
-        ("uu", Type::Uuid),
+        ("uu", if is_mysql() { Type::Text { padded: true } } else { Type::Uuid }),
         ("bin", Type::Bytes),
         ("g", Type::Bytes),
         ("y", Type::Integer),
@@ -164,7 +181,7 @@ fn what_the_server_would_change_is_refused() {
 
 #[test]
 fn rows_without_a_key_are_found_by_all_they_hold() {
-    let bag = EVERY.replace("AUTO_INCREMENT PRIMARY KEY", "").replace("TABLE every", "TABLE bag");
+    let bag = every().replace("AUTO_INCREMENT PRIMARY KEY", "").replace("TABLE every", "TABLE bag");
     let filling = ROWS.replace("every", "bag");
     let Some((_, _, mut a)) = made(&format!("{bag}; {filling} {filling}")) else { return };
     let Some((_, _, mut b)) = made(&bag) else { return };

@@ -71,11 +71,13 @@ fn keys_that_relate_different_sites_are_refused() {
 #[ignore = "it is slower than its neighbours: ./test --ci"]
 fn only_the_stored_spelling_names_a_site() {
     let uuid = "6ba7b810-9dad-11d1-80b4-00c04fd430c8";
+    let with_uuid: &[Engine] =
+        if crate::support::mariadb::is_mysql() { &[Postgres] } else { &[Postgres, Mysql] };
     let cases: [(&[Engine], &str, &str, &str); 6] = [
         (ALL, "int", "7", "07"),
         (ALL, "numeric(5)", "8", "8.0"),
         (&[Postgres, Mysql], "char(3)", "ab", "ab c"),
-        (&[Postgres, Mysql], "uuid", uuid, &uuid.to_uppercase()),
+        (with_uuid, "uuid", uuid, &uuid.to_uppercase()),
         (&[Mysql], "binary(16)", uuid, &uuid.replace('-', "")),
         (&[Sqlite], "uuid", uuid, "1e3"),
     ];

@@ -168,7 +168,7 @@ const MARIADB: &[Held] = &[
 
 /// The types of the server that is there: MySQL keeps documents in a form of its own, and has no type for UUIDs.
 fn types_of_mysql() -> &'static [Held] {
-    if std::env::var_os("SYNCLINE_MYSQL").is_none() {
+    if !mariadb::is_mysql() {
         return MARIADB;
     }
     let is_shared = |held: &&Held| !matches!(held.declared, "json" | "uuid");
