@@ -63,7 +63,7 @@ pub(super) fn response(baton: &str, requests: Vec<Request<'_>>, mut out: Json) -
     Ok(reply::full(StatusCode::OK, "application/json", out.finish(false)?))
 }
 
-/// Writes `error` as the result of each request. Returns whether the client is in a transaction afterwards.
+/// Answers the requests as a session in a lost transaction would, with `error`. Returns whether the client is in a transaction afterwards.
 pub(super) fn refuse(
     requests: Vec<Request<'_>>,
     was_open: bool,

@@ -66,6 +66,8 @@ pub(crate) fn is_open_after(steps: &[Step], mut is_open: bool, assumed: Assumed)
 pub(crate) fn session_lost() -> Error {
     let message = "the transaction has ended with its session: it was idle for too long, \
                    its node or the writer has changed, or its baton was used";
-    Error::invalid(codes::STREAM_EXPIRED, message)
-        .hint("what it had not committed was rolled back; send ROLLBACK, and begin it again")
+    Error::invalid(codes::STREAM_EXPIRED, message).hint(
+        "what it had not committed was rolled back; send ROLLBACK, and begin it again; \
+         limits.idle_transaction and limits.idle_stream say how long it may be idle",
+    )
 }
