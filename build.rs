@@ -406,21 +406,8 @@ fn patch(original: &Path) -> PathBuf {
     copy
 }
 
-/// Turns on the feature `planted` for debug builds in Syncline's own checkout: see `.cargo/config.toml`. If the tests asked
-/// for the feature through cargo, cargo would build the library once with the feature and once without.
-fn plant_bugs_in_debug_builds() {
-    const VARIABLE: &str = "SYNCLINE_PLANT_IN_DEBUG_BUILDS";
-    println!("cargo:rerun-if-env-changed={VARIABLE}");
-    let is_wanted = env::var(VARIABLE).is_ok_and(|value| value == "true");
-    let is_debug_build = env::var("PROFILE").is_ok_and(|profile| profile == "debug");
-    if is_wanted && is_debug_build {
-        println!("cargo:rustc-cfg=feature=\"planted\"");
-    }
-}
-
 fn main() {
     println!("cargo:rerun-if-changed=build.rs");
-    plant_bugs_in_debug_builds();
     if cfg!(clippy) {
         // Clippy links nothing.
         return;

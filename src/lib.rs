@@ -92,6 +92,7 @@ mod spelling;
 mod sqlite_format;
 pub mod store;
 pub mod sync;
+mod test_hooks;
 mod transport;
 mod wire_error;
 
@@ -112,11 +113,6 @@ pub mod ship {
 pub mod manager {
     pub use crate::engine::cluster::manager::{duty, plan, report};
 }
-
-#[cfg(feature = "planted")]
-mod planted;
-#[cfg(feature = "planted")]
-pub(crate) use planted::planted;
 
 /// Runs the example of the manual's page on the library.
 #[cfg(doctest)]

@@ -85,10 +85,6 @@ pub(super) async fn relay(
     let body = read(&node.limits, &head.headers, body, largest.max(super::backup::LARGEST_REQUEST))
         .await?;
     let send = |copy| send(node, copy, route, &head, body.bytes.clone());
-    #[cfg(feature = "planted")]
-    if crate::planted("relayed-twice") {
-        let _ = try_members(node, name, copies.clone(), send).await;
-    }
     let response = try_members(node, name, copies, send).await;
     metrics::forwarded(&response);
     response

@@ -158,10 +158,6 @@ impl BackupJob {
 
 /// The chain of the commit `version`, if the backup has that commit now. Only acknowledged commits are stored.
 fn stored_chain(catalog: &mut Catalog, version: Version) -> Result<Option<Chain>> {
-    #[cfg(feature = "planted")]
-    if crate::planted("snapshot-needs-log") {
-        return Ok(None);
-    }
     catalog.refresh()?;
     if catalog.history.range_of(version).is_none() {
         return Ok(None);

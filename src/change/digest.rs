@@ -58,32 +58,16 @@ impl fmt::Debug for Digest {
     }
 }
 
-#[cfg_attr(
-    feature = "planted",
-    expect(clippy::suspicious_arithmetic_impl, reason = "a planted bug")
-)]
 impl Add for Digest {
     type Output = Digest;
     fn add(self, other: Digest) -> Digest {
-        #[cfg(feature = "planted")]
-        if crate::planted("xor-digest") {
-            return Digest(self.0 ^ other.0);
-        }
         Digest(self.0.wrapping_add(other.0))
     }
 }
 
-#[cfg_attr(
-    feature = "planted",
-    expect(clippy::suspicious_arithmetic_impl, reason = "a planted bug")
-)]
 impl Sub for Digest {
     type Output = Digest;
     fn sub(self, other: Digest) -> Digest {
-        #[cfg(feature = "planted")]
-        if crate::planted("xor-digest") {
-            return Digest(self.0 ^ other.0);
-        }
         Digest(self.0.wrapping_sub(other.0))
     }
 }

@@ -78,10 +78,6 @@ impl Plan {
 
     /// ` AND …` with the site's condition, for a statement that ignores the filter; empty without a site.
     pub(super) fn and_site(&self) -> String {
-        #[cfg(feature = "planted")]
-        if crate::planted("write-all-sites") {
-            return String::new();
-        }
         self.site.as_ref().map_or(String::new(), |site| format!(" AND {}", site.condition()))
     }
 
@@ -112,14 +108,6 @@ impl Plan {
 
     /// The row's hash: a hash of all it holds, key included, so that equal edits of many rows do not cancel.
     pub fn hash(&self, row: &[u8]) -> Digest {
-        #[cfg(feature = "planted")]
-        if crate::planted("manifest-without-hash") {
-            let mut values = self.values(row).unwrap_or_default();
-            let version = self.version.and_then(|at| values.get(at).cloned());
-            values.truncate(self.key);
-            values.extend(version);
-            return canon::hash(&canon::encode_key(values.iter().map(Value::as_ref)));
-        }
         canon::hash(row)
     }
 

@@ -71,8 +71,6 @@ pub(crate) async fn forward(
 ) -> Result<NodeResponse> {
     let node = request.node;
     let may_write = request.method != Method::GET;
-    #[cfg(feature = "planted")]
-    let may_write = may_write && !crate::planted("unknown-as-refused");
     let exchanged = tokio::select! {
         biased;
         exchanged = exchange(client, request) => exchanged,

@@ -234,10 +234,6 @@ impl Reader {
     async fn finds_last_record(&mut self) -> Result<bool> {
         let Some(last) = self.last else { return Ok(true) };
         debug_assert!(self.has_offsets(), "only a topic with offsets has a last record");
-        #[cfg(feature = "planted")]
-        if crate::planted("trust-offset") {
-            return Ok(true);
-        }
         if !self.offsets.contains(&last.offset) {
             return Ok(false);
         }

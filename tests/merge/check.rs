@@ -8,7 +8,6 @@ mod product {
     pub mod change;
     pub mod codes;
     pub mod error;
-    pub mod planted;
     pub mod protocol {
         pub mod merge;
     }
@@ -31,7 +30,6 @@ mod world;
 
 use memory::{COUNTER, CUSTOMER, VISIT};
 use merge::message::Evidence;
-use product::planted::planted;
 use product::protocol::merge;
 use product::{change, codes, error};
 use support::random::Random;

@@ -51,10 +51,6 @@ pub(super) fn authorize(who: &Principal, access: Access, site: Option<&Site>) ->
 pub(super) fn authorize_call(context: &SessionContext, call: &Call) -> Result<()> {
     let who = &context.principal;
     authorize(who, context.access, context.site.as_ref())?;
-    #[cfg(feature = "planted")]
-    if crate::planted("site-calls-unchecked") {
-        return Ok(());
-    }
     if who.site().is_none() {
         return Ok(());
     }

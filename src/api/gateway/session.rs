@@ -119,8 +119,6 @@ impl Session {
             Status::Replaced => return Err(replaced()),
             Status::Open | Status::SiteWriter => state.used = Instant::now(),
         }
-        #[cfg(feature = "planted")]
-        let number = number.filter(|_| !crate::planted("request-runs-again"));
         match (&state.exchange, number) {
             (Some(latest), Some(number)) if number == latest.number => return Ok(latest.clone()),
             (Some(latest), Some(number)) if number < latest.number => return Err(superseded()),

@@ -100,10 +100,6 @@ impl Sessions {
     /// Makes a session its site's writer. The caller holds the site's turn, so no older session is running a request, and
     /// none will run another.
     pub fn replace_older(&self, writer: &Session) {
-        #[cfg(feature = "planted")]
-        if crate::planted("old-session-writes") {
-            return;
-        }
         if writer.state().status == Status::SiteWriter {
             return;
         }

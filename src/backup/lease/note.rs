@@ -9,6 +9,7 @@ use crate::backup::archive::Archive;
 use crate::backup::objects::Listed;
 use crate::codes;
 use crate::error::{Kind, Result};
+use crate::test_hooks;
 
 const FOLDER: &str = "leases";
 const MARK_SUFFIX: &str = ".taken";
@@ -16,11 +17,7 @@ const MAX_BYTES: u64 = 4 << 10;
 
 /// A lease that has not changed for so long is dead.
 pub(super) fn lifetime() -> Duration {
-    #[cfg(feature = "planted")]
-    if let Some(millis) = std::env::var("SYNCLINE_LEASE_MS").ok().and_then(|it| it.parse().ok()) {
-        return Duration::from_millis(millis);
-    }
-    Duration::from_secs(30)
+    test_hooks::lease_lifetime().unwrap_or(Duration::from_secs(30))
 }
 
 /// The pause before a failed renewal is repeated, and between two listings of a waiter.

@@ -208,11 +208,6 @@ pub(super) fn claims_due(
     if known.any(|other| notes.is_rival(other, own.id)) {
         claims.push(own.id);
     }
-    #[cfg(feature = "planted")]
-    claims.retain(|id| match *id == own.id {
-        true => !crate::planted("no-claim-for-itself"),
-        false => !crate::planted("no-claim-for-others"),
-    });
     claims.retain(|id| !notes.claimed.contains(id) && !notes.closed.contains(id));
     claims
 }

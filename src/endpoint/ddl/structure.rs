@@ -20,10 +20,6 @@ const MAX_INDEX_COLUMNS: usize = 15;
 
 /// Undoes the narrowing of types that `Endpoint::detailed` based on one site's rows.
 pub fn widen(table: &mut Table) {
-    #[cfg(feature = "planted")]
-    if crate::planted("site-narrows-types") {
-        return;
-    }
     let from = source_engine(table);
     for column in &mut table.columns {
         if from == Some(Engine::Mysql) && column.declared == "tinyint(1)" {
@@ -101,10 +97,6 @@ fn shared_indexes(table: &Table, site: &str, is_keyless: bool) -> Vec<Index> {
 
 /// The column with a trusted type. Where `declared` is empty, the engine chooses a type for the column's `kind`.
 pub fn shared_column(column: &Column, from: Option<Engine>, to: Engine) -> Column {
-    #[cfg(feature = "planted")]
-    if crate::planted("site-type-trusted") {
-        return column.clone();
-    }
     let mut shared = Column { declared: String::new(), folds_case: false, ..column.clone() };
     match &mut shared.kind {
         Type::Text { .. } | Type::Bytes | Type::Stored => {

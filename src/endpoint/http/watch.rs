@@ -21,6 +21,7 @@ use crate::endpoint::watch::{
 use crate::endpoint::wire::log::{LogCall, LogRequest, LogSnapshot};
 use crate::endpoint::wire::{self, Call, Kind as FrameKind};
 use crate::error::{Error, Result};
+use crate::test_hooks;
 
 const FLOOR: &str = "node_floor";
 const WITNESS: &str = "node_witness";
@@ -129,11 +130,8 @@ impl Watch for NodeWatch {
     }
 
     fn start(&mut self, saved: &Checkpoint) -> Result<Option<Cause>> {
-        let names = [FLOOR, WITNESS];
-        #[cfg(feature = "planted")]
-        let names = if crate::planted("log-witness") { [FLOOR, FLOOR] } else { names };
         let known: Vec<Position> =
-            names.iter().filter_map(|name| saved.get(*name)?.parse().ok()).collect();
+            [FLOOR, WITNESS].iter().filter_map(|name| saved.get(*name)?.parse().ok()).collect();
         let (position, cause): (Position, Option<Cause>) =
             self.ask(LogCall::Start { known: known.clone() })?;
         if let (None, &[floor, witness]) = (cause, known.as_slice()) {
@@ -168,8 +166,7 @@ impl Watch for NodeWatch {
     }
 
     fn begin(&mut self) -> Result<Begun> {
-        #[cfg(feature = "planted")]
-        crate::planted::pause("before_snapshot");
+        test_hooks::pause("before_snapshot");
         let read = self.read_log(self.floor, self.witness)?;
         let Some((position, mut changes)) = read.filter(|it| !self.may_have_lost_key(&it.1)) else {
             self.abandon()?;

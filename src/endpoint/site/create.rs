@@ -72,10 +72,6 @@ fn add_missing<T>(
     let mut missing = find_missing(central)?;
     while !missing.is_empty() {
         let Err(error) = add(central, &missing) else { break };
-        #[cfg(feature = "planted")]
-        if crate::planted("site-loses-race") {
-            return Err(error);
-        }
         let attempted = missing.len();
         missing = find_missing(central)?;
         if missing.len() >= attempted {

@@ -274,10 +274,6 @@ impl Endpoint for SiteView<'_> {
         let entries = self.inner.state(&format!("{own}{prefix}"))?.into_iter();
         let entries =
             entries.filter_map(|(name, value)| Some((name.strip_prefix(&own)?.to_owned(), value)));
-        #[cfg(feature = "planted")]
-        if crate::planted("read-all-sites") && prefix != "source/" {
-            return Ok(entries.chain(self.inner.state("registry/")?).collect());
-        }
         Ok(entries.collect())
     }
 

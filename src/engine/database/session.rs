@@ -368,8 +368,6 @@ impl Session {
         }
         // Rows of a linearizable read must not leave before followers have confirmed them.
         let is_strict = asked.linearizable || (self.confirms_reads && has_end(&program));
-        #[cfg(feature = "planted")]
-        let is_strict = is_strict && !crate::planted("read-unconfirmed");
         let unconfirmed =
             (is_strict && self.database.policy() > Level::Disk).then(|| self.database.position());
         let sink = sink.filter(|_| unconfirmed.is_none());
@@ -421,10 +419,6 @@ impl Session {
     }
 
     async fn prepare_read(&self, asked: &ReadOptions, options: &RequestOptions) -> Result<()> {
-        #[cfg(feature = "planted")]
-        if asked.after.is_some() && crate::planted("receipt-ignored") {
-            return Ok(());
-        }
         if let Some(receipt) = asked.after {
             let within = options.timeout.unwrap_or(self.database.options().limits.busy_timeout);
             self.database.reached(receipt, within).await?;

@@ -300,8 +300,6 @@ pub(super) fn become_new_member(shared: &Shared, source_url: &str) -> Result<()>
     shared.membership.change(&shared.options, |state| {
         // A former leader may know its source's address only from the record.
         let is_recorded = contacts(&shared.view(state)).any(|contact| contact.url == source_url);
-        #[cfg(feature = "planted")]
-        let is_recorded = is_recorded && !crate::planted("source-forgotten");
         if is_recorded && !state.file.other_urls.iter().any(|url| url == source_url) {
             state.file.other_urls.push(source_url.to_owned());
         }

@@ -306,10 +306,6 @@ impl PendingRound<'_> {
     }
 
     fn refuse_unless_equal(&mut self, file: &FileIdentity, why: &str) -> Result<()> {
-        #[cfg(feature = "planted")]
-        if crate::planted("mirror-no-guard") {
-            return Ok(());
-        }
         if self.keeps_source || self.undoes_nothing()? {
             return Ok(());
         }

@@ -28,6 +28,7 @@ use crate::error::{Error, Result};
 use crate::store::Source;
 use crate::store::sqlite::watch::journal::turn_wal_on;
 use crate::store::sqlite::watch::{RoundOptions, SourceStamp, SourceWatch, WalMark};
+use crate::test_hooks;
 
 /// The source is looked at as often as `every` says, within these bounds.
 const SHORTEST_TICK: Duration = Duration::from_millis(1);
@@ -79,11 +80,7 @@ fn forget_earlier_source(state: &MirrorState) {
 }
 
 fn time_for_tables() -> Duration {
-    #[cfg(feature = "planted")]
-    if std::env::var_os("SYNCLINE_EXPECT_TABLES").is_some() {
-        return Duration::ZERO;
-    }
-    TIME_FOR_TABLES
+    if test_hooks::expects_tables() { Duration::ZERO } else { TIME_FOR_TABLES }
 }
 
 /// The last round has failed.

@@ -180,8 +180,6 @@ fn evidence_of_reader(follower: &mut Follower, held: Option<Position>) -> Result
         return Ok(Some("it no longer has Syncline's tables".into()));
     }
     let shared = &follower.shared;
-    #[cfg(feature = "planted")]
-    let held = held.filter(|_| !crate::planted("undone-forgotten"));
     // After a restart, only the held commits show what was undone.
     let undone = held.into_iter().chain(*lock(&shared.undone));
     let Some(undone) = undone.max_by_key(|it| (it.epoch, it.version)) else { return Ok(None) };

@@ -153,10 +153,6 @@ impl BaseTracker {
     }
 
     fn pages_fit(&self, disk: &dyn Disk, path: &Path, files: &FileState) -> Result<bool> {
-        #[cfg(feature = "planted")]
-        if crate::planted("wal-pages-unchecked") {
-            return Ok(true);
-        }
         // After a partial checkpoint, this saves reading a long WAL at every look.
         if let Some(seen) = &self.seen
             && seen.first_page == files.first_page
@@ -211,8 +207,6 @@ impl BaseTracker {
 
 /// Whether the main file alone has at least the version `oldest` of `lineage`.
 fn position_fits(disk: &dyn Disk, path: &Path, oldest: Version, lineage: &Lineage) -> bool {
-    #[cfg(feature = "planted")]
-    let oldest = if crate::planted("wal-base-forgotten") { Version(0) } else { oldest };
     if oldest == Version(0) {
         return true;
     }

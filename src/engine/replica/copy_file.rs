@@ -142,10 +142,6 @@ impl Replica {
 
     fn install_at(&self, path: &Path) -> Result<()> {
         let options = &self.shared.options;
-        #[cfg(feature = "planted")]
-        if crate::planted("copy-file-renamed") {
-            remove_database(&NativeDisk, path);
-        }
         match self.shared.serving.file() {
             Ok(served) if exists(path) && !served.is_in_place() => {
                 let message = format!("{} was replaced while the node was running", path.display());

@@ -33,10 +33,6 @@ struct DamageFile {
 
 impl DamageFile {
     fn read(options: &DatabaseOptions) -> DamageFile {
-        #[cfg(feature = "planted")]
-        if crate::planted("damage-forgotten") {
-            return DamageFile::default();
-        }
         let parsed = match options.disk.read(&options.data_file(FILE)) {
             Ok(None) => return DamageFile::default(),
             Ok(Some(bytes)) => serde_json::from_slice(&bytes).ok(),

@@ -40,10 +40,6 @@ impl Scheduler {
     }
 
     pub fn may_wait(&mut self, job: &WriteJob) -> bool {
-        #[cfg(feature = "planted")]
-        if crate::planted("order-no-wait") {
-            return false;
-        }
         if !self.leader.store().key_order.has_suspended()
             || job.commit_wait == CommitWait::Abandoned
             || self.waiting.len() >= MAX_WAITING

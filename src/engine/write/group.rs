@@ -291,15 +291,6 @@ impl Commit<'_> {
         {
             return round;
         }
-        #[cfg(feature = "planted")]
-        if crate::planted("commit-before-sync") {
-            self.answer_transactions_early();
-        }
-        #[cfg(feature = "planted")]
-        if crate::planted("answer-before-commit") {
-            self.answer_all();
-            std::thread::sleep(Duration::from_millis(50));
-        }
         let begun_commit = Instant::now();
         if let Err(error) = self.leader.commit_group(self.group.level) {
             let undone = self.leader.store().rollback();
@@ -312,13 +303,6 @@ impl Commit<'_> {
         }
         self.measure(begun_commit);
         Round::Committed
-    }
-
-    #[cfg(feature = "planted")]
-    fn answer_transactions_early(&mut self) {
-        for member in self.group.members.extract_if(.., |member| member.job.is_interactive) {
-            self.intake.answer(member.job, JobEnd::Ran(member.ran.expect("it ran")));
-        }
     }
 
     /// Runs every member in a new transaction.

@@ -62,8 +62,6 @@ impl Scheduler {
     fn run_lone_statement(&mut self, mut job: Box<WriteJob>) -> Option<Box<WriteJob>> {
         let Some(run) = self.brief_runs.begin() else { return Some(job) };
         let is_retry = answered_before(self.leader.as_mut(), &job).is_some();
-        #[cfg(feature = "planted")]
-        let is_retry = is_retry && !crate::planted("lone-retry-runs");
         if is_retry {
             return Some(job);
         }

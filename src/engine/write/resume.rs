@@ -155,8 +155,6 @@ impl Runner<'_> {
                     }
                 }
             };
-            #[cfg(feature = "planted")]
-            let is_same = is_same || crate::planted("answers-not-compared");
             if !is_same {
                 return Err(Stop::Step(conflict()));
             }

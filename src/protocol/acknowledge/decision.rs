@@ -84,12 +84,8 @@ pub fn in_cluster(
         evidence.current.into_iter().chain(evidence.retired_in_epoch())
     {
         let is_complete = roster.epoch == evidence.epoch || term_of(roster.epoch) == complete.term;
-        #[cfg(feature = "planted")]
-        let is_complete = is_complete || crate::planted("tried-epoch-counts");
         let needed = asked.map(|level| needed(level, roster)).or(roster.granted);
         let confirmed = confirmations.names(roster, evidence.wanted).count();
-        #[cfg(feature = "planted")]
-        let confirmed = confirmed + usize::from(crate::planted("leader-counts-twice"));
         if is_complete && needed.is_some_and(|needed| confirmed >= needed) {
             return Decision::Acknowledged;
         }
@@ -97,9 +93,6 @@ pub fn in_cluster(
 
     // A later epoch became complete only after enough followers had its whole history, of which this copy is a part.
     let is_inherited = complete.term > term_of(evidence.epoch) && complete.term == own_term;
-    #[cfg(feature = "planted")]
-    let is_inherited = is_inherited
-        || (complete.term > term_of(evidence.epoch) && crate::planted("stale-copy-inherits"));
     let is_enough =
         asked.is_none_or(|level| needed_of(level, complete.followers) <= complete.needed);
     if is_inherited && is_enough { Decision::Acknowledged } else { Decision::Wait }

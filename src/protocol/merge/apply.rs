@@ -135,10 +135,6 @@ fn discard(open: &mut OpenTransaction<'_>, id: i64) -> Result<()> {
     let key = StateKey::Rejected(id);
     let is_replay = !open.journal.entries.is_empty();
     let rejected: Option<Rejected> = open.overlay.get(open.tables, &key)?;
-    #[cfg(feature = "planted")]
-    if rejected.is_none() && crate::planted("decided-twice") {
-        return Ok(());
-    }
     if rejected.is_none() && (is_replay || open.batch.has_revised_rules) {
         return Err(refusal(DECIDED_MEANWHILE));
     }

@@ -71,12 +71,6 @@ impl HazardKind {
     }
 
     pub fn is_accepted(self, consent: Consent) -> bool {
-        #[cfg(feature = "planted")]
-        if crate::planted("replay-by-key") && self <= Self::OtherRow
-            || crate::planted("bulk-overwrites") && self == Self::Overwrites
-        {
-            return true;
-        }
         match self {
             Self::LacksValue => false,
             Self::BuildsOnHeld | Self::BuildsOnDecided | Self::OtherRow | Self::Rewritten => {

@@ -26,17 +26,9 @@ pub(super) enum Principle {
 }
 
 impl Principle {
-    fn applies(self) -> bool {
-        #[cfg(feature = "planted")]
-        if crate::planted(["no-rule-1", "no-rule-2", "no-rule-3", "no-rule-4"][self as usize - 1]) {
-            return false;
-        }
-        true
-    }
-
     /// Holds the transaction if `is_broken`.
     pub fn hold_if(self, is_broken: bool, why: std::fmt::Arguments<'_>) -> Result<()> {
-        if is_broken && self.applies() { Err(refusal(why)) } else { Ok(()) }
+        if is_broken { Err(refusal(why)) } else { Ok(()) }
     }
 }
 

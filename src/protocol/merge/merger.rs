@@ -109,10 +109,6 @@ impl Merger {
 
     /// The writer's next time must be later than this.
     pub fn clock(&self) -> u64 {
-        #[cfg(feature = "planted")]
-        if crate::planted("local-clock") {
-            return self.cursor.last_at;
-        }
         self.progress.newest().max(self.cursor.last_at)
     }
 
@@ -408,10 +404,6 @@ impl Merger {
 
     /// Stamps and marks up to here may be forgotten.
     fn horizon(&self) -> Horizon {
-        #[cfg(feature = "planted")]
-        if crate::planted("early-horizon") {
-            return Horizon { time: self.progress.newest(), place: self.progress.summary.count };
-        }
         self.progress.horizons()
     }
 

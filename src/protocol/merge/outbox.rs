@@ -233,10 +233,6 @@ impl OwnBatch {
         let view = viewpoint(tables, applier.stamps, progress, &batch)?;
         let mut effects = Vec::new();
         for transaction in batch.transactions.iter().filter(|it| !progress.knows(it.id)) {
-            #[cfg(feature = "planted")]
-            if crate::planted("no-repeat") {
-                continue;
-            }
             place.at = transaction.at;
             match applier.apply(tables, &batch, transaction, view, *place)? {
                 Some(_) => pending.hidden.insert(transaction.id),

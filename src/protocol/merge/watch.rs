@@ -227,10 +227,6 @@ impl Applied<'_> {
 
     pub fn note(&self, tables: &mut dyn Tables, notes: &mut Notes) -> Result<()> {
         for key in self.born {
-            #[cfg(feature = "planted")]
-            if crate::planted("unwatched-keys") {
-                continue;
-            }
             change_key(tables, notes, key, |note| {
                 note.row = rejected_id(self.id);
                 note.written.clear();

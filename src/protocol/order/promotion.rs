@@ -105,8 +105,6 @@ pub fn plan(answers: &[NodeView]) -> PromotionPlan<'_> {
         .filter(is_intact)
         .max_by_key(|node| rank(node.position))
         .unwrap_or(candidate);
-    #[cfg(feature = "planted")]
-    let furthest = if crate::planted("no-catch-up") { candidate } else { furthest };
     let rosters = answers.iter().filter(is_intact).map(|node| &node.record.roster);
     let roster = rosters.max_by_key(|roster| roster.stamp()).unwrap_or(&candidate.record.roster);
     let term = answers.iter().map(highest_term).max().unwrap_or(0) + 1;

@@ -207,8 +207,6 @@ pub(crate) fn use_rollback_journal(db: Db) -> Result<()> {
 
 /// Sets when commits are synced; outside any transaction.
 pub(crate) fn set_sync(db: Db, sync: Sync) -> Result<()> {
-    #[cfg(feature = "planted")]
-    let sync = if crate::planted("no-sync") { Sync::Off } else { sync };
     db.execute_batch(match sync {
         // On macOS a plain fsync stops at the drive's cache.
         Sync::Full if cfg!(target_os = "macos") => {

@@ -49,10 +49,6 @@ impl WalIndex {
 
     /// Whether the file was removed or replaced.
     pub fn is_gone(&self) -> Result<bool> {
-        #[cfg(feature = "planted")]
-        if crate::planted("wal-index-unchecked") {
-            return Ok(false);
-        }
         let Some((path, open)) = &self.0 else { return Ok(false) };
         let at_path = NativeDisk.identity(path).map_err(|error| unreachable_file(path, error))?;
         Ok(at_path != Some(*open))

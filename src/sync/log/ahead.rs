@@ -70,8 +70,6 @@ impl ReadAhead {
         let changed: Vec<Key> = match change {
             _ if !is_loading(state) || slice.after != state.pass.cursor => return Ok(()),
             Some(Change::Compare(_)) => return Ok(()),
-            #[cfg(feature = "planted")]
-            Some(Change::Keys(_)) if crate::planted("log-ahead") => Vec::new(),
             Some(Change::Keys(it)) => {
                 it.keys.iter().filter(|key| slice.contains(key)).cloned().collect()
             }

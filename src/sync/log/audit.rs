@@ -1,4 +1,4 @@
-//! Shows each round to `tests/logs`, which compares B with that round's snapshot. Only debug builds have this module.
+//! Shows each round to `tests/logs`, which compares B with that round's snapshot. See [`test_hooks`](crate::test_hooks).
 
 use serde_json::{Map, Value as Json, json};
 
@@ -6,26 +6,13 @@ use crate::change::Value;
 use crate::endpoint::watch::Followed;
 use crate::endpoint::{Endpoint, Key, Range, Type, canon};
 use crate::error::Result;
-use crate::planted::{is_stepped, pause_with};
-
-/// The size of a slice, if the test has fixed it.
-pub(super) fn slice_rows() -> Option<usize> {
-    std::env::var("SYNCLINE_SLICE_ROWS").ok()?.parse().ok()
-}
-
-/// Whether even a small round is written in several transactions, so that the test can interrupt it.
-pub(super) fn writes_apart() -> bool {
-    std::env::var_os("SYNCLINE_WRITE_APART").is_some()
-}
+use crate::test_hooks::pause_with;
 
 /// Hands every row of the open snapshot to the test.
 pub(super) fn snapshot<'a>(
     source: &mut dyn Endpoint,
     tables: impl Iterator<Item = &'a Followed>,
 ) -> Result<()> {
-    if !is_stepped() {
-        return Ok(());
-    }
     let mut snapshot = Map::new();
     for Followed { table, plan, .. } in tables {
         let mut rows = Vec::new();
@@ -54,9 +41,6 @@ pub(super) fn snapshot<'a>(
 /// Reports a written round: the last settled key of each table that is still under comparison, and the tables of which
 /// the round compared a slice.
 pub(super) fn confirmed(cursors: Vec<(String, Option<Key>)>, compared: Vec<String>) {
-    if !is_stepped() {
-        return;
-    }
     let values = |key: Key| canon::decode_key(&key).ok().map(to_json);
     let cursors: Map<String, Json> =
         cursors.into_iter().map(|(table, key)| (table, key.and_then(values).into())).collect();

@@ -26,10 +26,6 @@ impl Closing<'_, '_> {
             let comparisons = saved.with_comparisons(sides.b, pairs, Cause::Refused)?;
             saved.lend(writing, |writing| {
                 bare::constrain(sides, pairs, pending, writing, &mut |b, at, writing| {
-                    #[cfg(feature = "planted")]
-                    if crate::planted("log-violators") {
-                        return Ok(());
-                    }
                     writing.keep.write(b, pairs[at].plan_b(), &comparisons[at..=at])
                 })
             })?;

@@ -92,10 +92,6 @@ impl CounterMoves {
     /// Advances B's counters and reads them back. A counter that stays behind becomes a problem.
     pub fn apply(&mut self, b: &mut dyn Endpoint) -> Result<Vec<MovedCounter>> {
         let mut moved = Vec::new();
-        #[cfg(feature = "planted")]
-        if crate::planted("log-finish-counters") {
-            return Ok(moved);
-        }
         if self.targets.is_empty() {
             return Ok(moved);
         }

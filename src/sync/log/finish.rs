@@ -22,6 +22,7 @@ use crate::endpoint::Counter;
 use crate::endpoint::watch::{Cause, Watch};
 use crate::error::{Error, Result};
 use crate::sync::run::SyncReport;
+use crate::test_hooks;
 
 /// How often the comparison is repeated after a difference.
 const MAX_REPEATS: u32 = 2;
@@ -182,22 +183,13 @@ fn gaps(report: &SyncReport) -> Vec<String> {
 }
 
 pub(crate) fn ensure_no_open_writer(watch: &mut dyn Watch) -> Result<()> {
-    #[cfg(feature = "planted")]
-    if crate::planted("log-finish-writers") {
-        return Ok(());
-    }
     let writers = watch.open_writers()?;
     if writers.is_empty() { Ok(()) } else { Err(still_written(&listed(&writers))) }
 }
 
 fn ensure_unwritten(watch: &mut dyn Watch) -> Result<()> {
-    #[cfg(feature = "planted")]
-    crate::planted::pause("compared");
+    test_hooks::pause("compared");
     ensure_no_open_writer(watch)?;
-    #[cfg(feature = "planted")]
-    if crate::planted("log-finish-late") {
-        return Ok(());
-    }
     match watch.later_write()? {
         Some(write) => Err(still_written(&write)),
         None => Ok(()),

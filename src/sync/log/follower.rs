@@ -33,6 +33,7 @@ use crate::sync::sides::{Side, Sides};
 use crate::sync::write::apply::WriteContext;
 use crate::sync::write::rate::Rate;
 use crate::sync::write::schedule::Due;
+use crate::test_hooks;
 
 /// How long a large row may delay the log's next changes.
 const UPLOAD_TURN: Duration = Duration::from_secs(3);
@@ -234,8 +235,7 @@ impl Follower {
 
     /// Waits at most `limit`, and returns whether a round has something to do.
     pub fn wait(&mut self, limit: Duration) -> Result<bool> {
-        #[cfg(feature = "planted")]
-        if crate::planted::is_stepped() {
+        if test_hooks::is_stepped() {
             return Ok(true);
         }
         self.in_use = Side::A;
@@ -335,8 +335,7 @@ impl Follower {
         if !retries_held {
             retries.due = Due::Waiting;
         }
-        #[cfg(feature = "planted")]
-        crate::planted::pause("idle");
+        test_hooks::pause("idle");
         let started = Instant::now();
         let read = self.read(&tables, retries_held, ahead);
         self.watch.take_notes().iter().for_each(|note| (writing.events)(Event::Note(note)));
@@ -371,7 +370,6 @@ impl Follower {
             || needs_closing && !is_closing;
         self.progress = if is_open { Progress::NeedsClosingRound } else { Progress::Closed };
         self.ask_guard(&mut writing.memory.guard);
-        #[cfg(feature = "planted")]
         self.audit(&input);
         let RoundOutput { written, repaired, .. } = output;
         Ok(RoundSummary { is_written: true, obstacle: None, written, begun: input.begun, repaired })
@@ -471,8 +469,7 @@ impl Follower {
             self.stage.describe_again();
             return Ok(None);
         };
-        #[cfg(feature = "planted")]
-        crate::planted::pause("begun");
+        test_hooks::pause("begun");
         let reader = RoundReader {
             watch: &mut *self.watch,
             b: &mut *self.b,
@@ -486,7 +483,6 @@ impl Follower {
             retries_held,
         };
         let input = reader.read(changes, &self.requests);
-        #[cfg(feature = "planted")]
         let input = input.and_then(|input| self.audit_snapshot().map(|()| input));
         match input {
             Ok(input) => Ok(self.watch.end()?.map(|update| (input, update))),
@@ -610,15 +606,18 @@ impl Follower {
         has_changed_b
     }
 
-    #[cfg(feature = "planted")]
     fn audit_snapshot(&mut self) -> Result<()> {
-        let pairs = if crate::planted::is_stepped() { &self.tables.pairs[..] } else { &[] };
-        let followed: Vec<_> = pairs.iter().map(super::describe::followed).collect();
+        if !test_hooks::is_stepped() {
+            return Ok(());
+        }
+        let followed: Vec<_> = self.tables.pairs.iter().map(super::describe::followed).collect();
         super::audit::snapshot(self.watch.source(), followed.iter())
     }
 
-    #[cfg(feature = "planted")]
     fn audit(&self, input: &RoundInput<'_>) {
+        if !test_hooks::is_stepped() {
+            return;
+        }
         let name = |at: usize| self.tables.pairs[at].name().to_owned();
         let cursors = self
             .states

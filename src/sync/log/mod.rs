@@ -23,7 +23,6 @@
 //! finds what another program has written in B.
 
 mod ahead;
-#[cfg(feature = "planted")]
 mod audit;
 mod closing;
 mod counters;

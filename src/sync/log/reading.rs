@@ -105,13 +105,6 @@ impl<'t> RoundReader<'_, 't> {
                 }
                 Change::Compare(cause) => cause,
                 Change::Keys(_) if is_read_whole(&self.tables.pairs[at]) => Cause::NoKey,
-                #[cfg(feature = "planted")]
-                Change::Keys(_)
-                    if crate::planted("log-behind-cursor")
-                        && self.states[at].comparison.is_some() =>
-                {
-                    continue;
-                }
                 Change::Keys(mut changed) => {
                     let state = &self.states[at];
                     // A first load is fastest while B has no rows beyond the cursor.

@@ -114,10 +114,6 @@ impl SavedState {
     /// Fails if B may have lost a write of this run, or has another writer.
     pub fn verify(&self, b: &mut dyn Endpoint) -> Result<()> {
         self.store.ensure_unfinished(b)?;
-        #[cfg(feature = "planted")]
-        if crate::planted("log-stamp") {
-            return Ok(());
-        }
         match &self.store.stamp {
             _ if b.is_replaced() => Err(target_changed()),
             Some(stamp) if self.takeover.is_empty() => stamp.check(&b.state(stamp.prefix())?),

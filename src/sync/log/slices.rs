@@ -12,6 +12,7 @@ use crate::endpoint::{Endpoint, Range};
 use crate::error::Result;
 use crate::sync::pair::Pair;
 use crate::sync::write::apply::now;
+use crate::test_hooks;
 
 /// Tables per round. Each one costs several round trips to B.
 const MAX_TABLES: usize = 64;
@@ -31,8 +32,7 @@ pub(super) struct Slicer {
 
 impl Slicer {
     pub fn size(&self, pair: &Pair) -> usize {
-        #[cfg(feature = "planted")]
-        if let Some(rows) = super::audit::slice_rows() {
+        if let Some(rows) = test_hooks::slice_rows() {
             return rows;
         }
         self.sizes.get(pair.name()).copied().unwrap_or_else(|| slice_size::first(&pair.a))

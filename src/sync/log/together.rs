@@ -12,6 +12,7 @@ use crate::sync::write::fill::wanted;
 use crate::sync::write::held::fingerprint;
 use crate::sync::write::large::is_large;
 use crate::sync::write::retry::{blocked_by, missing_parents};
+use crate::test_hooks;
 
 const MAX_ROWS: u64 = 20_000;
 
@@ -29,8 +30,7 @@ pub(super) fn write(
     mut state: StateEntries,
     writing: &mut WriteContext<'_>,
 ) -> Result<bool> {
-    #[cfg(feature = "planted")]
-    if super::audit::writes_apart() {
+    if test_hooks::writes_apart() {
         return Ok(false);
     }
     let Some((mut writes, bytes)) = collect(sides, jobs, writing)? else { return Ok(false) };

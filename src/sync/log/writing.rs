@@ -25,6 +25,7 @@ use crate::sync::run::write_differences;
 use crate::sync::sides::Sides;
 use crate::sync::write::apply::{WriteContext, now, too_many_held};
 use crate::sync::write::retry::retry_held;
+use crate::test_hooks;
 
 /// If it fails, `states` may be ahead of B and must be loaded again.
 pub(super) struct RoundWriter<'r, 't, 'w> {
@@ -50,11 +51,6 @@ pub(super) struct RoundOutput {
 impl<'t> RoundWriter<'_, 't, '_> {
     pub fn write(mut self, update: CheckpointUpdate, fragile: &[usize]) -> Result<RoundOutput> {
         let (witness, floor) = (update.witness, update.floor);
-        #[cfg(feature = "planted")]
-        let (witness, floor) = match crate::planted("log-witness-first") {
-            true => (Vec::new(), [witness, floor].concat()),
-            false => (witness, floor),
-        };
         let mut before = self.saved.checkpoint_entries(witness);
         before.extend(self.take_unsaved()?);
         let precautions = self.as_compared(fragile)?;
@@ -81,8 +77,7 @@ impl<'t> RoundWriter<'_, 't, '_> {
             let tables = &self.tables.pairs;
             self.with_sides(|sides, writing| write_differences(sides, tables, &mut jobs, writing))?;
             self.states.unsaved.extend(fragile);
-            #[cfg(feature = "planted")]
-            crate::planted::pause("written");
+            test_hooks::pause("written");
         }
         for ((at, job), cause) in places.into_iter().zip(jobs).zip(causes) {
             self.record_hidden_writes(at, &job)?;

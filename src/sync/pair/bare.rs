@@ -27,6 +27,7 @@ use crate::sync::repeat::give_way::until_sorted;
 use crate::sync::sides::Sides;
 use crate::sync::write::apply::{WriteContext, as_text};
 use crate::sync::write::held::show_key;
+use crate::test_hooks;
 
 /// The entries are not below a sync's own prefix, because the constraint is missing for every sync and `diff`.
 const PREFIX: &str = "constraint/";
@@ -107,11 +108,9 @@ pub(super) fn strip(
 
 /// An estimate may be missing or out of date. The round reports a table that cannot be read.
 fn is_large(a: &mut dyn Endpoint, pair: &Pair) -> bool {
-    #[cfg(feature = "planted")]
-    if std::env::var_os("SYNCLINE_LOAD_BARE").is_some() {
-        return true;
-    }
-    pair.a.rows >= Some(MIN_ROWS) || count(a, pair.plan_a()).is_ok_and(|rows| rows >= MIN_ROWS)
+    test_hooks::loads_bare()
+        || pair.a.rows >= Some(MIN_ROWS)
+        || count(a, pair.plan_a()).is_ok_and(|rows| rows >= MIN_ROWS)
 }
 
 pub(in crate::sync) fn pending(sides: &mut Sides<'_>, pairs: &[Pair]) -> Result<Pending> {

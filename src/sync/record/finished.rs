@@ -55,10 +55,6 @@ impl StateStore {
 
     /// Fails if a cut-over is recorded now.
     pub(in crate::sync) fn ensure_unfinished(&self, b: &mut dyn Endpoint) -> Result<()> {
-        #[cfg(feature = "planted")]
-        if crate::planted("log-finish-record") {
-            return Ok(());
-        }
         if !self.is_finished(b)? {
             return Ok(());
         }

@@ -130,8 +130,6 @@ impl SyncPosition {
             (Horizon::Transactions { xmin, .. }, Some(seen)) => xmin >= seen,
             (_, _) => now >= pending.seen.saturating_add(overlap),
         };
-        #[cfg(feature = "planted")]
-        let safe = safe || crate::planted("early-mark");
         if safe && let Some(pending) = self.pending.take() {
             self.mark = self.mark.take().max(Some(pending.version));
         }

@@ -80,8 +80,6 @@ impl SiteReporter {
             self.new_claim(sides.a).inspect_err(|error| self.report_error(sides.b, error, &[]))?;
         let compare_all = self.acquire(sides.b, &claim, memory)? || options.compare_all;
 
-        #[cfg(feature = "planted")]
-        let compare_all = compare_all && !crate::planted("clone-not-repaired");
         let options = SyncOptions { compare_all, ..options.clone() };
         let renewal = self.keep_renewing(claim);
         let on_wait = |b: &mut dyn Endpoint, error: &Error| self.report_wait(b, error);

@@ -16,8 +16,7 @@ use crate::support::repository;
 
 /// From the bottom up. Modules in one row do not name each other.
 const LAYERS: &[&[&str]] = &[
-    // `planted` holds the bugs on purpose; every checker's target may ask it.
-    &["error", "planted"],
+    &["error", "test_hooks"],
     &["codes", "quantity", "quoting", "backoff", "spelling", "progress"],
     &["buffers", "background", "pacing", "reloading", "wire_error"],
     &["runtime"],
@@ -42,7 +41,7 @@ fn layer(module: &str) -> Option<usize> {
 
 /// Whether `from` may name `to`.
 fn allowed(from: &str, to: &str) -> bool {
-    from == to || to == "planted" || layer(to) < layer(from)
+    from == to || layer(to) < layer(from)
 }
 
 /// A name of a top-level module that a file uses.

@@ -100,8 +100,6 @@ impl<'a> KeyCollector<'a> {
                         }
                     }
                 }
-                #[cfg(feature = "planted")]
-                Logged::Schema(_) if crate::planted("log-altered") => {}
                 Logged::Schema(step) => {
                     for table in step.tables() {
                         self.compare(table, Cause::Altered);

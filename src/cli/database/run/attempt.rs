@@ -86,10 +86,6 @@ impl Attempt<'_> {
         let mut record = Arguments::default();
         record.push(ValueRef::Text(&script.name));
         record.push(ValueRef::Text(&script.hash));
-        #[cfg(feature = "planted")]
-        if crate::planted("script-runs-again") {
-            transaction.push("DELETE FROM applied_scripts WHERE name = ?1 AND hash = ?2", &record);
-        }
         transaction.push(RECORD, &record);
         for statement in &script.statements {
             transaction.push(&statement.sql, &Arguments::default());

@@ -179,12 +179,6 @@ impl Decoder {
         sink: &mut EventSink<'_>,
     ) -> Option<()> {
         self.advance(header);
-        #[cfg(feature = "planted")]
-        if crate::planted("log-compressed")
-            && matches!(header.kind, TRANSACTION_PAYLOAD | MARIA_COMPRESSED_QUERY..)
-        {
-            return Some(());
-        }
         match header.kind {
             HEARTBEAT | STOP | PREVIOUS_GTIDS | MARIA_GTID_LIST | MARIA_START_ENCRYPTION => {}
             ROTATE => {

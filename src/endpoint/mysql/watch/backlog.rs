@@ -134,8 +134,6 @@ impl Backlog {
                 }
                 self.close(scope);
             }
-            #[cfg(feature = "planted")]
-            Event::Unknown if crate::planted("log-unknown") => {}
             Event::Unknown | Event::Gap => {
                 self.outdate_catalog(&Mentions::everything());
                 self.current().merge(Effects::unknown(Cause::Unexplained))
@@ -219,10 +217,6 @@ impl Backlog {
             Statement::Harmless | Statement::XaCommit(_) | Statement::XaRollback(_) => None,
         };
         let effects = match statement {
-            #[cfg(feature = "planted")]
-            Statement::XaCommit(_) if crate::planted("log-xa") => return,
-            #[cfg(feature = "planted")]
-            Statement::Unexplained(_) if crate::planted("log-statement") => return,
             _ if let Some(target) = target => self.effects_of(scope, target, text),
             Statement::Ddl(names) if is_ours(&names) => Effects::ddl(names),
             Statement::Truncate(names) if is_ours(&names) => {
@@ -280,10 +274,6 @@ impl Backlog {
 
     /// After DDL, the catalog no longer speaks for earlier statements. DROP TRIGGER does not even name its table.
     fn outdate_catalog(&mut self, names: &Mentions) {
-        #[cfg(feature = "planted")]
-        if crate::planted("log-bystander-ddl") {
-            return;
-        }
         self.statements.harmless.clear();
         self.statements.ddl_count += 1;
         for name in self.unjudged() {
@@ -364,10 +354,6 @@ impl Backlog {
         else {
             return reported;
         };
-        #[cfg(feature = "planted")]
-        if crate::planted("log-rotation") {
-            return reported;
-        }
         let is_end = self.recent.binary_search_by_key(place, |logged| logged.end).is_ok();
         let known = self.checkpoint.max(*floor);
         LogPosition::Maria(if is_end { known.max(*place) } else { known })
@@ -416,10 +402,6 @@ impl Backlog {
     /// Forgets what the round's snapshot certainly saw.
     pub fn confirm(&mut self) {
         self.visible = Effects::default();
-        #[cfg(feature = "planted")]
-        if crate::planted("log-floor") {
-            self.pending.retain(|pending| pending.effects.altered.is_some());
-        }
     }
 
     pub fn newest(&self) -> Option<&Witness> {

@@ -103,10 +103,6 @@ impl Effects {
             Some((scope.tables.get(&table)?.name.clone(), change))
         };
         let mut changes: Changes = self.tables.into_iter().filter_map(followed).collect();
-        #[cfg(feature = "planted")]
-        if crate::planted("log-altered") {
-            return changes;
-        }
         for table in self.truncated.iter().filter_map(|table| scope.tables.get(table)) {
             let change =
                 changes.entry(table.name.clone()).or_insert(Change::Compare(Cause::Truncated));

@@ -51,6 +51,7 @@ use crate::endpoint::watch::{
     TableProblems, Watch, WatchOptions, not_copied,
 };
 use crate::error::{Error, Result};
+use crate::test_hooks;
 
 /// No event tells when a logged commit becomes visible, so its rows are read again after pauses that double.
 const MIN_RECHECK_PAUSE: Duration = Duration::from_millis(1);
@@ -149,19 +150,9 @@ fn retryable(error: Error) -> Error {
 
 /// Begins the snapshot, and reads the log up to its ceiling.
 fn begin_snapshot(reader: &mut LogReader, session: &mut MysqlSession, scope: &Scope) -> Result<()> {
-    #[cfg(feature = "planted")]
-    crate::planted::pause("before_snapshot");
+    test_hooks::pause("before_snapshot");
     session.begin_yielding()?;
-    #[cfg(feature = "planted")]
-    {
-        crate::planted::pause("after_snapshot");
-        if crate::planted("log-floor-first") {
-            reader.catch_up(session, scope)?;
-        }
-        if crate::planted("log-ceiling") {
-            return Ok(());
-        }
-    }
+    test_hooks::pause("after_snapshot");
     reader.read_to(scope, server::ceiling(session)?)
 }
 
@@ -187,10 +178,6 @@ impl Watch for MysqlWatch {
             None => LogReader::from_now(session),
         };
         self.reader = Some(reader.map_err(retryable)?);
-        #[cfg(feature = "planted")]
-        if crate::planted("log-purged") && cause == Some(Cause::LogLost) {
-            return Ok(None);
-        }
         Ok(cause)
     }
 
@@ -297,10 +284,6 @@ impl Watch for MysqlWatch {
                 |effects: &Effects| read_tables.iter().any(|table| effects.alters(scope, table));
             let point = reader.resume_point();
             reader.read_to(scope, ceiling)?;
-            #[cfg(feature = "planted")]
-            if crate::planted("log-ddl") {
-                return Ok(Some(point));
-            }
             Ok((!reader.backlog.uncertain().any(spoils)).then_some(point))
         })?;
         self.ended = point.flatten();

@@ -38,10 +38,6 @@ impl LogReader {
     pub fn from_now(session: &mut MysqlSession) -> Result<LogReader> {
         let floor = server::reported_floor(session)?;
         let LogPosition::Mysql(mut logged) = floor.clone() else {
-            #[cfg(feature = "planted")]
-            if crate::planted("log-rotation") {
-                return LogReader::open(session, floor.clone(), floor);
-            }
             // A crash can leave the previous file unreadable, but then all of its commits are decided.
             let point = match scan_files(session, 2) {
                 Err(error) if is_unreadable(&error) => scan_files(session, 1)?,
@@ -143,8 +139,6 @@ impl LogReader {
             let mut verdicts = Vec::new();
             for name in self.backlog.unjudged() {
                 let doubt = bystanders::doubt(session, scope, &name)?;
-                #[cfg(feature = "planted")]
-                let doubt = doubt.filter(|_| !crate::planted("log-bystander"));
                 verdicts.push((name, doubt));
             }
             if verdicts.is_empty() {
@@ -241,8 +235,6 @@ pub(super) fn verify(session: &mut MysqlSession, point: &ResumePoint) -> Result<
         });
     match found {
         Ok(true) => Ok(None),
-        #[cfg(feature = "planted")]
-        Ok(false) if crate::planted("log-witness") => Ok(None),
         Err(error) if !is_unreadable(&error) => Err(error),
         Ok(false) | Err(_) => Ok(Some(Cause::OtherHistory)),
     }

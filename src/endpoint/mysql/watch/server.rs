@@ -84,10 +84,6 @@ pub(super) fn lineage(session: &mut MysqlSession) -> Result<u64> {
         true => ("@@global.server_id", "@@global.gtid_slave_pos"),
         false => ("@@server_uuid", "@@global.gtid_executed"),
     };
-    #[cfg(feature = "planted")]
-    let id = if crate::planted("log-other-server") { "0" } else { id };
-    #[cfg(feature = "planted")]
-    let applied = if crate::planted("log-demoted") { "''" } else { applied };
     let is_renamed = !server.is_maria && server.version >= (8, 0, 26);
     let is_logged = if is_renamed { "@@log_replica_updates" } else { "@@log_slave_updates" };
     let sql = format!("SELECT {id}, IF({is_logged}, '', {applied})");

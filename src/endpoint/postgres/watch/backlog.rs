@@ -136,10 +136,6 @@ impl Backlog {
 
     /// The position of the first transaction that the newest snapshot does not see.
     pub fn floor(&self) -> Lsn {
-        #[cfg(feature = "planted")]
-        if crate::planted("log-floor") {
-            return self.position;
-        }
         self.unseen.first().map_or(self.position, |(_, position)| *position)
     }
 

@@ -107,10 +107,6 @@ fn types_sql() -> String {
 }
 
 fn version_sql() -> String {
-    #[cfg(feature = "planted")]
-    if crate::planted("log-versions") {
-        return "c.oid, c.relname, c.relfilenode, c.relnatts, k.indexrelid".to_owned();
-    }
     format!(
         "c.oid, c.xmin, n.xmin, k.indexrelid, k.xmin, p.xmin, listed.entries, \
          ARRAY(SELECT xmin FROM pg_inherits WHERE inhrelid = c.oid ORDER BY inhseqno), \

@@ -121,8 +121,6 @@ impl SlotLog {
         // Nobody else can move the slot from now on.
         let position = self.slot.position(&mut self.session)?;
         self.stream.state().confirmed = position;
-        #[cfg(feature = "planted")]
-        let position = if crate::planted("log-gap") { 0 } else { position };
         if floor.is_none_or(|floor| floor < position) {
             return self.start_over(Cause::LogLost, copied);
         }
@@ -133,17 +131,11 @@ impl SlotLog {
     fn seek_witness(&mut self, copied: &mut CopiedVersions) -> Result<Startup> {
         self.await_marker()?;
         let is_found = self.stream.state().witness.position.is_some();
-        #[cfg(feature = "planted")]
-        let is_found = is_found || crate::planted("log-witness");
         if is_found { Ok(Startup::Done) } else { self.start_over(Cause::OtherHistory, copied) }
     }
 
     fn start_over(&mut self, cause: Cause, copied: &mut CopiedVersions) -> Result<Startup> {
         copied.doubt_all(cause);
-        #[cfg(feature = "planted")]
-        if crate::planted("log-start") {
-            return Ok(Startup::Done);
-        }
         Ok(Startup::Draining(self.session.row("SELECT txid_current()")?.get(0)))
     }
 

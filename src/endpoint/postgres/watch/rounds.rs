@@ -23,6 +23,7 @@ use crate::endpoint::watch::{
     NamedSlot, Retention, TableProblems, Watch, WatchOptions, not_copied,
 };
 use crate::error::{Error, Result};
+use crate::test_hooks;
 
 /// How long a snapshot waits for its marker at first. It doubles while the server's decoding stays further behind.
 const MARKER_WAIT: Duration = Duration::from_secs(1);
@@ -145,10 +146,7 @@ impl PostgresWatch {
     fn try_begin(&mut self) -> Result<Option<Begun>> {
         self.abandon()?;
         self.log.catch_up(&mut self.copied)?;
-        #[cfg(feature = "planted")]
-        let early = self.changes_before_snapshot()?;
-        #[cfg(feature = "planted")]
-        crate::planted::pause("before_snapshot");
+        test_hooks::pause("before_snapshot");
         self.source.pinned.begin(&mut self.source.session)?;
         let (snapshot, probe) = catalog::probe(&mut self.source.session)?;
         if !self.is_described(&probe)? {
@@ -174,8 +172,6 @@ impl PostgresWatch {
             }
             changes => changes?,
         };
-        #[cfg(feature = "planted")]
-        let changes = early.filter(|_| alterations.is_empty()).unwrap_or(changes);
         let floor = self.ceiling().min(self.log.stream.state().backlog.floor());
         let is_truncated = |change: &Change| *change == Change::Compare(Cause::Truncated);
         let truncated = changes
@@ -185,11 +181,6 @@ impl PostgresWatch {
             .collect();
         self.round = Some(OpenRound { snapshot, marker, floor, alterations, truncated });
         Ok(Some(Begun::Changes(changes)))
-    }
-
-    #[cfg(feature = "planted")]
-    fn changes_before_snapshot(&mut self) -> Result<Option<Changes>> {
-        crate::planted("log-ceiling").then(|| self.changes(&Alterations::new())).transpose()
     }
 
     fn ceiling(&self) -> Lsn {
@@ -227,8 +218,6 @@ impl PostgresWatch {
             let logs_truncate = table.parts.iter().any(|part| backlog.is_truncated(&part.name));
             let is_truncated = self.copied.has_only_lost_rows(name, &table.parts, logs_truncate)
                 && !backlog.is_unexplained();
-            #[cfg(feature = "planted")]
-            let is_truncated = is_truncated || crate::planted("log-truncated");
             if is_truncated {
                 *change = Change::Compare(Cause::Truncated);
             }
@@ -238,10 +227,6 @@ impl PostgresWatch {
 
     /// Whether DDL has changed a table that the snapshot has read, or has failed to pin.
     fn was_altered(&mut self) -> Result<bool> {
-        #[cfg(feature = "planted")]
-        if crate::planted("log-ddl") {
-            return Ok(false);
-        }
         let pinned = &self.source.pinned;
         let tables = self.followed.values().map(|table| &table.parts);
         let read = tables.filter(|parts| pinned.has_failed() || pinned.get(parts[0].oid).is_some());
@@ -250,8 +235,6 @@ impl PostgresWatch {
 
     /// The position to store and to confirm. The first transaction's position is 0, which stands for the slot's own.
     fn resume_position(&self, floor: Lsn) -> Lsn {
-        #[cfg(feature = "planted")]
-        let floor = if crate::planted("log-confirm") { self.ceiling() } else { floor };
         floor.max(self.log.stream.state().confirmed)
     }
 }

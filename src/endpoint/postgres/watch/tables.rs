@@ -64,8 +64,6 @@ impl Coverage {
     }
 
     fn add_layouts(&mut self, table: &str, parts: &[TablePart], key: &[KeyColumn]) {
-        #[cfg(feature = "planted")]
-        let parts = if crate::planted("log-leaves") { &parts[..1] } else { parts };
         if key.is_empty() {
             self.warnings.push(format!(
                 "{table} has no key that the log shows, so each change compares the whole table"
@@ -83,8 +81,6 @@ impl Coverage {
         for part in parts.iter().filter(|part| part.storage == PartStorage::Logged) {
             let has_key = |identity: &Vec<String>| key.iter().all(|it| identity.contains(&it.name));
             let logs_old_key = part.identity.as_ref().is_none_or(has_key);
-            #[cfg(feature = "planted")]
-            let logs_old_key = logs_old_key || crate::planted("log-identity");
             if !logs_old_key {
                 self.warnings.push(format!(
                     "the log does not show old keys of {table}, so each UPDATE or DELETE compares the whole table; \
@@ -174,10 +170,6 @@ pub(super) fn partition_keys(
     part: &TablePart,
     free_bytes: &mut usize,
 ) -> Result<Option<Vec<Key>>> {
-    #[cfg(feature = "planted")]
-    if crate::planted("log-attached") {
-        return Ok(Some(Vec::new()));
-    }
     if plan.is_multiset() || !part.is_readable {
         return Ok(None);
     }

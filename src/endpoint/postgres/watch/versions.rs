@@ -88,10 +88,6 @@ impl CopiedVersions {
 
     /// Takes the open writers by oid, which were listed after the catalog was read.
     pub fn note_writers(&mut self, followed: &FollowedTables, writers: &HashMap<u32, Vec<u32>>) {
-        #[cfg(feature = "planted")]
-        if crate::planted("log-writers") {
-            return;
-        }
         for (name, table) in followed {
             let may_straddle = match self.alteration(name, &table.parts) {
                 Some(Alteration::Compare(_)) => true,

@@ -318,9 +318,5 @@ impl Planner {
 
 /// Whether moving one from `more` to `fewer` is worth it. Exact balance would move a copy for every drop.
 fn is_uneven(more: usize, fewer: usize) -> bool {
-    #[cfg(feature = "planted")]
-    if crate::planted("exact-balance") {
-        return more > fewer;
-    }
     more > fewer + 1 + fewer / 10
 }

@@ -134,8 +134,6 @@ impl Placed {
         };
         if is_member && let Some(hosted) = self.ask(key) {
             let is_serving = hosted.is_serving();
-            #[cfg(feature = "planted")]
-            let is_serving = is_serving || crate::planted("served-without-leader");
             if is_serving {
                 return Some(Location::Here(hosted.database.clone()));
             }

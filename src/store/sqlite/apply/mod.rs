@@ -86,11 +86,6 @@ impl SqliteStore {
     }
 
     fn commit_applied(&mut self, commits: &[Commit]) -> Result<Position> {
-        #[cfg(feature = "planted")]
-        if crate::planted("cursor-outside") {
-            self.db.execute_batch("COMMIT")?;
-            self.db.execute_batch("BEGIN IMMEDIATE")?;
-        }
         self.append_log(commits)?;
         self.write_state()?;
         self.finish_commit()
@@ -204,11 +199,6 @@ impl SqliteStore {
         after: &[ValueRef<'_>],
         version: Version,
     ) -> Result<()> {
-        #[cfg(feature = "planted")]
-        if crate::planted("digest-from-images") {
-            self.capture.mode = CaptureMode::Off;
-            self.sum_images(table, row, before, after)?;
-        }
         let db = self.db;
         // The digest of what the hook reports shows a row that was not as the commit says.
         let is_checked = self.capture.mode == CaptureMode::Sum;
@@ -253,25 +243,6 @@ impl SqliteStore {
             return statements.insert_with_hidden_rowid(db, &numbered);
         }
         statements.insert.execute(&numbered)
-    }
-
-    #[cfg(feature = "planted")]
-    fn sum_images(
-        &mut self,
-        table: &DeclaredTable,
-        row: &RowChange<'_>,
-        before: &[ValueRef<'_>],
-        after: &[ValueRef<'_>],
-    ) -> Result<()> {
-        use super::capture::CapturedRow;
-        let old =
-            row.before.map(|image| CapturedRow { rowid: image.rowid, values: before.to_vec() });
-        let new = row.after.map(|image| CapturedRow { rowid: image.rowid, values: after.to_vec() });
-        let captured = self.capture.table(&table.name).cloned().expect("known");
-        let mode = std::mem::replace(&mut self.capture.mode, CaptureMode::Sum);
-        let summed = self.capture.row(&captured, old.as_ref(), new.as_ref());
-        self.capture.mode = mode;
-        summed
     }
 
     /// Applies a schema step and updates the cached schema and the digests.

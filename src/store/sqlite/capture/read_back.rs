@@ -85,10 +85,6 @@ impl Capture {
 
     /// Captures what is stored where the hook could not tell.
     pub(crate) fn read_back_uncertain(&mut self, db: Db) -> Result<()> {
-        #[cfg(feature = "planted")]
-        if crate::planted("trust-the-hook") {
-            return Ok(());
-        }
         while let Some((_, uncertain)) = self.uncertain_rows.pop_first() {
             let key = key_of(&uncertain.table.shape, uncertain.rowid, &uncertain.image().values);
             // A missing row was rolled back with the failed statement.

@@ -26,10 +26,6 @@ impl Chance {
 
     /// Runs a statement whose `'now'`, `random()` and `randomblob()` come from here.
     pub fn run<T>(&mut self, db: Db, statement: impl FnOnce() -> Result<T>) -> Result<T> {
-        #[cfg(feature = "planted")]
-        if crate::planted("now-not-kept") {
-            self.now = 0;
-        }
         self.blocks_taken = 0;
         // SAFETY: `self` has the layout that the hook expects, and stays borrowed while the guard lives.
         let _hook = unsafe { db.set_hook(HOOK_NAME, ptr::from_mut(self).cast())? };

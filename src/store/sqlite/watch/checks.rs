@@ -201,10 +201,6 @@ impl Claim {
 
 /// SQLite gives a new `-wal` to the file's owner only if it runs as root.
 fn check_owner(path: &Path, owner: u32) -> Result<()> {
-    #[cfg(feature = "planted")]
-    if crate::planted("mirror-any-owner") {
-        return Ok(());
-    }
     let user = rustix::process::geteuid();
     if user.is_root() || user.as_raw() == owner {
         return Ok(());

@@ -123,10 +123,6 @@ impl RowDecoder {
         for (place, column) in self.columns.iter().enumerate() {
             row.push(match column.field.map(|index| fields.get(index)) {
                 None => Mirrored::Exact(ValueRef::Integer(rowid)),
-                #[cfg(feature = "planted")]
-                Some(None) if crate::planted("mirror-no-default") => {
-                    Mirrored::Exact(ValueRef::Null)
-                }
                 Some(None) => match &column.invalid_default {
                     Some(bytes) => self.text(bytes),
                     None => Mirrored::Exact(column.default.as_ref()),

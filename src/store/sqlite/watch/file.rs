@@ -89,10 +89,6 @@ impl SourceFile {
             .ok_or_else(|| unreadable(path, "its -shm file was removed or replaced"))?;
         let index = index.try_clone().map_err(|error| unreadable(path, error))?;
         let tail = Arc::new(Mutex::new(WalTail::new(index, wal)));
-        #[cfg(feature = "planted")]
-        if crate::planted("mirror-drops-locks") {
-            drop([open(""), open("-shm")]);
-        }
         let mut file = SourceFile {
             recount: None,
             connection,
@@ -243,10 +239,6 @@ impl SourceFile {
     /// SQLite's own close does the same under the same lock. But a stamp from after it could hide the next commit.
     fn checkpoint_and_remove_wal(&self) -> Result<Option<SourceStamp>> {
         let has_news = self.tail().poll();
-        #[cfg(feature = "planted")]
-        if crate::planted("mirror-read-only") {
-            return Ok(Some(SourceStamp::at(&self.path)));
-        }
         // SQLite's close leaves the WAL of a moved file behind, so it is emptied here.
         self.connection.db.execute_batch("PRAGMA wal_checkpoint(TRUNCATE)")?;
         self.connection.db.configure(SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, false)?;

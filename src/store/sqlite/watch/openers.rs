@@ -90,10 +90,6 @@ pub(super) fn may_be_checkpointing(database: &Path) -> bool {
 /// A second `open` in this process counts as another opener, but a duplicate of `file` does not. An error proves
 /// nothing.
 pub(super) fn is_sole_opener(file: &File) -> io::Result<bool> {
-    #[cfg(feature = "planted")]
-    if crate::planted("mirror-trusts-locks") {
-        return Ok(true);
-    }
     match take_and_release_lease(file) {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(false),
@@ -114,10 +110,6 @@ fn take_and_release_lease(file: &File) -> io::Result<()> {
     // An opener makes the kernel signal the lease's holder. The default, SIGIO, would end this process, while SIGURG is
     // ignored. Every release restores the default.
     fcntl(F_SETSIG, libc::SIGURG)?;
-    #[cfg(feature = "planted")]
-    if crate::planted("mirror-default-signal") {
-        fcntl(F_SETSIG, 0)?;
-    }
     fcntl(libc::F_SETLEASE, libc::F_WRLCK)?;
     fcntl(libc::F_SETLEASE, libc::F_UNLCK)
 }

@@ -110,8 +110,6 @@ impl Baseline {
         self.forget_trees(|tree| shapes.get(&tree.definition) != Some(&tree.decoder.shape));
         for tree in self.trees.values_mut() {
             let root = roots.remove(&tree.definition).expect("the others are forgotten");
-            #[cfg(feature = "planted")]
-            let root = if crate::planted("mirror-old-roots") { tree.root } else { root };
             tree.root = root;
         }
         for (entry, shape) in &self.plan.tables {

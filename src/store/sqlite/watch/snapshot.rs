@@ -88,10 +88,6 @@ impl SourceConnection {
     }
 
     pub fn begin(&mut self) -> Result<FileHeader> {
-        #[cfg(feature = "planted")]
-        if crate::planted("mirror-keeps-snapshot") {
-            self.end()?;
-        }
         self.begin.execute(&[])?;
         self.with_page(1, FileHeader::parse)?.ok_or_else(damaged)?
     }

@@ -243,10 +243,6 @@ impl SourceWatch {
 
     /// Whether the file is open, and should be closed: as a rule, because no other process has used it for so long.
     pub fn has_lingered(&mut self, linger: Duration) -> bool {
-        #[cfg(feature = "planted")]
-        if crate::planted("mirror-never-leaves") {
-            return false;
-        }
         let Some(file) = &mut self.file else { return false };
         let is_unused = file.used_at.is_none_or(|at| at.elapsed() >= linger);
         // If this process died now, the application would lose commits that its own close would have saved.
@@ -264,8 +260,6 @@ impl SourceWatch {
         // After a panic, too, the file must be closed by `close`, which saves the commits that a recovery would lose.
         let round = catch_unwind(AssertUnwindSafe(|| self.round_in(&mut file, copy, options)));
         let ended = file.connection.end();
-        #[cfg(feature = "planted")]
-        plant_after_round(&mut file);
         self.file = Some(file);
         let round = round.unwrap_or_else(|panic| resume_unwind(panic));
         match ended.map_err(RoundError::Source).and(round) {
@@ -284,8 +278,6 @@ impl SourceWatch {
         let began = Instant::now();
         let (header, written) = file.begin_snapshot()?;
         let wal = file.tail().mark();
-        #[cfg(feature = "planted")]
-        let written = written.or_else(|| crate::planted("mirror-no-scan").then(Default::default));
         self.encoding = encoding_of(&header);
 
         let former = former.filter(|it| {
@@ -500,15 +492,5 @@ impl SourceWatch {
         let omissions = self.baseline.iter().flat_map(|baseline| &baseline.plan.omissions);
         let tables = omissions.filter(|it| it.is_excluded() && it.object.kind == ObjectKind::Table);
         tables.map(|it| it.object.name.clone()).collect()
-    }
-}
-
-#[cfg(feature = "planted")]
-fn plant_after_round(file: &mut SourceFile) {
-    if crate::planted("mirror-checkpoints") {
-        let _ = file.connection.db.execute_batch("PRAGMA wal_checkpoint(PASSIVE)");
-    }
-    if crate::planted("mirror-keeps-snapshot") {
-        let _ = file.connection.begin();
     }
 }

@@ -116,10 +116,6 @@ impl<'a> Walk<'a> {
             }
         }
         while let Some(mut page) = changed.pop() {
-            #[cfg(feature = "planted")]
-            if crate::planted("mirror-overflow") && self.map.node(page)?.is_none() {
-                continue;
-            }
             while page != NO_PAGE && self.dirty.insert(page) {
                 (_, page) = self.map.page(page)?.ok_or_else(damaged)?;
             }
@@ -235,9 +231,6 @@ impl<'a> Walk<'a> {
         let mut cells = Encoder::default();
 
         let has_records = page.has_records();
-        #[cfg(feature = "planted")]
-        let has_records =
-            has_records && !(crate::planted("mirror-interior-rows") && page.last_child.is_some());
         for cell in page.cells().take_while(|_| has_records) {
             let cell = cell?;
             let hash = xxh3_64(cell.stored);

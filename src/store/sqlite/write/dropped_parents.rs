@@ -38,10 +38,6 @@ impl SqliteStore {
         sql: &str,
         budget: &Budget<'_>,
     ) -> Result<Option<DroppedParent>> {
-        #[cfg(feature = "planted")]
-        if crate::planted("drop-cascades-early") {
-            return Ok(None);
-        }
         if !self.db.enforces_keys() {
             return Ok(None);
         }

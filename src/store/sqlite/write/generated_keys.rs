@@ -85,10 +85,6 @@ struct Reservation {
 
 impl Reservations {
     pub fn reserve<'a>(&mut self, transaction: u64, keys: impl Iterator<Item = &'a GeneratedKeys>) {
-        #[cfg(feature = "planted")]
-        if crate::planted("key-given-twice") {
-            return;
-        }
         let start = self.0.len();
         for run in keys.flat_map(|keys| &keys.runs) {
             match self.0[start..].iter_mut().find(|own| own.table == run.table) {
@@ -194,10 +190,6 @@ impl Hook<'_> {
     /// `name` is none for the table that CREATE TABLE AS fills, whose only key is its rowid.
     fn choose(&mut self, name: Option<&str>, proposal: Proposal, candidate: i64) -> Option<i64> {
         let table = TableId(xxh3_64(name.unwrap_or_default().as_bytes()));
-        #[cfg(feature = "planted")]
-        if proposal == Proposal::Taken && crate::planted("taken-key-reused") {
-            return self.keys.runs.last().map(|run| run.last);
-        }
         if proposal == Proposal::Taken {
             self.keys.has_lost_key = true;
         } else if let Some(key) = self.take_earlier(table) {

@@ -139,10 +139,6 @@ impl SqliteStore {
 
     /// Returns the time of the last commit.
     fn check_fence(&mut self) -> Result<Timestamp> {
-        #[cfg(feature = "planted")]
-        if crate::planted("skip-fence") {
-            return Ok(Timestamp(0));
-        }
         let mut found = None;
         self.statements.position.rows(&[], |row| {
             found = Some(state::read_position(row)?);

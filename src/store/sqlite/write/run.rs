@@ -59,8 +59,6 @@ impl SqliteStore {
     ) -> T {
         let first = draws.ticks.map_or_else(Tick::upcoming, |ticks| ticks.first);
         let had_time = draws.chance.has_time();
-        #[cfg(feature = "planted")]
-        let had_time = had_time || crate::planted("order-no-clock");
         self.key_order.set_in_statement(true);
         let result = statement(self, draws);
         self.key_order.set_in_statement(false);
@@ -223,10 +221,6 @@ impl SqliteStore {
                 .capture
                 .read_back_uncertain(self.db)
                 .map_or_else(StatementFailure::Unit, |()| StatementFailure::Statement(error));
-        }
-        #[cfg(feature = "planted")]
-        if crate::planted("phantom-rows") {
-            return StatementFailure::Statement(error);
         }
         if !error.code().starts_with("SQLITE_") || self.bytes_since(point) > MAX_COMPARED_BYTES {
             return StatementFailure::Unit(error);

@@ -31,10 +31,6 @@ pub(super) fn add(
     states: &TableStates,
     changes: &mut Changes,
 ) -> Result<Vec<usize>> {
-    #[cfg(feature = "planted")]
-    if crate::planted("log-cascade") {
-        return Ok(Vec::new());
-    }
     let triggered = graph.triggered(changes);
     let (budget, extended) = Default::default();
     let mut search = CascadeSearch { graph, pairs, triggered, changes, budget, extended };
@@ -184,10 +180,6 @@ impl CascadeSearch<'_> {
 
 /// A changed row that is missing without a logged delete was deleted by a cascade.
 fn missing_in_a(sides: &mut Sides<'_>, pair: &Pair, mut keys: Vec<Key>) -> Result<Vec<Key>> {
-    #[cfg(feature = "planted")]
-    if crate::planted("log-cascade-gone") {
-        return Ok(Vec::new());
-    }
     let present = rows_of(sides.a, &pair.plan_a().only_key(), &keys)?;
     keys.retain(|key| !present.contains_key(key));
     Ok(keys)

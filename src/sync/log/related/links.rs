@@ -213,10 +213,6 @@ fn has_other_spellings(table: &Table, column: &PlannedColumn) -> bool {
 
 /// Whether the table's key or condition may depend on one of these columns.
 fn decides_membership(pair: &Pair, columns: &[String]) -> bool {
-    #[cfg(feature = "planted")]
-    if crate::planted("log-cascade-key") {
-        return false;
-    }
     let plan = pair.plan_a();
     let filter = plan.filter.as_deref().unwrap_or_default().to_lowercase();
     let generated = pair.a.columns.iter().filter(|it| it.generated).map(|it| &it.name);

@@ -80,15 +80,6 @@ impl Ties {
     }
 
     fn add(&mut self, kind: TieKind, from: (usize, &ColumnSet), to: (usize, &ColumnSet)) {
-        #[cfg(feature = "planted")]
-        if match kind {
-            TieKind::Parent => crate::planted("log-parents"),
-            TieKind::Child => crate::planted("log-children"),
-            TieKind::Rival => crate::planted("log-unique"),
-            TieKind::Ancestor => crate::planted("log-cascade-ancestors"),
-        } {
-            return;
-        }
         let tie = Tie { kind, own: from.1.clone(), table: to.0, columns: to.1.clone() };
         self.by_table.entry(from.0).or_default().push(tie);
     }

@@ -125,12 +125,6 @@ impl Recorder {
     }
 
     fn record(&mut self, access: Access, root: u32, key: u64) {
-        #[cfg(feature = "planted")]
-        if (access == Access::Lookup && crate::planted("order-no-lookups"))
-            || (access == Access::Scan && crate::planted("order-no-scans"))
-        {
-            return;
-        }
         let Footprint { read, changed, .. } = &mut self.footprint;
         let changed = if self.is_in_statement { changed } else { &mut self.applied };
         match access {

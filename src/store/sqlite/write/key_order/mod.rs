@@ -86,9 +86,6 @@ impl KeyOrder {
         }
         self.end_unit(db);
         let inherited = self.highest_stamp_read();
-        #[cfg(feature = "planted")]
-        let inherited =
-            if crate::planted("order-not-inherited") { Tick::default() } else { inherited };
         let Recorder { footprint, applied, .. } = &*self.recorder;
         let stamp = footprint.ticks.map_or(inherited, |ticks| ticks.last.max(inherited));
         self.stamps.raise(&footprint.changed, stamp);
@@ -145,10 +142,6 @@ impl KeyOrder {
     /// Remembers where the open unit was overtaken. A slow client may read such a resource only after faster clients have
     /// changed it, every time. So for a while, commits that change the resource wait for all earlier transactions.
     pub fn mark_contested(&mut self, now: Instant) {
-        #[cfg(feature = "planted")]
-        if crate::planted("order-not-contested") {
-            return;
-        }
         let footprint = &self.recorder.footprint;
         let Some(ticks) = footprint.ticks else { return };
         self.contested.retain(|_, until| now < *until);
