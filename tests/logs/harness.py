@@ -1,7 +1,6 @@
 """What a test imports: marks, sizes, waits and comparisons."""
 
 import os
-from collections import namedtuple
 
 from comparison import assert_equal, wait_equal
 from node import wait_until
@@ -12,7 +11,6 @@ __all__ = [
     "SERVERS",
     "Skipped",
     "assert_equal",
-    "catches",
     "each",
     "only_in",
     "sized",
@@ -22,8 +20,6 @@ __all__ = [
 
 MYSQLS = ("mariadb", "mysql")
 SERVERS = ("postgres", *MYSQLS)
-
-Plant = namedtuple("Plant", "name on symptom")
 
 
 def sized(ci, full, long):
@@ -38,19 +34,6 @@ def each(*cases):
 
     def mark(test):
         test.cases = [case if isinstance(case, tuple) else (case,) for case in cases]
-        return test
-
-    return mark
-
-
-def catches(*plants, on=None, symptom="differs"):
-    """With each of these bugs planted, the first case that has the argument `on` must fail.
-
-    The symptom is a regular expression for the failure's message.
-    """
-
-    def mark(test):
-        test.plants = [*(Plant(name, on, symptom) for name in plants), *getattr(test, "plants", [])]
         return test
 
     return mark

@@ -3,7 +3,6 @@
 import argparse
 import importlib
 import os
-import re
 import signal
 import sys
 import textwrap
@@ -18,7 +17,7 @@ from servers import MYSQL_BIN, Skipped
 
 LOG_LINES = 12
 
-Case = namedtuple("Case", "name test arguments plant")
+Case = namedtuple("Case", "name test arguments")
 
 
 def tests_in(groups):
@@ -29,15 +28,10 @@ def tests_in(groups):
 
 
 def cases_of(name, test):
-    def title(arguments):
-        return " ".join([name, *(getattr(argument, "__name__", str(argument)) for argument in arguments)])
-
-    cases = [arguments for arguments in getattr(test, "cases", [()]) if MYSQL_BIN or "mysql" not in arguments]
-    for arguments in cases:
-        yield Case(title(arguments), test, arguments, None)
-    for plant in getattr(test, "plants", []):
-        for arguments in [arguments for arguments in cases if plant.on in (None, *arguments)][:1]:
-            yield Case(f"{title(arguments)} catches {plant.name}", test, arguments, plant)
+    for arguments in getattr(test, "cases", [()]):
+        if MYSQL_BIN or "mysql" not in arguments:
+            title = " ".join([name, *(getattr(argument, "__name__", str(argument)) for argument in arguments)])
+            yield Case(title, test, arguments)
 
 
 def chosen_cases(filters):
@@ -66,18 +60,14 @@ def judge(scene, case):
     except Skipped as reason:
         return "skip", str(reason)
     except Exception as error:
-        if case.plant and isinstance(error, AssertionError) and re.search(case.plant.symptom, str(error)):
-            return "ok", textwrap.shorten(str(error), 100)
         return "FAIL", describe_failure(scene, error)
-    if case.plant:
-        return "FAIL", "the test passes with this bug"
     return "ok", remark
 
 
 def run_case(program, shared, case):
     """Returns False if the case fails."""
     began = time.monotonic()
-    with Scene(program, shared, case.plant and case.plant.name) as scene:
+    with Scene(program, shared) as scene:
         verdict, remark = judge(scene, case)
     line = f"{verdict:4} logs {case.name} ({time.monotonic() - began:.1f} s)"
     print(f"{line}: {remark}" if remark else line)

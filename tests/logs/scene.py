@@ -40,12 +40,11 @@ class SharedServers(dict):
 
 
 class Scene(ExitStack):
-    def __init__(self, program, shared, plant=None):
+    def __init__(self, program, shared):
         super().__init__()
         self.program = program
         self.shared = shared
-        self.plant = plant
-        self.environment = {"SYNCLINE_PLANT": plant} if plant else {}
+        self.environment = {}
         self.folder = Path(self.enter_context(tempfile.TemporaryDirectory(prefix="syncline-logs-")))
         self.processes = []
         self.nodes = []
@@ -71,7 +70,7 @@ class Scene(ExitStack):
 
     def node(self, name, databases):
         """The node is not started yet."""
-        self.nodes.append(self.own(Node(self.program, self.folder / name, databases, self.environment)))
+        self.nodes.append(self.own(Node(self.program, self.folder / name, databases)))
         return self.nodes[-1]
 
     def database(self, place, *statements):

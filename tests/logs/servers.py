@@ -1,7 +1,7 @@
 """Private servers on 127.0.0.1, and the accidents that they can have.
 
-By default these are the system's PostgreSQL and MariaDB. POSTGRES_BIN names the folder of another PostgreSQL, and MYSQL_BIN
-adds MySQL.
+By default these are the system's PostgreSQL and MariaDB. POSTGRES_BIN names the folder of another PostgreSQL, and
+MYSQL_BIN adds MySQL.
 """
 
 import hashlib

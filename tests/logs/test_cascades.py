@@ -4,7 +4,7 @@ import random
 from contextlib import closing, suppress
 
 import pymysql
-from harness import MYSQLS, assert_equal, catches, each, sized
+from harness import MYSQLS, assert_equal, each, sized
 
 
 def child(name, parent, actions="ON DELETE CASCADE", column="id", kind="int"):
@@ -39,7 +39,6 @@ def compared_after(sync, a, *statements):
 
 
 @each(("mariadb", "sqlite"), ("mariadb", "postgres"), ("mariadb", "mariadb"), ("mysql", "postgres"))
-@catches("log-cascade", "log-cascade-gone")
 def test_children_are_found_without_a_comparison(scene, engine, target):
     a = source(scene, engine, *FAMILY)
     sync = follow(scene, a, b=scene.database(target))
@@ -98,7 +97,6 @@ def test_children_follow_a_renamed_unique_value(scene, target):
     assert not compared_after(sync, a, "UPDATE root SET code = 11 WHERE id = 1")
 
 
-@catches("log-cascade-key")
 def test_a_cascade_moves_a_composite_key(scene):
     actions = "ON DELETE CASCADE ON UPDATE CASCADE"
     a = scene.database(
@@ -151,7 +149,6 @@ def test_a_held_row_is_deleted_with_its_new_parent(scene):
     assert_equal(a, b)
 
 
-@catches("log-cascade-ancestors")
 def test_a_cascade_passes_through_rows_beyond_the_cursor(scene):
     a = scene.database("mariadb", child("tree", "tree"))
     a.sql("INSERT INTO tree VALUES (9, NULL), (8, 9), (7, NULL), (6, 7), (1, 8), (2, 7), (3, 7), (4, 7), (5, 7)")

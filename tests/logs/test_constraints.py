@@ -7,7 +7,7 @@ import random
 from contextlib import closing, suppress
 
 import psycopg2
-from harness import SERVERS, assert_equal, catches, each, only_in, sized, wait_equal, wait_until
+from harness import SERVERS, assert_equal, each, only_in, sized, wait_equal, wait_until
 
 TREE = "CREATE TABLE tree (id int PRIMARY KEY, up int, FOREIGN KEY (up) REFERENCES tree (id))"
 USERS = "CREATE TABLE users (id int PRIMARY KEY, badge int UNIQUE)"
@@ -19,7 +19,6 @@ def insert(table, rows):
 
 
 @each(*SERVERS)
-@catches("log-parents")
 def test_parents_beyond_the_cursor_come_with_their_children(scene, engine):
     a = scene.database("postgres", TREE, insert("tree", ((n, n + 10 if n < 20 else None) for n in range(30))))
     b = scene.database(engine, TREE)
@@ -50,7 +49,6 @@ def test_tables_that_refer_to_each_other(scene, engine, null, deferrable):
 
 
 @each(*SERVERS)
-@catches("log-children")
 def test_stale_children_do_not_keep_their_parent(scene, engine):
     schema = (
         "CREATE TABLE shelf (room varchar(9), n int, PRIMARY KEY (room, n))",
@@ -65,7 +63,6 @@ def test_stale_children_do_not_keep_their_parent(scene, engine):
 
 
 @each("sqlite", *SERVERS)
-@catches("log-unique")
 def test_stale_rows_give_up_their_unique_values(scene, engine):
     a = scene.database("postgres", USERS, insert("users", ((n, n) for n in range(12))))
     b = scene.database(engine, USERS, insert("users", ((n, 12 - n) for n in range(1, 13))))

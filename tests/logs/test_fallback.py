@@ -3,7 +3,7 @@
 import threading
 from contextlib import closing, contextmanager
 
-from harness import MYSQLS, SERVERS, assert_equal, catches, each, wait_equal, wait_until
+from harness import MYSQLS, SERVERS, assert_equal, each, wait_equal, wait_until
 from test_mysql import TABLES, expect
 
 AS_STATEMENTS = "SET binlog_format = STATEMENT"
@@ -55,7 +55,6 @@ def test_a_heartbeat_in_a_system_table_is_ignored(scene, engine):
 
 
 @each(*MYSQLS)
-@catches("log-bystander")
 def test_a_statement_counts_if_a_trigger_or_view_passes_it_on(scene, engine):
     a, other, sync = beside(scene, engine)
     other.sql(AS_STATEMENTS, BEAT)
@@ -73,7 +72,6 @@ def test_a_statement_counts_if_a_trigger_or_view_passes_it_on(scene, engine):
 
 
 @each(*MYSQLS)
-@catches("log-bystander-ddl")
 def test_a_trigger_that_is_gone_again_still_counts(scene, engine):
     a, other, sync = beside(scene, engine)
     other.sql(f"CREATE TRIGGER passing AFTER UPDATE ON beats FOR EACH ROW UPDATE {a.name}.t SET n = n + 1")
@@ -142,7 +140,6 @@ def test_an_explicit_limit_stops_a_truncate(scene, engine):
 
 
 @each(*SERVERS)
-@catches("log-truncated", on="postgres")
 def test_a_recreated_table_stays_guarded_even_if_it_is_truncated(scene, engine):
     a = scene.database(engine, TABLE, ROWS)
     sync = scene.step(a, scene.database("sqlite"), "--create", check=False).settle()

@@ -1,6 +1,6 @@
 """`sync --finish`: the counters move, and no doubt ends in success."""
 
-from harness import SERVERS, assert_equal, catches, each
+from harness import SERVERS, assert_equal, each
 
 NUMBERED = {
     "postgres": "serial PRIMARY KEY",
@@ -48,7 +48,6 @@ def next_id(database, table="orders"):
     return database.value(f"SELECT max(id) FROM {table}")
 
 
-@catches("log-finish-counters", symptom="reuses")
 @each(
     ("node", "postgres"),
     ("postgres", "mariadb"),
@@ -155,7 +154,6 @@ def test_a_site_leaves_the_shared_counters_alone(scene):
     assert finished["counters"] == [] and "all sites share" in finished["warnings"][0]
 
 
-@catches("log-finish-late", symptom="missed a write")
 @each("node", *SERVERS)
 def test_a_write_after_the_comparison_is_noticed(scene, engine):
     a = shop(scene, engine)
@@ -179,7 +177,6 @@ def test_a_write_during_the_comparison_is_noticed(scene, engine, write):
     assert_still_written(sync)
 
 
-@catches("log-finish-writers", symptom="missed a write")
 @each("node", *SERVERS)
 def test_an_open_writer_is_noticed_and_can_still_commit(scene, engine):
     a = shop(scene, engine)
@@ -194,7 +191,6 @@ def test_an_open_writer_is_noticed_and_can_still_commit(scene, engine):
     assert_equal(a, b)
 
 
-@catches("log-finish-record", symptom="ran after the cut-over")
 @each("--yes", "--state=state.json", "--site=shop=7")
 def test_no_sync_runs_after_the_cut_over_until_that_is_undone(scene, flag):
     a = shop(scene, "node", "CREATE TABLE old (id INTEGER PRIMARY KEY)")

@@ -1,6 +1,6 @@
 """First loads: constraints that are added afterwards, slices that are read ahead, and the order of keys."""
 
-from harness import MYSQLS, SERVERS, assert_equal, catches, each, wait_equal, wait_until
+from harness import MYSQLS, SERVERS, assert_equal, each, wait_equal, wait_until
 
 SCHEMA = (
     "CREATE TABLE owners (id int PRIMARY KEY, code int, CONSTRAINT one_code UNIQUE (code))",
@@ -85,7 +85,6 @@ def test_a_partial_copy_has_its_constraints_from_the_start(scene, option):
 
 
 @each("postgres", "mariadb")
-@catches("log-violators", symptom="is held")
 def test_loaded_orphans_are_held_and_the_other_rows_stay(scene, target):
     toys = "CREATE TABLE toys (id int PRIMARY KEY, pet int, FOREIGN KEY (pet) REFERENCES pets (id))"
     orphans = (
@@ -128,7 +127,6 @@ def test_a_violating_row_of_another_program_is_not_removed(scene):
 
 
 @each(*SERVERS)
-@catches("log-ahead")
 def test_a_slice_that_was_read_ahead_gets_the_later_changes(scene, engine):
     a = scene.database(engine, SCHEMA[0], SCHEMA[2], "DELETE FROM owners WHERE id = 6")
     sync = scene.step(a, scene.database("sqlite"), "--create", slice_rows=4)

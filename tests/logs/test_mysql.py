@@ -2,7 +2,7 @@
 
 import os
 
-from harness import MYSQLS, assert_equal, catches, each, only_in, wait_equal
+from harness import MYSQLS, assert_equal, each, only_in, wait_equal
 
 TABLES = (
     "CREATE TABLE t (id int PRIMARY KEY, n int, note longtext)",
@@ -44,8 +44,6 @@ def expect_cause(a, sync, cause):
 
 
 @each(*MYSQLS)
-@catches("log-ceiling")
-@catches("log-floor-first", on="mysql")
 def test_commits_around_the_snapshot(scene, engine):
     a, sync = follow(scene, engine)
     sync.round(before_snapshot=lambda: a.sql(write(1)))
@@ -54,7 +52,6 @@ def test_commits_around_the_snapshot(scene, engine):
 
 
 @each(*MYSQLS)
-@catches("log-floor")
 def test_a_commit_is_logged_before_it_is_visible(scene, engine):
     a, sync = follow(scene, scene.server(engine))
     with a.server.unseen_commit(a, write(1)):
@@ -64,7 +61,6 @@ def test_a_commit_is_logged_before_it_is_visible(scene, engine):
 
 
 @each(*MYSQLS)
-@catches("log-rotation", on="mariadb")
 def test_an_invisible_commit_fills_the_file(scene, engine):
     a, sync = follow(scene, scene.server(engine))
     with a.server.unseen_commit(a, LARGE_WRITE):
@@ -85,7 +81,6 @@ def test_a_commit_that_becomes_visible_arrives_without_another_event(scene, engi
 
 
 @each(*MYSQLS)
-@catches("log-altered")
 def test_ddl_compares_only_its_table(scene, engine):
     a, sync = follow(scene, scene.server(engine))
     a.server.sql(f"/* from elsewhere */ TRUNCATE {a.name}.t")
@@ -110,7 +105,6 @@ def test_an_invisible_commit_follows_a_move_of_the_key(scene, engine):
 
 
 @each(*MYSQLS)
-@catches("log-ddl")
 def test_a_table_that_is_swapped_in_looks_empty_to_the_snapshot(scene, engine):
     a, sync = follow(scene, engine, "CREATE TABLE new LIKE t")
     a.sql(write(1))
@@ -131,7 +125,6 @@ def test_maintenance_and_other_databases_cost_no_comparison(scene, engine):
 
 
 @each(*MYSQLS)
-@catches("log-xa")
 def test_xa_counts_at_its_commit(scene, engine):
     def prepare(xid, key):
         session = scene.own(a.connect())
@@ -154,7 +147,6 @@ def test_xa_counts_at_its_commit(scene, engine):
 
 
 @each(*MYSQLS)
-@catches("log-statement", "log-unknown")
 def test_a_session_logs_statements(scene, engine):
     a, sync = follow(scene, scene.server(engine, "secure-file-priv="))
     file = a.server.folder / "rows"
@@ -165,7 +157,6 @@ def test_a_session_logs_statements(scene, engine):
 
 
 @each(("mariadb", "log-bin-compress"), ("mysql", "binlog-transaction-compression"))
-@catches("log-compressed")
 def test_compressed_events(scene, engine, setting):
     a, sync = follow(scene, scene.server(engine, setting))
     a.sql(LARGE_WRITE, "INSERT INTO t VALUES (4, 0, repeat('y', 999))")
@@ -211,7 +202,6 @@ def test_rows_that_span_several_frames(scene, engine):
 
 
 @each(*MYSQLS)
-@catches("log-purged")
 def test_a_crash_resumes_and_a_purged_log_compares(scene, engine):
     a, sync = follow(scene, scene.server(engine))
     a.sql(write(1))
@@ -236,7 +226,6 @@ def test_a_damaged_file_is_skipped(scene, engine):
 
 
 @each(*MYSQLS)
-@catches("log-witness")
 def test_a_restored_disk_gives_the_same_ids_to_other_commits(scene, engine):
     a = scene.database(scene.server(engine), *TABLES)
     a.server.save_disk()
@@ -270,7 +259,6 @@ def test_failover(scene, engine, outcome):
 
 
 @each(*MYSQLS)
-@catches("log-other-server")
 def test_a_promoted_replica_has_the_witness_but_other_rows(scene, engine):
     a, sync = follow(scene, scene.server(engine))
     replica = scene.standby(a.server)
@@ -280,7 +268,6 @@ def test_a_promoted_replica_has_the_witness_but_other_rows(scene, engine):
 
 
 @each(("mariadb", "log-slave-updates=OFF"), ("mysql", "log-replica-updates=OFF"))
-@catches("log-demoted")
 def test_the_source_was_a_replica_for_a_while_and_logged_nothing(scene, engine, setting):
     def write_elsewhere(key):
         a.sql("START REPLICA")

@@ -5,7 +5,7 @@ import shutil
 import subprocess
 
 from databases import NodeDatabase
-from harness import Skipped, assert_equal, catches, each, only_in, wait_equal, wait_until
+from harness import Skipped, assert_equal, each, only_in, wait_equal, wait_until
 from node import Refused
 
 ITEMS = "CREATE TABLE items (id INTEGER PRIMARY KEY, n INT); INSERT INTO items VALUES (1, 1), (2, 2), (3, 3)"
@@ -94,7 +94,6 @@ def test_a_table_without_a_usable_key_is_compared(scene):
     assert_followed(sync, a, compared=["lines", "tags"])
 
 
-@catches("log-altered", symptom="differs")
 def test_a_migration_compares_only_its_tables(scene):
     a = scene.database("node", ITEMS, "CREATE TABLE other (id INTEGER PRIMARY KEY)")
     sync = loaded(scene, a)
@@ -151,7 +150,6 @@ def test_a_trimmed_log_causes_a_comparison(scene):
     assert_followed(sync, a, compared=["items"])
 
 
-@catches("log-witness", symptom="differs")
 def test_a_restored_disk_takes_back_a_half_written_round(scene):
     a = scene.database("node", ITEMS)
     sync = loaded(scene, a, apart=True)

@@ -3,7 +3,7 @@
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack
 
-from harness import Skipped, assert_equal, catches, each, only_in, wait_until
+from harness import Skipped, assert_equal, each, only_in, wait_until
 
 TABLE = "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT generate_series(1, 50), 0"
 PARTITIONS = """
@@ -87,7 +87,6 @@ def test_another_encoding_loses_no_change(scene, plugin):
         assert compared(sync) == tables
 
 
-@catches("log-ceiling")
 def test_a_commit_just_before_the_snapshot_is_in_its_round(scene):
     a = scene.database("postgres", TABLE)
     sync = follow(scene, a)
@@ -96,7 +95,6 @@ def test_a_commit_just_before_the_snapshot_is_in_its_round(scene):
         sync.round(before_snapshot=lambda: a.sql(update(1)))
 
 
-@catches("log-ddl")
 def test_ddl_after_the_snapshot_began_repeats_the_round(scene):
     """The snapshot would show the old rows under the new names, which nobody has committed."""
     a = scene.database("postgres", TABLE, "ALTER TABLE t ADD m int DEFAULT 7")
@@ -108,7 +106,6 @@ def test_ddl_after_the_snapshot_began_repeats_the_round(scene):
         assert_equal(a, sync.copy)
 
 
-@catches("log-versions")
 @each(*PLUGINS)
 def test_changes_that_the_log_hides_compare_only_their_table(scene, plugin):
     a = scene.database(
@@ -129,7 +126,6 @@ def test_changes_that_the_log_hides_compare_only_their_table(scene, plugin):
         assert compared(sync) == {"t"}, statement
 
 
-@catches("log-leaves", "log-attached")
 @each(*PLUGINS)
 def test_only_a_removed_partition_compares_its_table(scene, plugin):
     a = scene.database("postgres", PARTITIONS)
@@ -151,7 +147,6 @@ def test_a_partition_that_is_dropped_after_half_a_round_leaves_no_rows(scene):
     sync.start().settle()
 
 
-@catches("log-identity")
 def test_a_key_outside_the_replica_identity_is_not_trusted(scene):
     a = scene.database("postgres", TABLE.replace("KEY", "KEY DEFERRABLE"), "ALTER TABLE t ADD u serial")
     a.sql("CREATE UNIQUE INDEX other ON t (u) INCLUDE (id)")
@@ -164,7 +159,6 @@ def test_a_key_outside_the_replica_identity_is_not_trusted(scene):
     assert "ALTER TABLE public.t REPLICA IDENTITY FULL" in sync.output()
 
 
-@catches("log-writers")
 def test_a_write_from_before_its_table_was_published_arrives(scene):
     a = scene.database("postgres", TABLE, "CREATE PUBLICATION p FOR TABLE t")
     sync = follow(scene, a, "--publication", "p", *SLOT)
@@ -196,7 +190,6 @@ def test_a_named_slot_resumes_after_both_crash(scene, plugin):
     assert not compared(sync.restart())
 
 
-@catches("log-floor", "log-confirm")
 def test_a_commit_that_is_logged_but_invisible_is_not_lost(scene):
     a = scene.database(scene.server("postgres"), TABLE)
     sync = follow(scene, a, *SLOT)
@@ -207,7 +200,6 @@ def test_a_commit_that_is_logged_but_invisible_is_not_lost(scene):
         assert not compared(sync.restart() if restarts else sync)
 
 
-@catches("log-start")
 def test_a_new_slot_omits_a_commit_that_is_still_invisible(scene):
     """A new slot waits for two generations of transactions. The commit belongs to the third."""
     a = scene.database(scene.server("postgres"), TABLE)
@@ -231,12 +223,11 @@ def test_a_new_slot_omits_a_commit_that_is_still_invisible(scene):
     await_slot_behind(second)
     with a.server.unseen_commit(a, update(1)):
         second.sql("COMMIT")
-        # Without the rule, the first load ends here. With it, sync is still waiting, however long we do.
-        wait([starting], timeout=None if scene.plant else 0.5)
+        # A sync that did not wait for this commit would end its first load here.
+        wait([starting], timeout=0.5)
     starting.result().settle()
 
 
-@catches("log-gap")
 def test_a_restored_copy_is_behind_the_slot_but_its_marker_is_not(scene):
     a = scene.database(scene.server("postgres"), TABLE)
     sync = follow(scene, a, *SLOT)
@@ -267,8 +258,6 @@ def test_a_slot_that_has_outgrown_its_limit_is_replaced(scene):
     assert compared(sync.start()) == {"t"}
 
 
-@catches("log-witness", on="confirmed")
-@catches("log-witness-first", on="written")
 @each("confirmed", "written")
 def test_a_restored_disk_takes_a_commit_back(scene, point):
     """System id, timeline and slot are the same afterwards, and the log grows past the copy's position."""

@@ -11,7 +11,7 @@ from contextlib import suppress
 from random import Random
 
 from comparison import assert_same_rows
-from harness import assert_equal, catches, each, only_in, sized, wait_equal
+from harness import assert_equal, each, sized, wait_equal
 from sessions import DRIVER_ERRORS
 from workloads import WORKLOADS
 from writers import Writer
@@ -32,6 +32,18 @@ TIMEOUTS = {"postgres": ["deadlock_timeout=200ms"], "mariadb": MYSQL_TIMEOUTS, "
 
 def flags_for(workload):
     return ["--create", "--yes", "--tables", ",".join(workload.tables()), *workload.flags]
+
+
+def check_snapshot(snapshot, tables, acknowledged):
+    rows = {name: table["rows"] for name, table in snapshot.items()}
+    missing = set(tables) - set(rows)
+    assert not missing, f"the round left out {missing}"
+    problem = "the snapshot differs from every committed state"
+    assert sum(n for _, n in rows["here"] + rows["there"]) == 0, f"{problem}: it has half a transfer"
+    assert len(rows["reloaded"]) == 20, f"{problem}: reloaded has {len(rows['reloaded'])} rows"
+    ledger = dict(rows["ledger"])
+    for writer, number in enumerate(acknowledged):
+        assert ledger[writer] >= number, f"the snapshot lacks transaction {number} of writer {writer}"
 
 
 class Run:
@@ -79,19 +91,8 @@ class Run:
             acknowledged = [writer.acknowledged for writer in self.writers]
             points = ["idle", "begun", *["before_snapshot"] * bool(self.a.server)]
             is_complete = self.sync.round(**dict.fromkeys(points, self.write))
-            self.check_snapshot(acknowledged)
+            check_snapshot(self.sync.snapshot, self.workload.tables(), acknowledged)
             self.counts.update({"rounds": 1, "without a cursor": int(is_complete)})
-
-    def check_snapshot(self, acknowledged):
-        rows = {name: table["rows"] for name, table in self.sync.snapshot.items()}
-        missing = set(self.workload.tables()) - set(rows)
-        assert not missing, f"the round left out {missing}"
-        problem = "the snapshot differs from every committed state"
-        assert sum(n for _, n in rows["here"] + rows["there"]) == 0, f"{problem}: it has half a transfer"
-        assert len(rows["reloaded"]) == 20, f"{problem}: reloaded has {len(rows['reloaded'])} rows"
-        ledger = dict(rows["ledger"])
-        for writer, number in enumerate(acknowledged):
-            assert ledger[writer] >= number, f"the snapshot lacks transaction {number} of writer {writer}"
 
     def check_end(self):
         """This check reads A without Syncline too."""
@@ -199,21 +200,9 @@ PAIRS = [("postgres", "sqlite"), ("mariadb", "postgres"), ("mysql", "sqlite"), (
 ALL_PAIRS = [*PAIRS, ("pgoutput", "postgres"), ("node", "mariadb")]
 
 
-@each(*sized(PAIRS, ALL_PAIRS, ALL_PAIRS))
+@each(*sized(PAIRS, ALL_PAIRS, [*ALL_PAIRS, ("mariadb", "sqlite")]))
 def test_every_round_equals_its_snapshot(scene, source, target):
     return Run(scene, source, target).play(ROUNDS)
-
-
-@only_in("long")
-@each("postgres", "mariadb")
-@catches("log-ceiling", "log-floor", "log-behind-cursor", "log-witness", on="postgres")
-@catches("log-ddl", on="postgres", symptom=r"differs|column \S+ does not exist")
-@catches("log-versions", "log-leaves", "log-attached", "log-identity", on="postgres")
-@catches("log-ceiling", "log-floor", "log-purged", on="mariadb")
-@catches("log-altered", "log-cascade", "log-xa", "log-statement", "log-compressed", on="mariadb")
-def test_the_tester_finds_omitted_rules(scene, source):
-    """How soon a bug shows depends on timing, so CI leaves each of these to a scripted test."""
-    return Run(scene, source, "sqlite").play(ROUNDS)
 
 
 @each("postgres", "mariadb", "mysql", "node")

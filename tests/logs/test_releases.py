@@ -65,14 +65,9 @@ def go_on(scene, a, b, url):
 @each(*SERVERS)
 def test_a_rolling_upgrade_needs_no_comparison(scene, engine):
     """Without SYNCLINE_PREVIOUS, this is a restart."""
-    usage = scene.launch([PREVIOUS or scene.program, "sync", "--help"])
-    usage.wait()
-    if "--slot" not in usage.output():
-        return "that release has no sync --log"
     a, b = scene.database(engine, TABLE), scene.database("sqlite", TABLE_OF_B)
     run_previous(scene, a, b, b)
     assert not go_on(scene, a, b, b)
-    return None
 
 
 ADDRESSES = "CREATE TABLE t (id inet PRIMARY KEY, other inet, v int)"

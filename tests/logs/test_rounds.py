@@ -3,7 +3,7 @@
 import sqlite3
 from contextlib import closing
 
-from harness import assert_equal, catches, each, wait_equal, wait_until
+from harness import assert_equal, each, wait_equal, wait_until
 
 
 def table(name, rows):
@@ -24,7 +24,6 @@ def copy_file(source, target):
         old.backup(new)
 
 
-@catches("log-behind-cursor", symptom="differs")
 def test_a_first_load_follows_the_log_and_resumes(scene):
     a, b = scene.database("postgres", table("t", 50)), scene.database("sqlite")
     sync = step(scene, a, b, slice_rows=10)
@@ -48,7 +47,6 @@ def test_a_table_that_is_always_compared_starves_no_other(scene):
     sync.settle()
 
 
-@catches("log-stamp", symptom="differs")
 def test_a_restore_of_b_under_an_open_connection_is_repaired(scene):
     a, b = scene.database("postgres", table("t", 5)), scene.database("sqlite")
     sync = step(scene, a, b, check=False).settle()

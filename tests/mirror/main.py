@@ -17,7 +17,6 @@ from pathlib import Path
 
 import batches
 from library import NEWEST, dotted
-from planted import PLANTS, Plant, has_plants
 from scene import Scene, Skipped
 
 
@@ -26,7 +25,6 @@ class Case:
     name: str
     test: Callable
     version: tuple = NEWEST
-    plant: Plant | None = None
     parent: str | None = None  # Of its folder.
 
 
@@ -38,14 +36,11 @@ def scripted_tests():
 
 
 def all_cases():
-    tests = dict(scripted_tests())
-    for name, test in tests.items():
+    for name, test in scripted_tests():
         for version in getattr(test, "versions", []):
             yield Case(f"{name} on {dotted(version)}", test, version)
         if not hasattr(test, "versions"):
             yield Case(name, test)
-    for plant in PLANTS:
-        yield Case(f"planted::{plant.name}", tests[plant.test], plant=plant)
     for seeds in batches.seeds():
         name = f"random::programs SYNCLINE_SEED={seeds[0]} SYNCLINE_PROGRAMS={len(seeds)}"
         yield Case(name, partial(batches.run, seeds), parent=batches.memory_folder())
@@ -63,9 +58,7 @@ def describe_nodes(scene):
 
 def judge(program, case):
     """Returns the verdict, and what to say about it."""
-    if case.plant and not has_plants(program):
-        return "skip", "the program is no debug build"
-    with Scene(program, case.version, case.plant, case.parent) as scene:
+    with Scene(program, case.version, case.parent) as scene:
         try:
             remark = case.test(scene)
             for node in scene.nodes:
@@ -75,12 +68,8 @@ def judge(program, case):
                     assert "SOURCE_DAMAGED" not in node.log(), f"{node.folder.name} said SOURCE_DAMAGED of a sound file"
         except Skipped as reason:
             return "skip", str(reason)
-        except Exception as error:
-            if case.plant and case.plant.symptom in str(error):
-                return "ok", f"found by {case.plant.test}"
+        except Exception:
             return "FAIL", "\n" + textwrap.indent(traceback.format_exc() + describe_nodes(scene), "    ")
-    if case.plant:
-        return "FAIL", f"{case.plant.test} passes with it"
     return "ok", remark
 
 

@@ -90,13 +90,12 @@ def version_of(position):
 class Node:
     """`databases` and `limits` are those sections of its configuration. Each start writes them anew."""
 
-    def __init__(self, program, folder, databases, environment=None):
+    def __init__(self, program, folder, databases):
         self.program = program
         self.launcher = []  # A command that runs the program, for example as another user.
         self.folder = folder
         self.databases = databases
         self.limits = {}
-        self.environment = {**os.environ, **(environment or {})}
         self.port, self.port_lock = reserve_port()
         self.admin_port, self.admin_port_lock = reserve_port()
         self.url = f"http://127.0.0.1:{self.port}"
@@ -115,7 +114,7 @@ class Node:
         config.write_text("".join(toml_lines({"node": node, "limits": self.limits, "databases": self.databases})))
         command = [*self.launcher, self.program, "serve", "-c", config, *arguments]
         with (self.folder / "log").open("a") as log:
-            self.process = subprocess.Popen(command, stdout=log, stderr=log, env=self.environment, **options)
+            self.process = subprocess.Popen(command, stdout=log, stderr=log, **options)
 
     def start(self, *arguments, **options):
         self.spawn(*arguments, **options)

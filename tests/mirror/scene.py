@@ -43,11 +43,10 @@ def notes(count):
 
 
 class Scene(ExitStack):
-    def __init__(self, program, version=NEWEST, plant=None, parent=None):
+    def __init__(self, program, version=NEWEST, parent=None):
         super().__init__()
         self.program = program
         self.version = version
-        self.plant = plant
         self.folder = Path(self.enter_context(tempfile.TemporaryDirectory(prefix="syncline-mirror-", dir=parent)))
         self.source = self.folder / "app.db"
         self.wal = self.folder / "app.db-wal"
@@ -74,8 +73,7 @@ class Scene(ExitStack):
         return app
 
     def node(self, name, databases):
-        environment = {"SYNCLINE_PLANT": self.plant.name} if self.plant else {}
-        node = Node(self.program, self.folder / name, databases, environment)
+        node = Node(self.program, self.folder / name, databases)
         self.callback(node.close)
         self.nodes.append(node)
         return node
@@ -105,24 +103,19 @@ class Scene(ExitStack):
         assert done.returncode == exits, f"{arguments[0]} exited with {done.returncode}, not {exits}:\n{done.stdout}"
         return done.stdout
 
-    def wait_until(self, what, condition):
-        """Gives up early where a planted bug is expected to make this wait endless."""
-        is_hopeless = self.plant and self.plant.symptom in what
-        return wait_until(what, condition, 3 if is_hopeless else PATIENCE)
-
     def wait_for_state(self, node, state, code=""):
         def has_state():
             status = node.status()
             return status["state"] == state and code in status["note"]
 
-        self.wait_until(f"the state is {state} {code}", has_state)
+        wait_until(f"the state is {state} {code}", has_state)
 
     def wait_for_close(self, mirror):
-        self.wait_until("the mirror has closed the file", lambda: not mirror.status()["mirror"]["is_open"])
-        self.wait_until("the WAL is gone", lambda: not self.wal.exists())
+        wait_until("the mirror has closed the file", lambda: not mirror.status()["mirror"]["is_open"])
+        wait_until("the WAL is gone", lambda: not self.wal.exists())
 
     def wait_for_follower(self, leader, follower, database="main"):
-        self.wait_until("the follower has caught up", lambda: follower.position(database) == leader.position(database))
+        wait_until("the follower has caught up", lambda: follower.position(database) == leader.position(database))
 
     def catch_up(self, mirror, *followers):
         mirror.force_round()
@@ -142,13 +135,13 @@ class Scene(ExitStack):
 
     def assert_start_refused(self, mirror, code, **options):
         mirror.spawn(**options)
-        self.wait_until("the start is refused", lambda: mirror.process.poll() is not None)
+        wait_until("the start is refused", lambda: mirror.process.poll() is not None)
         assert mirror.process.returncode == 2
         assert code in mirror.log()
 
     def restore(self, mirror):
         """Restores the mirror's backup, once that has its last commit, and returns the file."""
-        self.wait_until("the backup is complete", lambda: mirror.status()["backup"]["behind"] == 0)
+        wait_until("the backup is complete", lambda: mirror.status()["backup"]["behind"] == 0)
         restored = self.folder / f"restored-{mirror.position()}.db"
         self.command("restore", mirror.databases["main"]["backup"]["to"], "--to", restored)
         return restored

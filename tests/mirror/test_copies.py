@@ -3,7 +3,7 @@
 import shutil
 
 from library import NEWEST, OLD
-from node import Refused
+from node import Refused, wait_until
 from scene import assert_raises, notes, on_every_version, on_versions
 from state import assert_same, state_of_file
 
@@ -74,7 +74,7 @@ def test_a_first_load_beside_writes_is_one_state(scene):
         app.script("BEGIN; INSERT INTO notes VALUES (NULL, 1); UPDATE total SET n = n + 1; COMMIT;" * 100)
         return mirror.query("SELECT n - (SELECT count(*) FROM notes) FROM total")
 
-    assert scene.wait_until("the mirror serves rows", write_and_read) == [(0,)]
+    assert wait_until("the mirror serves rows", write_and_read) == [(0,)]
     scene.assert_mirrored(app, mirror)
 
 
@@ -95,7 +95,7 @@ def test_nothing_takes_an_unloaded_mirror_for_an_empty_database(scene):
     assert not any(path.is_file() for path in scene.folder.glob("backup/**/*"))
 
     app = scene.create_notes()
-    scene.wait_until("the mirror has read the source", mirror.force_round)
+    wait_until("the mirror has read the source", mirror.force_round)
     scene.assert_mirrored(app, mirror, follower, destination)
     assert_same(state_of_file(scene.restore(mirror)), app.state(), "the backup")
 
@@ -129,7 +129,7 @@ def test_a_wiped_mirror_that_has_taken_its_followers_copy_goes_on_with_its_file(
     away = scene.source.rename(scene.folder / "away.db")
     mirror.start()
     scene.wait_for_follower(follower, mirror)
-    scene.wait_until("it is a finding", lambda: "nothing mirrors" in scene.command("status", mirror.admin_url, exits=1))
+    wait_until("it is a finding", lambda: "nothing mirrors" in scene.command("status", mirror.admin_url, exits=1))
     away.rename(scene.source)
 
     scene.command("promote", mirror.admin_url, "--accept-loss")
@@ -149,7 +149,7 @@ def test_a_round_beyond_the_commit_limit_is_a_fill(scene):
     before = mirror.status()
 
     app.insert("notes", [(None, bytes([number]) * 10_000) for number in range(200)])
-    scene.wait_until("the mirror has filled", lambda: mirror.status()["mirror"]["fills"] > before["mirror"]["fills"])
+    wait_until("the mirror has filled", lambda: mirror.status()["mirror"]["fills"] > before["mirror"]["fills"])
     scene.assert_mirrored(app, mirror, follower)
     assert_same(state_of_file(scene.restore(mirror)), app.state(), "the backup of the fill")
     assert follower.status()["held"] == 0
@@ -171,7 +171,7 @@ def test_a_fill_between_other_writes_leaves_no_gap_in_the_backup(scene):
     scene.restore(scene.start_mirror(mirror))
     for size in (10, 10, 20_000):
         app.query("UPDATE notes SET body = randomblob(?)", size)
-        scene.wait_until("the mirror has the change", mirror.force_round)
+        wait_until("the mirror has the change", mirror.force_round)
     app.insert("notes", notes(1))
     mirror.force_round()
     assert mirror.status()["mirror"]["fills"] == 2
@@ -189,7 +189,7 @@ def test_an_open_connection_to_a_copy_file_sees_a_fill(scene):
     readers = [scene.connect(node.copy_path()) for node in (mirror, follower)]
     for size in (10, 20_000, 20_000):
         app.query("UPDATE notes SET body = randomblob(?)", size)
-        scene.wait_until("the mirror has the change", mirror.force_round)
+        wait_until("the mirror has the change", mirror.force_round)
         scene.assert_mirrored(app, mirror, follower)
         for reader in readers:
             assert_same(reader.state(), app.state(), "what an open connection reads")
@@ -209,7 +209,7 @@ def test_a_queue_carries_the_commits(scene):
 
     # The rows of a fill are in no commit.
     app.script("UPDATE notes SET body = randomblob(20000)")
-    scene.wait_until("the mirror has filled", mirror.force_round)
+    wait_until("the mirror has filled", mirror.force_round)
     scene.assert_mirrored(app, mirror, destination)
 
 
@@ -238,7 +238,7 @@ def fail_over(scene, is_planned):
     app = scene.connect(new_source)
     assert app.value("PRAGMA journal_mode") == "wal"
     scene.command("promote", standby.admin_url, *([] if is_planned else ["--accept-loss"]))
-    scene.wait_until("the new mirror has read its source", standby.force_round)
+    wait_until("the new mirror has read its source", standby.force_round)
     scene.assert_mirrored(app, standby, other)
     assert not any(commit["changes"] for commit in other.feed(f"changes?after={position}"))
     assert standby.status()["mirror"]["fills"] == 0
@@ -254,7 +254,7 @@ def fail_over(scene, is_planned):
     stray = scene.connect()
     stray.script("DELETE FROM notes")
     stray.close()
-    scene.wait_until("the old source is closed", lambda: not scene.wal.exists())
+    wait_until("the old source is closed", lambda: not scene.wal.exists())
     scene.assert_mirrored(app, standby, other, old)
 
 

@@ -3,7 +3,7 @@
 import json
 
 from library import snapshot
-from node import Refused
+from node import Refused, wait_until
 from scene import NOTES, assert_intact, assert_raises, notes, on_every_version
 
 # The values stand for those of another SQLite: the definition says `net * 2`, but row 2 holds 5.
@@ -154,7 +154,7 @@ def test_a_copy_in_the_older_form_says_so_and_converts(scene):
     mirror.stop()
     del mirror.databases["main"]["format_upgrade"]
     scene.start_mirror(mirror)
-    scene.wait_until("the copies are converted", lambda: form(follower) == "originals")
+    wait_until("the copies are converted", lambda: form(follower) == "originals")
     scene.command("verify", mirror.admin_url)
     assert_same_file(scene, export(scene, follower))
 
@@ -187,7 +187,7 @@ def test_an_ordinary_database_gets_the_definitions_from_a_mirrors_backup(scene):
     scene.mirror(scene.with_backup()).stop()
     backup = scene.folder / "backup"
     clone = scene.node("clone", {"main": {"backup": {"restore_from": backup}}}).start()
-    scene.wait_until("the clone has the rows", lambda: clone.query(AMOUNTS))
+    wait_until("the clone has the rows", lambda: clone.query(AMOUNTS))
     assert_generates(clone)
     for selection in [], ["--tables", "invoices"]:
         clone.execute("DROP TABLE invoices")

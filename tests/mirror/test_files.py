@@ -4,7 +4,7 @@ from random import Random
 
 from confined import mirror_without_lease
 from library import OLD
-from node import Refused
+from node import Refused, wait_until
 from scene import NOTES, assert_raises, notes, on_every_version, on_versions, overwrite
 from state import assert_same, state_of_file
 
@@ -89,7 +89,7 @@ def test_a_first_start_refuses_a_text_file(scene):
 @on_every_version
 def test_a_first_start_waits_for_the_file(scene):
     mirror = scene.unstarted_mirror().start()
-    scene.wait_until("the file is reported missing", lambda: "SOURCE_MISSING" in mirror.status()["note"])
+    wait_until("the file is reported missing", lambda: "SOURCE_MISSING" in mirror.status()["note"])
     assert not scene.source.exists()
     assert mirror.status()["state"] == "loading"
     assert_raises(Refused, "NOT_READY", mirror.execute, "SELECT 1")
@@ -223,7 +223,7 @@ def test_a_purge_that_commits_after_the_mirror_has_reopened_the_file(scene):
     app = scene.connect()
     # It writes frames long before it commits.
     app.script("PRAGMA cache_size = 10; BEGIN; DELETE FROM notes; INSERT INTO notes VALUES (1, zeroblob(1000000))")
-    scene.wait_until("the mirror has reopened the file", lambda: mirrored.mirror.status()["mirror"]["is_open"])
+    wait_until("the mirror has reopened the file", lambda: mirrored.mirror.status()["mirror"]["is_open"])
     mirrored.mirror.force_round()
     app.script("COMMIT")
     mirrored.assert_goes_on()
@@ -358,7 +358,7 @@ def test_verify_finds_and_mends_a_changed_byte(scene):
     scene.command("verify", mirror.admin_url)
     changed = change_a_byte(scene)
     assert "notes" in scene.command("verify", mirror.admin_url, exits=1)
-    scene.wait_until("the row is mended", lambda: mirror.query(changed))
+    wait_until("the row is mended", lambda: mirror.query(changed))
     scene.command("verify", mirror.admin_url)
 
 
@@ -367,5 +367,5 @@ def test_the_timed_recount_finds_and_mends_a_changed_byte(scene):
     assert app.checkpoint("TRUNCATE")
     mirror = scene.mirror({"heal": {"check_every": "1s", "full_every": "1s"}})
     changed = change_a_byte(scene)
-    scene.wait_until("the row is mended", lambda: mirror.query(changed))
+    wait_until("the row is mended", lambda: mirror.query(changed))
     assert mirror.status()["mismatches"] > 0

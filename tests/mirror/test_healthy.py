@@ -5,7 +5,7 @@ import sys
 
 from application import Application
 from library import DETERMINISTIC, NEWEST, OLD, UTF8, backwards, snapshot
-from node import Refused
+from node import Refused, wait_until
 from scene import NOTES, assert_intact, assert_raises, notes, on_versions
 from state import state_of_file
 
@@ -43,7 +43,7 @@ def assert_carried(scene, app, changes, queries):
     for change in changes:
         app.script(change)
         # A round of the widest table can outlast one request on a busy machine.
-        scene.wait_until("the mirror has the change", mirror.force_round)
+        wait_until("the mirror has the change", mirror.force_round)
         scene.catch_up(mirror, early)
     mirror.stop()
     scene.start_mirror(mirror)

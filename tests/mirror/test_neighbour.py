@@ -6,6 +6,7 @@ import shutil
 from functools import partial
 
 from library import OLD
+from node import wait_until
 from scene import NOBODY, assert_intact, assert_raises, notes, on_every_version, on_versions, require_root
 from state import assert_same
 
@@ -63,7 +64,7 @@ def test_a_short_visit_to_the_closed_file_is_noticed(scene):
         app = scene.connect()
         app.script("UPDATE notes SET body = 'visited' WHERE id = 1")
         app.close()
-    scene.wait_until("the row has arrived", lambda: mirror.query("SELECT id FROM notes WHERE body = 'visited'"))
+    wait_until("the row has arrived", lambda: mirror.query("SELECT id FROM notes WHERE body = 'visited'"))
     scene.wait_for_close(mirror)
 
 
@@ -91,6 +92,10 @@ def test_the_mirror_writes_nothing(scene):
         wal = scene.wal.read_bytes()
         scene.assert_mirrored(app, mirror)
     mirror.stop()
+    assert_unchanged(scene, file, wal)
+
+
+def assert_unchanged(scene, file, wal):
     assert scene.source.read_bytes() == file, "the mirror changed the file"
     assert scene.wal.read_bytes() == wal, "the mirror changed the WAL"
 
@@ -106,11 +111,16 @@ def test_the_mirror_keeps_its_locks(scene):
     scene.command("export", mirror.url, "--to", scene.folder / "exported.db")
     mirror.status()
     with mirror.stalled():
-        app.close()
-        assert scene.wal.exists(), "the application removed the WAL under the mirror"
-        # Each process that uses the wal-index holds a shared lock on its byte 128.
-        with scene.shm.open("r+b") as shm:
-            assert_raises(BlockingIOError, "", fcntl.lockf, shm, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, 128)
+        assert_locks_outlast(scene, app)
+
+
+def assert_locks_outlast(scene, app):
+    """Closes the application. Another process must then still hold its locks."""
+    app.close()
+    assert scene.wal.exists(), "the application removed the WAL under the mirror"
+    # Each process that uses the wal-index holds a shared lock on its byte 128.
+    with scene.shm.open("r+b") as shm:
+        assert_raises(BlockingIOError, "", fcntl.lockf, shm, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, 128)
 
 
 @on_every_version
@@ -128,7 +138,7 @@ def test_an_application_that_has_lost_its_locks_keeps_its_wal(scene):
     scene.assert_copies(app.state(), mirror)
 
     mirror.start()
-    scene.wait_until("the mirror stays out", lambda: "SOURCE_UNLOCKED" in mirror.status()["note"])
+    wait_until("the mirror stays out", lambda: "SOURCE_UNLOCKED" in mirror.status()["note"])
     app.insert("notes", notes(1))
     app.close()
     scene.wait_for_state(mirror, "ok")
@@ -143,7 +153,7 @@ def test_checkpoints_finish_between_rounds(scene):
     for mode in ("PASSIVE", "FULL", "RESTART", "TRUNCATE"):
         app.insert("notes", notes(10))
         scene.assert_mirrored(app, mirror)
-        scene.wait_until(f"a {mode} checkpoint finishes", partial(app.checkpoint, mode))
+        wait_until(f"a {mode} checkpoint finishes", partial(app.checkpoint, mode))
 
 
 @on_every_version

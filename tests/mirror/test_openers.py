@@ -6,6 +6,7 @@ import time
 
 from confined import OWN_PID_NAMESPACE, as_nobody, launch_mirror, mirror_without_lease
 from library import OLD
+from node import wait_until
 from scene import NOBODY, Skipped, assert_intact, notes, on_every_version, on_versions, overwrite
 
 # In WAL mode, every connection holds a shared lock on this byte of the database file.
@@ -142,7 +143,7 @@ def test_a_failed_round_spares_a_hidden_application(scene):
     app.read_files(scene.source, scene.shm)
     # The lower schema version makes this look like an older file.
     app.script("BEGIN; DELETE FROM notes; PRAGMA schema_version = 0; COMMIT")
-    scene.wait_until("the round has failed", lambda: not mirror.status()["mirror"]["is_open"])
+    wait_until("the round has failed", lambda: not mirror.status()["mirror"]["is_open"])
     app.insert("notes", notes(1))
     app.kill()
     assert_file_has(scene, 1)
@@ -164,7 +165,7 @@ def test_a_handover_spares_a_hidden_transaction(scene):
     follower = scene.follower(mirror)
     begin_writing_without_locks(scene, app)
     scene.command("promote", follower.admin_url)
-    scene.wait_until("the mirror has stepped down", lambda: not mirror.status().get("mirror"))
+    wait_until("the mirror has stepped down", lambda: not mirror.status().get("mirror"))
     app.script("COMMIT")
     app.kill()
     assert_file_has(scene, 1100)
@@ -243,7 +244,7 @@ def test_an_opener_that_meets_the_lease_does_not_kill_the_mirror(scene):
         fcntl.lockf(file, fcntl.LOCK_SH, 1, FILE_USERS_BYTE)
         app.close()
         for _ in range(3):
-            scene.wait_until(
+            wait_until(
                 "an opener meets the lease", lambda: mirror.process.poll() is not None or app.meets_lease(scene.shm)
             )
         assert mirror.process.poll() is None, "an opener killed the mirror"
@@ -265,6 +266,6 @@ def test_an_opener_that_races_the_close_keeps_its_commits(scene):
         app.insert("notes", notes(1))
         app.close()
         app.reopen(scene.source)
-        scene.wait_until("the mirror has caught up", mirror.force_round)
+        wait_until("the mirror has caught up", mirror.force_round)
     scene.assert_mirrored(app, mirror)
     assert_file_has(scene, 200)

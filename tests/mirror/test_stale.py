@@ -4,6 +4,7 @@ import os
 import shutil
 import time
 
+from node import wait_until
 from scene import notes, on_every_version
 
 PAY = "UPDATE notes SET body = 'paid' WHERE id = 1"
@@ -34,7 +35,7 @@ def assert_refused(scene, mirror, why):
 def copy_over(scene, content):
     """Like `cp`, in a later tick of the file system's clock than all that came before."""
     before = max(path.stat().st_mtime_ns for path in (scene.folder, scene.wal) if path.exists())
-    scene.wait_until(
+    wait_until(
         "the clock has advanced", lambda: scene.source.write_bytes(content) and scene.source.stat().st_mtime_ns > before
     )
 
@@ -222,7 +223,7 @@ def test_a_deposed_mirror_reports_that_its_application_still_writes(scene):
     assert not is_reported()
     assert not (scene.folder / "new.db-version").exists()
     app.insert("notes", notes(1))
-    scene.wait_until("the write is reported", is_reported)
+    wait_until("the write is reported", is_reported)
     app.close()
     scene.source.rename(scene.folder / "away.db")
-    scene.wait_until("the finding is gone", lambda: not is_reported())
+    wait_until("the finding is gone", lambda: not is_reported())

@@ -1,6 +1,7 @@
 """From the WAL to changed pages."""
 
 from library import NEWEST, OLD
+from node import wait_until
 from scene import NOTES, notes, on_every_version, on_versions
 
 TWO_TABLES = f"{NOTES}; CREATE TABLE counter (n); INSERT INTO counter VALUES (0)"
@@ -41,7 +42,7 @@ def test_a_commit_arrives_although_the_wal_is_empty_again(scene):
     with mirror.stalled():
         app.insert("notes", notes(1))
         assert app.checkpoint("TRUNCATE")
-    scene.wait_until("the row has arrived", lambda: mirror.query("SELECT id FROM notes"))
+    wait_until("the row has arrived", lambda: mirror.query("SELECT id FROM notes"))
 
 
 @on_every_version
@@ -113,7 +114,7 @@ def test_a_growing_wal_is_reported(scene):
 
     assert not is_reported()
     app.script(COUNT * 1100)
-    scene.wait_until("the WAL is reported", is_reported)
+    wait_until("the WAL is reported", is_reported)
     assert mirror.status()["mirror"]["wal_bytes"] >= 64 << 20
     empty_wal(app, mirror)
-    scene.wait_until("the finding is gone", lambda: not is_reported())
+    wait_until("the finding is gone", lambda: not is_reported())

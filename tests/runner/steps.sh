@@ -35,9 +35,9 @@ build_tests() {
 # Builds those test programs that the chosen steps run. One call of cargo compiles them side by side.
 build_chosen_tests() {
     local targets=()
-    if will_run planted || will_run unit; then targets+=(--lib); fi
-    if will_run planted || will_run integration; then targets+=(--test=integration); fi
-    if will_run planted || will_run faults; then targets+=(--test=faults); fi
+    if will_run unit; then targets+=(--lib); fi
+    if will_run integration; then targets+=(--test=integration); fi
+    if will_run faults; then targets+=(--test=faults); fi
     [ ${#targets[@]} = 0 ] || build_tests "${targets[@]}"
 }
 
@@ -114,12 +114,6 @@ step_clusters() {
     RUST_TEST_THREADS=$cores run_tests clusters integration
 }
 
-step_planted() {
-    build_program || return
-    [ -e "$results/faults" ] || build_chosen_tests || return
-    run_lines planted tests/planted $PROGRAM "$results" "$@"
-}
-
 step_format() {
     if ! cargo fmt --version >/dev/null 2>&1; then
         skip "format: rustfmt is not installed"
@@ -175,10 +169,6 @@ lint_rust() {
     run "one build for the program and the tests" tests_share_the_programs_libraries
     if cargo clippy --version >/dev/null 2>&1; then
         run "clippy" cargo clippy --locked --quiet --workspace --all-targets -- -D warnings
-        if [[ $tier =~ all|long ]]; then
-            SYNCLINE_PLANT_IN_DEBUG_BUILDS=false run "clippy without the planted bugs" \
-                cargo clippy --locked --quiet -- -D warnings
-        fi
     else
         skip "clippy: it is not installed"
     fi
@@ -350,20 +340,23 @@ step_console() {
 # Builds the library and the tests again, with the feature.
 step_otlp() { run_rust otlp cargo test --locked --features otlp --lib --test integration -- otlp a_collector; }
 
-# Nodes of each release beside new ones. 0.1.0 had only the preset `readers`, and its fixtures cover that.
+# Nodes of the previous release beside new ones, and the refusal of a release that is too old.
 step_upgrade() {
-    local version previous
-    for version in $(awk '/^[0-9]/ && $1 != "0.1.0" { print $1 }' tests/releases/list); do
-        if previous=$(tests/releases/build "$version"); then
-            # That build has replaced target/debug/syncline, and cargo puts ours back.
-            SYNCLINE_PREVIOUS=$previous run_rust "upgrade from $version" \
-                cargo test --locked --test integration -- --include-ignored rolling_upgrade
-            SYNCLINE_PREVIOUS=$previous run_lines "sync --log from $version" \
-                tests/logs/run target/debug/syncline releases::a_rolling_upgrade
-        else
-            count 0 1 1 "building $version"
-        fi
-    done
+    local program
+    if program=$(tests/releases/build); then
+        # That build has replaced target/debug/syncline, and cargo puts ours back.
+        SYNCLINE_PREVIOUS=$program run_rust "upgrade from the last release" \
+            cargo test --locked --test integration -- --include-ignored rolling_upgrade
+        SYNCLINE_PREVIOUS=$program run_lines "sync --log from the last release" \
+            tests/logs/run target/debug/syncline releases::a_rolling_upgrade
+    else
+        count 0 1 1 "building the last release"
+    fi
+    if program=$(tests/releases/build 0.4.0); then
+        SYNCLINE_TOO_OLD=$program run_rust "0.4.0 is refused" cargo test --locked --test integration -- releases::too_old
+    else
+        count 0 1 1 "building 0.4.0"
+    fi
 }
 
 # The static program and the packages, in the profile that builds on all cores.

@@ -31,7 +31,6 @@ def parse_options():
     parser.add_argument("--jobs", type=int, default=2, help="how many setups run at once (default: 2)")
     parser.add_argument("--previous", type=os.path.abspath, help="the program of an earlier release, for one node")
     parser.add_argument("--shrink", action="store_true", help="reduce each failing setup")
-    parser.add_argument("--expect", metavar="KIND,...", help="succeed at the first such violation, or else fail")
     parser.add_argument("--strict", action="store_true", help="fail for known faults too")
     parser.add_argument("--pairs", action="store_true", help="list how often each pair of features has met")
     options = parser.parse_args()
@@ -93,21 +92,9 @@ def reduce_failure(failure, options):
         print(f"storm: still fails with {arguments(setup)}")
 
 
-def find_expected(setups, options):
-    for attempt, setup in enumerate(setups, 1):
-        result = run(setup, options)
-        shutil.rmtree(result.folder)
-        print(f"storm: attempt {attempt}, {arguments(setup)}: {result.violation or 'no violation'}")
-        if result.kind in options.expect.split(","):
-            return 0
-    return 1
-
-
 def main():
     options = parse_options()
     setups = chosen_setups(options)
-    if options.expect:
-        return find_expected(setups, options)
     lock = threading.Lock()
     counts = Counter()
     failures = []

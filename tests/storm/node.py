@@ -26,7 +26,7 @@ class Node:
         self.log.touch()
         self.overrides = {}  # configuration keys that an operator has changed; None removes a key
         self.disk = world.unique("disk")
-        # The node inherits SYNCLINE_PLANT, but no real credentials or endpoints.
+        # The node inherits no real credentials or endpoints.
         self.environment = {name: value for name, value in os.environ.items() if not name.startswith("AWS_")} | LOGIN
         self.process = None
         self.running = False

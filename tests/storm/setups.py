@@ -36,7 +36,7 @@ FIXED = [
     "writers backup websocket: replay_conflict replay_blindly race_decisions migrate+isolate adopt_edit undo_delete",
     "mirror backup copy_file secure: migrate+kill restart_application vacuum+pause move_application",
 ]
-# These run with the fixed setups. `tests/planted` shows that their steps find bugs.
+# These run with the fixed setups.
 FAILOVERS = [
     "quorum: depose_killed depose_paused depose_isolated depose_unreachable",
     "leader: promote depose_paused depose_isolated promote_lagging",

@@ -7,8 +7,11 @@ from contextlib import contextmanager
 from unittest import mock
 
 import checkpoint
+import scenario
 from ledger import Failed, Ledger, Outcome, Position, Read, Violation
+from node import Node
 from oracle import MergeOracle, Oracle, check_complete
+from setups import Step
 from tables import new_database, state_of
 
 INCREMENT = "UPDATE counters SET value = value + 1 WHERE id = 0"
@@ -240,3 +243,24 @@ class Verdicts(Case):
         runbook.verdict.side_effect = Failed("EXIT_1")
         with self.violates("stuck"):
             checkpoint.expect_working(mock.Mock(nodes=[]), "a write succeeds", lambda: False)
+
+
+class Nodes(Case):
+    def test_a_node_that_exits_or_panics(self):
+        def check(exit_code, log):
+            node = mock.Mock(
+                running=True, **{"process.poll.return_value": exit_code, "log.read_text.return_value": log}
+            )
+            Node.check_alive(node)
+
+        check(None, "ready")
+        with self.violates("crash"):
+            check(1, "ready")
+        with self.violates("crash"):
+            check(None, "thread 'writer' panicked at")
+
+    @mock.patch("scenario.checkpoint")
+    @mock.patch("scenario.attempt", return_value=Failed("EXIT_1"))
+    def test_an_action_that_keeps_failing_without_a_fault(self, _attempt, _checkpoint):
+        with self.violates("refused"):
+            scenario.take_step(mock.Mock(ledger=self.ledger, afterwards=[]), Step("vacuum"))

@@ -54,6 +54,20 @@ struct World {
 }
 
 impl World {
+    fn new(seed: u64) -> World {
+        let mut world = World {
+            seed,
+            random: Random::new(seed),
+            failover_may_lose: seed.is_multiple_of(2),
+            sites: Vec::new(),
+            stored: BTreeMap::new(),
+            notes: Notes::default(),
+            noticed_drills: Vec::new(),
+        };
+        world.add_site(Disk::default(), 1);
+        world
+    }
+
     fn branches(&self) -> Vec<Branch> {
         let mut branches: Vec<Branch> = self.stored.values().map(Disk::branch).collect();
         rank(&mut branches, &self.notes);
@@ -218,21 +232,30 @@ impl World {
 fn no_restore_chooses_between_histories_that_both_went_on() {
     // In seed 2034, a drill starts from another drill, which then writes again.
     for seed in (0..sized(200, 2_000, 20_000)).chain([2034]) {
-        let mut world = World {
-            seed,
-            random: Random::new(seed),
-            failover_may_lose: seed % 2 == 0,
-            sites: Vec::new(),
-            stored: BTreeMap::new(),
-            notes: Notes::default(),
-            noticed_drills: Vec::new(),
-        };
-        world.add_site(Disk::default(), 1);
+        let mut world = World::new(seed);
         for _ in 0..50 {
             world.step();
             world.check();
         }
     }
+}
+
+/// Production and a drill both write, and then production's claim is removed from the notes.
+#[test]
+#[should_panic = "a silent choice"]
+fn the_oracle_sees_a_restore_that_chooses() {
+    let mut world = World::new(1);
+    world.sites[0].disk.commits.push(1);
+    world.upload(0);
+    world.recover(world.sites[0].disk.clone());
+    for (site, commit) in [(1, 2), (0, 3)] {
+        world.sites[site].disk.commits.push(commit);
+        world.upload(site);
+    }
+    assert!(world.default_restore().is_none());
+    world.notes.claimed.clear();
+    world.notes.contested.clear();
+    world.check();
 }
 
 #[test]

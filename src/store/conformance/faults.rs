@@ -125,3 +125,11 @@ fn a_full_disk_refuses_and_recovers() {
     author.give(&mut copy, &commits).unwrap();
     look(&mut copy);
 }
+
+#[test]
+#[should_panic = "the kept digest against the count"]
+fn a_look_sees_a_tampered_row() {
+    let (_, place, mut copy) = half_way(&mut small(1));
+    place.behind("copy", "UPDATE t SET v = 'tampered' WHERE id = 1");
+    look(&mut copy);
+}

@@ -228,6 +228,27 @@ fn twin_with(audit_rows: Vec<Vec<Value>>) -> Connection {
     twin
 }
 
+/// Runs the transactions on the twin in the order of their versions. Each must get the answers that its client got.
+fn replay(twin: &Connection, committed: &mut [(Version, Vec<Told>)], seed: u64) {
+    committed.sort_by_key(|(version, _)| *version);
+    for (version, told) in &*committed {
+        for Told { sql, answer } in told {
+            let drawn = match answer {
+                Ok((rows, _)) if sql.contains("DRAWN") => literals(&rows[0]),
+                _ => "NULL, 0, 0".into(),
+            };
+            let sql = sql.replace("DRAWN", &drawn).replace(" CONCURRENT", "");
+            let expected = on_twin(twin, &sql).ok();
+            assert_eq!(
+                answer.clone().ok(),
+                expected,
+                "seed {seed}, version {version}: {sql} in {told:#?}"
+            );
+        }
+        assert!(twin.is_autocommit());
+    }
+}
+
 /// Returns how many transactions have committed, and how many have met a conflict.
 fn compare(seed: u64) -> (usize, usize) {
     let minute = Duration::from_secs(60);
@@ -262,23 +283,7 @@ fn compare(seed: u64) -> (usize, usize) {
     });
     // What the clients were told counts, so it comes last.
     let twin = twin_with([rows(&mut session, "SELECT * FROM audit"), all.audit_rows].concat());
-    all.committed.sort_by_key(|(version, _)| *version);
-    for (version, told) in &all.committed {
-        for Told { sql, answer } in told {
-            let drawn = match answer {
-                Ok((rows, _)) if sql.contains("DRAWN") => literals(&rows[0]),
-                _ => "NULL, 0, 0".into(),
-            };
-            let sql = sql.replace("DRAWN", &drawn).replace(" CONCURRENT", "");
-            let expected = on_twin(&twin, &sql).ok();
-            assert_eq!(
-                answer.clone().ok(),
-                expected,
-                "seed {seed}, version {version}: {sql} in {told:#?}"
-            );
-        }
-        assert!(twin.is_autocommit());
-    }
+    replay(&twin, &mut all.committed, seed);
     for table in TABLES {
         let sql =
             format!("SELECT * FROM {table} ORDER BY 1, {}", if table == "ticket" { 1 } else { 2 });
@@ -305,4 +310,16 @@ fn interleaved_transactions_equal_the_same_ones_in_commit_order() {
     }
     eprintln!("{committed} committed, {conflicts} conflicts");
     assert!(committed > conflicts && conflicts > 0, "{committed} committed, {conflicts} conflicts");
+}
+
+/// Two clients add 1 to a balance of 9, and both are told that it is now 10.
+#[test]
+#[should_panic = "version 2: UPDATE account"]
+fn the_twin_sees_a_lost_update() {
+    let told = || Told {
+        sql: "UPDATE account SET n = n + 1 WHERE id = 0 RETURNING n".into(),
+        answer: Ok((vec![vec![Value::Integer(10)]], 1)),
+    };
+    let mut committed = [2, 1].map(|version| (Version(version), vec![told()]));
+    replay(&twin_with(Vec::new()), &mut committed, 0);
 }

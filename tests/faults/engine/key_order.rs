@@ -284,7 +284,7 @@ fn play(database: &Database, random: &mut Random) -> Vec<Transaction> {
 /// its values after all transactions in its snapshot did, and two overlapping transactions do not write the same row.
 struct Search<'a> {
     oracle: &'a Connection,
-    goal: State,
+    goal: &'a State,
     done: Vec<&'a Transaction>,
     /// The initial state, and the state after each of `done`.
     states: Vec<State>,
@@ -307,7 +307,7 @@ impl<'a> Search<'a> {
                 self.states.pop();
             }
         }
-        left.is_empty() && self.states.last() == Some(&self.goal)
+        left.is_empty() && self.states.last() == Some(self.goal)
     }
 
     fn commit(&self, transaction: &Transaction, snapshot: usize) -> Option<State> {
@@ -327,6 +327,12 @@ impl<'a> Search<'a> {
     }
 }
 
+/// Whether some history leads from the oracle's rows to `goal`.
+fn is_explained(oracle: &Connection, committed: &[Transaction], goal: &State) -> bool {
+    let states = vec![read_state(|sql| query(oracle, sql))];
+    Search { oracle, goal, done: Vec::new(), states }.reaches_goal(&Vec::from_iter(committed))
+}
+
 /// The seeds are fixed, because this oracle asks for slightly more than is promised: it rejects the rare schedule in which
 /// a reader sees key 3 before both 1 and 2, where 2 builds on 1.
 #[test]
@@ -338,15 +344,35 @@ fn snapshots_and_sequences_explain_random_schedules() {
         reset(&database, &oracle);
         let committed = play(&database, &mut Random::new(seed));
         commits += committed.len() as u64;
-        let mut search = Search {
-            oracle: &oracle,
-            goal: read_state(|sql| integers(&rows(&mut database.session(), sql))),
-            done: Vec::new(),
-            states: vec![read_state(|sql| query(&oracle, sql))],
-        };
-        let all: Vec<&Transaction> = committed.iter().collect();
-        assert!(search.reaches_goal(&all), "seed {seed}: {committed:?} gave {:?}", search.goal);
+        let goal = read_state(|sql| integers(&rows(&mut database.session(), sql)));
+        assert!(
+            is_explained(&oracle, &committed, &goal),
+            "seed {seed}: {committed:?} gave {goal:?}"
+        );
     }
     assert!(commits > 3 * schedules, "only {commits} transactions committed");
     database.close();
+}
+
+/// Two transactions each insert a row, and add 10 to the same number.
+#[test]
+fn no_history_explains_a_lost_update_or_keys_in_the_wrong_order() {
+    let transaction = |(key, sum): (i64, i64)| Transaction {
+        statements: vec![
+            (format!("INSERT INTO a (id, v) VALUES ({key}, 0)"), Vec::new()),
+            ("UPDATE r SET v = v + 10 WHERE id = 1 RETURNING v".into(), vec![vec![sum]]),
+        ],
+        generated: [("a", vec![key])].into(),
+    };
+    let explains = |keys_and_sums: [(i64, i64); 2], last_sum| {
+        let oracle = Connection::open_in_memory().unwrap();
+        oracle.execute_batch(&[&SCHEMA[..], &RESET[..]].concat().join(";")).unwrap();
+        let mut goal = read_state(|sql| query(&oracle, sql));
+        goal.extend([(("a", 2), (0, 0)), (("a", 3), (0, 0)), (("r", 1), (last_sum, 0))]);
+        is_explained(&oracle, &keys_and_sums.map(transaction), &goal)
+    };
+    assert!(explains([(2, 11), (3, 21)], 21));
+    assert!(!explains([(2, 11), (3, 21)], 11), "the rows differ from the answers");
+    assert!(!explains([(2, 11), (3, 11)], 11), "an update is lost");
+    assert!(!explains([(3, 11), (2, 21)], 21), "the smaller key builds on the larger one");
 }

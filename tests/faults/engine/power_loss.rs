@@ -385,3 +385,31 @@ fn power_loss_of_a_reader_on_disk_heals() {
         ..Lives::new(|options| options)
     });
 }
+
+/// The writer acknowledges at `memory` and never flushes, but is judged as if it had promised `disk`.
+#[test]
+#[should_panic = "lost 1 commits"]
+fn the_check_sees_commits_that_were_acknowledged_before_their_sync() {
+    const HOUR: Duration = Duration::from_secs(3600);
+    // One crash in five spares everything that was not synced.
+    for seed in 0..20 {
+        let mut lives = Lives::new(|options| DatabaseOptions {
+            checkpoint_at: 64 << 20,
+            mark_every: HOUR,
+            flush_every: HOUR,
+            ..options
+        });
+        let options = DatabaseOptions { acknowledge: Level::Memory, ..lives.options() };
+        let database = Database::open(options).unwrap();
+        create(&database);
+        let mut chance = Random::new(seed);
+        for slot in 0..SLOTS {
+            let receipt =
+                put(&mut database.session(), slot, slot, &mut chance, &Default::default());
+            lives.known.acknowledged(slot, slot, receipt.unwrap());
+        }
+        lives.disk.crash_at(0);
+        database.close();
+        lives.after_crash(seed);
+    }
+}

@@ -486,6 +486,33 @@ fn rows_on_their_way_are_no_difference() {
     assert_eq!(table.rows[0].key, [("id".to_owned(), Value::Integer(8))]);
 }
 
+/// A and B have the same row.
+fn synced<E: Written>() -> History<E> {
+    let mut history = History::new(0, false);
+    history.write(1);
+    history.sync(false);
+    assert!(history.are_equal());
+    history
+}
+
+#[test]
+fn the_check_sees_a_tampered_row() {
+    fn tamper<E: Written>(mut history: History<E>) {
+        history.b.inner.write(&history.plan, 1, Some((1, "tampered".into())));
+        assert!(!history.are_equal());
+    }
+    tamper(synced::<MemoryEndpoint>());
+    tamper(synced::<SqliteEndpoint>());
+}
+
+#[test]
+#[should_panic = "a row that both had was touched"]
+fn the_check_sees_a_transaction_that_deletes_an_equal_row() {
+    let History { mut b, plan, .. } = synced::<MemoryEndpoint>();
+    let deletes = Vec::from_iter(b.of_a.keys().cloned());
+    b.apply(&Batch { plan: &plan, puts: &[], deletes: &deletes, state: &[] }).unwrap();
+}
+
 fn run<E: Written>(seed: u64, late: bool) {
     let mut history = History::<E>::new(seed, late);
     let caught = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {

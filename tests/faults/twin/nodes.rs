@@ -20,7 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const SETTLED: Duration = Duration::from_millis(300);
 
 pub struct Nodes {
-    disk: MemoryDisk,
+    pub disk: MemoryDisk,
     backing: BackingPlace,
     writer_copy: WorkingCopy,
     pub writer: Database,

@@ -7,7 +7,9 @@
 
 use std::fs;
 
+use super::trial::Trial;
 use super::{Hunt, Script, replay};
+use crate::support::engine::behind_its_back;
 use crate::support::{postgres, repository, sized};
 
 #[test]
@@ -47,4 +49,36 @@ fn random_programs_end_equal_over_postgres() {
     if postgres::Server::get().is_some() {
         Hunt { on_postgres: true, programs: sized(1, 12, 2_000) }.run();
     }
+}
+
+/// A trial whose copies have one row, and are equal.
+fn trial_with_a_row() -> Trial {
+    let script = Script::read("CREATE TABLE t (x);\nINSERT INTO t VALUES (1);\n-- compare");
+    let mut trial = Trial::new(&script, true).unwrap();
+    script.steps.iter().try_for_each(|step| trial.run(step)).unwrap();
+    trial
+}
+
+#[test]
+fn the_twin_sees_a_difference_from_sqlite() {
+    for (tampering, kind) in [
+        ("UPDATE t SET x = 1.0", "rows: writer and SQLite"),
+        ("PRAGMA user_version = 1", "rows: writer and SQLite"),
+        ("CREATE INDEX i ON t (x)", "schema: writer and SQLite"),
+    ] {
+        let mut trial = trial_with_a_row();
+        trial.plain.as_mut().unwrap().run(tampering).unwrap();
+        assert_eq!(trial.finish().expect_err(tampering).kind, kind);
+    }
+}
+
+#[test]
+fn the_twin_sees_a_tampered_reader() {
+    let mut trial = trial_with_a_row();
+    let disk = &trial.nodes.disk;
+    let copy = disk.files().into_iter().find(|file| {
+        file.starts_with("/reader-on-disk") && file.extension().is_some_and(|it| it == "db")
+    });
+    behind_its_back(disk, copy.unwrap()).execute_batch("UPDATE t SET x = 2").unwrap();
+    assert_eq!(trial.finish().unwrap_err().kind, "rows: writer and reader-on-disk");
 }

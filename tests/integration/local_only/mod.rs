@@ -19,11 +19,11 @@ fn operate(node: &Peer, line: &str) -> (i32, String) {
 }
 
 /// Gives the copy of `name` in `folder` held entries, which a real node has left behind.
-fn plant_held(folder: &Path, name: &str) {
+fn give_held(folder: &Path, name: &str) {
     let fixture = repository("tests/fixtures/v0.4.0/held/memory");
     // The log comes first, so that a running node never sees the file without it.
     for suffix in ["held.db-wal", "held.db"] {
-        let copied = folder.join("planted");
+        let copied = folder.join("copied");
         fs::copy(fixture.join(format!("main.{suffix}")), &copied).unwrap();
         fs::rename(copied, folder.join(format!("{name}.{suffix}"))).unwrap();
     }

@@ -7,7 +7,7 @@ use std::fs;
 use rusqlite::Connection;
 use serde_json::json;
 
-use super::{operate, plant_held};
+use super::{give_held, operate};
 use crate::support::brokers::TestBroker;
 use crate::support::client::run_on;
 use crate::support::peers::{Peer, Site, TABLE, equal};
@@ -71,7 +71,7 @@ impl Pair {
 
         let mut leader = site.node("a", &(own + &common));
         leader.reconfigure("busy_timeout = '30s'", "busy_timeout = '2s'\ndrain = '1s'");
-        plant_held(leader.folder(), "main");
+        give_held(leader.folder(), "main");
         leader.restart();
         if application.is_none() {
             retry(TABLE, || execute(leader.listen, TABLE, &[]));
@@ -143,11 +143,11 @@ fn in_a_cluster() -> Outcomes {
     voters.all().for_each(|i| voters.start(i));
     for name in ["dropped", "moved"] {
         voters.create(0, name, &[0]);
-        plant_held(&folders_of(&voters.group.nodes[0], name)[0], name);
+        give_held(&folders_of(&voters.group.nodes[0], name)[0], name);
     }
     voters.operate(2, "promote URL/main");
     voters.write_to(2, "main", "CREATE TABLE t (n INTEGER)");
-    (1..3).for_each(|i| plant_held(voters.group.nodes[i].folder(), "main"));
+    (1..3).for_each(|i| give_held(voters.group.nodes[i].folder(), "main"));
     broker.kill();
     let write = |voters: &Voters, i: usize, name: &str, n: u64| {
         let sql = format!("INSERT INTO t VALUES ({n})");

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use rusqlite::Connection;
 use serde_json::Value as Json;
 
-use super::{operate, plant_held};
+use super::{give_held, operate};
 use crate::support::brokers::TestBroker;
 use crate::support::client::run_on;
 use crate::support::peers::{Site, TABLE, equal};
@@ -130,7 +130,7 @@ fn a_node_that_missed_a_purge_in_a_cluster_keeps_its_held_entries() {
     let mut voters = Voters::for_tenants(3, "lease = '1s'\n");
     voters.create(0, "shop", &[0, 1, 2]);
     wait_until("n2 has its copy", || has_rows_of(&voters.group.nodes[2], "shop"));
-    plant_held(&folders_of(&voters.group.nodes[2], "shop")[0], "shop");
+    give_held(&folders_of(&voters.group.nodes[2], "shop")[0], "shop");
     let id = retry("it is dropped", || voters.manage(0, "DELETE", "shop", Json::Null)).id.unwrap();
     voters.assert_refused(0, "database purge URL shop --yes", "shop at n2: held entries");
 

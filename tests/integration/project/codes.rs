@@ -86,7 +86,7 @@ fn no_code_is_written_as_a_literal() {
 }
 
 #[test]
-fn a_planted_literal_is_seen() {
+fn a_literal_code_is_seen() {
     assert_eq!(literal_codes(r#"if error.code() == "FENCED" {"#), ["FENCED"]);
     assert_eq!(literal_codes(r#"    "NOT_DECLARED","#), ["NOT_DECLARED"]);
     assert_eq!(literal_codes(r#"Error::invalid("NEW", "it failed")"#), ["NEW"]);

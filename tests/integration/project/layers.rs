@@ -226,7 +226,7 @@ fn a_module_names_only_modules_below_it() {
 }
 
 #[test]
-fn a_planted_violation_is_seen() {
+fn a_violation_is_seen() {
     let cases: &[(&str, usize, &str, usize)] = &[
         ("change", 2, "use crate::engine::Database;", 1),
         ("change", 2, "use crate::{error::Error, engine::{A, B}, store};", 2),
@@ -365,7 +365,7 @@ fn no_ring_has_more_than_three_files() {
 }
 
 #[test]
-fn a_planted_ring_is_seen() {
+fn a_ring_is_seen() {
     let sizes = |last: &str| {
         let files = [
             ("x", "mod a; mod b; mod c; mod d; pub use a::A; pub(crate) use d::{D as Last};"),

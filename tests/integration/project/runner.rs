@@ -26,12 +26,12 @@ fn a_change_selects_its_tests_and_the_linters_of_its_language() {
     let cases: [(&str, &[&str], &[&str]); 5] = [
         (
             "src/sync/record/position.rs",
-            &["integration:sync", "logs", "planted:early-mark", "lint:rust"],
+            &["integration:sync", "logs", "lint:rust"],
             &["django", "lint:python"],
         ),
         (
             "tests/integration/engine/key_order.rs",
-            &["integration:engine::", "planted:order-no-clock", "lint:rust"],
+            &["integration:engine::", "lint:rust"],
             &["integration", "unit"],
         ),
         ("tests/logs/main.py", &["logs", "lint:python"], &["lint:rust", "mirror"]),

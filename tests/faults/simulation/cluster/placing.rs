@@ -165,3 +165,33 @@ fn a_cluster_that_is_left_alone_comes_to_rest_repaired_spread_and_balanced() {
         assert!(settled.is_ok(), "replay with SYNCLINE_SEED={seed}");
     }
 }
+
+/// Four healthy nodes, and two databases on the first three.
+fn lopsided() -> Cluster {
+    let site = |index| Site {
+        name: format!("n{index}"),
+        zone: String::new(),
+        availability: Availability::Up,
+        is_drained: false,
+        takes_copies: true,
+        is_voter: index < 3,
+    };
+    let nodes = ["n0", "n1", "n2"].map(String::from).into();
+    let placement = Placement { copies: 3, nodes, ..Placement::default() };
+    let sites = (0..4).map(site).collect();
+    Cluster { sites, databases: vec![placement; 2], prefer: vec![Vec::new(); 2] }
+}
+
+#[test]
+#[should_panic = "[2, 2, 2, 0]"]
+fn the_check_sees_a_rest_without_balance() {
+    lopsided().check_rest();
+}
+
+#[test]
+#[should_panic = "shrinks to"]
+fn the_check_sees_a_move_that_gives_up_a_copy() {
+    let cluster = lopsided();
+    let placement = &cluster.databases[0];
+    cluster.check_change(placement, &placement.nodes[1..]);
+}

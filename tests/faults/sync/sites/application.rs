@@ -36,7 +36,7 @@ const ORDERS: u32 = 80;
 pub const REFUSED_ORDER: u32 = 1000;
 
 pub struct Application {
-    site: String,
+    pub site: String,
     file: PathBuf,
     journal_mode: &'static str,
     database: Connection,

@@ -30,7 +30,7 @@ use std::time::{Duration, Instant};
 
 use crate::support::thin_line::{BYTES_A_SECOND, Noticed};
 use crate::support::{PATIENCE, Random, is_long, scenario_size, sized, wait_until};
-use application::{REFUSED_ORDER, create_probe};
+use application::{Application, REFUSED_ORDER, create_probe};
 use centre::{Centre, md5};
 use processes::{Gateway, Site, create_site_token};
 use rows::{Row, select_migrated, select_notes, select_tickets};
@@ -186,6 +186,26 @@ fn is_refused(row: &Row) -> bool {
     row.table == "orders" && row.id == REFUSED_ORDER
 }
 
+/// Describes each row that one side has more often than the other.
+fn surplus(central: Vec<Row>, written: Vec<Row>) -> Vec<String> {
+    let mut counts = BTreeMap::<Row, i64>::new();
+    for (rows, sign) in [(central, 1), (written, -1)] {
+        for row in rows {
+            *counts.entry(row).or_default() += sign;
+        }
+    }
+    counts.retain(|_, count| *count != 0);
+    counts.iter().map(|(row, count)| format!("{count:+} at the centre: {row:?}")).collect()
+}
+
+#[test]
+fn the_check_sees_a_row_too_many_or_too_few() {
+    let visits = |count| Row::parse_all(&"branch-1 visits 1 mark\n".repeat(count));
+    assert_eq!(surplus(visits(2), visits(2)), [""; 0]);
+    assert!(surplus(visits(3), visits(2))[0].starts_with("+1 at the centre"));
+    assert!(surplus(visits(1), visits(2))[0].starts_with("-1 at the centre"));
+}
+
 struct World {
     sites: Vec<Site>,
     gateway: Gateway,
@@ -256,7 +276,7 @@ impl World {
             if step % 3 == 0 {
                 let site = &self.sites[self.random.below(self.sites.len())];
                 self.probed_values += isolation::check_text(
-                    site,
+                    &site.name,
                     &site.diff(&self.probe, self.gateway.address.port()),
                 );
             }
@@ -296,9 +316,13 @@ impl World {
         listed.iter().map(ToString::to_string).collect()
     }
 
+    fn applications(&self) -> Vec<&Application> {
+        self.sites.iter().map(|site| &site.application).collect()
+    }
+
     fn take_sample(&mut self) {
         let sample = self.centre.rows();
-        isolation::check_samples(&self.sites, &self.sample, &sample);
+        isolation::check_samples(&self.applications(), &self.sample, &sample);
         self.sample = sample;
     }
 
@@ -358,18 +382,9 @@ impl World {
         central.extend(
             Row::parse_all(&self.centre.sql(&select_notes("site"))).into_iter().filter(has_notes),
         );
-        let mut surplus = BTreeMap::<Row, i64>::new();
-        for row in central {
-            *surplus.entry(row).or_default() += 1;
-        }
-        for Site { application, .. } in &self.sites {
-            let migrated = application.migrated_rows();
-            for row in application.rows.iter().chain(&migrated).filter(|row| !is_refused(row)) {
-                *surplus.entry(row.clone()).or_default() -= 1;
-            }
-        }
-        surplus.retain(|_, count| *count != 0);
-        surplus.iter().map(|(row, count)| format!("{count:+} at the centre: {row:?}")).collect()
+        let applications = self.applications().into_iter();
+        let written = applications.flat_map(|it| [it.rows.clone(), it.migrated_rows()].concat());
+        surplus(central, written.filter(|row| !is_refused(row)).collect())
     }
 
     /// The sites for which `syncline sites` does not count exactly the refused rows.
@@ -388,12 +403,12 @@ impl World {
 
     fn check_history(&self, reviewed: &[Row]) {
         if self.centre.runs_triggers() {
-            isolation::check_audit(&self.sites, &self.centre);
+            isolation::check_audit(&self.applications(), &self.centre);
         }
-        isolation::check_own_columns(&self.sites, &self.centre, reviewed);
+        isolation::check_own_columns(&self.applications(), &self.centre, reviewed);
         // A sync mostly receives hashes, while `diff` certainly receives rows.
         let site = &self.sites[0];
-        isolation::check_text(site, &site.diff(&self.probe, site.line.port));
+        isolation::check_text(&site.name, &site.diff(&self.probe, site.line.port));
         let recognized: usize = self.sites.iter().map(isolation::check_received).sum();
         // A check that sees none of a site's own data would not see another site's either.
         assert!(recognized > 0, "no compressed frame was understood");

@@ -260,3 +260,77 @@ impl fmt::Display for Effect {
         self.removed.iter().try_for_each(|text| write!(f, " -'{text}'"))
     }
 }
+
+mod tests {
+    use rusqlite::Connection;
+    use rusqlite::types::ValueRef;
+
+    use super::*;
+    use crate::writers::application::actions::SCHEMA;
+
+    const SIGN_UP: &str =
+        "INSERT INTO users VALUES ('ann', '1 born 1', '1 password 1', '1 address 1')";
+    const EDIT: &str = "UPDATE users SET c1 = '1 password 2' WHERE name = 'ann'";
+    const HIT: &str = "INSERT INTO pages VALUES ('x', 1)";
+
+    /// The tables of plain SQLite, after Ann has signed up and `sql` has run.
+    fn after(sql: &str) -> Tables {
+        let database = Connection::open_in_memory().unwrap();
+        database.execute_batch(&format!("{SCHEMA}; {SIGN_UP}; {sql}")).unwrap();
+        let value = |value: ValueRef<'_>| match value {
+            ValueRef::Null => Value::Null,
+            ValueRef::Integer(number) => Value::Integer(number),
+            text => Value::Text(text.as_str().unwrap().into()),
+        };
+        Tables::read(|sql| {
+            let mut statement = database.prepare(sql).unwrap();
+            let columns = statement.column_count();
+            let rows = statement.query_map([], |row| {
+                Ok((0..columns).map(|it| value(row.get_ref_unwrap(it))).collect())
+            });
+            rows.unwrap().map(Result::unwrap).collect()
+        })
+    }
+
+    #[track_caller]
+    fn assert_among(faults: Vec<String>, symptom: &str) {
+        assert!(faults.iter().any(|fault| fault.contains(symptom)), "{symptom}: {faults:?}");
+    }
+
+    #[test]
+    fn tampered_tables_break_an_invariant() {
+        assert_eq!(after(EDIT).broken_invariants(), [""; 0]);
+        for (tampering, symptom) in [
+            ("UPDATE accounts SET balance = 95 WHERE name = 'x'", "money came or went"),
+            ("INSERT INTO events VALUES ('x')", "the total is not 1"),
+            ("INSERT INTO orders (user, meant, count) VALUES ('ann', 1, 1)", "has 0 lines"),
+            ("INSERT INTO orders (user, meant) VALUES ('ann', 2)", "under another parent"),
+            ("UPDATE users SET c1 = '2 password 2' WHERE name = 'ann'", "of another row"),
+            ("UPDATE users SET c1 = c2 WHERE name = 'ann'", "of another row or column"),
+        ] {
+            assert_among(after(tampering).broken_invariants(), symptom);
+        }
+    }
+
+    #[test]
+    fn a_doctored_verdict_leaves_a_value_unaccounted() {
+        let sign_up = Effect::between(&after("DELETE FROM users WHERE name = 'ann'"), &after(""));
+        let edit = Effect::between(&after(""), &after(EDIT));
+        assert_eq!(after(EDIT).unaccounted(&[&sign_up, &edit]), [""; 0]);
+        assert_among(after(EDIT).unaccounted(&[&sign_up]), "the held value '1 password 2' shows");
+        assert_among(after("").unaccounted(&[&sign_up, &edit]), "'1 password 2' is lost");
+        assert_among(after("").unaccounted(&[&sign_up, &edit]), "the removed value");
+        assert_among(after(HIT).unaccounted(&[&sign_up]), "0 hits are confirmed");
+    }
+
+    #[test]
+    fn a_decision_deviates_from_a_doctored_report() {
+        let nothing = Effect::default();
+        let replay = Effect::between(&after(""), &after(&format!("{EDIT}; {HIT}")));
+        assert_eq!(replay.deviations(&[&replay], &nothing, false), [""; 0]);
+        for symptom in ["appeared unasked", "removed without a warning", "0 hits were applied"] {
+            assert_among(replay.deviations(&[], &nothing, false), symptom);
+        }
+        assert_among(nothing.deviations(&[&replay], &nothing, false), "did not arrive");
+    }
+}
