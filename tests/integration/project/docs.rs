@@ -197,13 +197,10 @@ enum Kind {
     Reference,
     Generated,
     Internals,
-    /// What is left at a path to which a released alert or hint points.
-    Stub,
 }
 
 fn kind_of(name: &str, text: &str) -> Kind {
     match name.split('/').next().unwrap() {
-        _ if text.starts_with("# Moved\n") => Kind::Stub,
         _ if text.contains("\n*Generated from ") => Kind::Generated,
         "internals" => Kind::Internals,
         "reference" | "upgrades" => Kind::Reference,
@@ -217,22 +214,11 @@ fn the_index_lists_the_manual_and_contributing_lists_the_internals() {
     let contributing = fs::read_to_string(root().join("CONTRIBUTING.md")).unwrap();
     for (name, text) in manual().filter(|(name, _)| name != "README.md") {
         let kind = kind_of(&name, &text);
-        let belongs_there = !matches!(kind, Kind::Stub | Kind::Internals);
+        let belongs_there = kind != Kind::Internals;
         assert_eq!(index.contains(&format!("]({name})")), belongs_there, "{name} in the index");
         if kind == Kind::Internals {
             assert!(contributing.contains(&format!("](docs/{name})")), "{name} in CONTRIBUTING.md");
         }
-    }
-}
-
-#[test]
-fn the_links_of_released_alerts_still_lead_somewhere() {
-    let links = fs::read_to_string(root().join("tests/releases/alert-links")).unwrap();
-    assert!(links.lines().count() > 30);
-    for link in links.lines() {
-        let (page, anchor) = link.split_once('#').unwrap();
-        let page = fs::read_to_string(root().join(page)).unwrap_or_default();
-        assert!(anchors(&page).contains(anchor), "nothing at {link}");
     }
 }
 
@@ -260,7 +246,7 @@ fn the_manual_stays_short() {
         chosen.map(|(_, text)| word_count(&text)).sum()
     };
     let in_file = |name| word_count(&fs::read_to_string(root().join(name)).unwrap());
-    let written = in_pages(&[Kind::Guide, Kind::Reference, Kind::Stub]) + in_file("README.md");
+    let written = in_pages(&[Kind::Guide, Kind::Reference]) + in_file("README.md");
     for (what, words, limit) in [
         ("the guides", in_pages(&[Kind::Guide]), 40_000),
         ("the hand-written pages", written, 90_000),
