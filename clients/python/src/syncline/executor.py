@@ -417,11 +417,7 @@ class Executor:
                 # The PRAGMA had no effect. Restoring this value would make the database's default an explicit choice.
                 return
             self.session.has_explicit_foreign_keys = True
-        if name in ("legacy_alter_table", "query_only") and not value:
-            # A new session has these off, and a node of version 0.3.0 refuses to set them.
-            settings.pop(name, None)
-        else:
-            settings[name] = value
+        settings[name] = value
 
     def _forget_deferral(self) -> None:
         """`defer_foreign_keys` ends with the transaction that it was set for."""

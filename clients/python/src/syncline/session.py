@@ -78,7 +78,6 @@ class Session:
         self._seen_receipt: str | None = None
         self._own_receipt: str | None = None
         self._checked_losses = 0
-        self._lacks_busy_timeout = False
         self._is_commit_interrupted = False
         self._is_committing = False
         self.has_time_limit = False
@@ -279,7 +278,6 @@ class Session:
 
     async def _restore_settings(self) -> None:
         """This takes a request of its own, because an Idempotency-Key covers only one statement."""
-        self._lacks_busy_timeout = False
         pragmas = [f"PRAGMA {name} = {value}" for name, value in self.settings.items()]
         if self.requires_foreign_keys and "foreign_keys" not in self.settings:
             answer = await self._send_pragmas([*pragmas, "PRAGMA foreign_keys"])
@@ -288,10 +286,6 @@ class Session:
                 await self._send_pragmas(["PRAGMA foreign_keys = ON"])
         elif pragmas:
             await self._send_pragmas(pragmas)
-        if self._options.timeout == 0 and self.settings["busy_timeout"] == 0:
-            # A node of version 0.3.0 ignores this PRAGMA. There, only the header keeps a write from waiting.
-            setting = (await self._send_pragmas(["PRAGMA busy_timeout"])).results[0]
-            self._lacks_busy_timeout = setting is None or setting.rows != [(0,)]
 
     async def _send_pragmas(self, pragmas: list[str]) -> Answer:
         try:
@@ -393,8 +387,6 @@ class Session:
                 read = "linearizable"
             else:
                 read = f"{read},after={receipt}" if read else f"after={receipt}"
-        if self._lacks_busy_timeout:
-            headers += "Syncline-Timeout: 1ms\r\n"
         if read:
             headers += f"Syncline-Read: {read}\r\n"
         if self.acknowledge:
