@@ -100,7 +100,7 @@ pub fn shown(value: &Value) -> String {
     let text = match value {
         Value::Text(text) => format!("{text:?}"),
         Value::Real(real) => format!("{real:?}"),
-        other => crate::sync::held::show(other),
+        other => crate::sync::write::held::show(other),
     };
     match text.char_indices().nth(WIDEST) {
         Some((at, _)) => format!("{}… ({} characters)", &text[..at], text.chars().count()),
@@ -117,7 +117,7 @@ pub fn json_value(value: &Value) -> Json {
         Value::Real(r) if r.is_infinite() => json!(if *r > 0.0 { "Infinity" } else { "-Infinity" }),
         Value::Real(r) => json!(r),
         Value::Text(text) => json!(text),
-        Value::Blob(_) => json!(crate::sync::held::show(value)),
+        Value::Blob(_) => json!(crate::sync::write::held::show(value)),
     }
 }
 

@@ -1,8 +1,7 @@
 //! Makes an agreement as exact as B can store values, and puts numeric keys into numeric order.
 //!
 //! Rows are written in the form in which they are compared. So whatever that form drops, B loses: 10.50 would arrive as
-//! 10.5. Release 0.4.0 knows only the types of [`agree`](super::agree), so these apply only if both endpoints know them.
-//! The pair's slot changes with its types, which restarts the table's comparison.
+//! 10.5. The pair's slot changes with its types, which restarts the table's comparison.
 
 use super::agree::{Agreement, Sided};
 use super::{Column, Engine, Type};

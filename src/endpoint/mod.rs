@@ -79,7 +79,8 @@ pub use survey::{Probe, Summary};
 pub use table::{Column, ForeignKey, OnDelete, Table, Type};
 pub(crate) use virtual_table::VirtualTable;
 
-use crate::error::Result;
+use crate::codes;
+use crate::error::{Error, Result};
 
 /// A row's key as canonical bytes, which compare as keys do.
 pub type Key = Vec<u8>;
@@ -212,16 +213,8 @@ pub trait Endpoint: Send {
     /// What kind of database.
     fn engine(&self) -> Engine;
 
-    /// Whether the endpoint knows what release 0.5.0 has added to plans and descriptions: [`Type::Number`],
-    /// [`Type::Document`], and the details with which `--create` keeps a table's behaviour.
-    #[doc(hidden)]
-    fn knows_exact_types(&self) -> bool {
-        false
-    }
-
-    /// Whether this is a gateway or node of 0.5.0 or earlier. Both sides then read every column in its
+    /// Whether this is a gateway or node of 0.5.0. Both sides then read every column in its
     /// [old form](Column::old_form).
-    #[doc(hidden)]
     fn needs_old_forms(&self) -> bool {
         false
     }
@@ -232,7 +225,6 @@ pub trait Endpoint: Send {
     }
 
     /// This endpoint as a central database; `None` if it would ignore [`Plan::site`].
-    #[doc(hidden)]
     fn central(&mut self) -> Option<&mut dyn site::Central> {
         None
     }
@@ -246,7 +238,6 @@ pub trait Endpoint: Send {
     }
 
     /// Describes the virtual tables among [`skipped`](Self::skipped), if the endpoint can.
-    #[doc(hidden)]
     fn virtual_tables(&mut self) -> Result<Vec<VirtualTable>> {
         Ok(Vec::new())
     }
@@ -301,7 +292,6 @@ pub trait Endpoint: Send {
 
     /// Reads the rows after a key in order, at least one and at most `n`. Returns the last key, or `None` if the read has
     /// reached the table's end.
-    #[doc(hidden)]
     fn read_next(
         &mut self,
         plan: &Plan,
@@ -313,7 +303,6 @@ pub trait Endpoint: Send {
     }
 
     /// Drops the indexes with which `make` has given these tables the order of their keys.
-    #[doc(hidden)]
     fn drop_order_indexes(&mut self, _tables: &[String]) -> Result<()> {
         Ok(())
     }
@@ -326,10 +315,9 @@ pub trait Endpoint: Send {
     /// Writes the rows and the state in one transaction.
     fn apply(&mut self, batch: &Batch<'_>) -> Result<Applied>;
 
-    /// Writes all batches in their order and in one transaction. Each batch must have a table. Returns `None`, with
-    /// nothing written, if the endpoint cannot. An empty slice asks only that.
-    fn apply_together(&mut self, _batches: &[Batch<'_>]) -> Result<Option<Vec<Applied>>> {
-        Ok(None)
+    /// Writes all batches in their order and in one transaction. Each batch must have a table.
+    fn apply_together(&mut self, _batches: &[Batch<'_>]) -> Result<Vec<Applied>> {
+        Err(unsupported(self.address(), "write several tables in one transaction"))
     }
 
     /// Sends pieces of a large row ahead of its [`apply`](Self::apply), until all have arrived or `until` has passed. It
@@ -340,7 +328,6 @@ pub trait Endpoint: Send {
     /// then, that `apply` writes nothing and fails with `Kind::Retry`.
     ///
     /// `None` means that `apply` must send the row: the endpoint takes no uploads, or has no room for this one.
-    #[doc(hidden)]
     fn upload(&mut self, _row: &[u8], _until: std::time::Instant) -> Result<Option<u64>> {
         Ok(None)
     }
@@ -378,8 +365,7 @@ pub trait Endpoint: Send {
 
     /// Creates a plain index, unless the table already has one on the same columns.
     fn add_index(&mut self, _table: &str, _index: &table::Index) -> Result<()> {
-        let what = format!("{} does not add indexes to existing tables", self.address());
-        Err(crate::error::Error::invalid(crate::codes::NOT_HERE, what)
+        Err(unsupported(self.address(), "add indexes to existing tables")
             .hint("create the index in the database itself"))
     }
 
@@ -395,7 +381,7 @@ pub trait Endpoint: Send {
 
     /// Reads or changes the records of the sites that sync into this database. It ends an open snapshot.
     fn registry(&mut self, _request: &RegistryRequest) -> Result<RegistryReply> {
-        Err(registry::request::unsupported(self.address()))
+        Err(unsupported(self.address(), "keep records of sites"))
     }
 
     /// Text that tells this database on its running server from any copy of it. It may change when the server restarts.
@@ -404,14 +390,12 @@ pub trait Endpoint: Send {
     }
 
     /// The time by the database's own clock, in seconds of Unix time. A file has this machine's clock.
-    #[doc(hidden)]
     fn current_time(&mut self) -> Result<u64> {
         let since_1970 = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
         Ok(since_1970.map_or(0, |since| since.as_secs()))
     }
 
     /// Identifies this database, and for a mirror also the application's file. Empty if the endpoint cannot tell.
-    #[doc(hidden)]
     fn identities(&mut self) -> Result<Vec<DatabaseIdentity>> {
         let identity = match self.sqlite_connection() {
             Some(connection) => connection.path().and_then(DatabaseIdentity::of_file),
@@ -442,32 +426,27 @@ pub trait Endpoint: Send {
 
     /// The tables whose keys the engine returned out of order, and which the endpoint therefore sorts itself. A gateway
     /// shares these names between its connections, because a retry may run on another connection.
-    #[doc(hidden)]
     fn unordered_tables(&mut self) -> Option<&mut std::collections::HashSet<String>> {
         None
     }
 
     /// Whether the endpoint's file was removed or replaced after it was opened.
-    #[doc(hidden)]
     fn is_replaced(&self) -> bool {
         false
     }
 
-    /// All sequences and auto-increment counters; `None` if the endpoint cannot list them. Call it outside a snapshot.
-    #[doc(hidden)]
-    fn counters(&mut self) -> Result<Option<Vec<Counter>>> {
-        Ok(None)
+    /// All sequences and auto-increment counters. Call it outside a snapshot.
+    fn counters(&mut self) -> Result<Vec<Counter>> {
+        Err(unsupported(self.address(), "list counters"))
     }
 
     /// Moves counters forward to these values, never back. A counter that cannot take its value may stay as it is, so
     /// the caller reads the counters again.
-    #[doc(hidden)]
     fn advance_counters(&mut self, _counters: &[Counter]) -> Result<()> {
-        Ok(())
+        Err(unsupported(self.address(), "move counters"))
     }
 
     /// The connection of a local SQLite database, on which a node reads its log in the endpoint's snapshot.
-    #[doc(hidden)]
     fn sqlite_connection(&mut self) -> Option<&mut rusqlite::Connection> {
         None
     }
@@ -476,6 +455,11 @@ pub trait Endpoint: Send {
     fn traffic(&self) -> Traffic {
         Traffic::default()
     }
+}
+
+/// The error of a method that an endpoint lacks, such as a site's view or a stand-in for A.
+fn unsupported(address: &str, action: &str) -> Error {
+    Error::invalid(codes::NOT_HERE, format!("{address} does not {action}"))
 }
 
 /// Finds the page's end first, which reads each key twice.
@@ -489,16 +473,4 @@ fn read_in_two_steps<E: Endpoint + ?Sized>(
     let range = Range { after: after.cloned(), upto: end.nth_key(plan, after, n)? };
     end.read(plan, std::slice::from_ref(&range), sink)?;
     Ok(range.upto)
-}
-
-/// Use [`stop_reading`].
-#[deprecated(note = "renamed to `stop_reading`")]
-pub fn enough() -> crate::error::Error {
-    stop_reading()
-}
-
-/// Use [`reached_end`].
-#[deprecated(note = "renamed to `reached_end`")]
-pub fn to_its_end(read: Result<()>) -> Result<bool> {
-    reached_end(read)
 }

@@ -19,7 +19,6 @@ pub struct PlannedColumn {
     pub agreed: Type,
     /// Whether a column with an `old_form` is read as the engine's client prints it. False for any other column, so
     /// that only the tables with such a column lose their saved state.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_printed: bool,
 }

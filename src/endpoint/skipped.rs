@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// Something that can be queried as a table can, and is none that `diff` and `sync` read.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "WireSkipped", into = "WireSkipped")]
+#[serde(from = "WireSkipped")]
 pub struct Skipped {
     /// Its name, as a table's would be.
     pub name: String,
@@ -34,21 +34,13 @@ pub enum SkippedKind {
     HiddenTables,
 }
 
-/// [`Skipped`] as a gateway sends it. A 0.3.0 client fails on a kind that it does not know, but ignores unknown fields.
-/// It takes the newer kinds for virtual tables, which also keep it from reporting "equal".
-#[derive(Serialize, Deserialize)]
+/// [`Skipped`] as it arrives. A gateway of 0.5.0 calls every kind with rows of its own a virtual table, and sends the real
+/// kind in `exact_kind`.
+#[derive(Deserialize)]
 struct WireSkipped {
     name: String,
     kind: SkippedKind,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     exact_kind: Option<SkippedKind>,
-}
-
-impl From<Skipped> for WireSkipped {
-    fn from(Skipped { name, kind }: Skipped) -> WireSkipped {
-        let released = if kind.has_own_rows() { SkippedKind::VirtualTable } else { kind };
-        WireSkipped { name, kind: released, exact_kind: (kind != released).then_some(kind) }
-    }
 }
 
 impl From<WireSkipped> for Skipped {

@@ -162,17 +162,15 @@ pub struct Column {
     /// Digits of a decimal after the decimal point; for `--create`.
     pub scale: Option<u32>,
     /// Set if the endpoint has two forms of its values. A plan chooses one with `is_printed`.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub old_form: Option<OldForm>,
 }
 
 /// The form in which releases up to 0.5.0 read a column, where the engine's own client prints another.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum OldForm {
-    /// Only an older gateway or client needs it: `inet` as `192.0.2.7/32`.
+    /// Only a gateway or client of 0.5.0 needs it: `inet` as `192.0.2.7/32`.
     Obsolete,
     /// The text as it was written, while printing drops a part: `xml` with its declaration. If this column is B's, both
     /// sides use that form, so that B gives back what it takes.
@@ -226,7 +224,7 @@ pub struct Table {
     /// is; [`super::ddl`] translates for other engines.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub made_by: Vec<String>,
-    /// What [`Endpoint::detailed`](super::Endpoint::detailed) adds for `--create`. A gateway or node of 0.3.0 adds none.
+    /// What [`Endpoint::detailed`](super::Endpoint::detailed) adds for `--create`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub details: Option<TableDetails>,
 }
@@ -252,7 +250,7 @@ pub struct TableDetails {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Fidelity {
-    /// Wide types, and keys in byte order: for tables that sites share, and all that a gateway of 0.4.0 creates.
+    /// Wide types, and keys in byte order, for tables that sites share.
     #[default]
     Shared,
     /// Also the behaviour that any server of B's engine can give.

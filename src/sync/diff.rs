@@ -23,7 +23,7 @@ use super::pair::shadows;
 use super::pair::{NotCompared, Pair, Pairs};
 use super::pair::{bare, central};
 use super::repeat::give_way::{self, Patience};
-use super::sides::{Ends, Sides};
+use super::sides::Sides;
 use super::write::held::show_key;
 
 /// Rows rechecked per table. The report counts the rest.
@@ -117,14 +117,14 @@ pub struct RowDifference {
     pub columns: Vec<(String, Value, Value)>,
 }
 
-/// Compares two databases.
+/// Compares the two databases A and B.
 pub fn diff(
-    ends: &mut Ends<'_>,
+    (a, b): &mut (&mut dyn Endpoint, &mut dyn Endpoint),
     options: &DiffOptions,
     events: &mut Events<'_>,
 ) -> Result<DiffReport> {
     let stop = AtomicBool::new(false);
-    let sides = &mut Sides::of(ends);
+    let sides = &mut Sides { a: *a, b: *b };
     let compare =
         |sides: &mut Sides<'_>, events: &mut Events<'_>| diff_once(sides, options, events);
     match give_way::retry(sides, &stop, Patience::Long, events, &|_, _| {}, compare) {

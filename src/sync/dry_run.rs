@@ -138,7 +138,3 @@ fn add_newer_rows(
     })?;
     add(&mut group)
 }
-
-/// Use [`DRY_RUN_ROWS`].
-#[deprecated(note = "renamed to `DRY_RUN_ROWS`")]
-pub const FORESEEN: usize = DRY_RUN_ROWS;

@@ -33,7 +33,6 @@
 //! writers, one on each side, are another matter: B's own changes are overwritten. Of A's schema changes, `--create` follows
 //! only new tables and columns.
 
-pub mod compare;
 mod contention;
 pub mod diff;
 mod dry_run;
@@ -49,23 +48,12 @@ mod record;
 pub(crate) mod repeat;
 pub mod run;
 mod sides;
-mod write;
+pub(crate) mod write;
 
 pub use diff::{DiffReport, RowDifference, TableDiff, diff};
-#[allow(deprecated, reason = "the released name stays available")]
-pub use dry_run::{DRY_RUN_ROWS, FORESEEN};
+pub use dry_run::DRY_RUN_ROWS;
 pub use event::Event;
-pub use find::{versions, work};
-pub use guard::key_collisions;
 pub use guard::pause::Paused;
 pub use options::{DiffOptions, MaxDelete, SyncOptions};
 pub use pair::{NotCompared, Pair, Selection};
-pub use record::{keep, position};
 pub use run::{SyncReport, TableReport, sync_once};
-pub use write::{apply, held, tuner};
-
-/// Use [`key_collisions`].
-#[deprecated(note = "renamed to `key_collisions`")]
-pub mod collide {
-    pub use super::key_collisions::refuse_collisions;
-}

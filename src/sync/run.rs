@@ -38,7 +38,7 @@ use super::pair::{NotCompared, Pair, Pairs, bare, indexes};
 use super::record::filled;
 use super::record::keep::StateStore;
 use super::repeat::give_way::{self, Patience, UnreportedWrites};
-use super::sides::{Ends, Side, Sides};
+use super::sides::{Side, Sides};
 use super::write::apply::{OnWait, WriteContext};
 use super::write::blocked::cycle::Cycle;
 use super::write::blocked::deferred::write_order;
@@ -139,13 +139,13 @@ impl SyncReport {
 
 /// Makes B equal to A.
 pub fn sync_once(
-    ends: &mut Ends<'_>,
+    (a, b): &mut (&mut dyn Endpoint, &mut dyn Endpoint),
     options: &SyncOptions,
     stop: &AtomicBool,
     events: &mut Events<'_>,
 ) -> Result<SyncReport> {
     let context = RunContext { options, stop, on_wait: &|_, _| {} };
-    sync_with_memory(&mut Sides::of(ends), context, &mut SyncMemory::default(), events)
+    sync_with_memory(&mut Sides { a: *a, b: *b }, context, &mut SyncMemory::default(), events)
 }
 
 /// Like [`sync_once`], for a process that has synced before.

@@ -7,9 +7,6 @@ use crate::codes;
 use crate::endpoint::Endpoint;
 use crate::error::{Error, Result};
 
-/// Two endpoints, compared or synced: A, and then B.
-pub type Ends<'a> = (&'a mut dyn Endpoint, &'a mut dyn Endpoint);
-
 /// A is the source, and B is the destination. A side also indexes an array of two.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Side {
@@ -54,11 +51,7 @@ pub(crate) struct Sides<'a> {
     pub b: &'a mut dyn Endpoint,
 }
 
-impl<'a> Sides<'a> {
-    pub fn of(ends: &'a mut Ends<'_>) -> Sides<'a> {
-        Sides { a: ends.0, b: ends.1 }
-    }
-
+impl Sides<'_> {
     pub fn get(&mut self, side: Side) -> &mut dyn Endpoint {
         match side {
             Side::A => self.a,

@@ -17,7 +17,7 @@ use crate::endpoint::wire::Call;
 use crate::error::Result;
 use crate::quoting;
 
-/// Checks a session. Protocol 3 has no sites, so `site` is `None` there, and a site's token is refused.
+/// Checks a session. A site's token is refused for a session without that site.
 pub(super) fn authorize(who: &Principal, access: Access, site: Option<&Site>) -> Result<()> {
     let Some(bound) = who.site() else {
         // A sync may create tables, and a gateway's database has no name.
@@ -29,10 +29,7 @@ pub(super) fn authorize(who: &Principal, access: Access, site: Option<&Site>) ->
     if !site.is_some_and(|site| site.is_same(bound)) {
         let option = quoting::command("--site {}", &[&bound]);
         let hint = match (site, access) {
-            (Some(_), _) => format!("use {option}"),
-            (None, Access::Write) => {
-                format!("use {option}, which needs a release after 0.3.0")
-            }
+            (Some(_), _) | (None, Access::Write) => format!("use {option}"),
             (None, Access::Read) => format!(
                 "a site's token works only for B, with {option}; to use this gateway as A, \
                  use a token with *:replicate and no site"
@@ -55,15 +52,12 @@ pub(super) fn authorize_call(context: &SessionContext, call: &Call) -> Result<()
         return Ok(());
     }
     match call {
-        Call::Tables
-        | Call::Catalogue
-        | Call::VirtualTables
+        Call::VirtualTables
         | Call::Identities
         | Call::Begin
         | Call::BeginApart
         | Call::SnapshotWarning
         | Call::End
-        | Call::State { prefix: _ }
         | Call::StateIfChanged { prefix: _, known: _ }
         | Call::CatalogueIfChanged { known: _ }
         | Call::Detailed { tables: _ }

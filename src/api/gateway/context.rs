@@ -13,7 +13,6 @@ use crate::endpoint::wire::log::{LogCall, LogRequest};
 
 /// The state of a session between its requests. A gateway keeps thousands of these, so keep it small.
 pub(super) struct SessionContext {
-    pub protocol: u32,
     pub access: Access,
     /// The site to whose rows every call is limited.
     pub site: Option<Site>,
@@ -35,14 +34,12 @@ pub(super) struct SessionContext {
 
 impl SessionContext {
     pub fn new(
-        protocol: u32,
         access: Access,
         site: Option<Site>,
         principal: Principal,
         audit: Audit,
     ) -> SessionContext {
         SessionContext {
-            protocol,
             access,
             site,
             principal,

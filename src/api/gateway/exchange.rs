@@ -32,13 +32,11 @@ pub(super) enum Delivery {
     Spooled,
     /// A slow client makes the worker wait, so a response can have any size.
     Streamed,
-    /// Like `Streamed`, for protocol 3, which cannot resume.
-    StreamedOnce,
 }
 
 pub(super) struct Exchange {
     pub number: u64,
-    pub delivery: Delivery,
+    delivery: Delivery,
     request_bytes: u64,
     state: Mutex<ExchangeState>,
     /// Wakes the tasks that wait for the response or for a cancellation.
@@ -205,8 +203,7 @@ impl Exchange {
         let read = state.response.read(offset, max);
         let bytes = read.map_err(|error| self.abort(state, error)).ok()?;
         state.sent = state.sent.max(offset + bytes.len() as u64);
-        let window = if self.delivery == Delivery::StreamedOnce { 0 } else { RESUME_WINDOW_BYTES };
-        state.response.discard_before(state.sent.saturating_sub(window));
+        state.response.discard_before(state.sent.saturating_sub(RESUME_WINDOW_BYTES));
         self.drained.notify_one();
         Some(bytes)
     }

@@ -8,7 +8,7 @@ use super::reply::Reply;
 use super::uploads::OwnUploads;
 use crate::codes;
 use crate::endpoint::registry::{Operation, RegistryRequest};
-use crate::endpoint::site::{SiteView, refuse_without_site};
+use crate::endpoint::site::SiteView;
 use crate::endpoint::sqlite::Access;
 use crate::endpoint::wire::unchanged::{CatalogueUpdate, tag};
 use crate::endpoint::wire::upload::{RowId, decode_reference};
@@ -48,8 +48,6 @@ fn run(
         reply.stop_waiting_for_client();
     }
     match call {
-        Call::Tables => reply.json(&context.served.tables(endpoint)?),
-        Call::Catalogue => reply.json(&context.served.catalogue(endpoint)?),
         Call::VirtualTables => reply.json(&context.served.virtual_tables(endpoint)?),
         Call::CatalogueIfChanged { known } => {
             reply.json(&CatalogueUpdate::new(context.served.catalogue(endpoint)?, &known))
@@ -129,7 +127,6 @@ fn run(
         Call::DropOrderIndexes { tables } => {
             change_schema(context, reply, || endpoint.drop_order_indexes(&tables))
         }
-        Call::State { prefix } => reply.json(&context.served.state(endpoint, &prefix)?),
         Call::Detailed { tables } => reply.json(&endpoint.detailed(tables)?),
         Call::CreateStatements { tables } => reply.json(&endpoint.create_statements(&tables)?),
         Call::AddColumnStatement { table, column } => {
@@ -142,11 +139,7 @@ fn run(
         Call::AddIndex { table, index } => {
             change_schema(context, reply, || endpoint.add_index(&table, &index))
         }
-        Call::Warnings { tables } => {
-            // A client of protocol 3 knows nothing of sites, and asks for warnings before every sync and dry run.
-            refuse_without_site(endpoint, &tables)?;
-            reply.json(&endpoint.warnings(&tables)?)
-        }
+        Call::Warnings { tables } => reply.json(&endpoint.warnings(&tables)?),
     }
 }
 
@@ -245,7 +238,7 @@ fn apply_together(
     states: &[Vec<(String, Option<String>)>],
     parts: &[Frame],
     uploads: &mut OwnUploads<'_>,
-) -> Result<Option<Vec<Applied>>> {
+) -> Result<Vec<Applied>> {
     let mut changes = Vec::new();
     for frames in parts.split_inclusive(|part| part.kind == FrameKind::Keys) {
         let plan = plans.get(changes.len()).ok_or_else(malformed)?;
@@ -259,9 +252,7 @@ fn apply_together(
         batches.push(Batch { plan, puts, deletes, state });
     }
     let applied = endpoint.apply_together(&batches)?;
-    if applied.is_some() {
-        uploads.record_written();
-    }
+    uploads.record_written();
     Ok(applied)
 }
 

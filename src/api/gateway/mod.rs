@@ -1,7 +1,7 @@
 //! An endpoint, served to `diff` and `sync` elsewhere: any database beside a `syncline gateway`, or a node's own.
 //!
 //! ```text
-//! POST   /v1/gateway             Hello    a session begins, in protocol 4 or 3
+//! POST   /v1/gateway             Hello    a session begins
 //! POST   /v1/gateway/SESSION     Call     what an endpoint can do; the response streams
 //! DELETE /v1/gateway/SESSION              it ends, and its snapshot with it
 //! ```
@@ -54,12 +54,11 @@ use super::http::body;
 use super::http::handler::ApiRequest;
 use super::http::limits::HttpLimits;
 use super::http::reply::{self as http_reply, ApiResult};
+use crate::change::capability::release_too_old;
 use crate::codes;
 use crate::endpoint::sqlite::Access;
 use crate::endpoint::wire::resume::RECEIVED;
-use crate::endpoint::wire::{
-    FrameWriter, Hello, Kind as FrameKind, MOST, PREVIOUS_PROTOCOL, PROTOCOL, Welcome,
-};
+use crate::endpoint::wire::{FrameWriter, Hello, Kind as FrameKind, MOST, PROTOCOL, Welcome};
 use crate::endpoint::{Endpoint, Engine};
 use crate::engine::Database;
 use crate::error::{Error, Kind, Result};
@@ -163,8 +162,7 @@ impl Gateway {
         access::authorize(&request.principal, access, hello.site.as_ref())?;
         let begun = self.connect(&hello, access).await.and_then(|(engine, lease)| {
             let principal = request.principal.clone();
-            let mut context =
-                SessionContext::new(hello.protocol, access, hello.site, principal, audit.clone());
+            let mut context = SessionContext::new(access, hello.site, principal, audit.clone());
             context.log = self.database.clone().map(|it| Box::new(LogSession::new(it)));
             context.served = self.served.clone();
             context.max_upload_bytes = limits.body.min(MOST) as u64;
@@ -173,7 +171,7 @@ impl Gateway {
                 session.state().keep(lease, false);
             }
             Ok(Welcome {
-                protocol: hello.protocol,
+                protocol: PROTOCOL,
                 session: name,
                 engine,
                 knows_exact_types: true,
@@ -192,10 +190,12 @@ impl Gateway {
 
     fn check(&self, hello: &Hello) -> Result<()> {
         let forbidden = |what| Error::new(Kind::Forbidden, codes::ENDPOINT_FORBIDDEN, what);
-        let oldest = if hello.site.is_some() { PROTOCOL } else { PREVIOUS_PROTOCOL };
-        if !(oldest..=PROTOCOL).contains(&hello.protocol) {
-            let message =
-                format!("this gateway does not serve this session in protocol {}", hello.protocol);
+        // A client of 0.4.0 sends the same `Hello` as one of 0.5.0, so it passes. Only a site's report differs.
+        if hello.protocol < PROTOCOL {
+            return Err(release_too_old("the gateway's client"));
+        }
+        if hello.protocol > PROTOCOL {
+            let message = format!("this gateway does not speak protocol {}", hello.protocol);
             return Err(Error::invalid(codes::GATEWAY_VERSION, message)
                 .hint("upgrade the gateway or its client, whichever is older"));
         }

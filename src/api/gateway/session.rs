@@ -11,7 +11,6 @@ use crate::api::http::connection::ClientConnection;
 use crate::codes;
 use crate::endpoint::site::Site;
 use crate::endpoint::sqlite::Access;
-use crate::endpoint::wire::PREVIOUS_PROTOCOL;
 use crate::error::{Error, Result};
 
 /// How long a session may idle: its client may be busy with the other database.
@@ -39,7 +38,7 @@ pub(super) struct Session {
     pub owner: Owner,
     pub access: Access,
     pub site: Option<Site>,
-    pub delivery: Delivery,
+    delivery: Delivery,
     pub turn: Turn,
     /// Locked only by the worker that holds the turn.
     pub context: Mutex<SessionContext>,
@@ -79,11 +78,7 @@ pub(super) enum Dedicated {
 
 impl Session {
     pub fn new(serial: u64, owner: Owner, context: SessionContext, turn: Turn) -> Session {
-        let delivery = match (&context.site, context.protocol) {
-            (Some(_), _) => Delivery::Spooled,
-            (None, PREVIOUS_PROTOCOL) => Delivery::StreamedOnce,
-            (None, _) => Delivery::Streamed,
-        };
+        let delivery = if context.site.is_some() { Delivery::Spooled } else { Delivery::Streamed };
         let state = SessionState {
             status: Status::Open,
             used: Instant::now(),
@@ -111,21 +106,21 @@ impl Session {
         self.state().used = Instant::now();
     }
 
-    /// Continues the request with this number, or begins it and discards the one before. Protocol 3 has no numbers.
-    pub fn exchange(&self, number: Option<u64>, request_bytes: u64) -> Result<Arc<Exchange>> {
+    /// Continues the request with this number, or begins it and discards the one before.
+    pub fn exchange(&self, number: u64, request_bytes: u64) -> Result<Arc<Exchange>> {
         let mut state = self.state();
         match state.status {
             Status::Ended => return Err(expired()),
             Status::Replaced => return Err(replaced()),
             Status::Open | Status::SiteWriter => state.used = Instant::now(),
         }
-        match (&state.exchange, number) {
-            (Some(latest), Some(number)) if number == latest.number => return Ok(latest.clone()),
-            (Some(latest), Some(number)) if number < latest.number => return Err(superseded()),
-            (Some(latest), _) => latest.discard(),
-            (None, _) => {}
+        match &state.exchange {
+            Some(latest) if number == latest.number => return Ok(latest.clone()),
+            Some(latest) if number < latest.number => return Err(superseded()),
+            Some(latest) => latest.discard(),
+            None => {}
         }
-        let exchange = Exchange::new(number.unwrap_or(0), request_bytes, self.delivery);
+        let exchange = Exchange::new(number, request_bytes, self.delivery);
         Ok(state.exchange.insert(Arc::new(exchange)).clone())
     }
 

@@ -9,7 +9,7 @@ use hyper::body::Incoming;
 use hyper::header::HeaderMap;
 use tokio::time::timeout;
 
-use super::exchange::{Delivery, Exchange};
+use super::exchange::Exchange;
 use super::session::Session;
 use crate::api::http::body;
 use crate::api::http::limits::HttpLimits;
@@ -26,45 +26,17 @@ pub(super) async fn receive(
     headers: &HeaderMap,
     body: &mut Incoming,
 ) -> Result<(Arc<Exchange>, Progress)> {
-    let progress = match session.delivery {
-        Delivery::StreamedOnce => None,
-        Delivery::Spooled | Delivery::Streamed => {
-            Some(Progress::from_headers(headers).map_err(super::decode::damaged)?)
-        }
-    };
-    let Some(progress) = progress else {
-        return Ok((receive_whole(session, limits, body).await?, Progress::default()));
-    };
+    let progress = Progress::from_headers(headers).map_err(super::decode::damaged)?;
     if progress.request_bytes > limits.body as u64 {
         return Err(body::too_large(limits.body));
     }
-    let exchange = session.exchange(Some(progress.number), progress.request_bytes)?;
+    let exchange = session.exchange(progress.number, progress.request_bytes)?;
     let mut offset = progress.request_offset;
     while let Some(bytes) = next_chunk(session, body, limits.body_timeout).await? {
         exchange.receive(offset, &bytes)?;
         offset += bytes.len() as u64;
     }
     Ok((exchange, progress))
-}
-
-/// In protocol 3, each body is a whole request.
-async fn receive_whole(
-    session: &Session,
-    limits: &HttpLimits,
-    body: &mut Incoming,
-) -> Result<Arc<Exchange>> {
-    let mut request = Vec::new();
-    let mut share = limits.buffers.share();
-    while let Some(bytes) = next_chunk(session, body, limits.body_timeout).await? {
-        request.extend_from_slice(&bytes);
-        if request.len() > limits.body {
-            return Err(body::too_large(limits.body));
-        }
-        share.cover(request.len())?;
-    }
-    let exchange = session.exchange(None, request.len() as u64)?;
-    exchange.receive(0, &request)?;
-    Ok(exchange)
 }
 
 /// The timeout applies to silence, so a body may take any time.
@@ -117,14 +89,6 @@ impl ResponseReader {
         self.rate.record(bytes.len());
         self.offset += bytes.len() as u64;
         Some(bytes)
-    }
-}
-
-impl Drop for ResponseReader {
-    fn drop(&mut self) {
-        if self.exchange.delivery == Delivery::StreamedOnce {
-            self.exchange.cancel();
-        }
     }
 }
 

@@ -7,14 +7,13 @@ use crate::cli::comparison::{counted, number};
 use crate::cli::exit::Exit;
 use crate::cli::output::{print, print_line, printable};
 use crate::cli::shell::table;
-use crate::codes;
 use crate::endpoint::Endpoint;
 use crate::endpoint::registry::approval::WaitingChanges;
 use crate::endpoint::registry::record::SiteRecord;
 use crate::endpoint::registry::{Operation, SiteList};
 use crate::endpoint::site::Site;
 use crate::endpoint::sqlite::Access;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::quoting;
 
 /// The lines that show what waits for a site's delete guard.
@@ -43,26 +42,15 @@ pub(super) fn question(record: &SiteRecord, now: u64) -> Vec<String> {
     waiting.iter().map(describe).chain([next]).collect()
 }
 
-/// Opens B for a change, after a request that every gateway understands.
-fn open(arguments: &SitesArgs) -> Result<(Box<dyn Endpoint>, Vec<SiteRecord>)> {
+/// Opens B for a change.
+fn open(arguments: &SitesArgs) -> Result<Box<dyn Endpoint>> {
     // Opening a mistyped path for writing would create a file.
     drop(arguments.open(Access::Read)?);
-    let mut b = arguments.open(Access::Write)?;
-    let SiteList { sites, .. } = Operation::List(arguments.site.clone()).send(&mut *b)?;
-    Ok((b, sites))
+    arguments.open(Access::Write)
 }
 
 pub(super) fn approve(arguments: &SitesArgs, site: &Site) -> Result<Exit> {
-    let (mut b, records) = open(arguments)?;
-    let is_unaware = |record: &SiteRecord| record.release.as_deref().is_none_or(|it| it == "0.4.0");
-    if records.iter().any(is_unaware) {
-        let what = format!(
-            "{site} takes no approvals, because the site or its gateway runs release 0.4.0"
-        );
-        return Err(Error::invalid(codes::GATEWAY_VERSION, what).hint(
-            "upgrade the gateway and the site, or run the sync at the site once with --yes",
-        ));
-    }
+    let mut b = open(arguments)?;
     let approved: Vec<WaitingChanges> = Operation::Approve(site.clone()).send(&mut *b)?;
     if arguments.json {
         print_line(
@@ -87,7 +75,8 @@ pub(super) fn approve(arguments: &SitesArgs, site: &Site) -> Result<Exit> {
 
 pub(super) fn acknowledge(arguments: &SitesArgs) -> Result<Exit> {
     let name = arguments.acknowledge.as_deref().expect("the option is given");
-    let (mut b, records) = open(arguments)?;
+    let mut b = open(arguments)?;
+    let SiteList { sites: records, .. } = Operation::List(arguments.site.clone()).send(&mut *b)?;
     let reports_it = |record: &&SiteRecord| {
         record.tables().any(|it| it.unfilled && it.table.eq_ignore_ascii_case(name))
     };

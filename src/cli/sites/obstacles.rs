@@ -20,10 +20,7 @@ impl Obstacles {
             return Obstacles(Vec::new());
         }
         Obstacles(remedy::obstacles(b, site).unwrap_or_else(|error| {
-            let reason = match error.code() {
-                crate::codes::GATEWAY_VERSION => "the gateway is too old",
-                _ => error.message(),
-            };
+            let reason = error.message();
             note(format_args!(
                 "warning: cannot tell whether a constraint holds the rows: {reason}"
             ));

@@ -1,6 +1,5 @@
 //! Writing: what was asked, all of it or nothing, and nothing besides.
 
-use super::super::sqlite::Access;
 use super::super::{Applied, Batch, Key, Plan, Range, Row, Type};
 use super::shapes::{self, TEXT, bag, many_things, text, thing, things};
 use super::{Twin, World, apply, canonical, contents, filled, numbered, plan, puts, read};
@@ -71,10 +70,8 @@ pub(crate) fn tables_are_written_together_or_not_at_all(world: &mut dyn World) {
     let row = |id, value| vec![Value::Integer(id), value];
     let (first, mut first_twin) = filled(world, &things(), &many_things(3));
     let (second, _) = filled(world, &strict_table(), &[]);
-    if world.endpoint().apply_together(&[]).unwrap().is_none() {
-        assert!(world.another(Access::Read).is_none(), "only tables in memory lack transactions");
-        return;
-    }
+    // A client of 0.5.0 sends this before it writes a cycle.
+    assert_eq!(world.endpoint().apply_together(&[]).unwrap(), []);
     let deletes = [key(&first, -60)];
     let rows = puts(&second, &[row(1, text("a")), row(2, Value::Null)]);
     let states = [entry("mark", Some("1")), entry("mark", Some("2"))];
@@ -87,7 +84,7 @@ pub(crate) fn tables_are_written_together_or_not_at_all(world: &mut dyn World) {
     assert_eq!(world.endpoint().state("").unwrap(), []);
 
     batches[1].puts = &rows[..1];
-    let applied = world.endpoint().apply_together(&batches).unwrap().unwrap();
+    let applied = world.endpoint().apply_together(&batches).unwrap();
     assert_eq!((applied[0].deleted, applied[1].inserted), (1, 1));
     first_twin.remove(&deletes[0]);
     assert_eq!(contents(world.endpoint(), &first), first_twin);

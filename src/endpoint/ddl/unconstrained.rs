@@ -1,8 +1,7 @@
 //! Turns a site's unique keys and foreign keys into plain indexes.
 //!
 //! Sites upgrade at different times, rename tables, and run SQLite without foreign keys, so what holds at the first
-//! site need not hold at the others. The site removes the constraints from its descriptions before it sends them, which
-//! works with a gateway of any release.
+//! site need not hold at the others. The site removes the constraints from its descriptions before it sends them.
 //!
 //! [`Table::key`] stays, even where it is a unique key in A, because rows are matched by it.
 

@@ -39,7 +39,7 @@ use super::sqlite::Access;
 use super::wire::{self, Call, Kind as Piece};
 use super::{
     Applied, Batch, Chunk, Column, Endpoint, Engine, Horizon, Key, Plan, Probe, Range, Sink,
-    Skipped, Summary, Table, Traffic, VirtualTable, survey,
+    Skipped, Summary, Table, Traffic, VirtualTable,
 };
 use crate::codes;
 use crate::error::{Error, Kind, Result};
@@ -89,36 +89,14 @@ impl HttpEndpoint {
         })
     }
 
-    /// Whether the gateway speaks this release's protocol, and not the previous one.
-    fn is_current(&self) -> bool {
-        self.session.borrow().protocol() == wire::PROTOCOL
-    }
-
     fn ask<T: DeserializeOwned>(&self, call: &Call) -> Result<T> {
         self.session.borrow_mut().value(call, &[])
     }
 
-    /// The answer to a call that gateways of earlier versions do not know; none from these.
-    fn ask_if_known<T: DeserializeOwned>(&self, call: &Call) -> Result<Option<T>> {
-        match self.ask(call) {
-            Err(error) if error.code() == codes::REQUEST_INVALID => Ok(None),
-            answer => answer.map(Some),
-        }
-    }
-
-    /// Adds columns or an index, which a gateway of 0.3.0 cannot do.
-    fn change_schema(&mut self, call: &Call) -> Result<()> {
+    /// Makes a call that ends the snapshot at the gateway.
+    fn ask_outside_snapshot<T: DeserializeOwned>(&mut self, call: &Call) -> Result<T> {
         self.session.get_mut().has_snapshot = false;
-        self.require_schema_calls()?;
         self.ask(call)
-    }
-
-    fn require_schema_calls(&self) -> Result<()> {
-        if self.session.borrow().protocol() > 3 {
-            return Ok(());
-        }
-        let what = format!("{} is too old to add columns or indexes", self.address);
-        Err(Error::invalid(codes::NOT_HERE, what).hint("upgrade the gateway"))
     }
 
     fn begin_by(&mut self, call: &Call) -> Result<Horizon> {
@@ -143,29 +121,18 @@ impl Endpoint for HttpEndpoint {
         self.engine
     }
 
-    fn knows_exact_types(&self) -> bool {
-        self.session.borrow().knows_exact_types
-    }
-
     fn needs_old_forms(&self) -> bool {
         !self.session.borrow().knows_printed_forms
     }
 
     fn tables(&mut self) -> Result<Vec<Table>> {
-        if self.is_current() {
-            let (tables, skipped) = self.known.catalogue(self.session.get_mut())?;
-            self.skipped = skipped;
-            return Ok(tables);
-        }
-        let Some((tables, skipped)) = self.ask_if_known(&Call::Catalogue)? else {
-            return self.ask(&Call::Tables);
-        };
+        let (tables, skipped) = self.known.catalogue(self.session.get_mut())?;
         self.skipped = skipped;
         Ok(tables)
     }
 
     fn virtual_tables(&mut self) -> Result<Vec<VirtualTable>> {
-        Ok(self.ask_if_known(&Call::VirtualTables)?.unwrap_or_default())
+        self.ask(&Call::VirtualTables)
     }
 
     fn skipped(&mut self) -> Result<Vec<Skipped>> {
@@ -177,10 +144,7 @@ impl Endpoint for HttpEndpoint {
     }
 
     fn begin_apart(&mut self) -> Result<Horizon> {
-        match self.begin_by(&Call::BeginApart) {
-            Err(error) if error.code() == codes::REQUEST_INVALID => self.begin(),
-            begun => begun,
-        }
+        self.begin_by(&Call::BeginApart)
     }
 
     fn end(&mut self) -> Result<()> {
@@ -234,7 +198,7 @@ impl Endpoint for HttpEndpoint {
     }
 
     fn count(&mut self, plan: &Plan) -> Result<Option<u64>> {
-        Ok(self.ask_if_known(&Call::Count { plan: plan.clone() })?.flatten())
+        self.ask(&Call::Count { plan: plan.clone() })
     }
 
     fn nth_key(&mut self, plan: &Plan, after: Option<&Key>, n: usize) -> Result<Option<Key>> {
@@ -244,19 +208,13 @@ impl Endpoint for HttpEndpoint {
     }
 
     fn survey(&mut self, probes: &[Probe<'_>]) -> Result<Vec<Summary>> {
-        match self.is_current() {
-            true => self.known.survey(self.session.get_mut(), probes),
-            false => probes.iter().map(|probe| survey::answer(self, probe)).collect(),
-        }
+        self.known.survey(self.session.get_mut(), probes)
     }
 
     fn apply(&mut self, batch: &Batch<'_>) -> Result<Applied> {
         self.known.write_state(batch.state);
-        if !batch.plan.has_table() {
-            self.require_schema_calls()?;
-        }
         let mut uploads = Vec::new();
-        let parts = self.uploader.batch_frames(batch, self.is_current(), &mut uploads);
+        let parts = self.uploader.batch_frames(batch, &mut uploads);
         let session = self.session.get_mut();
         session.has_snapshot = false;
         let call = Call::Apply { plan: batch.plan.clone(), state: batch.state.to_vec() };
@@ -266,17 +224,11 @@ impl Endpoint for HttpEndpoint {
     }
 
     fn upload(&mut self, row: &[u8], until: Instant) -> Result<Option<u64>> {
-        if !self.is_current() {
-            return Ok(None);
-        }
         self.uploader.upload(self.session.get_mut(), row, until)
     }
 
-    fn apply_together(&mut self, batches: &[Batch<'_>]) -> Result<Option<Vec<Applied>>> {
+    fn apply_together(&mut self, batches: &[Batch<'_>]) -> Result<Vec<Applied>> {
         let session = self.session.get_mut();
-        if session.protocol() < 4 {
-            return Ok(None);
-        }
         session.has_snapshot = false;
         for batch in batches {
             self.known.write_state(batch.state);
@@ -285,21 +237,19 @@ impl Endpoint for HttpEndpoint {
         let states = batches.iter().map(|batch| batch.state.to_vec()).collect();
         let (mut parts, mut uploads) = (Vec::new(), Vec::new());
         for batch in batches {
-            parts.extend(self.uploader.batch_frames(batch, true, &mut uploads));
+            parts.extend(self.uploader.batch_frames(batch, &mut uploads));
         }
         let applied = session.value(&Call::ApplyTogether { plans, states }, &parts);
-        if !matches!(applied, Ok(None)) {
-            self.uploader.record_write(&uploads, &applied);
-        }
+        self.uploader.record_write(&uploads, &applied);
         applied
     }
 
     fn identities(&mut self) -> Result<Vec<DatabaseIdentity>> {
-        Ok(self.ask_if_known(&Call::Identities)?.unwrap_or_default())
+        self.ask(&Call::Identities)
     }
 
-    fn counters(&mut self) -> Result<Option<Vec<Counter>>> {
-        Ok(self.ask_if_known(&Call::Counters)?.flatten())
+    fn counters(&mut self) -> Result<Vec<Counter>> {
+        self.ask(&Call::Counters)
     }
 
     fn advance_counters(&mut self, counters: &[Counter]) -> Result<()> {
@@ -309,24 +259,19 @@ impl Endpoint for HttpEndpoint {
 
     fn drop_order_indexes(&mut self, tables: &[String]) -> Result<()> {
         self.end()?;
-        self.ask_if_known::<()>(&Call::DropOrderIndexes { tables: tables.to_vec() }).map(drop)
+        self.ask(&Call::DropOrderIndexes { tables: tables.to_vec() })
     }
 
     fn registry(&mut self, request: &RegistryRequest) -> Result<RegistryReply> {
-        self.session.get_mut().has_snapshot = false;
-        let reply = self.ask_if_known(&Call::Registry { request: request.clone() })?;
-        reply.ok_or_else(|| super::registry::request::unsupported(&self.address))
+        self.ask_outside_snapshot(&Call::Registry { request: request.clone() })
     }
 
     fn state(&mut self, prefix: &str) -> Result<Vec<(String, String)>> {
-        match self.is_current() {
-            true => self.known.state(self.session.get_mut(), prefix),
-            false => self.ask(&Call::State { prefix: prefix.to_owned() }),
-        }
+        self.known.state(self.session.get_mut(), prefix)
     }
 
     fn detailed(&mut self, tables: Vec<Table>) -> Result<Vec<Table>> {
-        Ok(self.ask_if_known(&Call::Detailed { tables: tables.clone() })?.unwrap_or(tables))
+        self.ask(&Call::Detailed { tables })
     }
 
     fn create_statements(&self, tables: &[Table]) -> Result<Vec<String>> {
@@ -339,16 +284,15 @@ impl Endpoint for HttpEndpoint {
     }
 
     fn make(&mut self, tables: &[Table]) -> Result<()> {
-        self.session.get_mut().has_snapshot = false;
-        self.ask(&Call::Make { tables: tables.to_vec() })
+        self.ask_outside_snapshot(&Call::Make { tables: tables.to_vec() })
     }
 
     fn add_columns(&mut self, additions: &Table) -> Result<()> {
-        self.change_schema(&Call::AddColumns { additions: additions.clone() })
+        self.ask_outside_snapshot(&Call::AddColumns { additions: additions.clone() })
     }
 
     fn add_index(&mut self, table: &str, index: &super::table::Index) -> Result<()> {
-        self.change_schema(&Call::AddIndex { table: table.to_owned(), index: index.clone() })
+        self.ask_outside_snapshot(&Call::AddIndex { table: table.to_owned(), index: index.clone() })
     }
 
     fn create(&mut self, _statements: &[String]) -> Result<()> {
@@ -375,7 +319,7 @@ impl Endpoint for HttpEndpoint {
 
     fn snapshot_warning(&mut self) -> Result<Option<String>> {
         match self.engine {
-            Engine::Sqlite => Ok(self.ask_if_known(&Call::SnapshotWarning)?.flatten()),
+            Engine::Sqlite => self.ask(&Call::SnapshotWarning),
             _ => Ok(None),
         }
     }

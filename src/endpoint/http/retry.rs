@@ -6,7 +6,7 @@ use crate::net::http::{Lost, NOT_HTTP, TIMED_OUT};
 
 /// Longer than two heartbeats. It doubles after each timeout without progress, so that a very slow link also works.
 const MIN_SILENCE: Duration = Duration::from_secs(5);
-pub(super) const MAX_SILENCE: Duration = Duration::from_secs(60);
+const MAX_SILENCE: Duration = Duration::from_secs(60);
 /// Between these bounds, a request survives an outage as long as the time already spent on that request.
 const MIN_OUTAGE: Duration = Duration::from_secs(60);
 const MAX_OUTAGE: Duration = Duration::from_secs(600);

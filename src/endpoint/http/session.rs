@@ -9,18 +9,19 @@ use serde::de::DeserializeOwned;
 use super::failure::{lost_error, missing, parsed};
 use super::login::Login;
 use super::transport::{Frames, Transport};
+use crate::change::capability::release_too_old;
 use crate::codes;
 use crate::endpoint::site::Site;
 use crate::endpoint::sqlite::Access;
-use crate::endpoint::wire::{
-    self, Call, FrameWriter, Hello, Kind as Piece, PREVIOUS_PROTOCOL, PROTOCOL, Welcome,
-};
+use crate::endpoint::wire::{self, Call, FrameWriter, Hello, Kind as Piece, PROTOCOL, Welcome};
 use crate::endpoint::{Engine, Key, Sink, Traffic};
 use crate::error::{Error, Kind, Result};
 use crate::net::http::{Line, Target};
 use crate::net::proxy::{self, Proxy};
 
 const MAX_UNCLOSED: usize = 64;
+/// How a gateway before 0.4.0 refuses our protocol. A later one that refuses it has other words, which reach the user.
+const OLD_REFUSAL: &str = "this gateway speaks another protocol";
 
 /// A session that this process could not end because of an outage. It may hold a snapshot, so the next session at the same
 /// address ends it.
@@ -42,8 +43,6 @@ pub(super) struct RemoteSession {
     session_path: String,
     write: bool,
     site: Option<Site>,
-    protocol: u32,
-    pub knows_exact_types: bool,
     pub knows_printed_forms: bool,
     transport: Transport,
     /// It holds a snapshot there, which is gone with it.
@@ -77,18 +76,12 @@ impl RemoteSession {
             session_path: String::new(),
             write: access == Access::Write,
             site: site.cloned(),
-            protocol: PROTOCOL,
-            knows_exact_types: false,
             knows_printed_forms: false,
             has_snapshot: false,
         };
         session.close_earlier_sessions();
         let engine = session.begin()?;
         Ok((session, engine))
-    }
-
-    pub fn protocol(&self) -> u32 {
-        self.protocol
     }
 
     pub fn traffic(&self) -> Traffic {
@@ -103,41 +96,35 @@ impl RemoteSession {
         self.transport.rate_limit()
     }
 
-    /// A gateway of 0.3.0 would ignore the site and expose all rows, so a site never falls back to its protocol.
+    /// Begins a session, unless the gateway runs a release before 0.5.0.
     fn begin(&mut self) -> Result<Engine> {
-        match self.hello(PROTOCOL) {
-            Err(error) if error.code() == codes::GATEWAY_VERSION && self.site.is_some() => {
-                let message =
-                    format!("the version of syncline at {} does not support --site", self.address);
-                Err(Error::invalid(codes::GATEWAY_VERSION, message)
-                    .hint("upgrade the gateway first"))
-            }
-            Err(error) if error.code() == codes::GATEWAY_VERSION => self.hello(PREVIOUS_PROTOCOL),
-            begun => begun,
-        }
-    }
-
-    fn hello(&mut self, protocol: u32) -> Result<Engine> {
-        let hello = Hello { protocol, write: self.write, site: self.site.clone() };
+        let hello = Hello { protocol: PROTOCOL, write: self.write, site: self.site.clone() };
         let mut body = Vec::new();
         FrameWriter::default().put_json(&mut body, &hello)?;
         let mut welcome = None;
-        self.transport.hello(&self.gateway_path, body.into(), &mut |frame| {
+        let answered = self.transport.hello(&self.gateway_path, body.into(), &mut |frame| {
             welcome = Some(parsed::<Welcome>(&frame)?);
             Ok(())
-        })?;
+        });
+        if answered.as_ref().is_err_and(|error| error.message() == OLD_REFUSAL) {
+            return Err(release_too_old(&self.address));
+        }
+        answered?;
         let welcome = welcome.ok_or_else(|| missing("a session"))?;
-        if welcome.protocol != protocol {
+        if welcome.protocol != PROTOCOL {
             return Err(Error::invalid(
                 codes::GATEWAY_VERSION,
                 "the gateway speaks another protocol",
             )
             .hint("upgrade the gateway or its client, whichever is older"));
         }
-        self.protocol = protocol;
-        self.knows_exact_types = welcome.knows_exact_types;
+        let path = format!("{}/{}", self.gateway_path, welcome.session);
+        if !welcome.knows_exact_types {
+            self.close(path);
+            return Err(release_too_old(&self.address));
+        }
         self.knows_printed_forms = welcome.knows_printed_forms;
-        self.session_path = format!("{}/{}", self.gateway_path, welcome.session);
+        self.session_path = path;
         Ok(welcome.engine)
     }
 
@@ -187,21 +174,16 @@ impl RemoteSession {
             return Err(expired);
         }
         // A gateway that was downgraded meanwhile would misread the call.
-        let known = (self.protocol, self.knows_printed_forms);
+        let knew_printed_forms = self.knows_printed_forms;
         self.begin()?;
-        if (self.protocol, self.knows_printed_forms) < known {
+        if knew_printed_forms && !self.knows_printed_forms {
             return Err(expired);
         }
         self.exchange(body, call.writes(), then)
     }
 
     fn exchange(&mut self, body: Bytes, writes: bool, then: &mut Frames<'_>) -> Result<()> {
-        match self.protocol {
-            PREVIOUS_PROTOCOL => {
-                self.transport.exchange_once(&self.session_path, body, writes, then)
-            }
-            _ => self.transport.exchange(&self.session_path, body, writes, then),
-        }
+        self.transport.exchange(&self.session_path, body, writes, then)
     }
 
     fn close_earlier_sessions(&mut self) {

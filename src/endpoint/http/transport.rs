@@ -12,13 +12,13 @@ use super::failure::{
     interrupted, is_from_outbound_proxy, lost_behind_proxy, lost_error, missing, outcome_unknown,
     parsed, refused,
 };
-use super::retry::{MAX_SILENCE, MIN_PART_BYTES, PartSize, Retries};
+use super::retry::{MIN_PART_BYTES, PartSize, Retries};
 use crate::codes;
 use crate::endpoint::Traffic;
 use crate::endpoint::wire::resume::{PROGRESS, Progress, RECEIVED};
 use crate::endpoint::wire::{self, Fault, Frame, FrameReader, Kind as FrameKind};
 use crate::error::{Error, Result};
-use crate::net::http::{Line, Lost, NOT_HTTP, TIMED_OUT};
+use crate::net::http::{Line, Lost, TIMED_OUT};
 use crate::net::{proxy, stop};
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -111,34 +111,7 @@ impl Transport {
         }
     }
 
-    /// Sends a request of protocol 3.
-    ///
-    /// A gateway or a proxy may close an idle connection just as a request leaves. A call that only reads is then sent
-    /// once more, on a new connection. One that writes may have run, so its caller must compare first.
-    pub fn exchange_once(
-        &mut self,
-        path: &str,
-        body: Bytes,
-        writes: bool,
-        then: &mut Frames<'_>,
-    ) -> Result<()> {
-        let request = self.request(Method::POST, path, body.clone());
-        let response = match self.send(request.clone(), MAX_SILENCE) {
-            Err(Failure::Link(Lost::Broken(why)))
-                if !writes && why != TIMED_OUT && why != NOT_HTTP =>
-            {
-                self.send(request, MAX_SILENCE)
-            }
-            response => response,
-        };
-        response
-            .and_then(|response| {
-                self.receive(response, &mut Transfer::new(body), MAX_SILENCE, then)
-            })
-            .map_err(|failure| self.error(failure))
-    }
-
-    /// Sends a request of protocol 4. `SESSION_EXPIRED` means that nothing was written and `then` was not called.
+    /// Sends a request. `SESSION_EXPIRED` means that nothing was written and `then` was not called.
     pub fn exchange(
         &mut self,
         path: &str,

@@ -96,15 +96,10 @@ impl Uploader {
 
         let began = Instant::now();
         let mut answer = None;
-        let done = session.send(&call, body.into(), &mut |frame| {
+        session.send(&call, body.into(), &mut |frame| {
             answer = Some(parsed::<Option<u64>>(&frame)?);
             Ok(())
-        });
-        match done {
-            // A gateway of 0.4.0 does not know the call.
-            Err(error) if error.code() == codes::REQUEST_INVALID => return Ok(None),
-            done => done?,
-        }
+        })?;
         let took = began.elapsed();
         // A short request that was in time says more about latency than about bandwidth.
         if !rest.is_empty() && (sent >= budget / 2 || took > time) {
@@ -119,19 +114,18 @@ impl Uploader {
     pub fn batch_frames(
         &self,
         batch: &Batch<'_>,
-        by_column: bool,
         used: &mut Vec<RowId>,
     ) -> Vec<(FrameKind, Vec<u8>)> {
         let mut frames = Vec::new();
         let mut from = 0;
         for (at, (key, row)) in batch.puts.iter().enumerate() {
             let Some(id) = self.completed(row) else { continue };
-            frames.extend(wire::encode_puts(batch.plan, &batch.puts[from..at], by_column));
+            frames.extend(wire::encode_puts(batch.plan, &batch.puts[from..at]));
             frames.push((FrameKind::UploadedRow, encode_reference(key, id)));
             used.push(id);
             from = at + 1;
         }
-        frames.extend(wire::encode_puts(batch.plan, &batch.puts[from..], by_column));
+        frames.extend(wire::encode_puts(batch.plan, &batch.puts[from..]));
         frames.push((FrameKind::Keys, wire::encode_keys(batch.deletes)));
         frames
     }

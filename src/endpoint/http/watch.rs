@@ -12,7 +12,6 @@ use serde::de::DeserializeOwned;
 use super::HttpEndpoint;
 use super::failure::{missing, parsed};
 use crate::change::Position;
-use crate::codes;
 use crate::endpoint::Endpoint;
 use crate::endpoint::watch::{
     Begun, Cascade, Cause, Change, ChangedKeys, Changes, Checkpoint, CheckpointUpdate, Followed,
@@ -20,7 +19,7 @@ use crate::endpoint::watch::{
 };
 use crate::endpoint::wire::log::{LogCall, LogRequest, LogSnapshot};
 use crate::endpoint::wire::{self, Call, Kind as FrameKind};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::test_hooks;
 
 const FLOOR: &str = "node_floor";
@@ -47,13 +46,7 @@ pub(crate) struct NodeWatch {
 impl NodeWatch {
     /// Fails unless the endpoint is a node that serves its log.
     pub fn open(source: HttpEndpoint) -> Result<NodeWatch> {
-        let probe = request(LogCall::Wait { at: Position::default(), millis: 0 });
-        if source.ask_if_known::<bool>(&probe)?.is_none() {
-            let message =
-                format!("{} is a gateway, or a node that is too old for --log", source.address);
-            return Err(Error::invalid(codes::LOG_UNAVAILABLE, message)
-                .hint("upgrade the node; instead of a gateway, name its database directly as A"));
-        }
+        source.ask::<bool>(&request(LogCall::Wait { at: Position::default(), millis: 0 }))?;
         Ok(NodeWatch {
             source,
             floor: Position::default(),

@@ -119,10 +119,6 @@ impl Endpoint for MysqlEndpoint {
         Some(self)
     }
 
-    fn knows_exact_types(&self) -> bool {
-        true
-    }
-
     fn tables(&mut self) -> Result<Vec<Table>> {
         catalogue::tables(&mut self.session)
     }
@@ -216,7 +212,7 @@ impl Endpoint for MysqlEndpoint {
         apply::apply(&mut self.session, batch)
     }
 
-    fn apply_together(&mut self, batches: &[Batch<'_>]) -> Result<Option<Vec<Applied>>> {
+    fn apply_together(&mut self, batches: &[Batch<'_>]) -> Result<Vec<Applied>> {
         self.end()?;
         refuse_unscoped(self, batches)?;
         let write = |session: &mut MysqlSession| match apply::together(session, batches) {
@@ -226,13 +222,13 @@ impl Endpoint for MysqlEndpoint {
             applied => applied,
         };
         if batches.iter().any(Batch::has_site_rows) {
-            return self.session.with_short_lock_waits(write).map(Some);
+            return self.session.with_short_lock_waits(write);
         }
-        write(&mut self.session).map(Some)
+        write(&mut self.session)
     }
 
-    fn counters(&mut self) -> Result<Option<Vec<Counter>>> {
-        counters::list(&mut self.session).map(Some)
+    fn counters(&mut self) -> Result<Vec<Counter>> {
+        counters::list(&mut self.session)
     }
 
     fn advance_counters(&mut self, counters: &[Counter]) -> Result<()> {

@@ -240,10 +240,6 @@ impl Endpoint for PostgresEndpoint {
         Some(self)
     }
 
-    fn knows_exact_types(&self) -> bool {
-        true
-    }
-
     fn tables(&mut self) -> Result<Vec<Table>> {
         let relations = describe::relations(self.session()?, None)?;
         Ok(relations.into_iter().map(|relation| relation.table).collect())
@@ -370,7 +366,7 @@ impl Endpoint for PostgresEndpoint {
         applied
     }
 
-    fn apply_together(&mut self, batches: &[Batch<'_>]) -> Result<Option<Vec<Applied>>> {
+    fn apply_together(&mut self, batches: &[Batch<'_>]) -> Result<Vec<Applied>> {
         const MAX_DESCRIPTION_AGE: Duration = Duration::from_secs(1);
         self.prepare_write()?;
         // A follower of a log may make no other call for hours, and must still notice a new foreign key.
@@ -385,15 +381,15 @@ impl Endpoint for PostgresEndpoint {
         let attempt = || apply::together(session, &relations, batches);
         let is_for_site = batches.iter().any(Batch::has_site_rows);
         let limit = if is_for_site { Duration::ZERO } else { WRITE_RETRY_LIMIT };
-        let applied = retry_while_locked(limit, attempt).map(Some);
+        let applied = retry_while_locked(limit, attempt);
         if applied.is_err() {
             self.forget();
         }
         applied
     }
 
-    fn counters(&mut self) -> Result<Option<Vec<Counter>>> {
-        counters::list(self.session()?).map(Some)
+    fn counters(&mut self) -> Result<Vec<Counter>> {
+        counters::list(self.session()?)
     }
 
     fn advance_counters(&mut self, counters: &[Counter]) -> Result<()> {

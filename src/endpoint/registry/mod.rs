@@ -25,6 +25,7 @@ use serde::Serialize;
 
 use super::Endpoint;
 use super::site::{Site, remedy, retire};
+use crate::change::capability::release_too_old;
 use crate::codes;
 use crate::error::{Error, Kind, Result};
 use record::SiteRecord;
@@ -80,7 +81,9 @@ pub(super) fn answer(
             ClaimReply { verdict, approved: record.questions.approved(&claim.source.instance, now) }
         }),
         Operation::Report(site, report) => {
-            update(store, site, |record, now| record.report(report, now))
+            // Nothing but a report shows a site's release. Its rows are written by then, so it is recorded in any case.
+            let reply = update(store, site, |record, now| record.report(report, now))?;
+            if report.is_supported() { Ok(reply) } else { Err(release_too_old(&site.to_string())) }
         }
         Operation::Release(site) => {
             require_record(store, site)?;

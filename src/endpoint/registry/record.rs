@@ -64,16 +64,23 @@ pub(crate) struct SiteReport {
     pub selection: String,
     pub lease_seconds: u64,
     pub outcome: RoundOutcome,
-    #[serde(default = "last_release_without_name")]
+    #[serde(default = "unnamed_release")]
     pub release: String,
     /// The changes that wait for the delete guard.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub waiting: Vec<WaitingChanges>,
 }
 
-/// No earlier release has sites.
-fn last_release_without_name() -> String {
+/// The only release that has sites, and does not name itself in a report.
+fn unnamed_release() -> String {
     "0.4.0".to_owned()
+}
+
+impl SiteReport {
+    /// Whether the site runs release 0.5.0 or later.
+    pub fn is_supported(&self) -> bool {
+        self.release != unnamed_release()
+    }
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -84,7 +91,7 @@ pub(crate) enum RoundOutcome {
         code: String,
         message: String,
     },
-    /// The round goes on, and is sending a large row. Only a gateway that takes rows in pieces gets this.
+    /// The round goes on, and is sending a large row.
     Sending(String),
     /// The sync is exiting.
     Stopped,

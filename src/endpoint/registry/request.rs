@@ -5,10 +5,8 @@ use serde::{Deserialize, Serialize};
 use super::approval::WaitingChanges;
 use super::ownership::{Claim, Verdict};
 use super::record::{SiteRecord, SiteReport};
-use crate::codes;
 use crate::endpoint::site::Site;
 use crate::endpoint::site::retire::Step;
-use crate::error::Error;
 
 /// A request of [`Endpoint::registry`](crate::endpoint::Endpoint::registry).
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -86,9 +84,4 @@ pub(crate) struct ClaimReply {
     pub verdict: Verdict,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub approved: Vec<WaitingChanges>,
-}
-
-pub(crate) fn unsupported(address: &str) -> Error {
-    Error::invalid(codes::GATEWAY_VERSION, format!("{address} keeps no records of sites"))
-        .hint("name the central database itself, or upgrade its gateway")
 }

@@ -162,10 +162,6 @@ impl Endpoint for SiteView<'_> {
         Some(&self.site)
     }
 
-    fn knows_exact_types(&self) -> bool {
-        self.inner.knows_exact_types()
-    }
-
     fn tables(&mut self) -> Result<Vec<Table>> {
         let tables = self.inner.tables()?.into_iter();
         Ok(tables.filter_map(|table| without_site_column(table, &self.site)).collect())
@@ -249,7 +245,7 @@ impl Endpoint for SiteView<'_> {
         self.inner.apply(&Batch { plan: &plan, state: &state, ..*batch })
     }
 
-    fn apply_together(&mut self, batches: &[Batch<'_>]) -> Result<Option<Vec<Applied>>> {
+    fn apply_together(&mut self, batches: &[Batch<'_>]) -> Result<Vec<Applied>> {
         let prepared = batches.iter().map(|batch| self.prepare_write(batch));
         let prepared = prepared.collect::<Result<Vec<_>>>()?;
         let parts = batches.iter().zip(&prepared);

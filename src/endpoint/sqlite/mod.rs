@@ -198,10 +198,6 @@ impl Endpoint for SqliteEndpoint {
         Some(self)
     }
 
-    fn knows_exact_types(&self) -> bool {
-        true
-    }
-
     fn tables(&mut self) -> Result<Vec<Table>> {
         describe::tables(&self.connection)
     }
@@ -319,24 +315,23 @@ impl Endpoint for SqliteEndpoint {
     }
 
     fn apply(&mut self, batch: &Batch<'_>) -> Result<Applied> {
-        let applied = self.apply_together(&[*batch])?.expect("SQLite writes batches together");
-        Ok(applied[0])
+        Ok(self.apply_together(&[*batch])?[0])
     }
 
-    fn apply_together(&mut self, batches: &[Batch<'_>]) -> Result<Option<Vec<Applied>>> {
+    fn apply_together(&mut self, batches: &[Batch<'_>]) -> Result<Vec<Applied>> {
         self.end()?;
         if batches.is_empty() {
-            return Ok(Some(Vec::new()));
+            return Ok(Vec::new());
         }
         for batch in batches {
             filter::check(&self.connection, batch.plan)?;
         }
         refuse_unscoped(self, batches)?;
-        apply::apply(&mut self.connection, batches).map(Some)
+        apply::apply(&mut self.connection, batches)
     }
 
-    fn counters(&mut self) -> Result<Option<Vec<Counter>>> {
-        counters::list(&self.connection).map(Some)
+    fn counters(&mut self) -> Result<Vec<Counter>> {
+        counters::list(&self.connection)
     }
 
     fn advance_counters(&mut self, counters: &[Counter]) -> Result<()> {

@@ -12,7 +12,7 @@ pub struct Hello {
     pub protocol: u32,
     /// Whether rows will be applied.
     pub write: bool,
-    /// The site to whose rows the session is limited. Since protocol 4.
+    /// The site to whose rows the session is limited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub site: Option<crate::endpoint::site::Site>,
 }
@@ -26,11 +26,10 @@ pub struct Welcome {
     pub session: String,
     /// What kind of database stands behind.
     pub engine: Engine,
-    /// Whether plans may use the types that release 0.5.0 has added.
+    /// True from release 0.5.0 on, whose clients read it. Nothing else sets a gateway of 0.4.0 apart.
     #[serde(default)]
     pub knows_exact_types: bool,
-    /// Whether it describes columns with `old_form`, and obeys `is_printed` in a plan. An older client never sets that.
-    #[doc(hidden)]
+    /// Whether it describes columns with `old_form`, and obeys `is_printed` in a plan. A client of 0.5.0 never sets that.
     #[serde(default)]
     pub knows_printed_forms: bool,
 }
@@ -40,8 +39,6 @@ pub struct Welcome {
 #[serde(rename_all = "snake_case")]
 #[allow(missing_docs, reason = "they are called as the methods are")]
 pub enum Call {
-    Tables,
-    Catalogue,
     Begin,
     BeginApart,
     SnapshotWarning,
@@ -54,7 +51,6 @@ pub enum Call {
     Count { plan: Plan },
     NthKey { plan: Plan, n: usize },
     Apply { plan: Plan, state: Vec<(String, Option<String>)> },
-    State { prefix: String },
     Detailed { tables: Vec<Table> },
     CreateStatements { tables: Vec<Table> },
     AddColumnStatement { table: String, column: Column },

@@ -1,5 +1,5 @@
 //! The rows of a batch, column by column. Values of one column resemble each other, so this compresses much better
-//! than rows do. Since protocol 4.
+//! than rows do.
 //!
 //! ```text
 //! columns   (length · the column's values) · … · the numbers of equal rows, if the table has no key
@@ -19,11 +19,7 @@ const FRAME_BYTES: usize = 512 << 10;
 const NUMBER_BYTES: usize = 4;
 
 /// The frames for the rows of a batch. Rows that do not fit the plan are sent as they are, for the database to refuse.
-pub(crate) fn encode_puts(
-    plan: &Plan,
-    mut puts: &[(Key, Row)],
-    by_column: bool,
-) -> Vec<(Kind, Vec<u8>)> {
+pub(crate) fn encode_puts(plan: &Plan, mut puts: &[(Key, Row)]) -> Vec<(Kind, Vec<u8>)> {
     let mut frames = Vec::new();
     while !puts.is_empty() {
         let mut bytes = 0;
@@ -33,7 +29,7 @@ pub(crate) fn encode_puts(
         });
         let (some, rest) = puts.split_at(last.map_or(puts.len(), |last| last + 1));
         puts = rest;
-        if by_column && let Some(payload) = encode_columns(plan, some) {
+        if let Some(payload) = encode_columns(plan, some) {
             frames.push((Kind::Columns, payload));
             continue;
         }

@@ -18,9 +18,8 @@
 //!
 //! Lengths are checked before allocating, and a frame that decompresses to more than [`MOST`] is refused.
 //!
-//! Protocol 4 adds sites, and requests that resume after a broken connection. It also sends batches by
-//! column (`columns`), and avoids repeating what the other side has (`unchanged`). Since 0.5.0, a large row can
-//! travel ahead of its batch (`upload`).
+//! A request resumes after a broken connection (`resume`). Batches travel by column (`columns`), a large row travels
+//! ahead of its batch (`upload`), and what the other side has is not sent again (`unchanged`).
 
 mod call;
 mod columns;
@@ -51,8 +50,6 @@ use crate::error::{Error, Result};
 
 /// The protocol version.
 pub const PROTOCOL: u32 = 4;
-/// The protocol of release 0.3.0, which gateways and clients also speak.
-pub(crate) const PREVIOUS_PROTOCOL: u32 = 3;
 /// The largest frame, compressed or not.
 pub const MOST: usize = 256 << 20;
 /// Rows and chunks are sent in frames of about this size.

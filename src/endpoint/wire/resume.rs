@@ -1,4 +1,4 @@
-//! The headers with which protocol 4 resumes a request.
+//! The headers with which a client resumes a request.
 //!
 //! ```text
 //! POST  Syncline-Progress: NUMBER SIZE REQUEST_OFFSET RESPONSE_OFFSET RATE CHECKSUM     a part of the request, or nothing

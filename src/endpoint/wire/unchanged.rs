@@ -1,4 +1,4 @@
-//! Names what the other side already has by a hash, instead of sending it again. Since protocol 4.
+//! Names what the other side already has by a hash, instead of sending it again.
 //!
 //! The gateway reads the catalogue and the state from the database for every request, and only omits the result if its
 //! hash equals the client's. So a migration or a restore of the database is noticed in the next round.

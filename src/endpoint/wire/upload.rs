@@ -1,4 +1,4 @@
-//! Large rows that travel ahead of their batch. Since 0.5.0; an older gateway does not know the call.
+//! Large rows that travel ahead of their batch.
 //!
 //! ```text
 //! Json(Upload: row, offset) · RowPiece · …     ─▶  the bytes that the gateway has now, or null if it declines

@@ -4,7 +4,6 @@ use crate::endpoint::{Endpoint, Horizon, Type};
 use crate::error::Result;
 
 use super::questions::count;
-pub use super::version_scan::{VersionScan, b_went_back, look};
 use crate::sync::event::{Event, Events};
 use crate::sync::job::{Saving, TableJob};
 use crate::sync::pair::Pair;
@@ -81,7 +80,7 @@ pub(in crate::sync) fn doubt(job: &mut TableJob<'_>, events: &mut Events<'_>) {
 
 /// The horizon for this version column. A timestamp is often taken before its transaction gets a number or a lock, so
 /// only the overlap covers it.
-pub fn horizon_of(pair: &Pair, of_snapshot: Horizon) -> Horizon {
+pub(super) fn horizon_of(pair: &Pair, of_snapshot: Horizon) -> Horizon {
     let plan = pair.plan_a();
     let version = plan.version.and_then(|at| pair.a.column(&plan.columns[at].name));
     match version.map(|column| column.kind) {
@@ -89,7 +88,3 @@ pub fn horizon_of(pair: &Pair, of_snapshot: Horizon) -> Horizon {
         _ => of_snapshot,
     }
 }
-
-/// Use [`VersionScan`].
-#[deprecated(note = "renamed to `VersionScan`")]
-pub type Plan = VersionScan;

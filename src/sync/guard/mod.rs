@@ -6,7 +6,7 @@
 
 pub(super) mod deletes;
 pub(super) mod hidden;
-pub mod key_collisions;
+pub(super) mod key_collisions;
 pub(super) mod limit;
 pub(super) mod obstacles;
 pub(super) mod outgrown_key;

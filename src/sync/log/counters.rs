@@ -96,7 +96,7 @@ impl CounterMoves {
             return Ok(moved);
         }
         b.advance_counters(&self.targets)?;
-        let in_b = b.counters()?.unwrap_or_default();
+        let in_b = b.counters()?;
         for Counter { name, next, .. } in &self.targets {
             let wanted = next.expect("every target has a value");
             let reached = in_b.iter().find(|it| it.name == *name && it.has_reached(wanted));

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use super::new_indexes;
 use super::related::Relations;
-use super::saved::{SavedState, needs_table};
+use super::saved::SavedState;
 use super::schemas;
 use super::state::{TableState, TableStates};
 use crate::codes;
@@ -88,7 +88,7 @@ impl Describer<'_, '_> {
             write_order(&found.pairs).into_iter().map(|at| found.pairs[at].clone()).collect();
         if self.previous.pairs.is_empty() {
             let overlapping = self.saved.overlapping(self.b, &pairs)?;
-            self.saved.write(self.b, &pairs, &overlapping)?;
+            self.saved.write(self.b, &overlapping)?;
         }
         let mut states = self.load_states(&pairs)?;
         let rules = self.check_sources(&pairs, &pauses)?;
@@ -171,7 +171,7 @@ impl Describer<'_, '_> {
         for table in saved.keys() {
             removals.push(self.saved.table_entry(table, None)?);
         }
-        self.saved.write(self.b, pairs, &removals)?;
+        self.saved.write(self.b, &removals)?;
         states.unsaved.clear();
         Ok(states)
     }
@@ -282,8 +282,5 @@ fn forget_incomplete(
             entries.push(saved.table_entry(pair.name(), Some(&void))?);
         }
     }
-    if found.pairs.is_empty() && needs_table(b) {
-        return Ok(());
-    }
-    saved.write(b, &found.pairs, &entries)
+    saved.write(b, &entries)
 }

@@ -139,7 +139,7 @@ impl CutOver {
 }
 
 fn source_counters(follower: &mut Follower) -> Result<Vec<Counter>> {
-    follower.watch().source().counters()?.ok_or_else(|| incomplete("A does not list its counters"))
+    follower.watch().source().counters()
 }
 
 fn plan_moves(follower: &mut Follower, in_a: &[Counter]) -> Result<CounterMoves> {
@@ -147,8 +147,6 @@ fn plan_moves(follower: &mut Follower, in_a: &[Counter]) -> Result<CounterMoves>
         return Ok(CounterMoves::for_site(in_a, follower.pairs()));
     }
     let in_b = follower.target().counters()?;
-    let in_b =
-        in_b.ok_or_else(|| incomplete("B's gateway is too old to move counters; upgrade it"))?;
     let engine = follower.target().engine();
     Ok(CounterMoves::new(in_a, &in_b, follower.pairs(), engine))
 }

@@ -222,8 +222,7 @@ impl Follower {
 
     /// Records the cut-over, after which no sync from this A writes to B.
     pub(super) fn record_finished(&mut self) -> Result<()> {
-        let tables = self.tables.clone();
-        self.in_target(|saved, b| saved.store.record_finished(b, tables.pairs[0].plan_b()))
+        self.in_target(|saved, b| saved.store.record_finished(b))
     }
 
     /// Whether B equals the last snapshot, apart from held rows and paused tables.

@@ -177,7 +177,7 @@ impl SavedState {
         cause: Cause,
     ) -> Result<()> {
         let entries = self.with_comparisons(b, pairs, cause)?;
-        self.write(b, pairs, &entries)
+        self.write(b, &entries)
     }
 
     /// Removals of the entries that other selections have saved for these tables.
@@ -191,23 +191,14 @@ impl SavedState {
     pub fn write(
         &mut self,
         b: &mut dyn Endpoint,
-        pairs: &[Pair],
         entries: &[(String, Option<String>)],
     ) -> Result<()> {
         let entries = [&self.takeover[..], entries].concat();
         if entries.is_empty() {
             return Ok(());
         }
-        match pairs.first().filter(|_| needs_table(b)) {
-            Some(pair) => self.store.write(b, pair.plan_b(), &entries)?,
-            None => self.store.write(b, &Plan::without_table(), &entries)?,
-        }
+        self.store.write(b, &Plan::without_table(), &entries)?;
         self.takeover.clear();
         Ok(())
     }
-}
-
-/// Whether B may be a gateway of 0.3.0, which refuses a batch without a table. That version has no sites.
-pub(super) fn needs_table(b: &dyn Endpoint) -> bool {
-    b.site().is_none() && !b.sends_every_row()
 }

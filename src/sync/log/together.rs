@@ -146,14 +146,11 @@ fn attempt(
     let Some(last) = batches.last_mut() else { return Ok(false) };
     last.state = state;
     let result = match &batches[..] {
-        [batch] => sides.b.apply(batch).map(|applied| Some(vec![applied])),
+        [batch] => sides.b.apply(batch).map(|applied| vec![applied]),
         batches => sides.b.apply_together(batches),
     };
-    let applied = match result {
-        Ok(Some(applied)) => applied,
-        // Batches find the row or the table that is the cause. They may repeat a transaction whose answer was lost.
-        Ok(None) | Err(_) => return Ok(false),
-    };
+    // Batches find the row or the table that is the cause. They may repeat a transaction whose answer was lost.
+    let Ok(applied) = result else { return Ok(false) };
     for (write, applied) in writes.iter().zip(applied) {
         let job = &mut jobs[write.job];
         job.outcome.applied += applied;

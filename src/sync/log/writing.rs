@@ -102,7 +102,7 @@ impl<'t> RoundWriter<'_, 't, '_> {
     }
 
     fn save(&mut self, entries: &StateEntries) -> Result<()> {
-        self.saved.write(self.b, &self.tables.pairs, entries)
+        self.saved.write(self.b, entries)
     }
 
     fn with_sides<T>(

@@ -65,10 +65,6 @@ fn may_be_bare(b: &dyn Endpoint) -> bool {
     b.engine() != Engine::Sqlite && b.site().is_none()
 }
 
-fn is_direct(b: &dyn Endpoint) -> bool {
-    b.sends_every_row() && b.knows_exact_types()
-}
-
 /// Takes the constraints off tables that were just created, if one of them is large. Returns whether it did.
 pub(super) fn strip(
     sides: &mut Sides<'_>,
@@ -76,7 +72,7 @@ pub(super) fn strip(
     options: &SyncOptions,
 ) -> Result<bool> {
     if !may_be_bare(sides.b)
-        || !is_direct(sides.b)
+        || !sides.b.sends_every_row()
         || !options.selection.filters.is_empty()
         || options.state_file.is_some()
     {
@@ -119,7 +115,7 @@ pub(in crate::sync) fn pending(sides: &mut Sides<'_>, pairs: &[Pair]) -> Result<
         a.unique.len() > b.unique.len() || a.foreign_keys.len() > b.foreign_keys.len()
     };
     // A gateway is spared the round trip.
-    if !may_be_bare(sides.b) || !is_direct(sides.b) && !pairs.iter().any(lacks_keys) {
+    if !may_be_bare(sides.b) || !sides.b.sends_every_row() && !pairs.iter().any(lacks_keys) {
         return Ok(pending);
     }
     let entries = match StateStore::placeholder().entries(sides.b, PREFIX) {
@@ -191,7 +187,7 @@ pub(in crate::sync) fn constrain(
         return Ok(());
     }
     if let Some(PendingConstraint { constraint, .. }) =
-        pending.due.first().filter(|_| !is_direct(sides.b))
+        pending.due.first().filter(|_| !sides.b.sends_every_row())
     {
         let what = format!(
             "an interrupted load has left {} without its constraint {}",

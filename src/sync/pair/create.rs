@@ -27,20 +27,12 @@ pub(in crate::sync) fn tables(
     let mut tables = detailed(sides, missing.to_vec())?;
     let existing = sides.b.tables()?;
     ddl::set_fidelity(&mut tables, &existing, engine, fidelity(sides.b));
-    let lacks_indexes =
-        tables.iter().any(|table| table.details.is_none() && !table.made_by.is_empty());
     let mut notes = match is_site && !options.constraints {
         true => ddl::replace_constraints(&mut tables, &existing, engine),
         false => resolve_references(sides.b, &mut tables, &existing),
     };
     if !options.create {
         return Err(missing_tables(sides.b, &tables)?);
-    }
-    if lacks_indexes {
-        notes.push(format!(
-            "not carried over: indexes, because {} is too old to describe them",
-            sides.a.address()
-        ));
     }
     let mut pending = Vec::new();
     if !is_site {
@@ -70,7 +62,7 @@ pub(in crate::sync) fn tables(
 }
 
 fn fidelity(b: &dyn Endpoint) -> Fidelity {
-    if b.site().is_none() && b.knows_exact_types() { Fidelity::Full } else { Fidelity::Shared }
+    if b.site().is_none() { Fidelity::Full } else { Fidelity::Shared }
 }
 
 /// Creates the tables. If B refuses a name, collation or type, it creates the rest without those, and returns a note.
@@ -211,13 +203,7 @@ pub(in crate::sync) fn columns(
     } else {
         // If B had these columns before, a position from that time would leave them empty.
         StateStore::for_sync(sides, options)?.forget_positions(sides.b, pair)?;
-        match sides.b.add_columns(&additions) {
-            // A gateway of 0.3.0 adds no columns.
-            Err(error) if error.code() == codes::NOT_HERE => {
-                return Err(missing_columns(sides.b, pair)?);
-            }
-            added => added?,
-        }
+        sides.b.add_columns(&additions)?;
     }
     for note in &notes {
         events(Event::Note(note));

@@ -115,13 +115,8 @@ pub(in crate::sync) fn postpone(
         (format!("{}{:032x}", store.index_prefix(), xxh3_128(text.as_bytes())), Some(text))
     };
     let entries: Vec<_> = pending.iter().map(entry).collect();
-    match store.write(sides.b, &Plan::without_table(), &entries) {
-        // A gateway of 0.3.0 neither saves state without a table, nor creates indexes.
-        Err(error) if error.code() == codes::NOT_HERE => {
-            Ok(pending.iter().map(|pending| pending.left_out(sides.b, error.message())).collect())
-        }
-        written => written.map(|()| Vec::new()),
-    }
+    store.write(sides.b, &Plan::without_table(), &entries)?;
+    Ok(Vec::new())
 }
 
 /// Creates the recorded indexes of the tables that this round has loaded. An index that B refuses is named and skipped.

@@ -116,8 +116,6 @@ pub struct Pairs {
 /// What A and B contain, before anything is selected.
 pub(super) struct Catalogues {
     pub engines: (Engine, Engine),
-    /// Whether both endpoints know the types of [`exact`].
-    pub is_exact: bool,
     pub tables: [Vec<Table>; 2],
     pub not_compared: Vec<NotCompared>,
 }
@@ -133,7 +131,6 @@ impl Catalogues {
         }
         Ok(Catalogues {
             engines: (a.engine(), b.engine()),
-            is_exact: a.knows_exact_types() && b.knows_exact_types(),
             tables,
             not_compared: not_compared(a.skipped()?, b.skipped()?),
         })
@@ -330,19 +327,18 @@ impl Selection {
 
     fn pair_catalogues(&self, catalogues: Catalogues) -> Result<(Pairs, Vec<Mismatch>)> {
         self.refuse_ambiguous(&catalogues.tables)?;
-        let Catalogues { engines, is_exact, tables: [of_a, of_b], mut not_compared } = catalogues;
+        let Catalogues { engines, tables: [of_a, of_b], mut not_compared } = catalogues;
         let known: Vec<&Table> = of_a.iter().chain(&of_b).collect();
         self.refuse_unknown(&known, &not_compared)?;
         let unknown_excludes = self.unknown_excludes(&known, &not_compared);
         not_compared.retain(|skipped| self.asks_for(skipped));
-        let (pairs, mismatches) = self.pair_tables(engines, is_exact, &of_a, &of_b)?;
+        let (pairs, mismatches) = self.pair_tables(engines, &of_a, &of_b)?;
         Ok((Pairs { not_compared, unknown_excludes, ..pairs }, mismatches))
     }
 
     fn pair_tables(
         &self,
         engines: (Engine, Engine),
-        is_exact: bool,
         a: &[Table],
         b: &[Table],
     ) -> Result<(Pairs, Vec<Mismatch>)> {
@@ -369,9 +365,7 @@ impl Selection {
                 // A row's new version would be inserted beside its old one.
                 (agreement.a.version, agreement.b.version) = (None, None);
             }
-            if is_exact {
-                exact::refine(&mut agreement, (engines.0, table), (engines.1, other));
-            }
+            exact::refine(&mut agreement, (engines.0, table), (engines.1, other));
             let slot = slot(&table.name, &agreement);
             pairs.pairs.push(Pair { a: table.clone(), b: other.clone(), agreement, slot });
         }

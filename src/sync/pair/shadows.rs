@@ -51,7 +51,7 @@ fn replace_virtual_tables(
                 let side = usize::from(skipped.sides[1]);
                 catalogues.tables[side].push(without_columns(skipped.name));
             }
-            // The definitions differ, or a gateway is too old to describe its side.
+            // The definitions differ, or one side has something else of that name.
             _ => catalogues.not_compared.push(skipped),
         }
     }

@@ -42,14 +42,11 @@ impl StateStore {
         Ok(self.existing_finished_path()?.is_some() || self.is_finished_in(b)?)
     }
 
-    pub(in crate::sync) fn record_finished(
-        &mut self,
-        b: &mut dyn Endpoint,
-        plan: &Plan,
-    ) -> Result<()> {
+    pub(in crate::sync) fn record_finished(&mut self, b: &mut dyn Endpoint) -> Result<()> {
+        let entry = (self.finished_name(), Some(String::new()));
         match self.finished_path() {
             Some(path) => create_durably(&path).map_err(|error| io(&path, error)),
-            None => self.write(b, plan, &[(self.finished_name(), Some(String::new()))]),
+            None => self.write(b, &Plan::without_table(), &[entry]),
         }
     }
 
@@ -104,10 +101,7 @@ pub(crate) fn undo_finish(sides: &mut Sides<'_>, options: &SyncOptions) -> Resul
         store.keep(&store.outdated_by_cut_over(store.entries(sides.b, &own_entries)?))?;
     }
     if is_in_b {
-        // A gateway of 0.3.0 takes no batch without a table.
-        let (found, _) = options.selection.pair_leniently(sides.a, sides.b)?;
-        let plan =
-            &found.pairs.first().map_or_else(Plan::without_table, |pair| pair.plan_b().clone());
+        let plan = &Plan::without_table();
         let state = &store.outdated_by_cut_over(sides.b.state(&own_entries)?);
         sides.b.apply(&Batch { plan, puts: &[], deletes: &[], state })?;
     }

@@ -251,7 +251,3 @@ impl StateFile {
         Ok(())
     }
 }
-
-/// Use [`StateStore`].
-#[deprecated(note = "renamed to `StateStore`")]
-pub type Keep = StateStore;

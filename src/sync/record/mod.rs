@@ -7,8 +7,8 @@
 pub(super) mod filled;
 pub(crate) mod finished;
 mod identity;
-pub mod keep;
-pub mod position;
+pub(super) mod keep;
+pub(super) mod position;
 pub(crate) mod reporter;
 pub(super) mod sources;
 pub(super) mod stamp;

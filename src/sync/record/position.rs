@@ -164,10 +164,6 @@ impl SyncPosition {
     }
 }
 
-/// Use [`SyncPosition`].
-#[deprecated(note = "renamed to `SyncPosition`")]
-pub type Position = SyncPosition;
-
 #[cfg(test)]
 mod tests {
     use super::*;

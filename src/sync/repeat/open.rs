@@ -9,7 +9,7 @@ use crate::endpoint::sqlite::Access;
 use crate::endpoint::{Endpoint, Traffic};
 use crate::error::{Error, Result};
 use crate::sync::event::{Event, Events};
-use crate::sync::sides::{Ends, Side, Sides};
+use crate::sync::sides::{Side, Sides};
 
 /// Both sides, open.
 pub(crate) struct OpenSides {
@@ -56,7 +56,7 @@ impl OpenSides {
         Ok(OpenSides { a, b })
     }
 
-    pub fn ends(&mut self) -> Ends<'_> {
+    pub fn ends(&mut self) -> (&mut dyn Endpoint, &mut dyn Endpoint) {
         (&mut *self.a, &mut *self.b)
     }
 

@@ -552,11 +552,3 @@ impl<'r> SubBatch<'r> {
         (SubBatch { puts: first, deletes: gone }, SubBatch { puts: second, deletes: going })
     }
 }
-
-/// Use [`TableWriter`].
-#[deprecated(note = "renamed to `TableWriter`")]
-pub type Table<'t, 'a> = TableWriter<'t, 'a>;
-
-/// Use [`WriteContext`].
-#[deprecated(note = "renamed to `WriteContext`")]
-pub type Writing<'a> = WriteContext<'a>;

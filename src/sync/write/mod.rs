@@ -4,13 +4,13 @@
 //! finds the rows that B does not take, which are then [`held`] until `retry` succeeds. `blocked` writes the rows that
 //! only wait for each other, and `large` sends a large row between the others.
 
-pub mod apply;
+pub(super) mod apply;
 pub(super) mod blocked;
 pub(super) mod fill;
-pub mod held;
+pub(crate) mod held;
 pub(super) mod large;
 pub(super) mod rate;
 pub(super) mod refused;
 pub(super) mod retry;
 pub(super) mod schedule;
-pub mod tuner;
+pub(super) mod tuner;

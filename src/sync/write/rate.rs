@@ -4,7 +4,7 @@ use super::tuner::MOST_BYTES;
 use crate::net::rate::RateLimit;
 use crate::sync::sides::Sides;
 
-/// A gateway's batch is paced on the socket, so it can be longer. A gateway of 0.3.0 waits only a minute for it.
+/// A gateway's batch is paced on the socket, so it can be longer.
 const GATEWAY_BATCH_SECONDS: u64 = 20;
 
 pub(in crate::sync) struct Rate {

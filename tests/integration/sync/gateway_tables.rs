@@ -16,6 +16,7 @@ use syncline::endpoint::sqlite::Access;
 use syncline::endpoint::wire::{FrameReader, FrameWriter};
 use syncline::endpoint::{Batch, Endpoint, Plan, Range, Table};
 use syncline::error::Result;
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::gateway::{Gateway, expect};
 use super::gateway_uploads::plan_of;
@@ -187,8 +188,8 @@ fn counters_indexes_marks_and_new_tables_give_nothing_of_a_hidden_table_away() {
     let gateway = Gateway::start(Path::new(&path), &["--exclude", "wages"]);
     let mut direct = open(&path, Access::Write).unwrap();
     let mut b = open(&gateway.url, Access::Write).unwrap();
-    let all = direct.counters().unwrap().unwrap();
-    assert_eq!(b.counters().unwrap().unwrap(), all[..1]);
+    let all = direct.counters().unwrap();
+    assert_eq!(b.counters().unwrap(), all[..1]);
     b.advance_counters(&all[..1]).unwrap();
     assert_not_served(b.advance_counters(&all[1..]));
     assert!(b.virtual_tables().unwrap().is_empty());
@@ -262,12 +263,15 @@ fn retiring_a_site_does_not_reach_a_hidden_table() {
     assert_eq!(count(&b, "wages"), Some(1));
 }
 
-/// Sends one call as a client of protocol 3 does, and returns the first frame of the response.
-fn post(gateway: &Gateway, path: &str, call: &Json) -> Json {
+/// Sends a session's request with this number, and returns the first frame of the response.
+fn post(gateway: &Gateway, path: &str, number: u64, call: &Json) -> Json {
     let mut body = Vec::new();
     FrameWriter::default().put_json(&mut body, call).unwrap();
+    let progress = format!("{number} {} 0 0 0", body.len());
+    let checksum = xxh3_64(progress.as_bytes()) as u32;
     let head = format!(
-        "POST {path} HTTP/1.0\r\nHost: localhost\r\nContent-Length: {}\r\n\r\n",
+        "POST {path} HTTP/1.0\r\nHost: localhost\r\nSyncline-Progress: {progress} {checksum}\r\n\
+         Content-Length: {}\r\n\r\n",
         body.len()
     );
     let mut stream = TcpStream::connect(gateway.url.trim_start_matches("http://")).unwrap();
@@ -282,20 +286,18 @@ fn post(gateway: &Gateway, path: &str, call: &Json) -> Json {
 }
 
 #[test]
-fn neither_a_survey_nor_the_listing_of_old_clients_shows_a_hidden_table() {
+fn a_survey_shows_no_hidden_table() {
     let directory = tempfile::tempdir().unwrap();
     let path = file(directory.path(), "b.db", CENTRE);
     let gateway = Gateway::start(Path::new(&path), &["--exclude", "wages"]);
-    let welcome = post(&gateway, "/v1/gateway", &json!({"protocol": 3, "write": false}));
+    let welcome = post(&gateway, "/v1/gateway", 0, &json!({"protocol": 4, "write": false}));
     let session = format!("/v1/gateway/{}", welcome["session"].as_str().unwrap());
-    assert_eq!(post(&gateway, &session, &json!("tables")).as_array().unwrap().len(), 1);
-    assert_eq!(post(&gateway, &session, &json!("catalogue"))[0].as_array().unwrap().len(), 1);
-    let survey = |table: &str| {
+    let survey = |number, table: &str| {
         let plan = plan_of(&mut *open(&path, Access::Read).unwrap(), table);
         let tag = hex::encode(&Sha256::digest(serde_json::to_vec(&plan).unwrap())[..12]);
         let request = json!({"plans": [plan], "probes": [[tag, "count"]]});
-        post(&gateway, &session, &json!({"survey": {"request": request}}))
+        post(&gateway, &session, number, &json!({"survey": {"request": request}}))
     };
-    assert_eq!(survey("orders")[0]["rows"], 2);
-    assert_eq!(survey("wages")["code"], "ENDPOINT_FORBIDDEN");
+    assert_eq!(survey(1, "orders")[0]["rows"], 2);
+    assert_eq!(survey(2, "wages")["code"], "ENDPOINT_FORBIDDEN");
 }

@@ -149,7 +149,7 @@ fn a_refused_row_is_not_sent_again_in_a_session_without_a_site() {
     let batch = Batch { plan: &plan, puts: &centre.rows[1..2], deletes: &[], state: &[] };
     b.apply(&batch).unwrap_err();
     central.execute_batch("ALTER TABLE t DROP COLUMN x").unwrap();
-    assert_eq!(b.apply_together(&[batch]).unwrap().unwrap()[0].inserted, 1);
+    assert_eq!(b.apply_together(&[batch]).unwrap()[0].inserted, 1);
     assert!(b.traffic().bytes - before < 10_000);
     assert!(rows_of(&mut *b) == centre.rows[1..2]);
 }

@@ -23,12 +23,9 @@ pub(in crate::api::gateway) fn check_call(
     let mut check = Check { endpoint, served: &context.served, listed: &mut context.listed_tables };
     match call {
         // `ServedTables` filters what these return.
-        Call::Tables
-        | Call::Catalogue
-        | Call::CatalogueIfChanged { known: _ }
+        Call::CatalogueIfChanged { known: _ }
         | Call::VirtualTables
         | Call::Counters
-        | Call::State { prefix: _ }
         | Call::StateIfChanged { prefix: _, known: _ } => Ok(()),
         // These reach no table. Only a node has a log, and it serves all tables.
         Call::Begin
@@ -180,7 +177,7 @@ impl Check<'_> {
     }
 
     fn counters(&mut self, counters: &[Counter]) -> Result<()> {
-        let served = self.served.counters(self.endpoint)?.unwrap_or_default();
+        let served = self.served.counters(self.endpoint)?;
         for counter in counters {
             let is_same =
                 |it: &Counter| it.name == counter.name && it.is_sequence == counter.is_sequence;
@@ -222,7 +219,7 @@ fn as_refused_table(error: Error) -> Error {
     Error::invalid(error.code(), error.message()).hint(error.hint_text())
 }
 
-/// A site asks for warnings before it creates anything. After this code, a site of any release pauses only that table.
+/// A site asks for warnings before it creates anything. After this code, the site pauses only that table.
 fn as_unfit_for_sites(error: Error) -> Error {
     Error::new(error.kind(), codes::SITE_COLUMN, error.message()).hint(error.hint_text())
 }

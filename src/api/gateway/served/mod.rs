@@ -144,12 +144,12 @@ impl ServedTables {
     }
 
     /// A sequence that no column uses counts as a table of its name.
-    pub(super) fn counters(&self, endpoint: &mut dyn Endpoint) -> Result<Option<Vec<Counter>>> {
+    pub(super) fn counters(&self, endpoint: &mut dyn Endpoint) -> Result<Vec<Counter>> {
         let is_served = |counter: &Counter| match counter.columns.is_empty() {
             true => self.serves(&counter.name),
             false => counter.columns.iter().all(|(table, _)| self.serves(table)),
         };
-        Ok(endpoint.counters()?.map(|all| all.into_iter().filter(is_served).collect()))
+        Ok(endpoint.counters()?.into_iter().filter(is_served).collect())
     }
 
     pub(super) fn state(

@@ -1,13 +1,13 @@
 //! The life of a session, without HTTP in between, so that a test can decide when each byte arrives.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use super::super::context::SessionContext;
 use super::super::exchange::Exchange;
 use super::super::pool::MAX_DEDICATED;
 use super::super::session::{Owner, Session};
-use super::super::transfer;
 use super::super::worker::{Job, Workers};
 use super::{over, plan_of};
 use crate::api::Audit;
@@ -16,8 +16,7 @@ use crate::api::auth::principal::{Identity, Principal};
 use crate::endpoint::site::SiteView;
 use crate::endpoint::sqlite::{Access, SqliteEndpoint};
 use crate::endpoint::wire::{
-    Call, Fault, FrameReader, FrameWriter, Kind, PREVIOUS_PROTOCOL, PROTOCOL, encode_keys,
-    encode_ranges,
+    Call, Fault, FrameReader, FrameWriter, Kind, encode_keys, encode_ranges,
 };
 use crate::endpoint::{Endpoint, Plan, Range};
 
@@ -32,6 +31,11 @@ struct World {
 
 fn owner() -> Owner {
     Owner { principal: Principal::anyone(), generation: 7 }
+}
+
+/// A call that changes nothing.
+fn tables() -> Call {
+    Call::CatalogueIfChanged { known: String::new() }
 }
 
 fn encoded(call: &Call) -> Vec<u8> {
@@ -52,15 +56,14 @@ impl World {
         World { workers: Arc::new(Workers::new(over(&path))), database, _directory: directory }
     }
 
-    fn begin(&self, protocol: u32, access: Access, site: Option<&str>) -> (String, Arc<Session>) {
+    fn begin(&self, access: Access, site: Option<&str>) -> (String, Arc<Session>) {
         let site = site.map(|site| site.parse().unwrap());
-        let context =
-            SessionContext::new(protocol, access, site, Principal::anyone(), Audit::default());
+        let context = SessionContext::new(access, site, Principal::anyone(), Audit::default());
         self.workers.sessions.begin(owner(), context).unwrap()
     }
 
     fn north(&self, access: Access) -> Arc<Session> {
-        self.begin(PROTOCOL, access, Some(NORTH)).1
+        self.begin(access, Some(NORTH)).1
     }
 
     fn site_plan(&mut self) -> Plan {
@@ -98,8 +101,10 @@ impl World {
 }
 
 fn job(session: &Arc<Session>, call: &Call) -> Result<Job, &'static str> {
+    static NEXT_NUMBER: AtomicU64 = AtomicU64::new(1);
+    let number = NEXT_NUMBER.fetch_add(1, Ordering::Relaxed);
     let bytes = encoded(call);
-    let exchange = session.exchange(None, bytes.len() as u64).map_err(|error| error.code())?;
+    let exchange = session.exchange(number, bytes.len() as u64).map_err(|error| error.code())?;
     exchange.receive(0, &bytes).unwrap();
     Ok(Job {
         session: session.clone(),
@@ -114,20 +119,20 @@ fn job(session: &Arc<Session>, call: &Call) -> Result<Job, &'static str> {
 async fn sessions_end_by_idling_and_are_nobody_elses() {
     let world = World::new();
     let sessions = &world.workers.sessions;
-    let (first_name, first) = world.begin(PROTOCOL, Access::Read, None);
-    let (second_name, second) = world.begin(PROTOCOL, Access::Read, None);
+    let (first_name, first) = world.begin(Access::Read, None);
+    let (second_name, second) = world.begin(Access::Read, None);
     let principal = Principal::new("b", Identity::Token([1; 32]), Grants::ALL);
     let stranger = Owner { principal, ..owner() };
     assert!(sessions.find(&first_name, &stranger).is_err());
     assert!(sessions.find(&second_name, &Owner { generation: 8, ..owner() }).is_err());
     sessions.end(&first_name, &stranger);
-    assert_eq!(world.call(&first, &Call::Tables).await, Ok(()));
+    assert_eq!(world.call(&first, &tables()).await, Ok(()));
     sessions.end(&first_name, &owner());
-    assert_eq!(world.call(&first, &Call::Tables).await, Err("SESSION_EXPIRED"));
+    assert_eq!(world.call(&first, &tables()).await, Err("SESSION_EXPIRED"));
     sessions.expire(Instant::now() + Duration::from_secs(300), 7);
-    assert_eq!(world.call(&second, &Call::Tables).await, Ok(()));
+    assert_eq!(world.call(&second, &tables()).await, Ok(()));
     sessions.expire(Instant::now() + Duration::from_secs(600), 7);
-    assert_eq!(world.call(&second, &Call::Tables).await, Err("SESSION_EXPIRED"));
+    assert_eq!(world.call(&second, &tables()).await, Err("SESSION_EXPIRED"));
     assert!(sessions.is_empty());
 }
 
@@ -139,14 +144,12 @@ async fn what_nobody_waits_for_is_interrupted() {
                    SELECT count(*) FROM n) > 0";
     let plan = Plan { filter: Some(forever.into()), ..plan_of(&mut world.database) };
     let sessions = &world.workers.sessions;
-    for how in ["disconnect", "next call", "end", "silence"] {
-        let protocol = if how == "disconnect" { PREVIOUS_PROTOCOL } else { PROTOCOL };
-        let (name, session) = world.begin(protocol, Access::Read, None);
-        let endless = world.start(&session, &Call::Digest { plan: plan.clone(), bits: 64 });
+    for how in ["next call", "end", "silence"] {
+        let (name, session) = world.begin(Access::Read, None);
+        world.start(&session, &Call::Digest { plan: plan.clone(), bits: 64 });
         tokio::time::sleep(Duration::from_millis(50)).await;
         match how {
-            "disconnect" => drop(transfer::response(session.clone(), endless, &Default::default())),
-            "next call" => world.call(&session, &Call::Tables).await.unwrap(),
+            "next call" => world.call(&session, &tables()).await.unwrap(),
             "end" => sessions.end(&name, &owner()),
             _ => sessions.expire(Instant::now() + Duration::from_secs(120), 7),
         }
@@ -174,7 +177,7 @@ async fn the_case_of_the_site_column_does_not_make_another_site() {
     let old = world.north(Access::Write);
     let (column, value) = NORTH.split_once('=').unwrap();
     let site = format!("{}={value}", column.to_uppercase());
-    let newer = world.begin(PROTOCOL, Access::Write, Some(&site)).1;
+    let newer = world.begin(Access::Write, Some(&site)).1;
     world.call(&newer, &write).await.unwrap();
     assert_eq!(world.call(&old, &write).await, Err("SESSION_REPLACED"));
 }
@@ -189,20 +192,20 @@ async fn a_site_has_few_sessions_and_its_writer_stays() {
     let mut others = Vec::new();
     for access in [Access::Read, Access::Write].repeat(10) {
         let other = world.north(access);
-        world.call(&other, &Call::Tables).await.unwrap();
+        world.call(&other, &tables()).await.unwrap();
         others.push(other);
     }
-    world.call(&world.begin(PROTOCOL, Access::Write, Some("site=south")).1, &write).await.unwrap();
+    world.call(&world.begin(Access::Write, Some("site=south")).1, &write).await.unwrap();
     assert_eq!(world.call(&live, &write).await, Ok(()));
-    assert_eq!(others.iter().filter(|other| job(other, &Call::Tables).is_ok()).count(), 7);
+    assert_eq!(others.iter().filter(|other| job(other, &tables()).is_ok()).count(), 7);
 }
 
 #[test]
 fn a_delayed_copy_of_an_earlier_request_is_refused() {
     let session = World::new().north(Access::Write);
-    session.exchange(Some(1), 10).unwrap();
-    session.exchange(Some(2), 10).unwrap();
-    assert_eq!(session.exchange(Some(1), 10).err().unwrap().code(), "SESSION_BUSY");
+    session.exchange(1, 10).unwrap();
+    session.exchange(2, 10).unwrap();
+    assert_eq!(session.exchange(1, 10).err().unwrap().code(), "SESSION_BUSY");
 }
 
 /// With SQLite, all sites share one connection.
@@ -212,8 +215,8 @@ async fn a_site_that_reads_no_response_holds_no_connection() {
     let read = Call::Read { plan: world.site_plan() };
     let unread = world.start(&world.north(Access::Read), &read);
     unread.read(0, 1).await.unwrap();
-    let (_, south) = world.begin(PROTOCOL, Access::Read, Some("site=south"));
-    world.call(&south, &Call::Tables).await.unwrap();
+    let (_, south) = world.begin(Access::Read, Some("site=south"));
+    world.call(&south, &tables()).await.unwrap();
     assert!(unread.read(0, usize::MAX).await.unwrap().len() > 4_000_000);
 }
 
@@ -222,7 +225,7 @@ async fn abandoned_snapshots_give_way_and_never_lock_sites_out() {
     let world = World::new();
     let mut lost = Vec::new();
     for _ in 0..MAX_DEDICATED {
-        let (_, session) = world.begin(PREVIOUS_PROTOCOL, Access::Read, None);
+        let (_, session) = world.begin(Access::Read, None);
         world.call(&session, &Call::Begin).await.unwrap();
         // A slow test must not make the session count as abandoned.
         session.state().used += SOON;
@@ -230,11 +233,11 @@ async fn abandoned_snapshots_give_way_and_never_lock_sites_out() {
     }
     let refused = world.workers.connect(Access::Read).await.err().unwrap();
     assert_eq!(refused.code(), "SESSIONS_FULL");
-    assert_eq!(world.call(&world.north(Access::Write), &Call::Tables).await, Ok(()));
+    assert_eq!(world.call(&world.north(Access::Write), &tables()).await, Ok(()));
 
     lost[3].state().used = Instant::now() - Duration::from_secs(10);
-    let (_, new) = world.begin(PROTOCOL, Access::Read, None);
+    let (_, new) = world.begin(Access::Read, None);
     assert_eq!(world.call(&new, &Call::Begin).await, Ok(()));
-    assert_eq!(world.call(&lost[3], &Call::Tables).await, Err("SESSION_EXPIRED"));
-    assert_eq!(world.call(&lost[0], &Call::Tables).await, Ok(()));
+    assert_eq!(world.call(&lost[3], &tables()).await, Err("SESSION_EXPIRED"));
+    assert_eq!(world.call(&lost[0], &tables()).await, Ok(()));
 }

@@ -22,10 +22,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::Site;
-use crate::codes;
 use crate::endpoint::Endpoint;
 use crate::endpoint::registry::Operation;
-use crate::error::{Error, Result};
+use crate::error::Result;
 
 pub(crate) use request::Step;
 
@@ -58,13 +57,7 @@ impl Preview {
 }
 
 pub(crate) fn preview(b: &mut dyn Endpoint, site: &Site) -> Result<Preview> {
-    send(b, site, Step::Preview).map_err(|error| match error.code() {
-        codes::GATEWAY_VERSION => {
-            let message = format!("{} is too old to delete a site's rows", b.address());
-            Error::invalid(codes::GATEWAY_VERSION, message).hint(error.hint_text())
-        }
-        _ => error,
-    })
+    send(b, site, Step::Preview)
 }
 
 /// Returns the number of deleted rows. After each batch, `progress` gets the table and that number so far.

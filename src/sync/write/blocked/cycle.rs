@@ -79,11 +79,6 @@ impl Cycle {
         jobs: &mut [TableJob<'_>],
         writing: &mut WriteContext<'_>,
     ) -> Result<()> {
-        if sides.b.apply_together(&[])?.is_none() {
-            self.failure =
-                Some(format!("B cannot write them together; upgrade its gateway, or {RELAX}"));
-            return Ok(());
-        }
         let members = self.members(jobs);
         let mut jobs: Vec<_> = jobs.iter_mut().filter(|job| members.contains(&job.at)).collect();
         let Err(error) = put_together(sides, &mut jobs, writing) else {
@@ -164,7 +159,7 @@ fn put_together(
             owners.push(at);
         }
     }
-    let applied = sides.b.apply_together(&batches)?.unwrap_or_default();
+    let applied = sides.b.apply_together(&batches)?;
     for (at, applied) in owners.into_iter().zip(applied) {
         jobs[at].outcome.applied += applied;
     }

@@ -65,7 +65,7 @@ pub(super) fn replace(
     let deletes = tables.iter().rev().map(|(at, it)| Batch { deletes: &it.deletes, ..batch(*at) });
     let puts = tables.iter().map(|(at, it)| Batch { puts: &it.puts, ..batch(*at) });
     // Whatever the error, the rows stay held for their original reasons.
-    if !matches!(sides.b.apply_together(&Vec::from_iter(deletes.chain(puts))), Ok(Some(_))) {
+    if sides.b.apply_together(&Vec::from_iter(deletes.chain(puts))).is_err() {
         return Ok(false);
     }
     for job in jobs.iter_mut().filter(|job| !job.held.rows.is_empty()) {

@@ -12,7 +12,6 @@ use syncline::endpoint::{Batch, Plan, Range};
 
 use super::{Company, NORTH, Running, SOUTH};
 use crate::support::process::{Node, answer};
-use crate::support::program::previous_version;
 use crate::support::{ran_in_own_process, wait_until};
 
 impl Company {
@@ -143,18 +142,15 @@ fn every_call_is_checked_against_the_current_token() {
 }
 
 #[test]
-fn other_routes_protocol_3_and_nodes_refuse_the_token() {
+fn other_routes_sessions_without_the_site_and_nodes_refuse_the_token() {
     let company = Company::with_north_token("admin");
     for request in ["GET /metrics", "GET /ready"] {
         assert_eq!(company.http(company.address(), request, b"").0, 403, "{request}");
     }
-    for (site, statuses) in [(None, 403..404), (Some("site=north"), 400..404)] {
-        let mut body = Vec::new();
-        let hello = json!({"protocol": 3, "write": false, "site": site});
-        FrameWriter::default().put_json(&mut body, &hello).unwrap();
-        let (status, text) = company.http(company.address(), "POST /v1/gateway", &body);
-        assert!(statuses.contains(&status), "{status} {text}");
-    }
+    let mut body = Vec::new();
+    FrameWriter::default().put_json(&mut body, &json!({"protocol": 4, "write": false})).unwrap();
+    let (status, text) = company.http(company.address(), "POST /v1/gateway", &body);
+    assert!(status == 403 && text.contains("AUTH_SITE"), "{status} {text}");
 
     let mut node = Node::new(company.directory.path(), "node", &company.auth_section());
     node.start();
@@ -163,17 +159,6 @@ fn other_routes_protocol_3_and_nodes_refuse_the_token() {
         let (status, text) = company.http(node.listen, request, b"");
         assert!(status == 401 && text.contains("bound to a site"), "{status} {text}");
     }
-}
-
-#[test]
-fn in_a_rolling_upgrade_no_release_takes_the_token_for_an_unbound_one() {
-    let Some(program) = previous_version() else { return };
-    let company = Company::with_north_token("admin");
-    let mut list = std::process::Command::new(program);
-    let output =
-        list.args(["token", "list", "--file"]).arg(company.path("tokens")).output().unwrap();
-    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-    assert!(text.contains("TOKENS_FILE") || text.contains("site(site=north)"), "{text}");
 }
 
 #[test]

@@ -60,13 +60,14 @@ fn tables_and_columns_that_mariadb_hides_are_not_equal() {
 }
 
 #[test]
-fn a_gateway_sends_only_kinds_that_a_released_client_knows() {
+fn a_skipped_table_keeps_its_kind_through_a_gateway_of_0_5_or_later() {
     use SkippedKind::{HiddenColumns, HiddenTables, UnreadableTable};
     for kind in [UnreadableTable, HiddenColumns, HiddenTables] {
         let skipped = Skipped { name: "t".into(), kind };
-        let sent = json!(skipped);
-        assert_eq!(sent["kind"], "virtual_table");
-        assert_eq!(serde_json::from_value::<Skipped>(sent).unwrap(), skipped);
+        let of_0_5 = json!({"name": "t", "kind": "virtual_table", "exact_kind": kind});
+        for sent in [of_0_5, json!(skipped)] {
+            assert_eq!(serde_json::from_value::<Skipped>(sent).unwrap(), skipped);
+        }
     }
 }
 

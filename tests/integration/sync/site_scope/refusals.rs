@@ -156,11 +156,9 @@ fn a_sync_without_its_site_is_refused() {
         for options in [&["--dry-run"][..], &["--state", &state], &["--site", "region=1"]] {
             centre.refuses("SITE_REQUIRED", "sync", &a, &[options, &["--yes"]].concat());
         }
-        // A client that makes no check of its own, as those before protocol 4.
+        // A client that makes no check of its own.
         let gateway = Gateway::start(centre.address.as_ref(), &[]);
         let mut remote = open(&gateway.url, Access::Write).unwrap();
-        let tables = remote.tables().unwrap();
-        assert_eq!(remote.warnings(&tables).unwrap_err().code(), "SITE_REQUIRED");
         let plan = &plan_of(&mut *remote, "t");
         let key = [ValueRef::Text("a"), ValueRef::Integer(1), ValueRef::Integer(1)];
         let batch = Batch { plan, puts: &[], deletes: &[canon::encode_key(key)], state: &[] };
