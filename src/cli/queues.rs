@@ -105,17 +105,7 @@ fn writers(database: &str, me: &WritersStatus) -> String {
         "this one".into(),
     ];
     let rows: Vec<_> = [own].into_iter().chain(me.others.iter().map(row)).collect();
-    let is_old = |it: &&WriterStatus| {
-        it.rules == "0.2.0" && !["removed", "expired"].contains(&it.state.as_str())
-    };
-    let old: Vec<_> = me.others.iter().filter(is_old).map(|it| printable(&it.writer)).collect();
     let notes = [
-        (!old.is_empty()).then(|| {
-            format!(
-                "the rules of version 0.2.0 apply until these writers are upgraded: {}",
-                old.join(", ")
-            )
-        }),
         me.equal.then(|| {
             format!("all writers are equal: their tables have the digest {:.12}", me.digest)
         }),

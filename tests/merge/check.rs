@@ -1,6 +1,6 @@
 //! Checks `src/protocol/merge` against a dumb twin: `merge-check orders RULES`, `merge-check random RULES FIRST_SEED COUNT`,
-//! `merge-check stamps`, or `merge-check stories`. RULES is `legacy` (those of 0.2.0) or `current`; random histories can also be `mixed`,
-//! or have `decisions`.
+//! `merge-check stamps`, `merge-check stories`, or `merge-check tampered`. RULES is `legacy` (the batches that 0.2.0
+//! stored) or `current`; random histories can also be `mixed`, or have `decisions`.
 
 #[allow(dead_code, unused_imports, reason = "the engine uses the rest")]
 #[path = "../../src"]
@@ -25,6 +25,7 @@ mod memory;
 mod replay_stories;
 mod stamps;
 mod stories;
+mod tampered;
 mod twin;
 mod world;
 
@@ -60,7 +61,7 @@ const ORDERS: [[usize; 3]; 6] = [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2,
 enum Era {
     Legacy,
     Current,
-    /// Writers are upgraded one by one, and some go back.
+    /// The stream has batches of both kinds, as upgrades and downgrades leave it.
     Mixed,
     /// The current rules, and operators decide what is held.
     Decisions,
@@ -125,8 +126,7 @@ fn random_history(era: Era, seed: usize) -> World {
     let together = [None, None, None, Some("customer.name,note"), Some("visit.*")][seed % 5];
     let mut world = World::new(matches!(era, Era::Legacy | Era::Mixed), together);
     if era == Era::Decisions && seed.is_multiple_of(7) {
-        world.older = Some(2);
-        world.exchange();
+        world.use_unrevised_rules();
     }
     let loses = seed.is_multiple_of(8);
     world.skew = [0, 7, 500][random.below(3)];
@@ -183,7 +183,7 @@ impl Drop for Case {
 
 fn main() {
     if std::env::args().nth(1).is_some_and(|what| what == "stamps") {
-        (0..STAMP_CASES).map(Case).for_each(|case| stamps::check(case.0));
+        (0..STAMP_CASES).map(Case).for_each(|case| stamps::check(case.0, |_| ()));
         return println!("{STAMP_CASES} cases");
     }
     if std::env::args().nth(1).is_some_and(|what| what == "stories") {
@@ -192,6 +192,9 @@ fn main() {
             all[case.0]().finish();
         }
         return println!("{} cases", all.len());
+    }
+    if std::env::args().nth(1).is_some_and(|what| what == "tampered") {
+        return println!("{} faults are seen", tampered::check_all());
     }
     let era = match std::env::args().nth(2).as_deref() {
         Some("legacy") => Era::Legacy,

@@ -31,10 +31,10 @@ pub const ALL: [fn() -> World; 18] = [
 ];
 
 /// Writers 0 and 1 both take the mail 9.
-const WINS: Sql = Insert(CUSTOMER, 8, 9);
-const LOSES: Sql = Insert(CUSTOMER, 9, 9);
-const MAKES_ROOM: Sql = Delete(CUSTOMER, 8);
-const RENAMES: Sql = Set(CUSTOMER, 2, NAME, -1);
+pub const WINS: Sql = Insert(CUSTOMER, 8, 9);
+pub const LOSES: Sql = Insert(CUSTOMER, 9, 9);
+pub const MAKES_ROOM: Sql = Delete(CUSTOMER, 8);
+pub const RENAMES: Sql = Set(CUSTOMER, 2, NAME, -1);
 
 fn write(world: &mut World, w: usize, statements: &[Sql]) {
     world.write(w, statements, Evidence::default());
@@ -47,7 +47,7 @@ fn settle(world: &mut World) {
 }
 
 /// The transaction of writer 0 reaches the stream before those of writer 1.
-fn conflict(first: &[Sql], second: &[&[Sql]]) -> World {
+pub fn conflict(first: &[Sql], second: &[&[Sql]]) -> World {
     let mut world = World::new(false, None);
     write(&mut world, 0, first);
     for statements in second {

@@ -31,7 +31,8 @@ fn above(horizon: Horizon, entry: &RowStamps) -> (u64, Vec<&Mark>) {
     (entry.inserted.at.max(horizon.time), marks.collect())
 }
 
-pub fn check(seed: usize) {
+/// `tamper` runs before each comparison.
+pub fn check(seed: usize, tamper: fn(&mut Stamps)) {
     let (mut tables, mut random) = (Memory::new(&Rows::new()), Random::new(seed as u64));
     let (mut stamps, mut twin) = (Stamps::default(), BTreeMap::new());
     let mut horizon = Horizon::default();
@@ -57,6 +58,7 @@ pub fn check(seed: usize) {
         if random.below(8) == 0 {
             stamps = Stamps::load(&mut tables).unwrap();
         }
+        tamper(&mut stamps);
         for (row, entry) in &twin {
             let found = stamps.get(&mut tables, &key(*row)).unwrap();
             assert_eq!(above(horizon, &found), above(horizon, entry), "row {row}");

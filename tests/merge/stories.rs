@@ -6,13 +6,14 @@ use crate::merge::progress::Progress;
 use crate::world::Sql::{self, Add, Delete, Insert, Set};
 use crate::world::{FIRST_TIME, World};
 
-pub const ALL: [fn() -> World; 6] = [
+pub const ALL: [fn() -> World; 7] = [
     hidden_child_applies_after_all,
     shown_unlink_is_held,
-    || newer_value_meets_a_key_change(None),
-    || newer_value_meets_a_key_change(Some(2)),
+    || newer_value_meets_a_key_change(true),
+    || newer_value_meets_a_key_change(false),
     late_insert_joins_an_equal_counter,
     silence_begins_when_the_first_beat_arrives,
+    only_a_running_writer_is_too_old,
 ];
 
 fn write(world: &mut World, w: usize, statements: &[Sql]) {
@@ -48,10 +49,12 @@ fn shown_unlink_is_held() -> World {
     world
 }
 
-/// Writer 1 changes a key and then the name. The newer name from writer 0 stays, once all writers know that rule.
-fn newer_value_meets_a_key_change(older: Option<usize>) -> World {
+/// Writer 1 changes a key and then the name. The newer name from writer 0 stays, except under the rules of 0.3.0.
+fn newer_value_meets_a_key_change(has_revised_rules: bool) -> World {
     let mut world = World::new(false, None);
-    world.older = older;
+    if !has_revised_rules {
+        world.use_unrevised_rules();
+    }
     world.exchange();
     write(&mut world, 1, &[Set(CUSTOMER, 2, 0, 3), Set(CUSTOMER, 3, NAME, 10)]);
     write(&mut world, 1, &[Set(CUSTOMER, 3, 0, 4)]);
@@ -59,7 +62,7 @@ fn newer_value_meets_a_key_change(older: Option<usize>) -> World {
     write(&mut world, 0, &[Set(CUSTOMER, 2, NAME, 12)]);
     assert_eq!(world.finish(), 0);
     let name = world.tables(2).rows()[&(CUSTOMER, 4)][NAME];
-    assert_eq!(name, if older.is_some() { 11 } else { 12 });
+    assert_eq!(name, if has_revised_rules { 12 } else { 11 });
     world
 }
 
@@ -88,5 +91,29 @@ fn silence_begins_when_the_first_beat_arrives() -> World {
     let joined = &Progress::load(world.tables(0)).unwrap().writers["3"];
     assert_eq!(joined.heard, 1);
     assert!(joined.silent_since() > FIRST_TIME);
+    world
+}
+
+/// The stream keeps the beats of a release before 0.5.0. Only one that follows an own beat shows a running writer.
+fn only_a_running_writer_is_too_old() -> World {
+    let mut world = World::new(false, None);
+    let old_beat = || StreamMessage::Beat(WriterBeat { writer: "3".into(), ..Default::default() });
+    let too_old = |world: &mut World| {
+        world.read(0, usize::MAX);
+        let others = world.commit(0, |merger, _| Ok(merger.agreement.others.clone()));
+        others
+            .into_iter()
+            .filter(|(_, it)| it.is_too_old())
+            .map(|(name, _)| name)
+            .collect::<Vec<_>>()
+    };
+    world.restart(0);
+    world.append(old_beat());
+    world.exchange();
+    assert!(too_old(&mut world).is_empty());
+    world.append(old_beat());
+    assert_eq!(too_old(&mut world), ["3"]);
+    (0..6).for_each(|_| world.exchange());
+    assert!(too_old(&mut world).is_empty());
     world
 }

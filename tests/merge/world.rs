@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::account::{Account, Acknowledged};
 use crate::change::Value;
-use crate::change::capability::Capability;
+use crate::change::capability::{Capabilities, Capability};
 use crate::memory::{COUNTER, CUSTOMER, Memory, NAMES, Rows, VISIT, number, values};
 use crate::merge::merger::Merger;
 use crate::merge::message::{
     Evidence, Operation, RuleSupport, StreamMessage, TransactionId, WriterBatch, WriterTransaction,
 };
 use crate::merge::outbox::{CURSOR_KEY, OwnCursor};
-use crate::merge::packing::unpack;
+use crate::merge::packing::{pack, unpack};
 use crate::merge::progress::{PROGRESS_KEY, Progress};
 use crate::merge::reload::confirmed_state;
 use crate::merge::stamps::RowStamps;
@@ -153,8 +153,36 @@ struct Writer {
     merger: Merger,
     tag: u64,
     clock: u64,
-    /// Its beats do not announce the current rules.
-    is_legacy: bool,
+    /// Its beats are those of an earlier release.
+    is_old: bool,
+}
+
+/// The rules that a batch names.
+#[derive(Clone, Copy, PartialEq)]
+enum BatchRules {
+    /// Those of 0.2.0.
+    Legacy,
+    /// Those of 0.3.0.
+    Unrevised,
+    Current,
+}
+
+impl BatchRules {
+    /// Stores a batch as the release with these rules did. The product makes only current ones.
+    fn rewrite_outbox(self, tables: &mut Memory, number: u64) {
+        if self == BatchRules::Current {
+            return;
+        }
+        for row in tables.scan(OUTBOX, Some(&[Value::Integer(number as i64 - 1)]), 1).unwrap() {
+            let Value::Blob(bytes) = &row[1] else { unreachable!() };
+            let mut batch = WriterBatch { has_revised_rules: false, ..unpack(bytes).unwrap() };
+            if self == BatchRules::Legacy {
+                batch.sight = None;
+            }
+            let old = [row[0].clone(), Value::Blob(pack(&batch))];
+            tables.put(OUTBOX, Some(&row), Some(&old)).unwrap();
+        }
+    }
 }
 
 pub struct World {
@@ -167,8 +195,9 @@ pub struct World {
     /// Those that a restore may have taken.
     excused: Vec<TransactionId>,
     pub rules: Rules,
-    /// Whether a writer has been legacy, and whether one has used the current rules.
-    had_legacy: bool,
+    /// The rules of a writer's batches until it has read that no writer is old, as releases up to 0.5.0 choose them.
+    first_rules: BatchRules,
+    /// Whether a batch has had other rules than those of 0.2.0.
     had_current: bool,
     now: u64,
     /// By how much the last writer's clock is behind.
@@ -180,8 +209,6 @@ pub struct World {
     pub replays: usize,
     /// A revived row has values that the account cannot trace.
     pub has_revived: bool,
-    /// The writer whose beats announce only what 0.3.0 supports.
-    pub older: Option<usize>,
 }
 
 impl World {
@@ -212,7 +239,7 @@ impl World {
                 merger: Merger::default(),
                 tag: 0,
                 clock: 0,
-                is_legacy,
+                is_old: is_legacy,
             })
             .collect();
         let (stream, acknowledged, excused) = Default::default();
@@ -223,7 +250,7 @@ impl World {
             acknowledged,
             excused,
             rules,
-            had_legacy: is_legacy,
+            first_rules: if is_legacy { BatchRules::Legacy } else { BatchRules::Current },
             had_current: false,
             ahead: None,
             now: FIRST_TIME,
@@ -232,16 +259,27 @@ impl World {
             reloads: 0,
             replays: 0,
             has_revived: false,
-            older: None,
         };
         (0..3).for_each(|w| world.restart(w));
         (0..3).for_each(|w| world.beat(w, None));
         if !is_legacy {
-            // A writer uses the current rules once it has read the announcements, and so must its backup.
+            // Each writer, and its backup, knows the others.
             (0..3).for_each(|w| world.read(w, usize::MAX));
             (0..3).for_each(|w| world.back_up(w));
         }
         world
+    }
+
+    /// Writer 2 announces release 0.3.0, so that all batches lack the revised rules.
+    pub fn use_unrevised_rules(&mut self) {
+        self.first_rules = BatchRules::Unrevised;
+        self.writers[2].is_old = true;
+        self.exchange();
+    }
+
+    fn batch_rules(&self, w: usize) -> BatchRules {
+        let is_upgraded = self.writers[w].merger.progress.all_support(Capability::Baseline);
+        if is_upgraded { BatchRules::Current } else { self.first_rules }
     }
 
     fn tick(&mut self) -> u64 {
@@ -300,6 +338,7 @@ impl World {
     ) -> bool {
         self.commit(w, |_, _| Ok(()));
         let at = self.stamp(w);
+        let batch_rules = self.batch_rules(w);
         let Writer { disk, merger, tag, .. } = &mut self.writers[w];
         let id = TransactionId { tag: *tag, version: disk.version + 1 };
         let transaction = WriterTransaction { id, at, operations, evidence };
@@ -309,6 +348,7 @@ impl World {
         if merger.cursor.clone().submit(&mut tables, batch, &merger.progress).is_err() {
             return false;
         }
+        batch_rules.rewrite_outbox(&mut tables, merger.cursor.next_batch);
         disk.tables = tables;
         disk.version += 1;
         merger.refresh(&mut disk.tables).unwrap();
@@ -325,7 +365,8 @@ impl World {
         let closes = transaction.operations.iter().filter_map(Operation::closed_entry).collect();
         let rows = self.tables(w).rows();
         let progress = &self.writers[w].merger.progress;
-        let is_current = progress.has_current_rules();
+        let batch_rules = self.batch_rules(w);
+        let is_current = batch_rules != BatchRules::Legacy;
         self.had_current |= is_current;
         let is_grouped =
             is_current && self.rules.together.iter().any(|it| it.starts_with("customer"));
@@ -339,7 +380,7 @@ impl World {
             at,
             seen: progress.summary.count,
             ignores: !transaction.evidence.ignoring.is_empty(),
-            has_revised_rules: progress.all_support(Capability::RevisedMergeRules),
+            has_revised_rules: batch_rules == BatchRules::Current,
             is_ahead,
             is_grouped,
             edits,
@@ -355,10 +396,13 @@ impl World {
         w: usize,
         work: impl FnOnce(&mut Merger, &mut Memory) -> crate::error::Result<T>,
     ) -> T {
+        let batch_rules = self.batch_rules(w);
         let Writer { disk, merger, .. } = &mut self.writers[w];
         // The first writer spills all its stamps, the second some, and the third none.
         merger.stamps.most_bytes = [0, 80, usize::MAX][w];
+        let number = merger.cursor.next_batch;
         merger.enqueue(&mut disk.tables, std::mem::take(&mut disk.log)).unwrap();
+        batch_rules.rewrite_outbox(&mut disk.tables, number);
         let result = work(merger, &mut disk.tables).unwrap();
         disk.version += 1;
         merger.save(&mut disk.tables, disk.version).unwrap();
@@ -391,11 +435,14 @@ impl World {
         self.publish(w, true);
         let (id, at) = (self.tick(), self.stamp(w));
         let mut beat = self.writers[w].merger.beat(id, at);
-        if self.writers[w].is_legacy {
+        if self.writers[w].is_old {
+            beat.capabilities = Capabilities::default();
+        }
+        if self.batch_rules(w) == BatchRules::Legacy {
             beat.support = RuleSupport::Legacy;
         }
-        if self.older == Some(w) {
-            beat.capabilities = None;
+        if self.first_rules != BatchRules::Current {
+            beat.weights = None;
         }
         beat.removes.extend(removes.map(|other| other.to_string()));
         self.append(StreamMessage::Beat(beat));
@@ -484,11 +531,10 @@ impl World {
     /// for as long as 0.2.0 would have the same rows.
     pub fn switch_version(&mut self, w: usize) {
         let writer = &mut self.writers[w];
-        if writer.is_legacy && !self.had_current {
+        if writer.is_old && !self.had_current {
             remove_annexes(&mut writer.disk.tables);
         }
-        writer.is_legacy = !writer.is_legacy;
-        self.had_legacy = true;
+        writer.is_old = !writer.is_old;
         self.restart(w);
     }
 
@@ -559,12 +605,6 @@ impl World {
 
     /// Lets all writers exchange until no state is left, and checks the result. Returns how much is held.
     pub fn finish(&mut self) -> usize {
-        // No writer reloads from one that runs 0.2.0, so a difference may last until it is upgraded.
-        for w in 0..3 {
-            if self.had_current && self.twins.is_empty() && self.writers[w].is_legacy {
-                self.switch_version(w);
-            }
-        }
         for turn in 0.. {
             assert!(turn < 60, "the writers do not come to rest");
             (0..3).for_each(|w| self.beat(w, None));
@@ -612,7 +652,8 @@ impl World {
         let is_held = |id| is_in(REJECTED, rejected_id(id)) || is_in(DISCARDED, rejected_id(id));
         let merged = self.acknowledged.iter().filter(|it| merger.progress.knows(it.id));
         let mut decided = BTreeSet::new();
-        for decision in merged.clone().filter(|it| self.older.is_none() && !it.closes.is_empty()) {
+        let is_revised = self.first_rules == BatchRules::Current;
+        for decision in merged.clone().filter(|it| is_revised && !it.closes.is_empty()) {
             assert!(!is_in(REJECTED, rejected_id(decision.id)), "a decision is held");
             for id in decision.closes.iter().filter(|_| !is_held(decision.id)) {
                 assert!(decided.insert(id), "{id} was decided twice");
@@ -620,7 +661,7 @@ impl World {
             }
         }
         let account = Account::new(merged.map(|it| (it, is_held(it.id))));
-        if self.had_legacy {
+        if self.first_rules == BatchRules::Legacy {
             account.check_keys(&disk.tables.rows());
         } else if !self.has_revived {
             account.check_rows(&disk.tables.rows());

@@ -98,7 +98,6 @@ impl Writers {
         self[A].sql(SCHEMA);
         self.reset();
         self.wait_equal();
-        self.wait_current_rules();
         self
     }
 
@@ -192,15 +191,6 @@ impl Writers {
         let count = self.all.len();
         wait_until("all say that they are equal", || {
             (0..count).map(|it| self.status(it)).all(|it| it.equal && it.others.len() + 1 >= count)
-        });
-    }
-
-    /// A writer that is cut off before it has merged every announcement keeps the older rules.
-    #[track_caller]
-    pub fn wait_current_rules(&self) {
-        wait_until("all writers use the current rules", || {
-            (0..self.all.len())
-                .all(|it| serde_json::to_value(self.status(it)).unwrap()["rules"] != "0.2.0")
         });
     }
 

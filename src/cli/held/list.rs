@@ -37,7 +37,7 @@ fn text(entries: &[HeldEntry], all: bool) -> String {
     if entries.is_empty() {
         return "nothing is held\n".into();
     }
-    // Only an undone commit has a position. An older node names no writers, so all of its entries look like those.
+    // Only a transaction that lost a merge names its writer. The other entries are undone commits.
     let (transactions, commits): (Vec<_>, Vec<_>) =
         entries.iter().partition(|entry| entry.writer.is_some());
     let conflicts = group(&transactions);
@@ -64,7 +64,7 @@ fn group<'a>(transactions: &[&'a HeldEntry]) -> Vec<ConflictGroup<'a>> {
     let mut groups: Vec<ConflictGroup<'a>> = Vec::new();
     let mut index_of = HashMap::new();
     for entry in transactions {
-        let index = *index_of.entry(entry.group.unwrap_or(entry.item.id)).or_insert(groups.len());
+        let index = *index_of.entry(entry.group).or_insert(groups.len());
         if index == groups.len() {
             groups.push(Vec::new());
         }

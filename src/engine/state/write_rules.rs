@@ -42,9 +42,6 @@ pub(crate) trait WriteRules: Any + Send + Sync {
 
     /// How far a leader may be behind that database.
     fn source_lag(&self, now: Timestamp) -> Duration;
-
-    /// Whether another writer may still run release 0.2.0.
-    fn has_older_writers(&self) -> bool;
 }
 
 /// The rules of all presets but `writers` and `mirror`.
@@ -95,9 +92,5 @@ impl WriteRules for OneWriter {
 
     fn source_lag(&self, _: Timestamp) -> Duration {
         Duration::ZERO
-    }
-
-    fn has_older_writers(&self) -> bool {
-        false
     }
 }

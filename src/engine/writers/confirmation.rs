@@ -27,8 +27,6 @@ const LISTED: (usize, usize) = (10_000, 256 << 20);
 
 /// How long a client waits for its barrier, unless it names a timeout.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long schema changes wait for a new writer's first contact with the stream, all together.
-const FIRST_CONTACT: Duration = Duration::from_secs(5);
 /// How long the queue may take to show that it is there.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The shortest wait for a comparison with the other writers. One that is away turns silent within this time.
@@ -162,13 +160,6 @@ impl Database {
 
     /// To be called before a program that changes the schema. Returns whether it has a barrier.
     pub(super) async fn prepare_migration(&self, program: &ClassifiedProgram) -> Result<bool> {
-        let Some(merge_state) = self.shared().merge_state() else { return Ok(false) };
-        // Until a new writer has read the stream, it does not know which schemas the others accept.
-        while lock(&merge_state.view).writers.is_empty()
-            && merge_state.awaited_since.get_or_init(Instant::now).elapsed() < FIRST_CONTACT
-        {
-            timer(POLL_INTERVAL).await;
-        }
         if !program.renames() {
             return Ok(false);
         }

@@ -117,10 +117,6 @@ impl WriteRules for MergeState {
         true
     }
 
-    fn has_older_writers(&self) -> bool {
-        !self.has_current_rules.load(std::sync::atomic::Ordering::Relaxed)
-    }
-
     fn has_source(&self) -> bool {
         false
     }

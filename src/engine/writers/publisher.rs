@@ -14,7 +14,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::state::MergeState;
-use crate::change::capability::{Capabilities, Capability};
+use crate::change::capability::Capabilities;
 use crate::engine::database::Database;
 use crate::engine::options::Role;
 use crate::engine::state::lock;
@@ -33,19 +33,19 @@ pub(super) const MESSAGE_BYTES: usize = 512 << 10;
 /// What a record of the stream holds. Batches stay packed as the outbox has them.
 pub(super) type Envelope = Vec<StreamMessage<Bytes>>;
 
-/// What the envelope's beat announces. It follows the envelope, where version 0.2.0 neither writes nor reads.
+/// What the envelope's beat announces. It follows the envelope. A stream may still hold records of earlier releases,
+/// which end sooner.
 #[derive(Default)]
 pub(super) struct Announcement {
     pub support: RuleSupport,
-    pub outdated: Vec<String>,
     /// The identity of the stream that the beat's writer reads.
     pub stream: Option<NonZeroU64>,
-    pub capabilities: Option<Capabilities>,
+    pub capabilities: Capabilities,
     pub expires: Vec<String>,
     pub comparable: Comparable,
 }
 
-/// Follows only if the capabilities include `WeighedHistories`. Release 0.4.0 may have padding in its place.
+/// Follows from release 0.5.0 on. A record of 0.4.0 may have padding in its place.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Comparable {
     pub weights: Option<BeatWeights>,
@@ -55,6 +55,9 @@ pub(super) struct Comparable {
 /// Precedes the capabilities and the expired writers. Release 0.3.0 sends neither, but may pad a large record with random
 /// bytes in their place.
 const CAPABILITIES_MARKER: [u8; 8] = *b"supports";
+
+/// Precedes the stream's identity. Release 0.5.0 lists writers of 0.2.0 there; this one sends none, and ignores them.
+type OutdatedWriters = Vec<String>;
 
 #[derive(Default)]
 struct MarkedPart(Option<Capabilities>, Vec<String>);
@@ -81,11 +84,13 @@ impl<'de> Deserialize<'de> for LastPart {
 
 impl<'de> Deserialize<'de> for Announcement {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let (support, outdated, stream, MarkedPart(capabilities, expires), LastPart(comparable)) =
+        let parts: (_, OutdatedWriters, _, _, _) =
             Deserialize::deserialize(deserializer).unwrap_or_default();
-        let is_sent = capabilities.is_some_and(|it| it.has(Capability::WeighedHistories));
-        let comparable = if is_sent { comparable } else { Comparable::default() };
-        Ok(Announcement { support, outdated, stream, capabilities, expires, comparable })
+        let (support, _, stream, MarkedPart(capabilities, expires), LastPart(comparable)) = parts;
+        let capabilities = capabilities.unwrap_or_default();
+        let comparable =
+            if capabilities.is_supported() { comparable } else { Comparable::default() };
+        Ok(Announcement { support, stream, capabilities, expires, comparable })
     }
 }
 
@@ -147,10 +152,11 @@ impl Unpublished {
         Some(match taken.envelope.last()? {
             StreamMessage::Beat(beat) => {
                 let stream = lock(&merge_state.streams).own();
-                let marked = (CAPABILITIES_MARKER, beat.capabilities, &beat.expires);
+                let marked = (CAPABILITIES_MARKER, Some(beat.capabilities), &beat.expires);
                 let comparable = Comparable { weights: beat.weights, rules: beat.rules };
+                let outdated = OutdatedWriters::new();
                 let announced =
-                    (&taken.envelope, beat.support, &beat.outdated, stream, marked, comparable);
+                    (&taken.envelope, beat.support, outdated, stream, marked, comparable);
                 encode_for_queue(&announced, taken.bytes)
             }
             StreamMessage::Batch(_) => encode_for_queue(&taken.envelope, taken.bytes),
@@ -197,18 +203,17 @@ mod tests {
     use crate::protocol::merge::message::WriterBeat;
     use crate::transport::message::{decode, encode};
 
-    /// A record with a beat, as release 0.3.0 writes and reads it.
+    /// A record with a beat, as release 0.3.0 wrote it.
     type Released = (Envelope, RuleSupport, Vec<String>, Option<NonZeroU64>);
 
-    fn announced(record: &[u8]) -> (RuleSupport, Option<Capabilities>) {
+    fn announced(record: &[u8]) -> (RuleSupport, Capabilities) {
         let (_, announcement): (Envelope, Announcement) = decode(record, 1000).unwrap();
         (announcement.support, announcement.capabilities)
     }
 
     #[test]
-    fn capabilities_follow_what_older_releases_read_and_padding_announces_none() {
-        let support = RuleSupport::InUse;
-        let capabilities = Some(Capabilities::OWN);
+    fn records_of_releases_up_to_0_3_announce_no_capabilities_whatever_their_padding() {
+        let (support, capabilities) = (RuleSupport::InUse, Capabilities::OWN);
         let beat = WriterBeat { support, capabilities, ..WriterBeat::default() };
         let unpublished = Unpublished::default();
         unpublished.add(vec![StreamMessage::Beat(beat)]);
@@ -216,15 +221,16 @@ mod tests {
         assert_eq!(announced(&record), (support, capabilities));
 
         let released: Released = decode(&record, 1000).unwrap();
-        assert_eq!(announced(&encode(&released)), (support, None));
-        assert_eq!(announced(&encode(&(&released, [1_u8; 32]))), (support, None));
-        assert_eq!(announced(&encode(&released.0)), (RuleSupport::Legacy, None));
+        let none = Capabilities::default();
+        assert_eq!(announced(&encode(&released)), (support, none));
+        assert_eq!(announced(&encode(&(&released, [1_u8; 32]))), (support, none));
+        assert_eq!(announced(&encode(&released.0)), (RuleSupport::Legacy, none));
     }
 
     #[test]
-    fn weights_and_rules_follow_what_release_0_4_reads_and_its_padding_announces_none() {
+    fn a_record_of_release_0_4_announces_no_weights_or_rules_whatever_its_padding() {
         let (weights, rules) = (Some(BeatWeights::default()), Some(7));
-        let capabilities = Some(Capabilities::OWN);
+        let capabilities = Capabilities::OWN;
         let beat = WriterBeat { capabilities, weights, rules, ..WriterBeat::default() };
         let unpublished = Unpublished::default();
         unpublished.add(vec![StreamMessage::Beat(beat)]);
@@ -234,9 +240,9 @@ mod tests {
 
         let mut released: (Released, [u8; 8], Option<Capabilities>, Vec<String>) =
             decode(&record, 1000).unwrap();
-        released.2 = Some(Capabilities::of_sender(true, None));
+        released.2 = Some(Capabilities::RELEASE_0_4);
         for padding in [encode(&released), encode(&(&released, [1_u8; 32]))] {
-            assert_eq!(read(&padding).capabilities, released.2);
+            assert_eq!(read(&padding).capabilities, Capabilities::RELEASE_0_4);
             assert_eq!(read(&padding).comparable, Comparable::default());
         }
     }

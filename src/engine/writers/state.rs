@@ -1,8 +1,8 @@
 //! What the threads of one of many writers share.
 
+use std::sync::Mutex;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use tokio::sync::{Notify, watch};
@@ -32,8 +32,6 @@ pub(crate) struct MergeView {
     pub horizon: u64,
     /// The latest time in the stream.
     pub newest: u64,
-    /// Its transactions are judged by the rules of 0.2.0.
-    pub is_legacy: bool,
     pub unconfirmed: u64,
     /// The own log's later commits are clients', and not counted above.
     pub collected: Version,
@@ -67,11 +65,9 @@ pub(crate) struct MergeState {
     pub confirmed: watch::Sender<Version>,
     /// Set from a start until this writer has read the stream to its end, or is tired of waiting for that.
     pub is_starting: watch::Sender<bool>,
-    /// When a schema change first had to wait for the first contact with the stream.
-    pub awaited_since: OnceLock<Instant>,
     pub is_backlog_full: AtomicBool,
-    /// No writer that counts has version 0.2.0.
-    pub has_current_rules: AtomicBool,
+    /// At the merger's place in the stream, every writer that counts has announced a supported release.
+    pub is_past_old_records: AtomicBool,
     clock: AtomicU64,
     /// Tables that another writer wants to rebuild, and when that began.
     paused: Mutex<Option<(Vec<String>, Instant)>>,

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::merging::collect::rules;
 use super::state::MergeView;
+use crate::change::capability::release_too_old;
 use crate::change::{Digest, Timestamp};
 use crate::engine::database::Database;
 use crate::engine::database::verdict::{Grade, Verdict};
@@ -35,7 +36,7 @@ pub struct WritersStatus {
     pub equal: bool,
     /// Stamps before this time are deleted.
     pub horizon: String,
-    /// `current`, or `0.2.0` until every writer that counts is known to have the current rules.
+    /// The rules under which it makes transactions: always `current`.
     pub rules: String,
     /// Columns with several versions.
     pub conflicts: u64,
@@ -60,12 +61,12 @@ pub struct WriterStatus {
     pub unconfirmed: Option<u64>,
     /// The time of its last message.
     pub heard: String,
-    /// The newest rules that it has: `current` or `0.2.0`.
+    /// `current`, or `0.2.0` if its last beat was of that release.
     pub rules: String,
 }
 
-fn rules_name(is_legacy: bool) -> String {
-    if is_legacy { "0.2.0" } else { "current" }.into()
+fn rules_name(support: RuleSupport) -> String {
+    if support == RuleSupport::Legacy { "0.2.0" } else { "current" }.into()
 }
 
 /// A writer's first beats count from zero, and not every broker tells when they arrived.
@@ -120,23 +121,18 @@ impl Database {
                     other.as_ref().map_or(0, |other| other.beat.at).max(progress.silent_since()),
                 )
                 .to_string(),
-                rules: rules_name(
-                    !progress.knows_rules()
-                        && other.as_ref().is_none_or(|it| it.beat.support == RuleSupport::Legacy),
-                ),
+                rules: rules_name(other.as_ref().map_or(RuleSupport::InUse, |it| it.beat.support)),
             }
         };
         let others: Vec<_> =
             me.writers.iter().filter(|(name, ..)| *name != me.name).map(describe).collect();
-        let differing = me
-            .writers
-            .iter()
-            .find(|(.., other)| other.as_ref().is_some_and(OtherWriter::differs_for_long));
-        let difference = differing.map(|(name, _, other)| {
-            if other.as_ref().is_some_and(|it| it.is_outdated) {
-                return format!("the writer {name} has merged writes by the rules of version 0.2.0. \
-                    Upgrade it: it then takes the other writers' rows");
-            }
+        let writer_where = |condition: fn(&OtherWriter) -> bool| {
+            let found = me.writers.iter().find(|(.., other)| other.as_ref().is_some_and(condition));
+            found.map(|(name, ..)| name)
+        };
+        let too_old = writer_where(OtherWriter::is_too_old)
+            .map(|name| release_too_old(&format!("the writer {name}")).to_string());
+        let difference = writer_where(OtherWriter::differs_for_long).map(|name| {
             let why = lock(&merge_state.obstacle).as_ref().map(|why| format!(": {why}")).unwrap_or_default();
             format!("the writer {name} differs from this one{why}. If that lasts, run `syncline resolve \
                 --keep peer` at the one whose rows you want to replace")
@@ -164,11 +160,12 @@ impl Database {
                 && me.namesake.is_none()
                 && others.iter().all(|other| ["equal", "removed"].contains(&other.state.as_str())),
             horizon: Timestamp(me.horizon).to_string(),
-            rules: rules_name(me.is_legacy),
+            rules: rules_name(RuleSupport::InUse),
             conflicts,
             problem: lock(&merge_state.failure)
                 .clone()
                 .or(refusal)
+                .or(too_old)
                 .or(other_stream)
                 .or(namesake)
                 .or(difference)

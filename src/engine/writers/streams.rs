@@ -29,7 +29,7 @@ impl StreamCheck {
         }
     }
 
-    /// Version 0.2.0 names no stream.
+    /// A beat that names no stream proves nothing.
     pub fn hear_beat(&mut self, writer: &str, stream: Option<NonZeroU64>, is_own: bool) {
         self.is_live |= is_own;
         if is_own || !self.is_live || stream.is_none() || self.own.is_none() {

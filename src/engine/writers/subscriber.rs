@@ -37,7 +37,7 @@ const READ_WAIT: Duration = Duration::from_secs(1);
 /// a long backlog again and again costs no more than merging does.
 const MIN_ROUND_BYTES: usize = 256 << 10;
 const MAX_ROUND_BYTES: usize = 32 << 20;
-/// Version 0.2.0 does not keep to [`inflation_limit`]. Its transactions have up to 64 MiB.
+/// The records that release 0.2.0 stored do not keep to [`inflation_limit`]. Their transactions have up to 64 MiB.
 const LEGACY_INFLATION: usize = 160 << 20;
 /// An idle writer saves its place this often, so that it does not expire.
 const SAVE_EVERY: Duration = Duration::from_secs(60);
@@ -73,6 +73,8 @@ impl RoundOutcome {
         // A difference may be only a delay, so it has to last. A writer that has merged nothing need not wait.
         let is_new = merger.progress.summary.count == 0;
         let ahead = merger.agreement.ahead().filter(|other| other.differs_for_long() || is_new);
+        // An unsupported release may have judged by other rules, so its rows are not taken until it is upgraded.
+        let ahead = ahead.filter(|other| other.beat.capabilities.is_supported());
         RoundOutcome {
             generation,
             bookmark: state::decode(&merger.progress.bookmark).ok(),
@@ -181,7 +183,7 @@ impl Subscriber {
     ) -> usize {
         // The limit keeps a small record from inflating until memory runs out.
         let mut limit = inflation_limit(record.bytes.len());
-        if !merge_state.has_current_rules.load(Relaxed) {
+        if !merge_state.is_past_old_records.load(Relaxed) {
             limit = limit.max(LEGACY_INFLATION);
         }
         let (envelope, announcement): (Envelope, Announcement) =
@@ -219,7 +221,6 @@ impl Subscriber {
                     messages.push(StreamMessage::Beat(WriterBeat {
                         support: announcement.support,
                         capabilities: announcement.capabilities,
-                        outdated: announcement.outdated.clone(),
                         expires: announcement.expires.clone(),
                         weights: announcement.comparable.weights,
                         rules: announcement.comparable.rules,

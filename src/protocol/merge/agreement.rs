@@ -3,14 +3,13 @@
 //! A beat names the last beat that its writer had read, and the summary there. Writers that have read the same stream
 //! have the same. They can differ only if the queue lost or expired messages that some of them had read. Then each
 //! publishes again what the other lacks; if they still differ, the one with the lower [weight](super::weight) reloads
-//! from the other. The summaries break a tie, and decide alone while a writer of an older release counts.
+//! from the other. The summaries break a tie, and decide alone if a beat has no weights.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use super::message::{Summary, WriterBeat};
 use super::progress::Progress;
 use super::weight::{BeatWeights, Missed, Weight};
-use crate::change::capability::Capability;
 
 const CHECKPOINTS: usize = 4096;
 /// A writer whose beats differ so often in a row has not been helped by publishing again.
@@ -67,13 +66,18 @@ pub(crate) struct OtherWriter {
     own_beats_since: u32,
     /// How many transactions this writer had merged at the place of the comparison. None if they have no common place.
     compared_at: Option<u64>,
-    /// It differs because it has judged by the rules of 0.2.0. An upgrade does not make its rows right.
-    pub is_outdated: bool,
+    /// Its last beat followed an own one in the stream, so it was not stored there before this writer started.
+    is_live: bool,
 }
 
 impl OtherWriter {
     pub fn is_silent(&self) -> bool {
         self.own_beats_since > SILENT_AFTER
+    }
+
+    /// Whether it is running a release that this one does not work with.
+    pub fn is_too_old(&self) -> bool {
+        self.is_live && !self.is_silent() && !self.beat.capabilities.is_supported()
     }
 
     pub fn differs_for_long(&self) -> bool {
@@ -160,10 +164,9 @@ impl Agreement {
     }
 
     /// The same.
-    pub(super) fn weights(&self, progress: &Progress) -> Option<BeatWeights> {
+    pub(super) fn weights(&self, progress: &Progress) -> BeatWeights {
         let at_checkpoint = self.checkpoints.front().map(|(_, it)| it.weight).unwrap_or_default();
-        let weights = BeatWeights { now: self.weight(progress), at_checkpoint };
-        progress.all_support(Capability::WeighedHistories).then_some(weights)
+        BeatWeights { now: self.weight(progress), at_checkpoint }
     }
 
     /// Call it when a missed transaction of `writer` has been counted.
@@ -240,8 +243,8 @@ impl Agreement {
         beat: &WriterBeat,
         progress: &Progress,
     ) -> ([Standing; 2], Option<[Standing; 2]>) {
-        // Both writers must use the same order, or each could wait for the other.
-        let weights = beat.weights.filter(|_| progress.all_support(Capability::WeighedHistories));
+        // A writer that sends no weights uses none. Both must use the same order, or each could wait for the other.
+        let weights = beat.weights;
         let mine = |summary, weight| Standing::new(summary, weights.and(Some(weight)));
         let now = [
             Standing::new(beat.summary, weights.map(|it| it.now)),
@@ -269,17 +272,7 @@ impl Agreement {
         }
     }
 
-    /// A writer `is_outdated` if it has judged by the rules of 0.2.0 what this one has judged by the current ones.
-    pub(super) fn compare(
-        &mut self,
-        beat: &WriterBeat,
-        me: &String,
-        progress: &mut Progress,
-        is_outdated: bool,
-    ) -> &OtherWriter {
-        let is_outdated =
-            is_outdated || self.others.get(&beat.writer).is_some_and(|it| it.is_outdated);
-        let am_outdated = beat.outdated.contains(me);
+    pub(super) fn compare(&mut self, beat: &WriterBeat, progress: &mut Progress) -> &OtherWriter {
         let ([theirs_now, mine_now], common) = self.standings(beat, progress);
         // The beat was published before this place, so an equal history cannot have more.
         let has_more = theirs_now.summary.count > mine_now.summary.count;
@@ -289,15 +282,6 @@ impl Agreement {
             Some([theirs, mine]) if theirs.summary == mine.summary => {
                 self.share_weight(theirs, progress);
                 Comparison::Agrees
-            }
-            Some([theirs, mine])
-                if theirs.summary.count == mine.summary.count && is_outdated != am_outdated =>
-            {
-                if is_outdated {
-                    Comparison::Lacking
-                } else {
-                    Comparison::Ahead
-                }
             }
             Some([theirs, mine]) if theirs > mine => Comparison::Ahead,
             Some(_) => Comparison::Lacking,
@@ -316,14 +300,13 @@ impl Agreement {
         } else {
             other.differences + 1
         };
-        let is_outdated = is_outdated && comparison != Comparison::Agrees;
         *other = OtherWriter {
             beat: beat.clone(),
             comparison,
             differences,
             own_beats_since: 0,
             compared_at: common.map(|[_, mine]| mine.summary.count),
-            is_outdated,
+            is_live: self.returned > 0,
         };
         other
     }
@@ -341,18 +324,14 @@ impl Agreement {
         }
     }
 
-    pub(super) fn outdated(&self) -> Vec<String> {
-        self.others.iter().filter(|(_, it)| it.is_outdated).map(|(name, _)| name.clone()).collect()
-    }
-
     /// Whether `writer` holds the same transactions as this one, as far as that can be known. None until their beats
-    /// have been compared. A silent writer cannot be asked, and an outdated one will take this one's verdicts.
+    /// have been compared. A silent writer cannot be asked.
     pub fn shares_verdicts(&self, writer: &str) -> Option<bool> {
         let Some(other) = self.others.get(writer) else {
             return (self.returned > SILENT_AFTER).then_some(true);
         };
         match other.comparison {
-            _ if other.is_silent() || other.is_outdated => Some(true),
+            _ if other.is_silent() => Some(true),
             Comparison::Agrees | Comparison::OtherRows => Some(true),
             Comparison::Ahead | Comparison::Lacking => Some(false),
             Comparison::Unknown => None,

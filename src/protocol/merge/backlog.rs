@@ -17,7 +17,8 @@ pub(crate) struct Listed {
 
 /// Orders these entries by their times, and groups them. `read` returns the value of a key in [`state::WRITERS`].
 ///
-/// A follower of an older release has no notes. Its entries keep the given order, and each is a group.
+/// Entries that an older release stored have no notes until a writer has loaded them. They keep the given order, and
+/// each is a group.
 pub(crate) fn arrange(
     ids: impl IntoIterator<Item = i64>,
     mut read: impl FnMut(i64) -> Result<Option<Vec<u8>>>,

@@ -42,8 +42,6 @@ pub(super) struct Journal {
     pub entries: Vec<Undo>,
     /// The hashes of what came, less those of what went.
     pub digest: u128,
-    /// How many more bytes of rows it may hold. Only the rules of 0.2.0 keep a dropped table here.
-    pub room: Option<usize>,
     /// The entries whose foreign keys were checked.
     checked: usize,
     buffer: Encoder,
@@ -67,7 +65,6 @@ impl Journal {
                 other => other.as_ref(),
             });
         }
-        self.room = self.room.map(|room| room.saturating_sub(self.buffer.0.len() + table.len()));
         xxh3_128_with_seed(&self.buffer.0, xxh3_64(table.as_bytes()))
     }
 
@@ -86,10 +83,6 @@ impl Journal {
         before: Option<&[Value]>,
         after: Option<&[Value]>,
     ) -> Result<()> {
-        if self.room == Some(0) {
-            return Err(refusal(format_args!("{table} is too large to be dropped or rewritten at once under many writers"))
-                .hint("delete its rows in several transactions first, or copy them to a new table in steps"));
-        }
         tables.put(table, before, after)?;
         self.count(table, before, after);
         self.entries.push(Undo::Row {

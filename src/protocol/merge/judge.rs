@@ -17,22 +17,10 @@ use crate::error::Result;
 /// Begins a stored reason, which a replay looks for.
 pub(super) const PASSES_KEY: &str = "it passes a key to another row";
 
-#[derive(Clone, Copy)]
-pub(super) enum Principle {
-    WholeOrHeld = 1,
-    OnlyTheRowSeen = 2,
-    BuildsOnHeld = 3,
-    SchemaConflicts = 4,
+/// Holds the transaction if `is_broken`.
+pub(super) fn hold_if(is_broken: bool, why: std::fmt::Arguments<'_>) -> Result<()> {
+    if is_broken { Err(refusal(why)) } else { Ok(()) }
 }
-
-impl Principle {
-    /// Holds the transaction if `is_broken`.
-    pub fn hold_if(self, is_broken: bool, why: std::fmt::Arguments<'_>) -> Result<()> {
-        if is_broken { Err(refusal(why)) } else { Ok(()) }
-    }
-}
-
-use Principle::{BuildsOnHeld, OnlyTheRowSeen, SchemaConflicts, WholeOrHeld};
 
 /// One operation, as its writer made it.
 #[derive(Clone, Copy)]
@@ -105,11 +93,11 @@ impl<'a> Judge<'a> {
     pub fn check_table(&self, open: &OpenTransaction<'_>, table: &str) -> Result<()> {
         let Some(marks) = open.stamps.schema_marks().get(table) else { return Ok(()) };
         let view = self.view.without_horizon();
-        BuildsOnHeld.hold_if(
+        hold_if(
             view.relies_on(&marks.table, MarkKind::Held),
             format_args!("it builds on a held change to the table {table}"),
         )?;
-        SchemaConflicts.hold_if(
+        hold_if(
             view.missed_drop(&marks.table),
             format_args!("the table {table} was dropped meanwhile, and a new table has its name"),
         )
@@ -120,7 +108,7 @@ impl<'a> Judge<'a> {
         let view = self.view.without_horizon();
         let mut columns =
             open.stamps.schema_marks().get(table).into_iter().flat_map(|it| it.columns.values());
-        SchemaConflicts.hold_if(
+        hold_if(
             columns.any(|marks| view.missed_drop(marks)),
             format_args!(
                 "it renames {table}, and a column of that was dropped or rewritten meanwhile"
@@ -142,11 +130,11 @@ impl<'a> Judge<'a> {
             return Ok(());
         }
         for column in header.written_columns([before, after]) {
-            SchemaConflicts.hold_if(
+            hold_if(
                 !layout.columns.contains(column),
                 format_args!("the column {table}.{column} is gone"),
             )?;
-            SchemaConflicts.hold_if(
+            hold_if(
                 marks
                     .and_then(|all| all.get(column))
                     .is_some_and(|it| self.view.without_horizon().missed_drop(it)),
@@ -161,7 +149,7 @@ impl<'a> Judge<'a> {
         self.view.is_late || self.view.missed(table_marks(open, table), MarkKind::Rekeyed)
     }
 
-    /// An update or delete finds no row. That is done only if the writer wanted nothing but to have rows gone.
+    /// Rule 1 for an update or delete that finds no row. It passes only if the transaction does nothing but delete.
     fn miss(
         &mut self,
         open: &OpenTransaction<'_>,
@@ -170,7 +158,7 @@ impl<'a> Judge<'a> {
     ) -> Result<()> {
         let table = &row.layout.name;
         self.check_not_held(table, marks)?;
-        WholeOrHeld.hold_if(
+        hold_if(
             self.view.missed(marks, MarkKind::Moved),
             format_args!("a row of {table} that it changes got another key meanwhile"),
         )?;
@@ -178,20 +166,21 @@ impl<'a> Judge<'a> {
             let writes = |it: &Operation| matches!(it, Operation::Row { after: Some(_), .. });
             !open.transaction.operations.iter().any(writes)
         });
-        WholeOrHeld.hold_if(
+        hold_if(
             !only_deletes || self.is_unsure(open, table),
             format_args!("a row of {table} that it changes was deleted meanwhile"),
         )
     }
 
+    /// Rule 3 for a row.
     fn check_not_held(&self, table: &str, marks: &[Mark]) -> Result<()> {
-        BuildsOnHeld.hold_if(
+        hold_if(
             self.view.relies_on(marks, MarkKind::Held),
             format_args!("it builds on a row of {table} whose transaction is held"),
         )
     }
 
-    /// An insert meets a row.
+    /// Rule 1 for an insert that meets a row.
     fn join(
         &mut self,
         open: &mut OpenTransaction<'_>,
@@ -212,7 +201,7 @@ impl<'a> Judge<'a> {
 
         // The trigger, or the application, has counted this row as a new one.
         let was_counted = evidence.has_fired(index) || (!adds && self.changes_a_sum(open)?);
-        WholeOrHeld.hold_if(
+        hold_if(
             was_counted,
             format_args!("it counts a row of {} that was inserted meanwhile", row.layout.name),
         )?;
@@ -223,7 +212,7 @@ impl<'a> Judge<'a> {
         open.mark_joined(row.layout, current)
     }
 
-    /// An update or delete meets a row. Returns whether its values win over any stamp.
+    /// Rules 1 to 3 for an update or delete that meets a row. Returns whether its values win over any stamp.
     fn check_change(
         &mut self,
         open: &mut OpenTransaction<'_>,
@@ -237,7 +226,7 @@ impl<'a> Judge<'a> {
             return Ok(true);
         }
         self.check_not_held(table, marks)?;
-        OnlyTheRowSeen.hold_if(
+        hold_if(
             !self.view.knows_row(marks),
             format_args!("a row of {table} that it changes was replaced by another meanwhile"),
         )?;
@@ -249,7 +238,7 @@ impl<'a> Judge<'a> {
                  changed since"
             )));
         }
-        WholeOrHeld.hold_if(
+        hold_if(
             write.after.is_none() && !is_as_seen,
             format_args!("it deletes a row of {table} with changes that its writer had not seen"),
         )?;
@@ -257,7 +246,7 @@ impl<'a> Judge<'a> {
         // The trigger has changed the sum by what it saw in this row.
         let was_counted =
             open.transaction.evidence.has_fired(write.index) && self.changes_a_sum(open)?;
-        WholeOrHeld.hold_if(
+        hold_if(
             was_counted && !is_as_seen,
             format_args!("its trigger has counted a row of {table} that was changed meanwhile"),
         )?;
@@ -280,7 +269,7 @@ impl<'a> Judge<'a> {
         let view = &self.view;
         for table in &open.links.parent_tables {
             self.check_table(open, table)?;
-            OnlyTheRowSeen.hold_if(
+            hold_if(
                 view.missed(table_marks(open, table), MarkKind::Rekeyed),
                 format_args!(
                     "it refers to a row of {table}, which was renamed or got another key meanwhile"
@@ -289,22 +278,24 @@ impl<'a> Judge<'a> {
         }
         for table in &open.links.passing_tables {
             let mut renames = view.beyond_seen(table_marks(open, table), MarkKind::Rekeyed);
-            OnlyTheRowSeen.hold_if(
+            hold_if(
                 renames.any(|mark| mark.by != open.transaction.id),
-                format_args!("it passes a key of {table} to another row, and that table was renamed meanwhile"),
+                format_args!(
+                    "it passes a key of {table} to another row, and that table was renamed meanwhile"
+                ),
             )?;
         }
         for parent in &open.links.parents {
             let marks = open.stamps.get(open.tables, parent)?.marks;
-            BuildsOnHeld.hold_if(
+            hold_if(
                 view.relies_on(&marks, MarkKind::Held),
                 format_args!("it refers to a row whose transaction is held"),
             )?;
-            OnlyTheRowSeen.hold_if(
+            hold_if(
                 !view.knows_row(&marks),
                 format_args!("it refers to a row that was replaced by another meanwhile"),
             )?;
-            OnlyTheRowSeen.hold_if(
+            hold_if(
                 view.is_late && view.seen_birth(&marks).is_none(),
                 format_args!(
                     "the transaction is too old to merge, and refers to a row that may have been replaced since"
@@ -315,7 +306,7 @@ impl<'a> Judge<'a> {
             let marks = open.stamps.get(open.tables, key)?.marks;
             let is_still_linked =
                 view.beyond_seen(&marks, MarkKind::UnlinkHeld).any(|it| view.saw(it));
-            OnlyTheRowSeen.hold_if(
+            hold_if(
                 view.is_late || view.missed(&marks, MarkKind::Referred) || is_still_linked,
                 format_args!(
                     "{PASSES_KEY}, and rows that its writer had not seen may refer to that key"

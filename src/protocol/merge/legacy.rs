@@ -1,7 +1,9 @@
-//! The rules of version 0.2.0, for transactions that were made while a writer of that version counted.
+//! The rules of release 0.2.0, for batches that carry no [`Sight`](super::message::Sight).
 //!
-//! Such a writer must reach the same verdict, so nothing here may change. These rules let clocks decide which row a
-//! write reaches, and apply a transaction in part.
+//! This program makes no such batch, but finds them in outboxes and streams: releases up to 0.5.0 make them until they
+//! have read from the stream that all writers know the current rules. Another writer may have merged the same batch
+//! with one of those releases, and both must reach the same rows. So nothing here may change, although these rules let
+//! clocks decide which row a write reaches, and apply a transaction in part.
 
 use std::borrow::Cow;
 

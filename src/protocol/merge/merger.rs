@@ -12,7 +12,7 @@ use super::packing::pack;
 use super::parking::discard_parked;
 use super::progress::Progress;
 use super::sight::{remember_place, viewpoint};
-use super::stamps::{Horizon, Stamps};
+use super::stamps::Stamps;
 use super::state::{self, OUTBOX, UNDO};
 use super::tables::Tables;
 use super::transaction::StreamPlace;
@@ -121,7 +121,7 @@ impl Merger {
                 StreamMessage::Beat(beat) => self.hear(beat),
             }
         }
-        self.stamps.save(tables, self.horizon())?;
+        self.stamps.save(tables, self.progress.horizons())?;
         self.watch.sweep(tables, &self.progress)?;
         self.repeat(tables)?;
         self.release(tables)
@@ -212,7 +212,6 @@ impl Merger {
             let moved_by = u128::from(transaction.at - at);
             progress.count(transaction.id, applier.journal.digest.wrapping_add(moved_by));
             progress.hear_transaction(&batch.writer, at, seen);
-            progress.has_merged_current |= view.is_some();
             if is_missed {
                 self.agreement.miss(&batch.writer, refused.is_some(), progress);
             }
@@ -282,10 +281,7 @@ impl Merger {
             self.agreement.sent.clear();
             self.publish_again(u64::MAX);
         } else if beat.writer != self.cursor.name {
-            let is_outdated =
-                beat.support == RuleSupport::Legacy && self.progress.has_merged_current;
-            let other =
-                self.agreement.compare(beat, &self.cursor.name, &mut self.progress, is_outdated);
+            let other = self.agreement.compare(beat, &mut self.progress);
             let (is_due, merged) =
                 (other.differences.is_power_of_two(), other.merged(&self.cursor.name));
             if is_due {
@@ -357,19 +353,15 @@ impl Merger {
             summary: self.progress.summary,
             unconfirmed: self.unconfirmed.iter().map(|own| own.transactions).sum(),
             checkpoint: self.agreement.checkpoint(),
-            weights: self.agreement.weights(&self.progress),
+            weights: Some(self.agreement.weights(&self.progress)),
             merged: self
                 .progress
                 .writers
                 .iter()
                 .map(|(name, writer)| (name.clone(), writer.wrote))
                 .collect(),
-            capabilities: Some(Capabilities::OWN),
-            support: match self.progress.has_current_rules() {
-                true => RuleSupport::InUse,
-                false => RuleSupport::Announced,
-            },
-            outdated: self.agreement.outdated(),
+            capabilities: Capabilities::OWN,
+            support: RuleSupport::InUse,
             ..WriterBeat::default()
         }
     }
@@ -399,12 +391,7 @@ impl Merger {
 
     /// Whether a round without messages would delete stamps or notes.
     pub fn is_sweeping(&self) -> bool {
-        self.stamps.is_sweeping(self.horizon()) || self.watch.is_sweeping(&self.progress)
-    }
-
-    /// Stamps and marks up to here may be forgotten.
-    fn horizon(&self) -> Horizon {
-        self.progress.horizons()
+        self.stamps.is_sweeping(self.progress.horizons()) || self.watch.is_sweeping(&self.progress)
     }
 
     /// Ends a transaction that has written anything; `version` is that of its commit. Beats alone need not be saved,

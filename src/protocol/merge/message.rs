@@ -1,6 +1,6 @@
 //! What writers publish. Times are microseconds; a writer's times rise above all that it has merged.
 //!
-//! The fields that serde skips are unknown to version 0.2.0. They travel behind the others, where it does not look.
+//! The fields that serde skips travel behind the others, because the messages that release 0.2.0 stored lack them.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -242,10 +242,12 @@ pub(crate) struct WriterBatch {
     pub seen: u64,
     pub tables: Vec<TableHeader>,
     pub transactions: Vec<WriterTransaction>,
-    /// None if the rules of 0.2.0 apply to it.
+    /// None only in a batch of an earlier release, to which the [rules of 0.2.0](super::legacy) then apply.
     #[serde(skip)]
     pub sight: Option<Sight>,
-    /// Its writer had read that all writers support `RevisedMergeRules`.
+    /// False only in a batch of an earlier release. With it, only the first decision about a held transaction applies,
+    /// a decision that loses is not held itself, a row keeps its stamps when its key changes, and existing rows get
+    /// every kind of default in an added column.
     #[serde(skip)]
     pub has_revised_rules: bool,
     /// Its writer had read it back from the stream, and publishes it again.
@@ -292,13 +294,13 @@ pub(crate) struct Summary {
     pub digest: u128,
 }
 
-/// What a writer says about the current rules.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+/// Which rules a beat's writer uses. A time that is far ahead is corrected only under the current ones.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum RuleSupport {
-    /// It says nothing, so it runs 0.2.0.
+    /// The beat is of release 0.2.0, which says nothing.
     #[default]
     Legacy,
-    /// It knows them, and waits until all writers that count do.
+    /// Releases 0.3.0 to 0.5.0 say this until they have read that all writers know the current rules.
     Announced,
     InUse,
 }
@@ -328,13 +330,10 @@ pub(crate) struct WriterBeat {
     pub expires: Vec<String>,
     #[serde(skip)]
     pub support: RuleSupport,
-    /// None from releases up to 0.3.0.
+    /// Empty from releases up to 0.3.0.
     #[serde(skip)]
-    pub capabilities: Option<Capabilities>,
-    /// Writers that differ from its own because they have judged by the rules of 0.2.0. They are to take its rows.
-    #[serde(skip)]
-    pub outdated: Vec<String>,
-    /// None until its writer has read that all writers support `WeighedHistories`.
+    pub capabilities: Capabilities,
+    /// None from earlier releases. Release 0.5.0 sends them once it has read the capabilities of all writers.
     #[serde(skip)]
     pub weights: Option<BeatWeights>,
     /// The digest of its writer's merge rules. None from releases up to 0.4.0.

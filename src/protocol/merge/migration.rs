@@ -9,8 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::journal::Undo;
-use super::judge::Judge;
-use super::judge::Principle::SchemaConflicts;
+use super::judge::{Judge, hold_if};
 use super::marks::MarkKind;
 use super::message::{Evidence, Operation, TransactionId};
 use super::parking::ParkedRows;
@@ -137,7 +136,7 @@ impl Migration {
             return Err(refusal("it renames, and the schema was changed meanwhile"));
         }
         for (table, digest) in &evidence.tables {
-            SchemaConflicts.hold_if(
+            hold_if(
                 open.tables.rows_digest(table) != Some(*digest),
                 format_args!(
                     "it drops or rewrites {table}, which has changes that its writer had not seen"

@@ -25,7 +25,7 @@
 //! | `tables`, `state` | the seam to a database; what merging keeps in it |
 //! | `stamps`, `marks`, `sight` | when rows were written; what became of keys and names; how much a writer had seen |
 //! | `message`, `packing`, `rules` | what writers exchange, and its bytes; what an operator configures |
-//! | `apply`, `judge`, `migration`, `legacy` | one transaction at its place; the rules for rows, for steps, and of 0.2.0 |
+//! | `apply`, `judge`, `migration`, `legacy` | one transaction at its place; the rules for rows, for steps, and for old batches |
 //! | `transaction`, `cell` | a row that is written; one column written twice |
 //! | `journal`, `parking` | undoable writes; the rows of a dropped table |
 //! | `outbox`, `footprint` | a writer's own batches; whether their order matters |
@@ -34,6 +34,9 @@
 //! | `notes`, `key_use`, `watch` | which rows the writer of a held transaction saw, and what has become of them |
 //! | `backlog`, `replay`, `hazard` | the order of held transactions; the plan of a replay; what may forbid it |
 //! | `rebase`, `recognition` | a held transaction's writes on the present rows; whether those are the rows it meant |
+//!
+//! A batch names the rules that judge it, and a writer makes batches only under the current ones. Outboxes and streams
+//! also hold batches of earlier releases. Another writer may have merged those already, so their rules never change.
 //!
 //! Nothing here knows SQLite, a socket or a clock: `tests/merge` builds this folder alone, beside a dumb twin.
 //!

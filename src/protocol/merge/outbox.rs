@@ -13,10 +13,7 @@ use super::stamps::Stamps;
 use super::state::{self, OUTBOX, UNDO, WRITERS, broken};
 use super::tables::Tables;
 use super::transaction::StreamPlace;
-use crate::change::capability::Capability;
-use crate::change::{ObjectKind, SchemaStep};
-use crate::codes;
-use crate::error::{Error, Result};
+use crate::error::Result;
 
 /// The row of [`WRITERS`].
 pub(crate) const CURSOR_KEY: u64 = 1;
@@ -68,16 +65,10 @@ impl OwnCursor {
         batch.writer = self.name.clone();
         batch.previous = self.last.replace(last.id);
         batch.seen = progress.summary.count;
-        if progress.has_current_rules() {
-            let digest = progress.summary.digest as u64;
-            let wrote = progress.writers.get(&self.name).map_or(0, |me| me.wrote);
-            batch.sight = Some(Sight { digest, wrote, pending: self.pending.clone() });
-            batch.has_revised_rules = progress.all_support(Capability::RevisedMergeRules);
-        } else {
-            for table in &mut batch.tables {
-                table.together.clear();
-            }
-        }
+        let digest = progress.summary.digest as u64;
+        let wrote = progress.writers.get(&self.name).map_or(0, |me| me.wrote);
+        batch.sight = Some(Sight { digest, wrote, pending: self.pending.clone() });
+        batch.has_revised_rules = true;
 
         let number = self.next_batch;
         self.next_batch += 1;
@@ -102,43 +93,13 @@ impl OwnCursor {
         let mut stamps = Stamps::default();
         let view = viewpoint(tables, &stamps, progress, &batch)?;
         let mut applier = Applier::new(&mut stamps);
-        applier.journal.room = view.is_none().then_some(LARGEST_TRANSACTION);
         let transaction = &batch.transactions[0];
         let place = StreamPlace { count: batch.seen, at: transaction.at, ..StreamPlace::default() };
         if let Some(refusal) = applier.apply(tables, &batch, transaction, view, place)? {
             return Err(refusal);
         }
-        if !batch.has_revised_rules {
-            check_added_defaults(tables, &batch)?;
-        }
         state::write(tables, UNDO, number, Some(state::encode(&applier.journal.entries)))
     }
-}
-
-/// Fails if the applied batch has added a column in which release 0.3.0 gives existing rows a wrong value.
-/// That includes a table that is empty here, because other writers may have inserted rows.
-fn check_added_defaults(tables: &mut dyn Tables, batch: &WriterBatch) -> Result<()> {
-    for step in batch.operations().filter_map(Operation::step) {
-        let SchemaStep::Alter { objects, .. } = step else { continue };
-        for (was, is) in objects.iter().filter(|(_, is)| is.kind == ObjectKind::Table) {
-            let Some(layout) = tables.layout(&is.name)? else { continue };
-            let (right, older) =
-                (tables.defaults(&is.name, true)?, tables.defaults(&is.name, false)?);
-            let Some(last) = (0..right.len()).rfind(|i| right[*i] != older[*i]) else { continue };
-            let column = &layout.columns[last];
-            let width = tables.column_names(was)?.len();
-            if tables.column_names(is)?.iter().skip(width).any(|added| added == column) {
-                let message = format!(
-                    "a writer of an older release would misread the default of {}.{column}",
-                    is.name
-                );
-                return Err(Error::invalid(codes::WRITERS_REFUSED, message).hint(
-                    "upgrade all writers first, or put the default in single quotes and use a type other than ANY",
-                ));
-            }
-        }
-    }
-    Ok(())
 }
 
 /// What the tables show of a batch that is not confirmed.

@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn release_0_4_and_this_one_read_the_flags_of_the_other() {
+    fn a_batch_that_release_0_4_stored_lacks_the_last_flag() {
         let sight = Some(Sight::default());
         let first = WriterBatch { sight, has_revised_rules: true, ..WriterBatch::default() };
         let repeat = WriterBatch { is_repeat: true, ..first.clone() };

@@ -3,9 +3,6 @@
 //! A transaction counts where it first continues its writer's history. The horizon is the lowest last time among the
 //! writers that count. No later transaction of theirs is older, so stamps behind it decide nothing. Marks have a horizon of
 //! their own: the lowest place in the stream that those writers have read to.
-//!
-//! A writer uses the current rules from the place where it has read that all writers that count know them. Each of those
-//! has kept marks since before that place, so all judge its transactions alike.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -55,8 +52,9 @@ pub(crate) struct WriterProgress {
 struct Annex {
     place_horizon: u64,
     marks_since: u64,
+    /// Only release 0.5.0 reads it.
     has_merged_current: bool,
-    /// For each writer in order: `seen`, and whether it knows the current rules.
+    /// For each writer in order: `seen`, and a flag without which release 0.5.0 ignores its capabilities.
     writers: Vec<(u64, bool)>,
     /// In the same order. Release 0.3.0 neither writes nor reads them.
     #[serde(deserialize_with = "if_stored")]
@@ -77,10 +75,6 @@ impl WriterProgress {
     pub fn silent_since(&self) -> u64 {
         self.heard.max(self.arrived)
     }
-
-    pub fn knows_rules(&self) -> bool {
-        self.capabilities.has(Capability::TransactionRules)
-    }
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -97,9 +91,6 @@ pub(crate) struct Progress {
     /// So many transactions were merged by version 0.2.0, and have left no marks here.
     #[serde(skip)]
     pub(super) marks_since: u64,
-    /// It has judged a transaction by the current rules, so a writer of 0.2.0 may have other rows.
-    #[serde(skip)]
-    pub has_merged_current: bool,
     /// Only the [weight](super::weight) depends on this, and no verdict.
     #[serde(skip)]
     pub(super) missed: Missed,
@@ -121,12 +112,12 @@ impl Progress {
         // Version 0.2.0 writes no annex.
         progress.marks_since =
             if annex.writers.is_empty() { progress.summary.count } else { annex.marks_since };
-        progress.has_merged_current = annex.has_merged_current;
         progress.missed = annex.missed;
-        let mut capabilities = annex.capabilities.into_iter();
-        for (writer, (seen, knows_rules)) in progress.writers.values_mut().zip(annex.writers) {
+        for (writer, (seen, _)) in progress.writers.values_mut().zip(annex.writers) {
             writer.seen = seen;
-            writer.capabilities = Capabilities::of_sender(knows_rules, capabilities.next());
+        }
+        for (writer, capabilities) in progress.writers.values_mut().zip(annex.capabilities) {
+            writer.capabilities = capabilities;
         }
         for (writer, is_expired) in progress.writers.values_mut().zip(annex.expired) {
             writer.is_expired = is_expired;
@@ -150,8 +141,8 @@ impl Progress {
         let annex = Annex {
             place_horizon: self.place_horizon,
             marks_since: self.marks_since,
-            has_merged_current: self.has_merged_current,
-            writers: self.writers.values().map(|it| (it.seen, it.knows_rules())).collect(),
+            has_merged_current: true,
+            writers: self.writers.values().map(|it| (it.seen, true)).collect(),
             capabilities: self.writers.values().map(|it| it.capabilities).collect(),
             expired: self.writers.values().map(|it| it.is_expired).collect(),
             arrivals: self.writers.values().map(|it| it.arrived).collect(),
@@ -166,11 +157,6 @@ impl Progress {
 
     pub fn horizons(&self) -> Horizon {
         Horizon { time: self.horizon, place: self.place_horizon }
-    }
-
-    /// Whether transactions that are made now are judged by the current rules.
-    pub fn has_current_rules(&self) -> bool {
-        self.all_support(Capability::TransactionRules)
     }
 
     /// Whether every writer that counts has announced the capability, at this place in the stream.
@@ -243,8 +229,7 @@ impl Progress {
         let supported_before = Capability::ALL.map(|it| self.all_support(it));
         let sender = self.hear(&beat.writer, at, beat.summary.count);
         sender.arrived = beat.arrived.unwrap_or(0);
-        sender.capabilities =
-            Capabilities::of_sender(beat.support != RuleSupport::Legacy, beat.capabilities);
+        sender.capabilities = beat.capabilities;
         for name in &beat.removes {
             let Some(writer) = self.writers.get_mut(name) else { continue };
             // An expiry that was on its way does not undo an operator's removal.
@@ -288,7 +273,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn release_0_3_and_this_one_read_the_annex_of_the_other() {
+    fn an_annex_of_release_0_3_is_read_and_later_fields_follow_it() {
         let released = (1_u64, 2_u64, true, vec![(3_u64, true)]);
         let mut annex: Annex = state::decode(&state::encode(&released)).unwrap();
         assert!(annex.capabilities.is_empty());

@@ -40,7 +40,7 @@ pub(super) fn viewpoint<'a>(
     let is_this_stream = if batch.seen == progress.summary.count {
         sight.digest == progress.summary.digest as u64
     } else if batch.seen < progress.marks_since {
-        // This writer was upgraded while it did not count. The others will most likely find the digest right.
+        // This writer merged that place with release 0.2.0. The others will most likely find the digest right.
         true
     } else {
         let marks = stamps.get(tables, &place_key(batch.seen))?.marks;

@@ -61,7 +61,7 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
     postcard::from_bytes(bytes).map_err(broken)
 }
 
-/// A value, and what follows it. Version 0.2.0 ignores that annex and writes none, which gives its default.
+/// A value, and what follows it. Release 0.2.0 stored no such annex, which gives its default.
 pub(super) fn decode_with_annex<T: DeserializeOwned, A: DeserializeOwned + Default>(
     bytes: &[u8],
 ) -> Result<(T, A)> {
@@ -70,7 +70,7 @@ pub(super) fn decode_with_annex<T: DeserializeOwned, A: DeserializeOwned + Defau
     Ok((value, annex))
 }
 
-/// The same with a second annex, which version 0.3.0 ignores in turn.
+/// The same with a second annex, which release 0.3.0 did not store.
 pub(super) fn decode_with_annexes<T, A, B>(bytes: &[u8]) -> Result<(T, A, B)>
 where
     T: DeserializeOwned,

@@ -57,8 +57,8 @@ pub(crate) trait Tables {
         after: Option<&[Value]>,
     ) -> Result<bool>;
 
-    /// For each column, the value of a row that was written before the column existed. Without the revised rules, these
-    /// are the values that release 0.3.0 computes, a few of which are wrong.
+    /// For each column, the value of a row that was written before the column existed. For an old batch without the
+    /// revised rules, these are the values that release 0.3.0 computes, a few of which are wrong.
     fn defaults(&mut self, table: &str, has_revised_rules: bool) -> Result<Values>;
 
     fn objects(&self) -> Vec<Object>;
@@ -78,7 +78,7 @@ pub(crate) trait Tables {
     /// The column that an alteration appends, if that is all it does, no row can violate it, and it can be dropped again.
     fn appended_column(&mut self, was: &Object, is: &Object) -> Option<String>;
 
-    /// The same as 0.2.0 decides it, which also finds keywords inside names.
+    /// The same for a batch under the rules of 0.2.0, which also finds keywords inside names.
     fn appended_column_by_letters(&mut self, was: &Object, is: &Object) -> Option<String>;
 
     /// Sets `user_version` or `application_id`, and returns the former value.

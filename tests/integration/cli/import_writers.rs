@@ -92,7 +92,7 @@ impl Import {
                 let status = serde_json::from_str::<Json>(&body).unwrap()["databases"][0].take();
                 let writers = &status["writers"];
                 let is_equal = writers["equal"] == true && writers["others"][0].is_object();
-                if is_equal && writers["rules"] != "0.2.0" { Ok(status) } else { Err(body) }
+                if is_equal { Ok(status) } else { Err(body) }
             });
             assert_eq!(
                 [&status["held"], &status["healed"]["diff"], &status["healed"]["full"]],

@@ -5,6 +5,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::collect::{can_collect, collect, rules};
+use crate::change::capability::Capability;
 use crate::change::layout::is_system_table;
 use crate::change::{Commit, Version};
 use crate::engine::options::Role;
@@ -142,10 +143,8 @@ fn announce(
         .as_ref()
         .and_then(|it| it.schema_writer.clone())
         .filter(|it| *it != cursor.name);
-    let is_legacy = !progress.has_current_rules();
-    merge_state.has_current_rules.store(!is_legacy, Relaxed);
-    store.writer_share =
-        Some(WriterShare { slot: progress.slot_of(&cursor.name), schema_writer, is_legacy });
+    store.writer_share = Some(WriterShare { slot: progress.slot_of(&cursor.name), schema_writer });
+    merge_state.is_past_old_records.store(progress.all_support(Capability::Baseline), Relaxed);
     merge_state.follow_clock(merger.clock(), shared.now());
     merge_state
         .is_backlog_full
@@ -164,7 +163,6 @@ fn announce(
         rows,
         horizon: progress.horizon,
         newest: progress.newest(),
-        is_legacy,
         unconfirmed: unconfirmed.iter().map(|own| own.transactions).sum(),
         collected: store.position().version,
         held: store.row_count(REJECTED),

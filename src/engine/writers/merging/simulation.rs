@@ -13,7 +13,7 @@ use crate::change::{ObjectKind, Timestamp, ValueRef, quoted};
 use crate::codes;
 use crate::error::Result;
 use crate::protocol::merge::merger::Merger;
-use crate::protocol::merge::message::{RuleSupport, StreamMessage, Summary};
+use crate::protocol::merge::message::{StreamMessage, Summary, WriterBatch};
 use crate::protocol::merge::packing::unpack;
 use crate::protocol::merge::{Rules, reload, state};
 use crate::store::sqlite::random::{self, Dice, Transcript};
@@ -163,8 +163,6 @@ impl SimulatedWriter {
         self.merging(|merger, store| {
             merger.round(store, messages).and_then(|()| merger.progress.save(store))
         });
-        let share = self.store.writer_share.as_mut().unwrap();
-        share.is_legacy = !self.merger.progress.has_current_rules();
         self.place += messages.len();
     }
 
@@ -212,8 +210,6 @@ struct Simulation {
     /// The witness's, by place.
     summaries: Vec<Summary>,
     now: u64,
-    /// Until then, the beats are those of version 0.2.0.
-    legacy_until: u64,
     dice: Dice,
     transcript: Transcript,
 }
@@ -228,7 +224,6 @@ impl Simulation {
             stream: Vec::new(),
             summaries: vec![Summary::default()],
             now: 0,
-            legacy_until: dice.pick(&[0, 0, 0, 60]),
             dice,
             transcript: Transcript { seed, lines: vec![format!("{:?}", rules.default)] },
         }
@@ -292,9 +287,6 @@ impl Simulation {
         self.publish(who, usize::MAX);
         let now = self.tick();
         let mut beat = self.writers[who].merger.beat(now, now);
-        if self.legacy_until > self.now {
-            beat.support = RuleSupport::Legacy;
-        }
         beat.removes.extend(self.dice.once_in(4).then(|| format!("w{}", (who + 1) % 3)));
         self.append(StreamMessage::Beat(beat));
     }
@@ -387,24 +379,54 @@ fn simulate(seed: u64) -> (u64, u64) {
     (merger.progress.summary.count, store.row_count(state::REJECTED))
 }
 
+/// Neither writer has read the stream. The transfer builds on an insert that is held, so none of it may apply.
 #[test]
-fn a_default_that_older_writers_misread_waits_for_their_upgrade() {
-    let table: [Generator; 2] = [
-        |_, _| "CREATE TABLE t (id TEXT PRIMARY KEY, old TEXT DEFAULT word) STRICT".into(),
-        |_, _| "INSERT INTO t (id) VALUES (1)".into(),
-    ];
-    let misread: [Generator; 2] = [
-        |_, _| "ALTER TABLE t ADD a ANY DEFAULT '7'".into(),
+fn a_new_writer_uses_the_current_rules_before_it_reaches_the_stream() {
+    let create: Generator = |_, _| "CREATE TABLE t (id INTEGER PRIMARY KEY, balance INT)".into();
+    let open: Generator = |_, _| "INSERT INTO t VALUES (1, 100)".into();
+    let open_second: Generator = |_, _| "INSERT INTO t VALUES (2, 0)".into();
+    let transfer: Generator = |_, _| "UPDATE t SET balance = balance + iif(id = 1, -5, 5)".into();
+    let mut simulation = Simulation::new(0);
+    simulation.writers.iter_mut().for_each(|writer| writer.rules = Rules::default());
+    for (who, statement) in
+        [(1, create), (1, open), (1, open_second), (1, transfer), (0, create), (0, open)]
+    {
+        assert!(simulation.write(who, &[statement]));
+    }
+    simulation.settle();
+    let store = &simulation.witness.store;
+    assert_eq!(rows(store, "SELECT * FROM t"), rows(store, "VALUES (1, 100), (2, 0)"));
+    assert_eq!(store.row_count(state::REJECTED), 2);
+}
+
+/// The old rules give an existing row NULL where the default is a bare word. A writer of an earlier release may have
+/// merged the same batch, so that must stay.
+#[test]
+fn an_old_batch_changes_the_schema_as_its_release_did() {
+    let old_steps: [Generator; 6] = [
+        |_, _| "CREATE TABLE t (id TEXT NOT NULL PRIMARY KEY)".into(),
+        |_, _| "CREATE TABLE gone (id TEXT NOT NULL PRIMARY KEY)".into(),
+        |_, _| "INSERT INTO t VALUES ('x')".into(),
+        |_, _| "ALTER TABLE t ADD a INT DEFAULT 7".into(),
         |_, _| "ALTER TABLE t ADD b TEXT DEFAULT word".into(),
+        |_, _| "DROP TABLE gone".into(),
     ];
-    let mut simulation = Simulation { legacy_until: u64::MAX, ..Simulation::new(0) };
+    let mut simulation = Simulation::new(0);
+    for step in old_steps {
+        assert!(simulation.write(0, &[step]));
+        let writer = &mut simulation.writers[0];
+        for packed in writer.merging(|merger, store| merger.outgoing(store, usize::MAX)).0 {
+            let batch = unpack(&packed).unwrap();
+            let old = WriterBatch { sight: None, has_revised_rules: false, ..batch };
+            simulation.append(StreamMessage::Batch(old));
+        }
+        simulation.settle();
+    }
+    assert!(simulation.write(1, &[|_, _| "ALTER TABLE t ADD c TEXT DEFAULT word".into()]));
     simulation.settle();
-    assert!(simulation.write(0, &table));
-    assert!(simulation.write(0, &[|_, _| "ALTER TABLE t ADD c ANY DEFAULT 7".into()]));
-    assert!(!misread.iter().any(|step| simulation.write(0, &[*step])));
-    simulation.legacy_until = 0;
-    simulation.settle();
-    assert!(simulation.write(0, &misread));
+    let store = &simulation.witness.store;
+    assert_eq!(rows(store, "SELECT * FROM t"), rows(store, "VALUES ('x', 7, NULL, 'word')"));
+    assert_eq!(store.row_count(state::REJECTED), 0);
 }
 
 #[test]

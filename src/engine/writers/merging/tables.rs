@@ -131,7 +131,8 @@ fn appended_column(
     let shape = catalogue.shape(&is.name)?;
     let column =
         shape.columns.get(width).filter(|column| column.is_stored() && !adds(&["CHECK"]))?.clone();
-    // All releases must choose the same way. Where this value is wrong, the table is rewritten.
+    // The choice enters the digest that writers compare, so every release must make the same, even for a current batch.
+    // Where this value is wrong, the table is rewritten.
     let fits_all_rows = match catalogue.default_in_0_3(shape, width).ok()? {
         Value::Null => !column.notnull && (!adds(&["DEFAULT"]) || adds(&["DEFAULT", "NULL"])),
         _ => !adds(&["REFERENCES"]) && !shape.strict,

@@ -71,7 +71,7 @@ impl Catalogue {
         Ok(value_if_added(shape, column, &default)?.unwrap_or(Value::Null))
     }
 
-    /// The same as releases up to 0.3.0 compute it, for a writer that must reach the same rows as they do.
+    /// The same as releases up to 0.3.0 compute it, for merging: an old batch must give every writer the same rows.
     pub fn default_in_0_3(&self, shape: &TableShape, column: usize) -> Result<Value> {
         let default = declared_defaults(self.db, shape)?.swap_remove(column);
         Ok(value_in_0_3(&shape.columns[column], &default)?.unwrap_or(Value::Null))
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn the_wrong_defaults_of_older_writers_can_be_reproduced() {
+    fn the_wrong_defaults_of_old_batches_can_be_reproduced() {
         let sql = "CREATE TABLE t(a ANY DEFAULT '7', b TEXT DEFAULT word) STRICT";
         let catalogue = Catalogue::of([&table("t", sql)]).unwrap();
         let shape = catalogue.shape("t").unwrap();

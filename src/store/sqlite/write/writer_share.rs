@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use rusqlite::Connection;
 
 use crate::change::layout::is_system_table;
-use crate::change::{KeyKind, Object, SchemaStep, TableShape, ValueRef, quoted};
+use crate::change::{Object, SchemaStep, ValueRef, quoted};
 use crate::codes;
 use crate::error::{Error, Result};
 use crate::store::sqlite::client::text::called_in_checks;
@@ -22,8 +22,6 @@ pub(crate) struct WriterShare {
     pub slot: Option<u32>,
     /// The writer that changes the schema, if that is another one.
     pub schema_writer: Option<String>,
-    /// Not every writer that counts is known to have the current rules, so the schema must suit version 0.2.0.
-    pub is_legacy: bool,
 }
 
 /// A part of a schema that many writers cannot merge.
@@ -58,21 +56,8 @@ pub(crate) fn null_key(table: &str) -> Error {
     )
 }
 
-fn too_early(what: String) -> Error {
-    refused(
-        format!("{what} until all of them have the current rules"),
-        "let this writer reach the stream, and upgrade or remove the writers of version 0.2.0; `syncline status` names them",
-    )
-}
-
 impl WriterShare {
-    pub(super) fn check_steps(
-        &self,
-        db: Db,
-        steps: &[SchemaStep],
-        before: &Schema,
-        after: &Schema,
-    ) -> Result<()> {
+    pub(super) fn check_steps(&self, db: Db, steps: &[SchemaStep], after: &Schema) -> Result<()> {
         if let Some(writer) = self.schema_writer.as_ref().filter(|_| !steps.is_empty()) {
             return Err(Error::invalid(
                 codes::NOT_SCHEMA_WRITER,
@@ -88,15 +73,7 @@ impl WriterShare {
                     changed.insert(&object.name);
                 }
                 SchemaStep::Alter { objects, .. } => {
-                    for (was, is) in objects {
-                        if self.is_legacy && is_renamed(was, before, after) {
-                            return Err(too_early(format!(
-                                "a rename of {} or of one of its columns",
-                                was.name
-                            )));
-                        }
-                        changed.insert(&is.name);
-                    }
+                    changed.extend(objects.iter().map(|(_, is)| &is.name));
                 }
                 SchemaStep::Drop(_) => {}
             }
@@ -108,10 +85,6 @@ impl WriterShare {
             refusals
                 .extend(foreign_keys_at(db, after, table)?.iter().filter_map(reference_refusal));
         }
-        if self.is_legacy {
-            refusals.extend(after.shapes.values().filter_map(legacy_key_refusal));
-            refusals.extend(circle_refusal(&foreign_keys(db, after)?));
-        }
         for refusal in refusals {
             if refusal.tables.iter().any(|table| changed.contains(table)) {
                 return Err(refusal.error);
@@ -119,24 +92,6 @@ impl WriterShare {
         }
         Ok(())
     }
-}
-
-fn is_renamed(table: &Object, before: &Schema, after: &Schema) -> bool {
-    let names = |schema: &Schema| {
-        Some(
-            schema
-                .shapes
-                .get(&table.name)?
-                .columns
-                .iter()
-                .map(|it| it.name.clone())
-                .collect::<Vec<_>>(),
-        )
-    };
-    has_rows(table)
-        && names(before)
-            .zip(names(after))
-            .is_none_or(|(old, new)| old.len() == new.len() && old != new)
 }
 
 /// All that many writers would refuse in a database that no store has opened.
@@ -219,18 +174,6 @@ fn table_refusals(
     Ok(refusals)
 }
 
-fn legacy_key_refusal(shape: &TableShape) -> Option<SchemaRefusal> {
-    let name = &shape.name;
-    let what = match shape.key {
-        KeyKind::Rowid => format!("{name}, whose PRIMARY KEY is missing or may be NULL,"),
-        KeyKind::Alias(_) if !shape.autoincrement => {
-            format!("{name}, whose INTEGER PRIMARY KEY lacks AUTOINCREMENT,")
-        }
-        _ => return None,
-    };
-    Some(SchemaRefusal { tables: vec![name.clone()], error: too_early(what) })
-}
-
 /// Every writer checks a row again, at another time, and once more if it has to put the row back.
 fn check_refusal(db: Db, Object { name, sql, .. }: &Object) -> Result<Option<SchemaRefusal>> {
     // 2048 is SQLITE_DETERMINISTIC. The date functions have it, and SQLite itself refuses their 'now' in a CHECK.
@@ -261,27 +204,4 @@ fn reference_refusal(key: &ForeignKey<'_>) -> Option<SchemaRefusal> {
     );
     refusal.tables.extend(key.parent.map(|parent| parent.name.clone()));
     Some(refusal)
-}
-
-fn circle_refusal(keys: &[ForeignKey<'_>]) -> Option<SchemaRefusal> {
-    let mut edges: Vec<(&String, &String)> =
-        keys.iter().filter_map(|key| Some((&key.child.name, &key.parent?.name))).collect();
-    edges.retain(|(child, parent)| child != parent);
-    // A key is in no circle if its parent refers to no other table, or no other table refers to its child.
-    loop {
-        let before = edges.len();
-        let (children, parents): (BTreeSet<&String>, BTreeSet<&String>) =
-            edges.iter().copied().unzip();
-        edges.retain(|(child, parent)| children.contains(parent) && parents.contains(child));
-        if edges.len() == before {
-            break;
-        }
-    }
-    let tables: BTreeSet<&String> = edges.iter().map(|(child, _)| *child).collect();
-    let tables: Vec<String> = tables.into_iter().cloned().collect();
-    if tables.is_empty() {
-        return None;
-    }
-    let what = format!("the cycle of foreign keys at {}", tables.join(", "));
-    Some(SchemaRefusal { tables, error: too_early(what) })
 }

@@ -48,7 +48,6 @@ impl Application {
         }
         writers[A].sql(SCHEMA);
         writers.wait_equal();
-        writers.wait_current_rules();
         Application { writers, acknowledged: Vec::new(), decisions: Vec::new(), begun: 0 }
     }
 
