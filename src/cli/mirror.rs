@@ -9,7 +9,7 @@ use crate::engine::{InexactObject, LargeValues, MirrorStatus};
 pub fn describe(database: &DatabaseStatus) -> String {
     let mut lines = database.mirror.as_ref().map(source_lines).unwrap_or_default();
     let inexact = match &database.mirror {
-        // Release 0.3.0 reports them only there.
+        // The mirror knows of some that its copy does not record.
         Some(mirror) if database.inexact.is_empty() => &mirror.inexact,
         _ => &database.inexact,
     };

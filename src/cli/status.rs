@@ -27,7 +27,7 @@ pub fn health(arguments: &HealthArgs) -> Outcome {
     block_on(async {
         let mut endpoint = arguments.node.endpoint()?;
         let mut problems = probe(arguments, &endpoint).await?;
-        // A node hides its databases from a caller without a token, and probes written for 0.3.0 have none.
+        // A node hides its databases from a caller without a token, and a probe often has none.
         if problems.as_ref().is_err_and(|failure| failure.code() == codes::AUTH_REQUIRED)
             && arguments.node.database.is_none()
             && endpoint.database.is_some()
@@ -122,7 +122,7 @@ pub fn verdict_with_node(written: &Json, status: &NodeStatus) -> Exit {
     }
 }
 
-/// The findings about the node as a whole. Versions up to 0.3.0 report none.
+/// The findings about the node as a whole.
 pub fn node_findings(written: &Json) -> Vec<Finding> {
     Vec::deserialize(&written["health"]["findings"]).unwrap_or_default()
 }

@@ -77,7 +77,6 @@ async fn verify_one(arguments: &VerifyArgs) -> Outcome {
     Ok(Exit::No)
 }
 
-/// Releases up to 0.4.0 report no progress.
 async fn show_progress(client: &Client, database: &str, progress: &mut Progress) -> Infallible {
     loop {
         tokio::time::sleep(PROGRESS_EVERY).await;

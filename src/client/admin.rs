@@ -24,7 +24,7 @@ pub struct NodeStatus {
     /// Whether it is in a cluster.
     #[serde(default)]
     pub cluster: bool,
-    /// The topics that it stores for itself and for other nodes. Version 0.2.0 lists none.
+    /// The topics that it stores for itself and for other nodes.
     #[serde(default)]
     pub hosted_queues: Vec<HostedQueue>,
     /// Its copies of the databases that were created at run time.
@@ -88,7 +88,7 @@ pub struct DatabaseStatus {
     pub state: String,
     /// One sentence on the state; empty if all is well.
     pub note: String,
-    /// The node's verdict. Version 0.2.0 gives none.
+    /// The node's verdict.
     pub health: Option<Verdict>,
     /// `EPOCH.VERSION.CHAIN`.
     pub position: String,
@@ -120,7 +120,7 @@ pub struct DatabaseStatus {
     pub queue: Option<QueueStatus>,
     /// Set if the node leads one of many writers.
     pub writers: Option<WritersStatus>,
-    /// Under the preset `writers`, also at a follower: the digest of the user's tables. Version 0.2.0 gives none.
+    /// Under the preset `writers`, also at a follower: the digest of the user's tables.
     pub writers_digest: Option<String>,
     /// Its continuous backup, if this node leads.
     pub backup: Option<BackupStatus>,
@@ -292,7 +292,7 @@ impl Client {
         Ok(self.promote_with_caveats(database, accept_loss).await?.0)
     }
 
-    /// Also returns why acknowledged writes may be lost. Nodes up to release 0.4.0 name no such reason.
+    /// Also returns why acknowledged writes may be lost.
     pub(crate) async fn promote_with_caveats(
         &self,
         database: &str,
@@ -327,12 +327,12 @@ impl Client {
         &self,
         change: serde_json::Value,
     ) -> Result<serde_json::Value> {
-        self.or_too_old(self.post("/v1/cluster", change).await).await
+        self.post("/v1/cluster", change).await
     }
 
     pub(crate) async fn plan_recovery(&self) -> Result<crate::engine::RecoveryPlan> {
         let request = serde_json::json!({"action": "plan-recovery"});
-        self.or_too_old(self.post("/v1/cluster", request).await).await
+        self.post("/v1/cluster", request).await
     }
 
     /// Takes the follower with this member id off the leader's list.

@@ -5,8 +5,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-use super::{Client, Failure, Refusal, Result};
-use crate::codes;
+use super::{Client, Result};
 use crate::engine::DatabaseEntry;
 
 /// All pages of `GET /v1/databases`.
@@ -32,8 +31,6 @@ pub(crate) enum ListEvidence {
     Confirmed,
     /// With the node's reason.
     Doubted(String),
-    /// A node of release 0.3.0 does not say.
-    Unstated,
 }
 
 /// How a database starts. By default it is empty, and placed as the template says.
@@ -77,12 +74,10 @@ impl Client {
         let mut databases = Vec::new();
         let mut path = format!("/v1/databases?{query}");
         loop {
-            let page: Page = self.or_too_old(self.get(&path).await).await?;
+            let page: Page = self.get(&path).await?;
             databases.extend(page.databases);
-            match page.confirmed {
-                Some(true) => {}
-                Some(false) => evidence = ListEvidence::Doubted(page.doubt.unwrap_or_default()),
-                None => evidence = ListEvidence::Unstated,
+            if page.confirmed == Some(false) {
+                evidence = ListEvidence::Doubted(page.doubt.unwrap_or_default());
             }
             match page.next {
                 Some(next) => path = format!("/v1/databases?{query}&after={}", encode(&next)),
@@ -161,32 +156,11 @@ impl Client {
 
     async fn manage(&self, method: Method, path: &str, body: String) -> Result<DatabaseEntry> {
         let url = format!("{}{path}", self.endpoint.base);
-        self.or_too_old(self.send(method, &url, body).await).await
-    }
-
-    /// A node of 0.2.0 takes a new request for a mistyped one. This names the real cause.
-    pub(super) async fn or_too_old<T>(&self, answer: Result<T>) -> Result<T> {
-        let Err(Failure::Refused(refusal)) = &answer else { return answer };
-        if ![codes::NOT_FOUND, codes::JSON_INVALID].contains(&refusal.code.as_str()) {
-            return answer;
-        }
-        // Both releases call themselves so.
-        if !self.get::<Json>("/version").await.is_ok_and(|it| it["version"] == "0.1.0") {
-            return answer;
-        }
-        Err(Failure::Refused(Refusal {
-            code: codes::CLUSTER_NOT_UPGRADED.into(),
-            message: format!(
-                "this node is of version 0.2.0 or older, and says: {}",
-                refusal.message
-            ),
-            hint: "upgrade every node; then repeat this".into(),
-            ..refusal.clone()
-        }))
+        self.send(method, &url, body).await
     }
 }
 
-/// Adds the field only if it is set, because nodes up to release 0.4.0 refuse it.
+/// Adds the field `accept_loss`, if it is set.
 pub(crate) fn with_accept_loss(mut body: Json, accept_loss: bool) -> Json {
     if accept_loss {
         body["accept_loss"] = true.into();

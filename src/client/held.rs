@@ -4,40 +4,22 @@ use std::collections::BTreeMap;
 
 use hyper::Method;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{Client, Failure, HeldItem, Refusal, Result, read};
-use crate::codes;
 use crate::net::http_client::Lost;
 
-/// Older nodes send only the `item`.
-#[derive(Debug, Clone, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct HeldEntry {
     #[serde(flatten)]
     pub item: HeldItem,
     /// None for a commit that was undone.
     pub writer: Option<String>,
     /// The entry whose conflict caused this one.
-    pub group: Option<i64>,
-    #[serde(default)]
+    pub group: i64,
     pub builds_on: Vec<i64>,
-    #[serde(default)]
     pub tables: Vec<String>,
-}
-
-/// An entry of an older node has only the members of its `item`.
-impl Serialize for HeldEntry {
-    fn serialize<S: Serializer>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error> {
-        let mut json = json!(self.item);
-        if let Some(group) = self.group {
-            json["writer"] = json!(self.writer);
-            json["group"] = json!(group);
-            json["builds_on"] = json!(self.builds_on);
-            json["tables"] = json!(self.tables);
-        }
-        json.serialize(serializer)
-    }
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -102,8 +84,7 @@ impl Client {
         struct Script {
             sql: String,
         }
-        let script = self.get::<Script>(&format!("{}/{id}/sql", path(database))).await;
-        Ok(script.map_err(or_outdated)?.sql)
+        Ok(self.get::<Script>(&format!("{}/{id}/sql", path(database))).await?.sql)
     }
 
     /// Replays an entry as `syncline held replay --force` does, and returns the new position.
@@ -119,16 +100,13 @@ impl Client {
         id: i64,
         options: &ReplayOptions,
     ) -> Result<Replayed> {
-        if !options.set.is_empty() {
-            self.ensure_takes_options(database, id).await?;
-        }
         self.post(&format!("{}/{id}/replay", path(database)), json!(options)).await
     }
 
     /// Returns the position of the new commit.
     pub(crate) async fn held_resolve(&self, database: &str, id: i64, sql: &str) -> Result<String> {
         let path = format!("{}/{id}/resolve", path(database));
-        Ok(self.post::<Replayed>(&path, json!({"sql": sql})).await.map_err(or_outdated)?.position)
+        Ok(self.post::<Replayed>(&path, json!({"sql": sql})).await?.position)
     }
 
     /// Returns the other entries that were discarded.
@@ -141,7 +119,6 @@ impl Client {
         struct Discarded {
             dependents: Vec<i64>,
         }
-        self.ensure_takes_options(database, id).await?;
         let path = format!("{}/{id}/discard", path(database));
         Ok(self.post::<Discarded>(&path, json!({"dependents": true})).await?.dependents)
     }
@@ -157,7 +134,7 @@ impl Client {
         let url = format!("{}{}/replay", self.endpoint.base, path(database));
         let url = self.admin_url(&Method::POST, &url).unwrap_or(url);
         let body = json!({"dry_run": dry_run, "force": options.force, "set": options.set});
-        let mut response = self.post_streaming(&url, &body).await.map_err(or_outdated)?;
+        let mut response = self.post_streaming(&url, &body).await?;
         let lost = |lost| Failure::unreachable(&Method::POST, &url, lost);
         while let Some(line) = response.line(usize::MAX).await.map_err(lost)? {
             match read(&url, response.status, &line)? {
@@ -168,33 +145,8 @@ impl Client {
         }
         Err(lost(Lost::Broken("the response ended before its report".into())))
     }
-
-    /// An older node ignores the body of a decision, and would do something other than what was asked.
-    async fn ensure_takes_options(&self, database: &str, id: i64) -> Result<()> {
-        #[derive(Deserialize)]
-        struct Shown {
-            tables: Option<Vec<String>>,
-        }
-        let shown: Shown = self.held_show_json(database, id).await?;
-        shown.tables.map(drop).ok_or_else(outdated)
-    }
 }
 
 fn path(database: &str) -> String {
     format!("/v1/databases/{database}/held")
-}
-
-fn or_outdated(failure: Failure) -> Failure {
-    let lacks_route = matches!(failure.code(), codes::NOT_FOUND | codes::METHOD_NOT_ALLOWED);
-    if lacks_route { outdated() } else { failure }
-}
-
-fn outdated() -> Failure {
-    Failure::Refused(Refusal {
-        status: 404,
-        code: codes::NOT_FOUND.into(),
-        message: "this address does not offer that command for held transactions".into(),
-        hint: "nothing was changed; use the node's admin address, and upgrade the node if it is older than this program".into(),
-        retry: "no".into(),
-    })
 }

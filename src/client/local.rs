@@ -48,7 +48,7 @@ impl LocalProbe {
     pub fn unready(&self, asked: &Asked, scope: ReadyScope<'_>) -> Result<Vec<String>> {
         let path = format!("/ready?{}", asked.query(scope));
         let (status, body) = self.get(&path)?;
-        read_reasons(&self.url(&path), scope, status, &body)
+        read_reasons(&self.url(&path), status, &body)
     }
 
     fn url(&self, path: &str) -> String {

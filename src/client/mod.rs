@@ -27,8 +27,6 @@ mod transaction;
 
 use std::fmt;
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -116,8 +114,6 @@ pub struct Client {
     token: Option<String>,
     /// The node's admin address, if `endpoint` is known to be its client address.
     admin: Option<String>,
-    /// The node has refused `plain_args`, so later transactions do not try them.
-    needs_typed_arguments: Arc<AtomicBool>,
 }
 
 impl Client {
@@ -148,14 +144,7 @@ impl Client {
             return Err(Failure::Unreachable { url: endpoint.base, why, perhaps_done: false });
         }
         let http = HttpClient::with_timeouts(peers, None, idle);
-        Ok(Client {
-            endpoint,
-            http,
-            timeout,
-            token: None,
-            admin: None,
-            needs_typed_arguments: Arc::default(),
-        })
+        Ok(Client { endpoint, http, timeout, token: None, admin: None })
     }
 
     /// Sends the requests that only `admin_listen` serves to this address.
@@ -208,7 +197,7 @@ impl Client {
     ) -> Result<Vec<String>> {
         let url = format!("{}/ready?{}", self.endpoint.base, asked.query(scope));
         let (status, bytes) = self.fetch(&Method::GET, &url, String::new()).await?;
-        read_reasons(&url, scope, status, &bytes)
+        read_reasons(&url, status, &bytes)
     }
 
     /// The position of the node's copy of `database`.
@@ -327,27 +316,14 @@ pub(crate) enum ReadyScope<'a> {
 }
 
 /// Parses the response of `/ready`.
-fn read_reasons(
-    url: &str,
-    scope: ReadyScope<'_>,
-    status: StatusCode,
-    bytes: &[u8],
-) -> Result<Vec<String>> {
+fn read_reasons(url: &str, status: StatusCode, bytes: &[u8]) -> Result<Vec<String>> {
     #[derive(Deserialize)]
     struct ReadyBody {
         reasons: Vec<String>,
     }
     match serde_json::from_slice::<ReadyBody>(bytes) {
         Ok(body) => Ok(body.reasons),
-        Err(_) => match (read(url, status, bytes), scope) {
-            // Release 0.3.0 ignores `any_copy`. It knows the database, and passes its requests on.
-            (Err(failure), ReadyScope::AnyCopy(_))
-                if failure.code() == crate::codes::DATABASE_ELSEWHERE =>
-            {
-                Ok(Vec::new())
-            }
-            (reasons, _) => reasons,
-        },
+        Err(_) => read(url, status, bytes),
     }
 }
 

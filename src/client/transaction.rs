@@ -11,11 +11,9 @@
 //!
 //! Written as JSON while its rows come in: a tree of millions of values would cost more than running them.
 //!
-//! A node parses `"plain_args":[7]` several times as fast as `"args":[{"type":"integer","value":"7"}]`. Releases up to
-//! 0.3.0 ignore that field and refuse the statement for lack of arguments. The transaction is then sent again with types.
+//! A node parses `"plain_args":[7]` several times as fast as `"args":[{"type":"integer","value":"7"}]`.
 
 use std::fmt::Write as _;
-use std::sync::atomic::Ordering;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
@@ -24,7 +22,6 @@ use serde_json::value::RawValue;
 
 use super::{Client, Result, SqlError};
 use crate::change::ValueRef;
-use crate::codes;
 
 /// About how many bytes its type adds to a value.
 const TYPE_BYTES: usize = 28;
@@ -311,25 +308,6 @@ struct StepErrors {
 impl Client {
     /// Runs a transaction. The outer failure is the node's, the inner one a statement's: then nothing happened.
     pub async fn transact(
-        &self,
-        transaction: &Transaction,
-        first: &str,
-        arguments: &Arguments,
-    ) -> Result<std::result::Result<(), StepError>> {
-        if transaction.plain_count == 0 {
-            return self.transact_once(transaction, first, arguments).await;
-        }
-        if !self.needs_typed_arguments.load(Ordering::Relaxed) {
-            let outcome = self.transact_once(transaction, first, arguments).await?;
-            if !outcome.as_ref().is_err_and(|failed| failed.error.code == codes::ARGS_INVALID) {
-                return Ok(outcome);
-            }
-            self.needs_typed_arguments.store(true, Ordering::Relaxed);
-        }
-        self.transact_once(&transaction.up_to(transaction.len()), first, arguments).await
-    }
-
-    async fn transact_once(
         &self,
         transaction: &Transaction,
         first: &str,

@@ -22,6 +22,8 @@ pub struct Link {
     pub messages: AtomicUsize,
     /// While set, its connections share 1 Mbit/s each way, and a round trip takes 150 ms.
     pub is_thin: AtomicBool,
+    /// While set, the server's answers announce no capabilities, like those of release 0.3.0.
+    pub hides_capabilities: AtomicBool,
     wires: [Mutex<()>; 2],
 }
 
@@ -34,6 +36,7 @@ impl Link {
             is_cut: false.into(),
             messages: 0.into(),
             is_thin: false.into(),
+            hides_capabilities: false.into(),
             wires: Default::default(),
         });
         let shared = link.clone();
@@ -70,6 +73,13 @@ impl Link {
                 // The delay overlaps with sending, except for the last bytes of a message.
                 if length < buffer.len() {
                     thread::sleep(Duration::from_millis(75));
+                }
+            }
+            if self.hides_capabilities.load(Ordering::SeqCst) {
+                const FIELD: &[u8] = b"capabilities";
+                let found = buffer[..length].windows(FIELD.len()).position(|it| it == FIELD);
+                if let Some(start) = found {
+                    buffer[start] = b'_';
                 }
             }
             self.messages.fetch_add(1, Ordering::SeqCst);

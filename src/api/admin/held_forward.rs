@@ -1,6 +1,6 @@
 //! Carries the decision about an undone commit from the node that holds it to the writer: `POST …/replay`.
 //!
-//! The body is an encoded submission. The query has its recheck, which an older writer ignores: `after=VERSION.TAG`,
+//! The body is an encoded submission. The query has its recheck: `after=VERSION.TAG`,
 //! `force=true`, and in a bulk replay `all=true`.
 
 use std::sync::Arc;
@@ -86,12 +86,6 @@ fn writer_error(writer: &str, error: Error, is_resolution: bool) -> Error {
     let kind = match error.kind() {
         Kind::Unknown => return outcome_unknown(writer, error.message()),
         Kind::Retry => Kind::Unavailable,
-        _ if is_resolution && error.code() == codes::REPLAY_INVALID => {
-            let message =
-                "the writer runs an older version, which can only replay a commit as it was";
-            return Error::unavailable(codes::CLUSTER_NOT_UPGRADED, message)
-                .hint("nothing was changed; upgrade the writer");
-        }
         _ if is_resolution || error.code() == codes::HELD_UNKNOWN => return error,
         _ => Kind::Conflict,
     };

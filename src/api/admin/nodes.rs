@@ -110,7 +110,6 @@ async fn facts_of(node: &Node, peer: &KnownPeer) -> Result<NodeFacts, &'static s
         StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
             return Err("it refuses this node's token, which needs the scope *:replicate");
         }
-        StatusCode::NOT_FOUND => return Err("its release is too old to describe itself"),
         _ => return Err("it is not ready"),
     }
     let body = response.line(MAX_FACTS_BYTES).await.map_err(|_| SILENT)?.unwrap_or_default();

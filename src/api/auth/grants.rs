@@ -243,7 +243,6 @@ mod tests {
         let site: Site = "shop=Köln 1;*:admin)%".parse().unwrap();
         let grants = Grants::parse("*:admin").unwrap().bound_to(site.clone()).unwrap();
         let text = grants.to_string();
-        // Release 0.3.0 rejects a part without a colon.
         assert_eq!(text, "*:admin;site(shop=K%C3%B6ln%201%3B%2A%3Aadmin%29%25)");
         assert_eq!(Grants::parse(&text).unwrap().site(), Some(&site));
         assert_eq!(Grants::default().and(&grants), grants);

@@ -98,13 +98,9 @@ function added(seen, database) {
 }
 
 /** What keeps the page from knowing that the cluster is well. A token for one database may not see the cluster. */
-function doubts({ cluster, clusterError }) {
-  if (clusterError) {
-    return [{ level: "warn", title: "The state of the cluster is unknown", text: sentence(clusterError.message), next: "open another node's console.", view: "nodes" }];
-  }
-  if (!cluster?.unchecked.length) return [];
-  const text = `Nodes of an older release do not report their findings: ${cluster.unchecked.join(", ")}.`;
-  return [{ level: "busy", title: "No problem is known", text, next: "run `syncline status` at those nodes, and finish the upgrade.", view: "nodes" }];
+function doubts({ clusterError }) {
+  if (!clusterError) return [];
+  return [{ level: "warn", title: "The state of the cluster is unknown", text: sentence(clusterError.message), next: "open another node's console.", view: "nodes" }];
 }
 
 /** The most serious first, and among equals those of the chosen database. */

@@ -26,7 +26,6 @@ use crate::codes;
 use crate::engine::{Database, StreamState, session_lost};
 use crate::error::{Error, Kind, Result};
 use crate::net::forward::{NodeResponse, outcome_unknown, was_not_started};
-use crate::store::sqlite::lost_counter;
 
 /// How long to wait for a wake-up before polling: the wake stream may be broken, as after the writer's restart.
 const WAKE_GRACE: Duration = Duration::from_millis(20);
@@ -92,9 +91,8 @@ impl RemainingRequests<'_> {
                 assert!(session.is_autocommit(), "a transaction cannot move to the writer");
                 // Nothing has run while the writer is unreachable or not ready, so the request is repeated.
                 let (stream, body) = (&*stream, &body);
-                let attempt = |url: String| async move {
-                    self.post_with_settings(&url, stream, body.clone()).await
-                };
+                let attempt =
+                    |url: String| async move { self.post(&url, stream, body.clone()).await };
                 try_writers(self.database, self.wait(), attempt).await?
             }
             StreamLocation::Writer(remote) => {
@@ -125,43 +123,6 @@ impl RemainingRequests<'_> {
             self.await_receipt(&answered.headers).await,
             answered.headers.get(ACKNOWLEDGED).cloned(),
         ))
-    }
-
-    /// A writer of version 0.3.0 would ignore some settings of a local stream, and one of 0.4.0 its lost counters. If they
-    /// affect what is written, an empty pipeline first shows whether the writer knows them.
-    async fn post_with_settings(
-        &self,
-        url: &str,
-        stream: &SqlStream,
-        body: Bytes,
-    ) -> Result<NodeResponse> {
-        let StreamLocation::Local(session) = &stream.place else {
-            unreachable!("it is being forwarded")
-        };
-        let has_settings = session.statement_settings().affect_writes();
-        let names_counter = |request: &&str| {
-            let request = request.to_ascii_lowercase();
-            request.contains("last_insert_rowid") || request.contains("changes")
-        };
-        let needs_counters = session.has_lost_counters() && self.requests.iter().any(names_counter);
-        if has_settings || needs_counters {
-            let empty = Bytes::from_static(br#"{"baton":null,"requests":[]}"#);
-            let answered = self.post(url, stream, empty).await?;
-            if !answered.status.is_success() {
-                return Ok(answered);
-            }
-            let state = parse_answer(url, &answered)?.remembered;
-            if needs_counters && !state.as_ref().is_some_and(StreamState::knows_lost_counters) {
-                return Err(lost_counter());
-            }
-            if has_settings && !state.is_some_and(|state| state.has_statement_settings()) {
-                let message =
-                    "the writer is too old for PRAGMA legacy_alter_table and PRAGMA query_only";
-                return Err(Error::invalid(codes::BLOCKED, message)
-                    .hint("nothing was written; upgrade the writer, or turn the PRAGMA off"));
-            }
-        }
-        self.post(url, stream, body).await
     }
 
     async fn post(&self, url: &str, stream: &SqlStream, body: Bytes) -> Result<NodeResponse> {

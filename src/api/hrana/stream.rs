@@ -48,10 +48,10 @@ pub(super) struct Remote {
     pub url: String,
     /// The baton it gave us last.
     pub baton: String,
-    /// The session's state after the last response. Writers up to version 0.3.0 do not report it.
-    /// It is needed only if the writer fails, so it is parsed then.
+    /// The session's state after the last response, if it is known. It is needed only if the writer fails, so it is
+    /// parsed then.
     pub state: Option<Box<RawValue>>,
-    /// Whether the writer has said that no transaction is open. Writers up to version 0.4.0 do not.
+    /// Whether the writer has said that no transaction is open.
     pub is_autocommit: bool,
 }
 

@@ -20,7 +20,7 @@ use super::runtime::block_on;
 use super::wait;
 use crate::client::{self, Client, with_accept_loss};
 use crate::codes;
-use crate::engine::{ClusterReport, ClusterStatus};
+use crate::engine::ClusterStatus;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// For its status, a node waits at most 10 seconds for the others.
@@ -101,11 +101,11 @@ async fn fetch(client: &Client, target: &DatabaseArgs) -> client::Result<Cluster
 async fn cluster_at(
     client: &Client,
     target: &DatabaseArgs,
-) -> Result<Option<ClusterReport>, Failure> {
-    match client.cluster_with(named(client, target)).await {
+) -> Result<Option<ClusterStatus>, Failure> {
+    match fetch(client, target).await {
         Ok(cluster) => Ok(Some(cluster)),
         Err(silence @ client::Failure::Unreachable { .. }) => Err(silence.into()),
-        // An older node lacks the route, and a token for one database may not use it.
+        // A token for one database may not use the route.
         Err(refused) if client.status().await?.cluster => Err(refused.into()),
         Err(_) => Ok(None),
     }
@@ -137,13 +137,9 @@ fn ensure_reported(cluster: &ClusterStatus, name: &str) -> Result<(), Failure> {
 
 async fn show(target: &DatabaseArgs, as_json: bool) -> Outcome {
     let client = target.client(STATUS_TIMEOUT)?;
-    let Some(ClusterReport { status: mut cluster, unchecked, .. }) =
-        cluster_at(&client, target).await?
-    else {
+    let Some(mut cluster) = cluster_at(&client, target).await? else {
         return by_hand::show(target, as_json).await;
     };
-    let unchecked =
-        unchecked.unwrap_or_else(|| cluster.nodes.iter().map(|node| node.name.clone()).collect());
     let only = named(&client, target);
     if let Some(name) = only.map(String::from) {
         ensure_reported(&cluster, &name)?;
@@ -155,12 +151,12 @@ async fn show(target: &DatabaseArgs, as_json: bool) -> Outcome {
     if as_json {
         let mut line = json!(cluster);
         line["type"] = "cluster".into();
-        line["unchecked"] = json!(unchecked);
+        line["unchecked"] = json!([]);
         print_line(line)?;
     } else if only.is_some() {
-        print(&view::render_one(&cluster, &unchecked))?;
+        print(&view::render_one(&cluster))?;
     } else {
-        print(&view::render(&cluster, &unchecked))?;
+        print(&view::render(&cluster))?;
     }
     Ok(if cluster.problems.is_empty() { Exit::Yes } else { Exit::No })
 }
@@ -183,7 +179,7 @@ async fn remove(target: &DatabaseArgs, name: &str, accept_loss: bool) -> Outcome
         .iter()
         .any(|it| by_hand::has_writer(it, name) || by_hand::has_destination(it, name));
     let cluster = if is_behind_queue { None } else { cluster_at(&client, target).await? };
-    let Some(ClusterReport { status: cluster, .. }) = cluster else {
+    let Some(cluster) = cluster else {
         return by_hand::remove(target, name, accept_loss).await;
     };
     let is_only_database =

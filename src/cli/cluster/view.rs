@@ -12,7 +12,7 @@ const MOST_NAMES: usize = 3;
 const MOST_PROBLEMS: usize = 20;
 
 /// The whole cluster. Placed databases get a row only if they have a problem.
-pub fn render(cluster: &ClusterStatus, unchecked: &[String]) -> String {
+pub fn render(cluster: &ClusterStatus) -> String {
     let has_problem = |database: &ClusterDatabase| {
         cluster.problems.iter().any(|problem| problem.databases.contains(&database.name))
     };
@@ -26,16 +26,13 @@ pub fn render(cluster: &ClusterStatus, unchecked: &[String]) -> String {
     if !cluster.prefer.is_empty() {
         out += &format!("leaders are preferred at {}\n", printable(&cluster.prefer.join(", ")));
     }
-    out + &unmanaged(cluster) + &verdict(&cluster.problems, unchecked)
+    out + &unmanaged(cluster) + &verdict(&cluster.problems)
 }
 
 /// A cluster whose databases were narrowed to one.
-pub fn render_one(cluster: &ClusterStatus, unchecked: &[String]) -> String {
+pub fn render_one(cluster: &ClusterStatus) -> String {
     let databases: Vec<_> = cluster.databases.iter().collect();
-    nodes(cluster)
-        + &table(&databases)
-        + &unmanaged(cluster)
-        + &verdict(&cluster.problems, unchecked)
+    nodes(cluster) + &table(&databases) + &unmanaged(cluster) + &verdict(&cluster.problems)
 }
 
 /// The columns ZONE and PLACED appear only in a cluster that has such things.
@@ -168,9 +165,8 @@ fn without_repeats(problems: &[ClusterProblem]) -> Vec<ClusterProblem> {
     shown
 }
 
-/// `unchecked` names the nodes whose findings are unknown.
-fn verdict(problems: &[ClusterProblem], unchecked: &[String]) -> String {
-    if problems.is_empty() && unchecked.is_empty() {
+fn verdict(problems: &[ClusterProblem]) -> String {
+    if problems.is_empty() {
         return "\nall is well\n".into();
     }
     let problems = without_repeats(problems);
@@ -178,16 +174,6 @@ fn verdict(problems: &[ClusterProblem], unchecked: &[String]) -> String {
     out.extend(problems.iter().take(MOST_PROBLEMS).map(problem));
     if problems.len() > MOST_PROBLEMS {
         out += &format!("and {} more problems: --json shows all\n", problems.len() - MOST_PROBLEMS);
-    }
-    if problems.is_empty() {
-        out += "no problem is known\n";
-    }
-    if !unchecked.is_empty() {
-        out += &format!(
-            "not checked, because the cluster has nodes of an older version: {}\n  \
-             hint: until the upgrade is complete, run `syncline status` at each of these nodes\n",
-            printable(&unchecked.join(", "))
-        );
     }
     out
 }
@@ -206,13 +192,6 @@ fn problem(ClusterProblem { databases, more, what, hint }: &ClusterProblem) -> S
 mod tests {
     use super::*;
     use serde_json::json;
-
-    #[test]
-    fn all_is_not_called_well_while_a_node_is_unchecked() {
-        let text = render(&ClusterStatus::default(), &["b".into()]);
-        assert!(text.contains("no problem is known") && text.contains("version: b\n"), "{text}");
-        assert!(!text.contains("all is well"), "{text}");
-    }
 
     #[test]
     fn a_finding_of_several_nodes_is_shown_once() {
@@ -241,7 +220,7 @@ mod tests {
             "prefer": ["a"],
             "problems": [{"databases": names[1..], "more": 2000, "what": "c is down", "hint": "start it"}],
         });
-        let text = render(&serde_json::from_value(cluster).unwrap(), &[]);
+        let text = render(&serde_json::from_value(cluster).unwrap());
         assert!(text.lines().count() <= 24, "{text}");
         for part in [
             "east  up, manager",

@@ -61,7 +61,7 @@ impl QuorumDemo {
         let mut stream = self.nodes.all[0].client.stream();
         print_line(format_args!("loaded {} rows over HTTP\n", flights::load(&mut stream).await?))?;
         self.execute("CREATE TABLE bookings (id INTEGER PRIMARY KEY)").await?;
-        Ok(print(&view::render(&self.healthy().await?, &[]))?)
+        Ok(print(&view::render(&self.healthy().await?))?)
     }
 
     async fn fail_over(&mut self, number: u32) -> Result<(), Failure> {
@@ -88,7 +88,7 @@ impl QuorumDemo {
             self.write().await?.as_secs_f64()
         ))?;
         self.write_for(self.pause).await?;
-        print(&view::render(&self.nodes.all[self.entry].admin.cluster().await?, &[]))?;
+        print(&view::render(&self.nodes.all[self.entry].admin.cluster().await?))?;
         self.nodes.all[leader].start()?;
         self.nodes.all[leader].answers().await?;
         self.healthy().await?;
@@ -168,7 +168,7 @@ impl QuorumDemo {
             if begin.elapsed() > STEP_TIMEOUT {
                 return Err(failed(&format!(
                     "the cluster does not recover:\n{}",
-                    view::render(&cluster, &[])
+                    view::render(&cluster)
                 )));
             }
             tokio::time::sleep(5 * BETWEEN_WRITES).await;

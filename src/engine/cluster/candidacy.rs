@@ -257,7 +257,7 @@ impl Attempt<'_> {
         // A single node rebuilds its register at every start, and loses nothing by that.
         let has_lost_copies = record.is_restoring() || self.manager.nodes().len() > 1;
         let begins_again = record.complete.is_none() && record.has_begun() && has_lost_copies;
-        (begins_again || self.mandate == Mandate::AcceptLoss) && self.manager.keeps_remarks()
+        begins_again || self.mandate == Mandate::AcceptLoss
     }
 
     /// Step 6. `cut_at` is the time of the last earlier commit, if later ones may be lost.

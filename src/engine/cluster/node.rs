@@ -132,7 +132,7 @@ impl Cluster {
             plans_restores: placed.plans_restores(),
             is_disk_low: disk.is_low(),
             is_disk_stalled: disk.is_stalled(),
-            capabilities: Some(Capabilities::OWN),
+            capabilities: Capabilities::OWN,
         });
 
         let (opened, to_supervise) = mpsc::unbounded_channel();

@@ -166,7 +166,7 @@ impl Cluster {
         Ok(RecoveryPlan { stranded, missing: manager.missing_databases() })
     }
 
-    /// The versions of those of `keys` whose copies at `node` are closed. An older node tells none.
+    /// The versions of those of `keys` whose copies at `node` are closed.
     async fn closed_versions_at(&self, node: &Neighbour, keys: &[String]) -> BTreeMap<String, u64> {
         let mut keys = keys.to_vec();
         keys.retain(|key| node.copies.get(key).is_some_and(|it| it.activity == Activity::Closed));

@@ -90,7 +90,7 @@ pub(super) struct CopyDetail {
     /// Why a placed copy cannot be opened or deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trouble: Option<WireError>,
-    /// Set only in the entry with the key [`NODE`]. Versions up to 0.3.0 do not send that entry, and ignore it.
+    /// Set only in the entry with the key [`NODE`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub findings: Option<FindingsReport>,
     /// In the same entry: the node still looks for databases that it remembers from before a reset.

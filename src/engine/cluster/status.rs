@@ -13,6 +13,7 @@ use super::manager::report::{Activity, Neighbour};
 use super::node::Cluster;
 use super::recovery::indispensable_nodes;
 use super::requests::{CopyDetails, FindingsReport, NODE};
+use crate::change::capability::release_too_old;
 use crate::change::member::{Contact, EPOCHS_PER_TERM};
 use crate::error::Kind;
 use crate::net::http_client::websocket::is_token_refused;
@@ -43,15 +44,14 @@ pub struct ClusterStatus {
     pub problems: Vec<ClusterProblem>,
 }
 
-/// A status, with the limits of its evidence. A new field in [`ClusterStatus`] would break the code that builds one.
+/// A status, with more fields. A new field in [`ClusterStatus`] would break the code that builds one.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct ClusterReport {
     #[serde(flatten)]
     pub status: ClusterStatus,
-    /// The nodes that are too old to report their findings. None if the node that was asked is too old to collect any.
-    ///
-    /// These are not problems, because a rolling upgrade waits for a status without problems after each node.
-    pub unchecked: Option<Vec<String>>,
+    /// Always empty. Without this field, release 0.5.0 takes every node for too old to report its findings.
+    #[serde(default)]
+    unchecked: Vec<String>,
     /// By node: its databases that the cluster does not manage.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub unmanaged_at: BTreeMap<String, Vec<String>>,
@@ -173,7 +173,6 @@ impl Cluster {
         let nodes = self.0.manager.presence.nodes();
         let details = self.details_of(&nodes).await;
         let mut status = self.status_from(&nodes, &details, database);
-        let mut unchecked = Vec::new();
         let mut unmanaged_at = BTreeMap::new();
         for node in nodes.iter().filter(|node| node.answers && node.belongs()) {
             let name = &node.contact.name;
@@ -183,13 +182,11 @@ impl Cluster {
                 status.note(None, &format!("{name} did not answer just now"), hint);
             } else if let Some(report) = findings_of(&details, name) {
                 unmanaged_at.insert(name.clone(), report.unmanaged.clone());
-            } else {
-                unchecked.push(name.clone());
             }
         }
         status.limit_problems(database);
         unmanaged_at.retain(|_, databases| !databases.is_empty());
-        ClusterReport { status, unchecked: Some(unchecked), unmanaged_at }
+        ClusterReport { status, unchecked: Vec::new(), unmanaged_at }
     }
 
     /// Asks the nodes that answer about their copies.
@@ -393,7 +390,10 @@ impl Cluster {
             if !node.answers {
                 let failure = manager.presence.failure(name);
                 let why = failure.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
-                if why.contains(OF_ANOTHER_CLUSTER) {
+                let too_old = release_too_old(name);
+                if failure.as_deref() == Some(too_old.message()) {
+                    status.note(None, too_old.message(), too_old.hint_text());
+                } else if why.contains(OF_ANOTHER_CLUSTER) {
                     status.note(None, &format!("{name} is not of this cluster{why}"), REJOIN);
                 } else if failure.is_some_and(|why| is_token_refused(&why)) {
                     let hint = "set auth.node_token here to a token that the other nodes know, with the scope replicate";

@@ -7,7 +7,6 @@ use tokio::task::spawn_blocking;
 use super::manager::unknown_node;
 use super::node::Cluster;
 use super::requests::NodeRequest;
-use crate::change::capability::Capability;
 use crate::codes;
 use crate::engine::database::verify::VerifyMode;
 use crate::engine::state::task::closing;
@@ -34,12 +33,6 @@ impl Cluster {
         if !other.answers {
             return Err(Error::unavailable(codes::NOT_READY, format!("{node} does not answer"))
                 .hint("start that node, and verify again"));
-        }
-        if !other.supports(Capability::CopyRequests) {
-            let message = format!("{node} runs an older version");
-            return Err(Error::unavailable(codes::CLUSTER_NOT_UPGRADED, message).hint(
-                "upgrade it, or run `syncline verify --database NAME` at its admin address",
-            ));
         }
         let request = NodeRequest::Verify { database: database.into() };
         let answer: Result<SentReport, WireError> =

@@ -28,7 +28,6 @@ use crate::engine::read::transaction::ReadTransaction;
 use crate::engine::sql::fence::Fence;
 use crate::engine::sql::journal::is_conflict;
 use crate::engine::sql::lost::{Assumed, begins_again, is_open_after, only_nests, session_lost};
-use crate::engine::sql::pragmas::StatementSettings;
 use crate::engine::sql::program::{
     ClassifiedProgram, Outcome, Program, StepOutcome, transaction_aborted,
 };
@@ -554,17 +553,9 @@ impl Session {
         self.stream.lost = LostCounters { last_insert_rowid: true, changes: true };
     }
 
-    pub(crate) fn has_lost_counters(&self) -> bool {
-        self.stream.lost != LostCounters::default()
-    }
-
     /// Whether the stream is in no transaction.
     pub fn is_autocommit(&self) -> bool {
         self.open.is_none()
-    }
-
-    pub(crate) fn statement_settings(&self) -> StatementSettings {
-        self.stream.statement_settings
     }
 
     /// The receipt of the stream's last write.

@@ -37,11 +37,6 @@ impl StatementSettings {
         self.busy_timeout_ms.map(|ms| Duration::from_millis(ms).min(limits.max))
     }
 
-    /// Whether a write could have another effect without these settings.
-    pub fn affect_writes(&self) -> bool {
-        self.legacy_alter_table || self.query_only
-    }
-
     /// Whether `sql` runs with SQLite's `legacy_alter_table`.
     ///
     /// A rename is replicated as the schema entries that it leaves, so copies need not know the setting. But copies run

@@ -323,50 +323,6 @@ fn a_csv_import_that_is_killed_goes_on_where_it_was() {
     assert_tidy(&node);
 }
 
-/// Renames the field `plain_args` in requests, so that the node ignores it as 0.3.0 does.
-fn hide_plain_arguments(mut client: TcpStream, mut server: TcpStream, hidden: &AtomicUsize) {
-    let mut piece = vec![0; 1 << 16];
-    let mut recent = [0; 10];
-    while let Ok(size @ 1..) = client.read(&mut piece) {
-        for byte in &mut piece[..size] {
-            recent.rotate_left(1);
-            recent[9] = *byte;
-            if &recent == b"plain_args" {
-                *byte = b'x';
-                hidden.fetch_add(1, Ordering::Relaxed);
-            }
-        }
-        server.write_all(&piece[..size]).unwrap();
-    }
-}
-
-#[test]
-fn a_node_without_plain_arguments_gets_the_same_rows() {
-    let dir = tempfile::tempdir().unwrap();
-    let node = node(dir.path());
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let proxy = format!("http://{}", listener.local_addr().unwrap());
-    static HIDDEN: AtomicUsize = AtomicUsize::new(0);
-    let address = node.listen;
-    std::thread::spawn(move || {
-        for mut client in listener.incoming().map(Result::unwrap) {
-            let mut server = TcpStream::connect(address).unwrap();
-            let ends = (client.try_clone().unwrap(), server.try_clone().unwrap());
-            std::thread::spawn(move || hide_plain_arguments(ends.0, ends.1, &HIDDEN));
-            std::thread::spawn(move || std::io::copy(&mut server, &mut client));
-        }
-    });
-    let csv = hard(500);
-    let path = file(dir.path(), "hard.csv", &csv);
-    let arguments = ["import", &proxy, "--csv", &path, "--table", "t", "--null", "NA"];
-    let output = command(&arguments).output().unwrap();
-    assert!(output.status.success(), "{}", said(&output));
-    assert!(HIDDEN.load(Ordering::Relaxed) > 0);
-    let other = dir.path().join("twin.db");
-    twin(&other, &create_of(&node, "t"), csv.as_bytes());
-    assert_same(&beside(&node, &other), "t", false);
-}
-
 /// A line to the node on which answers are lost now and then; how many were.
 fn lossy_line(node: &Node) -> (String, Arc<AtomicUsize>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -1,8 +1,9 @@
 //! `cluster status` at any node shows what only one node knows, and probes fail only for what stops a database.
 
 use std::fs;
+use std::sync::atomic::Ordering;
 
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 
 use crate::support::program::{exit_and_text, previous_version};
 use crate::support::retry;
@@ -96,17 +97,33 @@ fn a_restarted_node_can_be_promoted_once_all_is_well() {
     assert_eq!(exit, 0, "{text}");
 }
 
-/// Without `SYNCLINE_PREVIOUS`, every node reports its findings.
 #[test]
-fn a_rolling_upgrade_has_no_problem_and_names_the_unchecked_nodes() {
+fn a_rolling_upgrade_has_no_problem() {
     let mut voters = Voters::steady(&[QUORUM; 3]);
     voters.group.nodes[2].program = previous_version();
     let voters = voters.started();
-    let status = admin(voters.group.nodes[2].admin, "GET", "/v1/cluster", &Json::Null).unwrap();
-    let [at_new, at_previous] = match status.get("unchecked") {
-        Some(_) => ["all is well"; 2],
-        None => ["older version: n2\n", "older version: n0, n1, n2\n"],
+    let status = admin(voters.group.nodes[0].admin, "GET", "/v1/cluster", &Json::Null).unwrap();
+    assert_eq!(status["unchecked"], json!([]));
+    wait_output(&voters, 0, "cluster status URL", 0, "all is well");
+    wait_output(&voters, 2, "cluster status URL", 0, "all is well");
+}
+
+#[test]
+fn a_node_that_shows_a_release_before_0_5_is_refused_until_it_is_upgraded() {
+    let voters = Voters::configured(&[""; 3]).with_faults().started_empty();
+    let let_n2_look_old = |is_old| {
+        for from in [0, 1] {
+            voters.links[&(from, 2)].hides_capabilities.store(is_old, Ordering::SeqCst);
+        }
     };
-    wait_output(&voters, 0, "cluster status URL", 0, at_new);
-    wait_output(&voters, 2, "cluster status URL", 0, at_previous);
+    let_n2_look_old(true);
+    for part in ["n2 runs a release before 0.5.0", "upgrade them together", "each of them to 0.5.0"]
+    {
+        wait_output(&voters, 0, "cluster status URL", 1, part);
+    }
+    let add = format!("cluster add URL n2=http://{}", voters.group.nodes[2].listen);
+    voters.assert_refused(0, &add, "n2 runs a release before 0.5.0");
+
+    let_n2_look_old(false);
+    wait_output(&voters, 0, "cluster status URL", 0, "all is well");
 }

@@ -118,7 +118,6 @@ async fn a_stream_outlives_an_idle_cursor_only_if_its_settings_are_known() {
 enum Fault {
     None,
     LoseResponse,
-    /// Like a writer of version 0.3.0.
     OmitSession,
 }
 
@@ -147,10 +146,7 @@ async fn pass_on(mut reader: TcpStream, mut writer: TcpStream, fault: Arc<Mutex<
             let mut text = String::from_utf8_lossy(&buffer[..length]).into_owned();
             match *fault.lock().unwrap() {
                 Fault::LoseResponse if text.contains(r#""baton""#) => return,
-                Fault::OmitSession => {
-                    text = text.replace(r#""session""#, r#""ignored""#);
-                    text = text.replace("statement_settings", "unknown_to_readers");
-                }
+                Fault::OmitSession => text = text.replace(r#""session""#, r#""ignored""#),
                 _ => {}
             }
             if to_reader.write_all(text.as_bytes()).await.is_err() {
@@ -226,7 +222,7 @@ async fn a_stream_over_http_outlives_a_lost_response_too() {
 
 /// The stream would continue without the fence that it set inside the transaction.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_socket_closes_if_an_older_writer_did_not_report_the_session() {
+async fn the_socket_closes_if_the_writer_did_not_report_the_session() {
     let (pair, fault) = pair_with_proxy().await;
     let socket = &mut connect(&pair.reader.client, "hrana3").await;
     *fault.lock().unwrap() = Fault::OmitSession;
@@ -290,14 +286,4 @@ async fn a_stream_keeps_its_fence_and_settings_through_a_failover() {
     };
     tokio::time::timeout(SOON, fenced).await.expect("the fence is checked");
     voters.wait_rows((leader + 1) % 3, &[1]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_write_is_refused_if_an_old_writer_would_ignore_its_settings() {
-    let (pair, fault) = pair_with_proxy().await;
-    let mut socket = connect(&pair.reader.client, "hrana3").await;
-    run_all(&mut socket, &["PRAGMA legacy_alter_table = ON", "ALTER TABLE t RENAME TO u"]).await;
-    *fault.lock().unwrap() = Fault::OmitSession;
-    assert_fails(&mut socket, "ALTER TABLE u RENAME TO v", "BLOCKED").await;
-    run_all(&mut socket, &["PRAGMA legacy_alter_table = OFF", "ALTER TABLE u RENAME TO v"]).await;
 }

@@ -1,4 +1,4 @@
-//! What an earlier release has held is decided during a rolling upgrade, and after it.
+//! What the previous release has held is decided during a rolling upgrade, and after it.
 //!
 //! Without `SYNCLINE_PREVIOUS`, this is a rolling restart.
 
@@ -61,7 +61,7 @@ fn replay_at_both(deployment: &mut Deployment, id: &str) {
     assert!(outcomes.iter().any(Result::is_err), "{outcomes:?}");
 }
 
-/// The way in which a decision loses has changed, and old and new writers must still hold the same entries.
+/// Old and new writers must hold the same entries.
 #[test]
 #[ignore = "it restarts nodes eight times: ./test --ci"]
 fn racing_replays_take_effect_once_during_a_rolling_upgrade() {

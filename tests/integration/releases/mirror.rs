@@ -11,7 +11,7 @@ use serde_json::json;
 use super::sample::{self, FIRST, LATER, SECOND};
 use super::{
     assert_never_copied, assert_verified, assert_views_list, copy_data, expected, fixture_to_write,
-    fixtures, pass_for_the_original, release_0_2_0, save, upgrade_node, version,
+    fixtures, pass_for_the_original, save, upgrade_node, version,
 };
 use crate::support::ports::Ports;
 use crate::support::process::{Node, execute};
@@ -32,9 +32,6 @@ fn directories_of_a_mirror_open_and_go_on() {
 /// Either node can be upgraded first.
 #[test]
 fn a_mirror_feeds_its_follower_during_a_rolling_upgrade() {
-    if release_0_2_0().is_some() {
-        return; // That release has no mirror.
-    }
     for [first, second] in [[0, 1], [1, 0]] {
         let dir = tempfile::tempdir().unwrap();
         let mut nodes = start_previous(dir.path(), [(); 2].map(|()| Ports::reserve(3)));

@@ -1,4 +1,4 @@
-//! What released versions stored opens, and their nodes work together with new ones.
+//! What released versions stored opens, and nodes of the previous release work together with new ones.
 //!
 //! `tests/fixtures/vVERSION/KIND/` holds the data directories or the backup that a version left after a clean stop.
 //! `expected.json` beside them says what they held. `tests/README.md` says how to write those of a new release.
@@ -18,6 +18,7 @@ mod run;
 mod sample;
 mod shared_backup;
 mod sites;
+mod too_old;
 
 use std::ffi::OsString;
 use std::fs;
@@ -31,14 +32,6 @@ use crate::support::files::Run;
 use crate::support::process::{Node, execute, request};
 use crate::support::program::{PROGRAM, exit_and_text, previous_version};
 use crate::support::repository;
-
-/// The previous program if it is release 0.2.0, which lacks format 2, mirrors and placed databases.
-pub fn release_0_2_0() -> Option<OsString> {
-    let program = previous_version()?;
-    let output = Command::new(&program).arg("--version").output().unwrap();
-    // That release reports its version as 0.1.0.
-    output.stdout.starts_with(b"syncline 0.1.0").then_some(program)
-}
 
 /// Restarts a node with the current program.
 fn upgrade_node(node: &mut Node) {

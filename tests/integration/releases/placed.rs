@@ -8,8 +8,8 @@ use serde_json::{Value as Json, json};
 
 use super::sample::{self, FIRST, LATER, SECOND};
 use super::{
-    copy_data, expected, fixture_to_write, fixtures, operate, pass_for_the_original, release_0_2_0,
-    save, upgrade_node,
+    copy_data, expected, fixture_to_write, fixtures, operate, pass_for_the_original, save,
+    upgrade_node,
 };
 use crate::support::ports::Ports;
 use crate::support::process::Node;
@@ -31,9 +31,6 @@ fn placed_databases_of_a_single_node_open_and_go_on() {
 #[test]
 #[ignore = "it is slower than its neighbours: ./test --ci"]
 fn placed_databases_take_writes_during_a_rolling_upgrade() {
-    if release_0_2_0().is_some() {
-        return; // That release has no placed databases.
-    }
     let dir = tempfile::tempdir().unwrap();
     let mut nodes = start_previous(dir.path(), NAMES.map(|_| Ports::reserve(3)).into());
     insist("database create", &nodes[0], &["shop"]);

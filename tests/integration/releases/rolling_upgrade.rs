@@ -1,7 +1,7 @@
 //! Nodes are upgraded one at a time, and each takes writes in between.
 //!
-//! `./test upgrade` runs them once from each release since 0.2.0, whose program `SYNCLINE_PREVIOUS` names. Without that
-//! variable, these are rolling restarts.
+//! `./test upgrade` runs them from the previous release, whose program `SYNCLINE_PREVIOUS` names. Without that variable,
+//! these are rolling restarts.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use std::thread::{self, JoinHandle};
 use serde_json::{Value as Json, json};
 
 use super::deployment::{A, B, C, Deployment};
-use super::{assert_verified, release_0_2_0, upgrade_node};
+use super::{assert_verified, upgrade_node};
 use crate::support::ports::Ports;
 use crate::support::process::{Node, execute};
 use crate::support::program::{command, previous_version};
@@ -64,7 +64,7 @@ fn under_writers() {
     upgrade("writers");
 }
 
-/// Releases up to 0.3.0 lack `plain_args`. The second import goes through an upgraded follower.
+/// The second import goes through an upgraded follower.
 #[test]
 fn an_import_reaches_an_old_leader() {
     let mut deployment = Deployment::new("leader", [(); 3].map(|()| Ports::reserve(3)));
@@ -153,10 +153,6 @@ fn start(deployment: &mut Deployment, node: usize) {
     deployment.nodes[node].wait_ready();
 }
 
-fn rules(deployment: &Deployment, node: usize) -> Json {
-    deployment.status(node)["writers"]["rules"].take()
-}
-
 fn query(deployment: &Deployment, node: usize, sql: &str) -> Json {
     execute(deployment.nodes[node].listen, sql, &[]).unwrap()["rows"][0][0]["value"].take()
 }
@@ -195,19 +191,14 @@ fn assert_half_a_transfer_is_held_whole(deployment: &mut Deployment) {
     assert_eq!(query(deployment, A, accounts), "100");
 }
 
-/// A verdict must be the same at every writer, so new rules of merging begin only when all writers have them.
+/// A verdict must be the same at every writer, whichever release it runs.
 #[test]
 #[ignore = "it is a slow variant of its neighbour: ./test --ci"]
 fn under_writers_whose_writes_collide() {
-    const PLAIN_KEY: &str = "CREATE TABLE plain (id INTEGER PRIMARY KEY)";
     let mut random = Random::fresh();
     let mut deployment = Deployment::new("writers", [(); 3].map(|()| Ports::reserve(3)));
     deployment.create();
-    // Version 0.2.0 does not report its rules.
-    let begins_with_old_rules = rules(&deployment, A).is_null();
-    assert_eq!(begins_with_old_rules, release_0_2_0().is_some());
 
-    let mut upgraded = Vec::new();
     for next in [B, A, C] {
         let collisions = Collisions::start(&deployment, Random::new(random.number()));
         collisions.wait_for_more();
@@ -219,32 +210,15 @@ fn under_writers_whose_writes_collide() {
             collisions.wait_for_more();
             start(&mut deployment, next);
         }
-        upgraded.push(next);
         collisions.wait_for_more();
-
-        if upgraded.len() == 3 {
-            // The rules change while writes collide.
-            wait_until("all use the current rules", || {
-                upgraded.iter().all(|node| rules(&deployment, *node) == "current")
-            });
-            collisions.wait_for_more();
-        }
         drop(collisions);
         deployment.wait_equal();
         let names = "SELECT group_concat(name) FROM items WHERE id >= 10";
         assert_eq!(query(&deployment, next, &format!("{names} AND id < 11")), "only at b");
         assert_eq!(query(&deployment, next, &format!("{names} AND id > 10")), "at both");
-
-        if upgraded.len() < 3 && begins_with_old_rules {
-            for node in &upgraded {
-                assert_eq!(rules(&deployment, *node), "0.2.0");
-            }
-            let refusal = execute(deployment.nodes[A].listen, PLAIN_KEY, &[]).unwrap_err();
-            assert!(refusal.contains("WRITERS_REFUSED"), "{refusal}");
-        }
     }
 
-    deployment.write(A, PLAIN_KEY);
+    deployment.write(A, "CREATE TABLE plain (id INTEGER PRIMARY KEY)");
     assert_half_a_transfer_is_held_whole(&mut deployment);
     for node in [A, B, C] {
         deployment.assert_never_copied(node);
@@ -252,7 +226,6 @@ fn under_writers_whose_writes_collide() {
     }
 }
 
-/// A leader of 0.2.0 refuses joint phases, and a follower of 0.2.0 gets commits with several idempotency keys.
 #[test]
 fn spanning_transactions_with_one_old_node() {
     const CLIENTS: usize = 6;
@@ -304,23 +277,10 @@ fn spanning_transactions_with_one_old_node() {
 }
 
 #[test]
-fn what_needs_the_new_register_waits_for_the_last_node() {
+fn an_upgraded_cluster_creates_its_first_placed_database() {
     let mut deployment = Deployment::new("quorum", [(); 3].map(|()| Ports::reserve(3)));
     deployment.create();
     for node in [A, B, C] {
-        if release_0_2_0().is_some() && node != A {
-            for (command, rest) in [
-                ("database create", &["shop"][..]),
-                ("cluster set", &["--prefer", "a"]),
-                ("cluster drain", &["b"]),
-            ] {
-                for asked in [A, C] {
-                    let refusal =
-                        super::operate(command, &deployment.nodes[asked], rest).unwrap_err();
-                    assert!(refusal.contains("CLUSTER_NOT_UPGRADED"), "{refusal}");
-                }
-            }
-        }
         stop(&mut deployment, node);
         deployment.nodes[node].program = None;
         start(&mut deployment, node);

@@ -1,6 +1,4 @@
 //! Nodes of the previous release and new ones back up to one folder, and lead in turn.
-//!
-//! Release 0.3.0 neither writes nor reads notes, so its epochs must not look like those of a second writer.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -10,16 +8,13 @@ use std::process::Command;
 use rusqlite::Connection;
 
 use super::deployment::{A, B, C, Deployment};
-use super::{operate, release_0_2_0, upgrade_node, version};
+use super::{operate, upgrade_node, version};
 use crate::support::ports::Ports;
 use crate::support::program::{PROGRAM, previous_version};
 use crate::support::retry;
 
 #[test]
 fn old_and_new_leaders_share_a_backup_during_a_rolling_upgrade() {
-    if release_0_2_0().is_some() {
-        return; // That release has no backups.
-    }
     let folder = tempfile::tempdir().unwrap();
     let location = folder.path();
     let settings = format!("backup = {{ to = {location:?}, every = '50ms' }}");

@@ -1,8 +1,8 @@
 //! A script, made fit to run inside one transaction.
 //!
 //! SQLite ignores `PRAGMA foreign_keys` inside a transaction, and with foreign keys on, `DROP TABLE` cascades. A rebuild
-//! would silently lose the children of the rows that it does not copy, and all children at a 0.3.0 node. So the
-//! setting is decided here, for the whole script, and is sent before the transaction.
+//! would silently lose the children of the rows that it does not copy. So the setting is decided here, for the whole
+//! script, and is sent before the transaction.
 
 use sha2::{Digest, Sha256};
 

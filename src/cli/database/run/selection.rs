@@ -5,8 +5,7 @@ use std::time::{Duration, Instant};
 use crate::cli::database::arguments::RunArgs;
 use crate::cli::database::list::ensure_not_doubted;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::output::note;
-use crate::client::{Client, DatabaseList, Endpoint, ListEvidence};
+use crate::client::{Client, DatabaseList, Endpoint};
 use crate::codes;
 use crate::engine::DatabaseEntry;
 
@@ -42,11 +41,6 @@ impl Selection {
             // Databases that are named in full need no manager.
             if self.0.iter().all(|pattern| list.databases.iter().any(|it| it.name == *pattern)) {
                 return Ok(list);
-            }
-            if matches!(evidence, ListEvidence::Unstated) {
-                note(
-                    "note: this node is too old to confirm that its list of databases is complete",
-                );
             }
             match ensure_not_doubted(&evidence, Exit::Usage) {
                 Err(_) if began.elapsed() < within => tokio::time::sleep(RETRY_EVERY).await,

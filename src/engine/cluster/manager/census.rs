@@ -28,7 +28,7 @@ pub(crate) struct Introduction {
     pub voters: Vec<Contact>,
     #[serde(default)]
     pub traits: Option<NodeTraits>,
-    /// None once it has a cluster, and from versions up to 0.3.0.
+    /// None once it has a cluster.
     #[serde(default)]
     pub known: Option<KnownNodes>,
 }
@@ -177,7 +177,7 @@ impl Census {
         if !awaited.is_empty() {
             return FormationStep::Wait(self.waiting_for(&awaited));
         }
-        // One node forms the group. Version 0.3.0 expects the first of the configured members to do so.
+        // One node forms the group. All nodes must agree on which: the first of the configured members.
         participants.sort_by_key(|it| (!configured.contains_key(&it.name), it.name.clone()));
         if participants[0] == self.own {
             FormationStep::Form(participants)

@@ -8,8 +8,8 @@
 //! | `/restore` | the plan of a restore, which `placed::restoring` reads |
 //! | `/cluster` | [`ClusterSettings`] |
 //!
-//! Version 0.2.0 knows only the first kind, and erases fields that it does not know. So `/cluster` is written only when
-//! every node has said that it is later, and everything else that is new only after `/cluster`.
+//! A register begins with only the first kind. `/cluster` is written before any other, and only once every node has shown
+//! a supported release: see `Manager::ensure_upgraded`.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;

@@ -67,14 +67,6 @@ pub enum ElectionAction {
     Stand(Mandate, Duration),
 }
 
-impl ElectionAction {
-    #[deprecated(note = "use `ElectionAction::Stand`")]
-    #[expect(non_snake_case, reason = "this was the variant's name in 0.3.0")]
-    pub const fn FetchResponse(mandate: Mandate, after: Duration) -> ElectionAction {
-        ElectionAction::Stand(mandate, after)
-    }
-}
-
 /// How long a reason to stand must last, apart from this node's place in line.
 #[derive(Clone, Copy)]
 struct Delays {

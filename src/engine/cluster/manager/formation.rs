@@ -20,17 +20,26 @@ use tokio::time::sleep;
 use super::census::{Census, FormationStep, Introduction, KnownNodes, Waiting};
 use super::group::Manager;
 use super::network::{MANAGER, ManagerRequest, call_json};
-use super::report::NodeTraits;
+use super::report::{NodeTraits, supported_capabilities};
 use super::voters::MAX_VOTERS;
 use crate::change::member::Contact;
+use crate::codes;
 use crate::engine::state::lock;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::store::disk_watch::DiskWatch;
 
 const LIMIT_ATTEMPTS: u32 = 25;
 const MAX_CALLERS: usize = 1024;
 /// However long the lease is, forming waits no longer for calls from unknown nodes.
 const MAX_CALL_WAIT: Duration = Duration::from_secs(1);
+
+/// The census has its own hint for a silent node, which does not help with one that is too old.
+fn why_uncounted(error: Error) -> String {
+    if error.code() == codes::CLUSTER_NOT_UPGRADED {
+        return format!("{}: {}", error.message(), error.hint_text());
+    }
+    error.message().to_owned()
+}
 
 impl Manager {
     /// Runs as long as the node.
@@ -126,6 +135,7 @@ impl Manager {
         let within = 2 * self.channels.lease;
         let other: Introduction =
             call_json(&self.channels, (url, MANAGER), &ManagerRequest::Introduce, within).await?;
+        supported_capabilities(&other.contact.name, other.traits.as_ref())?;
         if other.known.is_none() {
             return Ok(other);
         }
@@ -143,7 +153,7 @@ impl Manager {
             }
             let answers = join_all(urls.iter().map(|url| self.call_in(url))).await;
             for (url, answer) in urls.into_iter().zip(answers) {
-                census.record(url, answer.map_err(|error| error.message().to_owned()));
+                census.record(url, answer.map_err(why_uncounted));
             }
         }
     }
@@ -210,8 +220,8 @@ impl Manager {
         Ok(())
     }
 
-    /// All first members begin as voters, so that each is asked before a database's first epoch. If this fails, as with
-    /// an older node among them, they stay voters.
+    /// All first members begin as voters, so that each is asked before a database's first epoch. If this fails, they
+    /// stay voters.
     async fn limit_first_voters(&self) {
         let mut voters = self.voters();
         if voters.len() <= MAX_VOTERS {

@@ -421,11 +421,11 @@ impl Manager {
                 self.note_caller(&caller).await;
                 to_json(&self.introduction().await)
             }
-            ManagerRequest::Beat { from, known, takes_changes, caller } => {
+            ManagerRequest::Beat { from, known, caller, .. } => {
                 if let Some(caller) = caller {
                     self.note_caller(&caller).await;
                 }
-                to_json(&self.presence.answer(from, known, takes_changes))
+                to_json(&self.presence.answer(from, known))
             }
             ManagerRequest::Nudge(from) => to_json(&self.presence.nudged_by(&from)),
             ManagerRequest::LogEnd => to_json(&self.log_end()),

@@ -5,8 +5,7 @@
 //! | `/missing/KEY` | the latest [`FormerDatabase`] that any node remembers |
 //! | `/given-up` | the former nodes whose copies are not waited for |
 //!
-//! A database stays missing until a copy turns up, another database takes its name, or an operator gives it up. Version
-//! 0.3.0 ignores these keys.
+//! A database stays missing until a copy turns up, another database takes its name, or an operator gives it up.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;

@@ -35,6 +35,7 @@ pub(super) enum ManagerRequest {
     Beat {
         from: Option<String>,
         known: u64,
+        /// Always true. Release 0.5.0 otherwise answers with all its reports.
         #[serde(default)]
         takes_changes: bool,
         /// The sender, if the receiver may have lost its disk and no longer knows its cluster.

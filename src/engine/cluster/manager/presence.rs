@@ -10,6 +10,8 @@
 //!
 //! An answer counts from when its request was sent, so a delayed answer does not make a dead node look alive. Only this
 //! node's monotonic clock is read.
+//!
+//! The answers of a node whose release is too old do not count. So neither side has the other in its majority.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -22,11 +24,11 @@ use tokio::task::{AbortHandle, JoinSet};
 
 use super::census::Introduction;
 use super::network::{MANAGER, ManagerRequest, call_json};
-use super::report::{CopyReport, CopyReports, Neighbour, NodeTraits};
-use crate::change::capability::Capability;
+use super::report::{CopyReport, CopyReports, Neighbour, NodeTraits, supported_capabilities};
 use crate::change::member::{Contact, MemberId};
+use crate::codes;
 use crate::engine::cluster::change_log::ChangeLog;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::protocol::order::placement::is_key;
 use crate::transport::channel::Channels;
 use crate::transport::message::refused;
@@ -169,7 +171,7 @@ impl Presence {
             self.must_nudge.notified().await;
             let mut nodes = self.nodes();
             let request = ManagerRequest::Nudge(nodes.swap_remove(0).contact.name);
-            nodes.retain(|node| node.answers && node.supports(Capability::PlacedDatabases));
+            nodes.retain(|node| node.answers);
             let nudges = nodes.iter().map(|node| {
                 let to = (node.contact.url.as_str(), MANAGER);
                 // A node that hangs must not delay the next nudge of the others.
@@ -282,12 +284,7 @@ impl Presence {
     }
 
     /// Answers a heartbeat of the node `from`, which has the revision `known` of this node's reports.
-    pub(super) fn answer(
-        &self,
-        from: Option<String>,
-        known: u64,
-        takes_changes: bool,
-    ) -> HeartbeatReply {
+    pub(super) fn answer(&self, from: Option<String>, known: u64) -> HeartbeatReply {
         let mut state = self.state();
         // Only watched nodes count, which also bounds the map.
         if let Some(name) = from
@@ -298,11 +295,10 @@ impl Presence {
         let reached_by = self.recent_callers(&mut state);
         let mut copies = None;
         let mut changes = BTreeMap::new();
-        match state.changes.since(known).filter(|_| takes_changes) {
+        match state.changes.since(known) {
             Some(keys) => {
                 changes.extend(keys.map(|key| (key.clone(), state.own.copies.get(key).copied())))
             }
-            None if known == state.changes.revision() => {}
             None => copies = Some(state.own.copies.clone()),
         }
         HeartbeatReply {
@@ -321,8 +317,7 @@ impl Presence {
     async fn send_heartbeats(self, Contact { name, url, .. }: Contact, nudged: Arc<Notify>) {
         loop {
             let result = self.send_heartbeat(&name, &url).await;
-            let failure = result.err().map(|error| error.message().to_owned());
-            self.record_failure(&name, failure);
+            self.record_failure(&name, result.err());
             let _ = tokio::time::timeout(self.interval(), nudged.notified()).await;
         }
     }
@@ -337,6 +332,7 @@ impl Presence {
         if reply.name != name {
             return Err(refused(url, format_args!("the node there is called {}", reply.name)));
         }
+        supported_capabilities(name, reply.traits.as_ref())?;
         self.ensure_same_cluster(name, url, reply.id).await?;
 
         self.record_reply(name, sent, reply);
@@ -416,12 +412,19 @@ impl Presence {
         }
     }
 
-    /// Logs only when a node stops or starts answering.
-    fn record_failure(&self, name: &str, failure: Option<String>) {
+    /// Logs only when a node stops or starts answering, or turns out to be too old.
+    fn record_failure(&self, name: &str, error: Option<Error>) {
         let mut state = self.state();
         let Some(watched) = state.others.get_mut(name) else { return };
-        match (&watched.failure, &failure) {
-            (None, Some(why)) => tracing::warn!(node = name, why, "a node does not answer"),
+        let failure = error.as_ref().map(|error| error.message().to_owned());
+        match (&watched.failure, &error) {
+            (before, _) if *before == failure => {}
+            (_, Some(error)) if error.code() == codes::CLUSTER_NOT_UPGRADED => {
+                tracing::warn!("{}: {}", error.message(), error.hint_text());
+            }
+            (None, Some(error)) => {
+                tracing::warn!(node = name, why = error.message(), "a node does not answer");
+            }
             (Some(_), None) => tracing::info!(node = name, "a node answers again"),
             _ => {}
         }

@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
 
-use crate::change::capability::{Capabilities, Capability};
+use crate::change::capability::{Capabilities, release_too_old};
 use crate::change::member::{Contact, MemberId};
 use crate::change::{Epoch, Version};
+use crate::error::Result;
 
 /// One node's copy of one database.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,7 +92,7 @@ impl Activity {
     }
 }
 
-/// What a node says about itself if it can have placed databases. Version 0.2.0 says nothing.
+/// What a node says about itself.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeTraits {
@@ -105,13 +106,18 @@ pub struct NodeTraits {
     pub is_disk_stalled: bool,
     /// Its settings ask it to restore several databases together.
     pub(crate) plans_restores: bool,
-    /// None from release 0.3.0.
-    pub(crate) capabilities: Option<Capabilities>,
+    pub(crate) capabilities: Capabilities,
 }
 
-/// What a node supports that has answered with these traits.
-pub(super) fn capabilities_in(traits: Option<&NodeTraits>) -> Capabilities {
-    Capabilities::of_sender(traits.is_some(), traits.and_then(|it| it.capabilities))
+/// What the node `name` supports, which has answered with these traits. Fails if its release is too old.
+pub(super) fn supported_capabilities(
+    name: &str,
+    traits: Option<&NodeTraits>,
+) -> Result<Capabilities> {
+    match traits {
+        Some(traits) if traits.capabilities.is_supported() => Ok(traits.capabilities),
+        _ => Err(release_too_old(name)),
+    }
 }
 
 /// By the name of the database, or by its key if it is a placed one. Every decision takes a snapshot of thousands of them, so
@@ -143,11 +149,6 @@ pub struct Neighbour {
 impl Neighbour {
     pub(crate) fn plans_restores(&self) -> bool {
         self.traits.as_ref().is_some_and(|it| it.plans_restores)
-    }
-
-    /// Whether the node's last answer has shown the capability.
-    pub(crate) fn supports(&self, capability: Capability) -> bool {
-        capabilities_in(self.traits.as_ref()).has(capability)
     }
 
     /// False before it has joined, and after it was removed.

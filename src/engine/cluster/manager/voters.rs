@@ -15,7 +15,7 @@ use super::census::Introduction;
 use super::directory::{ClusterSettings, SETTINGS_KEY};
 use super::group::{Manager, unavailable};
 use super::network::GroupChange;
-use super::report::capabilities_in;
+use super::report::supported_capabilities;
 use crate::change::capability::{Capability, Unsupported};
 use crate::change::member::Contact;
 use crate::codes;
@@ -69,34 +69,32 @@ impl Manager {
         let mut others = self.nodes();
         others.retain(|node| node.id != self.contact.id);
         let answers = join_all(others.iter().map(|it| self.introduce(&it.name, &it.url))).await;
-        let nodes = others.iter().zip(answers).map(|(node, answer)| {
-            (node.name.as_str(), answer.ok().map(|it| capabilities_in(it.traits.as_ref())))
-        });
+        let mut nodes = Vec::new();
+        for (Contact { name, .. }, answer) in others.iter().zip(answers) {
+            let shown = answer.ok().map(|it| supported_capabilities(name, it.traits.as_ref()));
+            nodes.push((name.as_str(), shown.transpose()?));
+        }
         capability.check(nodes).map_err(not_upgraded)
     }
 
-    /// False while a node answers that would erase a record's remarks.
-    pub fn keeps_remarks(&self) -> bool {
-        let nodes = self.presence.nodes();
-        let mut others = nodes.iter().skip(1).filter(|node| node.answers && node.belongs());
-        others.all(|node| node.supports(Capability::Remarks))
-    }
-
-    /// Whether the register may have what version 0.2.0 does not know.
+    /// Whether the register may have more than the records of configured databases.
     pub fn is_upgraded(&self) -> bool {
         self.directory().settings.is_some()
     }
 
-    /// Call it before anything is recorded that version 0.2.0 does not know. From then on, no such node can join.
+    /// Call it before anything else is recorded, and before a node stays a learner.
+    ///
+    /// The first call needs an answer from every node. Raft's messages name no release, so a refused node still gets the
+    /// log, and one of release 0.2.0 would store such entries incompletely.
     pub async fn ensure_upgraded(&self) -> Result<()> {
         if !self.is_upgraded() {
-            // An older manager does not know this request, and is found below.
+            // The key may be written already. If the manager is away, the steps below say so.
             let _ = self.catch_up().await;
         }
         if self.is_upgraded() {
             return Ok(());
         }
-        self.ensure_all_support(Capability::PlacedDatabases).await?;
+        self.ensure_all_support(Capability::Baseline).await?;
         match self.submit_and_learn(Swap::new(SETTINGS_KEY, 0, &ClusterSettings::default())).await {
             Err(error) if error.code() != codes::EPOCH_OVERTAKEN => Err(error),
             _ => Ok(()),
@@ -129,6 +127,7 @@ impl Manager {
     pub async fn add(&self, name: &str, url: &str) -> Result<()> {
         let Introduction { contact, voters: theirs, traits, .. } =
             self.introduce(name, url).await?;
+        supported_capabilities(name, traits.as_ref())?;
         let nodes = self.nodes();
         let refusal = |why: String| {
             Error::invalid(codes::MEMBER_REFUSED, format!("{name} cannot join: {why}"))
@@ -151,13 +150,8 @@ impl Manager {
             return Err(refusal(format!("a voter of this name runs at {}", former.url)));
         }
 
-        let knows_register = capabilities_in(traits.as_ref()).has(Capability::PlacedDatabases);
-        if !knows_register && self.is_upgraded() {
-            return Err(refusal("its version is older than what this cluster uses".into())
-                .hint("upgrade it, and start it again"));
-        }
-        // While an older node is there, every node votes.
-        if knows_register && self.voters().len() >= MAX_VOTERS {
+        // If this fails, the node joins as one more voter.
+        if self.voters().len() >= MAX_VOTERS {
             let _ = self.ensure_upgraded().await;
         }
         self.change(GroupChange::Add(contact)).await?;

@@ -18,7 +18,6 @@ use futures_util::StreamExt;
 use super::Placed;
 use super::backup_list::on_thread;
 use crate::backup::fleet::{Lists, placement_of};
-use crate::change::capability::Capability;
 use crate::engine::cluster::manager::FormerDatabase;
 use crate::engine::cluster::manager::report::{Activity, Neighbour};
 use crate::engine::cluster::raft::Swap;
@@ -142,9 +141,7 @@ impl Placed {
         nodes: &[Neighbour],
     ) -> Result<BTreeMap<String, FormerDatabase>> {
         let mut all = self.manager.memories_of(&keys);
-        for node in
-            nodes[1..].iter().filter(|it| it.belongs() && it.supports(Capability::CopyRequests))
-        {
+        for node in nodes[1..].iter().filter(|it| it.belongs()) {
             let request = NodeRequest::Memories { keys: keys.clone() };
             let theirs: Vec<(String, FormerDatabase)> =
                 request.send(&self.manager, &node.contact, 5 * self.lease()).await?;

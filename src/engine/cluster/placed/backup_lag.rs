@@ -39,7 +39,7 @@ impl Placed {
     /// Waits a part of a lease at most. The next call repeats what has failed.
     pub(in crate::engine::cluster) async fn record_backup_lags(&self) {
         let swaps = self.lag_swaps();
-        if !swaps.is_empty() && self.manager.has_majority() && self.manager.keeps_remarks() {
+        if !swaps.is_empty() && self.manager.has_majority() {
             let submitted = swaps.into_iter().map(|swap| self.manager.submit_and_learn(swap));
             let _ = timeout(self.lease() / 4, join_all(submitted)).await;
         }

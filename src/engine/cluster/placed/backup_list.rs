@@ -12,7 +12,6 @@ use super::Placed;
 use super::fleet_backup::Keeper;
 use crate::backup::fleet::{DatabaseList, Lists, folder_of};
 use crate::backup::incomplete::{incomplete, timed_out};
-use crate::change::capability::Capability;
 use crate::codes;
 use crate::engine::backup::plan::{mismatch_file, set_mismatches_aside};
 use crate::engine::cluster::manager::report::Neighbour;
@@ -129,9 +128,7 @@ impl Placed {
         let has_backup = |node: &Neighbour| node.traits.as_ref().is_some_and(|it| it.has_backup);
         let is_restoring = self.awaits_restore_plan();
         let nodes = self.manager.presence.nodes();
-        let able = nodes.iter().filter(|node| {
-            node.answers && node.belongs() && node.supports(Capability::FleetRecords)
-        });
+        let able = nodes.iter().filter(|node| node.answers && node.belongs());
         let first = able.max_by_key(|node| {
             (has_backup(node) && !is_restoring, node.plans_restores(), Reverse(&node.contact.name))
         });
@@ -197,7 +194,7 @@ impl Placed {
             return pause;
         }
         // The list of a lagging register would look like another cluster's.
-        if self.has_older_node() || self.manager.catch_up().await.is_err() {
+        if self.manager.catch_up().await.is_err() {
             schedule.seen = None;
             return RETRY_EVERY;
         }

@@ -47,7 +47,7 @@ impl Placed {
         self.prepare_change().await?;
         let (key, placed) = self.lookup(name).await?.ok_or_else(|| unknown_database(name))?;
         // Closing flushes, so without a backup there is nothing to ask.
-        let has_backup = self.has_backup(&placed.record) && !self.has_node_that_cannot_answer();
+        let has_backup = self.has_backup(&placed.record);
         if has_backup && !accept_loss {
             self.wait_for_backup(&key).await?;
         }

@@ -25,9 +25,6 @@ impl Placed {
             while self.has_unrecorded_copies() && patience.pause().await {}
             return Ok(());
         }
-        if self.has_older_node() {
-            return Ok(());
-        }
         if !self.manager.has_majority() {
             return Err(
                 "the node is not connected with a majority of the voters, or was removed".into()

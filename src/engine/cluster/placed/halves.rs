@@ -17,7 +17,6 @@ use tokio::time::{sleep, timeout};
 use super::Placed;
 use super::backup_list::on_thread;
 use crate::backup::fleet::{Cuts, Halves, History, halves_in};
-use crate::change::capability::Capability;
 use crate::change::{Timestamp, Version};
 use crate::codes;
 use crate::engine::cluster::manager::report::Neighbour;
@@ -169,7 +168,6 @@ impl Placed {
         let can_read = |node: &&Neighbour| {
             node.answers
                 && node.belongs()
-                && node.supports(Capability::Remarks)
                 && node.traits.as_ref().is_some_and(|it| !it.is_disk_stalled)
         };
         let mut asked = Vec::new();

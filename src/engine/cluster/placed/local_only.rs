@@ -23,7 +23,6 @@ use tokio::task::spawn_blocking;
 use super::Placed;
 use super::folder::Folder;
 use crate::backup::incomplete::FINISH_TIMEOUT;
-use crate::change::capability::Capability;
 use crate::change::member::term_of;
 use crate::codes;
 use crate::engine::cluster::manager::report::Neighbour;
@@ -296,9 +295,6 @@ impl Placed {
         is_asked: &(dyn Fn(&str) -> bool + Sync),
         wait: Duration,
     ) -> Obstacles {
-        if self.has_node_that_cannot_answer() {
-            return Obstacles::new();
-        }
         let mut nodes = self.manager.presence.nodes();
         nodes.retain(|node| node.belongs() && is_asked(&node.contact.name));
         let mut asking = Vec::new();
@@ -354,12 +350,6 @@ impl Placed {
         (node, reply)
     }
 
-    /// Until all nodes are upgraded, the operations go on without asking.
-    pub(super) fn has_node_that_cannot_answer(&self) -> bool {
-        let nodes = self.manager.presence.nodes();
-        nodes[1..].iter().any(|node| node.answers && !node.supports(Capability::LocalOnlyWrites))
-    }
-
     /// Whether the node that led it last backs its databases up.
     pub(super) fn has_backup(&self, record: &EpochRecord) -> bool {
         let nodes = self.manager.presence.nodes();
@@ -399,11 +389,9 @@ impl Placed {
         let name = &node.contact.name;
         let reply = if name == self.own_name() {
             Ok(self.answer_of_unmanaged().await)
-        } else if node.supports(Capability::LocalOnlyWrites) {
+        } else {
             let within = FINISH_TIMEOUT + ANSWER_TIMEOUT;
             NodeRequest::UnmanagedLocalOnly.send(&self.manager, &node.contact, within).await
-        } else {
-            Ok(Answers::new())
         };
         let Ok(answers) = reply else {
             let silence = vec![Obstacle::NoAnswer { node: name.clone() }];

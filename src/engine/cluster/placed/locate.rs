@@ -38,11 +38,9 @@ impl Placed {
             return Ok(Some(known));
         }
         // It may have been created a moment ago, or this node may have just joined.
-        if !self.has_older_node() {
-            self.catch_up(2 * self.lease())
-                .await
-                .map_err(|error| not_known_yet(name_or_key).source(error))?;
-        }
+        self.catch_up(2 * self.lease())
+            .await
+            .map_err(|error| not_known_yet(name_or_key).source(error))?;
         // A register that is being rebuilt soon has the copies that nodes report, and the databases of the backup.
         let patience = Patience::of(3 * self.lease());
         loop {

@@ -150,7 +150,7 @@ impl PlacedOptions {
         options.name.clone_from(&placement.name);
         options.placed_id = Some(placement.id.0);
         options.backing = BackingPlace::File(options.data_file("db"));
-        // No older node can have a copy.
+        // Every node that can have a copy reads format 2.
         options.format_upgrade = FormatUpgrade::Now;
         if let (Some(backup), Some(place)) = (&mut options.backup, self.backup_place(placement)) {
             backup.to = place;

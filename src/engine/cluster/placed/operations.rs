@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::{DatabaseEntry, MAX_CREATIONS, Operation, Patience, Placed, unknown_database};
-use crate::change::capability::Capability;
 use crate::codes;
 use crate::engine::cluster::manager::directory::{PlacedRecord, name_key};
 use crate::engine::cluster::manager::duty::ElectionInput;
@@ -74,17 +73,8 @@ impl Placed {
         }
     }
 
-    /// Such a cluster has no placed databases, and its manager may not know the request of `catch_up`.
-    pub(super) fn has_older_node(&self) -> bool {
-        let nodes = self.manager.presence.nodes();
-        !self.manager.is_upgraded()
-            && nodes.iter().any(|node| node.answers && !node.supports(Capability::PlacedDatabases))
-    }
-
     pub(in crate::engine::cluster) async fn prepare_change(&self) -> Result<()> {
-        if !self.has_older_node() {
-            self.catch_up(5 * self.lease()).await?;
-        }
+        self.catch_up(5 * self.lease()).await?;
         self.manager.ensure_upgraded().await
     }
 

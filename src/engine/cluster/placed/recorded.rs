@@ -145,12 +145,10 @@ fn without_nodes(placement: &Placement, nodes: &[Neighbour]) -> Option<Finding> 
 impl Placed {
     /// Visits each placed database that is not dropped, and the managed ones of this node's configuration, by key.
     ///
-    /// A single node has no copies or levels to choose. Nor are those judged during an upgrade, which waits for a status
-    /// without problems while an older node could erase a dismissal.
+    /// A single node has no copies or levels to choose.
     fn for_each_record(&self, mut visit: impl FnMut(&str, &EpochRecord, Option<Configured>)) {
-        let is_judged = !self.is_alone && self.manager.keeps_remarks();
         let configured =
-            |level| is_judged.then_some(Configured { copies: self.options.copies, level });
+            |level| (!self.is_alone).then_some(Configured { copies: self.options.copies, level });
         let template = configured(self.options.template.acknowledge);
         for hosted in self.hosted.all().iter().filter(|hosted| !hosted.is_placed()) {
             if let Ok((_, record)) = self.manager.record(hosted.key()) {

@@ -20,7 +20,6 @@ use super::Placed;
 use super::backup_list::{UNLISTED_HINT, on_thread};
 use super::restore_plan::Present;
 use crate::backup::fleet::{name_in_folder, placement_of};
-use crate::change::capability::Capability;
 use crate::codes;
 use crate::engine::backup::ensure_not_in_use;
 use crate::engine::backup::plan::RestorePlan;
@@ -42,12 +41,10 @@ impl Manager {
         Some((revision, serde_json::from_str(text).ok()?))
     }
 
-    /// Whether a node is going to store a plan. An older node would start a recorded database empty.
+    /// Whether a node is going to store a plan.
     fn expects_restore_plan(&self) -> bool {
         let nodes = self.presence.nodes();
-        self.revision(PLAN_KEY) == 0
-            && nodes.iter().any(Neighbour::plans_restores)
-            && nodes.iter().all(|node| !node.answers || node.supports(Capability::FleetRecords))
+        self.revision(PLAN_KEY) == 0 && nodes.iter().any(Neighbour::plans_restores)
     }
 
     /// For the first candidate of a database of which no copy exists. Fails while the plan is still to come.
@@ -133,7 +130,6 @@ impl Placed {
         }
         self.prepare_change().await?;
         if self.restore_plan().is_none() {
-            self.manager.ensure_all_support(Capability::FleetRecords).await?;
             let this = self.clone();
             let plan = on_thread(move || this.make_plan()).await?;
             self.store_plan(0, plan).await?;

@@ -97,7 +97,6 @@ impl Cluster {
         let Some(node) = nodes.iter().find(|it| it.contact.name == node && it.answers) else {
             return UsageByKey::new();
         };
-        // Release 0.3.0 refuses the request.
         NodeRequest::Usage { keys }
             .send(manager, &node.contact, USAGE_WAIT)
             .await

@@ -16,7 +16,7 @@ pub(crate) struct Swap {
     pub key: String,
     pub revision: u64,
     pub value: String,
-    /// A swap of another key. Both happen, or neither. Version 0.2.0 would ignore it.
+    /// A swap of another key. Both happen, or neither.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub with: Option<Box<Swap>>,
 }

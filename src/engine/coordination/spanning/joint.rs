@@ -7,7 +7,6 @@
 use super::commit::Progress;
 use super::message::{JointMember, Phase, PhaseReply};
 use super::round::{Decision, Round};
-use crate::codes;
 use crate::engine::sql::program::Outcome;
 use crate::error::{Error, Kind, Result};
 
@@ -26,7 +25,7 @@ enum RoundEnd {
     /// With this error for all members.
     Failed(Error),
     /// A leader has refused the members as a whole.
-    Refused(Error),
+    Refused,
 }
 
 struct Joint<'a> {
@@ -35,8 +34,8 @@ struct Joint<'a> {
     members: Vec<(usize, Progress<'a>)>,
 }
 
-/// Returns each member's fate, and false if a leader does not know joint phases.
-pub(super) async fn run<'a>(round: Round<'a>, members: Vec<Progress<'a>>) -> (Vec<Fate>, bool) {
+/// Returns each member's fate.
+pub(super) async fn run<'a>(round: Round<'a>, members: Vec<Progress<'a>>) -> Vec<Fate> {
     let mut fates: Vec<Fate> = members.iter().map(|_| Fate::Alone).collect();
     let mut joint = Joint { round, members: members.into_iter().enumerate().collect() };
     // Each further round has fewer members.
@@ -53,10 +52,10 @@ pub(super) async fn run<'a>(round: Round<'a>, members: Vec<Progress<'a>>) -> (Ve
                     fates[place] = Fate::Ended(Err(error.duplicate()));
                 }
             }
-            RoundEnd::Refused(error) => return (fates, error.code() != codes::REQUEST_INVALID),
+            RoundEnd::Refused => break,
         }
     }
-    (fates, true)
+    fates
 }
 
 impl Joint<'_> {
@@ -112,7 +111,7 @@ impl Joint<'_> {
     async fn abort(&mut self, error: Error) -> RoundEnd {
         self.round.finish(false).await;
         // Alone, each would wait as long again for the same busy or missing leader.
-        if error.kind() == Kind::Retry { RoundEnd::Failed(error) } else { RoundEnd::Refused(error) }
+        if error.kind() == Kind::Retry { RoundEnd::Failed(error) } else { RoundEnd::Refused }
     }
 
     /// The members' parts for the database that runs in this turn.

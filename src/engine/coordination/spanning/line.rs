@@ -6,7 +6,7 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio::sync::{Notify, OwnedMutexGuard, oneshot};
 
@@ -30,9 +30,6 @@ const MAX_MEMBER_BYTES: usize = 32 << 10;
 
 /// How long a round waits for the clients that the last one has answered. Otherwise two halves of them would take turns.
 const LINGER: Duration = Duration::from_millis(2);
-
-/// After a leader of release 0.2.0 has refused a joint phase, transactions run alone for this long.
-const RETRY_JOINING: Duration = Duration::from_secs(10);
 
 #[derive(PartialEq, Eq, Hash)]
 struct LineKey {
@@ -69,7 +66,6 @@ struct Line {
 #[derive(Default)]
 pub(super) struct Lines {
     by_key: Mutex<HashMap<LineKey, Weak<Line>>>,
-    refused_at: Mutex<Option<Instant>>,
 }
 
 /// A place in a line. A transaction that is dropped while it waits does not run.
@@ -105,10 +101,6 @@ impl Lines {
         let line = Arc::default();
         lines.insert(key, Arc::downgrade(&line));
         line
-    }
-
-    fn is_joining_refused(&self) -> bool {
-        lock(&self.refused_at).is_some_and(|at| at.elapsed() < RETRY_JOINING)
     }
 }
 
@@ -165,7 +157,6 @@ impl Line {
 #[derive(Clone)]
 struct Context {
     router: Arc<Router>,
-    lines: Arc<Lines>,
     requester: Arc<dyn Requester>,
     decider: String,
     template: PhaseRequest,
@@ -189,10 +180,7 @@ impl Context {
             let plan = Plan::new(&waiter.parts).expect("it was planned before it began to wait");
             members.push(Progress::new(plan, waiter.key.clone()));
         }
-        let (fates, can_join) = joint::run(self.round(), members).await;
-        if !can_join {
-            *lock(&self.lines.refused_at) = Some(Instant::now());
-        }
+        let fates = joint::run(self.round(), members).await;
         line.round_ended(waiters.len());
         for (waiter, fate) in waiters.into_iter().zip(fates) {
             let _ = waiter.fate.send(fate);
@@ -217,10 +205,9 @@ pub(super) async fn run(
     let acknowledge = options.acknowledge.map(|level| level.to_string());
     let template =
         PhaseRequest { phase: Phase::Recall, timeout, acknowledge, fence: None, key: None };
-    let context =
-        Context { router: router.clone(), lines: lines.clone(), requester, decider, template };
+    let context = Context { router: router.clone(), requester, decider, template };
     let progress = Progress::new(plan, options.request.clone());
-    if !may_join(parts) || lines.is_joining_refused() {
+    if !may_join(parts) {
         return commit::run(context.round(), progress).await;
     }
 

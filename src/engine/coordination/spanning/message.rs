@@ -43,7 +43,7 @@ pub(crate) enum Phase {
     /// Writes nothing: waits until the database is not prepared, and looks up the key.
     Recall,
     /// As `Prepare`, for several transactions. The first participant leaves out those that fail. A later one then
-    /// prepares nothing. Release 0.2.0 refuses this and the next phase with `REQUEST_INVALID`.
+    /// prepares nothing.
     PrepareJointly { members: Vec<JointMember>, decider: String, is_first: bool },
     /// As `Decide`, for several transactions. If one fails, or its key came before, it writes nothing.
     DecideJointly { members: Vec<JointMember>, prepared: Vec<PreparedId> },
