@@ -304,8 +304,8 @@ codes! {
         "use `syncline cluster` or `syncline promote`; to drop one database from a node, restart the node without \
          it";
     CLUSTER_NOT_UPGRADED, area: Replication, retry: Yes,
-        "a node of the cluster is too old for this, or has not reported its version",
-        "upgrade and start every node, or remove one that is gone";
+        "another node is too old for this, or has not reported its version",
+        "upgrade and start every node, or remove one that is gone; from a release before 0.5.0, stop all nodes and upgrade them together, or go through 0.5.0";
     COLUMNS_DIFFER, area: Sync, retry: No,
         "a column is missing on one side, or its two types cannot be compared",
         "add the missing column, which --create does for B; otherwise change one of the two types, or leave the column out with --columns";
@@ -545,9 +545,6 @@ codes! {
     FORWARD_SOURCE, area: Writers, retry: No,
         "the source cannot be forwarded",
         "give a node's URL, sqlite:PATH or a postgres:// URL";
-    FUNCTION_NOT_EVERYWHERE, area: Sql, retry: No,
-        "a schema change uses a function that a copy may lack until its node is upgraded",
-        "upgrade every copy; where copies cannot report, then set format_upgrade = \"now\"";
     GATEWAY_GARBLED, area: Sync, retry: Yes,
         "the data between the gateway and its client was damaged",
         "try again; if the error persists, check for a proxy that alters the data";

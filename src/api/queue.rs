@@ -12,6 +12,7 @@ use super::http::reply::{self, ApiResult};
 use super::names::check_name;
 use super::node::Node;
 use super::topics::{TopicTable, topic_in};
+use crate::change::capability::release_too_old;
 use crate::codes;
 use crate::engine::{Database, Role, Status};
 use crate::error::{Error, Kind, Result};
@@ -36,6 +37,7 @@ pub(super) async fn answer(node: &Node, database: &str, call: ApiRequest) -> Api
                 format!("the body is not a request to a queue: {error}"),
             )
         })?;
+    let read_bytes = read_bytes.ok_or_else(|| release_too_old("the queue's client"))?;
     // A database that stored its own commits would never come to rest.
     let (host, like) = match host.as_deref().filter(|host| *host != database) {
         Some(name) if !principal.on(name).has(Scopes::DDL) => {

@@ -115,9 +115,9 @@ impl TopicTable<'_> {
     pub async fn answer(
         &self,
         operation: QueueOperation,
-        read_bytes: Option<usize>,
+        read_bytes: usize,
     ) -> Result<QueueResponse> {
-        let read_bytes = read_bytes.unwrap_or(READ_BYTES).clamp(1, READ_BYTES);
+        let read_bytes = read_bytes.clamp(1, READ_BYTES);
         let mut response = QueueResponse::default();
         match operation {
             QueueOperation::Open => response.warnings = self.create().await?,

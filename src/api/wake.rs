@@ -62,10 +62,10 @@ struct ReportBody {
     undone: Option<String>,
     signature: Option<String>,
     proof: Option<String>,
-    /// Older readers do not say.
     #[serde(default)]
     on_disk: bool,
-    capabilities: Option<Capabilities>,
+    #[serde(default)]
+    capabilities: Capabilities,
     address: Option<String>,
 }
 

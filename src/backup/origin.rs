@@ -36,7 +36,7 @@ pub(crate) trait Origin: Send + Sync {
 
 /// The body of `POST /v1/backup`. Each variant names the type of its response.
 ///
-/// The encoding has no field names, so released types cannot change. Release 0.3.0 refuses the variants after `Part`.
+/// The encoding has no field names, so released types cannot change.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum BackupCall {
     /// [`LogSlice`].

@@ -192,9 +192,8 @@ fn refusal(node: &str, status: hyper::StatusCode, body: Body) -> Error {
         _ => Kind::Invalid,
     };
     let hint = match code {
-        // Release 0.2.0 takes `export` for a route of libSQL's embedded replicas.
-        _ if matches!(status.as_u16(), 404 | 501) && code != codes::DATABASE_UNKNOWN => {
-            "the node must be later than 0.2.0, and `backup` needs its client address"
+        _ if status.as_u16() == 404 && code != codes::DATABASE_UNKNOWN => {
+            "`backup` needs the node's client address"
         }
         _ => field("hint").unwrap_or_default(),
     };

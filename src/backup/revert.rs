@@ -20,7 +20,7 @@ use hyper::Method;
 use serde::{Deserialize, Serialize};
 
 use super::later::{Counters, LaterCommits};
-use super::origin::{Origin, Progress, ReadRequest};
+use super::origin::Progress;
 use super::records::{read_record, write_record};
 use super::remote::RemoteNode;
 use super::restore::step_in_words;
@@ -172,11 +172,8 @@ impl Preview {
     pub fn confirm(&self, node: &RemoteNode) -> Result<()> {
         assert!(self.is_empty(), "a difference must be committed");
         let request = encode(&RevertRequest { upload: 0, length: 0, plan: self.plan.clone() });
-        match node.send_once(&Method::POST, "/v1/restore", &request, COMMIT_TIMEOUT) {
-            // Release 0.3.0 cannot confirm, and reports the missing upload.
-            Err(error) if error.code() == codes::RESTORE_STALE => wait_until_acknowledged(node),
-            answer => answer.map(drop).map_err(classify_damage),
-        }
+        let answer = node.send_once(&Method::POST, "/v1/restore", &request, COMMIT_TIMEOUT);
+        answer.map(drop).map_err(classify_damage)
     }
 
     /// Returns the position of the new commit.
@@ -205,19 +202,6 @@ impl Preview {
             Error::new(Kind::Unknown, codes::OUTCOME_UNKNOWN, "the node's answer broke off")
                 .hint(look_again)
         })
-    }
-}
-
-/// A leader answers a backup's read only when all its commits are acknowledged.
-fn wait_until_acknowledged(node: &RemoteNode) -> Result<()> {
-    match node.read(&ReadRequest::default()) {
-        Err(error) if error.code() == codes::LEADER_UNCONFIRMED => {
-            let message = format!("nothing is left to change, but {}", error.message());
-            Err(Error::new(Kind::Unknown, codes::OUTCOME_UNKNOWN, message).hint(error.hint_text()))
-        }
-        // Release 0.3.0 lacks this route at its admin address.
-        Err(error) if error.kind() == Kind::Invalid => Ok(()),
-        answer => answer.map(drop),
     }
 }
 

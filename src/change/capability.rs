@@ -11,86 +11,34 @@
 //!
 //! Those functions only list their group. [`Capability::check`] decides.
 //!
-//! Left out: keeping an older node from joining later. A feature that leaves such a node behind must record that itself.
+//! A node of a release before 0.5.0 is refused wherever it shows its set: see [`Capabilities::is_supported`].
+//!
+//! Left out: keeping a supported node that lacks a capability from joining later. A feature that leaves such a node behind
+//! must record that itself.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-macro_rules! capabilities {
-    ($($(#[$doc:meta])* $name:ident = $bit:literal,)*) => {
-        /// Something that an older release cannot do.
-        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        pub(crate) enum Capability {
-            $($(#[$doc])* $name = $bit,)*
-        }
+use crate::codes;
+use crate::error::Error;
 
-        impl Capability {
-            pub const ALL: [Capability; [$($bit),*].len()] = [$(Capability::$name),*];
-        }
-
-        impl Capabilities {
-            /// What this program supports.
-            pub const OWN: Capabilities = Capabilities($(Capability::$name.mask())|*);
-        }
-    };
-}
-
-// The numbers are sent and stored. Never change or reuse one.
-capabilities! {
-    /// Replicated rowids, a compressed backing file, and Syncline's own functions in the schema.
-    Format2 = 0,
-    /// Placed databases, learners and cluster-wide settings in the register.
-    PlacedDatabases = 1,
-    /// Many writers judge a transaction as a whole, by what its writer had seen.
-    TransactionRules = 2,
-    /// The register's records about all databases together, such as the plan of a restore.
-    FleetRecords = 3,
-    /// A mirror's copies hold STORED columns as plain ones, and may have triggers on shadow tables.
-    MirrorOriginals = 4,
-    /// Of the decisions about one held transaction only the first applies, and a decision that loses is not held itself.
-    /// A row keeps its stamps when its key changes. Existing rows get every kind of default in an added column.
-    RevisedMergeRules = 5,
-    /// A database's record keeps its remarks, and a node lists its halves of transactions over several databases.
-    Remarks = 6,
-    /// A node of a cluster verifies its copy for another node, and says what it remembers from before a reset.
-    CopyRequests = 7,
-    /// A cluster's node says which acknowledged writes exist only there.
-    LocalOnlyWrites = 8,
-    /// Writers that differ compare the weights of their histories. Beats carry those, and a digest of the merge rules.
-    WeighedHistories = 9,
-}
-
-/// A set of capabilities. It keeps those of later releases, which this program does not know.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(transparent)]
-pub(crate) struct Capabilities(u64);
-
-impl Capabilities {
-    const RELEASE_0_2: Capabilities = Capabilities(0);
-    const RELEASE_0_3: Capabilities = Capabilities(0b111);
-
-    /// What a message shows about its sender. Releases up to 0.3.0 announce no set, but each kind of message has a field
-    /// that 0.2.0 does not send.
-    pub fn of_sender(has_field_of_0_3: bool, announced: Option<Capabilities>) -> Capabilities {
-        if has_field_of_0_3 { announced.unwrap_or(Self::RELEASE_0_3) } else { Self::RELEASE_0_2 }
-    }
-
-    pub fn has(self, capability: Capability) -> bool {
-        self.0 & capability.mask() != 0
-    }
-}
-
-/// The node that keeps a group from using a capability.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Unsupported<'a> {
-    Older(&'a str),
-    Silent(&'a str),
+/// Something that an older release cannot do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Capability {
+    /// Everything that release 0.5.0 does.
+    Baseline,
 }
 
 impl Capability {
+    pub const ALL: [Capability; 1] = [Capability::Baseline];
+
+    /// The bits are sent and stored. Never change or reuse one.
     const fn mask(self) -> u64 {
-        1 << self as u32
+        match self {
+            // Release 0.5.0 asks for each of the bits 0 to 9 on its own.
+            Capability::Baseline => (1 << 10) - 1,
+        }
     }
 
     /// Succeeds if every node has shown this capability. A node that has not been heard from (`None`) may lack it.
@@ -109,6 +57,50 @@ impl Capability {
     }
 }
 
+/// A set of capabilities. It keeps those of later releases, which this program does not know.
+///
+/// The default is empty, and stands for a node that announces none.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct Capabilities(u64);
+
+impl Capabilities {
+    /// What this program supports.
+    pub const OWN: Capabilities = {
+        let (mut bits, mut index) = (0, 0);
+        while index < Capability::ALL.len() {
+            bits |= Capability::ALL[index].mask();
+            index += 1;
+        }
+        Capabilities(bits)
+    };
+    /// What release 0.4.0 announces.
+    #[cfg(test)]
+    pub const RELEASE_0_4: Capabilities = Capabilities(0b11_1111);
+
+    pub fn has(self, capability: Capability) -> bool {
+        self.0 & capability.mask() == capability.mask()
+    }
+
+    /// Whether this program works together with a node that announces this set: one of release 0.5.0 or later.
+    pub fn is_supported(self) -> bool {
+        self.has(Capability::Baseline)
+    }
+}
+
+/// The refusal of a node or site that is not [supported](Capabilities::is_supported). `who` names it.
+pub(crate) fn release_too_old(who: &str) -> Error {
+    Error::unavailable(codes::CLUSTER_NOT_UPGRADED, format!("{who} runs a release before 0.5.0"))
+        .hint("stop all nodes and upgrade them together, or first upgrade each of them to 0.5.0")
+}
+
+/// The node that keeps a group from using a capability.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Unsupported<'a> {
+    Older(&'a str),
+    Silent(&'a str),
+}
+
 impl fmt::Display for Unsupported<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -120,15 +112,15 @@ impl fmt::Display for Unsupported<'_> {
 
 #[cfg(test)]
 mod tests {
-    use super::Capability::*;
+    use super::Capability::Baseline;
     use super::*;
 
     #[test]
-    fn releases_that_announce_nothing_have_only_what_they_shipped_with() {
-        for capability in Capability::ALL {
-            let is_in_0_3 = [Format2, PlacedDatabases, TransactionRules].contains(&capability);
-            assert!(!Capabilities::of_sender(false, None).has(capability));
-            assert_eq!(Capabilities::of_sender(true, None).has(capability), is_in_0_3);
+    fn a_supported_node_announces_all_ten_bits_that_release_0_5_reads() {
+        assert_eq!(Capabilities::OWN.0 & 0x3ff, 0x3ff);
+        assert!(Capabilities(0x3ff).is_supported());
+        for bit in 0..10 {
+            assert!(!Capabilities(!(1 << bit)).is_supported(), "without bit {bit}");
         }
     }
 
@@ -136,9 +128,9 @@ mod tests {
     fn one_older_or_silent_node_holds_the_group_back() {
         let own = ("a", Some(Capabilities::OWN));
         let later = ("b", Some(Capabilities(u64::MAX)));
-        let partial = ("c", Some(Capabilities::of_sender(true, Some(Capabilities(1)))));
-        assert_eq!(Format2.check([own, later, partial]), Ok(()));
-        assert_eq!(PlacedDatabases.check([own, later, partial]), Err(Unsupported::Older("c")));
-        assert_eq!(Format2.check([own, ("d", None)]), Err(Unsupported::Silent("d")));
+        let older = ("c", Some(Capabilities::RELEASE_0_4));
+        assert_eq!(Baseline.check([own, later]), Ok(()));
+        assert_eq!(Baseline.check([own, later, older]), Err(Unsupported::Older("c")));
+        assert_eq!(Baseline.check([own, ("d", None)]), Err(Unsupported::Silent("d")));
     }
 }

@@ -238,8 +238,8 @@ declare_keys! {
             database was restored to an older state: stop writing until you run `syncline resolve`, or \
             accept the restored data."),
         [.format_upgrade] key("databases.*.format_upgrade", Choice(&["auto", "now", "never"]), Some("auto"), "When to switch to format 2, \
-            which replicates hidden rowids and compresses the log: when it helps and every copy has \
-            reported that it supports the format, immediately, or never. See [upgrading](../operate/upgrade.md)."),
+            which replicates hidden rowids: when the schema depends on them, immediately, or never. The switch \
+            cannot be undone. `never` also keeps the log uncompressed."),
         [.lease] key("databases.*.lease", Duration, Some("10s"), "How long the writer's lease lasts without renewal."),
         [.read_connections] key("databases.*.read_connections", Count, Some("4"), "Read connections, each with a thread."),
         [.max_size] key("databases.*.max_size", Size, None, "How large the tables and indexes may grow. Past it, a write that needs \

@@ -36,10 +36,6 @@ pub use sections::{Address, Auth, ClusterSection, Database, Limits, Node, Templa
 pub use server::server_place;
 pub use show::reference;
 
-/// The raw settings, by key.
-#[deprecated(note = "renamed to `RawConfig`")]
-pub type Written = RawConfig;
-
 /// Everything that is wrong with a configuration; never empty.
 #[derive(Debug)]
 pub struct Problems(pub Vec<Error>);

@@ -149,16 +149,3 @@ pub(crate) use write::replay::Recheck;
 pub use writers::confirmation::Confirmation;
 pub use writers::conflicts::{Conflict, ConflictVersion, Resolution};
 pub use writers::status::{WriterStatus, WritersStatus};
-
-/// The former name of [`MetricsSnapshot`].
-#[deprecated(note = "renamed to `MetricsSnapshot`")]
-pub type Pulse = MetricsSnapshot;
-/// The former name of [`ResourceUsage`].
-#[deprecated(note = "renamed to `ResourceUsage`")]
-pub type Vitals = ResourceUsage;
-/// The former name of [`DiskSpace`].
-#[deprecated(note = "renamed to `DiskSpace`")]
-pub type Room = DiskSpace;
-/// The former name of [`StreamState`].
-#[deprecated(note = "renamed to `StreamState`")]
-pub type Remembered = StreamState;

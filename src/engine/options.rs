@@ -87,15 +87,15 @@ pub enum OnRestore {
     Adopt,
 }
 
-/// When a database begins to use what release 0.2.0 cannot read.
+/// When a database switches to format 2, which replicates hidden rowids.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum FormatUpgrade {
-    /// Where it helps, once every copy has shown that it is later.
+    /// When its schema depends on them.
     #[default]
     Auto,
-    /// At once, because the operator knows that every copy is later.
+    /// At once.
     Now,
-    /// Not yet. What has begun stays.
+    /// Not yet, and its log is not compressed either. What has begun stays.
     Never,
 }
 
@@ -388,6 +388,10 @@ pub struct DatabaseOptions {
 }
 
 impl DatabaseOptions {
+    pub(crate) fn compresses_log(&self) -> bool {
+        self.format_upgrade != FormatUpgrade::Never
+    }
+
     /// The bytes that the WAL of a copy in the data directory may take. The disk's reserve has the same size.
     pub(crate) fn wal_room(&self) -> u64 {
         self.checkpoint_at.clamp(8 << 20, MAX_RESERVE_BYTES)

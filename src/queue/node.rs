@@ -31,7 +31,7 @@ pub(crate) struct QueueRequest {
     pub host: Option<String>,
     pub kind: TopicKind,
     pub operation: QueueOperation,
-    /// About how many bytes a read may return. Version 0.2.0 does not send it, and ignores it.
+    /// About how many bytes a read may return. None only from release 0.2.0, which is refused.
     #[serde(deserialize_with = "if_sent")]
     pub read_bytes: Option<usize>,
 }

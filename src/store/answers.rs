@@ -45,7 +45,3 @@ impl StoredResponse<'_> {
         EACH + self.response.len() as u64
     }
 }
-
-/// The same as [`StoredResponse`].
-#[deprecated(note = "renamed to `StoredResponse`")]
-pub type Answer<'a> = StoredResponse<'a>;

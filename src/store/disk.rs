@@ -90,14 +90,7 @@ pub trait Disk: fmt::Debug + Send + Sync + 'static {
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;
 
     /// Identifies the machine's current boot, if that is known. Unsynced writes of an earlier boot may be lost.
-    #[allow(deprecated, reason = "implementations may override either name")]
     fn boot_id(&self) -> Option<String> {
-        self.run_of_the_machine()
-    }
-
-    /// The same as [`boot_id`](Self::boot_id).
-    #[deprecated(note = "renamed to `boot_id`")]
-    fn run_of_the_machine(&self) -> Option<String> {
         fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()
     }
 }

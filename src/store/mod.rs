@@ -276,11 +276,8 @@ pub trait ServerStore: Store {
 
     /// Prepares a recount that writes nothing, and that runs beside this store's commits. The store must interrupt it
     /// before a change of the schema, which its locks would block, and before a repair, adoption or verification, which
-    /// outdate its result. It has a default because the trait was released without it.
-    #[doc(hidden)]
-    fn background_recount(&mut self) -> Option<BackgroundRecount> {
-        None
-    }
+    /// outdate its result.
+    fn background_recount(&mut self) -> Option<BackgroundRecount>;
 
     /// Replaces all rows and metadata with those of `source`, in one transaction.
     ///
@@ -321,15 +318,11 @@ pub trait ServerPlace: fmt::Debug + fmt::Display + Send + Sync {
     /// Removes Syncline's traces in one transaction. Fails with `HOLDER_ALIVE` while a writer holds the lease.
     fn release(&self, now: Timestamp) -> Result<Traces>;
 
-    /// Fails if the server would do more than this body of a commit says, for example by a trigger. It has a default
-    /// because the trait was released without it.
-    #[doc(hidden)]
+    /// Fails if the server would do more than this body of a commit says, for example by a trigger.
     fn ensure_no_side_effects(
         &self,
-        _parts: &mut dyn FnMut() -> Result<Option<Vec<u8>>>,
-    ) -> Result<()> {
-        Ok(())
-    }
+        parts: &mut dyn FnMut() -> Result<Option<Vec<u8>>>,
+    ) -> Result<()>;
 }
 
 /// Commit notifications from a server.

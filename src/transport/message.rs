@@ -14,7 +14,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::snapshot::pages::BlockRequest;
-use crate::change::capability::Capabilities;
+use crate::change::capability::{Capabilities, release_too_old};
 use crate::change::member::{Contact, MemberId, NodeView, Promise};
 use crate::change::{Chain, Epoch, Version};
 use crate::codes;
@@ -39,24 +39,27 @@ pub(crate) const IDLE_FETCH: Duration = Duration::from_secs(60);
 /// A leader's beat. Its number starts anew in each epoch.
 pub(crate) type Beat = (Epoch, u64);
 
-/// What a follower says that it supports. It ends the request, where older releases send less and ignore the rest.
+/// What a follower says that it supports. It ends the request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct FollowerSupport {
-    /// None from release 0.2.0.
     #[serde(deserialize_with = "if_sent")]
-    knows_format_2: Option<bool>,
-    /// None from releases up to 0.3.0.
+    is_copy: Option<bool>,
     #[serde(deserialize_with = "if_sent")]
     announced: Option<Capabilities>,
 }
 
 impl FollowerSupport {
-    pub const OWN: Self = Self { knows_format_2: Some(true), announced: Some(Capabilities::OWN) };
+    pub const OWN: Self = Self { is_copy: Some(true), announced: Some(Capabilities::OWN) };
     /// A forwarder promises nothing, because it passes commits on to copies of unknown versions.
-    pub const FORWARDER: Self = Self { knows_format_2: Some(false), announced: None };
+    pub const FORWARDER: Self = Self { is_copy: Some(false), announced: None };
 
     pub fn capabilities(self) -> Capabilities {
-        Capabilities::of_sender(self.knows_format_2 == Some(true), self.announced)
+        self.announced.unwrap_or_default()
+    }
+
+    /// Whether a node may serve the sender.
+    pub fn is_supported(self) -> bool {
+        self == Self::FORWARDER || self.capabilities().is_supported()
     }
 }
 
@@ -104,7 +107,7 @@ pub(crate) enum PeerRequest {
     PreVote,
     /// `Option<Block>`.
     Pages(BlockRequest),
-    /// `Vec<String>`: the addresses that the node vouches for. Version 0.2.0 refuses this request.
+    /// `Vec<String>`: the addresses that the node vouches for.
     Introduce {
         /// The sender's address.
         url: String,
@@ -146,12 +149,23 @@ pub(crate) struct FetchResponse {
     /// Whether the leader can acknowledge no writes.
     #[serde(deserialize_with = "if_sent")]
     pub is_read_only: Option<bool>,
-    /// Whether the leader of the view's roster acknowledges alone when its followers are away. None up to 0.4.0.
+    /// Whether the leader of the view's roster acknowledges alone when its followers are away.
     #[serde(deserialize_with = "if_sent")]
     pub may_degrade: Option<bool>,
 }
 
-/// Reads a field at the end of a message. Version 0.2.0 does not send it, and ignores it.
+impl FetchResponse {
+    /// Refuses the source at `url` if it is too old. A source announces no capabilities, but from release 0.5.0 on it
+    /// always sends `may_degrade`.
+    pub fn ensure_supported(&self, url: &str) -> Result<()> {
+        if self.may_degrade.is_none() {
+            return Err(release_too_old(url));
+        }
+        Ok(())
+    }
+}
+
+/// Reads a field at the end of a message. A release from before that field does not send it, and ignores it.
 pub(crate) fn if_sent<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     rest: D,
 ) -> Result<Option<T>, D::Error> {
@@ -251,17 +265,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn release_0_3_and_this_one_read_what_the_other_supports() {
-        let old: FollowerSupport = decode(&encode(&Some(true)), 100).unwrap();
-        assert_eq!(old, FollowerSupport { knows_format_2: Some(true), announced: None });
-        assert_eq!(
-            decode::<FollowerSupport>(&encode(&Some(false)), 100).unwrap(),
-            FollowerSupport::FORWARDER
-        );
-
-        let new = encode(&FollowerSupport::OWN);
-        assert_eq!(decode::<Option<bool>>(&new, 100).unwrap(), Some(true));
-        assert_eq!(decode::<FollowerSupport>(&new, 100).unwrap(), FollowerSupport::OWN);
+    fn followers_before_release_0_5_are_recognized() {
+        let read = |sent: Bytes| decode::<FollowerSupport>(&sent, 100).unwrap();
+        for older in [encode(&()), encode(&Some(true)), encode(&(Some(true), Some(0x3f_u64)))] {
+            assert!(!read(older).is_supported());
+        }
+        assert!(read(encode(&(Some(true), Some(0x3ff_u64)))).is_supported());
+        assert!(read(encode(&(Some(false), None::<u64>))).is_supported(), "a forwarder");
+        assert_eq!(read(encode(&FollowerSupport::OWN)), FollowerSupport::OWN);
     }
 
     #[test]
@@ -276,7 +287,7 @@ mod tests {
         let read = decode(&encode(&old), 1000).unwrap();
         assert!(matches!(
             read,
-            PeerRequest::Fetch { wait: true, is_able: None, support, .. } if support.knows_format_2.is_none()
+            PeerRequest::Fetch { wait: true, is_able: None, support, .. } if !support.is_supported()
         ));
 
         let view = NodeView::default();

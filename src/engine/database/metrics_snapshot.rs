@@ -133,18 +133,6 @@ impl Database {
             rooms: disks(shared),
         }
     }
-
-    /// The former name of [`metrics_snapshot`](Self::metrics_snapshot).
-    #[deprecated(note = "renamed to `metrics_snapshot`")]
-    pub fn pulse(&self) -> MetricsSnapshot {
-        self.metrics_snapshot()
-    }
-
-    /// The former name of [`resource_usage`](Self::resource_usage).
-    #[deprecated(note = "renamed to `resource_usage`")]
-    pub fn vitals(&self) -> ResourceUsage {
-        self.resource_usage()
-    }
 }
 
 fn writing(shared: &Shared) -> OpenTransactions {

@@ -10,7 +10,6 @@ use std::collections::BTreeSet;
 
 use super::list::ensure_only_rows;
 use crate::change::Position;
-use crate::change::capability::Capability;
 use crate::codes;
 use crate::engine::coordination::system_write::SystemCall;
 use crate::engine::database::Database;
@@ -28,7 +27,6 @@ use crate::engine::writers::merging::collect::{Submitter, read_body, rules, stam
 use crate::error::{Error, Result};
 use crate::protocol::merge::key_use::{KeyUse, Layouts, key_hash};
 use crate::protocol::merge::message::{Operation, WriterBatch};
-use crate::protocol::merge::progress::Progress;
 use crate::protocol::merge::replay::Planner;
 use crate::protocol::merge::state::{self, REJECTED, Rejected};
 use crate::store::sqlite::text::{Begin, Control, StatementKind};
@@ -206,14 +204,7 @@ fn ensure_open(store: &mut SqliteStore, id: i64) -> Result<()> {
     if !Planner::load(store)?.is_open(store, id)? {
         return Err(unknown(id));
     }
-    if Progress::load(store)?.all_support(Capability::RevisedMergeRules) {
-        return Ok(());
-    }
-    Err(Error::unavailable(
-        codes::CLUSTER_NOT_UPGRADED,
-        "not all writers have announced that they can merge a resolution",
-    )
-    .hint("upgrade every writer; until then, replay or discard the entry"))
+    Ok(())
 }
 
 /// Turns the rows of the open unit into a transaction that closes the entry.

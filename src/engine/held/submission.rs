@@ -20,7 +20,7 @@ use crate::protocol::merge::hazard::{Consent, Hazard, HazardKind};
 use crate::protocol::merge::state;
 use crate::store::sqlite::{Arguments, Statement};
 
-/// Starts an encoded resolution. No commit's body does, so a leader of an older release refuses it.
+/// Starts an encoded resolution. No commit's body does.
 const RESOLUTION: u8 = 0xfe;
 
 /// So long a follower waits for a decision to reach its own copy, where the checks of the next entry will look for it.

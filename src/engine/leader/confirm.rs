@@ -14,12 +14,10 @@
 //!   change of the roster.
 //! - A new roster is synced before another thread sees it. The roster of a granted epoch never changes.
 
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::transitions::{depose, ensure_not_managed, try_lock_role, why_deposed};
 use super::upstream::dispute;
-use crate::change::capability::Capability;
 use crate::change::member::{ListedFollower, MemberId, NodeView, Roster};
 use crate::change::{Chain, Version};
 use crate::codes;
@@ -133,22 +131,12 @@ pub(super) async fn handle_confirmation(
     database.blocking(revise).await
 }
 
-/// Registers a follower, listed or not, for `status` and for the log's retention.
+/// Registers a follower, listed or not, for `status` and for the log's retention. Refuses one that is too old.
 pub(super) fn register(
     shared: &Shared,
     follower: &NodeView,
     support: FollowerSupport,
 ) -> Result<()> {
-    let capabilities = support.capabilities();
-    let accepts_format_2 =
-        capabilities.has(Capability::Format2) || support == FollowerSupport::FORWARDER;
-    if !accepts_format_2 && shared.is_format_2.load(Ordering::Relaxed) {
-        return Err(Error::invalid(
-            codes::FORMAT_UNKNOWN,
-            "the database is in format 2, which release 0.2.0 cannot read",
-        )
-        .hint("upgrade the follower"));
-    }
     if follower.contact.name.len() + follower.contact.url.len() > MAX_CONTACT_BYTES {
         return Err(Error::invalid(
             codes::NODE_NAME_INVALID,
@@ -156,12 +144,15 @@ pub(super) fn register(
         )
         .hint("shorten node.name"));
     }
+    if !support.is_supported() {
+        return Err(shared.refuse_older_copy(&format!("the follower {}", follower.contact.name)));
+    }
     let report = Report { position: follower.position, ..Report::default() };
     let head = shared.position().version;
     let expiry = shared.options.reader_expiry;
     let mut readers = lock(&shared.readers);
     readers.record(&follower.contact.name, &report, head, shared.now(), expiry);
-    readers.set_capabilities(&follower.contact.name, capabilities);
+    readers.set_capabilities(&follower.contact.name, support.capabilities());
     Ok(())
 }
 

@@ -11,8 +11,6 @@ use ring::hmac;
 use subtle::ConstantTimeEq;
 
 use super::transitions::HELLO_TIMEOUT;
-use crate::change::member::NodeView;
-use crate::codes;
 use crate::engine::database::Database;
 use crate::engine::state::Shared;
 use crate::error::Result;
@@ -51,15 +49,7 @@ async fn confirmed_by(shared: &Shared, node: &str) -> Option<Vec<String>> {
     let link = &shared.membership.link;
     let url = shared.options.advertise.clone();
     let request = PeerRequest::Introduce { proof: signature(&shared.options.peers, &url)?, url };
-    match link.call(node, &request, HELLO_TIMEOUT).await {
-        Ok(urls) => Some(urls),
-        // Version 0.2.0 knows only this request.
-        Err(error) if error.code() == codes::PEER_REFUSED => {
-            let view = link.call(node, &PeerRequest::Hello, HELLO_TIMEOUT).await.ok()?;
-            Some(members(&view))
-        }
-        Err(_) => None,
-    }
+    link.call(node, &request, HELLO_TIMEOUT).await.ok()
 }
 
 /// Answers an introduction. A wrong proof still gets the answer, but its address is not recorded.
@@ -67,14 +57,12 @@ pub(super) fn answer(shared: &Shared, url: &str, proof: &[u8]) -> Vec<String> {
     if signature(&shared.options.peers, url).is_some_and(|expected| expected.ct_eq(proof).into()) {
         shared.addresses.add_proved(url);
     }
-    let mut urls = members(&shared.own_view());
+    let view = shared.own_view();
+    let members = contacts(&view).chain([&view.contact]);
+    let mut urls: Vec<_> = members.map(|contact| contact.url.clone()).collect();
     urls.extend(shared.writer_url());
     urls.extend(shared.addresses.first_hand());
     urls
-}
-
-fn members(view: &NodeView) -> Vec<String> {
-    contacts(view).chain([&view.contact]).map(|contact| contact.url.clone()).collect()
 }
 
 /// The signature of an address in hexadecimal, for a backup's notes.

@@ -169,7 +169,7 @@ fn take_lead(database: &Database, policy: LossPolicy) -> Result<Vec<String>> {
 
 /// Why the leader may have acknowledged writes alone, although the roster says that it waits for followers.
 fn unseen_writes(shared: &Shared) -> Option<&'static str> {
-    // A leader of release 0.4.0 does not say whether it degrades, so this node's setting stands in for its own.
+    // A member file of release 0.4.0 does not record whether the leader degrades, so this node's setting counts too.
     let may_degrade = shared.membership.state().file.leader_may_degrade
         || shared.options.replication.on_timeout == OnTimeout::Degrade;
     if may_degrade {

@@ -81,6 +81,7 @@ impl PeerUpstream {
             support: FollowerSupport::OWN,
         };
         let response: FetchResponse = call(&self.shared, url, &request)?;
+        response.ensure_supported(url)?;
         let source = RemoteSource::new(&self.shared, url, response, me.position.version, sent);
         // Read again, for this node may have been sealed meanwhile.
         Ok((self.shared.own_view(), source))

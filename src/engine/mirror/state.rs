@@ -172,8 +172,4 @@ impl WriteRules for MirrorState {
     fn has_shared_log(&self) -> bool {
         false
     }
-
-    fn has_older_writers(&self) -> bool {
-        false
-    }
 }

@@ -26,7 +26,6 @@ use crate::engine::replica::space::{must_shrink_wal, shrink_wal};
 use crate::engine::replica::{Location, Replica};
 use crate::engine::state::Shared;
 use crate::engine::state::health::State;
-use crate::engine::write::format::copies_are_upgraded;
 use crate::engine::write::leader::Leader;
 use crate::engine::write::unacknowledged::Unacknowledged;
 use crate::error::{Error, Kind, Result};
@@ -291,8 +290,7 @@ impl Leader for BackedLeader {
         }
         self.set_sync(if level == Level::Memory { Sync::Normal } else { Sync::Full })?;
         self.ensure_same_file()?;
-        // Readers read the log in the backing file itself.
-        let may_compress = copies_are_upgraded(&self.shared);
+        let may_compress = self.shared.options.compresses_log();
         if let Some(file) = self.file() {
             file.compresses_log = may_compress;
         }

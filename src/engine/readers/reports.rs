@@ -27,7 +27,7 @@ impl Database {
     pub fn register_reader(&self, node: &str, position: Position) {
         let report = Report { position, ..Report::default() };
         self.check_report(node, &report);
-        self.record_report(node, &report, None);
+        self.record_report(node, &report, Capabilities::OWN);
     }
 
     /// Takes a report that another node has sent, if it is signed for this database (else `READER_UNPROVED`). The future
@@ -39,7 +39,7 @@ impl Database {
         node: &str,
         report: &Report,
     ) -> Result<impl Future<Output = bool> + Send + use<>> {
-        self.receive_report(node, report, None, true)
+        self.receive_report(node, report, Capabilities::OWN, true)
     }
 
     /// The same for any sender. Unless it is known to be a node, only a report with a proof can stop the writer.
@@ -47,7 +47,7 @@ impl Database {
         &self,
         node: &str,
         report: &Report,
-        announced: Option<Capabilities>,
+        announced: Capabilities,
         is_from_node: bool,
     ) -> Result<impl Future<Output = bool> + Send + use<>> {
         // A reader that has no copy yet has nothing to sign with, and nothing to tell.
@@ -56,6 +56,9 @@ impl Database {
         if !(empty && report.signature.is_none()) {
             let lineage = lock(&self.shared().lineage).clone();
             report_signature::check(&lineage, node, report)?;
+            if !announced.is_supported() {
+                return Err(self.shared().refuse_older_copy(&format!("the reader {node}")));
+            }
             let directory = &self.shared().directory;
             if is_from_node || report_signature::is_proved(&lineage, directory, node, report) {
                 checks = self.check_report(node, report);
@@ -85,14 +88,13 @@ impl Database {
         seen.filter_map(|seen| self.check_position(node, seen)).collect()
     }
 
-    fn record_report(&self, node: &str, report: &Report, announced: Option<Capabilities>) {
+    fn record_report(&self, node: &str, report: &Report, announced: Capabilities) {
         let shared = self.shared();
         let head = self.position().version;
         let expiry = shared.options.reader_expiry;
         let mut readers = lock(&shared.readers);
         readers.record(node, report, head, shared.now(), expiry);
-        // Readers of 0.2.0 send no proof.
-        readers.set_capabilities(node, Capabilities::of_sender(report.proof.is_some(), announced));
+        readers.set_capabilities(node, announced);
     }
 
     /// The writer's thread decides, because a reader can see a commit a moment before the writer publishes it.

@@ -121,6 +121,7 @@ impl LogOrigin for NodeOrigin {
             support: FollowerSupport::FORWARDER,
         };
         let response: FetchResponse = self.call(&request)?;
+        response.ensure_supported(&self.url)?;
 
         // With another chain hash at this version, the frames continue another history.
         let mut commits = None;

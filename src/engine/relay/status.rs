@@ -36,7 +36,7 @@ pub struct QueueStatus {
     pub resends: u64,
     /// At a leader: the nodes that consume the queue.
     pub destinations: Vec<DestinationStatus>,
-    /// A destination whose report is older than this counts as silent. Version 0.2.0 gives 0.
+    /// A destination whose report is older than this counts as silent.
     pub silent_after_ms: u64,
 }
 

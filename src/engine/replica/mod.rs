@@ -24,7 +24,7 @@ use std::sync::atomic::Ordering;
 
 use crate::change::Version;
 use crate::codes;
-use crate::engine::options::{FormatUpgrade, Role, WorkingCopy};
+use crate::engine::options::{Role, WorkingCopy};
 use crate::engine::sql::stream::Settings;
 use crate::engine::state::corruption::is_sqlite_corruption;
 use crate::engine::state::freshness::age_of;
@@ -112,9 +112,7 @@ impl Replica {
         let sync = if shared.membership.has_own_disk() { Sync::Full } else { Sync::Normal };
         let limit = options.limits.commit_bytes;
         let mut store = SqliteStore::open_for(encoding, disk, &path, sync, limit)?;
-        // Copy 0 may have been a backing file, which readers of an older version still have open.
-        let is_private = number.is_some_and(|number| number > 0 || options.replication.own_disk);
-        store.compresses_log = is_private && options.format_upgrade != FormatUpgrade::Never;
+        store.compresses_log = number.is_some() && options.compresses_log();
         store.follow()?;
         store.checkpoint_by_itself(options.wal_room())?;
         Ok(Replica::new(shared, store, number.map_or(Location::Memory, Location::DataDir)))

@@ -16,8 +16,8 @@ use crate::store::sqlite::LostCounters;
 pub struct StreamState {
     #[serde(flatten)]
     settings: Settings,
-    /// Nodes of 0.3.0 neither read nor send these.
-    statement_settings: Option<StatementSettings>,
+    #[serde(default)]
+    statement_settings: StatementSettings,
     defer_foreign_keys: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_set_foreign_keys: bool,
@@ -25,8 +25,8 @@ pub struct StreamState {
     changes: u64,
     #[serde(default)]
     total_changes: u64,
-    /// Nodes of 0.4.0 neither read nor send these.
-    lost_counters: Option<LostCounters>,
+    #[serde(default)]
+    lost_counters: LostCounters,
     receipt: Option<String>,
     read: Option<String>,
     acknowledge: Option<String>,
@@ -39,25 +39,17 @@ impl StreamState {
         StreamState {
             lock: stream.fence.clone(),
             settings: stream.settings,
-            statement_settings: Some(stream.statement_settings),
+            statement_settings: stream.statement_settings,
             defer_foreign_keys: stream.defer_next,
             has_set_foreign_keys: stream.has_set_foreign_keys,
             last_insert_rowid: stream.last_insert_rowid,
             changes: stream.changes,
             total_changes: stream.total_changes,
-            lost_counters: Some(stream.lost),
+            lost_counters: stream.lost,
             receipt: stream.receipt.map(|receipt| receipt.to_string()),
             read: stream.read.as_ref().map(ToString::to_string),
             acknowledge: stream.acknowledge.map(|level| level.to_string()),
         }
-    }
-
-    pub(crate) fn has_statement_settings(&self) -> bool {
-        self.statement_settings.is_some()
-    }
-
-    pub(crate) fn knows_lost_counters(&self) -> bool {
-        self.lost_counters.is_some()
     }
 
     pub(crate) fn recall(&self, stream: &mut Stream) -> Result<()> {
@@ -65,14 +57,14 @@ impl StreamState {
         stream.read = self.read.as_deref().map(str::parse).transpose()?;
         stream.acknowledge = self.acknowledge.as_deref().map(str::parse).transpose()?;
         stream.settings = self.settings;
-        stream.statement_settings = self.statement_settings.unwrap_or(stream.statement_settings);
+        stream.statement_settings = self.statement_settings;
         stream.fence.clone_from(&self.lock);
         stream.defer_next = self.defer_foreign_keys;
         stream.has_set_foreign_keys = self.has_set_foreign_keys;
         stream.last_insert_rowid = self.last_insert_rowid;
         stream.changes = self.changes;
         stream.total_changes = self.total_changes;
-        stream.lost = self.lost_counters.unwrap_or_default();
+        stream.lost = self.lost_counters;
         Ok(())
     }
 }

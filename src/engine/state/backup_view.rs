@@ -201,7 +201,7 @@ pub(crate) struct TrackedBackup {
     pub heard: Instant,
     /// When the configured backup last listed its location. None until the maintenance after that has ended.
     pub checked_at: Option<Instant>,
-    /// If so, silence means that its process has died. False after a clean stop, and for release 0.3.0.
+    /// If so, silence means that its process has died. False after a clean stop.
     pub sends_heartbeats: bool,
     /// Set while it has reached no mark, or has lost its restore point. It may then lack writes of any age.
     pub unproven_since: Option<Instant>,

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use super::leadership::FOLLOWER_SILENCE;
 use super::{Shared, lock};
-use crate::change::capability::Capability;
+use crate::change::capability::{Capability, release_too_old};
+use crate::error::Error;
 
 /// No roster lists readers, or followers in memory. Readers that run have reported so long after a writer's start.
 const READERS_REPORT_WITHIN: Duration = Duration::from_secs(10);
@@ -12,6 +13,7 @@ const READERS_REPORT_WITHIN: Duration = Duration::from_secs(10);
 impl Shared {
     /// Whether every reader and follower has shown the capability. The destinations of a queue need not report, so the
     /// answer does not cover them.
+    #[expect(dead_code, reason = "all supported releases have the same capabilities")]
     pub fn all_copies_support(&self, capability: Capability) -> bool {
         let has_own_disk = self.membership.has_own_disk();
         // Readers cannot report to a writer without an address.
@@ -23,14 +25,19 @@ impl Shared {
         if !is_first_epoch && lock(&self.readers).listened_for() < report_within {
             return false;
         }
-        self.known_copies_support(capability)
-    }
-
-    /// The same for the copies that have reported so far, or are in the roster.
-    pub fn known_copies_support(&self, capability: Capability) -> bool {
         let state = self.membership.state();
         let registry = lock(&self.readers);
         let followers = &state.file.record.roster.followers;
         registry.all_support(capability, followers.iter().map(|it| it.contact.name.as_str()))
+    }
+
+    /// The refusal of a reader or follower that is too old. It is logged too, because the copy asks in vain for as long as
+    /// it runs.
+    pub fn refuse_older_copy(&self, who: &str) -> Error {
+        let error = release_too_old(who);
+        if lock(&self.readers).note_refusal(who) {
+            tracing::warn!(database = %self.options.name, "refused a copy: {error}");
+        }
+        error
     }
 }

@@ -54,7 +54,7 @@ pub(crate) struct FollowerContact {
     pub heard: Option<Instant>,
     /// It could apply commits.
     pub able_at: Option<Instant>,
-    /// It has said so itself. Followers of version 0.2.0 do not, and are only assumed to be able.
+    /// It has said so itself. A follower in a chain does not, and is only assumed to be able.
     pub reports_ability: bool,
     /// It was not sealed for a later epoch.
     pub loyal_at: Option<Instant>,

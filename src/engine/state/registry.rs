@@ -13,6 +13,9 @@ const MOST_READERS: usize = 64;
 /// A reader that has been silent for this long does not count as lagging.
 const SILENT: Duration = Duration::from_secs(30);
 
+/// The refusal of one copy is logged so often.
+const LOG_REFUSAL_EVERY: Duration = Duration::from_secs(60);
+
 /// A reader that registered with this writer.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ReaderStatus {
@@ -41,6 +44,8 @@ pub(crate) struct Registry {
     capabilities: BTreeMap<String, Capabilities>,
     /// Where each reader says that it can be reached.
     addresses: BTreeMap<String, String>,
+    /// When the refusal of each copy was last logged.
+    refusals: BTreeMap<String, Instant>,
     listens_since: Option<Instant>,
     /// The oldest version in the writer's log, as far as this process knows.
     log_start: Version,
@@ -88,7 +93,7 @@ impl Registry {
         }
     }
 
-    /// By node. Readers up to version 0.4.0 name none.
+    /// By node.
     pub fn addresses(&self) -> BTreeMap<String, String> {
         let mut addresses = self.addresses.clone();
         addresses.retain(|node, _| self.knows(node));
@@ -103,6 +108,16 @@ impl Registry {
     ) -> bool {
         let names = self.readers.keys().map(String::as_str).chain(listed);
         capability.check(names.map(|name| (name, self.capabilities.get(name).copied()))).is_ok()
+    }
+
+    /// Records that a copy was refused, and returns whether to log that.
+    pub fn note_refusal(&mut self, who: &str) -> bool {
+        self.refusals.retain(|_, logged| logged.elapsed() < LOG_REFUSAL_EVERY);
+        if self.refusals.len() >= MOST_READERS || self.refusals.contains_key(who) {
+            return false;
+        }
+        self.refusals.insert(who.to_owned(), Instant::now());
+        true
     }
 
     /// Call it when this node begins to write, for copies report only from then on.

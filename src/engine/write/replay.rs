@@ -38,7 +38,7 @@ const MAX_PROOF_BYTES: usize = 256 << 20;
 #[derive(Clone, Copy)]
 pub(crate) struct Recheck {
     /// Keys may have passed to other rows after this version, which has this epoch's tag. None if the commit uses no
-    /// earlier row, or if its holder runs a release up to 0.4.0.
+    /// earlier row.
     pub after: Option<(Version, Tag)>,
     pub consent: Consent,
 }
@@ -182,7 +182,7 @@ pub(crate) fn conflict(why: &str) -> Error {
     Error::new(Kind::Conflict, codes::REPLAY_CONFLICT, message)
 }
 
-/// `previous` is the chain that the held commit continued. A node of release 0.3.0 does not send it.
+/// `previous` is the chain that the held commit continued. A bare body does not name it.
 fn ensure_drops_nothing_newer(
     log: &mut dyn Source,
     head: Position,

@@ -10,7 +10,6 @@
 use std::time::{Duration, Instant};
 
 use super::commit::admit;
-use super::format::new_functions_obstacle;
 use super::idempotency::{IdempotentRequest, StoredAnswers};
 use super::job::SystemWrite;
 use super::leader::Leader;
@@ -500,10 +499,6 @@ impl<'a> Runner<'a> {
         statement: &Statement,
         kind: &StatementKind,
     ) -> Result<StatementResult, StatementFailure> {
-        if *kind == StatementKind::Schema {
-            self.leader.store().new_functions_obstacle =
-                new_functions_obstacle(self.leader.shared());
-        }
         let must_fit = self.must_fit_free_pages(statement);
         let limits = &self.leader.shared().options.limits;
         let is_in_migration = self.transaction.as_ref().is_some_and(|open| open.is_migration);

@@ -38,11 +38,7 @@ const REQUIRED: [Required; 4] = [
         value: "false",
         risk: "an election can lose messages",
     },
-    Required {
-        key: "compression.type",
-        value: "producer",
-        risk: "it compresses messages twice, and version 0.2.0 cannot read them",
-    },
+    Required { key: "compression.type", value: "producer", risk: "it compresses messages twice" },
     Required {
         key: "message.timestamp.type",
         value: "LogAppendTime",

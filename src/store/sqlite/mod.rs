@@ -94,7 +94,6 @@ pub(crate) use client::pragmas::PragmaRule;
 pub(crate) use client::quota::ResultQuota;
 pub(crate) use client::reader::ReadConnection;
 pub(crate) use client::{Budget, Deadline, Prepared, StatementRunner, outline, text};
-pub(crate) use codes::lost_counter;
 pub(crate) use connection::{in_memory, open_for_others};
 pub(crate) use disk_space::set_temporary_directory;
 pub(crate) use expression::Evaluator;
@@ -203,14 +202,12 @@ pub struct SqliteStore {
     newest_held: Option<Version>,
     releases_held: bool,
     size: write::size_account::SizeAccount,
-    /// Whether large commits are stored compressed, which release 0.2.0 cannot read.
+    /// Whether large commits are stored compressed.
     pub(crate) compresses_log: bool,
     /// An applied commit has asked for a [`vacuum`](Self::vacuum).
     pub(crate) is_vacuum_due: bool,
     /// The tables that applied commits have dropped since [`take_dropped_parents`](Self::take_dropped_parents).
     applied_drops: std::collections::BTreeSet<String>,
-    /// What the operator can do, while the schema must keep to the functions of release 0.2.0.
-    pub(crate) new_functions_obstacle: Option<&'static str>,
     group: Option<write::group::OpenGroup>,
     unit: Option<write::group::OpenUnit>,
     path: PathBuf,

@@ -90,7 +90,6 @@ impl SqliteStore {
             is_vacuum_due: false,
             applied_drops: Default::default(),
             statistics: Default::default(),
-            new_functions_obstacle: None,
             rows: Default::default(),
             writer_share: None,
             key_order: super::write::key_order::KeyOrder::new(),

@@ -7,7 +7,7 @@
 //! The file stays the same file, and its pages go through the WAL. So readers keep their snapshots, also in other
 //! processes, and a crash leaves the old pages or the new ones. The next complete checkpoint truncates it.
 //!
-//! Left out: auto-vacuum. It moves root pages when a table is dropped, which release 0.2.0 logs as another table's loss.
+//! Left out: auto-vacuum. It moves root pages when a table is dropped.
 
 use std::path::Path;
 

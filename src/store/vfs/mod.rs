@@ -261,7 +261,7 @@ impl Disk for MemoryDisk {
         Ok(())
     }
 
-    fn run_of_the_machine(&self) -> Option<String> {
+    fn boot_id(&self) -> Option<String> {
         Some(format!("after {} failures of power", self.volume.failures))
     }
 }

@@ -10,7 +10,6 @@
 //!
 //! The tag is no secret: queues and spanning transactions carry it. The id is stored in the holder's row of the backing
 //! database, and only `admin` can fetch that row, with the pages of a first copy.
-//! Readers of version 0.2.0 send no proof, and its writers ignore one.
 //!
 //! Not signed is whether the copy lies on disk: it only adds the node's name to a receipt.
 //!

@@ -22,7 +22,7 @@ impl Trial {
         };
         let mut here = read(requests::ask(&self.nodes.writer, &questions)?)?;
         for reader in &self.nodes.readers {
-            nodes::follow(reader, self.nodes.writer.position())?;
+            nodes::follow(reader, &self.nodes.writer)?;
             let there = read(requests::ask(reader, &questions)?)?;
             here.difference(&there, "writer", &reader.options().node).map_or(Ok(()), Err)?;
         }

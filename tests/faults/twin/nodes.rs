@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use syncline::change::Position;
 use syncline::engine::{BackingPlace, Database, DatabaseOptions, Limits, Role, State, WorkingCopy};
 use syncline::store::disk::Disk;
 use syncline::store::vfs::MemoryDisk;
@@ -143,14 +142,14 @@ fn open_readers(disk: &MemoryDisk, backing: &BackingPlace) -> Result<Vec<Databas
     copies.into_iter().map(reader).collect()
 }
 
-/// Waits until a reader stands at `position`, or says why it does not.
-pub fn follow(reader: &Database, position: Position) -> Result<(), Finding> {
+/// Waits until a reader has the writer's position, or says why it does not. The writer may still switch the format.
+pub fn follow(reader: &Database, writer: &Database) -> Result<(), Finding> {
     let began = Instant::now();
-    while reader.position() != position {
+    while reader.position() != writer.position() {
         reader.wake();
         let pause = Duration::from_micros(100);
         let again = Instant::now() + Duration::from_millis(5);
-        while reader.position() != position && Instant::now() < again {
+        while reader.position() != writer.position() && Instant::now() < again {
             thread::sleep(pause);
         }
         let waited = began.elapsed();

@@ -4,7 +4,6 @@ use rusqlite::Connection;
 use serde_json::{Value as Json, json};
 
 use super::{backup_to, refused, succeed, version, wait_backed_up};
-use crate::releases::release_0_2_0;
 use crate::support::peers::{Peer, Site};
 use crate::support::process::request;
 use crate::support::wait_until;
@@ -128,19 +127,14 @@ fn the_switch_mends_copies_that_differ_already_and_the_feed_shows_nothing_of_it(
 }
 
 #[test]
-#[ignore = "it is slower than its neighbours: ./test --ci"]
-fn the_switch_waits_for_a_follower_that_is_away() {
+fn a_follower_that_is_away_gets_the_switch_when_it_returns() {
     let site = Site::new();
-    let [mut leader, _b, mut away] = site.three();
+    let [leader, _b, mut away] = site.three();
     away.kill();
-    leader.restart();
     run_all(&leader, &SCHEMA);
-    // For its first 3 s a leader waits for all followers to report, whatever they run.
-    std::thread::sleep(std::time::Duration::from_secs(4));
     run_all(&leader, &ROWS);
-    assert!(!leader.logged().contains("switched to format 2"));
-    away.restart();
     wait_until("the switch", || leader.logged().contains("switched to format 2"));
+    away.restart();
     wait_equal(&leader, &away);
     assert_eq!(found(&away), "b");
 }
@@ -169,36 +163,4 @@ fn a_reader_of_the_backing_file_gets_the_rowids() {
     let reader = site.start("b", &format!("role = 'reader'\nbacking = {backing:?}"));
     wait_equal(&writer, &reader);
     assert_eq!(found(&reader), "b");
-}
-
-#[test]
-fn a_rolling_upgrade_switches_only_after_the_last_follower() {
-    let Some(previous) = release_0_2_0() else { return };
-    let site = Site::new();
-    let leader = site.leader("");
-    let follows = format!("follow = ['{}']", leader.url());
-    let mut old = site.node("b", &follows);
-    old.program = Some(previous.clone());
-    old.restart();
-    leader.wait_counted(1);
-    run_all(&leader, &SCHEMA);
-    run_all(&leader, &ROWS);
-    leader.sql("INSERT INTO t VALUES (1, zeroblob(3000000))");
-    leader.sql("VACUUM");
-    wait_equal(&leader, &old);
-    assert!(!leader.logged().contains("switched to format 2"));
-
-    old.program = None;
-    old.restart();
-    wait_until("the switch", || leader.logged().contains("switched to format 2"));
-    wait_equal(&leader, &old);
-    assert_eq!(found(&old), "b");
-
-    let mut late = site.node("c", &follows);
-    late.program = Some(previous);
-    late.start();
-    wait_until("it is told why", || {
-        request(late.admin, "GET", "/v1/status", "")
-            .is_ok_and(|(_, status)| status.contains("format 2"))
-    });
 }

@@ -264,7 +264,7 @@ fn a_table_is_not_dropped_before_its_copy_is_replayed() {
     world.close();
 }
 
-/// Release 0.3.0 sends a body without its place in history.
+/// `Database::replay` takes a body without its place in history.
 #[test]
 fn a_drop_of_unknown_origin_is_refused() {
     let world = Undone::new(&BEFORE, &["DROP TABLE plain"]);

@@ -249,7 +249,7 @@ fn bodies_that_name_other() -> Vec<(&'static str, Vec<u8>)> {
     ];
     let mut bodies = Vec::from(phases.map(|body| ("/v1/databases/{db}/transaction", body)));
     bodies.push(("/v1/transactions", both.to_string().into()));
-    bodies.push(("/v1/databases/{db}/queue", b"\x01\x05other\0\x02\0\0\0".into()));
+    bodies.push(("/v1/databases/{db}/queue", b"\x01\x05other\0\x02\0\0\0\x01\x80\x80\x40".into()));
     bodies
 }
 
@@ -326,8 +326,7 @@ fn the_tag_stops_the_writer_only_with_the_token_of_its_node() {
     let ahead = format!("1.1000000.{}", "0".repeat(32));
     let key = hmac::Key::new(hmac::HMAC_SHA256, &site.tag().to_be_bytes());
     let signature = hex::text(hmac::sign(&key, format!("{ahead}\n\nr").as_bytes()).as_ref());
-    let report =
-        json!({"node": "r", "position": ahead, "signature": signature, "proof": signature});
+    let report = json!({"node": "r", "position": ahead, "signature": signature, "proof": signature, "capabilities": 0x3ff});
     let send = |token| {
         post(node.listen, "/v1/databases/main/readers", token, report.to_string().as_bytes())
     };

@@ -55,7 +55,7 @@ async fn close(database: Database) {
 
 fn as_json(node: &str, report: &Report) -> Json {
     let signature = hex::text(&report.signature.unwrap());
-    json!({"node": node, "position": report.position.to_string(), "signature": signature})
+    json!({"node": node, "position": report.position.to_string(), "signature": signature, "capabilities": 0x3ff})
 }
 
 /// A subscriber of the feed knows every position, and what they are made of; that is not enough.
@@ -87,6 +87,28 @@ async fn a_stranger_cannot_stop_the_writer() {
     writer.audit.flush().await;
     let audited = std::fs::read_to_string(dir.path().join("audit.jsonl")).unwrap();
     assert!(!audited.contains("restored"), "{audited}");
+    writer.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reader_before_release_0_5_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let writer = Writer::start(dir.path(), "w").await;
+    writer.run("CREATE TABLE t (id INTEGER PRIMARY KEY)").await;
+    let mut options = DatabaseOptions::reader(dir.path().join("main.db"), dir.path().join("r"));
+    options.node = "r".into();
+    let reader = open(options).await;
+    let current = as_json("r", &reader.report());
+    close(reader).await;
+
+    let mut of_0_4 = current.clone();
+    of_0_4["capabilities"] = json!(0x3f);
+    let mut of_0_3 = current.clone();
+    of_0_3.as_object_mut().unwrap().remove("capabilities");
+    for older in [of_0_3, of_0_4] {
+        assert_eq!(writer.report(older).await.code(), "CLUSTER_NOT_UPGRADED");
+    }
+    assert_eq!(writer.report(current).await.status, 204);
     writer.end().await;
 }
 

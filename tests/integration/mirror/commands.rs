@@ -6,7 +6,6 @@ use rusqlite::Connection;
 use rusqlite::functions::FunctionFlags;
 use rusqlite::types::Value;
 
-use crate::releases::release_0_2_0;
 use crate::support::peers::{LINEARIZABLE, Peer, Site};
 use crate::support::process::request;
 use crate::support::program::{exit_and_text, syncline};
@@ -211,23 +210,6 @@ fn a_mirror_and_its_followers_become_a_cluster_by_a_restart() {
     let write = "INSERT INTO t SELECT 2, 2 WHERE 2 NOT IN (SELECT id FROM t)";
     wait_until("the cluster takes writes", || nodes[1].send(&[write], "").code.is_empty());
     assert_eq!(crate::support::peers::equal(&nodes.each_ref()), [1, 2]);
-}
-
-#[test]
-fn an_old_follower_is_refused_until_its_rolling_upgrade() {
-    let Some(previous) = release_0_2_0() else { return };
-    let site = Site::new();
-    let (_application, a) = mirror(&site, "CREATE TABLE t (id); INSERT INTO t VALUES (7)", "");
-    let mut old = site.node("b", &format!("follow = ['{}']", a.url()));
-    old.program = Some(previous);
-    old.start();
-    wait_until("it is told why", || {
-        request(old.admin, "GET", "/v1/status", "")
-            .is_ok_and(|(_, status)| status.contains("format 2"))
-    });
-    old.program = None;
-    old.restart();
-    assert_eq!(old.ids(), [7]);
 }
 
 #[test]

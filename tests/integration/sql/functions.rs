@@ -1,28 +1,17 @@
-//! Functions in a schema work at every copy, and wait for the last copy that lacks them.
+//! Functions in a schema work at every copy.
 
 use std::collections::BTreeSet;
 
-use syncline::engine::{Database, DatabaseOptions, FormatUpgrade};
+use syncline::engine::Database;
 
 use super::answer;
-use crate::releases::release_0_2_0;
 use crate::support::engine::{ok, options, rows, run};
-use crate::support::peers::{Peer, Site, equal};
-use crate::support::wait_until;
+use crate::support::peers::{Site, equal};
 use crate::support::writers::{A, B, Writers};
 
 const TABLE: &str = r"CREATE TABLE people (id TEXT PRIMARY KEY NOT NULL DEFAULT (uuid7()),
     mail TEXT CHECK (mail REGEXP '^\w+@'), age, decade AS (floor(age / 10.0)) STORED)";
 const INDEX: &str = "CREATE UNIQUE INDEX by_mail ON people (sha256(mail))";
-const REFUSED: &str = "FUNCTION_NOT_EVERYWHERE";
-
-fn create_when_allowed(leader: &Peer, sql: &str) {
-    wait_until("the copies have reported", || match &*leader.send(&[sql], "").code {
-        "" => true,
-        REFUSED => false,
-        other => panic!("{other}"),
-    });
-}
 
 #[test]
 fn followers_apply_load_and_take_over_a_schema_with_functions() {
@@ -31,7 +20,7 @@ fn followers_apply_load_and_take_over_a_schema_with_functions() {
     let streaming = site.follower("b", &leader, "");
     leader.wait_counted(1);
     for sql in [TABLE, INDEX, "CREATE VIRTUAL TABLE areas USING geopoly(name)"] {
-        create_when_allowed(&leader, sql);
+        leader.sql(sql);
     }
     leader.sql(
         "INSERT INTO people (mail, age) SELECT value || '@x', value FROM generate_series(1, 50)",
@@ -65,51 +54,23 @@ fn followers_apply_load_and_take_over_a_schema_with_functions() {
 }
 
 #[test]
-fn a_schema_keeps_to_the_old_functions_where_copies_cannot_report() {
+fn a_new_library_database_accepts_functions_in_its_schema() {
     let dir = tempfile::tempdir().unwrap();
     let database = Database::open(options(dir.path())).unwrap();
     let mut session = database.session();
-    assert_eq!(run(&mut session, &[TABLE]), [REFUSED]);
-    ok(
-        &mut session,
-        &["CREATE TABLE log AS SELECT floor(1.5) AS exp", "INSERT INTO log VALUES (uuid())"],
-    );
-    assert_eq!(run(&mut session, &["ALTER TABLE log ADD COLUMN root AS (sqrt(exp))"]), [REFUSED]);
-    assert_eq!(rows(&mut session, "SELECT * FROM log")[0].len(), 1);
+    ok(&mut session, &[TABLE, INDEX, "ALTER TABLE people ADD COLUMN root AS (sqrt(age))"]);
+    ok(&mut session, &["INSERT INTO people (mail, age) VALUES ('a@x', 25)"]);
+    let computed = "SELECT 1 FROM people WHERE length(id) = 36 AND decade = 2 AND root = 5";
+    assert_eq!(rows(&mut session, computed).len(), 1);
+    let unchecked = run(&mut session, &["INSERT INTO people (mail) VALUES ('no address')"]);
+    assert!(unchecked[0].starts_with("SQLITE_CONSTRAINT"), "{unchecked:?}");
     drop(session);
     database.close();
-
-    let upgraded = DatabaseOptions { format_upgrade: FormatUpgrade::Now, ..options(dir.path()) };
-    let database = Database::open(upgraded).unwrap();
-    ok(&mut database.session(), &[TABLE, INDEX]);
-    database.close();
-}
-
-#[test]
-fn a_rolling_upgrade_allows_new_functions_only_after_the_last_follower() {
-    let Some(previous) = release_0_2_0() else { return };
-    let site = Site::new();
-    let leader = site.leader("");
-    let mut old = site.node("b", &format!("follow = ['{}']", leader.url()));
-    old.program = Some(previous);
-    old.restart();
-    leader.wait_counted(1);
-    assert_eq!(leader.send(&[TABLE], "").code, REFUSED);
-    leader.sql("INSERT INTO t SELECT value, uuid() FROM generate_series(1, 2000)");
-    leader.sql("ANALYZE");
-    equal(&[&leader, &old]);
-
-    old.program = None;
-    old.restart();
-    create_when_allowed(&leader, TABLE);
-    leader.sql("INSERT INTO people (mail) VALUES ('a@x')");
-    equal(&[&leader, &old]);
 }
 
 #[test]
 fn many_writers_merge_rows_under_such_a_schema() {
     let writers = Writers::start();
-    wait_until("all have the current rules", || writers.status(A).rules == "current");
     writers.text(A, TABLE);
     writers.wait_merged();
     writers.race(

@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use std::iter::Peekable;
 
 pub(crate) use crate::sqlite_format::sql::split;
-use crate::sqlite_format::sql::{SqlToken, SqlTokens, TokenKind, tokens};
+use crate::sqlite_format::sql::{SqlToken, SqlTokens, tokens};
 
 /// What a statement is, as far as its text tells. Classify it once and pass the result on.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -286,52 +286,6 @@ pub(crate) fn index_parts(sql: &str) -> (Vec<&str>, &str) {
         }
     }
     (terms, "")
-}
-
-/// The functions that a CREATE statement calls and the module that it uses, in lower case. Some keywords are among them.
-pub(crate) fn called_functions(sql: &str) -> Vec<String> {
-    /// After these, a parenthesis follows the name of a table or a type.
-    const BEFORE_TABLES: [&str; 8] =
-        ["TABLE", "VIEW", "EXISTS", "INTO", "REFERENCES", "WITH", "RECURSIVE", "AS"];
-    let all: Vec<_> = tokens(sql).collect();
-    let is_index = all.iter().take(3).any(|token| token.is("INDEX"));
-    let mut called = Vec::new();
-    for (i, token) in all.iter().enumerate().skip(1) {
-        let Some(name) = token.name() else { continue };
-        let previous = &all[i - 1];
-        let has_arguments = all.get(i + 1).is_some_and(|next| next.text == "(");
-        // After another name stands a type, such as the second word of `id uuid(16)`.
-        let begins_operand = match previous.kind {
-            TokenKind::Punctuation => previous.text != "." && previous.text != ")",
-            TokenKind::Word => is_keyword(previous.text),
-            _ => false,
-        };
-        let is_table = BEFORE_TABLES.iter().any(|word| previous.is(word))
-            || (is_index && previous.is("ON"))
-            || (has_arguments && begins_common_table(&all[i + 2..]));
-        let is_operator =
-            token.is("REGEXP") && (!begins_operand || previous.is("NOT")) && previous.text != ".";
-        if is_operator || previous.is("USING") || (has_arguments && begins_operand && !is_table) {
-            called.push(name.to_ascii_lowercase());
-        }
-    }
-    called
-}
-
-/// Whether the tokens after a name and its parenthesis are `a, b) AS (`, as in a WITH clause.
-fn begins_common_table(tokens: &[SqlToken<'_>]) -> bool {
-    let mut rest = tokens.iter().skip_while(|token| token.name().is_some() || token.text == ",");
-    rest.next().is_some_and(|token| token.text == ")")
-        && rest.next().is_some_and(|token| token.is("AS"))
-        && rest
-            .next()
-            .is_some_and(|token| token.text == "(" || token.is("NOT") || token.is("MATERIALIZED"))
-}
-
-fn is_keyword(word: &str) -> bool {
-    let Ok(length) = word.len().try_into() else { return false };
-    // SAFETY: it reads so many bytes.
-    unsafe { rusqlite::ffi::sqlite3_keyword_check(word.as_ptr().cast(), length) != 0 }
 }
 
 /// The names of the functions that the CHECK clauses of a CREATE TABLE call. Keywords before a parenthesis are among them.

@@ -128,7 +128,7 @@ impl Note {
 /// How the copies hold the source's schema.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MirrorForm {
-    /// As release 0.3.0 needs it: each copy computes the STORED columns, and shadow tables have no triggers.
+    /// As release 0.3.0 stored it: each copy computes the STORED columns, and shadow tables have no triggers.
     Computed,
     /// STORED columns are plain columns with the application's values.
     Originals,

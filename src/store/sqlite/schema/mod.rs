@@ -9,7 +9,6 @@
 //! | [`constraints`] | unique and foreign keys |
 //! | [`defaults`] | what existing rows have in an added column |
 //! | [`layout`] | a table as merging sees it |
-//! | [`new_functions`] | what release 0.2.0 could not compute |
 //! | [`sequences`] | AUTOINCREMENT counters |
 //! | [`trial`] | the objects that an alteration depends on |
 //! | `catalogue` | a schema without rows, for stores on other engines |
@@ -29,7 +28,6 @@ mod incremental;
 pub(super) mod keys;
 pub(super) mod layout;
 pub(super) mod logged;
-pub(super) mod new_functions;
 pub(super) mod sequences;
 mod trial;
 

@@ -61,7 +61,7 @@ pub(crate) struct OpenUnit {
     pub counted: BTreeSet<Arc<[String]>>,
     /// Among many writers, its client must wait until it is confirmed.
     pub is_barrier: bool,
-    /// The unit switches the format, so older releases must refuse its commit.
+    /// The unit switches the format, which its commit's header says.
     pub requires_format_2: bool,
     /// The AUTOINCREMENT counters of the tables that merging has dropped.
     pub dropped_counters: BTreeMap<String, i64>,

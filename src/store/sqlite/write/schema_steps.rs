@@ -14,7 +14,6 @@ use crate::store::sqlite::capture::CaptureMode;
 use crate::store::sqlite::raw::Db;
 use crate::store::sqlite::recount;
 use crate::store::sqlite::schema::SchemaEntry;
-use crate::store::sqlite::schema::new_functions::new_function_of;
 use crate::store::sqlite::schema::{self, Schema, keys};
 use crate::store::sqlite::text::{dropped_table, has_quoted_operand, table_with_altered_rows};
 
@@ -86,13 +85,8 @@ impl SqliteStore {
         keys::check(self.db, steps, before, after)?;
         for step in steps {
             check_quoted_words(step, before, after)?;
-            if let Some(hint) = self.new_functions_obstacle {
-                check_old_functions(step, hint)?;
-            }
         }
-        self.writer_share
-            .iter()
-            .try_for_each(|share| share.check_steps(self.db, steps, before, after))?;
+        self.writer_share.iter().try_for_each(|share| share.check_steps(self.db, steps, after))?;
         self.deadline.set(deadline);
         let computed =
             steps.iter().try_for_each(|step| check_virtual_columns(self.db, step, after));
@@ -131,14 +125,6 @@ impl SqliteStore {
         self.capture.mode = CaptureMode::Record;
         created.try_for_each(|name| self.capture.record_table(self.db, name))
     }
-}
-
-/// A copy that lacks a function could not apply the step, or not write the table after a failover.
-fn check_old_functions(step: &SchemaStep, hint: &str) -> Result<()> {
-    let Some(function) = new_function_of(step) else { return Ok(()) };
-    let message =
-        format!("the schema cannot use {function} yet: a copy may still run 0.2.0, which lacks it");
-    Err(Error::invalid(codes::FUNCTION_NOT_EVERYWHERE, message).hint(hint))
 }
 
 /// CREATE TABLE AS stores 7.0 in a NUM column as it came. No INSERT can do that, so no copy could hold it: the
