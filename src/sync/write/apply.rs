@@ -240,16 +240,6 @@ impl<'t, 'a> TableWriter<'t, 'a> {
         }
     }
 
-    /// Flushes and saves the position. Returns the held rows, the counts and the tuned batch size.
-    pub fn finish(self, at: Option<SyncPosition>) -> Result<(HashMap<Key, Held>, Applied, usize)> {
-        let table = self.pair.name();
-        let written = self.end(at)?;
-        match written.refused.rows {
-            0 => Ok((written.held, written.applied, written.batch)),
-            rows => Err(too_many_held(table, rows, &written.refused.why)),
-        }
-    }
-
     /// Flushes, and saves the position unless rows were deferred or skipped.
     pub(in crate::sync) fn end(mut self, at: Option<SyncPosition>) -> Result<WriteOutcome> {
         let conflicting = !self.conflicting.is_empty();
