@@ -1,7 +1,7 @@
 //! What the fuzzer asks of any bytes, whether it is the fuzzer or the seeded test in
 //! `tests/integration/change/fuzz.rs`: reading never panics, and what was read is written to the same bytes.
 
-use syncline::change::*;
+use syncline_base::change::*;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Takes `data` as frames, as the content of a frame (a checksum would stop nearly everything), and

@@ -59,77 +59,12 @@
 //! }
 //! ```
 
-// Links to private items help those who read the source, or build with `--document-private-items`.
-#![allow(rustdoc::private_intra_doc_links)]
-
-pub mod api;
-mod background;
-mod backoff;
-mod backup;
-pub mod buffers;
-pub mod change;
-pub mod cli;
-pub mod client;
-#[doc(hidden)]
-pub mod codes;
-pub mod config;
-pub mod endpoint;
-pub mod engine;
-pub mod error;
-mod exit;
-mod functions;
-mod import;
-mod net;
-mod pacing;
-mod progress;
-mod protocol;
-mod quantity;
-pub mod queue;
-mod quoting;
-mod reloading;
-mod runtime;
-mod spelling;
-mod sqlite_format;
-pub mod store;
-pub mod sync;
-mod test_hooks;
-mod transport;
-mod wire_error;
-
-pub use protocol::{acknowledge, heal, merge, order};
-
-/// Connecting to a server: its address, its certificate, and how a thread waits for it.
-pub mod dial {
-    pub use crate::net::*;
-}
-
-/// Waking the readers of a backing database, and their reports to the writer.
-pub mod ship {
-    pub use crate::transport::readers::*;
-}
-
-/// For the simulation in `tests/`.
-#[doc(hidden)]
-pub mod manager {
-    pub use crate::engine::cluster::manager::{duty, plan, report};
-}
+pub use syncline_api::{self as api, client};
+pub use syncline_base::{change, error};
+pub use syncline_engine as engine;
+pub use syncline_sync::{self as sync, endpoint};
 
 /// Runs the example of the manual's page on the library.
 #[cfg(doctest)]
 #[doc = include_str!("../docs/develop/library.md")]
 struct LibraryPage;
-
-/// What the unit tests share with those of `tests/`.
-#[cfg(test)]
-#[allow(dead_code, reason = "the unit tests use a part of it")]
-#[path = "../tests/support"]
-mod support {
-    pub mod mariadb;
-    #[cfg(feature = "postgres")]
-    pub mod pooler;
-    mod ports;
-    pub mod postgres;
-    pub mod random;
-    pub mod tier;
-    mod waiting;
-}

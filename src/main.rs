@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Parser;
-use syncline::cli::{self, Cli, Failure};
+use syncline_cli::cli::{self, Cli, Failure};
 
 #[cfg(feature = "mimalloc")]
 #[global_allocator]

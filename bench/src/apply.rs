@@ -9,7 +9,7 @@
 use std::time::{Duration, Instant};
 
 use rusqlite::{Connection, params};
-use syncline::engine::Database;
+use syncline_engine::Database;
 
 use crate::reader::{Copy, Follower, now_nanos, position_text};
 use crate::served::Served;

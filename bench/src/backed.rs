@@ -11,7 +11,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use syncline::engine::{Database, DatabaseOptions, WorkingCopy};
+use syncline_engine::{Database, DatabaseOptions, WorkingCopy};
 
 use crate::engine::{Drive, Sample, drive_clients, pooled};
 use crate::groups::GroupSizes;

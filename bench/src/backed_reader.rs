@@ -4,8 +4,8 @@ use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use futures_util::TryStreamExt;
-use syncline::change::Value;
-use syncline::engine::{Database, DatabaseOptions, WorkingCopy};
+use syncline_base::change::Value;
+use syncline_engine::{Database, DatabaseOptions, WorkingCopy};
 
 use crate::postgres::Postgres;
 use crate::reader::{self, Copy, Follower};

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use syncline::engine::Database;
+use syncline_engine::Database;
 
 use crate::Result;
 use crate::reader::now_nanos;

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use syncline::change::{Value, ValueRef};
+use syncline_base::change::{Value, ValueRef};
 
 use crate::table::{Row, median, per_second};
 use crate::{Result, Settings, plain, workload};
@@ -45,7 +45,7 @@ fn id(read: i64) -> i64 {
     read * 104_729 % ROWS + 1
 }
 
-fn through_library(db: &syncline::engine::Database) -> Result<f64> {
+fn through_library(db: &syncline_engine::Database) -> Result<f64> {
     let mut reader = db.reader()?;
     let started = Instant::now();
     let mut bytes = 0;

@@ -11,12 +11,12 @@ use std::process::{ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use syncline::change::Value;
-use syncline::engine::{
+use syncline_base::change::Value;
+use syncline_engine::{
     BackingPlace, Database, DatabaseOptions, FullMode, Program, RequestOptions, Session, Statement,
     StepOutcome, WorkingCopy,
 };
-use syncline::store::postgres::PostgresPlace;
+use syncline_store::postgres::PostgresPlace;
 
 use crate::block::block_on;
 use crate::node::Process;

@@ -12,7 +12,7 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use syncline::queue::{Queue, Topic, TopicKind, broker};
+use syncline_transport::queue::{Queue, Topic, TopicKind, broker};
 
 use crate::leader::member::{Files, LONG, Member, SHORT};
 use crate::leader::traffic::Traffic;

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::thread::JoinHandle;
 
-use syncline::api::Server;
-use syncline::engine::{Database, DatabaseOptions};
+use syncline_api::Server;
+use syncline_engine::{Database, DatabaseOptions};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use syncline::engine::Database;
+use syncline_engine::Database;
 
 use crate::backed;
 use crate::paced::{self, Answer};

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use syncline::change::Value;
-use syncline::engine::{Database, DatabaseOptions, Outcome, Program, RequestOptions, Session};
-use syncline::engine::{Statement, StepOutcome};
+use syncline_base::change::Value;
+use syncline_engine::{Database, DatabaseOptions, Outcome, Program, RequestOptions, Session};
+use syncline_engine::{Statement, StepOutcome};
 
 use crate::Result;
 use crate::block::block_on;

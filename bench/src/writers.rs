@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use rusqlite::{Connection, OpenFlags};
 use serde_json::Value;
-use syncline::engine::{Database, DatabaseOptions, WritersOptions};
+use syncline_engine::{Database, DatabaseOptions, WritersOptions};
 
 use crate::engine::{Drive, drive_clients};
 use crate::leader::member::{LONG, SHORT};
@@ -167,8 +167,10 @@ fn in_process(settings: &Settings) -> Result<Row> {
         let mut options = DatabaseOptions::writer(dir.path().join("main.db"));
         if is_one_of_many {
             options.replication.own_disk = true;
-            options.replication.queue =
-                Some(syncline::queue::broker(&format!("http://{}", stream.nodes[0].address))?);
+            options.replication.queue = Some(syncline_transport::queue::broker(&format!(
+                "http://{}",
+                stream.nodes[0].address
+            ))?);
             options.replication.writers = Some(WritersOptions::default());
         }
         let database = Database::open(options)?;

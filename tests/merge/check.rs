@@ -1,19 +1,22 @@
-//! Checks `src/protocol/merge` against a dumb twin: `merge-check orders RULES`, `merge-check random RULES FIRST_SEED COUNT`,
+//! Checks `crates/protocol/src/merge` against a dumb twin: `merge-check orders RULES`, `merge-check random RULES FIRST_SEED COUNT`,
 //! `merge-check stamps`, `merge-check stories`, or `merge-check tampered`. RULES is `legacy` (the batches that 0.2.0
 //! stored) or `current`; random histories can also be `mixed`, or have `decisions`.
 
+// The included sources name their two crates like this.
+extern crate self as syncline_base;
+
 #[allow(dead_code, unused_imports, reason = "the engine uses the rest")]
-#[path = "../../src"]
-mod product {
+#[path = "../../crates/base/src"]
+mod base {
     pub mod change;
     pub mod codes;
     pub mod error;
-    pub mod protocol {
-        pub mod merge;
-    }
 }
+#[allow(dead_code, unused_imports, reason = "the engine uses the rest")]
+#[path = "../../crates/protocol/src/merge/mod.rs"]
+mod merge;
 #[allow(dead_code, reason = "the other tests use the rest")]
-#[path = "../support"]
+#[path = "../kit/src"]
 mod support {
     pub mod random;
     mod tier;
@@ -29,10 +32,9 @@ mod tampered;
 mod twin;
 mod world;
 
+use base::{change, codes, error};
 use memory::{COUNTER, CUSTOMER, VISIT};
 use merge::message::Evidence;
-use product::protocol::merge;
-use product::{change, codes, error};
 use support::random::Random;
 use world::Sql::{self, Add, Delete, Insert, InsertGuest, Set, SwapMails};
 use world::World;

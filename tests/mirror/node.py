@@ -14,7 +14,7 @@ from pathlib import Path
 
 PATIENCE = float(os.environ.get("SYNCLINE_PATIENCE", 60))
 
-# The range and the lock files are those of tests/support/ports.rs, which explains them.
+# The range and the lock files are those of tests/kit/src/ports.rs, which explains them.
 PORT_LOCKS = Path(f"/tmp/syncline-test-ports-{os.getuid()}")
 PORT_OFFSETS = itertools.count(os.getpid() % 20 * 1000)
 

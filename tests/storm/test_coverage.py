@@ -43,7 +43,7 @@ class Coverage(unittest.TestCase):
         self.check(existing, drawn, EXCUSED_COMMANDS)
 
     def test_every_kind_of_commit_is_drawn_or_excused(self):
-        source = (REPOSITORY / "src/engine/state/commit_kind.rs").read_text()
+        source = (REPOSITORY / "crates/engine/src/state/commit_kind.rs").read_text()
         variants = source.split("enum CommitKind {")[1].split("\n}")[0]
         existing = set(re.findall(r"^    ([A-Z]\w*)", variants, re.MULTILINE))
         drawn = {kind for action in ACTIONS.values() for kind in action.commits.split()}

@@ -11,7 +11,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value as Json, json};
-use syncline::change::{Clock, SystemClock};
+use syncline_base::change::{Clock, SystemClock};
 
 pub const SESSION_TOKEN: &str = "a-session-token";
 const KEY_LASTS: Duration = Duration::from_secs(8);

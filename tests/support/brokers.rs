@@ -5,7 +5,7 @@ use std::process::Child;
 use std::sync::Arc;
 use std::time::Duration;
 
-use syncline::queue::{Queue, Topic, TopicKind};
+use syncline_transport::queue::{Queue, Topic, TopicKind};
 
 use super::ports::Ports;
 use super::process::Node;
@@ -30,8 +30,8 @@ fn installed() -> PathBuf {
     repository("target/brokers")
 }
 
-pub fn finish<T>(call: impl Future<Output = syncline::error::Result<T>>) -> Result<T, String> {
-    syncline::dial::wait(Duration::from_secs(30), call)
+pub fn finish<T>(call: impl Future<Output = syncline_base::error::Result<T>>) -> Result<T, String> {
+    syncline_base::net::wait(Duration::from_secs(30), call)
         .ok_or("no answer")?
         .map_err(|error| error.to_string())
 }
@@ -48,7 +48,7 @@ pub fn topic(database: &str) -> Topic {
 }
 
 pub fn open(url: &str, topic: &Topic) -> Result<Box<dyn Queue>, String> {
-    finish(syncline::queue::broker(url).unwrap().open(topic))
+    finish(syncline_transport::queue::broker(url).unwrap().open(topic))
 }
 
 impl TestBroker {

@@ -8,13 +8,13 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
 use std::time::Duration;
 
-use syncline::change::{Position, Value};
-use syncline::engine::{
+use syncline_base::change::{Position, Value};
+use syncline_base::error::Error;
+use syncline_engine::{
     Database, DatabaseOptions, Outcome, Program, RequestOptions, Session, Statement, Step,
     StepOutcome, VerifyMode,
 };
-use syncline::error::Error;
-use syncline::store::disk::Disk;
+use syncline_store::disk::Disk;
 
 use super::waiting::{SOON, retry_within};
 

@@ -3,11 +3,11 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use syncline::acknowledge::Level;
-use syncline::api::Server;
-use syncline::change::{Position, Value};
-use syncline::engine::{Database, DatabaseOptions, RequestOptions, StepOutcome};
-use syncline::error::Result;
+use syncline_api::Server;
+use syncline_base::change::{Position, Value};
+use syncline_base::error::Result;
+use syncline_engine::{Database, DatabaseOptions, RequestOptions, StepOutcome};
+use syncline_protocol::acknowledge::Level;
 use tokio::runtime::{Builder, Runtime};
 
 use super::PATIENCE;
@@ -86,7 +86,7 @@ impl Hosted {
     /// Runs statements up to the first that fails, and returns the receipt.
     pub fn try_sql(&self, sql: &str, options: &RequestOptions) -> Result<Option<Position>> {
         let outcome =
-            syncline::dial::wait(PATIENCE, self.session().sequence(sql, options)).unwrap()?;
+            syncline_base::net::wait(PATIENCE, self.session().sequence(sql, options)).unwrap()?;
         let failure = |step| if let StepOutcome::Failed(error) = step { Some(error) } else { None };
         outcome.steps.into_iter().find_map(failure).map_or(Ok(outcome.receipt), Err)
     }
@@ -97,7 +97,7 @@ impl Hosted {
     }
 
     pub fn rows(&self, sql: &str) -> Result<Vec<Vec<Value>>, String> {
-        let program = syncline::engine::Program::single(syncline::engine::Statement::new(sql, []));
+        let program = syncline_engine::Program::single(syncline_engine::Statement::new(sql, []));
         match super::brokers::finish(self.session().run(program, &RequestOptions::default()))?
             .steps
             .remove(0)

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use syncline::api::Server;
-use syncline::engine::{Database, DatabaseOptions};
+use syncline_api::Server;
+use syncline_engine::{Database, DatabaseOptions};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
@@ -91,7 +91,7 @@ impl ServedWriter {
         build: impl FnOnce(Server) -> Server,
         change: impl FnOnce(&mut DatabaseOptions),
     ) -> ServedWriter {
-        syncline::api::record_metrics();
+        syncline_api::record_metrics();
         let dir = tempfile::tempdir().unwrap();
         let mut options = DatabaseOptions::writer(dir.path().join("main.db"));
         change(&mut options);

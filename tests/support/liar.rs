@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
-use syncline::error::{Error, Result};
-use syncline::queue::{Broker, Call, Queue, Record, Topic, TopicKind, Traffic};
+use syncline_base::error::{Error, Result};
+use syncline_transport::queue::{Broker, Call, Queue, Record, Topic, TopicKind, Traffic};
 
 use super::brokers::{finish, topic};
 use super::retry;
@@ -42,7 +42,7 @@ impl Liar {
     /// It lies about one topic of the database.
     pub fn new(url: &str, database: &str, kind: TopicKind) -> Liar {
         Liar {
-            real: syncline::queue::broker(url).unwrap(),
+            real: syncline_transport::queue::broker(url).unwrap(),
             topic: Topic { kind, ..topic(database) },
             lies: Arc::default(),
         }

@@ -18,7 +18,6 @@ mod isolation;
 pub mod liar;
 pub mod links;
 pub mod load;
-pub mod mariadb;
 pub mod markdown;
 pub mod nginx;
 #[cfg(feature = "postgres")]
@@ -26,13 +25,8 @@ pub mod on_postgres;
 pub mod pair;
 pub mod peers;
 pub mod pipeline;
-#[cfg(feature = "postgres")]
-pub mod pooler;
-pub mod ports;
-pub mod postgres;
 pub mod process;
 pub mod program;
-mod random;
 pub mod relay;
 pub mod s3;
 mod shim;
@@ -41,21 +35,15 @@ pub mod socket;
 pub mod tenants;
 pub mod terminal;
 pub mod thin_line;
-mod tier;
 pub mod tls;
 pub mod trio;
 pub mod voters;
-mod waiting;
 pub mod world;
 pub mod writers;
 
 pub use isolation::ran_in_own_process;
 pub use random::Random;
 pub use shim::SHIM;
+pub use syncline_test_kit::{mariadb, pooler, ports, postgres, random, repository, tier, waiting};
 pub use tier::{is_long, scenario_size, seed_asked_for, sized};
 pub use waiting::{PATIENCE, back_off, expect_soon, retry, wait_until};
-
-/// The path of a file of the repository.
-pub fn repository(path: &str) -> std::path::PathBuf {
-    std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
-}

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use syncline::engine::{BackingPlace, DatabaseOptions, Role, WorkingCopy};
-use syncline::store::postgres::PostgresPlace;
+use syncline_engine::{BackingPlace, DatabaseOptions, Role, WorkingCopy};
+use syncline_store::postgres::PostgresPlace;
 
 /// A writer with its copy in memory.
 pub fn writer_options(url: &str, dir: &Path, name: &str) -> DatabaseOptions {

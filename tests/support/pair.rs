@@ -6,8 +6,8 @@
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
-use syncline::change::Position;
-use syncline::engine::{BackingPlace, Database, DatabaseOptions, State, Status, WorkingCopy};
+use syncline_base::change::Position;
+use syncline_engine::{BackingPlace, Database, DatabaseOptions, State, Status, WorkingCopy};
 
 use super::engine::{count, ok, reader_options};
 use super::expect_soon;

@@ -8,7 +8,7 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread;
 
-use syncline::change::{Clock, SystemClock, Timestamp};
+use syncline_base::change::{Clock, SystemClock, Timestamp};
 
 /// With a key in the environment, no other source of credentials is asked.
 pub const LOGIN: [(&str, &str); 2] =

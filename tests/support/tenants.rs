@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use serde_json::{Value as Json, json};
-use syncline::engine::{ClusterStatus, DatabaseEntry};
+use syncline_engine::{ClusterStatus, DatabaseEntry};
 
 use super::client::run_on;
 use super::group::idempotency_key;

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use syncline::engine::ClusterStatus;
+use syncline_engine::ClusterStatus;
 
 use super::group::Group;
 use super::links::Link;

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use syncline::change::Value;
-use syncline::engine::{Database, DatabaseOptions, ReceiptState, Role, State, WorkingCopy};
-use syncline::store::disk::Disk;
-use syncline::store::vfs::MemoryDisk;
+use syncline_base::change::Value;
+use syncline_engine::{Database, DatabaseOptions, ReceiptState, Role, State, WorkingCopy};
+use syncline_store::disk::Disk;
+use syncline_store::vfs::MemoryDisk;
 
 use super::engine::*;
 use super::expect_soon;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 use std::sync::atomic::Ordering::SeqCst;
 
-use syncline::change::{Clock, Position, SystemClock, Timestamp, Value};
-use syncline::engine::{DatabaseOptions, RequestOptions, WritersOptions, WritersStatus};
-use syncline::merge::Rules;
-use syncline::queue::TopicKind;
+use syncline_base::change::{Clock, Position, SystemClock, Timestamp, Value};
+use syncline_engine::{DatabaseOptions, RequestOptions, WritersOptions, WritersStatus};
+use syncline_protocol::merge::Rules;
+use syncline_transport::queue::TopicKind;
 
 use super::brokers::TestBroker;
 use super::hosted::Hosted;
@@ -149,7 +149,7 @@ impl Writers {
     pub fn wait_confirmed(&self, writer: usize) {
         let (node, head) = (&self[writer], self[writer].position());
         wait_until("it is confirmed", || {
-            node.confirmation(head).unwrap() != Some(syncline::engine::Confirmation::Unconfirmed)
+            node.confirmation(head).unwrap() != Some(syncline_engine::Confirmation::Unconfirmed)
         });
     }
 

@@ -10,13 +10,13 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use syncline::acknowledge::Level;
-use syncline::change::Value;
-use syncline::engine::{
+use syncline_base::change::Value;
+use syncline_base::error::{Error, Kind};
+use syncline_engine::{
     Database, DatabaseOptions, RequestOptions, Role, Session, State, WorkingCopy,
 };
-use syncline::error::{Error, Kind};
-use syncline::store::vfs::{Fault, FaultError, FaultOn, MemoryDisk, Times};
+use syncline_protocol::acknowledge::Level;
+use syncline_store::vfs::{Fault, FaultError, FaultOn, MemoryDisk, Times};
 
 use crate::support::engine::*;
 use crate::support::{expect_soon, scenario_size};

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use rusqlite::Connection;
 use rusqlite::types::ValueRef;
-use syncline::change::{Value, Version};
-use syncline::engine::{Database, DatabaseOptions, Limits, RequestOptions, Session, StepOutcome};
-use syncline::store::vfs::MemoryDisk;
+use syncline_base::change::{Value, Version};
+use syncline_engine::{Database, DatabaseOptions, Limits, RequestOptions, Session, StepOutcome};
+use syncline_store::vfs::MemoryDisk;
 
 use crate::support::engine::*;
 use crate::support::{Random, sized};

@@ -7,12 +7,12 @@ use std::thread;
 use std::time::Duration;
 
 use rusqlite::Connection;
-use syncline::change::{Value, Version};
-use syncline::engine::{
+use syncline_base::change::{Value, Version};
+use syncline_engine::{
     Database, DatabaseOptions, Limits, Outcome, RequestOptions, Session, StepOutcome,
     TransactionMode,
 };
-use syncline::store::vfs::MemoryDisk;
+use syncline_store::vfs::MemoryDisk;
 
 use crate::support::engine::*;
 use crate::support::{Random, sized};

@@ -12,16 +12,16 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
-use syncline::acknowledge::Level;
-use syncline::change::{Position, Value, Version};
-use syncline::engine::{
+use syncline_base::change::{Position, Value, Version};
+use syncline_base::error::Error;
+use syncline_engine::{
     Database, DatabaseOptions, Program, ReceiptState, RequestOptions, Role, Session, State,
     Statement, Step, WorkingCopy,
 };
-use syncline::error::Error;
-use syncline::store::Source;
-use syncline::store::sqlite::SqliteSource;
-use syncline::store::vfs::MemoryDisk;
+use syncline_protocol::acknowledge::Level;
+use syncline_store::Source;
+use syncline_store::sqlite::SqliteSource;
+use syncline_store::vfs::MemoryDisk;
 
 use crate::support::engine::*;
 use crate::support::{Random, sized};

@@ -4,8 +4,8 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use syncline::engine::{QueueStatus, Role, Ship};
-use syncline::queue::{Broker, Topic, TopicKind};
+use syncline_engine::{QueueStatus, Role, Ship};
+use syncline_transport::queue::{Broker, Topic, TopicKind};
 
 use super::kills;
 use crate::support::brokers::{TestBroker, finish, open, topic};

@@ -2,9 +2,11 @@
 
 use std::rc::Rc;
 
-use syncline::change::member::{EPOCHS_PER_TERM, NodeView, Promise, Promotion, Roster, term_of};
-use syncline::change::{Epoch, Tag};
-use syncline::order::promotion::{PromotionPlan, contacts, plan};
+use syncline_base::change::member::{
+    EPOCHS_PER_TERM, NodeView, Promise, Promotion, Roster, term_of,
+};
+use syncline_base::change::{Epoch, Tag};
+use syncline_protocol::order::promotion::{PromotionPlan, contacts, plan};
 
 use super::context::{Context, Event, Twin};
 use super::follower::Following;

@@ -5,7 +5,7 @@
 
 use std::rc::Rc;
 
-use syncline::change::{Position, Tag};
+use syncline_base::change::{Position, Tag};
 
 use super::replica::History;
 

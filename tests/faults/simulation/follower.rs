@@ -2,11 +2,11 @@
 
 use std::rc::Rc;
 
-use syncline::acknowledge::roster;
-use syncline::change::Position;
-use syncline::change::member::{MemberId, NodeView, rank};
-use syncline::heal::Rung;
-use syncline::order::succession::{Succession, judge};
+use syncline_base::change::Position;
+use syncline_base::change::member::{MemberId, NodeView, rank};
+use syncline_protocol::acknowledge::roster;
+use syncline_protocol::heal::Rung;
+use syncline_protocol::order::succession::{Succession, judge};
 
 use super::context::{Context, Event, Twin};
 use super::network::{Address, Body, Call, PeerState, address_of};

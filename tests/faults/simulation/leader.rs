@@ -2,12 +2,12 @@
 
 use std::rc::Rc;
 
-use syncline::acknowledge::confirmations::{Confirmations, Confirmed, is_confirmation};
-use syncline::acknowledge::decision::{Decision, Evidence, Tally, by_own_followers};
-use syncline::acknowledge::{Level, roster};
-use syncline::change::member::{EPOCHS_PER_TERM, MemberId, NodeView, Roster};
-use syncline::change::{Epoch, Tag, Timestamp};
-use syncline::order::succession::{Deposed, deposed_by};
+use syncline_base::change::member::{EPOCHS_PER_TERM, MemberId, NodeView, Roster};
+use syncline_base::change::{Epoch, Tag, Timestamp};
+use syncline_protocol::acknowledge::confirmations::{Confirmations, Confirmed, is_confirmation};
+use syncline_protocol::acknowledge::decision::{Decision, Evidence, Tally, by_own_followers};
+use syncline_protocol::acknowledge::{Level, roster};
+use syncline_protocol::order::succession::{Deposed, deposed_by};
 
 use super::context::{Context, Event, Twin};
 use super::network::{Body, address_of};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use syncline::change::member::{Contact, NodeView, Promise};
+use syncline_base::change::member::{Contact, NodeView, Promise};
 
 use super::replica::History;
 use crate::support::Random;

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use syncline::change::Version;
-use syncline::change::member::{Contact, MemberId, NodeRecord, NodeView, Promise, Roster};
-use syncline::order::promotion;
+use syncline_base::change::Version;
+use syncline_base::change::member::{Contact, MemberId, NodeRecord, NodeView, Promise, Roster};
+use syncline_protocol::order::promotion;
 
 use super::candidate::Candidacy;
 use super::context::{Context, Event, Twin};

@@ -1,7 +1,7 @@
 //! The second part of a run: the faults end, an operator promotes one node, and all copies must converge.
 
-use syncline::change::member::NodeRecord;
-use syncline::order::succession::{Succession, judge};
+use syncline_base::change::member::NodeRecord;
+use syncline_protocol::order::succession::{Succession, judge};
 
 use super::checker::Violation;
 use super::context::Event;

@@ -1,10 +1,10 @@
 //! Promotions that few seeds reach, written out. Node 0 led term 0, and node 1 is the candidate.
 
-use syncline::change::member::{
+use syncline_base::change::member::{
     Contact, EPOCHS_PER_TERM, ListedFollower, MemberId, NodeView, Promise, Promotion, Roster,
 };
-use syncline::change::{Epoch, LineageEntry, Tag, Version};
-use syncline::order::promotion::{LossRisk, plan, seal};
+use syncline_base::change::{Epoch, LineageEntry, Tag, Version};
+use syncline_protocol::order::promotion::{LossRisk, plan, seal};
 
 fn contact(id: u64) -> Contact {
     Contact { id: MemberId(id), ..Contact::default() }

@@ -5,14 +5,14 @@ use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use syncline::change::{
-    BodyWriter, Captured, Chain, Commit, Epoch, Lineage, LineageEntry, Position, Tag, Timestamp,
-    Version,
+use syncline_base::change::{
+    BodyWriter, Captured, Chain, Commit, Epoch, Lineage, LineageEntry, Position, Standing, Tag,
+    Timestamp, Version,
 };
-use syncline::heal::{Rung, Side, next_step};
-use syncline::store::sqlite::{SqliteStore, Sync};
-use syncline::store::vfs::MemoryDisk;
-use syncline::store::{Source, Standing, Store};
+use syncline_protocol::heal::{Rung, Side, next_step};
+use syncline_store::sqlite::{SqliteStore, Sync};
+use syncline_store::vfs::MemoryDisk;
+use syncline_store::{Source, Store};
 
 #[derive(Clone, Default)]
 pub struct History {

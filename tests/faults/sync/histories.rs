@@ -8,16 +8,17 @@ use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use syncline::change::Value;
-use syncline::endpoint::agree::{Wishes, agree};
-use syncline::endpoint::memory::MemoryEndpoint;
-use syncline::endpoint::sqlite::SqliteEndpoint;
-use syncline::endpoint::{
+use syncline_base::change::Value;
+use syncline_base::error::{Error, Result};
+use syncline_base::max_delete::MaxDelete;
+use syncline_sync::endpoint::agree::{Wishes, agree};
+use syncline_sync::endpoint::memory::MemoryEndpoint;
+use syncline_sync::endpoint::sqlite::SqliteEndpoint;
+use syncline_sync::endpoint::{
     Applied, Batch, Chunk, Column, Endpoint, Engine, Horizon, Key, Plan, Range, Row, Sink, Table,
     Type,
 };
-use syncline::error::{Error, Result};
-use syncline::sync::{DiffOptions, Event, MaxDelete, Selection, SyncOptions, diff, sync_once};
+use syncline_sync::{DiffOptions, Event, Selection, SyncOptions, diff, sync_once};
 
 use crate::support::{Random, seed_asked_for, sized};
 
@@ -476,7 +477,7 @@ fn rows_on_their_way_are_no_difference() {
     history.write(8);
     let arrives = all(&mut history.a, &history.plan);
     let b = history.b.inner.snapshot();
-    let key = |id: i64| syncline::endpoint::canon::encode_key([Value::Integer(id).as_ref()]);
+    let key = |id: i64| syncline_sync::endpoint::canon::encode_key([Value::Integer(id).as_ref()]);
     let row = arrives[&key(7)].clone();
     let mut b = Arriving { inner: b, plan: history.plan.clone(), row: Some((key(7), row)) };
     let mut quiet = |_: Event<'_>| {};

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use syncline::change::Value;
+use syncline_base::change::Value;
 
 /// A cell. Two are equal if their types and every byte are; -0.0 is 0.0, as SQLite shows it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]

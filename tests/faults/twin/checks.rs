@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use syncline::engine::{Database, VerifyMode};
+use syncline_engine::{Database, VerifyMode};
 
 use super::answers::Cell;
 use super::compare::{Contents, Finding, questions};

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use syncline::engine::{BackingPlace, Database, DatabaseOptions, Limits, Role, State, WorkingCopy};
-use syncline::store::disk::Disk;
-use syncline::store::vfs::MemoryDisk;
+use syncline_engine::{BackingPlace, Database, DatabaseOptions, Limits, Role, State, WorkingCopy};
+use syncline_store::disk::Disk;
+use syncline_store::vfs::MemoryDisk;
 
 use super::compare::Finding;
 use super::script::Who;

@@ -1,10 +1,10 @@
 //! What clients send to a node, and what they get back.
 
-use syncline::engine::{
+use syncline_base::error::Error;
+use syncline_engine::{
     Condition, Database, Outcome, Program, RequestOptions, Rights, Session, Statement, Step,
     StepOutcome,
 };
-use syncline::error::Error;
 
 use super::answers::{Answer, Row};
 use super::compare::Finding;

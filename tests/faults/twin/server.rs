@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use syncline::engine::BackingPlace;
-use syncline::store::postgres::PostgresPlace;
+use syncline_engine::BackingPlace;
+use syncline_store::postgres::PostgresPlace;
 use tokio::runtime::Runtime;
 use tokio_postgres::{Client, NoTls, SimpleQueryMessage};
 

@@ -2,7 +2,7 @@
 
 use std::panic;
 
-use syncline::engine::{Session, StepOutcome, WorkingCopy};
+use syncline_engine::{Session, StepOutcome, WorkingCopy};
 
 use super::catalogue::{Catalogue, QUERIES};
 use super::compare::{Finding, catalogue};

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
-use syncline::engine::{Keep, RequestOptions};
+use syncline_engine::{Keep, RequestOptions};
 
 use crate::support::brokers::finish;
 use crate::support::program::exit_and_text;
@@ -218,7 +218,7 @@ fn a_clock_that_is_ahead_stops_its_writer_and_one_that_is_behind_loses_nothing()
 fn existing_rows_reach_empty_writers_but_replace_no_others() {
     let mut writers = Writers::none();
     let with_row = |n: i64| {
-        move |options: &mut syncline::engine::DatabaseOptions| {
+        move |options: &mut syncline_engine::DatabaseOptions| {
             let sql = format!(
                 "CREATE TABLE hits (page TEXT PRIMARY KEY, n INT) WITHOUT ROWID; INSERT INTO hits VALUES ('/', {n})"
             );

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use syncline::change::{Clock, SystemClock};
+use syncline_base::change::{Clock, SystemClock};
 
 use super::retention::{back_up, objects, snapshots};
 use super::{refused, succeed, version};

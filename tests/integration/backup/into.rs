@@ -1,6 +1,6 @@
 //! `restore --into`: what belongs to a table, sources that are not what they seem, and `--as`.
 
-use syncline::change::{Clock, SystemClock};
+use syncline_base::change::{Clock, SystemClock};
 
 use super::{exported, refused, succeed, version};
 use crate::support::peers::{Peer, Site};

@@ -1,4 +1,4 @@
-//! `export`, `backup` and `restore`, through the program. `src/backup/tests.rs` has the faults of the place.
+//! `export`, `backup` and `restore`, through the program. `crates/backup/src/tests.rs` has the faults of the place.
 
 mod branches;
 mod buckets;

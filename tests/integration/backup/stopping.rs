@@ -7,7 +7,7 @@ use std::process::Child;
 use std::time::Duration;
 
 use rusqlite::Connection;
-use syncline::engine::{BackupOptions, Database};
+use syncline_engine::{BackupOptions, Database};
 
 use super::{backup_to, contents, exported, version, wait_backed_up, written_by};
 use crate::support::peers::{Peer, Site, TABLE};

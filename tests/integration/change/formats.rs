@@ -7,7 +7,7 @@
 use rusqlite::Connection;
 use rusqlite::types::ValueRef as SqlValue;
 use serde_json::Value as Json;
-use syncline::change::*;
+use syncline_base::change::*;
 use xxhash_rust::xxh3::xxh3_128;
 
 fn vectors() -> Json {

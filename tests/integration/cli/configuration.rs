@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use syncline::config::keys::{KEYS, Key, Kind};
-use syncline::config::{Config, Problems, Sources};
+use syncline_cli::config::keys::{KEYS, Key, Kind};
+use syncline_cli::config::{Config, Problems, Sources};
 
 use crate::support::process::{Node, execute, request};
 use crate::support::program::exit_and_text;

@@ -1,7 +1,7 @@
 //! Every command's `--help` says which address it needs, and has examples that the program accepts.
 
 use clap::{CommandFactory, Parser};
-use syncline::cli::Cli;
+use syncline_cli::cli::Cli;
 
 use crate::support::program::exit_and_text;
 

@@ -3,7 +3,7 @@
 use std::fs;
 
 use rusqlite::Connection;
-use syncline::change::quoted;
+use syncline_base::change::quoted;
 
 use super::import::node;
 use crate::support::init::Operator;

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use syncline::engine::ClusterStatus;
+use syncline_engine::ClusterStatus;
 
 use crate::support::group::Group;
 use crate::support::process::Node;

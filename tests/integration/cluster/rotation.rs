@@ -12,8 +12,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::hmac;
 use serde_json::json;
-use syncline::api::hash_of;
-use syncline::engine::ClusterStatus;
+use syncline_api::hash_of;
+use syncline_engine::ClusterStatus;
 
 use crate::support::process::Node;
 use crate::support::tls::{Authority, HttpsClient};

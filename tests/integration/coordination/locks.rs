@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use syncline::change::{Clock, SystemClock, Timestamp};
-use syncline::engine::{Database, DatabaseOptions, Lock, LockOutcome};
+use syncline_base::change::{Clock, SystemClock, Timestamp};
+use syncline_engine::{Database, DatabaseOptions, Lock, LockOutcome};
 
 use crate::support::engine::{assert_proved, count, ok, options, run, wait};
 use crate::support::expect_soon;

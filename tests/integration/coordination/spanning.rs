@@ -5,12 +5,12 @@ use std::pin::Pin;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use syncline::change::{RequestId, Value};
-use syncline::engine::{
+use syncline_base::change::{RequestId, Value};
+use syncline_base::error::{Kind, Result};
+use syncline_engine::{
     Condition, Coordinator, Database, DatabaseOptions, Outcome, RequestOptions, Statement,
     StepOutcome, TransactionPart,
 };
-use syncline::error::{Kind, Result};
 use tokio::runtime::Runtime;
 
 use super::locks::take;

@@ -4,9 +4,9 @@
 use std::thread;
 use std::time::Duration;
 
-use syncline::acknowledge::Level;
-use syncline::change::{RequestId, Value};
-use syncline::engine::{Database, DatabaseOptions, ReceiptState, RequestOptions};
+use syncline_base::change::{RequestId, Value};
+use syncline_engine::{Database, DatabaseOptions, ReceiptState, RequestOptions};
+use syncline_protocol::acknowledge::Level;
 
 use crate::support::engine::*;
 use crate::support::expect_soon;

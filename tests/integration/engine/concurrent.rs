@@ -4,8 +4,8 @@
 use std::thread;
 use std::time::Duration;
 
-use syncline::change::Value;
-use syncline::engine::{
+use syncline_base::change::Value;
+use syncline_engine::{
     Condition, Database, DatabaseOptions, Limits, RequestOptions, Session, TransactionMode,
 };
 use tempfile::TempDir;

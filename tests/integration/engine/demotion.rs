@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use syncline::acknowledge::Level;
-use syncline::engine::{Database, DatabaseOptions, Role, State, WorkingCopy};
+use syncline_engine::{Database, DatabaseOptions, Role, State, WorkingCopy};
+use syncline_protocol::acknowledge::Level;
 
 use crate::support::engine::*;
 #[cfg(feature = "postgres")]

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 
 use rusqlite::Connection;
-use syncline::config::keys::{KEYS, Kind};
+use syncline_cli::config::keys::{KEYS, Kind};
 
 use crate::support::brokers::TestBroker;
 use crate::support::client::run_on;

@@ -9,13 +9,13 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use syncline::change::{RequestId, Value};
-use syncline::engine::{
+use syncline_base::change::{RequestId, Value};
+use syncline_base::error::Error;
+use syncline_engine::{
     Condition, Database, DatabaseOptions, Limits, Outcome, Program, ReceiptState, RequestOptions,
     Role, Session, StepOutcome, WorkingCopy,
 };
-use syncline::error::Error;
-use syncline::store::vfs::MemoryDisk;
+use syncline_store::vfs::MemoryDisk;
 
 use crate::support::PATIENCE;
 use crate::support::engine::*;
@@ -458,8 +458,7 @@ fn a_migration_has_the_time_of_a_schema_step() {
     let limits = Limits { statement: short, total_transaction: short, ..Limits::default() };
     let dir = tempfile::tempdir().unwrap();
     let database =
-        syncline::engine::Database::open(DatabaseOptions { limits, ..options(dir.path()) })
-            .unwrap();
+        syncline_engine::Database::open(DatabaseOptions { limits, ..options(dir.path()) }).unwrap();
     let copy = "INSERT INTO new WITH RECURSIVE s(i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM s WHERE i < 200000) SELECT count(*) FROM s";
     let mut client = database.session();
     ok(&mut client, &["BEGIN IMMEDIATE", "CREATE TABLE new (n)"]);

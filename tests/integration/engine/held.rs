@@ -1,8 +1,8 @@
 //! Commits that were undone come back: whatever they did, as long as nothing is in their way.
 
-use syncline::change::{BodyWriter, Encoder, Object, ObjectKind, RequestId, SchemaStep};
-use syncline::engine::{Database, Keep, RequestOptions, State, WorkingCopy};
-use syncline::store::vfs::MemoryDisk;
+use syncline_base::change::{BodyWriter, Encoder, Object, ObjectKind, RequestId, SchemaStep};
+use syncline_engine::{Database, Keep, RequestOptions, State, WorkingCopy};
+use syncline_store::vfs::MemoryDisk;
 
 use crate::support::engine::*;
 use crate::support::world::*;
@@ -41,7 +41,7 @@ impl Undone {
     fn replay_each(&self) -> Vec<Result<(), String>> {
         let replay = |id| block_on(self.writer.held_replay(id)).map(drop);
         let held = self.writer.held_list().unwrap();
-        let told = |error: syncline::error::Error| {
+        let told = |error: syncline_base::error::Error| {
             assert_eq!(error.code(), "REPLAY_CONFLICT", "{error}");
             assert!(error.hint_text().contains("held show"), "{error}");
             error.message().to_owned()

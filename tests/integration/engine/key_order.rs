@@ -8,11 +8,11 @@ use std::thread;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use syncline::change::Value;
-use syncline::engine::{
+use syncline_base::change::Value;
+use syncline_engine::{
     Database, DatabaseOptions, Limits, RequestOptions, Session, TransactionMode,
 };
-use syncline::store::vfs::MemoryDisk;
+use syncline_store::vfs::MemoryDisk;
 
 use crate::support::engine::*;
 use crate::support::load::under_load;

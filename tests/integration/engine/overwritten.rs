@@ -6,9 +6,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use rusqlite::Connection;
-use syncline::engine::{Database, DatabaseOptions, State, WorkingCopy};
-use syncline::store::disk::Disk;
-use syncline::store::vfs::MemoryDisk;
+use syncline_engine::{Database, DatabaseOptions, State, WorkingCopy};
+use syncline_store::disk::Disk;
+use syncline_store::vfs::MemoryDisk;
 
 use crate::support::engine::*;
 use crate::support::world::*;

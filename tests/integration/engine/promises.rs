@@ -3,11 +3,11 @@
 use std::path::Path;
 use std::thread;
 
-use syncline::change::{Position, RequestId, Value};
-use syncline::engine::{
+use syncline_base::change::{Position, RequestId, Value};
+use syncline_base::error::Error;
+use syncline_engine::{
     Database, DatabaseOptions, Keep, RequestOptions, Role, State, StepOutcome, WorkingCopy,
 };
-use syncline::error::Error;
 
 use crate::support::engine::*;
 
@@ -245,7 +245,7 @@ fn many_writers_share_groups() {
         }
     });
     assert_eq!(count(&mut writer.session(), "t"), 1600);
-    assert!(writer.verify(syncline::engine::VerifyMode::Report).unwrap().equal);
+    assert!(writer.verify(syncline_engine::VerifyMode::Report).unwrap().equal);
     writer.close();
 }
 

@@ -4,11 +4,11 @@
 
 use std::time::Duration;
 
-use syncline::acknowledge::Level;
-use syncline::change::Position;
-use syncline::engine::{Database, DatabaseOptions, Keep, State, WorkingCopy};
-use syncline::store::disk::Disk;
-use syncline::store::vfs::MemoryDisk;
+use syncline_base::change::Position;
+use syncline_engine::{Database, DatabaseOptions, Keep, State, WorkingCopy};
+use syncline_protocol::acknowledge::Level;
+use syncline_store::disk::Disk;
+use syncline_store::vfs::MemoryDisk;
 
 use crate::support::engine::*;
 use crate::support::world::*;

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
-use syncline::change::{Position, Value};
-use syncline::engine::{Database, DatabaseOptions, FullMode, OnRestore, State, WorkingCopy};
-use syncline::store::disk::{Disk, FileId, NativeDisk};
+use syncline_base::change::{Position, Value};
+use syncline_engine::{Database, DatabaseOptions, FullMode, OnRestore, State, WorkingCopy};
+use syncline_store::disk::{Disk, FileId, NativeDisk};
 
 use crate::support::engine::*;
 use crate::support::expect_soon;

@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use syncline::change::Value;
-use syncline::engine::{
+use syncline_base::change::Value;
+use syncline_engine::{
     Database, DatabaseOptions, OnRestore, ReadOptions, RequestOptions, State, StepOutcome,
     WorkingCopy,
 };

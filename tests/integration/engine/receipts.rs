@@ -1,7 +1,7 @@
 //! A receipt said that a write was durable on a reader whose copy is in memory, and on one that stood at a higher
 //! version of another history. An operator who then took the writer's disk away had neither.
 
-use syncline::engine::{Database, Keep, ReceiptState, WorkingCopy};
+use syncline_engine::{Database, Keep, ReceiptState, WorkingCopy};
 
 use crate::support::world::*;
 

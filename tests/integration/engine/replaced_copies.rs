@@ -5,9 +5,9 @@
 //! What only the old copy has must be held before it is replaced, as if its log had reached back; and a copy that
 //! has nothing of its own must hold nothing.
 
-use syncline::change::{RequestId, Value};
-use syncline::engine::{Database, DatabaseOptions, Keep, RequestOptions, WorkingCopy};
-use syncline::store::vfs::MemoryDisk;
+use syncline_base::change::{RequestId, Value};
+use syncline_engine::{Database, DatabaseOptions, Keep, RequestOptions, WorkingCopy};
+use syncline_store::vfs::MemoryDisk;
 
 use crate::support::engine::*;
 use crate::support::expect_soon;

@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use syncline::acknowledge::Level;
-use syncline::engine::{
+use syncline_engine::{
     Database, DatabaseOptions, Keep, OnRestore, RequestOptions, Role, State, WorkingCopy,
 };
-use syncline::store::vfs::MemoryDisk;
+use syncline_protocol::acknowledge::Level;
+use syncline_store::vfs::MemoryDisk;
 
 use crate::support::engine::*;
 use crate::support::world::*;

@@ -9,12 +9,12 @@
 use std::path::Path;
 use std::time::Duration;
 
-use syncline::acknowledge::Level;
-use syncline::engine::{
+use syncline_engine::{
     Database, DatabaseOptions, Keep, OnRestore, RequestOptions, State, WorkingCopy,
 };
-use syncline::store::disk::{Disk, NativeDisk};
-use syncline::store::vfs::MemoryDisk;
+use syncline_protocol::acknowledge::Level;
+use syncline_store::disk::{Disk, NativeDisk};
+use syncline_store::vfs::MemoryDisk;
 
 use crate::support::engine::*;
 use crate::support::expect_soon;

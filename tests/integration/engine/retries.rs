@@ -2,8 +2,8 @@
 //! started again, or another node has taken over, with a copy that was filled from the backing database: the rows
 //! were there, the answers were not, and the write had its effect twice.
 
-use syncline::change::{Position, RequestId};
-use syncline::engine::{Database, DatabaseOptions, RequestOptions, WorkingCopy};
+use syncline_base::change::{Position, RequestId};
+use syncline_engine::{Database, DatabaseOptions, RequestOptions, WorkingCopy};
 
 use crate::support::engine::*;
 

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use syncline::change::Value;
-use syncline::engine::{
+use syncline_base::change::Value;
+use syncline_base::error::Error;
+use syncline_engine::{
     Database, DatabaseOptions, Limits, Outcome, RequestOptions, Session, StepOutcome,
 };
-use syncline::error::Error;
-use syncline::store::vfs::{Fault, FaultError, FaultOn, MemoryDisk, Times};
+use syncline_store::vfs::{Fault, FaultError, FaultOn, MemoryDisk, Times};
 
 use crate::support::engine::*;
 use crate::support::retry;

@@ -2,8 +2,8 @@
 //! requests run on several connections: reads beside each other, writes on the writer's.
 
 use rusqlite::Connection;
-use syncline::change::Value;
-use syncline::engine::{Database, RequestOptions, Session, StepOutcome, WorkingCopy};
+use syncline_base::change::Value;
+use syncline_engine::{Database, RequestOptions, Session, StepOutcome, WorkingCopy};
 
 use crate::support::engine::*;
 use crate::support::pair::Pair;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use syncline::acknowledge::Level;
-use syncline::engine::{Database, DatabaseOptions, RequestOptions, Role, State, WorkingCopy};
-use syncline::store::vfs::{Fault, FaultError, FaultOn, MemoryDisk, Times};
+use syncline_engine::{Database, DatabaseOptions, RequestOptions, Role, State, WorkingCopy};
+use syncline_protocol::acknowledge::Level;
+use syncline_store::vfs::{Fault, FaultError, FaultOn, MemoryDisk, Times};
 
 use crate::support::engine::{ok, run_with};
 use crate::support::world::{ids, replay_all, stopped, writer_on};

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use syncline::engine::{Database, DatabaseOptions, Keep, OnRestore, WorkingCopy};
-use syncline::store::disk::Disk;
+use syncline_engine::{Database, DatabaseOptions, Keep, OnRestore, WorkingCopy};
+use syncline_store::disk::Disk;
 
 use crate::support::expect_soon;
 use crate::support::world::*;

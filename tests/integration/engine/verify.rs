@@ -4,9 +4,9 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use syncline::change::Value;
-use syncline::engine::{Database, DatabaseOptions, Role, State, VerifyMode, WorkingCopy};
-use syncline::store::vfs::MemoryDisk;
+use syncline_base::change::Value;
+use syncline_engine::{Database, DatabaseOptions, Role, State, VerifyMode, WorkingCopy};
+use syncline_store::vfs::MemoryDisk;
 
 use crate::support::engine::*;
 use crate::support::expect_soon;

@@ -7,8 +7,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use syncline::api::{Entry, Grants, Logins, Server, TokenFile, Tokens, hash_of, routes};
-use syncline::engine::{Database, DatabaseOptions, Program, RequestOptions, Statement};
+use syncline_api::{Entry, Grants, Logins, Server, TokenFile, Tokens, hash_of, routes};
+use syncline_engine::{Database, DatabaseOptions, Program, RequestOptions, Statement};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 

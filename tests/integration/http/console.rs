@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 use serde_json::{Value as Json, json};
-use syncline::api::Server;
-use syncline::engine::{Database, DatabaseOptions};
+use syncline_api::Server;
+use syncline_engine::{Database, DatabaseOptions};
 
 use crate::support::http::{Answer, Running, SOON, ServedWriter, send};
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::{Value as Json, json};
-use syncline::api::HttpLimits;
+use syncline_api::HttpLimits;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 

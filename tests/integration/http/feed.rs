@@ -1,8 +1,8 @@
 //! The change feed and the snapshot: what an application that follows a database is told.
 
 use serde_json::{Value as Json, json};
-use syncline::api::HttpLimits;
-use syncline::buffers::Buffers;
+use syncline_api::HttpLimits;
+use syncline_base::buffers::Buffers;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 

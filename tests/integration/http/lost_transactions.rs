@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use serde_json::{Value as Json, json};
-use syncline::api::HttpLimits;
+use syncline_api::HttpLimits;
 use tokio::net::TcpStream;
 
 use crate::support::group::Group;

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use serde_json::{Value as Json, json};
-use syncline::api::{HttpLimits, Logins, Server, Tokens, hash_of};
-use syncline::change::hex;
+use syncline_api::{HttpLimits, Logins, Server, Tokens, hash_of};
+use syncline_base::change::hex;
 
 use crate::support::http::{ServedWriter, send};
 use crate::support::pipeline::{execute, row, taken_apart};

@@ -7,8 +7,8 @@ use std::path::PathBuf;
 
 use ring::hmac;
 use serde_json::{Value as Json, json};
-use syncline::api::{Entry, Grants, TokenFile, hash_of, routes};
-use syncline::change::hex;
+use syncline_api::{Entry, Grants, TokenFile, hash_of, routes};
+use syncline_base::change::hex;
 
 use crate::support::process::Node;
 use crate::support::program::previous_version;

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use serde_json::{Value as Json, json};
-use syncline::api::HttpLimits;
-use syncline::engine::{Database, DatabaseOptions, Role, State, WorkingCopy};
+use syncline_api::HttpLimits;
+use syncline_engine::{Database, DatabaseOptions, Role, State, WorkingCopy};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 

@@ -4,10 +4,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use serde_json::{Value as Json, json};
-use syncline::api::Audit;
-use syncline::change::{Position, hex};
-use syncline::engine::{Database, DatabaseOptions, RequestOptions, State};
-use syncline::ship::Report;
+use syncline_api::Audit;
+use syncline_base::change::{Position, hex};
+use syncline_engine::{Database, DatabaseOptions, RequestOptions, State};
+use syncline_transport::readers::Report;
 
 use crate::support::http::{Answer, Running, SOON, listener, open, send, server, url};
 

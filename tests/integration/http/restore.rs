@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use serde_json::{Value as Json, json};
-use syncline::api::Server;
-use syncline::engine::{Database, DatabaseOptions, OnRestore, WorkingCopy};
+use syncline_api::Server;
+use syncline_engine::{Database, DatabaseOptions, OnRestore, WorkingCopy};
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream};
 

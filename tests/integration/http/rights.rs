@@ -2,9 +2,9 @@
 //! transactions, and through a reader that forwards.
 
 use serde_json::{Value as Json, json};
-use syncline::api::{Audit, Logins, Server, Tokens, hash_of};
-use syncline::change::hex;
-use syncline::dial::Peers;
+use syncline_api::{Audit, Logins, Server, Tokens, hash_of};
+use syncline_base::change::hex;
+use syncline_base::net::Peers;
 use tokio::net::TcpStream;
 
 use crate::support::http::{Answer, Pair, Running, SOON, ServedWriter, send, write};

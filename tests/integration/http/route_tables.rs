@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use syncline::api::routes;
+use syncline_api::routes;
 
 const PAGES: [&str; 2] = [
     include_str!("../../../docs/reference/http.md"),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use syncline::api::{HttpLimits, Server, Tls};
+use syncline_api::{HttpLimits, Server, Tls};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use serde_json::{Value as Json, json};
-use syncline::api::HttpLimits;
+use syncline_api::HttpLimits;
 use tokio::net::TcpStream;
 
 use crate::support::http::{Answer, Pair, Running, ServedWriter, send, server, write};

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use futures_util::SinkExt;
 use serde_json::{Value as Json, json};
-use syncline::api::{HttpLimits, Logins, Tokens, hash_of};
-use syncline::change::hex;
+use syncline_api::{HttpLimits, Logins, Tokens, hash_of};
+use syncline_base::change::hex;
 use tokio_tungstenite::tungstenite::Message;
 
 use crate::support::http::{SOON, ServedWriter};

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use serde_json::json;
-use syncline::api::{HttpLimits, Server};
-use syncline::engine::{Database, DatabaseOptions};
+use syncline_api::{HttpLimits, Server};
+use syncline_engine::{Database, DatabaseOptions};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 

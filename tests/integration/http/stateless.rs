@@ -1,7 +1,7 @@
 //! `POST /v1/execute` and `/v1/batch`: the oldest form, without streams.
 
 use serde_json::{Value as Json, json};
-use syncline::api::HttpLimits;
+use syncline_api::HttpLimits;
 
 use crate::support::http::{Answer, Pair, ServedWriter, send};
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use syncline::config::keys::{KEYS, Kind};
+use syncline_cli::config::keys::{KEYS, Kind};
 
 use self::Cell::{Cannot, GoesOn, Says};
 use super::scenes;
@@ -78,7 +78,7 @@ fn operations() -> BTreeSet<String> {
 }
 
 fn lacks() -> Vec<String> {
-    let source = fs::read_to_string(repository("src/engine/local_only/mod.rs")).unwrap();
+    let source = fs::read_to_string(repository("crates/engine/src/local_only/mod.rs")).unwrap();
     let variants = source.split("enum Lack {").nth(1).unwrap().split('}').next().unwrap();
     let variants = variants.lines().filter_map(|line| line.trim().strip_suffix(','));
     variants.map(String::from).collect()

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use syncline::config::{Config, Sources};
-use syncline::engine::{MirrorOptions, Role, Ship};
+use syncline_cli::config::{Config, Sources};
+use syncline_engine::{MirrorOptions, Role, Ship};
 
 const SOURCE: &str = "mirror.source = 'sqlite:app.db'";
 const FOLLOW: &str = "follow = ['http://a:8080']";

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use syncline::engine::{Database, VerifyMode};
+use syncline_engine::{Database, VerifyMode};
 
 use super::edited::{OTHERS, ROWS, SCHEMA, TABLES, all_equal, as_stored};
 use crate::support::engine::ok;

@@ -4,9 +4,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use syncline::engine::{BackingPlace, Database, DatabaseOptions, Role, VerifyMode, WorkingCopy};
-use syncline::store::ServerPlace;
-use syncline::store::postgres::PostgresPlace;
+use syncline_engine::{BackingPlace, Database, DatabaseOptions, Role, VerifyMode, WorkingCopy};
+use syncline_store::ServerPlace;
+use syncline_store::postgres::PostgresPlace;
 
 use crate::support::engine::{assert_equal, ok, rows, run};
 use crate::support::postgres::Server;

@@ -1,7 +1,7 @@
 //! ALTER TABLE over PostgreSQL: what SQLite does to a table, the server's follows, or the statement is refused
 //! before anything happens.
 
-use syncline::engine::{Database, VerifyMode};
+use syncline_engine::{Database, VerifyMode};
 
 use crate::support::engine::{assert_equal, ok, run};
 use crate::support::on_postgres::{name_in, reader_options, writer_options};

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use syncline::acknowledge::Level;
-use syncline::change::Value;
-use syncline::engine::{Database, DatabaseOptions, Keep, State, VerifyMode, WorkingCopy};
+use syncline_base::change::Value;
+use syncline_engine::{Database, DatabaseOptions, Keep, State, VerifyMode, WorkingCopy};
+use syncline_protocol::acknowledge::Level;
 
 use crate::support::cutter::Cutter;
 use crate::support::engine::{assert_equal, count, number, ok, rows, run, select};

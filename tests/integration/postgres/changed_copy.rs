@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use syncline::engine::{Database, DatabaseOptions, Keep, State, VerifyMode, WorkingCopy};
+use syncline_engine::{Database, DatabaseOptions, Keep, State, VerifyMode, WorkingCopy};
 
 use super::edited::{OTHERS, ROWS, SCHEMA, TABLES, all_equal, as_stored, disk_reader};
 use crate::support::engine::{count, number, ok, run};

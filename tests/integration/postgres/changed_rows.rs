@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use syncline::change::Value;
-use syncline::engine::{BackingPlace, Database, DatabaseOptions, State, VerifyMode, WorkingCopy};
+use syncline_base::change::Value;
+use syncline_engine::{BackingPlace, Database, DatabaseOptions, State, VerifyMode, WorkingCopy};
 
 use super::edited::{OTHERS, ROWS, SCHEMA, TABLES, all_equal, as_stored, disk_reader};
 use crate::support::cutter::Cutter;

@@ -1,8 +1,8 @@
 //! Prices in a DECIMAL(10,2), which SQLite keeps as doubles and PostgreSQL as decimals: what arithmetic makes of
 //! them is the same everywhere.
 
-use syncline::change::Value;
-use syncline::engine::{Database, DatabaseOptions, VerifyMode, WorkingCopy};
+use syncline_base::change::Value;
+use syncline_engine::{Database, DatabaseOptions, VerifyMode, WorkingCopy};
 
 use crate::support::engine::{assert_equal, ok, rows, run, select};
 use crate::support::on_postgres::{name_in, reader_options, writer_options};

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use syncline::engine::{Database, DatabaseOptions, VerifyMode, WorkingCopy};
+use syncline_engine::{Database, DatabaseOptions, VerifyMode, WorkingCopy};
 
 use crate::support::engine::{assert_equal, count, rows};
 use crate::support::on_postgres::{name_in, reader_options};

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::Duration;
 
-use syncline::engine::{Database, DatabaseOptions};
+use syncline_engine::{Database, DatabaseOptions};
 
 use crate::support::engine::{assert_equal, count, ok, run};
 use crate::support::on_postgres::{name_in, reader_options, writer_options};

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use syncline::engine::{Database, DatabaseOptions, Keep, State, VerifyMode};
+use syncline_engine::{Database, DatabaseOptions, Keep, State, VerifyMode};
 
 use crate::support::cutter::Cutter;
 use crate::support::engine::{assert_equal, count, number, ok, run};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use syncline::change::{Value, ValueRef};
-use syncline::engine::{Database, DatabaseOptions, RequestOptions};
+use syncline_base::change::{Value, ValueRef};
+use syncline_engine::{Database, DatabaseOptions, RequestOptions};
 
 use crate::support::engine::{count, ok, select, with_arguments};
 use crate::support::on_postgres::{reader_options, writer_options};

@@ -2,8 +2,8 @@
 //! filled later is the only place that still has the rows between, and was replaced without a trace, before the
 //! operator had decided anything. And a node whose copy is filled from the server must know what clients were answered.
 
-use syncline::change::{RequestId, Value};
-use syncline::engine::{
+use syncline_base::change::{RequestId, Value};
+use syncline_engine::{
     Database, DatabaseOptions, Keep, ReceiptState, RequestOptions, State, VerifyMode, WorkingCopy,
 };
 

@@ -1,6 +1,6 @@
 //! The settings that an administrator has chosen for other applications do not reach a node's sessions.
 
-use syncline::engine::{Database, VerifyMode};
+use syncline_engine::{Database, VerifyMode};
 
 use crate::support::engine::{assert_equal, ok};
 use crate::support::on_postgres::{name_in, reader_options, writer_options};

@@ -4,12 +4,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use syncline::change::Value;
-use syncline::engine::{
+use syncline_base::change::Value;
+use syncline_engine::{
     BackingPlace, Database, DatabaseOptions, Keep, RequestOptions, Role, VerifyMode, WorkingCopy,
 };
-use syncline::store::ServerPlace;
-use syncline::store::postgres::PostgresPlace;
+use syncline_store::ServerPlace;
+use syncline_store::postgres::PostgresPlace;
 
 use crate::support::engine::{assert_equal, ok, program, run, select, try_run};
 use crate::support::postgres::Server;
@@ -150,7 +150,7 @@ fn what_was_there_and_what_is_written_comes_back_to_the_letter() {
     assert!(!again.verify(VerifyMode::Report).unwrap().equal, "what was another JSON is another");
     again.close();
     b.close();
-    place(&url).release(syncline::change::Timestamp(0)).unwrap();
+    place(&url).release(syncline_base::change::Timestamp(0)).unwrap();
     let as_made = "uuid, date, timestamp with time zone, timestamp(3) without time zone, \
                    time without time zone, real, jsonb, short_code\n";
     assert_eq!(types(server, &url, "orders"), as_made);

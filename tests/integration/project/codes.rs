@@ -1,4 +1,4 @@
-//! `src/codes.rs` declares exactly the error codes that the program uses.
+//! `crates/base/src/codes.rs` declares exactly the error codes that the program uses.
 //!
 //! Tests may write codes as literals: that is how they notice a renamed one.
 
@@ -6,7 +6,7 @@ use std::collections::HashSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use syncline::codes::ALL;
+use syncline_base::codes::ALL;
 
 use crate::support::repository;
 
@@ -36,7 +36,7 @@ fn sources(folder: &Path) -> Vec<(PathBuf, String)> {
     for entry in fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
         let name = path.file_stem().unwrap();
-        if name == "tests" || name == "conformance" || path.ends_with("src/codes.rs") {
+        if name == "tests" || name == "conformance" || path.ends_with("crates/base/src/codes.rs") {
             continue;
         }
         if path.is_dir() {
@@ -82,7 +82,7 @@ fn no_code_is_written_as_a_literal() {
             found.push(format!("{}: {code}", file.display()));
         }
     }
-    assert!(found.is_empty(), "use constants of src/codes.rs:\n{}", found.join("\n"));
+    assert!(found.is_empty(), "use constants of crates/base/src/codes.rs:\n{}", found.join("\n"));
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn every_code_is_used() {
     }
     let names = ALL.iter().map(|code| code.name);
     let unused: Vec<_> = names.filter(|name| !used.contains(name)).collect();
-    assert!(unused.is_empty(), "remove them from src/codes.rs: {unused:?}");
+    assert!(unused.is_empty(), "remove them from crates/base/src/codes.rs: {unused:?}");
 }
 
 #[test]

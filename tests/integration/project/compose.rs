@@ -11,10 +11,10 @@ use std::{fs, io};
 
 use clap::Parser;
 use saphyr::{LoadableYamlNode, Yaml};
-use syncline::acknowledge::Level;
-use syncline::cli::{Cli, Command as Runs};
-use syncline::config::{Auth, Config, Sources};
-use syncline::engine::{BackingPlace, Role, WorkingCopy};
+use syncline_cli::cli::{Cli, Command as Runs};
+use syncline_cli::config::{Auth, Config, Sources};
+use syncline_engine::{BackingPlace, Role, WorkingCopy};
+use syncline_protocol::acknowledge::Level;
 
 use crate::support::init::{Operator, commands_of};
 

@@ -6,8 +6,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::{CommandFactory, Parser};
-use syncline::cli::Cli;
-use syncline::config::{Config, Sources};
+use syncline_cli::cli::Cli;
+use syncline_cli::config::{Config, Sources};
 
 use crate::support::markdown::anchors;
 use crate::support::ports::Ports;
@@ -46,7 +46,7 @@ fn blocks<'a>(text: &'a str, language: &str) -> Vec<&'a str> {
 /// Loads every block of a language; how many there are.
 fn load(
     language: &str,
-    as_what: fn(&Sources<'_>) -> Result<Config, syncline::config::Problems>,
+    as_what: fn(&Sources<'_>) -> Result<Config, syncline_cli::config::Problems>,
 ) -> usize {
     let mut checked = 0;
     for (path, text) in pages() {
@@ -87,7 +87,7 @@ fn every_file_of_syncs_in_the_docs_is_accepted() {
             let file = dir.path().join("sync.toml");
             let here = block.replace("/etc/syncline/warehouse.url", url.to_str().unwrap());
             fs::write(&file, here).unwrap();
-            let count = syncline::cli::check_sync_file(&file);
+            let count = syncline_cli::cli::check_sync_file(&file);
             assert!(count.is_ok_and(|n| n > 0), "{}:\n{block}", path.display());
             checked += 1;
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use syncline::engine::{Grade, State};
+use syncline_engine::{Grade, State};
 
 use crate::support::repository;
 

@@ -22,7 +22,7 @@ fn entry(topic: &str) -> String {
 fn every_code_has_the_entry_of_the_errors_page() {
     let page = fs::read_to_string(repository("docs/reference/errors.md")).unwrap();
     let rows: Vec<_> = page.lines().filter_map(|line| line.strip_prefix("| `")).collect();
-    assert_eq!(rows.len(), syncline::codes::ALL.len());
+    assert_eq!(rows.len(), syncline_base::codes::ALL.len());
     // One process for each code would take too long.
     for row in rows.into_iter().step_by(20) {
         let cells: Vec<_> = row.trim_end_matches(" |").split(" | ").collect();
@@ -94,7 +94,9 @@ fn hints_name_entries_that_exist_and_no_pages() {
     let mut topics = 0;
     for file in sources(&repository("src")) {
         let text = fs::read_to_string(&file).unwrap();
-        if file.starts_with(repository("src/cli/topic")) || file.iter().any(|it| it == "tests") {
+        if file.starts_with(repository("crates/cli/src/cli/topic"))
+            || file.iter().any(|it| it == "tests")
+        {
             continue;
         }
         let product = text.split("#[cfg(test)]\nmod tests {").next().unwrap();

@@ -1,4 +1,4 @@
-//! The layers that `ARCHITECTURE.md` and `src/engine/mod.rs` draw: a module names only modules below it.
+//! The layers that `ARCHITECTURE.md` and `crates/engine/src/lib.rs` draw: a module names only modules below it.
 //!
 //! Without this test, two layers begin to import each other at the first hurried change,
 //! and from then on neither can be read, tested or replaced alone.
@@ -233,7 +233,7 @@ fn a_violation_is_seen() {
         ("protocol", 1, "fn f() {\n    crate::sync::fold()\n}", 1),
         ("store", 2, "use super::super::transport::Feed;", 1),
         ("store", 1, "use super::endpoint;", 1),
-        ("api", 3, "let _ = syncline::cli::run;", 1),
+        ("api", 3, "let _ = syncline_cli::cli::run;", 1),
         ("engine", 2, "use crate::change::Value;\nuse crate::error::Result;", 0),
         ("change", 2, "// crate::engine is above\n/// See [`crate::engine`].", 0),
         ("change", 2, "let s = \"crate::engine\"; let r = r#\"crate::api\"#;", 0),

@@ -38,7 +38,7 @@ fn documented_limits() -> Vec<Limit> {
 
 /// The default of each configuration key, by its full name. The reference is generated from the key table.
 fn defaults() -> BTreeMap<String, String> {
-    let reference = syncline::config::reference();
+    let reference = syncline_cli::config::reference();
     let mut defaults = BTreeMap::new();
     let mut section = "";
     for line in reference.lines() {
@@ -79,7 +79,7 @@ fn each_key_of_the_limits_section_has_a_row() {
 
 #[test]
 fn each_error_code_in_the_table_exists() {
-    let reference = syncline::codes::reference();
+    let reference = syncline_base::codes::reference();
     for limit in documented_limits() {
         for quoted in limit.consequence.split('`').skip(1).step_by(2) {
             let is_code = quoted.chars().all(|c| c.is_ascii_uppercase() || c == '_');

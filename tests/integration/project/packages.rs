@@ -7,8 +7,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use clap::Parser;
-use syncline::cli::{Cli, Command as Runs};
-use syncline::config::{Config, Sources};
+use syncline_cli::cli::{Cli, Command as Runs};
+use syncline_cli::config::{Config, Sources};
 
 use crate::support::program::PROGRAM;
 
@@ -221,7 +221,7 @@ fn the_package_has_the_manual_in_its_folders() {
 fn the_crate_and_the_image_get_the_files_that_help_and_init_use() {
     let manifest: toml::Table = file("Cargo.toml").parse().unwrap();
     let sources = ["topic/alerts", "topic/runbook", "init/kubernetes"]
-        .map(|it| file(&format!("src/cli/{it}.rs")))
+        .map(|it| file(&format!("crates/cli/src/cli/{it}.rs")))
         .concat();
     let included = sources.split("include_str!(\"../../../").skip(1);
     let paths: Vec<_> = included.map(|rest| rest.split('"').next().unwrap()).collect();

@@ -9,7 +9,7 @@ use std::process::Command;
 
 use clap::CommandFactory;
 use clap_complete::Shell;
-use syncline::cli::Cli;
+use syncline_cli::cli::Cli;
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -52,17 +52,17 @@ fn current_folder(folder: &str, files: &BTreeMap<String, String>) {
 
 #[test]
 fn the_configuration_page_is_current() {
-    current("docs/reference/config.md", &syncline::config::reference());
+    current("docs/reference/config.md", &syncline_cli::config::reference());
 }
 
 #[test]
 fn the_metrics_page_is_current() {
-    current("docs/reference/metrics.md", &syncline::api::metrics_reference());
+    current("docs/reference/metrics.md", &syncline_api::metrics_reference());
 }
 
 #[test]
 fn the_command_line_page_is_current() {
-    current("docs/reference/cli.md", &syncline::cli::reference());
+    current("docs/reference/cli.md", &syncline_cli::cli::reference());
 }
 
 /// The manual's pages by file name: one for each command, as packagers install them.
@@ -184,10 +184,10 @@ fn bash_completes_commands_options_and_values() {
 
 #[test]
 fn the_error_page_is_current() {
-    current("docs/reference/errors.md", &syncline::codes::reference());
+    current("docs/reference/errors.md", &syncline_base::codes::reference());
 }
 
 #[test]
 fn the_alerts_page_is_current() {
-    current("docs/reference/alerts.md", &syncline::cli::alerts_reference());
+    current("docs/reference/alerts.md", &syncline_cli::cli::alerts_reference());
 }

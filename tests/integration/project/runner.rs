@@ -14,9 +14,13 @@ fn affected_by(paths: &[&str]) -> BTreeSet<String> {
 
 #[test]
 fn an_unknown_path_and_the_core_select_everything() {
-    for path in
-        ["new folder/file", "src/new.rs", "src/engine/mod.rs", "tests/support/mod.rs", "Cargo.lock"]
-    {
+    for path in [
+        "new folder/file",
+        "src/new.rs",
+        "crates/engine/src/lib.rs",
+        "tests/support/mod.rs",
+        "Cargo.lock",
+    ] {
         assert!(affected_by(&["README.md", path]).contains("everything"), "{path}");
     }
 }
@@ -25,7 +29,7 @@ fn an_unknown_path_and_the_core_select_everything() {
 fn a_change_selects_its_tests_and_the_linters_of_its_language() {
     let cases: [(&str, &[&str], &[&str]); 5] = [
         (
-            "src/sync/record/position.rs",
+            "crates/sync/src/record/position.rs",
             &["integration:sync", "logs", "lint:rust"],
             &["django", "lint:python"],
         ),
@@ -52,9 +56,16 @@ fn the_rules_name_only_steps_that_exist() {
     let steps = fs::read_to_string(repository("tests/runner/steps.sh")).unwrap();
     // The files need not exist. These names match every rule for a folder.
     let mut paths = Vec::new();
-    for parent in
-        ["src", "src/api", "src/cli", "src/engine", "src/store", "tests", "clients", "packaging"]
-    {
+    for parent in [
+        "src",
+        "crates/api/src",
+        "crates/cli/src/cli",
+        "crates/engine/src",
+        "crates/store/src",
+        "tests",
+        "clients",
+        "packaging",
+    ] {
         for entry in fs::read_dir(repository(parent)).unwrap() {
             paths
                 .push(format!("{parent}/{}/file.rs", entry.unwrap().file_name().to_str().unwrap()));

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use syncline::engine::{State, WorkingCopy};
+use syncline_engine::{State, WorkingCopy};
 
 use super::one_writer::{insert, node, pipeline, rows, started, stream};
 use crate::support::expect_soon;

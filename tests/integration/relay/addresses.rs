@@ -2,8 +2,8 @@
 
 use std::net::TcpListener;
 
-use syncline::dial::Peers;
-use syncline::engine::DatabaseOptions;
+use syncline_base::net::Peers;
+use syncline_engine::DatabaseOptions;
 
 use crate::support::brokers::TestBroker;
 use crate::support::peers::{Peer, Site, TABLE, equal};

@@ -172,7 +172,7 @@ fn a_promotion_takes_neither_an_empty_answer_nor_a_short_one_for_the_end() {
 fn a_new_connection_gets_the_messages_that_the_last_one_left_in_flight() {
     let aws = Aws::start();
     let (broker, topic) =
-        (syncline::queue::broker(&aws.queue_url("id:secret@")).unwrap(), topic("main"));
+        (syncline_transport::queue::broker(&aws.queue_url("id:secret@")).unwrap(), topic("main"));
     let mut first = finish(broker.open(&topic)).unwrap();
     finish(first.offsets()).unwrap();
     finish(first.publish("a record".into())).unwrap();

@@ -10,9 +10,9 @@ use std::process::{Child, Command, Stdio};
 
 use rusqlite::Connection;
 use serde_json::{Value as Json, json};
-use syncline::endpoint::open::{open, open_site};
-use syncline::endpoint::sqlite::Access;
-use syncline::endpoint::wire::{FrameWriter, Kind};
+use syncline_sync::endpoint::open::{open, open_site};
+use syncline_sync::endpoint::sqlite::Access;
+use syncline_sync::endpoint::wire::{FrameWriter, Kind};
 
 use crate::support::process::answer;
 use crate::support::program::{PROGRAM, previous_version};

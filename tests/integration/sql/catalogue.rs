@@ -1,7 +1,7 @@
 //! The catalogue answers as that of a plain SQLite file does, however a statement spells it.
 
-use syncline::change::Value;
-use syncline::engine::WorkingCopy;
+use syncline_base::change::Value;
+use syncline_engine::WorkingCopy;
 
 use super::{plain_result, result};
 use crate::support::engine::{assert_equal, ok, select};

@@ -1,8 +1,8 @@
 //! DROP TABLE of a table that others refer to: a rebuild keeps the child rows, and no commit leaves an orphan.
 
 use rusqlite::Connection;
-use syncline::change::Value;
-use syncline::engine::{Database, DatabaseOptions, Session, TransactionMode};
+use syncline_base::change::Value;
+use syncline_engine::{Database, DatabaseOptions, Session, TransactionMode};
 
 use super::answer;
 use crate::support::engine::{

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use syncline::engine::Database;
+use syncline_engine::Database;
 
 use super::answer;
 use crate::support::engine::{ok, options, rows, run};

@@ -1,8 +1,8 @@
 //! The shortcuts for large schemas and many parameters give the results of plain SQLite.
 
 use rusqlite::Connection;
-use syncline::change::Value;
-use syncline::engine::{Arguments, Database, Program, Statement, StepOutcome};
+use syncline_base::change::Value;
+use syncline_engine::{Arguments, Database, Program, Statement, StepOutcome};
 
 use super::{plain_result, result};
 use crate::support::Random;

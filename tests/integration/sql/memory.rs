@@ -1,6 +1,6 @@
 //! No statement needs memory in proportion to its table, and none can take all of a node's.
 
-use syncline::engine::{Database, DatabaseOptions};
+use syncline_engine::{Database, DatabaseOptions};
 
 use super::answer;
 use crate::support::engine::{assert_equal, count, number, ok, options, reader_options, run};

@@ -13,8 +13,8 @@ mod temp_objects;
 mod time_limit;
 
 use rusqlite::types::Value as PlainValue;
-use syncline::change::Value;
-use syncline::engine::{RequestOptions, Session, StepOutcome};
+use syncline_base::change::Value;
+use syncline_engine::{RequestOptions, Session, StepOutcome};
 
 use crate::support::engine::{program, wait};
 use crate::support::peers::Peer;

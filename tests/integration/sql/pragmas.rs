@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use syncline::change::Value;
-use syncline::engine::{RequestOptions, StepOutcome, WorkingCopy};
+use syncline_base::change::Value;
+use syncline_engine::{RequestOptions, StepOutcome, WorkingCopy};
 
 use super::{answer, plain_result, result};
 use crate::support::engine::{

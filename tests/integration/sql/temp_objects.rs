@@ -1,6 +1,6 @@
 //! TEMP objects live within one transaction, and only their effects on ordinary tables are replicated.
 
-use syncline::engine::{Database, DatabaseOptions, Session, TransactionMode};
+use syncline_engine::{Database, DatabaseOptions, Session, TransactionMode};
 
 use crate::support::engine::{
     assert_equal, count, number, ok, one_by_one, options, reader_options, run,

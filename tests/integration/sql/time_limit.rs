@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use syncline::engine::{Database, Rights};
+use syncline_engine::{Database, Rights};
 
 use crate::support::engine::{ok, options, run};
 

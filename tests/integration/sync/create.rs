@@ -10,11 +10,11 @@ mod sites;
 use std::sync::atomic::AtomicBool;
 
 use rusqlite::Connection;
-use syncline::endpoint::open::open;
-use syncline::endpoint::sqlite::Access;
-use syncline::endpoint::{Engine, ddl};
-use syncline::error::Error;
-use syncline::sync::{Event, SyncOptions, sync_once};
+use syncline_base::error::Error;
+use syncline_sync::endpoint::open::open;
+use syncline_sync::endpoint::sqlite::Access;
+use syncline_sync::endpoint::{Engine, ddl};
+use syncline_sync::{Event, SyncOptions, sync_once};
 
 use crate::support::program::PROGRAM;
 use crate::support::{mariadb, postgres};

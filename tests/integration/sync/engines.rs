@@ -6,12 +6,11 @@ use std::path::Path;
 use std::sync::atomic::AtomicBool;
 
 use rusqlite::Connection;
-use syncline::endpoint::Endpoint;
-use syncline::endpoint::open::open;
-use syncline::endpoint::sqlite::Access;
-use syncline::sync::{
-    DiffOptions, Event, MaxDelete, Selection, SyncOptions, SyncReport, diff, sync_once,
-};
+use syncline_base::max_delete::MaxDelete;
+use syncline_sync::endpoint::Endpoint;
+use syncline_sync::endpoint::open::open;
+use syncline_sync::endpoint::sqlite::Access;
+use syncline_sync::{DiffOptions, Event, Selection, SyncOptions, SyncReport, diff, sync_once};
 
 use crate::support::{Random, mariadb, postgres, repository, sized};
 

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use rusqlite::Connection;
-use syncline::endpoint::http::{HttpEndpoint, Login};
-use syncline::endpoint::sqlite::Access;
-use syncline::endpoint::{Endpoint, Range};
+use syncline_sync::endpoint::http::{HttpEndpoint, Login};
+use syncline_sync::endpoint::sqlite::Access;
+use syncline_sync::endpoint::{Endpoint, Range};
 
 use super::gateway::Gateway;
 use super::gateway_uploads::plan_of;

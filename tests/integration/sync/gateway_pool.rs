@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use syncline::endpoint::open::{open, open_site};
-use syncline::endpoint::sqlite::Access;
-use syncline::endpoint::{Range, agree};
+use syncline_sync::endpoint::open::{open, open_site};
+use syncline_sync::endpoint::sqlite::Access;
+use syncline_sync::endpoint::{Range, agree};
 
 use super::gateway::{Gateway, expect};
 use crate::support::{mariadb, postgres, wait_until};

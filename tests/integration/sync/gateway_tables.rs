@@ -11,11 +11,11 @@ use std::slice;
 use rusqlite::Connection;
 use serde_json::{Value as Json, json};
 use sha2::{Digest, Sha256};
-use syncline::endpoint::open::{open, open_site};
-use syncline::endpoint::sqlite::Access;
-use syncline::endpoint::wire::{FrameReader, FrameWriter};
-use syncline::endpoint::{Batch, Endpoint, Plan, Range, Table};
-use syncline::error::Result;
+use syncline_base::error::Result;
+use syncline_sync::endpoint::open::{open, open_site};
+use syncline_sync::endpoint::sqlite::Access;
+use syncline_sync::endpoint::wire::{FrameReader, FrameWriter};
+use syncline_sync::endpoint::{Batch, Endpoint, Plan, Range, Table};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::gateway::{Gateway, expect};

@@ -5,11 +5,11 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use rusqlite::Connection;
-use syncline::endpoint::agree::{Wishes, agree};
-use syncline::endpoint::open::{open, open_site};
-use syncline::endpoint::sqlite::Access;
-use syncline::endpoint::{Applied, Batch, Endpoint, Key, Plan, Range, Row};
-use syncline::error::{Kind, Result};
+use syncline_base::error::{Kind, Result};
+use syncline_sync::endpoint::agree::{Wishes, agree};
+use syncline_sync::endpoint::open::{open, open_site};
+use syncline_sync::endpoint::sqlite::Access;
+use syncline_sync::endpoint::{Applied, Batch, Endpoint, Key, Plan, Range, Row};
 
 use super::gateway::Gateway;
 use crate::support::PATIENCE;

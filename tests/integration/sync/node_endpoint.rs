@@ -232,9 +232,9 @@ fn rows_in_flight_are_no_difference() {
 /// A node that is asked to end does, even while a client still compares.
 #[test]
 fn a_session_keeps_no_node_from_ending() {
-    use syncline::endpoint::Endpoint;
-    use syncline::endpoint::http::{HttpEndpoint, Login};
-    use syncline::endpoint::sqlite::Access;
+    use syncline_sync::endpoint::Endpoint;
+    use syncline_sync::endpoint::http::{HttpEndpoint, Login};
+    use syncline_sync::endpoint::sqlite::Access;
     let mut pair = Pair::start();
     let mut session =
         HttpEndpoint::open(&main_of(&pair.writer), Access::Read, &Login::default()).unwrap();

@@ -4,9 +4,9 @@ use std::fs::File;
 use std::sync::atomic::AtomicBool;
 
 use serde_json::Value as Json;
-use syncline::endpoint::open::open;
-use syncline::endpoint::sqlite::Access;
-use syncline::sync::{Event, SyncOptions, SyncReport, sync_once};
+use syncline_sync::endpoint::open::open;
+use syncline_sync::endpoint::sqlite::Access;
+use syncline_sync::{Event, SyncOptions, SyncReport, sync_once};
 
 use crate::support::files::{Place, Running};
 use crate::support::wait_until;

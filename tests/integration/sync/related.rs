@@ -6,9 +6,9 @@ use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use rusqlite::Connection;
-use syncline::endpoint::open::open;
-use syncline::endpoint::sqlite::Access;
-use syncline::sync::{Event, SyncOptions, SyncReport, sync_once};
+use syncline_sync::endpoint::open::open;
+use syncline_sync::endpoint::sqlite::Access;
+use syncline_sync::{Event, SyncOptions, SyncReport, sync_once};
 
 use crate::support::{mariadb, postgres};
 

@@ -6,11 +6,11 @@ use std::path::Path;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use syncline::endpoint::open::{open, open_site};
-use syncline::endpoint::sqlite::Access;
-use syncline::endpoint::{Endpoint, Traffic};
-use syncline::error::Result;
-use syncline::sync::{Event, Selection, SyncOptions, SyncReport, sync_once};
+use syncline_base::error::Result;
+use syncline_sync::endpoint::open::{open, open_site};
+use syncline_sync::endpoint::sqlite::Access;
+use syncline_sync::endpoint::{Endpoint, Traffic};
+use syncline_sync::{Event, Selection, SyncOptions, SyncReport, sync_once};
 
 use super::engines::load_flights;
 use super::gateway::Gateway;

@@ -6,10 +6,10 @@ mod pairs;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use syncline::endpoint::Endpoint;
-use syncline::endpoint::open::open;
-use syncline::endpoint::sqlite::Access;
-use syncline::sync::{
+use syncline_sync::endpoint::Endpoint;
+use syncline_sync::endpoint::open::open;
+use syncline_sync::endpoint::sqlite::Access;
+use syncline_sync::{
     DiffOptions, DiffReport, Event, Selection, SyncOptions, SyncReport, diff, sync_once,
 };
 

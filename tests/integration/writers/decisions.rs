@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use syncline::client::{Client, Endpoint};
+use syncline_api::client::{Client, Endpoint};
 
 use crate::support::brokers::finish;
 use crate::support::program::exit_and_text;

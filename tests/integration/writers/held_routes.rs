@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::{Value as Json, json};
-use syncline::engine::Role;
+use syncline_engine::Role;
 
 use crate::support::hosted::Hosted;
 use crate::support::writers::{A, B, C, Writers};

@@ -3,8 +3,8 @@
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
 
-use syncline::change::RequestId;
-use syncline::engine::RequestOptions;
+use syncline_base::change::RequestId;
+use syncline_engine::RequestOptions;
 
 use crate::support::brokers::finish;
 use crate::support::writers::{A, B, C, Writers};

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use syncline::acknowledge::Level;
-use syncline::change::Value;
-use syncline::engine::{Confirmation, RequestOptions, Resolution, Role, StepOutcome, VerifyMode};
+use syncline_base::change::Value;
+use syncline_engine::{Confirmation, RequestOptions, Resolution, Role, StepOutcome, VerifyMode};
+use syncline_protocol::acknowledge::Level;
 
 use crate::support::brokers::finish;
 use crate::support::engine::{behind_its_back, program};

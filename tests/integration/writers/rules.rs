@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering::SeqCst;
 
-use syncline::engine::{Confirmation, RequestOptions};
+use syncline_engine::{Confirmation, RequestOptions};
 
 use crate::support::brokers::finish;
 use crate::support::wait_until;

@@ -1,7 +1,7 @@
 //! What writers and their followers say about themselves, and about a file that is to become a writer's.
 
 use serde_json::{Value as Json, json};
-use syncline::engine::Grade;
+use syncline_engine::Grade;
 
 use crate::support::client::run_on;
 use crate::support::process::{Node, execute, request};

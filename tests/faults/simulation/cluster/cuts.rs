@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use syncline::acknowledge::Level;
-use syncline::change::member::{Contact, MemberId, NodeView};
-use syncline::manager::duty::{ElectionAction, ElectionInput, EpochPolicy};
-use syncline::manager::report::{Activity, CopyReport, Neighbour};
-use syncline::order::grant::{self, EpochRecord, Grant, PreVoteReply};
+use syncline_base::change::member::{Contact, MemberId, NodeView};
+use syncline_engine::cluster::manager::duty::{ElectionAction, ElectionInput, EpochPolicy};
+use syncline_engine::cluster::manager::report::{Activity, CopyReport, Neighbour};
+use syncline_protocol::acknowledge::Level;
+use syncline_protocol::order::grant::{self, EpochRecord, Grant, PreVoteReply};
 
 struct Links {
     count: u64,

@@ -2,14 +2,18 @@
 
 use std::rc::Rc;
 
-use syncline::acknowledge::confirmations::{Confirmations, Confirmed, is_confirmation};
-use syncline::acknowledge::decision::{CompleteEpoch, Decision, Evidence, Tally, in_cluster};
-use syncline::acknowledge::roster;
-use syncline::change::member::{Contact, MemberId, NodeRecord, NodeView, Promise, Roster, term_of};
-use syncline::heal::Rung;
-use syncline::order::grant::{self, Grant};
-use syncline::order::promotion;
-use syncline::order::succession::{Succession, judge};
+use syncline_base::change::member::{
+    Contact, MemberId, NodeRecord, NodeView, Promise, Roster, term_of,
+};
+use syncline_protocol::acknowledge::confirmations::{Confirmations, Confirmed, is_confirmation};
+use syncline_protocol::acknowledge::decision::{
+    CompleteEpoch, Decision, Evidence, Tally, in_cluster,
+};
+use syncline_protocol::acknowledge::roster;
+use syncline_protocol::heal::Rung;
+use syncline_protocol::order::grant::{self, Grant};
+use syncline_protocol::order::promotion;
+use syncline_protocol::order::succession::{Succession, judge};
 
 use crate::simulation::network::PeerState;
 use crate::simulation::replica::{History, Replica};

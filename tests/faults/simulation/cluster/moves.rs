@@ -5,13 +5,13 @@
 
 use std::time::Duration;
 
-use syncline::acknowledge::Level;
-use syncline::change::Timestamp;
-use syncline::change::member::MemberId;
-use syncline::manager::duty::{ElectionAction, ElectionInput, EpochPolicy};
-use syncline::manager::report::{Activity, CopyReport, Neighbour};
-use syncline::order::grant::EpochRecord;
-use syncline::order::placement::{Existence, Placement};
+use syncline_base::change::Timestamp;
+use syncline_base::change::member::MemberId;
+use syncline_engine::cluster::manager::duty::{ElectionAction, ElectionInput, EpochPolicy};
+use syncline_engine::cluster::manager::report::{Activity, CopyReport, Neighbour};
+use syncline_protocol::acknowledge::Level;
+use syncline_protocol::order::grant::EpochRecord;
+use syncline_protocol::order::placement::{Existence, Placement};
 
 use super::schedule::{WORK, check_seeds, step};
 use super::world::{Twin, World};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use syncline::manager::plan::{Availability, Movable, Planner, Site};
-use syncline::order::placement::{PlacedId, Placement};
+use syncline_engine::cluster::manager::plan::{Availability, Movable, Planner, Site};
+use syncline_protocol::order::placement::{PlacedId, Placement};
 
 use crate::support::{Random, seed_asked_for, sized};
 

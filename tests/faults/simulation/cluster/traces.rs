@@ -1,7 +1,7 @@
 //! Histories that broke earlier versions of the rules, over real stores. A leads B and C with w = 1.
 
-use syncline::change::Position;
-use syncline::order::grant::ElectionBlocker;
+use syncline_base::change::Position;
+use syncline_protocol::order::grant::ElectionBlocker;
 
 use super::world::World;
 use crate::support::Random;

@@ -2,12 +2,14 @@
 
 use std::rc::Rc;
 
-use syncline::acknowledge::confirmations::Confirmations;
-use syncline::acknowledge::decision::Decision;
-use syncline::acknowledge::roster;
-use syncline::change::member::{EPOCHS_PER_TERM, MemberId, NodeRecord, NodeView, rank};
-use syncline::change::{Epoch, Position, Tag, Timestamp};
-use syncline::order::grant::{self, ElectionBlocker, EpochRecord, Grant, Mandate, PreVoteReply};
+use syncline_base::change::member::{EPOCHS_PER_TERM, MemberId, NodeRecord, NodeView, rank};
+use syncline_base::change::{Epoch, Position, Tag, Timestamp};
+use syncline_protocol::acknowledge::confirmations::Confirmations;
+use syncline_protocol::acknowledge::decision::Decision;
+use syncline_protocol::acknowledge::roster;
+use syncline_protocol::order::grant::{
+    self, ElectionBlocker, EpochRecord, Grant, Mandate, PreVoteReply,
+};
 
 use super::member::{Member, Process};
 use crate::simulation::checker::Checker;

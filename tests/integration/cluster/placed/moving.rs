@@ -1,7 +1,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value as Json, json};
-use syncline::engine::ClusterStatus;
+use syncline_engine::ClusterStatus;
 
 use super::BRIEF;
 use crate::support::client::run_on;

@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader};
 
 use serde_json::{Value as Json, json};
-use syncline::api::{Entry, Grants, TokenFile, hash_of};
+use syncline_api::{Entry, Grants, TokenFile, hash_of};
 
 use crate::support::client::run_on;
 use crate::support::process::ask;

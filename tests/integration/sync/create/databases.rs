@@ -2,7 +2,7 @@
 
 use rusqlite::Connection;
 use rusqlite::types::Value;
-use syncline::endpoint::Engine;
+use syncline_sync::endpoint::Engine;
 
 use super::name_in;
 use crate::support::program::exit_and_text;

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use serde_json::{Value as Json, json};
-use syncline::endpoint::Engine;
+use syncline_sync::endpoint::Engine;
 
 use super::super::gateway::{Gateway, expect};
 use super::databases::{Database, assert_mentions, create};

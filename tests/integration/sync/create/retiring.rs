@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Stdio;
 
 use serde_json::Value as Json;
-use syncline::endpoint::Engine;
+use syncline_sync::endpoint::Engine;
 
 use super::super::gateway::{Gateway, expect};
 use super::databases::{Database, assert_mentions, create};

@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use syncline::endpoint::Engine;
-use syncline::endpoint::open::open;
-use syncline::endpoint::sqlite::Access;
-use syncline::sync::{Event, SyncOptions, sync_once};
+use syncline_sync::endpoint::Engine;
+use syncline_sync::endpoint::open::open;
+use syncline_sync::endpoint::sqlite::Access;
+use syncline_sync::{Event, SyncOptions, sync_once};
 
 use super::super::gateway::Gateway;
 use super::databases::{Database, assert_mentions, create};

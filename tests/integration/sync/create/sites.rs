@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::sync::Barrier;
 
-use syncline::endpoint::open::{open, open_site};
-use syncline::endpoint::sqlite::Access;
-use syncline::endpoint::{Endpoint, Engine, Table, Type, ddl};
+use syncline_sync::endpoint::open::{open, open_site};
+use syncline_sync::endpoint::sqlite::Access;
+use syncline_sync::endpoint::{Endpoint, Engine, Table, Type, ddl};
 
 use super::super::gateway::Gateway;
 use super::databases::{Database, assert_mentions, create};

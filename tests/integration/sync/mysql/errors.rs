@@ -8,7 +8,7 @@ use std::thread;
 
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
-use syncline::error::Kind;
+use syncline_base::error::Kind;
 
 use super::*;
 use crate::support::mariadb::{PASSWORD_IN_URL, USER};

@@ -1,6 +1,6 @@
 //! Rows that are too large, and tables that are too long for memory.
 
-use syncline::error::Error;
+use syncline_base::error::Error;
 
 use super::*;
 use crate::support::ran_in_own_process;

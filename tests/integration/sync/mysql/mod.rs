@@ -1,6 +1,6 @@
 //! MySQL as an endpoint, where it is unlike the others: its types, collations, silent changes, limits and errors.
 //!
-//! What every endpoint owes is in `src/endpoint/conformance`.
+//! What every endpoint owes is in `crates/sync/src/endpoint/conformance`.
 
 mod errors;
 mod filters;
@@ -10,12 +10,12 @@ mod references;
 mod server;
 mod types;
 
-use syncline::change::Value;
-use syncline::endpoint::agree::{Agreement, Wishes, agree};
-use syncline::endpoint::mysql::MysqlEndpoint;
-use syncline::endpoint::sqlite::{Access, SqliteEndpoint};
-use syncline::endpoint::{Applied, Batch, Endpoint, Key, Plan, Range, Row, Table, canon};
-use syncline::error::{Error, Result};
+use syncline_base::change::Value;
+use syncline_base::error::{Error, Result};
+use syncline_sync::endpoint::agree::{Agreement, Wishes, agree};
+use syncline_sync::endpoint::mysql::MysqlEndpoint;
+use syncline_sync::endpoint::sqlite::{Access, SqliteEndpoint};
+use syncline_sync::endpoint::{Applied, Batch, Endpoint, Key, Plan, Range, Row, Table, canon};
 
 use crate::support::mariadb::{Server, exact_collation, is_mysql, name_in, numbers};
 

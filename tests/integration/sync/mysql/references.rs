@@ -1,7 +1,7 @@
 //! Foreign keys: nothing cascades, and rows that wait for others say so.
 
-use syncline::endpoint::OnDelete;
-use syncline::error::Kind;
+use syncline_base::error::Kind;
+use syncline_sync::endpoint::OnDelete;
 
 use super::*;
 

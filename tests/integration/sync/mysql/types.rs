@@ -1,6 +1,6 @@
 //! Every type: to SQLite and back, and what MySQL would change on the way in.
 
-use syncline::endpoint::{Endpoint, Type};
+use syncline_sync::endpoint::{Endpoint, Type};
 
 use super::*;
 

@@ -6,10 +6,10 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use syncline::endpoint::postgres::PostgresEndpoint;
-use syncline::endpoint::sqlite::Access;
-use syncline::endpoint::{Endpoint, Plan, Range};
-use syncline::error::Error;
+use syncline_base::error::Error;
+use syncline_sync::endpoint::postgres::PostgresEndpoint;
+use syncline_sync::endpoint::sqlite::Access;
+use syncline_sync::endpoint::{Endpoint, Plan, Range};
 
 use super::side::{key, name_in, side};
 use crate::support::PATIENCE;

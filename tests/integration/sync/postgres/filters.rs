@@ -2,9 +2,9 @@
 
 use std::os::unix::fs::PermissionsExt;
 
-use syncline::endpoint::postgres::PostgresEndpoint;
-use syncline::endpoint::sqlite::Access;
-use syncline::endpoint::{Endpoint, Plan, Range};
+use syncline_sync::endpoint::postgres::PostgresEndpoint;
+use syncline_sync::endpoint::sqlite::Access;
+use syncline_sync::endpoint::{Endpoint, Plan, Range};
 
 use super::side::{all, plan_of, row, side, table_of, text};
 

@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::process::Stdio;
 
-use syncline::endpoint::postgres::PostgresEndpoint;
-use syncline::endpoint::sqlite::Access;
-use syncline::endpoint::{Endpoint, Range};
+use syncline_sync::endpoint::postgres::PostgresEndpoint;
+use syncline_sync::endpoint::sqlite::Access;
+use syncline_sync::endpoint::{Endpoint, Range};
 
 use super::side::{name_in, side};
 use crate::support::pooler::Pooler;

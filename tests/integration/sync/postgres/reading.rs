@@ -1,16 +1,16 @@
 //! PostgreSQL as an endpoint that is read: what only PostgreSQL can get wrong. What every endpoint must do is
-//! tested by the suite in `src/endpoint/conformance`.
+//! tested by the suite in `crates/sync/src/endpoint/conformance`.
 
 use std::time::{Duration, Instant};
 
 use rusqlite::Connection;
-use syncline::endpoint::agree::{Agreement, Wishes, agree};
-use syncline::endpoint::postgres::PostgresEndpoint;
-use syncline::endpoint::sqlite::{Access, SqliteEndpoint};
-use syncline::endpoint::{
+use syncline_base::error::{Error, Kind};
+use syncline_sync::endpoint::agree::{Agreement, Wishes, agree};
+use syncline_sync::endpoint::postgres::PostgresEndpoint;
+use syncline_sync::endpoint::sqlite::{Access, SqliteEndpoint};
+use syncline_sync::endpoint::{
     Applied, Batch, Endpoint, Engine, Horizon, Key, OnDelete, Plan, Range, canon,
 };
-use syncline::error::{Error, Kind};
 
 use super::side::{
     OpenTransaction, Side, all, int, key, name_in, row, side, table_of, text, values,
@@ -168,7 +168,7 @@ fn tables_are_described() {
     assert!(folded.column("k").unwrap().folds_case);
     assert_eq!(
         folded.column("at").unwrap().kind,
-        syncline::endpoint::Type::Timestamp { digits: 3 }
+        syncline_sync::endpoint::Type::Timestamp { digits: 3 }
     );
     assert_eq!(folded.triggers, ["touch"]);
     let warnings = side.endpoint.warnings(&tables).unwrap();

@@ -1,11 +1,13 @@
 //! A PostgreSQL database with an endpoint on it, and rows in canonical form.
 
-use syncline::change::Value;
-use syncline::endpoint::agree::{Wishes, agree};
-use syncline::endpoint::postgres::PostgresEndpoint;
-use syncline::endpoint::sqlite::Access;
-use syncline::endpoint::{Applied, Batch, Endpoint, Engine, Key, Plan, Range, Row, Table, canon};
-use syncline::error::Error;
+use syncline_base::change::Value;
+use syncline_base::error::Error;
+use syncline_sync::endpoint::agree::{Wishes, agree};
+use syncline_sync::endpoint::postgres::PostgresEndpoint;
+use syncline_sync::endpoint::sqlite::Access;
+use syncline_sync::endpoint::{
+    Applied, Batch, Endpoint, Engine, Key, Plan, Range, Row, Table, canon,
+};
 
 use crate::support::postgres::Server;
 

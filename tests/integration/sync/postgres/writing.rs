@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use syncline::change::Value;
-use syncline::endpoint::postgres::PostgresEndpoint;
-use syncline::endpoint::sqlite::Access;
-use syncline::endpoint::{Applied, Batch, Endpoint, Horizon, Key, Plan, Range};
-use syncline::error::Kind;
+use syncline_base::change::Value;
+use syncline_base::error::Kind;
+use syncline_sync::endpoint::postgres::PostgresEndpoint;
+use syncline_sync::endpoint::sqlite::Access;
+use syncline_sync::endpoint::{Applied, Batch, Endpoint, Horizon, Key, Plan, Range};
 
 use super::side::{
     OpenTransaction, Side, all, int, key, name_in, plan_of, row, side, table_of, text,

@@ -3,8 +3,8 @@
 use std::fs;
 
 use serde_json::json;
-use syncline::endpoint::open::open;
-use syncline::endpoint::sqlite::Access;
+use syncline_sync::endpoint::open::open;
+use syncline_sync::endpoint::sqlite::Access;
 
 use super::{Company, NORTH};
 use crate::support::wait_until;

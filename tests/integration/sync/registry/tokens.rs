@@ -5,10 +5,10 @@ use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
 
 use serde_json::json;
-use syncline::endpoint::open::open_site;
-use syncline::endpoint::sqlite::Access;
-use syncline::endpoint::wire::FrameWriter;
-use syncline::endpoint::{Batch, Plan, Range};
+use syncline_sync::endpoint::open::open_site;
+use syncline_sync::endpoint::sqlite::Access;
+use syncline_sync::endpoint::wire::FrameWriter;
+use syncline_sync::endpoint::{Batch, Plan, Range};
 
 use super::{Company, NORTH, Running, SOUTH};
 use crate::support::process::{Node, answer};

@@ -10,11 +10,11 @@ mod triggers;
 
 use std::path::Path;
 
-use syncline::endpoint::agree::{Wishes, agree};
-use syncline::endpoint::open::open;
-use syncline::endpoint::sqlite::Access;
-use syncline::endpoint::{Endpoint, Plan, Range};
-use syncline::error::Result;
+use syncline_base::error::Result;
+use syncline_sync::endpoint::agree::{Wishes, agree};
+use syncline_sync::endpoint::open::open;
+use syncline_sync::endpoint::sqlite::Access;
+use syncline_sync::endpoint::{Endpoint, Plan, Range};
 
 use super::gateway::Gateway;
 use crate::support::mariadb::name_in;

@@ -2,9 +2,9 @@
 
 use std::sync::atomic::AtomicBool;
 
-use syncline::endpoint::open::open;
-use syncline::endpoint::sqlite::Access;
-use syncline::sync::{SyncOptions, sync_once};
+use syncline_sync::endpoint::open::open;
+use syncline_sync::endpoint::sqlite::Access;
+use syncline_sync::{SyncOptions, sync_once};
 
 use super::{Database, expect, gateway, sqlite};
 

@@ -1,9 +1,9 @@
 //! Tables and columns that the user may not see are named, and never reported as equal.
 
 use serde_json::json;
-use syncline::endpoint::open::open;
-use syncline::endpoint::sqlite::Access;
-use syncline::endpoint::{Skipped, SkippedKind};
+use syncline_sync::endpoint::open::open;
+use syncline_sync::endpoint::sqlite::Access;
+use syncline_sync::endpoint::{Skipped, SkippedKind};
 
 use super::{Database, expect, gateway, sqlite};
 use crate::support::files::{Place, Running};

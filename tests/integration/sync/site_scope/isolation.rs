@@ -3,8 +3,8 @@
 use std::process::Stdio;
 use std::sync::Barrier;
 
-use syncline::change::ValueRef;
-use syncline::endpoint::{Batch, Engine, Key, Row, canon};
+use syncline_base::change::ValueRef;
+use syncline_sync::endpoint::{Batch, Engine, Key, Row, canon};
 
 use super::{CENTRAL, Centre, SOURCE, plan_of};
 use crate::support::program::command;

@@ -1,6 +1,6 @@
 //! A source changes its primary key or loses a column.
 
-use syncline::endpoint::Engine;
+use syncline_sync::endpoint::Engine;
 
 use super::{Centre, SOURCE};
 

@@ -6,10 +6,10 @@ mod refusals;
 mod restores;
 
 use rusqlite::Connection;
-use syncline::endpoint::agree::{Wishes, agree};
-use syncline::endpoint::open::open_site;
-use syncline::endpoint::sqlite::Access;
-use syncline::endpoint::{Endpoint, Engine, Plan};
+use syncline_sync::endpoint::agree::{Wishes, agree};
+use syncline_sync::endpoint::open::open_site;
+use syncline_sync::endpoint::sqlite::Access;
+use syncline_sync::endpoint::{Endpoint, Engine, Plan};
 
 use crate::support::program::exit_and_text;
 use crate::support::{mariadb, postgres};

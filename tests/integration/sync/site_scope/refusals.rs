@@ -1,10 +1,10 @@
 //! Tables, values and requests that could mix up the rows of sites are refused.
 
-use syncline::change::ValueRef;
-use syncline::endpoint::Engine::{self, Mysql, Postgres, Sqlite};
-use syncline::endpoint::open::open;
-use syncline::endpoint::sqlite::Access;
-use syncline::endpoint::{Batch, Plan, canon};
+use syncline_base::change::ValueRef;
+use syncline_sync::endpoint::Engine::{self, Mysql, Postgres, Sqlite};
+use syncline_sync::endpoint::open::open;
+use syncline_sync::endpoint::sqlite::Access;
+use syncline_sync::endpoint::{Batch, Plan, canon};
 
 use super::super::gateway::Gateway;
 use super::{CENTRAL, Centre, SOURCE, plan_of};

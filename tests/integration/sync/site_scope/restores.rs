@@ -1,6 +1,6 @@
 //! The schemas and changes that sites have after a restore, in tables that `--create` made.
 
-use syncline::endpoint::Engine;
+use syncline_sync::endpoint::Engine;
 
 use super::{Centre, SOURCE};
 use crate::support::program::exit_and_text;

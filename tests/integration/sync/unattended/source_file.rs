@@ -4,9 +4,9 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use rusqlite::Connection;
-use syncline::endpoint::open::open;
-use syncline::endpoint::sqlite::Access;
-use syncline::sync::{DiffOptions, Event, Selection, SyncOptions, diff, sync_once};
+use syncline_sync::endpoint::open::open;
+use syncline_sync::endpoint::sqlite::Access;
+use syncline_sync::{DiffOptions, Event, Selection, SyncOptions, diff, sync_once};
 
 use super::{Shop, numbers};
 use crate::support::{postgres, wait_until};

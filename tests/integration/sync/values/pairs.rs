@@ -12,10 +12,10 @@
 use std::collections::{BTreeMap, HashSet};
 
 use rusqlite::Connection;
-use syncline::change::Value;
-use syncline::endpoint::agree::{Agreement, Wishes, agree};
-use syncline::endpoint::{Batch, Endpoint, Engine, Key, Plan, Range, Row, Table};
-use syncline::error::Kind;
+use syncline_base::change::Value;
+use syncline_base::error::Kind;
+use syncline_sync::endpoint::agree::{Agreement, Wishes, agree};
+use syncline_sync::endpoint::{Batch, Endpoint, Engine, Key, Plan, Range, Row, Table};
 
 use super::{Access, opened};
 use crate::support::{Random, is_long, mariadb, postgres, scenario_size, seed_asked_for};

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::thread;
 
-use syncline::engine::Confirmation;
+use syncline_engine::Confirmation;
 
 use super::actions::Action::{self, *};
 use super::actions::USERS;

@@ -8,8 +8,8 @@ mod oracle;
 
 use std::time::Duration;
 
-use syncline::change::{Position, Value};
-use syncline::engine::{Confirmation, Program, RequestOptions, Session, Statement, StepOutcome};
+use syncline_base::change::{Position, Value};
+use syncline_engine::{Confirmation, Program, RequestOptions, Session, Statement, StepOutcome};
 
 use crate::support::brokers::finish;
 use crate::support::writers::{A, B, C, NAMES, Writers};

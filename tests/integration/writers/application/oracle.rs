@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use syncline::change::Value;
+use syncline_base::change::Value;
 
 const TABLES: [&str; 10] = [
     "users", "tags", "labels", "events", "orders", "lines", "accounts", "pages", "topics", "totals",

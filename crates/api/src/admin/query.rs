@@ -1,0 +1,210 @@
+//! `POST /v1/databases/{db}/query`: one read-only statement, for an operator.
+//!
+//! It runs in a READONLY transaction, on a connection that cannot write, under the same authorizer and limits as any
+//! client, so no SQL can change anything. The response has a limited number of rows and says whether there are more.
+//! Long values are truncated.
+//!
+//! # What is left out
+//!
+//! Parameters, several statements, and everything that a driver needs: those speak to `listen`.
+
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+use base64::Engine as _;
+use hyper::StatusCode;
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use serde_json::{Value as Json, json};
+use syncline_base::change::{Value, ValueRef};
+use syncline_base::codes;
+use syncline_base::error::{Error, Kind, Result};
+use syncline_engine::{
+    Database, Outcome, Program, RequestOptions, ResultColumn, Rights, Row, Session, Sink,
+    Statement, Step, StepOutcome,
+};
+
+use super::read_options;
+use crate::feed::put_value;
+use crate::hrana::BASE64;
+use crate::http::handler::ApiRequest;
+use crate::http::reply::{self, ApiResult};
+use crate::node::Node;
+
+const DEFAULT_ROWS: usize = 200;
+const MAX_ROWS: usize = 1000;
+/// Bytes of a response's rows.
+const MAX_BYTES: usize = 1 << 20;
+const MAX_VALUE_BYTES: usize = 4 << 10;
+
+#[derive(Deserialize, Default)]
+#[serde(deny_unknown_fields)]
+struct QueryBody {
+    #[serde(default)]
+    sql: String,
+    rows: Option<usize>,
+}
+
+pub(crate) async fn query(node: &Node, database: &Database, call: ApiRequest) -> ApiResult {
+    let QueryBody { sql, rows } = read_options(node, call).await?;
+    let began = Instant::now();
+    let found =
+        Arc::new(Mutex::new(QueryResult::up_to(rows.unwrap_or(DEFAULT_ROWS).min(MAX_ROWS))));
+    let mut session = database.session();
+    session.set_rights(Rights::Read);
+    // With a first read the snapshot is taken: the response can name its position.
+    run(&mut session, &["BEGIN TRANSACTION READONLY", "SELECT 1"], None).await?;
+    run(&mut session, &[&sql], Some(found.clone())).await?;
+    if session.is_autocommit() {
+        return Err(reads_only());
+    }
+    let last = run(&mut session, &["SELECT syncline_position()", "ROLLBACK"], None).await?;
+    let position = match &last.steps[..] {
+        [StepOutcome::Done(result), ..] => text(result.rows.first()),
+        _ => Json::Null,
+    };
+    let answer = lock(&found).answer(position, began.elapsed())?;
+    Ok(reply::json(StatusCode::OK, &answer))
+}
+
+/// Runs statements one after the other; rows go to `found`, if there is one.
+async fn run(
+    session: &mut Session,
+    sql: &[&str],
+    found: Option<Arc<Mutex<QueryResult>>>,
+) -> Result<Outcome> {
+    let step = |sql: &&str| Step { statement: Statement::new(*sql, []), condition: None };
+    let program = Program { steps: sql.iter().map(step).collect() };
+    let sink = found.map(|found| Box::new(QuerySink(found)) as Box<dyn Sink>);
+    let ran = session.run_into(program, &RequestOptions::default(), sink).await;
+    ran.map_err(reword_write_error)
+}
+
+/// The engine's errors explain how to write, which is not possible on this route.
+fn reword_write_error(error: Error) -> Error {
+    match error.code() {
+        codes::SQLITE_READONLY | codes::NOT_WRITER | codes::AUTH_SCOPE => reads_only(),
+        _ => error,
+    }
+}
+
+fn reads_only() -> Error {
+    Error::new(
+        Kind::Forbidden,
+        codes::SQLITE_READONLY,
+        "only a single read-only statement can run here",
+    )
+    .hint("write with `syncline shell`, or through a client at `listen`")
+}
+
+fn lock(found: &Mutex<QueryResult>) -> MutexGuard<'_, QueryResult> {
+    found.lock().unwrap_or_else(|e| e.into_inner())
+}
+
+fn text(row: Option<&Vec<Value>>) -> Json {
+    match row.and_then(|row| row.first()) {
+        Some(Value::Text(text)) => text.as_str().into(),
+        _ => Json::Null,
+    }
+}
+
+struct QueryResult {
+    columns: Vec<ResultColumn>,
+    /// Rows as JSON arrays, with commas between them.
+    rows: Vec<u8>,
+    count: usize,
+    most: usize,
+    more: bool,
+    failed: Option<Error>,
+}
+
+impl QueryResult {
+    fn up_to(most: usize) -> QueryResult {
+        QueryResult { columns: vec![], rows: vec![], count: 0, most, more: false, failed: None }
+    }
+
+    /// Takes a row; false if there is no room for it.
+    fn take(&mut self, row: &Row<'_>) -> Result<bool> {
+        if self.count == 0 {
+            self.columns = row.headings();
+        }
+        self.more = self.count >= self.most || self.rows.len() >= MAX_BYTES;
+        if self.more {
+            return Ok(false);
+        }
+        self.rows.extend_from_slice(if self.count == 0 { b"[" } else { b",[" });
+        for column in 0..row.columns() {
+            if column > 0 {
+                self.rows.push(b',');
+            }
+            put_shown(&mut self.rows, row.get(column)?);
+        }
+        self.rows.push(b']');
+        self.count += 1;
+        Ok(true)
+    }
+
+    fn answer(&mut self, position: Json, took: Duration) -> Result<Json> {
+        if let Some(error) = self.failed.take() {
+            return Err(error);
+        }
+        let rows = format!("[{}]", String::from_utf8_lossy(&self.rows));
+        let rows = serde_json::from_str::<Box<RawValue>>(&rows).expect("they were written as JSON");
+        let column = |column: &ResultColumn| json!({"name": column.name, "type": column.decltype});
+        Ok(json!({
+            "position": position,
+            "columns": self.columns.iter().map(column).collect::<Vec<_>>(),
+            "rows": rows,
+            "more": self.more,
+            "took_ms": took.as_secs_f64() * 1e3,
+        }))
+    }
+}
+
+/// Appends a value as the change feed has it; a long one is cut, and says how long it is.
+fn put_shown(out: &mut Vec<u8>, value: ValueRef<'_>) {
+    let cut = match value {
+        ValueRef::Text(text) if text.len() > MAX_VALUE_BYTES => {
+            let end =
+                (0..=MAX_VALUE_BYTES).rev().find(|end| text.is_char_boundary(*end)).unwrap_or(0);
+            json!({"text": &text[..end], "bytes": text.len()})
+        }
+        ValueRef::Blob(blob) if blob.len() > MAX_VALUE_BYTES => {
+            json!({"base64": BASE64.encode(&blob[..MAX_VALUE_BYTES]), "bytes": blob.len()})
+        }
+        _ => return put_value(out, value),
+    };
+    out.extend_from_slice(cut.to_string().as_bytes());
+}
+
+/// Takes rows until there are enough.
+struct QuerySink(Arc<Mutex<QueryResult>>);
+
+/// An internal code that stops the statement; it never reaches the client.
+const ENOUGH: &str = codes::ROWS_ENOUGH;
+
+impl Sink for QuerySink {
+    fn row(&mut self, _: usize, row: &Row<'_>) -> Result<bool> {
+        match lock(&self.0).take(row)? {
+            true => Ok(false),
+            false => Err(Error::invalid(ENOUGH, "there are more rows than were asked for")),
+        }
+    }
+
+    fn end(&mut self, _: usize, outcome: &StepOutcome) -> Result<bool> {
+        let mut found = lock(&self.0);
+        match outcome {
+            StepOutcome::Done(result) => found.columns.clone_from(&result.columns),
+            StepOutcome::Failed(error) if error.code() != ENOUGH => {
+                let same = Error::new(error.kind(), error.code(), error.message());
+                found.failed = Some(reword_write_error(same.hint(error.hint_text())));
+            }
+            StepOutcome::Failed(_) | StepOutcome::Skipped => {}
+        }
+        Ok(false)
+    }
+
+    fn wait(&mut self, _: Duration) -> Result<bool> {
+        Ok(true)
+    }
+}

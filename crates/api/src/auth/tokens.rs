@@ -1,0 +1,250 @@
+//! Tokens whose hashes and scopes are listed in a file.
+//!
+//! ```text
+//! # NAME  SCOPES  SHA-256 of the token, in hex  [expires=DATE]
+//! web     main:read,write;orders:read  9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08
+//! reader  *:replicate  2c26b46b68ffc68ff99b453c1d30413413422d706483bfa0f98a5e886266e7ae  expires=2027-01-31
+//! ```
+//!
+//! The file holds only hashes, so reading it grants no access. A token must be long and random: `syncline token
+//! create` makes one. The lookup compares all hashes in constant time.
+//!
+//! The file is checked every half second and reloaded when it changes, which revokes removed tokens. An unreadable
+//! file is logged, and the previous tokens stay valid.
+
+use std::path::Path;
+
+use sha2::{Digest, Sha256};
+use subtle::{ConditionallySelectable, ConstantTimeEq};
+use syncline_base::change::{Timestamp, hex};
+use syncline_base::codes;
+use syncline_base::error::{Error, Result};
+use syncline_base::reloading::{self, Observer, Reloading, WatchedFiles};
+
+use super::grants::Grants;
+use super::principal::{Identity, Principal};
+
+/// One line of the file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Entry {
+    /// The holder's name.
+    pub name: String,
+    /// What it may do.
+    pub grants: Grants,
+    /// The token's hash.
+    pub hash: [u8; 32],
+    /// Until when it is good.
+    pub expires: Option<Timestamp>,
+}
+
+/// The hash of a token, as the file has it.
+pub fn hash_of(token: &str) -> [u8; 32] {
+    Sha256::digest(token.as_bytes()).into()
+}
+
+impl Entry {
+    /// Parses a line; `None` for a comment. An error never quotes the input, which may be a token.
+    pub(crate) fn read(line: &str) -> Result<Option<Entry>, &'static str> {
+        let mut words = line.split_whitespace();
+        let name = match words.next() {
+            None => return Ok(None),
+            Some(word) if word.starts_with('#') => return Ok(None),
+            Some(name) => name.to_owned(),
+        };
+        let scopes = words.next().ok_or("has a name and nothing else")?;
+        if hash_in(scopes).is_some() {
+            return Err("has no scopes before its hash");
+        }
+        let grants = Grants::parse(scopes)?;
+        let hash =
+            words.next().and_then(hash_in).ok_or("has no SHA-256 in hex after its scopes")?;
+        let mut expires = None;
+        // `sha256sum` puts a dash behind it.
+        for word in words.filter(|word| *word != "-") {
+            let date = word.strip_prefix("expires=").ok_or("has unexpected text after its hash")?;
+            expires = Some(date.parse().map_err(|()| "has an `expires=` that is not a date")?);
+        }
+        Ok(Some(Entry { name, grants, hash, expires }))
+    }
+
+    /// Whether the token has expired at `now`.
+    pub fn has_expired(&self, now: Timestamp) -> bool {
+        self.expires.is_some_and(|expires| expires <= now)
+    }
+}
+
+impl std::fmt::Display for Entry {
+    /// As a line of the file.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} {} {}", self.name, self.grants, hex::text(&self.hash))?;
+        self.expires.iter().try_for_each(|expires| write!(f, " expires={expires}"))
+    }
+}
+
+pub struct TokenTable(Vec<(Entry, Principal)>);
+
+impl TokenTable {
+    pub(crate) fn read(text: &str) -> Result<TokenTable> {
+        let mut entries = Vec::new();
+        for (at, line) in text.lines().enumerate() {
+            let entry = Entry::read(line).map_err(|why| unreadable(at + 1, why))?;
+            entries.extend(entry.map(|entry| {
+                let (identity, grants) = (Identity::Token(entry.hash), entry.grants.clone());
+                let principal = Principal::new(&entry.name, identity, grants);
+                (entry, principal)
+            }));
+        }
+        Ok(TokenTable(entries))
+    }
+
+    pub(crate) fn into_entries(self) -> Vec<Entry> {
+        self.0.into_iter().map(|(entry, _)| entry).collect()
+    }
+
+    /// Compares every hash in constant time, so that timing does not reveal the match.
+    fn find(&self, token: &str) -> Option<&(Entry, Principal)> {
+        let shown = hash_of(token);
+        let mut found = 0u32;
+        for (at, (entry, _)) in (1u32..).zip(&self.0) {
+            found.conditional_assign(&at, entry.hash.ct_eq(&shown));
+        }
+        self.0.get((found as usize).checked_sub(1)?)
+    }
+}
+
+/// The accepted tokens; clones share them.
+#[derive(Clone)]
+pub struct Tokens(Reloading<TokenTable>);
+
+impl std::fmt::Debug for Tokens {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Tokens({})", self.0.get().0.len())
+    }
+}
+
+impl Tokens {
+    /// Reads a file, and reads it again when it changes.
+    pub fn from_file(file: &Path) -> Result<Tokens> {
+        let file = file.to_owned();
+        let watched = WatchedFiles::new(vec![file.clone()]);
+        let read = move || TokenTable::read(&text_of(&file)?);
+        Ok(Tokens(Reloading::new(read()?).watching("the tokens file", watched, read)))
+    }
+
+    /// Reads a file's text.
+    pub fn read(text: &str) -> Result<Tokens> {
+        Ok(Tokens(Reloading::new(TokenTable::read(text)?)))
+    }
+
+    /// Reads the file again.
+    pub fn reload(&self) -> Result<()> {
+        self.0.reload()
+    }
+
+    pub(super) fn observe(&self, observer: Observer) {
+        self.0.observe(observer);
+    }
+
+    /// The token's holder, or the reason for refusing it.
+    pub(crate) fn holder(&self, token: &str, now: Timestamp) -> Result<Principal, &'static str> {
+        let table = self.0.get();
+        match table.find(token) {
+            None => Err("this token is not among those that come in here"),
+            Some((entry, _)) if entry.has_expired(now) => Err("this token has expired"),
+            Some((_, principal)) => Ok(principal.clone()),
+        }
+    }
+}
+
+const HINT: &str = "`syncline token create NAME --scope DATABASE:SCOPE --file FILE` writes a line: a name, its \
+                   scopes, and the token's SHA-256";
+
+fn text_of(file: &Path) -> Result<String> {
+    reloading::read_text(file).map_err(|e| {
+        Error::invalid(codes::TOKENS_FILE, format!("{} cannot be read: {e}", file.display())).hint(
+            reloading::next_step(
+                &e,
+                "auth.tokens_file names the tokens file; `syncline token create` makes it",
+            ),
+        )
+    })
+}
+
+fn unreadable(line: usize, why: &str) -> Error {
+    Error::invalid(codes::TOKENS_FILE, format!("line {line} of the tokens file: it {why}"))
+        .hint(HINT)
+}
+
+fn hash_in(word: &str) -> Option<[u8; 32]> {
+    hex::bytes(word)?.try_into().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::auth::grants::Scopes;
+
+    /// The hash of `test`.
+    const HASH: &str = "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08";
+    const NOW: Timestamp = Timestamp(1_700_000_000_000_000);
+
+    #[test]
+    fn only_listed_tokens_come_in() {
+        let tokens = Tokens::read(&format!("# who\n\na main:read {HASH}  -\n")).unwrap();
+        let holder = tokens.holder("test", NOW).unwrap();
+        assert_eq!(holder.name(), "a");
+        assert!(holder.on("main").has(Scopes::READ) && !holder.on("main").has(Scopes::WRITE));
+        for other in ["", "tes", "test ", HASH] {
+            assert!(tokens.holder(other, NOW).is_err(), "{other}");
+        }
+        assert_eq!(format!("{tokens:?}"), "Tokens(1)");
+    }
+
+    #[test]
+    fn each_has_its_own_name_and_its_end() {
+        let of = |token: &str| hex::text(&hash_of(token));
+        let text = format!(
+            "a *:read {}\nb *:read {} expires=2023-11-14T22:13:20Z\nc *:read {} expires=2023-11-15\n",
+            of("ta"),
+            of("tb"),
+            of("tc"),
+        );
+        let tokens = Tokens::read(&text).unwrap();
+        assert_eq!(tokens.holder("ta", NOW).unwrap().name(), "a");
+        assert_eq!(tokens.holder("tb", NOW), Err("this token has expired"));
+        assert_eq!(tokens.holder("tb", Timestamp(NOW.0 - 1)).unwrap().name(), "b");
+        assert_eq!(tokens.holder("tc", NOW).unwrap().name(), "c");
+    }
+
+    #[test]
+    fn what_is_no_line_is_refused_and_not_repeated() {
+        let short = format!("a {HASH}");
+        let late = format!("a main:read {HASH} expires=soon");
+        let more = format!("a main:read {HASH} secret");
+        for wrong in
+            ["my-secret-token", "a my-secret-token", "a main:read 9f86d081", &short, &late, &more]
+        {
+            let error = Tokens::read(wrong).unwrap_err();
+            assert_eq!(error.code(), "TOKENS_FILE");
+            assert!(!error.to_string().contains("secret-"), "{error}");
+        }
+        assert!(Tokens::read(&short).unwrap_err().message().contains("no scopes"));
+    }
+
+    #[test]
+    fn a_changed_file_is_read_again_and_a_broken_one_is_not_taken() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("tokens");
+        std::fs::write(&path, format!("a main:read {HASH}\n")).unwrap();
+        let tokens = Tokens::from_file(&path).unwrap();
+        std::fs::write(&path, "broken").unwrap();
+        assert!(tokens.reload().is_err());
+        assert!(tokens.holder("test", NOW).is_ok());
+        std::fs::remove_file(&path).unwrap();
+        assert!(tokens.reload().is_err());
+        assert!(tokens.holder("test", NOW).is_ok());
+        std::fs::write(&path, "# nobody\n").unwrap();
+        assert!(tokens.reload().is_ok());
+        assert!(tokens.holder("test", NOW).is_err());
+    }
+}

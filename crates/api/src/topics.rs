@@ -1,0 +1,219 @@
+//! The queues that a node hosts. A topic is an ordinary table, so a replicated database gives a replicated queue.
+//!
+//! A queue whose address names no database lies in `DATA_DIR/queue/main.db`, which is opened at its first use.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use syncline_base::change::{Timestamp, Value, quoted};
+use syncline_base::codes;
+use syncline_base::error::{Error, Result};
+use syncline_engine::{
+    Database, DatabaseOptions, OnRestore, Program, RequestOptions, Statement, Step, StepOutcome,
+};
+use syncline_protocol::acknowledge::Level;
+use syncline_transport::queue::node::{QueueOperation, QueueResponse, READ_BYTES};
+use syncline_transport::queue::{Record, TopicKind};
+use tokio::sync::OnceCell;
+
+use super::http::handler::blocking;
+
+const FILE: &str = "queue/main.db";
+const MOST_TOPICS: i64 = 4096;
+const MOST_RECORDS: u32 = 1024;
+const LONGEST_WAIT: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+pub(super) struct QueueDatabase(OnceCell<Database>);
+
+impl QueueDatabase {
+    /// It lies beside the database with the options `beside`.
+    pub async fn get(&self, beside: &DatabaseOptions) -> Result<&Database> {
+        let open = || {
+            let options = DatabaseOptions {
+                name: "_queue".into(),
+                node: beside.node.clone(),
+                disk: beside.disk.clone(),
+                clock: beside.clock.clone(),
+                // Readers notice what it has lost, and no node follows its log.
+                take_over: true,
+                on_restore: OnRestore::Adopt,
+                log_keep_size: 1 << 20,
+                full_every: Duration::from_secs(24 * 3600),
+                ..DatabaseOptions::writer(beside.data_dir.join(FILE))
+            };
+            blocking(move || Database::open(options))
+        };
+        self.0.get_or_try_init(open).await
+    }
+
+    /// None if no topic was ever stored in it.
+    pub async fn get_if_used(&self, beside: &DatabaseOptions) -> Result<Option<&Database>> {
+        if self.0.initialized() {
+            return Ok(self.0.get());
+        }
+        let disk = beside.disk.clone();
+        let file = beside.data_dir.join(FILE);
+        if !blocking(move || Ok(disk.identity(&file).is_ok_and(|it| it.is_some()))).await? {
+            return Ok(None);
+        }
+        self.get(beside).await.map(Some)
+    }
+
+    pub async fn close(&self) {
+        if let Some(database) = self.0.get().cloned() {
+            let _ = tokio::task::spawn_blocking(move || database.close()).await;
+        }
+    }
+}
+
+/// `total` counts the bytes of all records up to and including each.
+pub(super) struct TopicTable<'a> {
+    host: &'a Database,
+    name: String,
+    keep_for: Duration,
+    keep_size: u64,
+}
+
+/// The database and the kind of the topic that a table of this name stores.
+pub(super) fn topic_in(table: &str) -> Option<(&str, TopicKind)> {
+    let (database, word) = table.strip_prefix("queue_")?.rsplit_once('_')?;
+    let kinds = [TopicKind::Commits, TopicKind::Reports, TopicKind::Writes];
+    Some((database, kinds.into_iter().find(|kind| kind.as_str() == word)?))
+}
+
+fn integer(number: u64) -> Value {
+    Value::Integer(number.min(i64::MAX as u64) as i64)
+}
+
+fn record(row: Vec<Value>) -> Option<Record> {
+    let [Value::Integer(offset), Value::Integer(at), Value::Blob(bytes)] =
+        <[Value; 3]>::try_from(row).ok()?
+    else {
+        return None;
+    };
+    Some(Record { offset: offset as u64, at: Some(Timestamp(at as u64)), bytes: bytes.into() })
+}
+
+impl TopicTable<'_> {
+    /// It is kept for as long as the log of `like`.
+    pub fn new<'a>(
+        host: &'a Database,
+        database: &str,
+        kind: TopicKind,
+        like: &DatabaseOptions,
+    ) -> TopicTable<'a> {
+        let name = format!("queue_{database}_{}", kind.as_str());
+        TopicTable {
+            host,
+            name,
+            keep_for: kind.retention(like.log_keep_for),
+            keep_size: like.log_keep_size,
+        }
+    }
+
+    pub async fn answer(
+        &self,
+        operation: QueueOperation,
+        read_bytes: usize,
+    ) -> Result<QueueResponse> {
+        let read_bytes = read_bytes.clamp(1, READ_BYTES);
+        let mut response = QueueResponse::default();
+        match operation {
+            QueueOperation::Open => response.warnings = self.create().await?,
+            QueueOperation::Publish(record) => self.append(record.into()).await?,
+            QueueOperation::Read { from, wait } => {
+                response.records = self.read(from, wait, read_bytes).await?
+            }
+            QueueOperation::Offsets => {
+                let ends = self
+                    .query("SELECT (SELECT min(id) FROM {t}), (SELECT max(id) FROM {t})", [])
+                    .await?;
+                if let [Value::Integer(first), Value::Integer(last)] = ends[0][..] {
+                    response.offsets = first as u64..last as u64 + 1;
+                }
+            }
+        }
+        Ok(QueueResponse { incarnation: self.host.shared().epoch_tag().0, ..response })
+    }
+
+    fn step(&self, sql: &str, arguments: impl Into<Vec<Value>>) -> Step {
+        Step {
+            statement: Statement::new(sql.replace("{t}", &quoted(&self.name)).as_str(), arguments),
+            condition: None,
+        }
+    }
+
+    /// The rows of the first step.
+    async fn run(&self, steps: Vec<Step>) -> Result<Vec<Vec<Value>>> {
+        match self
+            .host
+            .session()
+            .run(Program { steps }, &RequestOptions::default())
+            .await?
+            .steps
+            .swap_remove(0)
+        {
+            StepOutcome::Done(result) => Ok(result.rows),
+            StepOutcome::Failed(error) => Err(error),
+            StepOutcome::Skipped => unreachable!("it has no condition"),
+        }
+    }
+
+    async fn query<const N: usize>(
+        &self,
+        sql: &str,
+        arguments: [Value; N],
+    ) -> Result<Vec<Vec<Value>>> {
+        self.run(vec![self.step(sql, arguments)]).await
+    }
+
+    async fn create(&self) -> Result<Vec<String>> {
+        let others = "SELECT count(*) FROM sqlite_schema WHERE name <> ?1 HAVING count(*) >= ?2";
+        if !self
+            .query(others, [Value::Text(self.name.clone()), Value::Integer(MOST_TOPICS)])
+            .await?
+            .is_empty()
+        {
+            return Err(Error::invalid(codes::QUEUE_FULL, "this database stores too many topics")
+                .hint("name another node or database in `queue`"));
+        }
+        self.query("CREATE TABLE IF NOT EXISTS {t} (id INTEGER PRIMARY KEY, at INTEGER, total INTEGER, body BLOB)", []).await?;
+        let warning =
+            "the queue's database acknowledges from memory: write acknowledge = \"disk\" there";
+        Ok((self.host.policy() == Level::Memory).then(|| warning.into()).into_iter().collect())
+    }
+
+    /// Also deletes a few old records, but never the last: offsets go on from it.
+    async fn append(&self, record: Vec<u8>) -> Result<()> {
+        const INSERT: &str = "INSERT INTO {t} (at, total, body) \
+            VALUES (?1, length(?2) + coalesce((SELECT total FROM {t} ORDER BY id DESC LIMIT 1), 0), ?2)";
+        const TRIM: &str = "DELETE FROM {t} WHERE id < min((SELECT min(id) FROM {t}) + 8, (SELECT max(id) FROM {t})) \
+            AND (at < ?1 OR total < (SELECT total FROM {t} ORDER BY id DESC LIMIT 1) - ?2)";
+        self.host.shared().hosts_queue.store(true, Ordering::Relaxed);
+        let now = self.host.options().clock.now().0;
+        let limits = [now.saturating_sub(self.keep_for.as_micros() as u64), self.keep_size];
+        self.run(vec![
+            self.step(INSERT, [integer(now), Value::Blob(record)]),
+            self.step(TRIM, limits.map(integer)),
+        ])
+        .await
+        .map(drop)
+    }
+
+    async fn read(&self, from: u64, wait: Duration, bytes: usize) -> Result<Vec<Record>> {
+        const SELECT: &str = "SELECT t.id, t.at, t.body FROM (SELECT id, total FROM {t} WHERE id >= ?1 ORDER BY id LIMIT 1) AS f \
+            CROSS JOIN {t} AS t WHERE t.id BETWEEN f.id AND f.id + ?2 AND t.total < f.total + ?3 ORDER BY t.id";
+        let (mut positions, until) =
+            (self.host.watch(), tokio::time::Instant::now() + wait.min(LONGEST_WAIT));
+        loop {
+            let rows =
+                self.query(SELECT, [from, MOST_RECORDS.into(), bytes as u64].map(integer)).await?;
+            if !rows.is_empty()
+                || tokio::time::timeout_at(until, positions.changed()).await.is_err()
+            {
+                return Ok(rows.into_iter().filter_map(record).collect());
+            }
+        }
+    }
+}

@@ -1,0 +1,22 @@
+//! `export`: the database of this moment, as a plain SQLite file.
+
+use syncline_backup::Scratch;
+use syncline_backup::origin::Origin;
+use syncline_backup::restore::ensure_free;
+use syncline_store::disk::directory_of;
+use syncline_store::sqlite::SqliteStore;
+
+use super::arguments::{ExportArgs, remote_node};
+use super::report::{publish_file, with_progress};
+use crate::cli::exit::Outcome;
+use crate::cli::new_path;
+
+pub(super) fn run(arguments: &ExportArgs) -> Outcome {
+    let node = remote_node(&arguments.url, arguments.database.as_deref())?;
+    new_path::check("--to", &arguments.to)?;
+    ensure_free(&arguments.to)?;
+    let scratch = Scratch::below(directory_of(&arguments.to))?;
+    let path = scratch.file("export.db");
+    with_progress(arguments.json, |progress| node.snapshot(&path, progress))?;
+    publish_file(SqliteStore::open_scratch(&path)?, &arguments.to, arguments.json)
+}

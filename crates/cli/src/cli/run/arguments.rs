@@ -1,0 +1,142 @@
+//! The arguments of `run`, and the configuration that they stand for.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::{ArgGroup, Args};
+use syncline_base::codes;
+
+use crate::cli::arguments::LogFormat;
+use crate::cli::comparison::duration;
+use crate::cli::configure;
+use crate::cli::exit::{Exit, Failure};
+use crate::config::{Config, Flag, keys};
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("files").required(true).args(["mirror", "config"])))]
+pub struct RunArgs {
+    /// The application's SQLite file. A missing file is restored, or created if the backup is empty.
+    #[arg(long, value_name = "FILE")]
+    mirror: Option<String>,
+    /// A folder, s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH.
+    #[arg(long, value_name = "LOCATION", conflicts_with = "config")]
+    backup: Option<String>,
+    /// Encrypts the backup with the key in this file.
+    #[arg(long, value_name = "FILE", conflicts_with = "config")]
+    key_file: Option<String>,
+    /// A configuration with one or more mirrors, or its folder.
+    #[arg(short, long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Where Syncline keeps its own copy. Default with --mirror: FILE-syncline.
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<String>,
+    /// Opens a client address, for reads and followers.
+    #[arg(long, value_name = "ADDR")]
+    listen: Option<String>,
+    /// Opens an admin address, for `status` and metrics.
+    #[arg(long, value_name = "ADDR")]
+    admin_listen: Option<String>,
+    /// Starts the command even if the restored file differs from what the application stored.
+    #[arg(long)]
+    pub(super) allow_inexact: bool,
+    /// Accepts an existing file that may be older than the backup, as the newest version. Use it for one start only.
+    #[arg(long)]
+    pub(super) keep_source: bool,
+    /// Starts with an empty database even if the location seems to be a mistake.
+    #[arg(long)]
+    pub(super) start_empty: bool,
+    /// How long to wait for another `run` with the same backup or file to end. With 0, takes the backup over at once.
+    #[arg(long, value_name = "TIME", value_parser = wait, default_value = "5m")]
+    pub(super) wait: Duration,
+    /// How log lines are written.
+    #[arg(long, value_enum, default_value_t = LogFormat::Text)]
+    log_format: LogFormat,
+    /// The same as --log-format json.
+    #[arg(long, conflicts_with = "log_format")]
+    json: bool,
+    /// The application, and its arguments.
+    #[arg(last = true, required = true, value_name = "COMMAND")]
+    pub(super) command: Vec<OsString>,
+}
+
+/// Without readers, a round is only needed as often as the backup stores.
+const UNREAD_EVERY: Duration = Duration::from_secs(1);
+/// Without readers, only the backup needs the log, which keeps what that lacks anyway.
+const UNREAD_KEEP_FOR: Duration = Duration::from_secs(2);
+
+fn wait(text: &str) -> Result<Duration, String> {
+    if text == "0" { Ok(Duration::ZERO) } else { duration(text) }
+}
+
+/// Relaxes the defaults of the mirrors that no client, follower or queue can read.
+fn spare_unread_mirrors(config: &mut Config) {
+    let written = &config.written;
+    if [keys::LISTEN, keys::PEER_LISTEN].iter().any(|key| written.is_explicit(key)) {
+        return;
+    }
+    for database in config.databases.iter_mut().filter(|it| it.queue.is_none()) {
+        let (Some(mirror), Some(backup)) = (&mut database.mirror, &database.backup) else {
+            continue;
+        };
+        let is_default = |key: &str| !written.is_explicit(&key.replace('*', &database.name));
+        if is_default(keys::MIRROR_EVERY) {
+            mirror.every = backup.every.min(UNREAD_EVERY);
+        }
+        if is_default("databases.*.log.keep_for") {
+            database.keep_for = UNREAD_KEEP_FOR;
+        }
+    }
+}
+
+impl RunArgs {
+    pub(super) fn log_format(&self) -> LogFormat {
+        if self.json { LogFormat::Json } else { self.log_format }
+    }
+
+    pub(super) fn load(&self) -> Result<Config, Failure> {
+        let mut config = match &self.config {
+            Some(file) => configure::load_to_start(Some(file), self.flags())?,
+            None => configure::load_for_file(self.flags())?,
+        };
+        if config.cluster.is_some() {
+            let hint = "remove [cluster], or start this node with `syncline serve`";
+            let message = "`run` cannot be a member of a cluster";
+            return Err(Failure::new(Exit::Usage, codes::CONFIG_CONFLICT, message, hint));
+        }
+        let missing =
+            |message, hint| Err(Failure::new(Exit::Usage, codes::CONFIG_MISSING, message, hint));
+        if sources(&config).next().is_none() {
+            let hint = "name the application's file in databases.NAME.mirror.source";
+            return missing("the configuration has no mirror", hint);
+        }
+        for database in config.databases.iter().filter(|it| it.mirror.is_some()) {
+            if database.backup.is_some() || database.restore_from.is_some() {
+                continue;
+            }
+            if self.config.is_none() {
+                return missing("the file has no backup location", "add --backup LOCATION");
+            }
+            tracing::warn!(database = %database.name, "this mirror has no backup.to");
+        }
+        configure::check_backups(&config).map_err(Failure::at_start)?;
+        spare_unread_mirrors(&mut config);
+        Ok(config)
+    }
+
+    fn flags(&self) -> Vec<Flag> {
+        configure::given_flags([
+            ("--mirror", keys::MIRROR_SOURCE, self.mirror.clone()),
+            ("--backup", keys::BACKUP_TO, self.backup.clone()),
+            ("--key-file", keys::BACKUP_KEY_FILE, self.key_file.clone()),
+            ("--data-dir", keys::DATA_DIR, self.data_dir.clone()),
+            ("--listen", keys::LISTEN, self.listen.clone()),
+            ("--admin-listen", keys::ADMIN_LISTEN, self.admin_listen.clone()),
+        ])
+    }
+}
+
+/// The application's files.
+pub(super) fn sources(config: &Config) -> impl Iterator<Item = &Path> {
+    config.databases.iter().filter_map(|database| Some(database.mirror.as_ref()?.source.as_path()))
+}

@@ -1,0 +1,334 @@
+//! `shell`: runs SQL from an argument, a pipe or a terminal.
+//!
+//! ```text
+//! a person     edit       lines with history and completion; goes on after an error; Ctrl-C ends the statement
+//! -c, a pipe   lines      stops at the first error, since what follows was written in the belief that it went well
+//!              split      where statements end
+//!              commands   .tables .schema .dump …, for both
+//! ```
+//!
+//! Transactions span statements, and the prompt shows an open one. After a lost connection the shell reports the
+//! transaction's outcome, or that it is unknown.
+//!
+//! `.dump` and all formats but `table` are streamed. A table needs all rows for its column widths, so one beyond the
+//! node's limit fails with `RESPONSE_TOO_LARGE`.
+//!
+//! Left out: files to read statements from (a pipe does it), parameters.
+
+mod commands;
+mod complete;
+mod dump;
+mod edit;
+mod split;
+pub(crate) mod table;
+
+use std::io::{BufRead, IsTerminal};
+use std::time::{Duration, Instant};
+
+use syncline_api::client::{Client, Part, Rows, SqlError, Stream};
+use syncline_base::change::Value;
+use syncline_base::codes;
+use syncline_store::sqlite::text::begins_with;
+
+use super::arguments::{Format, ShellArgs};
+use super::exit::{Exit, Failure, Outcome};
+use super::output::{note, print, print_data, try_print_data};
+use super::runtime::block_on;
+use complete::Names;
+use edit::{Editor, EditorInput};
+use split::{Script, ScriptInput};
+
+/// A statement may run for minutes (schema steps do).
+const TIMEOUT: Duration = Duration::from_secs(900);
+/// Bytes that are printed at once.
+const PIECE: usize = 32 << 10;
+
+/// Runs SQL on a node.
+pub(crate) fn run(arguments: &ShellArgs) -> Outcome {
+    let client = arguments.node.client(TIMEOUT)?;
+    let stream = client.stream();
+    let mut shell = ShellSession { client, stream, format: arguments.format, timer: false };
+    block_on(async move {
+        match &arguments.command {
+            Some(text) => shell.lines(whole_lines(text.as_bytes()), false).await,
+            None if std::io::stdin().is_terminal() => shell.interact().await,
+            None => shell.lines(whole_lines(std::io::stdin().lock()), true).await,
+        }
+    })
+}
+
+struct ShellSession {
+    client: Client,
+    stream: Stream,
+    format: Format,
+    timer: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum CommandResult {
+    Succeeded,
+    /// The error was already reported.
+    Failed,
+    /// The shell ends.
+    End,
+}
+
+impl ShellSession {
+    /// Runs lines to their end or to the first error, which names its line if `numbered`. The last
+    /// statement needs no `;`.
+    async fn lines(
+        &mut self,
+        lines: impl Iterator<Item = Result<String, Failure>>,
+        numbered: bool,
+    ) -> Outcome {
+        let mut script = Script::default();
+        for line in lines {
+            let statements = match script.take(&line?) {
+                ScriptInput::Command(line) => match self.command(&line).await? {
+                    CommandResult::Succeeded => continue,
+                    CommandResult::Failed => return Ok(Exit::No),
+                    CommandResult::End => return self.script_ends(),
+                },
+                ScriptInput::Statements(statements) => statements,
+            };
+            for (at, sql) in statements {
+                let exit = self.statement(&sql, numbered.then_some(at)).await?;
+                if exit != Exit::Yes {
+                    return Ok(exit);
+                }
+            }
+        }
+        if let Some((at, sql)) = script.rest() {
+            let exit = self.statement(sql, numbered.then_some(at)).await?;
+            if exit != Exit::Yes {
+                return Ok(exit);
+            }
+        }
+        self.script_ends()
+    }
+
+    /// Fails if the script left a transaction open, because its changes are rolled back.
+    fn script_ends(&self) -> Outcome {
+        match self.stream.in_transaction() {
+            false => Ok(Exit::Yes),
+            true => Err(Failure::new(
+                Exit::No,
+                codes::TRANSACTION_OPEN,
+                "a transaction was open at the end, and is rolled back",
+                "end it with COMMIT",
+            )),
+        }
+    }
+
+    async fn interact(&mut self) -> Outcome {
+        let mut editor = Editor::new(self.client.token())?;
+        print("Statements end with `;`. `.help` shows more, `.quit` ends.\n")?;
+        editor.names = Names::of(&self.client).await;
+        let mut script = Script::default();
+        loop {
+            let prompt = match (script.is_fresh(), self.stream.in_transaction()) {
+                (true, false) => "syncline> ",
+                (true, true) => "syncline*> ",
+                (false, _) => "     ...> ",
+            };
+            let read;
+            (editor, read) = editor.ask(prompt).await?;
+            let text = match read {
+                EditorInput::Line(text) => text,
+                EditorInput::Cancelled => {
+                    (script, editor.entry) = Default::default();
+                    continue;
+                }
+                EditorInput::End => break,
+            };
+            // Pasted text and entries of the history can have several lines.
+            let inputs: Vec<_> = text.split('\n').map(|line| script.take(line)).collect();
+            if script.is_fresh() {
+                editor.remember();
+            }
+            if self.run_entry(&inputs, &mut editor.names).await == CommandResult::End {
+                break;
+            }
+        }
+        if script.rest().is_some() {
+            note("the statement without a `;` is not run");
+        }
+        if self.stream.in_transaction() {
+            note("the open transaction is rolled back");
+        }
+        Ok(Exit::Yes)
+    }
+
+    /// Runs what the user entered at one prompt, up to the first error, and reloads `names` if they may have changed.
+    async fn run_entry(&mut self, inputs: &[ScriptInput], names: &mut Names) -> CommandResult {
+        let mut result = CommandResult::Succeeded;
+        let mut changes_names = false;
+        for input in inputs {
+            result = match input {
+                ScriptInput::Command(line) => {
+                    let finished =
+                        self.interruptible(async |shell| shell.command(line).await).await;
+                    finished.unwrap_or(CommandResult::Failed)
+                }
+                ScriptInput::Statements(statements) => {
+                    changes_names |= statements.iter().any(|(_, sql)| complete::changes_names(sql));
+                    self.run_all(statements).await
+                }
+            };
+            if result != CommandResult::Succeeded {
+                break;
+            }
+        }
+        if changes_names {
+            *names = Names::of(&self.client).await;
+        }
+        result
+    }
+
+    /// Runs the statements of one interactive line up to the first error.
+    async fn run_all(&mut self, statements: &[(usize, String)]) -> CommandResult {
+        for (_, sql) in statements {
+            let exit = self.interruptible(async |shell| shell.statement(sql, None).await).await;
+            if exit != Some(Exit::Yes) {
+                return CommandResult::Failed;
+            }
+        }
+        CommandResult::Succeeded
+    }
+
+    /// Runs a future until it completes or the user presses Ctrl-C, and reports an unknown outcome.
+    async fn interruptible<T>(
+        &mut self,
+        what: impl AsyncFnOnce(&mut ShellSession) -> Result<T, Failure>,
+    ) -> Option<T> {
+        let open = self.stream.in_transaction();
+        let done = tokio::select! {
+            done = what(self) => Some(done),
+            _ = tokio::signal::ctrl_c() => None,
+        };
+        let transaction = "the open transaction is lost with it, unless this was its COMMIT";
+        match done {
+            Some(Ok(done)) => return Some(done),
+            Some(Err(failure)) => {
+                failure.report();
+                if open && !self.stream.in_transaction() {
+                    note(format_args!("  {transaction}"));
+                }
+            }
+            None => {
+                self.stream = self.client.stream();
+                note("\nstopped waiting; the statement may still take effect");
+                if open {
+                    note(format_args!("  {transaction}"));
+                }
+            }
+        }
+        None
+    }
+
+    /// Runs one statement and prints what it gave.
+    async fn statement(&mut self, sql: &str, line: Option<usize>) -> Outcome {
+        let began = Instant::now();
+        let by_row =
+            self.format != Format::Table && begins_with(sql, &["SELECT", "VALUES", "WITH"]);
+        let ran = match by_row {
+            true => self.stream_out(sql).await?,
+            false => self.stream.execute(sql, &[]).await?,
+        };
+        match ran {
+            Ok(rows) => {
+                print_data(&table::render(&rows, self.format))?;
+                if self.timer {
+                    print(&format!("{:.1} ms\n", began.elapsed().as_secs_f64() * 1e3))?;
+                }
+                Ok(Exit::Yes)
+            }
+            Err(error) => {
+                note(words(&error, line));
+                Ok(exit_of(&error))
+            }
+        }
+    }
+
+    /// Prints a query's rows as they arrive, without keeping them.
+    async fn stream_out(&mut self, sql: &str) -> Result<Result<Rows, SqlError>, Failure> {
+        let (mut by_row, mut waiting) = (table::ByRow::new(self.format, Vec::new()), String::new());
+        let ended = self.stream.each_part(sql, &[], |part| {
+            match part {
+                Part::Columns(columns) => {
+                    by_row = table::ByRow::new(self.format, columns);
+                    waiting += &by_row.head();
+                }
+                Part::Row(row) => waiting += &by_row.row(&row),
+            }
+            match waiting.len() >= PIECE {
+                true => print_part(&std::mem::take(&mut waiting)),
+                false => Ok(true),
+            }
+        });
+        let ended = ended.await?;
+        // The rows before an error are valid.
+        print_data(&waiting)?;
+        Ok(ended.map(|_| Rows::default()))
+    }
+
+    /// The rows of a query of the shell's own.
+    async fn query(&mut self, sql: &str, arguments: &[Value]) -> Result<Rows, Failure> {
+        self.stream.execute(sql, arguments).await?.map_err(|error| {
+            let hint = error.hint.as_deref().unwrap_or_default();
+            Failure::new(exit_of(&error), &error.code, &error.message, hint)
+        })
+    }
+}
+
+/// A script that retries after exit code 1 must not repeat a write that may have happened.
+fn exit_of(error: &SqlError) -> Exit {
+    if error.code == codes::OUTCOME_UNKNOWN { Exit::Unknown } else { Exit::No }
+}
+
+/// The lines of a script. Only the LF between them is taken: a CR before it may belong to a text.
+fn whole_lines(script: impl BufRead) -> impl Iterator<Item = Result<String, Failure>> {
+    script.split(b'\n').zip(1..).map(|(line, at)| {
+        String::from_utf8(line?).map_err(|_| {
+            let message = format!("line {at} is not UTF-8");
+            Failure::new(Exit::No, codes::SCRIPT_ENCODING, &message, "convert the script to UTF-8, for example with iconv, and write binary values as x'...'")
+        })
+    })
+}
+
+/// Prints part of a result. Returns false if standard output is closed.
+fn print_part(text: &str) -> Result<bool, String> {
+    try_print_data(text).map_err(|error| error.message().to_owned())
+}
+
+/// Formats an error with its most specific code and its hint.
+fn words(error: &SqlError, line: Option<usize>) -> String {
+    let code = error.extended_code.as_deref().unwrap_or(&error.code);
+    let hint = error.hint.as_deref().filter(|hint| !hint.is_empty());
+    let hint = hint.map(|hint| format!("\n  hint: {hint}")).unwrap_or_default();
+    let line = line.map(|line| format!("line {line}: ")).unwrap_or_default();
+    format!("error: {line}{} ({code}){hint}", error.message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn statements_know_their_lines() {
+        let mut script = Script::default();
+        let mut seen = Vec::new();
+        for line in
+            ["-- first", "", "SELECT 1; SELECT", "2;", ".help", "INSERT", "INTO t; SELECT 3"]
+        {
+            match script.take(line) {
+                ScriptInput::Command(line) => seen.push((0, line)),
+                ScriptInput::Statements(statements) => seen.extend(statements),
+            }
+        }
+        let seen: Vec<(usize, &str)> = seen.iter().map(|(at, sql)| (*at, sql.as_str())).collect();
+        let expected = [(3, "SELECT 1;"), (3, "SELECT\n2;"), (0, ".help"), (6, "INSERT\nINTO t;")];
+        assert_eq!(seen, expected);
+        assert_eq!(script.rest(), Some((7, "SELECT 3")));
+    }
+}

@@ -1,0 +1,364 @@
+//! The output of `sync --log`. There can be a hundred rounds in a second, so their rows are summed.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::time::{Duration, Instant};
+
+use serde_json::{Value as Json, json};
+use syncline_base::background::{Background, StopSignal};
+use syncline_base::error::{Error, Result};
+use syncline_sync::endpoint::Applied;
+use syncline_sync::endpoint::watch::Cause;
+use syncline_sync::log::monitor::{Activity, LogStatus, Monitor};
+use syncline_sync::log::{Finished, Follower, PendingComparison, RoundSummary};
+use syncline_sync::repeat::log::{LogObserver, LogTask};
+use syncline_sync::{Event, SyncReport, TableReport};
+
+use crate::cli::comparison::{Progress, counted, number};
+use crate::cli::output::{note, print_line, printable, size};
+use crate::cli::sync::changes::FollowLog;
+use crate::cli::sync::command::without_secrets;
+use crate::cli::sync::report::{HELD_SHOWN, leftovers};
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// A sync warns whenever its next round is overdue by this much.
+const STALL_INTERVAL: Duration = Duration::from_secs(60);
+/// The limit on remembered notes. Beyond it, a lasting warning is printed again.
+const MAX_NOTES: usize = 10_000;
+const TABLES_SHOWN: usize = 3;
+
+/// Names the sync on each line, because the syncs of a configuration file share the output.
+#[derive(Clone)]
+struct Lines {
+    a: String,
+    b: String,
+    json: bool,
+}
+
+impl Lines {
+    fn note(&self, text: impl std::fmt::Display) {
+        note(format_args!("{} → {}: {text}", self.a, self.b));
+    }
+
+    fn print_json(&self, kind: &str, mut line: Json) -> Result<()> {
+        if !self.json {
+            return Ok(());
+        }
+        line["type"] = json!(kind);
+        line["a"] = json!(self.a);
+        line["b"] = json!(self.b);
+        print_line(line)
+    }
+}
+
+pub(super) struct Printer {
+    lines: Lines,
+    tables: FollowLog,
+    progress: Progress,
+    monitor: Monitor,
+    ticker: Background,
+    is_partial: bool,
+    /// The rows written since the last summary, or `None` if there was no round since then.
+    unprinted: Option<HashMap<String, Applied>>,
+    next_summary: Instant,
+    held_shown: usize,
+    notes: HashSet<String>,
+    state: Activity,
+    /// A comparison or an error was printed, so the return to normal is printed too.
+    must_announce: bool,
+    last_error: String,
+}
+
+impl Printer {
+    pub fn start(task: &LogTask, json: bool) -> std::io::Result<Printer> {
+        let LogTask { sync, every, monitor, .. } = task;
+        let every = *every;
+        let a = without_secrets(&sync.a.get());
+        let b = without_secrets(&sync.b.get());
+        let lines = Lines { a: a.clone(), b: b.clone(), json };
+        let ticker = Background::spawn("status", {
+            let (lines, monitor) = (lines.clone(), monitor.clone());
+            move |stop| tick(&lines, &monitor, every.saturating_add(STALL_INTERVAL), &stop)
+        })?;
+        let selection = &sync.options.selection;
+        Ok(Printer {
+            lines,
+            tables: FollowLog::new(a, b, json),
+            progress: Progress::new(json),
+            monitor: monitor.clone(),
+            ticker,
+            is_partial: !selection.filters.is_empty() || !selection.columns.is_empty(),
+            unprinted: None,
+            next_summary: Instant::now(),
+            held_shown: 0,
+            notes: HashSet::new(),
+            state: Activity::Starting,
+            must_announce: true,
+            last_error: String::new(),
+        })
+    }
+
+    fn note(&mut self, text: impl std::fmt::Display) {
+        self.progress.clear();
+        self.lines.note(text);
+    }
+
+    fn is_new(&mut self, text: &str) -> bool {
+        if self.notes.len() == MAX_NOTES {
+            self.notes.clear();
+        }
+        self.notes.insert(text.to_owned())
+    }
+
+    fn print_comparisons(&mut self, begun: &[(String, Cause)]) -> Result<()> {
+        let mut by_cause = BTreeMap::<Cause, Vec<&str>>::new();
+        for (table, cause) in begun {
+            self.lines.print_json("comparing", json!({"table": table, "cause": cause}))?;
+            by_cause.entry(*cause).or_default().push(table);
+        }
+        for (cause, tables) in by_cause {
+            let names = match tables.len() {
+                ..=TABLES_SHOWN => printable(&tables.join(", ")),
+                count => counted(count, "table"),
+            };
+            let line = format!("comparing {names}: {}", reason(cause));
+            let can_recur = matches!(cause, Cause::NoKey | Cause::Cascade | Cause::Refused);
+            if !can_recur || self.is_new(&line) {
+                self.note(line);
+                self.must_announce = cause != Cause::Finish;
+            }
+        }
+        Ok(())
+    }
+
+    fn print_summary(&mut self, mut report: SyncReport) -> Result<()> {
+        let unprinted = self.unprinted.take().unwrap_or_default();
+        for table in &mut report.tables {
+            table.applied = unprinted.get(&table.table).copied().unwrap_or_default();
+        }
+        self.next_summary = Instant::now() + INTERVAL;
+        self.held_shown = 0;
+        self.progress.clear();
+        self.tables.print_round(&report)
+    }
+
+    fn print_new_state(&mut self, status: &LogStatus) -> Result<()> {
+        if std::mem::replace(&mut self.state, status.state) != status.state {
+            self.lines.print_json("status", json!(status))?;
+        }
+        Ok(())
+    }
+
+    /// Prints the remaining rows and ends the status lines, so that the result or the error is the last line.
+    pub fn close(&mut self) -> Result<()> {
+        self.ticker.join();
+        self.progress.clear();
+        let mut unprinted = self.unprinted.take().into_iter().flatten();
+        unprinted.try_for_each(|(table, applied)| {
+            self.tables.print_table(&TableReport { table, applied, ..TableReport::default() })
+        })
+    }
+}
+
+impl LogObserver for Printer {
+    fn event(&mut self, event: &Event<'_>) {
+        let is_shown = match event {
+            Event::Note(text) => self.is_new(text),
+            Event::Held { .. } => {
+                self.held_shown += 1;
+                self.lines.json || self.held_shown <= HELD_SHOWN
+            }
+            _ => false,
+        };
+        if is_shown {
+            self.progress.show(event);
+        }
+    }
+
+    fn round(&mut self, round: &RoundSummary, follower: &Follower) -> Result<()> {
+        self.print_comparisons(&round.begun)?;
+        for (table, rows) in &round.repaired {
+            self.note(format_args!(
+                "warning: {}: repaired {} that differed without a change in the log",
+                printable(table),
+                counted(*rows as usize, "row")
+            ));
+            self.lines.print_json("repaired", json!({"table": table, "rows": rows}))?;
+        }
+        let unprinted = self.unprinted.get_or_insert_default();
+        for (table, applied) in &round.written {
+            *unprinted.entry(table.clone()).or_default() += *applied;
+        }
+        if !round.is_written {
+            return Ok(());
+        }
+        self.last_error.clear();
+        let status = self.monitor.status();
+        if status.state == Activity::Following && std::mem::take(&mut self.must_announce) {
+            self.print_summary(follower.report())?;
+            self.note(caught_up(&status));
+        }
+        self.idle(follower)?;
+        if let Some(line) = progress_line(&status.comparing) {
+            self.progress.status(&line);
+        }
+        self.print_new_state(&status)
+    }
+
+    fn idle(&mut self, follower: &Follower) -> Result<()> {
+        if self.unprinted.is_some() && Instant::now() >= self.next_summary {
+            self.print_summary(follower.report())?;
+        }
+        Ok(())
+    }
+
+    fn retry(&mut self, error: &Error) -> Result<bool> {
+        let text = error.duplicate().hint(without_rerun(error.hint_text())).to_string();
+        if text == self.last_error {
+            return Ok(false);
+        }
+        self.note(format_args!("{text}; trying again"));
+        self.last_error = text;
+        self.must_announce = true;
+        self.print_new_state(&self.monitor.status())?;
+        Ok(true)
+    }
+
+    fn finished(&mut self, finished: &Finished, follower: &Follower) -> Result<()> {
+        let report = follower.report();
+        let leftovers = leftovers(&report);
+        self.print_summary(report)?;
+        self.close()?;
+        for warning in &finished.warnings {
+            note(format_args!("warning: {warning}"));
+        }
+        if self.lines.json {
+            return self.lines.print_json("finished", json!(finished));
+        }
+        for counter in &finished.counters {
+            print_line(format_args!("{} continues at {}", printable(&counter.name), counter.next))?;
+        }
+        if !finished.schema_differences.is_empty() {
+            print_line(
+                "B's schema differs from A's; review this before you start the application:",
+            )?;
+        }
+        for difference in &finished.schema_differences {
+            print_line(format_args!("  {}", printable(difference)))?;
+        }
+        if !finished.not_carried_over.is_empty() {
+            print_line("B lacks these parts of A's tables:")?;
+        }
+        for feature in &finished.not_carried_over {
+            print_line(format_args!("  {}", printable(feature)))?;
+        }
+        let limits = if self.is_partial { " in the named rows and columns" } else { "" };
+        print_line(format_args!(
+            "{leftovers}finished: {} compared and equal{limits}, and nobody wrote to A meanwhile\n{:.1} s",
+            counted(finished.tables, "table"),
+            self.progress.began().elapsed().as_secs_f64()
+        ))
+    }
+
+    fn slot_kept(&mut self, note: &str) {
+        self.note(note);
+    }
+}
+
+/// Removes the advice to repeat the command, since the sync retries by itself.
+fn without_rerun(hint: &str) -> String {
+    let hint = hint.replace(", and run the same command again", "");
+    Vec::from_iter(hint.split("; ").filter(|part| !part.contains("run the same command again")))
+        .join("; ")
+}
+
+/// Prints the status from a thread of its own, so that a stuck round cannot silence it.
+fn tick(lines: &Lines, monitor: &Monitor, warn_after: Duration, stop: &StopSignal) {
+    let mut rounds = 0;
+    let mut state = Activity::Starting;
+    let mut quiet_since = Instant::now();
+    while stop.sleep(INTERVAL) {
+        let status = monitor.status();
+        // The next summary reports a failed output.
+        drop(lines.print_json("status", json!(status)));
+        match (std::mem::replace(&mut state, status.state), status.state) {
+            (Activity::Waiting, Activity::Waiting) => {}
+            (_, Activity::Waiting) => lines.note(format_args!(
+                "waiting: B is {:.0} s behind, because of a lock, a large change, or a database that does not answer",
+                status.lag_seconds
+            )),
+            (Activity::Waiting, Activity::Following) => lines.note("following again"),
+            _ => {}
+        }
+        if status.rounds == rounds {
+            if quiet_since.elapsed() < warn_after {
+                continue;
+            }
+            let retained = status.retained_log_bytes.map_or(String::new(), |bytes| {
+                format!(", and A keeps at least {} of log", size(bytes))
+            });
+            lines.note(format_args!("warning: B is {:.0} s behind{retained}", status.lag_seconds));
+        }
+        rounds = status.rounds;
+        quiet_since = Instant::now();
+    }
+}
+
+fn caught_up(status: &LogStatus) -> String {
+    let problems = [(status.held, "held row"), (status.paused, "paused table")];
+    let problems = problems.iter().filter(|(count, _)| *count > 0);
+    let problems: Vec<_> = problems.map(|(count, what)| counted(*count, what)).collect();
+    if problems.is_empty() {
+        return "caught up".to_owned();
+    }
+    format!("caught up, except for {}", problems.join(" and "))
+}
+
+fn progress_line(comparing: &[PendingComparison]) -> Option<String> {
+    let current = comparing.iter().find(|table| table.rows > 0).or(comparing.first())?;
+    let mut line = format!("{}: {} compared", current.table, counted(current.rows as usize, "row"));
+    if let Some(total) = current.estimate.filter(|total| *total > current.rows) {
+        line += &format!(", of about {} ({}%)", number(total), current.rows * 100 / total);
+    }
+    if comparing.len() > 1 {
+        line += &format!("; {} to go", counted(comparing.len() - 1, "more table"));
+    }
+    Some(line)
+}
+
+fn reason(cause: Cause) -> &'static str {
+    match cause {
+        Cause::FirstLoad => "first load",
+        Cause::LogLost => "the log does not reach back to the last round",
+        Cause::OtherHistory => "A was restored, or has failed over",
+        Cause::TargetChanged => "B was restored, or written by another sync",
+        Cause::Resumed => "the pause has ended",
+        Cause::Refused => "B refused too many rows",
+        Cause::Altered => "altered or replaced",
+        Cause::Truncated => "truncated, or a partition was dropped",
+        Cause::Unexplained => "the log has a statement or an event with unknown effects",
+        Cause::NoKey => "the log has changes without a usable key",
+        Cause::TooManyKeys => "the changed keys do not fit in memory",
+        Cause::Cascade => "a cascade may have changed rows",
+        Cause::Finish => "final check",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn progress_shows_no_share_of_an_estimate_that_was_too_low() {
+        let table = |rows, estimate| PendingComparison {
+            table: "t".into(),
+            cause: Cause::FirstLoad,
+            rows,
+            estimate,
+        };
+        assert_eq!(
+            progress_line(&[table(0, None), table(1000, Some(4000))]).unwrap(),
+            "t: 1,000 rows compared, of about 4,000 (25%); 1 more table to go"
+        );
+        assert_eq!(progress_line(&[table(5, Some(0))]).unwrap(), "t: 5 rows compared");
+    }
+}

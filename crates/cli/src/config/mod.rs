@@ -1,0 +1,84 @@
+//! Loads the configuration in two steps: raw, then resolved.
+//!
+//! ```text
+//! file, environment, flags
+//!   ─► raw         key → (value, origin)                    refuses unknown keys
+//!   ─► resolved    defaults, types, checks across keys      refuses invalid values and conflicts
+//!   ─► engine::DatabaseOptions, one for each database
+//! ```
+//!
+//! Loading reports every problem with its origin and a hint. This module reads neither the environment nor files
+//! itself: the caller passes them in as [`Sources`]. Each key is declared in [`keys`].
+//!
+//! Left out: reloading. A changed file takes effect at the next start.
+
+mod backup;
+mod checks;
+mod cluster;
+pub mod keys;
+mod mirror;
+pub(crate) mod new_path;
+mod raw;
+mod resolved;
+mod sections;
+mod server;
+mod show;
+mod typed;
+pub(crate) mod units;
+
+use std::fmt;
+
+use syncline_base::error::Error;
+
+pub use raw::Sources;
+pub(crate) use raw::{Flag, Origin, Raw, RawConfig, Setting};
+pub use resolved::Config;
+pub(crate) use sections::{Address, ClusterSection, Limits, Node, Template, Tls};
+pub use sections::{Auth, Database};
+pub(crate) use server::server_place;
+pub use show::reference;
+
+/// Everything that is wrong with a configuration; never empty.
+#[derive(Debug)]
+pub struct Problems(pub Vec<Error>);
+
+impl fmt::Display for Problems {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (i, error) in self.0.iter().enumerate() {
+            let end = if i + 1 == self.0.len() { "" } else { "\n" };
+            write!(f, "error: {} ({})", error.message(), error.code())?;
+            write!(f, "\n  hint: {}{end}", error.hint_text())?;
+        }
+        Ok(())
+    }
+}
+
+impl std::error::Error for Problems {}
+
+impl Config {
+    /// Both steps: reads the sources, resolves every default, and checks how the keys relate.
+    pub fn load(sources: &Sources<'_>) -> Result<Config, Problems> {
+        Config::checked(sources, checks::relations)
+    }
+
+    /// The same for a gateway, which has no databases.
+    pub fn load_gateway(sources: &Sources<'_>) -> Result<Config, Problems> {
+        Config::checked(sources, checks::gateway)
+    }
+
+    fn checked(
+        sources: &Sources<'_>,
+        relations: fn(&Config) -> Vec<Error>,
+    ) -> Result<Config, Problems> {
+        let mut problems = Vec::new();
+        let mut written = RawConfig::merge(sources, &mut problems);
+        resolved::fill_defaults(&mut written, &sources.host);
+        problems.extend(checks::policy(&written));
+        let config = resolved::resolve(written, &mut problems);
+        problems.extend(relations(&config));
+        if problems.is_empty() { Ok(config) } else { Err(Problems(problems)) }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,151 @@
+//! What a node remembers of a cluster that it no longer belongs to: the nodes, and the databases.
+//!
+//! While a node belongs to a cluster, its voter's file has both. Before that file is reset, or emptied because it is a
+//! copy, they are saved in `former-cluster.json`. `formation` then waits for those nodes, and `missing` looks for those
+//! databases, and deletes the file.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use syncline_base::codes;
+use syncline_base::error::{Error, Result};
+use syncline_protocol::order::grant::{EpochRecord, Grant};
+use syncline_protocol::order::placement::{Existence, is_key, name_in};
+use syncline_store::disk::{Disk, NativeDisk};
+
+use super::directory::name_key;
+use crate::cluster::raft::{LastState, Register};
+use crate::replica::files::io_failed;
+
+const FILE: &str = "former-cluster.json";
+pub(super) const MISSING_PREFIX: &str = "/missing/";
+pub(super) const GIVEN_UP_KEY: &str = "/given-up";
+/// The serial of a missing database that an operator has given up. It outranks every memory.
+pub(super) const FORGOTTEN_SERIAL: u64 = u64::MAX;
+
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FormerCluster {
+    /// The addresses by name. A reset gives a node a new id, so ids would be useless.
+    pub nodes: BTreeMap<String, String>,
+    /// The nodes that an operator has declared lost.
+    pub without: BTreeSet<String>,
+    /// The nodes that forming has counted since the reset. Some may be known only to other nodes.
+    pub(crate) counted: BTreeSet<String>,
+    /// The nodes that had left the cluster, although a placement may still name them.
+    pub(crate) removed: BTreeSet<String>,
+    /// By the register's key.
+    pub databases: BTreeMap<String, FormerDatabase>,
+}
+
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FormerDatabase {
+    /// The placement's serial. Of two memories, the one with the higher serial is the later.
+    pub(crate) serial: u64,
+    pub is_dropped: bool,
+    /// As in the placement. Up to version 0.4.0, it was not remembered.
+    pub(crate) adopted_at: Option<u64>,
+    /// The last epoch of a configured database, unless that database is known to be missing.
+    pub(crate) epoch: Option<Grant>,
+}
+
+impl FormerCluster {
+    /// Empty if the node remembers nothing. Blocks on storage.
+    pub(crate) fn read(data_dir: &Path) -> Result<FormerCluster> {
+        let path = data_dir.join(FILE);
+        let read = match std::fs::read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Self::default()),
+            read => read.and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)),
+        };
+        read.map_err(|error| {
+            let message = format!("{} cannot be read: {error}", path.display());
+            Error::storage(codes::MANAGER_FILE_FAILED, message).hint(
+                "check its permissions; if it is damaged, list every node in cluster.members, and move the file away",
+            )
+        })
+    }
+
+    /// Blocks on storage.
+    pub(crate) fn write(&self, data_dir: &Path) -> Result<()> {
+        let bytes = serde_json::to_vec(self).expect("it is plain data");
+        let written = NativeDisk.write_atomic(&data_dir.join(FILE), &bytes);
+        written.map_err(io_failed("the list of the cluster's nodes cannot be stored"))
+    }
+
+    /// If this fails, the node only looks for the same databases again at its next start.
+    pub(crate) fn delete(data_dir: &Path) {
+        let _ = std::fs::remove_file(data_dir.join(FILE));
+    }
+
+    /// The nodes that earlier resets have given up, as far as a voter knew.
+    pub(crate) fn given_up(state: &LastState) -> BTreeSet<String> {
+        given_up_in(&state.register).1
+    }
+
+    /// Adds what a voter knew to the stored memory. Earlier databases stay, because the voter's cluster may have ended
+    /// before it found them. Blocks on storage.
+    pub(crate) fn save(data_dir: &Path, LastState { nodes, register }: LastState) -> Result<()> {
+        if nodes.is_empty() {
+            return Ok(());
+        }
+        let mut former = FormerCluster::read(data_dir)?;
+        former.nodes = nodes;
+        former.counted.clear();
+        former.removed.append(&mut former.without);
+        former.removed.extend(given_up_in(&register).1);
+        for key in register.keys().filter(|key| !key.starts_with('/')) {
+            let text = register.get(key).unwrap_or_default().1;
+            let Ok(record) = serde_json::from_str::<EpochRecord>(text) else { continue };
+            let database = match (record.placement, record.complete) {
+                (Some(placement), _) => {
+                    former.removed.extend(placement.nodes);
+                    let is_dropped = placement.existence != Existence::Live;
+                    FormerDatabase {
+                        serial: placement.serial,
+                        is_dropped,
+                        adopted_at: placement.adopted_at,
+                        epoch: None,
+                    }
+                }
+                (None, None) => continue,
+                (None, epoch) => FormerDatabase { epoch, ..FormerDatabase::default() },
+            };
+            former.databases.insert(key.clone(), database);
+        }
+        former.databases.extend(missing_in(&register));
+        former.removed.retain(|name| !former.nodes.contains_key(name));
+        former.write(data_dir)
+    }
+}
+
+pub(super) fn parsed<T: serde::de::DeserializeOwned + Default>(
+    register: &Register,
+    key: &str,
+) -> (u64, T) {
+    let (revision, text) = register.get(key).unwrap_or_default();
+    (revision, serde_json::from_str(text).unwrap_or_default())
+}
+
+pub(super) fn given_up_in(register: &Register) -> (u64, BTreeSet<String>) {
+    parsed(register, GIVEN_UP_KEY)
+}
+
+pub(super) fn missing_in(register: &Register) -> BTreeMap<String, FormerDatabase> {
+    let mut missing = BTreeMap::new();
+    for mark in register.keys() {
+        let Some(key) = mark.strip_prefix(MISSING_PREFIX) else { continue };
+        let (_, database) = parsed::<FormerDatabase>(register, mark);
+        if !database.is_dropped && !is_accounted_for(register, key) {
+            missing.insert(key.to_owned(), database);
+        }
+    }
+    missing
+}
+
+/// Whether a placed database has a record again, or a successor under its name.
+pub(super) fn is_accounted_for(register: &Register, key: &str) -> bool {
+    is_key(key) && (register.get(key).is_some() || register.get(&name_key(name_in(key))).is_some())
+}

@@ -1,0 +1,50 @@
+//! A node's databases under a cluster's manager.
+//!
+//! | file | subject |
+//! | --- | --- |
+//! | `node` | the handle: starts the voter, opens databases, stops |
+//! | `supervisor` | one loop for all databases: reports on them, and starts a candidacy when `manager::duty` says so |
+//! | `hosted` | one database in that loop |
+//! | `candidacy`, `election` | the steps of becoming the leader; whose acks count in a granted epoch |
+//! | `idle`, `sleep` | which databases sleep, where a node has many; a database without threads and open files |
+//! | `manager`, `raft` | each database's epoch, members and leader; the consensus group that keeps them |
+//! | `placed` | databases that are created at run time: their copies, and how they move |
+//! | `change_log` | which keys of the register or of the reports have changed |
+//! | `operations`, `requests` | what operators and other nodes ask for; the messages for that |
+//! | `verify` | checks another node's copy for an operator |
+//! | `drain` | whether the copies of a node have somewhere to go |
+//! | `reset`, `recovery` | what an operator does when most voters are lost; when most copies of a database are |
+//! | `status` | the cluster as this node sees it, with what is wrong and what to do |
+//! | `findings` | what each node finds wrong, and how that enters the status |
+//!
+//! Commits travel as they do between nodes that were joined by hand, through `engine::leader`.
+
+mod candidacy;
+mod change_log;
+mod drain;
+mod election;
+mod findings;
+mod hosted;
+mod idle;
+pub mod manager;
+mod node;
+mod operations;
+mod placed;
+mod raft;
+mod recovery;
+mod requests;
+mod reset;
+mod sleep;
+mod status;
+mod supervisor;
+mod verify;
+
+pub use node::{Cluster, ClusterOptions};
+pub use placed::DatabaseEntry;
+pub use placed::{CreateRequest, ListQuery, LocalCopies, Placed, PlacedHandle, PlacedOptions};
+pub use recovery::{RecoveryPlan, StrandedDatabase};
+pub use requests::{ClusterCommand, FillSource};
+pub use status::ClusterReport;
+pub use status::{
+    ClusterDatabase, ClusterMember, ClusterNode, ClusterProblem, ClusterStatus, PlacedSummary,
+};

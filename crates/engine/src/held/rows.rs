@@ -1,0 +1,95 @@
+//! Both sides of a conflict: what an entry wrote, and the rows that are there now.
+
+use std::sync::Arc;
+
+use syncline_base::change::Value;
+use syncline_base::change::layout::Layout;
+use syncline_base::error::Result;
+use syncline_protocol::merge::message::{Operation, TableHeader, WriterBatch};
+use syncline_store::sqlite::{Clash, RowLookup};
+
+use crate::database::Database;
+
+/// One write of a held transaction.
+pub struct HeldRow<'a> {
+    /// The table as the writer had it. `old` and `new` have these columns.
+    pub header: &'a TableHeader,
+    pub old: Option<&'a [Value]>,
+    pub new: Option<&'a [Value]>,
+    /// The table as it is, unless it is gone. `current` and `clashes` have these columns.
+    pub layout: Option<Arc<Layout>>,
+    pub current: Option<Vec<Value>>,
+    /// Other rows that have the new key, or one of the new unique values.
+    pub clashes: Vec<Clash>,
+    pub(crate) has_triggers: bool,
+}
+
+impl HeldRow<'_> {
+    /// The names of the key's columns; none if the table is gone.
+    pub fn key(&self) -> Vec<&str> {
+        let Some(layout) = &self.layout else { return Vec::new() };
+        layout.key.iter().map(|column| layout.columns[*column].as_str()).collect()
+    }
+
+    fn look_up(&mut self, lookup: &RowLookup<'_>) -> Result<()> {
+        let (Some(layout), Some(addressed)) = (&self.layout, self.old.or(self.new)) else {
+            return Ok(());
+        };
+        self.current = lookup.with_key_of(layout, &self.header.align(layout, addressed, &[]))?;
+        let Some(new) = self.new else { return Ok(()) };
+        let new = self.header.align(layout, new, self.current.as_deref().unwrap_or_default());
+        let mut clashes = lookup.clashes(layout, &new)?;
+        if self.old.is_some() {
+            let columns = self.key().into_iter().map(String::from).collect();
+            clashes.extend(lookup.with_key_of(layout, &new)?.map(|row| Clash { columns, row }));
+        }
+        clashes.retain(|clash| Some(&clash.row) != self.current.as_ref());
+        self.clashes = clashes;
+        Ok(())
+    }
+}
+
+impl Database {
+    /// Visits the writes of a held transaction. All current rows come from one snapshot. Blocks on storage.
+    pub fn each_held_row(
+        &self,
+        id: i64,
+        each: impl FnMut(&HeldRow<'_>) -> Result<()>,
+    ) -> Result<()> {
+        self.each_row_of(&self.held_changes(id)?.batch, each)
+    }
+
+    pub(super) fn each_row_of(
+        &self,
+        batch: &WriterBatch,
+        each: impl FnMut(&HeldRow<'_>) -> Result<()>,
+    ) -> Result<()> {
+        self.with_reader(|reader| reader.with_lookup(|lookup| each_row(lookup, batch, each)))
+    }
+}
+
+pub(super) fn each_row(
+    lookup: &mut RowLookup<'_>,
+    batch: &WriterBatch,
+    mut each: impl FnMut(&HeldRow<'_>) -> Result<()>,
+) -> Result<()> {
+    for operation in batch.operations() {
+        let Operation::Row { table, before, after } = operation else { continue };
+        let header = &batch.tables[*table];
+        let mut row = HeldRow {
+            header,
+            old: before.as_deref(),
+            new: after.as_deref(),
+            layout: lookup.layout(&header.name)?,
+            current: None,
+            clashes: Vec::new(),
+            has_triggers: lookup.has_triggers(&header.name),
+        };
+        // A replay can leave an operation without any row.
+        if row.old.or(row.new).is_some() {
+            row.look_up(lookup)?;
+            each(&row)?;
+        }
+    }
+    Ok(())
+}

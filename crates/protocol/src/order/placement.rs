@@ -1,0 +1,199 @@
+//! Where a database that was created at run time should be, and whether it still exists.
+//!
+//! A placement is a wish, and an epoch is a fact. Changing a placement moves no data and risks no write: the leader then
+//! asks for epochs with other members, by the rules of `grant`. Both are in one record, so a candidate cannot complete an
+//! epoch that it proposed before a drop.
+//!
+//! The exception is a record that was rebuilt from copies. Until its first epoch, no node may leave its placement.
+
+use std::fmt;
+use std::ops::RangeInclusive;
+
+use serde::{Deserialize, Serialize};
+use syncline_base::change::{Epoch, Timestamp, Version};
+
+use super::grant::{EpochRecord, Grant};
+
+/// Stands between name and id in a key. No name has it.
+const KEY_SEPARATOR: char = '@';
+
+/// Drawn at random when a database is created. A name that is used again gets another.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct PlacedId(pub u64);
+
+impl fmt::Display for PlacedId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+/// `NAME@ID`: what the register, the nodes' messages and the data directory call a database.
+pub fn key_of(name: &str, id: PlacedId) -> String {
+    format!("{name}{KEY_SEPARATOR}{id}")
+}
+
+/// The range that contains the key of every database with this name, including dropped ones.
+pub fn keys_of(name: &str) -> RangeInclusive<String> {
+    key_of(name, PlacedId(0))..=key_of(name, PlacedId(u64::MAX))
+}
+
+/// Whether `text` is made of the characters that a database's name may have.
+pub fn is_name(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|it| it.is_ascii_alphanumeric() || b"_-".contains(&it))
+}
+
+pub fn is_key(text: &str) -> bool {
+    text.contains(KEY_SEPARATOR)
+}
+
+/// The name in a key. Any other text is a name already.
+pub fn name_in(key: &str) -> &str {
+    key.split_once(KEY_SEPARATOR).map_or(key, |(name, _)| name)
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Existence {
+    #[default]
+    Live,
+    /// It gets the rows of another database or of a backup, and serves no client yet.
+    Filling,
+    /// Its files are kept.
+    Dropped(Timestamp),
+    /// Its files are deleted. The record stays, so that a node that was away does not bring it back.
+    Purged,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Placement {
+    pub name: String,
+    pub id: PlacedId,
+    /// The cluster in which it was created. That id outlives forming the cluster anew.
+    pub cluster: u64,
+    /// Counts the changes. Of two stored placements, the higher one is the later.
+    pub serial: u64,
+    pub existence: Existence,
+    /// The promised number of members.
+    pub copies: usize,
+    /// The nodes that should have a copy. The first should lead.
+    pub nodes: Vec<String>,
+    /// An operator has chosen the nodes, so only a repair or a drain changes them.
+    pub is_pinned: bool,
+    /// The serial under which the register took it over from its copies, if it did.
+    pub adopted_at: Option<u64>,
+    /// It has one copy only because its node is in no cluster. A cluster gives it the template's number.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub grows_in_cluster: bool,
+    /// It is dropped, but a copy may still serve it. Until that has ended, no other database gets its name.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_drop_pending: bool,
+    /// All its copies were lost, so its first leader starts from its backup.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restore: Option<RestorePoint>,
+    /// Until when its drop has promised to keep the files. Release 0.3.0 records no such time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kept_until: Option<Timestamp>,
+    /// It has had an epoch that the record no longer shows, so empty copies have lost their rows.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub had_epoch: bool,
+    /// So many copies are no finding: it was created with them, or an operator has dismissed that finding.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub intended_copies: Option<usize>,
+    /// Its drop has seen that its backup is complete, so a purge need not reach its last leader.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_backed_up: bool,
+    /// Its purge has accepted the loss of held entries.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub may_delete_held: bool,
+}
+
+/// How much of its backup a lost database gets back.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum RestorePoint {
+    Newest,
+    /// `version` fits the other databases. When it was chosen, the backup ended at `last`, in `epoch`.
+    Planned {
+        version: Version,
+        last: Version,
+        epoch: Epoch,
+    },
+}
+
+impl Placement {
+    pub fn key(&self) -> String {
+        key_of(&self.name, self.id)
+    }
+
+    pub fn has(&self, node: &str) -> bool {
+        self.nodes.iter().any(|placed| placed == node)
+    }
+
+    pub fn is_dropped(&self) -> bool {
+        matches!(self.existence, Existence::Dropped(_) | Existence::Purged)
+    }
+
+    /// Whether exactly the placed nodes are the members of `epoch`.
+    pub fn is_reached_in(&self, epoch: &Grant) -> bool {
+        epoch.members.len() == self.nodes.len()
+            && epoch.members.iter().all(|member| self.has(&member.name))
+    }
+
+    /// Whether a copy that has stored `stored` may follow this placement, and be deleted by it. A register that was
+    /// rebuilt without that copy can be older than it is.
+    pub fn supersedes(&self, stored: &Placement) -> bool {
+        let has_missed_it = stored.adopted_at < self.adopted_at
+            && self.adopted_at.is_some_and(|adopted| stored.serial >= adopted);
+        stored.cluster == self.cluster && stored.serial <= self.serial && !has_missed_it
+    }
+}
+
+impl EpochRecord {
+    /// Whether `node` is to keep its copy: it is placed, or an epoch counts on it or may yet.
+    pub fn needs_copy_at(&self, node: &str) -> bool {
+        let is_placed = self.placement.as_ref().is_none_or(|placement| placement.has(node));
+        let mut members = self.complete.iter().chain(&self.trying).flat_map(|it| &it.members);
+        is_placed || members.any(|member| member.name == node)
+    }
+
+    /// Whether it is a placed database that was just created: it has had no epoch, and was not rebuilt from copies.
+    pub fn is_new(&self) -> bool {
+        self.complete.is_none() && self.placement.as_ref().is_some_and(|it| it.adopted_at.is_none())
+    }
+
+    /// Whether it is a placed database that has had an epoch, in this register or in an earlier one.
+    pub fn has_begun(&self) -> bool {
+        self.placement.as_ref().is_some_and(|it| it.had_epoch || self.complete.is_some())
+    }
+
+    /// Whether it is a placed database that waits for the rows of its backup.
+    pub fn is_restoring(&self) -> bool {
+        self.complete.is_none() && self.placement.as_ref().is_some_and(|it| it.restore.is_some())
+    }
+
+    /// Whether the last epoch has other members than the placement asks for.
+    pub fn is_moving(&self) -> bool {
+        match (&self.placement, &self.complete) {
+            (Some(placement), Some(last)) => !placement.is_reached_in(last),
+            _ => false,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rebuilt_register_does_not_speak_for_a_copy_that_it_has_missed() {
+        let at = |serial, adopted_at| Placement { serial, adopted_at, ..Placement::default() };
+        // It was rebuilt from copies at serial 3, and has changed five times since.
+        let rebuilt = at(9, Some(4));
+        assert!(rebuilt.supersedes(&at(3, None)));
+        assert!(rebuilt.supersedes(&at(7, Some(4))));
+        assert!(!rebuilt.supersedes(&at(4, None)));
+        assert!(!rebuilt.supersedes(&at(10, Some(4))), "this node's register lags");
+        assert!(!rebuilt.supersedes(&Placement { cluster: 1, ..at(3, None) }));
+    }
+}

@@ -1,0 +1,28 @@
+//! The writer's checks for schemas and values that PostgreSQL cannot store exactly.
+
+use syncline_base::change::{SchemaStep, TableShape};
+use syncline_base::error::Result;
+
+use super::steps::refuse_virtual;
+use super::types::{ColumnType, TableTypes};
+use crate::{Refusals, RowCheck};
+
+/// The same for every server.
+pub(crate) struct PostgresRefusals;
+
+impl Refusals for PostgresRefusals {
+    fn step(&self, step: &SchemaStep) -> Result<()> {
+        refuse_virtual(step)
+    }
+
+    fn table(&self, shape: &TableShape, unique: &[Vec<usize>]) -> Result<RowCheck> {
+        let types = TableTypes::of(shape, unique)?;
+        Ok(Box::new(move |values| types.check(values)))
+    }
+
+    fn scales(&self, shape: &TableShape) -> Vec<Option<u32>> {
+        let scale = |decltype: &str| ColumnType::of(decltype).and_then(ColumnType::scale);
+        let scales: Vec<_> = shape.stored_columns().map(|(_, c)| scale(&c.decltype)).collect();
+        if scales.iter().all(Option::is_none) { Vec::new() } else { scales }
+    }
+}

@@ -1,0 +1,102 @@
+//! The answers to clients' writes (see [`answers`](crate::answers)), sent off with their commit.
+//!
+//! Their total size is kept in `_syncline_setting`.
+
+use syncline_base::change::{RequestId, Timestamp, Version};
+use syncline_base::error::Result;
+use syncline_base::net::postgres::PostgresPlace;
+use tokio_postgres::types::Type;
+
+use super::connect::{Purpose, StoreSession};
+use super::failure;
+use super::parameter::{bytes, int, text};
+use super::state::BoundStatement;
+use crate::answers::{EACH, KEEP, MOST, STEP, StoredResponse};
+
+/// Computes the total size if it is missing, as in databases of older versions.
+pub(crate) fn count(session: &mut StoreSession) -> Result<()> {
+    let sql = "SELECT 1 FROM _syncline_setting WHERE name = '_syncline_request'";
+    if !session.query(sql, &[])?.is_empty() {
+        return Ok(());
+    }
+    session.batch(&format!(
+        "INSERT INTO _syncline_setting (name, value) SELECT '_syncline_request', \
+             coalesce(sum({EACH} + length(response)), 0) FROM _syncline_request \
+         ON CONFLICT DO NOTHING"
+    ))
+}
+
+pub(crate) const FORGET_ALL: [&str; 2] = [
+    "DELETE FROM _syncline_request",
+    "UPDATE _syncline_setting SET value = 0 WHERE name = '_syncline_request'",
+];
+
+/// Adds to the total size, less the size of any previous response with this id.
+fn grow(id: &RequestId, by: u64) -> BoundStatement {
+    let sql = "UPDATE _syncline_setting SET value = value + $3::bigint - coalesce( \
+                   (SELECT $4::bigint + length(response) FROM _syncline_request \
+                    WHERE client = $1 AND sequence = $2), 0) \
+               WHERE name = '_syncline_request'";
+    (sql, vec![text(&id.client), int(id.sequence), int(by), int(EACH)])
+}
+
+/// Stores a response, regardless of the size limit.
+pub(crate) fn keep(answer: StoredResponse<'_>) -> [BoundStatement; 2] {
+    let sql = "INSERT INTO _syncline_request (client, sequence, version, at, response) \
+               VALUES ($1, $2, $3, $4, $5) ON CONFLICT (client, sequence) \
+               DO UPDATE SET version = $3, at = $4, response = $5";
+    let StoredResponse { id, version, at, response } = answer;
+    let row = vec![text(&id.client), int(id.sequence), int(version.0), int(at.0), bytes(response)];
+    [grow(id, answer.size()), (sql, row)]
+}
+
+/// Removes the response to a write that is undone.
+pub(crate) fn forget(id: &RequestId) -> [BoundStatement; 2] {
+    let sql = "DELETE FROM _syncline_request WHERE client = $1 AND sequence = $2";
+    [grow(id, 0), (sql, vec![text(&id.client), int(id.sequence)])]
+}
+
+/// Evicts responses that are too old or over the size limit, as of this commit.
+pub(crate) fn forget_old(version: Version, at: Timestamp) -> BoundStatement {
+    let sql = "WITH oldest AS ( \
+                   SELECT client, sequence, at, $2::bigint + length(response) AS size FROM _syncline_request \
+                   WHERE version <> $1 ORDER BY at, client, sequence LIMIT $3), \
+               added AS ( \
+                   SELECT *, coalesce(sum(size) OVER (ORDER BY at, client, sequence \
+                       ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING), 0) AS before FROM oldest), \
+               gone AS ( \
+                   DELETE FROM _syncline_request AS request USING added \
+                   WHERE request.client = added.client AND request.sequence = added.sequence \
+                       AND (added.at < $4 OR added.before + $5::bigint < \
+                           (SELECT value FROM _syncline_setting WHERE name = '_syncline_request')) \
+                   RETURNING added.size) \
+               UPDATE _syncline_setting SET value = value - (SELECT sum(size) FROM gone) \
+               WHERE name = '_syncline_request' AND EXISTS (SELECT 1 FROM gone)";
+    let before = at.0.saturating_sub(KEEP);
+    (sql, [version.0, EACH, STEP, before, MOST].map(int).into())
+}
+
+/// Yields the answers of commits up to `end`, on a connection of their own.
+pub(crate) fn each(
+    place: &PostgresPlace,
+    end: Version,
+    each: &mut dyn FnMut(StoredResponse<'_>) -> Result<()>,
+) -> Result<()> {
+    let sql = format!(
+        "SELECT client, sequence, version, at, response FROM _syncline_request WHERE version <= {}",
+        end.0 as i64
+    );
+    let types = [Type::TEXT, Type::INT8, Type::INT8, Type::INT8, Type::BYTEA];
+    StoreSession::open(place, Purpose::Read)?.copy_out(&sql, &types, |row| {
+        let client: &str = row.try_get(0).map_err(failure::error)?;
+        let number = |place| row.try_get::<i64>(place).map(|n| n as u64).map_err(failure::error);
+        let id = RequestId { client: client.to_owned(), sequence: number(1)? };
+        let response: &[u8] = row.try_get(4).map_err(failure::error)?;
+        each(StoredResponse {
+            id: &id,
+            version: Version(number(2)?),
+            at: Timestamp(number(3)?),
+            response,
+        })
+    })
+}

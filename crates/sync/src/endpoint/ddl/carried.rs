@@ -1,0 +1,441 @@
+//! Decides which parts of a table's definition are carried over, and lists the rest.
+
+use super::super::table::Fidelity;
+use super::super::{Column, Engine, ForeignKey, Table, Type};
+use super::allowlist::{has_lost_its_type, is_harmless};
+use super::condition::translated;
+use super::defaults::{DefaultOutcome, DefaultValue, default_for};
+use super::definition::is_plain_index;
+use super::tokens::{DdlToken, closing, listed, name, table_name, tokenize, written};
+use super::types::{self, is_harmless_in};
+use super::{ColumnDefinition, ConstraintKind, SpecialIndex, TableDefinition};
+
+/// The parts of a table's definition that its copy gets.
+#[derive(Debug)]
+pub(crate) struct Carried<'t> {
+    table: &'t Table,
+    to: Engine,
+    definition: Option<TableDefinition>,
+    /// Whether the other table is one of the same engine: then it can have the same types.
+    pub is_same_engine: bool,
+    /// As the table has them.
+    columns: Vec<CarriedColumn>,
+    /// Conditions on rows.
+    pub checks: Vec<String>,
+    /// What precedes each of `checks`: its name, or nothing.
+    check_names: Vec<String>,
+    /// Notes about what the copy lacks, apart from `lost_indexes`.
+    pub(super) lost: Vec<String>,
+    /// The statements of the unique indexes that the copy lacks.
+    pub(super) lost_indexes: Vec<String>,
+    /// The unique ones that the copy gets.
+    special_indexes: Vec<SpecialIndex>,
+}
+
+/// What a column gets.
+#[derive(Debug, Default)]
+pub(crate) struct CarriedColumn {
+    /// Its default.
+    pub default: Option<DefaultValue>,
+    /// An identity or auto-increment column.
+    pub is_numbered: bool,
+    /// What it is computed from.
+    pub generated: Option<String>,
+    /// MySQL's `ON UPDATE CURRENT_TIMESTAMP`.
+    pub is_touched: bool,
+    /// The column's type in B, where its kind alone would choose another one.
+    pub(crate) declared: Option<String>,
+    /// PostgreSQL's collation.
+    pub(crate) collation: Option<String>,
+    pub(crate) numbering: Numbering,
+}
+
+/// How PostgreSQL numbers a column.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Numbering {
+    #[default]
+    ByDefault,
+    Always,
+    Serial,
+}
+
+impl<'t> Carried<'t> {
+    /// For a table in a database of this engine.
+    pub fn of(table: &'t Table, to: Engine) -> Carried<'t> {
+        let (columns, checks, lost, lost_indexes) = Default::default();
+        let definition = TableDefinition::for_copy(table, to);
+        let is_same_engine = definition.as_ref().is_some_and(|definition| definition.engine == to);
+        let mut carried = Carried {
+            table,
+            to,
+            definition: None,
+            is_same_engine,
+            columns,
+            checks,
+            check_names: Vec::new(),
+            lost,
+            lost_indexes,
+            special_indexes: Vec::new(),
+        };
+        for column in &table.columns {
+            let made_column = definition
+                .as_ref()
+                .and_then(|definition| Some((definition, definition.column(&column.name)?)));
+            let column = carried.column_of(column, made_column);
+            carried.columns.push(column);
+        }
+        if let Some(definition) = &definition {
+            carried.take_checks(definition);
+            carried.take_unique_indexes(definition.engine);
+            definition.unique.iter().for_each(|key| carried.take_mysql_index(key));
+        }
+        let keys = [&table.key].into_iter().chain(&table.unique);
+        let missing: Vec<_> = keys.filter(|key| !carried.has_all(key)).collect();
+        for key in missing {
+            let what = format!("UNIQUE ({})", carried.names(key));
+            carried.lose(&what, &format!("ADD {what}"));
+        }
+        carried.definition = definition;
+        carried
+    }
+
+    /// The columns that the new table has.
+    pub fn columns(&self) -> impl Iterator<Item = (&'t Column, &CarriedColumn)> {
+        let all = self.table.columns.iter().zip(&self.columns);
+        all.filter(|(column, carried)| !column.generated || carried.generated.is_some())
+    }
+
+    /// Whether the new table has these columns.
+    pub fn has_all(&self, names: &[String]) -> bool {
+        names.iter().all(|name| self.columns().any(|(column, _)| column.name == *name))
+    }
+
+    /// The key by which rows are told apart, and the other unique ones, as far as their columns are there.
+    pub fn keys(&self) -> (&'t [String], Vec<&'t Vec<String>>) {
+        let key = if self.has_all(&self.table.key) { &self.table.key[..] } else { &[] };
+        (key, self.table.unique.iter().filter(|key| self.has_all(key)).collect())
+    }
+
+    /// Whether the copy gets the names, collations and user-defined types of a table of its own engine.
+    pub(crate) fn is_verbatim(&self) -> bool {
+        self.is_same_engine && self.table.fidelity() == Fidelity::Full
+    }
+
+    /// MySQL's collation for the table's later columns.
+    pub(crate) fn table_collation(&self) -> Option<&str> {
+        self.definition.as_ref().filter(|_| self.is_verbatim())?.collation.as_deref()
+    }
+
+    /// `CONSTRAINT name `, or nothing.
+    fn naming(&self, own: Option<&str>) -> String {
+        self.kept_name(own).map_or(String::new(), |own| format!("CONSTRAINT {own} "))
+    }
+
+    fn kept_name(&self, own: Option<&str>) -> Option<String> {
+        let details = self.table.details.as_ref().filter(|it| it.fidelity == Fidelity::Full)?;
+        own.filter(|own| !details.taken_names.iter().any(|it| it == own))
+            .map(|own| name(own, self.to))
+    }
+
+    /// The clauses of CREATE TABLE for the keys and checks, and the statements for the unique indexes that follow it.
+    pub(crate) fn constraints(&self) -> (Vec<String>, Vec<String>) {
+        let (key, unique) = self.keys();
+        let (mut clauses, mut indexes) = (Vec::new(), Vec::new());
+        for columns in
+            std::iter::once(key).chain(unique.iter().map(|it| &it[..])).filter(|it| !it.is_empty())
+        {
+            let named = self.definition.as_ref().and_then(|it| it.named(false, columns));
+            let (own, list) = (named.map(|it| &*it.name), self.names(columns));
+            // A table without a primary key gets one, unless it is copied verbatim.
+            let is_unique =
+                self.is_verbatim() && named.is_some_and(|it| it.kind != ConstraintKind::Primary);
+            let is_index = self.to == Engine::Postgres
+                && named.is_some_and(|it| it.kind == ConstraintKind::UniqueIndex);
+            match self.kept_name(own) {
+                _ if columns == key && !is_unique => {
+                    let naming =
+                        if self.to == Engine::Mysql { String::new() } else { self.naming(own) };
+                    clauses.push(format!("{naming}PRIMARY KEY ({list})"));
+                }
+                Some(own) if is_index => {
+                    indexes.push(format!(
+                        "CREATE UNIQUE INDEX {own} ON {} ({list})",
+                        table_name(&self.table.name, self.to)
+                    ));
+                }
+                _ => clauses.push(format!("{}UNIQUE ({list})", self.naming(own))),
+            }
+        }
+        for index in &self.special_indexes {
+            match self.to {
+                Engine::Mysql => clauses.push(index.clause()),
+                _ => indexes.push(index.statement(&self.table.name, self.to)),
+            }
+        }
+        let checks = self.check_names.iter().zip(&self.checks);
+        clauses.extend(checks.map(|(naming, check)| format!("{naming}CHECK ({check})")));
+        (clauses, indexes)
+    }
+
+    /// What precedes FOREIGN KEY: the key's name, or nothing.
+    pub(crate) fn reference_naming(&self, key: &ForeignKey) -> String {
+        self.naming(
+            self.definition
+                .as_ref()
+                .and_then(|it| it.named(true, &key.columns))
+                .map(|it| &*it.name),
+        )
+    }
+
+    /// Whether PostgreSQL checks this foreign key only at COMMIT.
+    pub(crate) fn is_deferred(&self, key: &ForeignKey) -> bool {
+        let reference = self.definition.as_ref().and_then(|it| it.reference(&key.columns));
+        self.table.fidelity() != Fidelity::Shared && reference.is_some_and(|it| it.is_deferred)
+    }
+
+    /// What a foreign key does with rows whose parent goes, as it is written behind it.
+    pub fn actions(&self, key: &ForeignKey) -> String {
+        let actions =
+            self.definition.iter().flat_map(|definition| definition.actions(&key.columns));
+        let takes_null =
+            |name: &String| self.table.column(name).is_some_and(|column| !column.not_null);
+        let is_possible = |action: &&String| match self.to {
+            Engine::Mysql if action.ends_with("DEFAULT") => false,
+            Engine::Mysql if action.ends_with("NULL") => key.columns.iter().all(takes_null),
+            _ => true,
+        };
+        actions.filter(is_possible).map(|action| format!(" {action}")).collect()
+    }
+
+    fn column_of(
+        &mut self,
+        column: &Column,
+        definition: Option<(&TableDefinition, &ColumnDefinition)>,
+    ) -> CarriedColumn {
+        let mut carried = CarriedColumn::default();
+        let Some((definition, own)) = definition else { return carried };
+        carried.declared = types::chosen(self.table, column, self.to);
+        carried.collation = own.collation.clone().filter(|_| self.is_verbatim());
+        let keeps_type = self.is_same_engine && carried.declared.is_some();
+        if !keeps_type && has_lost_its_type(column, definition.engine, self.to) {
+            self.lose_type(column);
+        }
+        if let Some(expression) = &own.generated {
+            let sql = written(expression, self.to);
+            match self.is_same_engine && is_harmless_in(self.table, expression) {
+                true => carried.generated = Some(sql),
+                false => self.lose_column(column, &sql),
+            }
+            return carried;
+        }
+        if own.is_touched && !self.is_same_engine {
+            self.lost.push(format!(
+                "{}: not carried over: ON UPDATE CURRENT_TIMESTAMP of {}; a trigger can set it",
+                self.table.name, column.name
+            ));
+        }
+        if own.folds_case {
+            self.lost.push(format!(
+                "{}: not carried over: COLLATE of {}; its texts are compared by their bytes now",
+                self.table.name, column.name
+            ));
+        }
+        carried.is_touched = own.is_touched && self.is_same_engine;
+        let default = own.default.as_deref().unwrap_or_default();
+        if own.is_numbered || is_next_number(default) {
+            let is_key = self.table.key == [column.name.clone()];
+            // MySQL's `bigint unsigned` is described as a decimal, which SQLite cannot number.
+            let is_integer = column.kind == Type::Integer
+                || definition.engine == Engine::Mysql
+                    && column.declared.starts_with("bigint")
+                    && self.to != Engine::Sqlite;
+            carried.is_numbered = is_integer && (is_key || self.to == Engine::Postgres);
+            carried.numbering = match self.is_verbatim() {
+                true if own.is_always_numbered => Numbering::Always,
+                true if !own.is_numbered && column.not_null && carried.declared.is_none() => {
+                    Numbering::Serial
+                }
+                _ => Numbering::ByDefault,
+            };
+            if !carried.is_numbered {
+                self.lost.push(format!(
+                    "{}: not carried over: the automatic numbering of {}",
+                    self.table.name, column.name
+                ));
+            }
+            return carried;
+        }
+        // MySQL prints bytes that are no text, and characters such as emojis, as placeholders.
+        let has = |it| {
+            default.iter().any(|token| matches!(token, DdlToken::Text(text) if text.contains(it)))
+        };
+        if definition.engine == Engine::Mysql && (has('?') || has(char::REPLACEMENT_CHARACTER)) {
+            let (table, own) = (&self.table.name, &column.name);
+            if column.kind == Type::Bytes || has(char::REPLACEMENT_CHARACTER) {
+                self.lost.push(format!(
+                    "{table}: not carried over: the DEFAULT of {own}, which A cannot print"
+                ));
+                return carried;
+            }
+            self.lost.push(format!(
+                "{table}: check the DEFAULT of {own}: A prints some characters as ?"
+            ));
+        }
+        if self.is_verbatim() && !is_harmless(default) && is_harmless_in(self.table, default) {
+            carried.default = Some(DefaultValue::Expression(written(default, self.to)));
+            return carried;
+        }
+        match default_for(default, column, definition.engine, self.to) {
+            DefaultOutcome::Value(value) => carried.default = Some(value),
+            DefaultOutcome::Nothing => {}
+            DefaultOutcome::Lost => {
+                let sql = written(default, self.to);
+                let alter =
+                    format!("ALTER COLUMN {} SET DEFAULT {sql}", name(&column.name, self.to));
+                self.lose(&format!("DEFAULT {sql} of {}", column.name), &alter);
+            }
+        }
+        carried
+    }
+
+    /// Takes or lists the partial and expression unique indexes: without them B accepts rows that A would refuse.
+    fn take_unique_indexes(&mut self, from: Engine) {
+        let table = self.table;
+        for sql in table.made_by.iter().skip(1) {
+            if tokenize(sql, from).is_some_and(|tokens| is_plain_index(&tokens)) {
+                continue;
+            }
+            let has_all_columns = self.columns().count() == table.columns.len();
+            match SpecialIndex::of_postgres(table, self.to, sql).filter(|_| has_all_columns) {
+                Some(index) => self.special_indexes.push(index),
+                None => self.lost_indexes.push(sql.clone()),
+            }
+        }
+    }
+
+    /// Takes or lists a unique key of MySQL's if it covers a prefix or an expression.
+    fn take_mysql_index(&mut self, key: &[DdlToken]) {
+        let open = DdlToken::Sign("(");
+        let Some(start) = key.iter().position(|token| *token == open) else { return };
+        let Some(end) = closing(key, start) else { return };
+        let parts = &key[start + 1..end];
+        if !parts.contains(&open) {
+            return;
+        }
+        let has_all_columns = self.columns().count() == self.table.columns.len();
+        if let Some(index) =
+            SpecialIndex::of_mysql(self.table, self.to, key).filter(|_| has_all_columns)
+        {
+            return self.special_indexes.push(index);
+        }
+        let part = |part: &[DdlToken]| match part {
+            [DdlToken::Name(column), DdlToken::Sign("("), DdlToken::Number(length), ..]
+                if !self.is_same_engine =>
+            {
+                format!("substr({}, 1, {length})", name(column, self.to))
+            }
+            _ => written(part, self.to),
+        };
+        let parts = listed(parts).into_iter().map(part).collect::<Vec<_>>().join(", ");
+        // Index names are per table in MySQL, and per schema elsewhere.
+        let own = key[..start].last().and_then(DdlToken::name).unwrap_or_default();
+        let index = name(&format!("{}_{own}", self.table.name), self.to);
+        let table = table_name(&self.table.name, self.to);
+        self.lost_indexes.push(format!("CREATE UNIQUE INDEX {index} ON {table} ({parts})"));
+    }
+
+    fn lose_type(&mut self, column: &Column) {
+        let named = name(&column.name, self.to);
+        let declared = column.declared.split(" COLLATE ").next().unwrap_or_default();
+        let what = format!("the type {declared} of {} (it is {} now)", column.name, column.kind);
+        match self.is_same_engine {
+            true => self.lose(
+                &what,
+                &format!("ALTER COLUMN {named} TYPE {declared} USING {named}::{declared}"),
+            ),
+            false => self.lost.push(format!("{}: not carried over: {what}", self.table.name)),
+        }
+    }
+
+    fn lose_column(&mut self, column: &Column, sql: &str) {
+        let add = format!(
+            "ADD COLUMN {} {} GENERATED ALWAYS AS ({sql}) {}",
+            name(&column.name, self.to),
+            column.declared,
+            if self.to == Engine::Sqlite { "VIRTUAL" } else { "STORED" }
+        );
+        self.lose(&format!("the generated column {}", column.name), &add);
+    }
+
+    fn take_checks(&mut self, definition: &TableDefinition) {
+        for super::Check { name: own, condition: check } in &definition.checks {
+            let mentions = |name: &str| {
+                check
+                    .iter()
+                    .filter_map(DdlToken::name)
+                    .any(|other| other.eq_ignore_ascii_case(name))
+            };
+            if is_json_check(check) {
+                continue;
+            }
+            let is_gone = |(column, carried): (&Column, &CarriedColumn)| {
+                column.generated && carried.generated.is_none() && mentions(&column.name)
+            };
+            let columns = || self.table.columns.iter().zip(&self.columns);
+            // MySQL has no conditions on columns that it changes itself.
+            let changes = |name: &String| self.to == Engine::Mysql && mentions(name);
+            let is_impossible = columns().any(is_gone)
+                || columns().any(|(column, carried)| carried.is_numbered && changes(&column.name))
+                || definition
+                    .references
+                    .iter()
+                    .any(|r| !r.actions.is_empty() && r.columns.iter().any(changes));
+            let sql = match definition.engine == self.to && is_harmless_in(self.table, check) {
+                _ if is_impossible => None,
+                true => Some(written(check, self.to)),
+                false => translated(check, self.table, definition, self.to),
+            };
+            match sql {
+                Some(sql) => {
+                    self.checks.push(sql);
+                    self.check_names.push(self.naming(own.as_deref()));
+                }
+                None => {
+                    let what = format!("CHECK ({})", written(check, self.to));
+                    self.lose(&what, &format!("ADD {what}"));
+                }
+            }
+        }
+    }
+
+    fn names(&self, names: &[String]) -> String {
+        names.iter().map(|column| name(column, self.to)).collect::<Vec<_>>().join(", ")
+    }
+
+    /// Notes what is missing, and the statement that adds it.
+    fn lose(&mut self, what: &str, alter: &str) {
+        let table = &self.table.name;
+        let lost = if self.to == Engine::Sqlite && !alter.starts_with("ADD COLUMN") {
+            format!("{table}: not carried over: {what}; SQLite takes it only in CREATE TABLE")
+        } else {
+            // A key has no expression, but its column has one.
+            let next = match self.is_same_engine || alter.starts_with("ADD UNIQUE") {
+                true => "add it with".to_owned(),
+                false => format!("write its expression for {}, then run", self.to),
+            };
+            let named = table_name(table, self.to);
+            format!("{table}: not carried over: {what}; {next}: ALTER TABLE {named} {alter}")
+        };
+        self.lost.push(lost);
+    }
+}
+
+/// Whether this is the condition that comes with the type JSON.
+pub(super) fn is_json_check(check: &[DdlToken]) -> bool {
+    matches!(check, [word, _, _, _] if word.is("json_valid"))
+}
+
+/// Whether a sequence of PostgreSQL's gives the value, as in a `serial` column.
+pub(super) fn is_next_number(default: &[DdlToken]) -> bool {
+    matches!(default, [word, ..] | [DdlToken::Sign("("), word, ..] if word.is("nextval"))
+}

@@ -1,0 +1,215 @@
+//! Translates column defaults.
+
+use super::super::{Column, Engine, Type};
+use super::allowlist::is_harmless;
+use super::condition::{is_date, truth};
+use super::tokens::{DdlToken, closing, text, written};
+
+/// A default with more tokens is not portable.
+const LONGEST: usize = 50;
+
+/// A default.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum DefaultValue {
+    /// A number or a text.
+    Literal(String),
+    /// Something to be computed.
+    Expression(String),
+}
+
+/// What comes of a default.
+pub(crate) enum DefaultOutcome {
+    Nothing,
+    Value(DefaultValue),
+    /// The other engine has no such thing.
+    Lost,
+}
+
+/// A default of one engine's for a column of another's. Between two SQLite files it is written anew, too: one may have
+/// been described by an earlier version.
+pub(crate) fn default_for(
+    default: &[DdlToken],
+    column: &Column,
+    from: Engine,
+    to: Engine,
+) -> DefaultOutcome {
+    match from == to && to != Engine::Sqlite && is_harmless(default) {
+        true if default.is_empty() => DefaultOutcome::Nothing,
+        true => DefaultOutcome::Value(as_it_is(default, to)),
+        false if default.len() > LONGEST => DefaultOutcome::Lost,
+        false => value(default, column, to),
+    }
+}
+
+/// The default as a literal for the other engine, if the default is a constant.
+pub(crate) fn constant(default: &[DdlToken], column: &Column, to: Engine) -> Option<DefaultValue> {
+    if default.len() > LONGEST {
+        return None;
+    }
+    match value(default, column, to) {
+        DefaultOutcome::Value(literal @ DefaultValue::Literal(_)) => Some(literal),
+        _ => None,
+    }
+}
+
+/// Whether the default is NULL, with or without brackets and a type.
+pub(crate) fn is_null(default: &[DdlToken], column: &Column) -> bool {
+    default.len() <= LONGEST
+        && matches!(value(default, column, Engine::Sqlite), DefaultOutcome::Nothing)
+}
+
+/// A default between two databases of one engine.
+fn as_it_is(default: &[DdlToken], to: Engine) -> DefaultValue {
+    let sql = written(default, to);
+    match default {
+        [DdlToken::Text(_) | DdlToken::Number(_) | DdlToken::Bytes(_)]
+        | [DdlToken::Sign(_), DdlToken::Number(_)] => DefaultValue::Literal(sql),
+        // MySQL takes these without brackets, also where it takes no other call.
+        [word, ..] if word.is("current_timestamp") || word.is("NULL") => DefaultValue::Literal(sql),
+        _ => DefaultValue::Expression(sql),
+    }
+}
+
+/// A default as another engine has it.
+fn value(default: &[DdlToken], column: &Column, to: Engine) -> DefaultOutcome {
+    if let Some(untyped) = without_type(default) {
+        return value(untyped, column, to);
+    }
+    let found = match default {
+        [] => return DefaultOutcome::Nothing,
+        [word] if word.is("NULL") => return DefaultOutcome::Nothing,
+        [DdlToken::Sign("("), .., DdlToken::Sign(")")]
+            if closing(default, 0) == Some(default.len() - 1) =>
+        {
+            return value(&default[1..default.len() - 1], column, to);
+        }
+        [DdlToken::Word(charset), text @ DdlToken::Text(_)] if charset.starts_with('_') => {
+            return value(std::slice::from_ref(text), column, to);
+        }
+        // In a column of text, the value of `0x61` is not its spelling.
+        [.., DdlToken::Number(number)] if number.contains(['x', 'X']) => None,
+        [DdlToken::Number(number)] | [DdlToken::Sign("+"), DdlToken::Number(number)] => {
+            literal(number, column, to)
+        }
+        [DdlToken::Sign("-"), DdlToken::Number(number)] => {
+            literal(&format!("-{number}"), column, to)
+        }
+        [DdlToken::Text(text)] => literal(text, column, to),
+        [word] if word.is("TRUE") => literal("1", column, to),
+        [word] if word.is("FALSE") => literal("0", column, to),
+        [DdlToken::Word(function), rest @ ..] => {
+            computed(&function.to_ascii_lowercase(), rest, column, to)
+        }
+        _ => None,
+    };
+    found.map_or(DefaultOutcome::Lost, DefaultOutcome::Value)
+}
+
+/// A value without the type that PostgreSQL writes behind it; none if there is no type, or more than one value.
+fn without_type(default: &[DdlToken]) -> Option<&[DdlToken]> {
+    let at = default.iter().rposition(|token| *token == DdlToken::Sign("::"))?;
+    let (value, declared) = (&default[..at], &default[at + 1..]);
+    let is_type = declared.iter().all(|token| match token {
+        DdlToken::Word(_) | DdlToken::Number(_) => true,
+        DdlToken::Sign(sign) => ["(", ")", "[", "]", ","].contains(sign),
+        _ => false,
+    });
+    let is_one = value.len() == 1
+        || value.first() == Some(&DdlToken::Sign("("))
+            && closing(value, 0) == Some(value.len() - 1)
+        || without_type(value).is_some();
+    (is_type && is_one).then_some(value)
+}
+
+/// A number or a text for a column of this kind.
+fn literal(written: &str, column: &Column, to: Engine) -> Option<DefaultValue> {
+    let fits = column.size.is_none_or(|size| written.chars().count() <= size as usize);
+    let is_moment = || match written.split_at_checked(10) {
+        Some((date, "")) => is_date(date),
+        Some((date, time)) => is_date(date) && is_time(time),
+        None => false,
+    };
+    let sql = match column.kind {
+        Type::Integer => written.parse::<i64>().ok()?.to_string(),
+        Type::Decimal { .. } | Type::Real { .. } => {
+            written.parse::<f64>().ok().filter(|number| number.is_finite())?;
+            written.to_owned()
+        }
+        Type::Boolean => match written {
+            "1" | "t" | "true" => truth(true, to).to_owned(),
+            "0" | "f" | "false" => truth(false, to).to_owned(),
+            _ => return None,
+        },
+        Type::Text { .. } if fits => text(written, to),
+        Type::Date if is_date(written) => text(written, to),
+        Type::Timestamp { .. } if is_moment() => text(written, to),
+        Type::Json if serde_json::from_str::<serde_json::Value>(written).is_ok() => {
+            text(written, to)
+        }
+        _ => return None,
+    };
+    Some(DefaultValue::Literal(sql))
+}
+
+/// ` HH:MM:SS`
+fn is_time(text: &str) -> bool {
+    let digits = |range| text.get(range).and_then(|part: &str| part.parse::<u8>().ok());
+    let is_there = [(1..3, 24), (4..6, 60), (7..9, 60)]
+        .into_iter()
+        .all(|(range, end)| digits(range).is_some_and(|n| n < end));
+    text.len() == 9 && is_there && text.as_bytes()[3] == b':' && text.as_bytes()[6] == b':'
+}
+
+/// The moment in which a row is written, or a new UUID.
+fn computed(
+    function: &str,
+    rest: &[DdlToken],
+    column: &Column,
+    to: Engine,
+) -> Option<DefaultValue> {
+    let has_no_arguments = match rest {
+        [] | [DdlToken::Sign("("), DdlToken::Sign(")")] => true,
+        [DdlToken::Sign("("), DdlToken::Number(_), DdlToken::Sign(")")] => true,
+        [DdlToken::Sign("("), DdlToken::Text(now), DdlToken::Sign(")")] => now == "now",
+        _ => false,
+    };
+    let is_now = matches!(
+        function,
+        "current_timestamp"
+            | "now"
+            | "localtimestamp"
+            | "datetime"
+            | "utc_timestamp"
+            | "transaction_timestamp"
+    );
+    let is_today = matches!(function, "current_date" | "curdate" | "date" | "utc_date");
+    let sql = match (column.kind, to) {
+        _ if !has_no_arguments => return None,
+        (Type::Uuid, Engine::Postgres)
+            if matches!(function, "uuid" | "gen_random_uuid" | "uuid_generate_v4") =>
+        {
+            "gen_random_uuid()".to_owned()
+        }
+        (Type::Timestamp { .. } | Type::Timestamptz { .. }, Engine::Sqlite) if is_now => {
+            "CURRENT_TIMESTAMP".into()
+        }
+        (Type::Timestamptz { .. }, Engine::Postgres) if is_now => "CURRENT_TIMESTAMP".into(),
+        (Type::Timestamp { .. }, Engine::Postgres) if is_now => {
+            "CURRENT_TIMESTAMP AT TIME ZONE 'UTC'".into()
+        }
+        (Type::Timestamp { digits } | Type::Timestamptz { digits }, Engine::Mysql) if is_now => {
+            format!("utc_timestamp({digits})")
+        }
+        // SQLite's timestamps in a column of text.
+        (Type::Text { .. }, Engine::Postgres) if is_now => {
+            "to_char(CURRENT_TIMESTAMP AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI:SS')".into()
+        }
+        (Type::Text { .. }, Engine::Mysql) if is_now => {
+            "date_format(utc_timestamp(), '%Y-%m-%d %H:%i:%s')".into()
+        }
+        (Type::Date, Engine::Mysql) if is_today => "utc_date()".into(),
+        (Type::Date, _) if is_today => "CURRENT_DATE".into(),
+        _ => return None,
+    };
+    Some(DefaultValue::Expression(sql))
+}

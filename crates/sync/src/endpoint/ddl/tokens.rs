@@ -1,0 +1,288 @@
+//! A tokenizer for CREATE TABLE statements.
+
+use syncline_base::sqlite_format::sql::{SqlTokens, TokenKind};
+
+use super::super::Engine;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum DdlToken {
+    /// A keyword, a function, or a name without quotes.
+    Word(String),
+    /// A name in quotes.
+    Name(String),
+    Text(String),
+    /// A number without a sign.
+    Number(String),
+    /// The digits of MySQL's `X'00ff'`. MariaDB takes it as a string where `0x00ff` is a number.
+    Bytes(String),
+    /// An operator, a bracket, a comma.
+    Sign(&'static str),
+}
+
+/// The longest first.
+const SIGNS: &[&str] = &[
+    "!~~*", "->>", "<=>", "!~~", "~~*", "!~*", "#>>", "<<=", ">>=", "-|-", "~*", "!~", "#>", "@>",
+    "<@", "?|", "?&", "&&", "@@", "<<", ">>", "::", "<=", ">=", "<>", "!=", "==", "||", "->", "~~",
+    "(", ")", "[", "]", ",", ".", ";", "=", "<", ">", "+", "-", "*", "/", "%", "&", "|", "~", "@",
+    "?", "^", "#", "!", ":",
+];
+
+impl DdlToken {
+    /// Whether it is this keyword.
+    pub fn is(&self, keyword: &str) -> bool {
+        matches!(self, DdlToken::Word(word) if word.eq_ignore_ascii_case(keyword))
+    }
+
+    /// A name, in quotes or not.
+    pub fn name(&self) -> Option<&str> {
+        match self {
+            DdlToken::Word(name) | DdlToken::Name(name) => Some(name),
+            _ => None,
+        }
+    }
+}
+
+/// `None` if the statement has an unknown token.
+pub(crate) fn tokenize(sql: &str, engine: Engine) -> Option<Vec<DdlToken>> {
+    if engine == Engine::Sqlite {
+        return tokenize_sqlite(sql);
+    }
+    let mut tokens = Vec::new();
+    let mut rest = sql.trim_start();
+    while let Some(first) = rest.chars().next() {
+        let end = match first {
+            '-' if rest.starts_with("--") => rest.find('\n').unwrap_or(rest.len()),
+            '/' if rest.starts_with("/*") => rest[2..].find("*/")? + 4,
+            _ => {
+                let (token, end) = token(rest, first, engine)?;
+                tokens.push(token);
+                end
+            }
+        };
+        rest = rest[end..].trim_start();
+    }
+    Some(tokens)
+}
+
+fn tokenize_sqlite(sql: &str) -> Option<Vec<DdlToken>> {
+    let mut tokens = Vec::new();
+    let mut at = 0;
+    while let Some(next) = SqlTokens::resume(sql, at, false).next() {
+        let first = next.text.chars().next()?;
+        let (token, length) = match next.kind {
+            TokenKind::String => (DdlToken::Text(next.unquoted()?.into()), next.text.len()),
+            TokenKind::Quoted => (DdlToken::Name(next.unquoted()?.into()), next.text.len()),
+            TokenKind::Word if !first.is_ascii_digit() => {
+                (DdlToken::Word(next.text.into()), next.text.len())
+            }
+            // `SqlTokens` returns numbers and operators in pieces.
+            TokenKind::Word | TokenKind::Punctuation => {
+                token(&sql[next.start..], first, Engine::Sqlite)?
+            }
+            TokenKind::Parameter | TokenKind::Unclosed => return None,
+        };
+        tokens.push(token);
+        at = next.start + length;
+    }
+    Some(tokens)
+}
+
+/// The token that a text begins with, and where it ends.
+fn token(text: &str, first: char, engine: Engine) -> Option<(DdlToken, usize)> {
+    let is_digit = |c: char| c.is_ascii_digit();
+    Some(match first {
+        '\'' => {
+            let (inside, end) = quoted_by(text, first, engine == Engine::Mysql)?;
+            (DdlToken::Text(inside), end)
+        }
+        // PostgreSQL writes texts so that have a backslash.
+        'E' if engine == Engine::Postgres && text[1..].starts_with('\'') => {
+            let (inside, end) = quoted_by(&text[1..], '\'', true)?;
+            (DdlToken::Text(inside), end + 1)
+        }
+        // MySQL's literals of bits and bytes.
+        'b' | 'x' | 'X' if engine == Engine::Mysql && text[1..].starts_with('\'') => {
+            let (digits, end) = quoted_by(&text[1..], '\'', false)?;
+            let token = match first {
+                _ if digits.is_empty() => DdlToken::Text(digits),
+                _ if !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) => return None,
+                'b' => DdlToken::Number(u64::from_str_radix(&digits, 2).ok()?.to_string()),
+                _ => DdlToken::Bytes(digits),
+            };
+            (token, end + 1)
+        }
+        '"' | '`' => {
+            let (inside, end) = quoted_by(text, first, false)?;
+            (DdlToken::Name(inside), end)
+        }
+        _ if is_digit(first) || first == '.' && text[1..].starts_with(is_digit) => {
+            let end = number_end(text);
+            (DdlToken::Number(text[..end].into()), end)
+        }
+        _ if first.is_alphabetic() || first == '_' => {
+            let is_over = |c: char| !(c.is_alphanumeric() || c == '_' || c == '$');
+            let end = text.find(is_over).unwrap_or(text.len());
+            (DdlToken::Word(text[..end].into()), end)
+        }
+        _ => {
+            let sign = *SIGNS.iter().find(|sign| text.starts_with(**sign))?;
+            (DdlToken::Sign(sign), sign.len())
+        }
+    })
+}
+
+/// What stands between two quotes, and where it ends. A quote inside is doubled, or has a backslash before it.
+fn quoted_by(text: &str, quote: char, escapes: bool) -> Option<(String, usize)> {
+    let mut inside = String::new();
+    let mut characters = text.char_indices().skip(1).peekable();
+    while let Some((at, c)) = characters.next() {
+        match c {
+            '\\' if escapes => inside.push(match characters.next()?.1 {
+                '0' => '\0',
+                'n' => '\n',
+                'r' => '\r',
+                't' => '\t',
+                same => same,
+            }),
+            _ if c != quote => inside.push(c),
+            _ if characters.peek().is_some_and(|(_, next)| *next == quote) => {
+                inside.push(c);
+                characters.next();
+            }
+            _ => return Some((inside, at + 1)),
+        }
+    }
+    None
+}
+
+fn number_end(text: &str) -> usize {
+    let bytes = text.as_bytes();
+    let mut end = 0;
+    while let Some(byte) = bytes.get(end) {
+        let is_exponent =
+            end > 0 && matches!(bytes[end - 1], b'e' | b'E') && matches!(byte, b'+' | b'-');
+        if !(byte.is_ascii_alphanumeric() || *byte == b'.' || is_exponent) {
+            break;
+        }
+        end += 1;
+    }
+    end
+}
+
+/// A text as SQL of this engine writes it.
+pub(crate) fn text(text: &str, engine: Engine) -> String {
+    let doubled = text.replace('\'', "''");
+    match engine {
+        Engine::Mysql => format!("'{}'", doubled.replace('\\', "\\\\")),
+        _ => format!("'{doubled}'"),
+    }
+}
+
+/// A name as SQL of this engine writes it.
+pub(crate) fn name(name: &str, engine: Engine) -> String {
+    match engine {
+        Engine::Mysql => format!("`{}`", name.replace('`', "``")),
+        _ => syncline_base::change::quoted(name),
+    }
+}
+
+/// Joins tokens. No blank precedes a bracket, as MySQL requires for function calls.
+pub(crate) fn written(tokens: &[DdlToken], engine: Engine) -> String {
+    let mut sql = String::new();
+    for token in tokens {
+        let tight = matches!(token, DdlToken::Sign("(" | ")" | "," | "." | "::" | "[" | "]"));
+        if !tight && !sql.is_empty() && !sql.ends_with(['(', '.', ':', '[']) {
+            sql.push(' ');
+        }
+        match token {
+            DdlToken::Word(word) | DdlToken::Number(word) => sql.push_str(word),
+            DdlToken::Name(inside) => sql.push_str(&name(inside, engine)),
+            DdlToken::Text(inside) => sql.push_str(&text(inside, engine)),
+            DdlToken::Bytes(digits) => sql.push_str(&format!("X'{digits}'")),
+            DdlToken::Sign(sign) => sql.push_str(sign),
+        }
+    }
+    sql
+}
+
+/// Where the bracket that opens at `at` closes.
+pub(crate) fn closing(tokens: &[DdlToken], at: usize) -> Option<usize> {
+    let mut depth = 0;
+    for (place, token) in tokens.iter().enumerate().skip(at) {
+        match token {
+            DdlToken::Sign("(") => depth += 1,
+            DdlToken::Sign(")") => depth -= 1,
+            _ => {}
+        }
+        if depth == 0 {
+            return Some(place);
+        }
+    }
+    None
+}
+
+/// How many brackets stand within each other.
+pub(crate) fn depth(tokens: &[DdlToken]) -> usize {
+    let (mut depth, mut most) = (0_usize, 0);
+    for token in tokens {
+        match token {
+            DdlToken::Sign("(") => depth += 1,
+            DdlToken::Sign(")") => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+        most = most.max(depth);
+    }
+    most
+}
+
+/// What stands between commas that are in no brackets.
+pub(crate) fn listed(tokens: &[DdlToken]) -> Vec<&[DdlToken]> {
+    let mut depth = 0;
+    tokens
+        .split(|token| {
+            match token {
+                DdlToken::Sign("(" | "[") => depth += 1,
+                DdlToken::Sign(")" | "]") => depth -= 1,
+                _ => {}
+            }
+            depth == 0 && *token == DdlToken::Sign(",")
+        })
+        .collect()
+}
+
+/// A table's name, which in PostgreSQL may have its schema before it.
+pub(crate) fn table_name(table: &str, engine: Engine) -> String {
+    match table.split_once('.') {
+        Some((schema, table)) if engine == Engine::Postgres => {
+            format!("{}.{}", name(schema, engine), name(table, engine))
+        }
+        _ => name(table, engine),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use syncline_test_kit::random::Random;
+    use syncline_test_kit::sql_text;
+    use syncline_test_kit::tier::sized;
+
+    #[test]
+    fn a_table_written_from_its_tokens_has_the_same_column_in_sqlite() {
+        let db = rusqlite::Connection::open_in_memory().unwrap();
+        let column_of = |sql: &str| -> (String, String) {
+            db.execute_batch(&format!("DROP TABLE IF EXISTS t; {sql}")).unwrap();
+            let query = "SELECT name, dflt_value FROM pragma_table_info('t')";
+            db.query_row(query, [], |row| row.try_into()).unwrap()
+        };
+        let mut random = Random::fresh();
+        for _ in 0..sized(300, 3_000, 30_000) {
+            let name = sql_text::name(&mut random);
+            let gap = sql_text::gap(&mut random);
+            let end = random.pick(&["", "-- open", "/*/ open"]);
+            let sql = format!("CREATE TABLE t ({gap}{name}{gap}DEFAULT 1.5e-3){end}");
+            let tokens = tokenize(&sql, Engine::Sqlite).expect(&sql);
+            assert_eq!(column_of(&written(&tokens, Engine::Sqlite)), column_of(&sql), "{sql:?}");
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! Opening an endpoint by its address.
+
+use std::path::Path;
+
+use rusqlite::Connection;
+use syncline_base::codes;
+use syncline_base::error::{Error, Result};
+use syncline_base::net::proxy;
+
+use super::Endpoint;
+use super::http::watch::NodeWatch;
+use super::http::{Credentials, HttpEndpoint};
+use super::site::{Site, SiteView};
+use super::sqlite::{Access, SqliteEndpoint};
+use super::watch::{Watch, WatchOptions};
+
+/// Opens `sqlite:PATH`, a bare path, `postgres://…`, `mysql://…` or `http(s)://…`.
+pub fn open(address: &str, access: Access) -> Result<Box<dyn Endpoint>> {
+    if let Some(path) = file_of(address) {
+        // For an empty name, SQLite would open a temporary database, and delete it at the end.
+        if path_of(address) == Some("") && access == Access::Write {
+            return Err(Error::invalid(codes::ARGUMENT_INVALID, "the database's address is empty")
+                .hint("name a SQLite file or a server's URL; if a variable should give it, check that the variable is set"));
+        }
+        return Ok(Box::new(SqliteEndpoint::open(Path::new(path), access)?));
+    }
+    match address.split_once(':').map_or("", |(scheme, _)| scheme) {
+        #[cfg(feature = "postgres")]
+        "postgres" | "postgresql" => {
+            Ok(Box::new(super::postgres::PostgresEndpoint::open(address, access)?))
+        }
+        #[cfg(not(feature = "postgres"))]
+        "postgres" | "postgresql" => Err(left_out("postgres")),
+        #[cfg(feature = "mysql")]
+        "mysql" | "mariadb" => Ok(Box::new(super::mysql::MysqlEndpoint::open(address, access)?)),
+        #[cfg(not(feature = "mysql"))]
+        "mysql" | "mariadb" => Err(left_out("mysql")),
+        // The token comes from the environment, never from an argument.
+        "http" | "https" => Ok(Box::new(remote(address, access, None)?)),
+        other => Err(unknown(other)),
+    }
+}
+
+/// The SQLite file that an address names. `None` for a server.
+pub(crate) fn file_of(address: &str) -> Option<&str> {
+    match address.split_once(':') {
+        Some(("sqlite", path)) => Some(path.trim_start_matches("//")),
+        Some(("postgres" | "postgresql" | "mysql" | "mariadb" | "http" | "https", _)) => None,
+        _ => Some(address).filter(|it| !it.contains("://")),
+    }
+}
+
+/// The same as a path. SQLite itself reads `file:PATH?OPTIONS` as a URI of a local file.
+pub fn path_of(address: &str) -> Option<&str> {
+    let file = file_of(address)?;
+    let Some(uri) = file.strip_prefix("file:") else { return Some(file) };
+    Some(uri.split_once('?').map_or(uri, |(path, _)| path))
+}
+
+/// Opens one site's rows of a central database, directly or through its gateway.
+pub fn open_site(address: &str, access: Access, site: &Site) -> Result<Box<dyn Endpoint>> {
+    match address.split_once(':') {
+        Some(("http" | "https", _)) => Ok(Box::new(remote(address, access, Some(site))?)),
+        _ => Ok(Box::new(SiteView::owning(open(address, access)?, site))),
+    }
+}
+
+/// Opens B: the whole database, or one site's rows.
+pub(crate) fn open_target(
+    address: &str,
+    access: Access,
+    site: Option<&Site>,
+) -> Result<Box<dyn Endpoint>> {
+    match site {
+        Some(site) => open_site(address, access, site),
+        None => open(address, access),
+    }
+}
+
+/// Opens A together with its log: PostgreSQL, MySQL, MariaDB or a node.
+pub(crate) fn open_watch(address: &str, options: &WatchOptions) -> Result<Box<dyn Watch>> {
+    let unavailable = |message| Error::invalid(codes::LOG_UNAVAILABLE, message);
+    match address.split_once(':').map_or("", |(scheme, _)| scheme) {
+scheme if !options.ignored_statements.is_empty() && !matches!(scheme, "mysql" | "mariadb") => {
+Err(unavailable("only MySQL and MariaDB log statements").hint("leave out --ignore-statements"))
+}
+        #[cfg(feature = "postgres")]
+        "postgres" | "postgresql" => super::postgres::watch::open(address, options),
+        #[cfg(not(feature = "postgres"))]
+        "postgres" | "postgresql" => Err(left_out("postgres")),
+        _ if options.slot.is_some() || options.publication.is_some() => {
+            Err(unavailable("only PostgreSQL has slots and publications")
+                .hint("leave out --slot and --publication"))
+        }
+        #[cfg(feature = "mysql")]
+        "mysql" | "mariadb" => super::mysql::watch::open(address, options),
+        #[cfg(not(feature = "mysql"))]
+        "mysql" | "mariadb" => Err(left_out("mysql")),
+        "http" | "https" => Ok(Box::new(NodeWatch::open(remote(address, Access::Read, None)?)?)),
+        other if other != "sqlite" && address.contains("://") => Err(unknown(other)),
+        _ => Err(unavailable("A is a SQLite file, which has no log to follow").hint(
+            "poll the file with --follow instead of --log, or mirror it with a node and use that node as A",
+        )),
+    }
+}
+
+/// Drops a replication slot of PostgreSQL. Returns false if there is no such slot.
+pub fn drop_slot(address: &str, slot: &str) -> Result<bool> {
+    match address.split_once(':') {
+        #[cfg(feature = "postgres")]
+        Some(("postgres" | "postgresql", _)) => super::postgres::watch::drop_slot(address, slot),
+        #[cfg(not(feature = "postgres"))]
+        Some(("postgres" | "postgresql", _)) => Err(left_out("postgres")),
+        _ => Err(Error::invalid(codes::ARGUMENT_INVALID, "only PostgreSQL has replication slots")
+            .hint(format!("give the postgres:// URL of the database that has the slot {slot}"))),
+    }
+}
+
+fn remote(address: &str, access: Access, site: Option<&Site>) -> Result<HttpEndpoint> {
+    let (address, proxy) = proxy::detach(address);
+    let credentials = Credentials::for_urls(&[address])?;
+    let url = match credentials.ca() {
+        Some(ca) => format!("{address}?ca={}", ca.display()),
+        None => address.to_owned(),
+    };
+    let url = proxy.map(|proxy| proxy.attach(&url)).unwrap_or(url);
+    HttpEndpoint::open_site(&url, access, &credentials.login, site)
+}
+
+/// An empty stand-in for a SQLite file that does not exist yet. `None` for any other address.
+pub(crate) fn none_yet(address: &str) -> Option<Box<dyn Endpoint>> {
+    let path = address.strip_prefix("sqlite:").unwrap_or(address);
+    if path.contains("://") || Path::new(path).exists() {
+        return None;
+    }
+    let memory = Connection::open_in_memory().ok()?;
+    Some(Box::new(SqliteEndpoint::over(memory, format!("sqlite:{path}")).ok()?))
+}
+
+fn unknown(scheme: &str) -> Error {
+    Error::invalid(
+        codes::ENDPOINT_UNKNOWN,
+        format!("{scheme}:// is not a supported kind of database"),
+    )
+    .hint(
+        "write sqlite:PATH, a path, postgres://…, mysql://… or http(s)://… of a gateway or a node",
+    )
+}
+
+#[cfg(any(not(feature = "postgres"), not(feature = "mysql")))]
+fn left_out(feature: &str) -> Error {
+    Error::invalid(codes::ENDPOINT_UNKNOWN, format!("this program was built without {feature}"))
+        .hint(format!("build it with --features {feature}"))
+}

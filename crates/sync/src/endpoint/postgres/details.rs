@@ -1,0 +1,115 @@
+//! Describes a table's plain indexes, and the features that `--create` does not copy.
+
+use std::collections::HashMap;
+
+use syncline_base::error::Result;
+
+use super::describe::unless_dropped;
+use super::session::SyncSession;
+use crate::endpoint::table::{Index, IndexColumn, TableDetails, TypeDefinition, UserType};
+
+/// Each query returns a table's OID and the description of one feature.
+const UNSUPPORTED: [&str; 17] = [
+    "SELECT inhrelid, 'INHERITS (' || inhparent::regclass || ')' FROM pg_inherits",
+    "SELECT partrelid, 'PARTITION BY ' || pg_get_partkeydef(partrelid) FROM pg_partitioned_table",
+    "SELECT pg_partition_root(indrelid)::oid, 'the partition-level index ' || c.relname FROM pg_index \
+        JOIN pg_class c ON c.oid = indexrelid WHERE NOT c.relispartition AND pg_partition_root(indrelid) <> indrelid",
+    "SELECT conrelid, pg_get_constraintdef(oid) FROM pg_constraint WHERE contype = 'x'",
+    "SELECT conrelid, 'DEFERRABLE of ' || conname FROM pg_constraint WHERE contype IN ('p', 'u') AND condeferrable",
+    // These two catalogue columns exist from PostgreSQL 15 on.
+    "SELECT indrelid, 'NULLS NOT DISTINCT of ' || indexrelid::regclass FROM pg_index i \
+        WHERE to_jsonb(i) ->> 'indnullsnotdistinct' = 'true'",
+    "SELECT conrelid, 'the column list in ON DELETE of ' || conname FROM pg_constraint c \
+        WHERE contype = 'f' AND to_jsonb(c) ->> 'confdelsetcols' IS NOT NULL",
+    "SELECT indrelid, 'INCLUDE or DESC of ' || indexrelid::regclass FROM pg_index WHERE indisunique AND indpred IS NULL \
+        AND indexprs IS NULL AND (indnatts > indnkeyatts OR NOT indoption::int2[] <@ '{0}')",
+    "SELECT conrelid, 'NO INHERIT of ' || conname FROM pg_constraint WHERE contype = 'c' AND connoinherit",
+    "SELECT refobjid, 'the descending order of the sequence ' || seqrelid::regclass FROM pg_sequence \
+        JOIN pg_depend ON objid = seqrelid AND classid = 'pg_class'::regclass AND deptype IN ('a', 'i') WHERE seqincrement < 0",
+    "SELECT oid, 'row-level security' FROM pg_class WHERE relrowsecurity",
+    "SELECT oid, 'UNLOGGED' FROM pg_class WHERE relpersistence = 'u'",
+    "SELECT ev_class, 'the rule ' || rulename FROM pg_rewrite",
+    "SELECT attrelid, 'GENERATED ALWAYS of ' || attname FROM pg_attribute WHERE attidentity = 'a' AND NOT attisdropped",
+    "SELECT a.attrelid, 'COLLATE ' || quote_ident(l.collname) || ' of ' || a.attname FROM pg_attribute a \
+        JOIN pg_collation l ON l.oid = a.attcollation WHERE l.collname NOT IN ('default', 'C') AND NOT a.attisdropped",
+    // A partition repeats its table's defaults. The second half of the union finds identity columns.
+    "SELECT rel, 'the sharing of the sequence ' || seq::regclass || ' between columns' FROM ( \
+        SELECT rel, seq, count(*) OVER (PARTITION BY seq) AS uses FROM ( \
+            SELECT adrelid, adnum, refobjid FROM pg_attrdef a JOIN pg_depend ON objid = a.oid \
+                WHERE classid = 'pg_attrdef'::regclass AND refclassid = 'pg_class'::regclass \
+            UNION SELECT refobjid, refobjsubid, objid FROM pg_depend \
+                WHERE classid = 'pg_class'::regclass AND deptype = 'i') used(rel, col, seq) \
+        JOIN pg_class s ON s.oid = seq AND s.relkind = 'S' \
+        JOIN pg_class t ON t.oid = rel AND NOT t.relispartition) counted WHERE uses > 1",
+    "SELECT objoid, 'COMMENT' FROM pg_description WHERE classoid = 'pg_class'::regclass",
+];
+
+/// The details of the tables in this comma-separated list of OIDs. A table without any has no entry.
+pub(super) fn details(session: &mut SyncSession, oids: &str) -> Result<HashMap<u32, TableDetails>> {
+    let mut tables: HashMap<u32, TableDetails> = HashMap::new();
+    let features = UNSUPPORTED.join(" UNION ALL ");
+    let sql = format!(
+        "SELECT DISTINCT * FROM ({features}) f(oid, what) WHERE oid IN ({oids}) ORDER BY 1, 2"
+    );
+    for row in session.rows(&sql)? {
+        tables.entry(row.get(0)).or_default().unsupported.push(unless_dropped(&row, 1)?);
+    }
+    for row in session.rows(&user_types(oids))? {
+        let definition = match row.get(3) {
+            "e" => TypeDefinition::Enum(row.get(4)),
+            "d" => TypeDefinition::Domain(unless_dropped(&row, 5)?, row.get(6)),
+            _ => TypeDefinition::Extension,
+        };
+        let user_type =
+            UserType { name: row.get(1), declared: unless_dropped(&row, 2)?, definition };
+        tables.entry(row.get(0)).or_default().types.push(user_type);
+    }
+    for row in session.rows(&indexes(oids))? {
+        let details = tables.entry(row.get(0)).or_default();
+        let is_plain: bool = unless_dropped(&row, 2)?;
+        if !is_plain {
+            details.unsupported.push(format!("an index ({})", unless_dropped::<&str>(&row, 3)?));
+            continue;
+        }
+        let parts = row.get::<_, Vec<String>>(4).into_iter().zip(row.get::<_, Vec<i16>>(5));
+        let columns =
+            parts.map(|(name, options)| IndexColumn { name, is_descending: options != 0 });
+        details.indexes.push(Index { name: row.get(1), columns: columns.collect() });
+    }
+    Ok(tables)
+}
+
+/// The enums, domains and types of extensions that the tables' columns or their arrays' elements have.
+fn user_types(oids: &str) -> String {
+    format!(
+        "SELECT DISTINCT a.attrelid, concat(nullif(n.nspname, current_schema()) || '.', t.typname), \
+            format_type(t.oid, -1), t.typtype::text, \
+            ARRAY(SELECT enumlabel::text FROM pg_enum WHERE enumtypid = t.oid ORDER BY enumsortorder), \
+            format_type(t.typbasetype, t.typtypmod), \
+            concat_ws(' ', 'DEFAULT (' || t.typdefault || ')', CASE WHEN t.typnotnull THEN 'NOT NULL' END, \
+                (SELECT string_agg(format('CONSTRAINT %I %s', conname, pg_get_constraintdef(oid)), ' ' \
+                    ORDER BY conname) FROM pg_constraint WHERE contypid = t.oid AND contype = 'c')) \
+         FROM pg_attribute a JOIN pg_type t ON a.atttypid IN (t.oid, t.typarray) \
+         JOIN pg_namespace n ON n.oid = t.typnamespace \
+         WHERE a.attrelid IN ({oids}) AND a.attnum > 0 AND NOT a.attisdropped AND t.typtype IN ('e', 'd', 'b') \
+            AND (t.typtype <> 'b' OR t.typcategory <> 'A') AND n.nspname NOT IN ('pg_catalog', 'information_schema') \
+         ORDER BY 1, 2"
+    )
+}
+
+/// In `indoption`, 0 is ASC and 3 is DESC, each with its default order of NULLs.
+fn indexes(oids: &str) -> String {
+    format!(
+        "SELECT i.indrelid, c.relname::text, \
+            m.amname = 'btree' AND i.indpred IS NULL AND i.indexprs IS NULL AND i.indnatts = i.indnkeyatts \
+                AND i.indoption::int2[] <@ '{{0,3}}' AND pg_get_indexdef(c.oid) !~ ' COLLATE ' \
+                AND NOT EXISTS (SELECT 1 FROM pg_opclass o WHERE o.oid = ANY (i.indclass) AND NOT o.opcdefault), \
+            pg_get_indexdef(c.oid), \
+            ARRAY(SELECT a.attname::text FROM unnest(i.indkey::int2[]) WITH ORDINALITY k(n, place) \
+                JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = k.n ORDER BY k.place), \
+            ARRAY(SELECT unnest(i.indoption::int2[])) \
+         FROM pg_index i JOIN pg_class c ON c.oid = i.indexrelid JOIN pg_am m ON m.oid = c.relam \
+         WHERE i.indrelid IN ({oids}) AND i.indisvalid AND NOT i.indisunique AND NOT i.indisexclusion \
+            AND c.relname !~ '^_syncline_' ORDER BY 1, 2"
+    )
+}

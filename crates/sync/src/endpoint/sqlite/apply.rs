@@ -1,0 +1,384 @@
+//! Writing rows into a SQLite file.
+//!
+//! Statements say `OR ABORT`: a table may be declared with `ON CONFLICT REPLACE`, which would remove an equal row
+//! that is in the way of another one, or with `IGNORE`, which would drop the new one silently.
+
+use std::collections::HashMap;
+
+use rusqlite::{
+    Connection, OptionalExtension, Transaction, TransactionBehavior, params, params_from_iter,
+};
+use syncline_base::change::affinity::Affinity;
+use syncline_base::change::{Digest, Value, quoted};
+use syncline_base::codes;
+use syncline_base::error::{Error, Result};
+
+use super::describe::{rows, texts};
+use super::failure::{failed, is_taken};
+use super::index_triggers::IndexTriggers;
+use super::read::{self, Bound, KeyLookup};
+use crate::endpoint::canon::form::uuid_bytes;
+use crate::endpoint::table::list;
+use crate::endpoint::{Applied, Batch, Key, Plan, PlannedColumn, Row, Type, canon};
+
+pub(super) const STATE: &str =
+    "CREATE TABLE IF NOT EXISTS _syncline_sync (name TEXT PRIMARY KEY, value TEXT NOT NULL)";
+
+/// Applies batches in one transaction, and reinserts their rows after a unique conflict.
+pub(super) fn apply(connection: &mut Connection, batches: &[Batch<'_>]) -> Result<Vec<Applied>> {
+    let may_swap_values = batches.iter().any(|batch| batch.puts.len() > 1);
+    let applied = match apply_in(connection, batches, SqliteStrategy::InPlace) {
+        Err(WriteError::Sqlite(error)) if is_taken(&error) && may_swap_values => {
+            apply_in(connection, batches, SqliteStrategy::Reinsert)
+        }
+        applied => applied,
+    };
+    applied.map_err(|error| match error {
+        WriteError::Sqlite(error) => failed(error),
+        WriteError::Ours(error) => error,
+    })
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum SqliteStrategy {
+    InPlace,
+    /// Deletes all changed rows and inserts them again, since their unique values may be swapped.
+    Reinsert,
+}
+
+enum WriteError {
+    Sqlite(rusqlite::Error),
+    Ours(Error),
+}
+
+impl From<rusqlite::Error> for WriteError {
+    fn from(error: rusqlite::Error) -> WriteError {
+        WriteError::Sqlite(error)
+    }
+}
+
+impl From<Error> for WriteError {
+    fn from(error: Error) -> WriteError {
+        WriteError::Ours(error)
+    }
+}
+
+fn apply_in(
+    connection: &mut Connection,
+    batches: &[Batch<'_>],
+    strategy: SqliteStrategy,
+) -> Result<Vec<Applied>, WriteError> {
+    let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+    let applied = batches.iter().map(|batch| write_batch(&transaction, batch, strategy));
+    let applied = applied.collect::<Result<_, _>>()?;
+    transaction.commit()?;
+    Ok(applied)
+}
+
+fn write_batch(
+    transaction: &Transaction<'_>,
+    batch: &Batch<'_>,
+    strategy: SqliteStrategy,
+) -> Result<Applied, WriteError> {
+    let mut applied = Applied::default();
+    if batch.plan.has_table() {
+        let triggers = IndexTriggers::install(transaction, &batch.plan.table)?;
+        let conflict = conflict_clause(transaction, batch.plan, &triggers)?;
+        // Deletes come first: a row that is put may need a unique value of one that goes.
+        delete(transaction, batch.plan, batch.deletes, &mut applied)?;
+        put(transaction, batch.plan, batch.puts, strategy, conflict, &mut applied)?;
+        triggers.remove(transaction)?;
+    }
+    keep_state(transaction, batch.state)?;
+    Ok(applied)
+}
+
+/// `OR ABORT` would also override an `OR REPLACE` in the triggers. With triggers, only a table that needs the clause gets it.
+fn conflict_clause(
+    connection: &Connection,
+    plan: &Plan,
+    triggers: &IndexTriggers,
+) -> Result<&'static str> {
+    let sql = "SELECT name FROM sqlite_schema WHERE name = ? AND sql LIKE '%ON%CONFLICT%'";
+    let is_omitted = !triggers.is_empty() && texts(connection, sql, &[&plan.table])?.is_empty();
+    Ok(if is_omitted { "" } else { "OR ABORT" })
+}
+
+/// Writes the rows of a batch that are not so already.
+fn put(
+    transaction: &Transaction<'_>,
+    plan: &Plan,
+    puts: &[(Key, Row)],
+    strategy: SqliteStrategy,
+    conflict: &str,
+    applied: &mut Applied,
+) -> Result<(), WriteError> {
+    let insert = RowWriter::new(plan, insert_sql(plan, &plan.names(), conflict));
+    let update = RowWriter::new(plan, update_sql(plan, conflict));
+    let mut lookup = KeyLookup::new(transaction, plan)?;
+    let mut removed = Vec::new();
+    for (key, row) in puts {
+        let there = match plan.is_multiset() {
+            true => None,
+            false => lookup.find(key)?,
+        };
+        if there.as_ref() == Some(row) {
+            applied.equal += 1;
+            continue;
+        }
+        let values = to_store(plan, row)?;
+        match there {
+            Some(_) => applied.updated += 1,
+            None => applied.inserted += 1,
+        }
+        match (there, strategy) {
+            (there, SqliteStrategy::Reinsert) => {
+                let old = there.map(|_| take_out(transaction, plan, &values)).transpose()?;
+                removed.push((values, old, row));
+            }
+            (None, SqliteStrategy::InPlace) => insert.write(transaction, &values, row)?,
+            (Some(_), SqliteStrategy::InPlace) => update.write(transaction, &values, row)?,
+        }
+    }
+    for (values, old, row) in removed {
+        match old {
+            None => insert.write(transaction, &values, row)?,
+            Some(old) => old.put_back(transaction, plan, values, row, conflict)?,
+        };
+    }
+    Ok(())
+}
+
+/// A statement that writes one row.
+struct RowWriter<'a> {
+    plan: &'a Plan,
+    plain: String,
+    /// It gives back what the file keeps of the row, which takes longer.
+    checked: String,
+    affinities: Vec<Affinity>,
+}
+
+impl<'a> RowWriter<'a> {
+    fn new(plan: &'a Plan, plain: String) -> RowWriter<'a> {
+        let checked = format!("{plain} RETURNING {}", list(&plan.names()));
+        let affinities = plan.columns.iter().map(|column| Affinity::of(&column.declared)).collect();
+        RowWriter { plan, plain, checked, affinities }
+    }
+
+    /// Writes a row, and sees that what the file keeps of it is what was asked: SQLite makes NULL of NaN, and a
+    /// number of text in a column of numbers.
+    fn write(
+        &self,
+        transaction: &Transaction<'_>,
+        values: &[Value],
+        wanted: &[u8],
+    ) -> Result<(), WriteError> {
+        if self.affinities.iter().zip(values).all(|(column, value)| column.keeps(value)) {
+            let mut statement = transaction.prepare_cached(&self.plain)?;
+            statement.execute(params_from_iter(values.iter().map(Bound)))?;
+            return Ok(());
+        }
+        self.write_checked(transaction, values, wanted)
+    }
+
+    fn write_checked(
+        &self,
+        transaction: &Transaction<'_>,
+        values: &[Value],
+        wanted: &[u8],
+    ) -> Result<(), WriteError> {
+        let mut statement = transaction.prepare_cached(&self.checked)?;
+        let mut written = statement.query(params_from_iter(values.iter().map(Bound)))?;
+        let mut renderer = read::SqliteRenderer::new(self.plan);
+        while let Some(row) = written.next()? {
+            let kept = renderer.render_sql(row)?.1;
+            if kept != wanted {
+                return Err(WriteError::Ours(altered(self.plan, kept, wanted)?));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Why a row is refused of which the file would keep something else.
+fn altered(plan: &Plan, kept: &[u8], wanted: &[u8]) -> Result<Error> {
+    let (kept, wanted) = (plan.values(kept)?, plan.values(wanted)?);
+    let differ = kept.iter().zip(&wanted).map(|(kept, wanted)| kept != wanted);
+    let differing = plan.columns.iter().zip(differ).filter(|(_, differs)| *differs);
+    let columns: Vec<String> =
+        differing.map(|(column, _)| format!("{} ({})", column.name, column.declared)).collect();
+    let what =
+        format!("{}: SQLite would keep another value in {}", plan.table, columns.join(" and "));
+    Ok(Error::invalid(codes::ROW_REFUSED, what)
+        .hint("SQLite cannot store NaN, or keep text such as 007 in a numeric column"))
+}
+
+/// A deleted row, including the columns outside the plan.
+struct RemovedRow {
+    names: Vec<String>,
+    values: Vec<Value>,
+}
+
+fn take_out(
+    transaction: &Transaction<'_>,
+    plan: &Plan,
+    values: &[Value],
+) -> Result<RemovedRow, WriteError> {
+    let (table, condition) = (quoted(&plan.table), key_condition(plan));
+    let stored = "SELECT name FROM pragma_table_xinfo(?) WHERE hidden = 0";
+    let names = texts(transaction, stored, &[&plan.table])?;
+    let sql = format!("SELECT {} FROM {table} WHERE {condition}", list(&names));
+    let key = &values[..plan.key];
+    let mut select = transaction.prepare_cached(&sql)?;
+    let values = select.query_row(params_from_iter(key.iter().map(Bound)), |row| {
+        (0..names.len()).map(|i| row.get_ref(i).map(|v| read::value(v).to_owned())).collect()
+    })?;
+    let delete = format!("DELETE FROM {table} WHERE {condition}");
+    transaction.prepare_cached(&delete)?.execute(params_from_iter(key.iter().map(Bound)))?;
+    Ok(RemovedRow { names, values })
+}
+
+impl RemovedRow {
+    /// Puts the row back, with these values in the plan's columns.
+    fn put_back(
+        mut self,
+        transaction: &Transaction<'_>,
+        plan: &Plan,
+        values: Vec<Value>,
+        wanted: &[u8],
+        conflict: &str,
+    ) -> Result<(), WriteError> {
+        for (column, value) in plan.columns.iter().zip(values) {
+            let place = self.names.iter().position(|name| *name == column.name);
+            self.values[place.expect("the table has the plan's columns")] = value;
+        }
+        let sql = insert_sql(plan, &self.names, conflict);
+        RowWriter::new(plan, sql).write_checked(transaction, &self.values, wanted)
+    }
+}
+
+/// The one row whose key is bound first. The column's own collation may take others for it, but has the index.
+fn key_condition(plan: &Plan) -> String {
+    let of_key = plan.columns[..plan.key].iter().enumerate().map(|(i, column)| {
+        let (name, n) = (quoted(&column.name), i + 1);
+        format!("{name} IS ?{n} AND {name} COLLATE BINARY IS ?{n}")
+    });
+    of_key.collect::<Vec<_>>().join(" AND ") + &plan.and_site()
+}
+
+fn insert_sql(plan: &Plan, names: &[String], conflict: &str) -> String {
+    let mut places = vec!["?"; names.len()];
+    let mut names = names.to_vec();
+    if let Some(site) = plan.site_to_insert(&names) {
+        names.push(site.column.clone());
+        places.push(&site.literal);
+    }
+    let places = places.join(", ");
+    format!("INSERT {conflict} INTO {} ({}) VALUES ({places})", quoted(&plan.table), list(&names))
+}
+
+fn update_sql(plan: &Plan, conflict: &str) -> String {
+    let columns = plan.columns.iter().enumerate();
+    let set = columns.map(|(i, column)| format!("{} = ?{}", quoted(&column.name), i + 1));
+    let set = set.collect::<Vec<_>>().join(", ");
+    format!("UPDATE {conflict} {} SET {set} WHERE {}", quoted(&plan.table), key_condition(plan))
+}
+
+/// The values of a canonical row as this file's columns keep them.
+fn to_store(plan: &Plan, row: &[u8]) -> Result<Vec<Value>, WriteError> {
+    let values = plan.values(row)?.into_iter().zip(&plan.columns);
+    Ok(values.map(|(value, column)| keep_as(value, column)).collect())
+}
+
+fn keep_as(value: Value, column: &PlannedColumn) -> Value {
+    let is_declared = |parts: [&str; 2]| {
+        let declared = column.declared.to_ascii_uppercase();
+        parts.iter().any(|part| declared.contains(part))
+    };
+    match (&value, column.agreed) {
+        (Value::Text(id), Type::Uuid) if is_declared(["BLOB", "BINARY"]) => {
+            uuid_bytes(id).map_or(value, Value::Blob)
+        }
+        (Value::Blob(bytes), Type::Bytes) if is_declared(["TEXT", "CHAR"]) => {
+            String::from_utf8(bytes.clone()).map_or(value, Value::Text)
+        }
+        _ => value,
+    }
+}
+
+fn delete(
+    transaction: &Transaction<'_>,
+    plan: &Plan,
+    keys: &[Key],
+    applied: &mut Applied,
+) -> Result<(), WriteError> {
+    if plan.is_multiset() {
+        return delete_multiset(transaction, plan, keys, applied);
+    }
+    let sql = format!("DELETE FROM {} WHERE {}", quoted(&plan.table), key_condition(plan));
+    let mut delete = transaction.prepare_cached(&sql)?;
+    let mut lookup = KeyLookup::new(transaction, plan)?;
+    for key in keys {
+        let Some(row) = lookup.find(key)? else { continue };
+        let values = to_store(plan, &row)?;
+        applied.deleted +=
+            delete.execute(params_from_iter(values[..plan.key].iter().map(Bound)))? as u64;
+    }
+    Ok(())
+}
+
+/// Of equal rows it does not matter which ones go, only how many of them are there.
+fn delete_multiset(
+    transaction: &Transaction<'_>,
+    plan: &Plan,
+    keys: &[Key],
+    applied: &mut Applied,
+) -> Result<(), WriteError> {
+    if keys.is_empty() {
+        return Ok(());
+    }
+    let mut to_delete: HashMap<Digest, Vec<u32>> = HashMap::new();
+    for key in keys {
+        let (hash, nth) = canon::split_multiset_key(key)?;
+        to_delete.entry(hash).or_default().push(nth);
+    }
+    let there = read::rowids(transaction, plan, |hash| to_delete.contains_key(&hash))?;
+    let sql = format!("DELETE FROM {} WHERE rowid = ?{}", quoted(&plan.table), plan.and_site());
+    let mut delete = transaction.prepare_cached(&sql)?;
+    for (hash, nths) in to_delete {
+        let Some(rowids) = there.get(&hash) else { continue };
+        for rowid in nths.iter().filter_map(|nth| rowids.get(*nth as usize)) {
+            applied.deleted += delete.execute([rowid])? as u64;
+        }
+    }
+    Ok(())
+}
+
+fn keep_state(
+    transaction: &Transaction<'_>,
+    state: &[(String, Option<String>)],
+) -> Result<(), WriteError> {
+    if state.is_empty() {
+        return Ok(());
+    }
+    transaction.execute_batch(STATE)?;
+    for (name, value) in state {
+        match value {
+            Some(value) => transaction
+                .prepare_cached("INSERT INTO _syncline_sync VALUES (?1, ?2) ON CONFLICT (name) DO UPDATE SET value = ?2")?
+                .execute(params![name, value])?,
+            None => transaction.prepare_cached("DELETE FROM _syncline_sync WHERE name = ?")?.execute([name])?,
+        };
+    }
+    Ok(())
+}
+
+pub(super) fn state(connection: &Connection, prefix: &str) -> Result<Vec<(String, String)>> {
+    let is_there = "SELECT 1 FROM sqlite_schema WHERE name = '_syncline_sync'";
+    if connection.query_row(is_there, [], |_| Ok(())).optional().map_err(failed)?.is_none() {
+        return Ok(Vec::new());
+    }
+    let sql = "SELECT name, value FROM _syncline_sync WHERE name >= ?1 AND name < ?1 || char(0x10FFFF) \
+               AND substr(name, 1, length(?1)) = ?1 ORDER BY name";
+    rows(connection, sql, &[prefix])
+}

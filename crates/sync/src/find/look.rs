@@ -1,0 +1,300 @@
+//! Finds out what a round has to write, in a number of round trips that does not depend on the number of tables.
+//!
+//! A comparison can take long on a slow link, so new rows are written before it. That is only done for tables whose
+//! recent rows show that A is the right source (`recent`). A single run promises to write nothing if the delete guard
+//! stops it, so it compares first, unless the guard is off or the connection breaks during the comparison.
+
+use syncline_base::codes;
+use syncline_base::error::{Kind, Result};
+
+use crate::endpoint::survey::Measure;
+use crate::endpoint::{Endpoint, Engine, PlannedColumn, Range, Summary, Type};
+
+use super::compare::{Found, Totals, find_differences, rows_of, totals};
+use super::questions::{Question, ask, ask_both};
+use super::recent;
+use super::snapshot::SnapshotFacts;
+use super::surplus;
+use super::versions::{CHEAP_ROWS, is_counted};
+use super::walk;
+use super::work::Work;
+use crate::endpoint::chunk::Difference;
+use crate::event::Event;
+use crate::guard::key_collisions::refuse_collisions;
+use crate::guard::limit::DeleteLimit;
+use crate::guard::source_check;
+use crate::job::{Scan, TableJob};
+use crate::options::SyncOptions;
+use crate::pair::Pair;
+use crate::sides::{Side, Sides};
+use crate::write::apply::{WriteContext, now};
+use crate::write::blocked::cycle::Cycle;
+use crate::write::blocked::relink::complete;
+use crate::write::fill::put;
+
+/// Fills each job's `work`. A's snapshot has begun.
+pub(crate) fn look(
+    sides: &mut Sides<'_>,
+    jobs: &mut [TableJob<'_>],
+    snapshot: SnapshotFacts,
+    writing: &mut WriteContext<'_>,
+) -> Result<()> {
+    let options = writing.options;
+    recent::check(sides, jobs, snapshot.horizon, options)?;
+    let may_write_early = options.yes || options.pause_tables && writing.sources.missing.is_empty();
+    if !options.dry_run && may_write_early {
+        put_new_rows(sides, jobs, writing)?;
+    }
+    walk::plan(sides, jobs, options)?;
+    let Err(error) = compare_ranges(sides, jobs, snapshot, writing) else { return Ok(()) };
+    if !options.dry_run && error.kind() == Kind::Unavailable && error.code() != codes::ENDPOINT_BUSY
+    {
+        // The first error is the one to report.
+        let _ = salvage(sides, jobs, writing);
+    }
+    Err(error)
+}
+
+/// Compares all rows of each table in which the round would update or delete any, so that the job's counts are those of
+/// the whole table. A table that only gains rows keeps its position.
+pub(crate) fn count_all_changes(sides: &mut Sides<'_>, jobs: &mut [TableJob<'_>]) -> Result<()> {
+    for job in jobs.iter_mut().filter(|job| !job.scan.is_whole()) {
+        let counts = job.work.counts;
+        if counts.changed + counts.only_in_b > 0 || has_new_version_of_old_row(sides, job)? {
+            job.work = Work::new();
+            walk::advance(job, Scan::Whole(None));
+            compare_range(sides, job, None)?;
+        }
+    }
+    Ok(())
+}
+
+fn has_new_version_of_old_row(sides: &mut Sides<'_>, job: &TableJob<'_>) -> Result<bool> {
+    let Some(new) = job.trust.new_rows() else { return Ok(false) };
+    if new.count > CHEAP_ROWS {
+        // So many lookups cost more than a comparison.
+        return Ok(true);
+    }
+    let mut keys = Vec::new();
+    sides.a.since(job.pair.plan_a(), Some(&new.from), false, &mut |key, _| {
+        keys.push(key.to_vec());
+        Ok(())
+    })?;
+    Ok(!rows_of(sides.b, &job.pair.plan_b().only_key(), &keys)?.is_empty())
+}
+
+/// After the connection broke during the comparison: shortens the walk's next steps, and writes the new rows.
+fn salvage(
+    sides: &mut Sides<'_>,
+    jobs: &mut [TableJob<'_>],
+    writing: &mut WriteContext<'_>,
+) -> Result<()> {
+    if !jobs.iter().any(|job| job.trust.is_confirmed()) {
+        return Ok(());
+    }
+    sides.b.end()?;
+    for job in jobs.iter_mut() {
+        if let Some(position) = walk::after_failure(job) {
+            writing.save_position(sides.b, job.pair, &position)?;
+            job.kept = position;
+        }
+        job.begin_again();
+    }
+    let horizon = sides.a.begin_apart()?;
+    recent::check(sides, jobs, horizon, writing.options)?;
+    put_new_rows(sides, jobs, writing)
+}
+
+/// Writes the new rows of trusted tables. A row whose parent comes later in the round is held until then.
+fn put_new_rows(
+    sides: &mut Sides<'_>,
+    jobs: &mut [TableJob<'_>],
+    writing: &mut WriteContext<'_>,
+) -> Result<()> {
+    if jobs.iter().all(|job| job.trust.new_rows().is_none()) {
+        return Ok(());
+    }
+    if writing.options.unattended_guard && is_guard_likely(sides, jobs, writing.options)? {
+        return Ok(());
+    }
+    source_check::record(sides.b, jobs, writing)?;
+    let cycles = Cycle::all(jobs, sides.b.engine());
+    for at in 0..jobs.len() {
+        let job = &mut jobs[at];
+        let is_in_cycle = cycles.iter().any(|cycle| cycle.tables.contains(&at))
+            || job.links.deferred.parents.iter().any(|parent| *parent > at);
+        if job.trust.new_rows().is_none() || is_in_cycle || would_be_paused(job, writing.options) {
+            continue;
+        }
+        put(sides, jobs, at, writing)?;
+        complete(sides.b, jobs, at, writing)?;
+        let job = &mut jobs[at];
+        if job.has_unwritten_rows() {
+            // The table's ordinary turn tries all new rows again.
+            job.outcome.skipped = None;
+            job.outcome.postponed_updates = 0;
+        } else {
+            job.trust.forget_new_rows();
+            if !job.trust.has_recent() {
+                job.kept = job.position.clone();
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Whether B's surplus alone trips the guard.
+fn would_be_paused(job: &TableJob<'_>, options: &SyncOptions) -> bool {
+    let Some((a, b)) = job.counted.a.zip(job.rows_in_b()) else { return false };
+    !DeleteLimit::of(job.pair, options).allows(b.saturating_sub(a), b, job.kept.losses, now())
+}
+
+/// Whether the guard is pausing a table, or the row counts show that it is about to. New versions may be updates, which
+/// must then wait in all tables.
+fn is_guard_likely(
+    sides: &mut Sides<'_>,
+    jobs: &mut [TableJob<'_>],
+    options: &SyncOptions,
+) -> Result<bool> {
+    if options.yes {
+        return Ok(false);
+    }
+    let is_uncounted = |job: &TableJob<'_>| {
+        !job.trust.is_confirmed() && job.counted.b.is_none() && is_counted(job.pair)
+    };
+    let uncounted = || {
+        jobs.iter().filter(|job| is_uncounted(job)).map(|job| (job.pair, Measure::Count)).collect()
+    };
+    let (mut of_a, mut of_b) = ask_both(sides, &[uncounted(), uncounted()])?;
+    for job in jobs.iter_mut().filter(|job| is_uncounted(job)) {
+        job.counted.a = Some(of_a.take().rows);
+        job.count_b(of_b.take().rows);
+    }
+    Ok(jobs.iter().any(|job| job.kept.guarded_rows.is_some() || would_be_paused(job, options)))
+}
+
+fn compare_ranges(
+    sides: &mut Sides<'_>,
+    jobs: &mut [TableJob<'_>],
+    snapshot: SnapshotFacts,
+    writing: &mut WriteContext<'_>,
+) -> Result<()> {
+    if jobs.iter().any(|job| job.scan.range().is_some() || job.trust.has_recent()) {
+        sides.b.begin()?;
+    }
+    let surveyed = survey_ranges(sides, jobs, writing.options.dry_run)?;
+    for (job, surveyed) in jobs.iter_mut().zip(surveyed) {
+        (writing.events)(Event::Comparing { table: job.pair.name() });
+        compare_range(sides, job, surveyed)?;
+        let has_all_deletes = surplus::search_if_due(sides, job, snapshot, writing.options)?;
+        for (key, difference) in job.trust.take_recent() {
+            let is_found =
+                job.scan.covers(&key) || has_all_deletes && difference == Difference::OnlyInB;
+            if !is_found {
+                job.work.add_row(&key, difference)?;
+            }
+        }
+        if job.scan.is_first_load() || job.work.counts.only_in_a > 0 {
+            refuse_collisions(sides.a, job.pair)?;
+        }
+        let differing = job.work.counts.all();
+        (writing.events)(Event::Compared { table: job.pair.name(), differing });
+    }
+    Ok(())
+}
+
+/// Finds the tables that are empty in B, and returns each job's totals where a survey is the cheapest way to them.
+fn survey_ranges(
+    sides: &mut Sides<'_>,
+    jobs: &mut [TableJob<'_>],
+    is_dry_run: bool,
+) -> Result<Vec<Option<Totals>>> {
+    let mut questions: [Vec<Question<'_>>; 2] = Default::default();
+    let mut surveyed = Vec::new();
+    for job in jobs.iter_mut() {
+        let Some(range) = job.scan.range() else { continue };
+        let may_fill = job.scan.is_whole() && !is_dry_run && may_fill(job.pair);
+        if job.scan.is_whole() && is_compared_alone(sides, job.pair) {
+            if may_fill && sides.b.nth_key(job.pair.plan_b(), None, 1)?.is_none() {
+                job.scan = Scan::FirstLoad(None);
+            }
+            continue;
+        }
+        // A's digest is not needed if B turns out to be empty.
+        if !may_fill {
+            questions[Side::A].push((job.pair, Measure::range(range)));
+        }
+        questions[Side::B].push((job.pair, Measure::range(range)));
+        surveyed.push((job.at, may_fill));
+    }
+    let (mut of_a, mut of_b) = ask_both(sides, &questions)?;
+    let paired =
+        |a: Summary, b: &Summary| Totals { rows: [a.rows, b.rows], digests: [a.digest, b.digest] };
+    let mut totals = vec![None; jobs.len()];
+    let mut postponed = Vec::new();
+    for (at, may_fill) in surveyed {
+        let in_b = of_b.take();
+        match may_fill {
+            true if in_b.rows == 0 => jobs[at].scan = Scan::FirstLoad(None),
+            true => postponed.push((at, in_b)),
+            false => totals[at] = Some(paired(of_a.take(), &in_b)),
+        }
+    }
+    let whole = postponed.iter().map(|(at, _)| (jobs[*at].pair, Measure::range(&Range::ALL)));
+    let mut of_a = ask(sides.a, Side::A, &whole.collect::<Vec<_>>())?;
+    for (at, in_b) in postponed {
+        totals[at] = Some(paired(of_a.take(), &in_b));
+    }
+    Ok(totals)
+}
+
+/// An endpoint remembers the scan of one table only, so a surveyed table that differs is scanned twice. For a large
+/// table, that is only worth the saved round trip to a gateway.
+fn is_compared_alone(sides: &Sides<'_>, pair: &Pair) -> bool {
+    let is_direct = |end: &dyn Endpoint| end.sends_every_row() && end.engine() != Engine::Sqlite;
+    let has_gateway = !sides.a.sends_every_row() || !sides.b.sends_every_row();
+    let is_large = pair.a.rows.max(pair.b.rows).is_some_and(|rows| rows > CHEAP_ROWS);
+    is_large && (!has_gateway || is_direct(sides.b))
+}
+
+/// Adds the differences in the job's scan to its work.
+fn compare_range(
+    sides: &mut Sides<'_>,
+    job: &mut TableJob<'_>,
+    surveyed: Option<Totals>,
+) -> Result<()> {
+    let Some(range) = job.scan.range().cloned() else { return Ok(()) };
+    if job.scan.is_first_load() {
+        job.work.add(Found::OnlyInA(Range::ALL, job.pair.a.rows.unwrap_or(0)))?;
+    } else {
+        let totals = surveyed.map_or_else(|| totals(sides, job.pair, &range), Ok)?;
+        find_differences(sides, job.pair, &range, totals, &mut |found| job.work.add(found))?;
+        if job.scan.is_whole() {
+            job.scan = Scan::Whole(Some(totals));
+        }
+    }
+    if range.upto.is_none() {
+        job.position.compared_at = Some(now());
+    }
+    Ok(())
+}
+
+/// Whether B's table may be empty, and could then be filled without comparing. Keys that are converted to another type
+/// must be compared first, because two may collide.
+fn may_fill(pair: &Pair) -> bool {
+    let plan = pair.plan_a();
+    let is_own = |column: &PlannedColumn| {
+        let own = pair.a.column(&column.name).map(|column| column.kind);
+        match column.agreed {
+            Type::Stored => true,
+            Type::Number { .. } => {
+                matches!(own, Some(Type::Integer | Type::Decimal { exact: true }))
+            }
+            agreed => own == Some(agreed),
+        }
+    };
+    !plan.is_multiset()
+        && plan.columns[..plan.key].iter().all(is_own)
+        && pair.b.rows.unwrap_or(0) == 0
+        && pair.a.rows != Some(0)
+}

@@ -1,0 +1,178 @@
+//! Moves A's counters to B at a cut-over.
+//!
+//! A counter of B takes over from a counter of A if both fill the same column, or if both are sequences of the same name.
+//! No counter moves back, and none is created. A counter that only fills tables outside the sync is left alone.
+
+use std::collections::HashMap;
+
+use serde::Serialize;
+use syncline_base::error::Result;
+
+use crate::endpoint::ddl::{numbering_advice, table_name};
+use crate::endpoint::{Counter, Endpoint, Engine, Type};
+use crate::pair::Pair;
+
+/// A counter of B after the cut-over.
+#[derive(Debug, Serialize)]
+pub struct MovedCounter {
+    pub name: String,
+    pub next: i128,
+}
+
+#[derive(Default)]
+pub(super) struct CounterMoves {
+    /// A's counters that have a successor.
+    sources: Vec<Counter>,
+    /// B's counters, each with the value that it must reach.
+    targets: Vec<Counter>,
+    pub warnings: Vec<String>,
+    /// Why B might hand out a number that A has used, or none at all.
+    pub problems: Vec<String>,
+}
+
+/// B's name for each synced table of A.
+type TableNames<'a> = HashMap<&'a str, &'a str>;
+
+fn table_names(pairs: &[Pair]) -> TableNames<'_> {
+    pairs.iter().map(|pair| (pair.a.name.as_str(), pair.b.name.as_str())).collect()
+}
+
+impl CounterMoves {
+    pub fn new(in_a: &[Counter], in_b: &[Counter], pairs: &[Pair], b: Engine) -> CounterMoves {
+        let tables = table_names(pairs);
+        let mut moves = CounterMoves::default();
+        for source in in_a.iter().filter(|counter| is_in_scope(counter, &tables)) {
+            let successors = successors(source, in_b, &tables);
+            if successors.is_empty() {
+                moves.problems.extend(unnumbered_keys(source, pairs, b));
+                moves.warnings.push(without_successor(source));
+                continue;
+            }
+            moves.sources.push(source.clone());
+            for successor in successors {
+                moves.add(source, successor);
+            }
+        }
+        moves
+    }
+
+    pub fn for_site(in_a: &[Counter], pairs: &[Pair]) -> CounterMoves {
+        let tables = table_names(pairs);
+        let mut moves = CounterMoves::default();
+        if in_a.iter().any(|counter| is_in_scope(counter, &tables)) {
+            moves
+                .warnings
+                .push("no counter was moved, because all sites share B's counters".into());
+        }
+        moves
+    }
+
+    fn add(&mut self, source: &Counter, successor: &Counter) {
+        let name = &successor.name;
+        let Some(wanted) = source.next else {
+            return self.problems.push(missing_right("A", "SELECT", &source.name));
+        };
+        let Some(current) = successor.next else {
+            return self.problems.push(missing_right("B", "SELECT, UPDATE", name));
+        };
+        if source.step.signum() != successor.step.signum() {
+            return self.problems.push(format!("{name} counts in opposite directions in A and B"));
+        }
+        let next = match source.step == successor.step {
+            true => wanted,
+            false => first_in_series(current, successor.step, wanted),
+        };
+        match self.targets.iter_mut().find(|target| target.name == *name) {
+            Some(target) if target.has_reached(next) => {}
+            Some(target) => target.next = Some(next),
+            None => self.targets.push(Counter { next: Some(next), ..successor.clone() }),
+        }
+    }
+
+    /// Advances B's counters and reads them back. A counter that stays behind becomes a problem.
+    pub fn apply(&mut self, b: &mut dyn Endpoint) -> Result<Vec<MovedCounter>> {
+        let mut moved = Vec::new();
+        if self.targets.is_empty() {
+            return Ok(moved);
+        }
+        b.advance_counters(&self.targets)?;
+        let in_b = b.counters()?;
+        for Counter { name, next, .. } in &self.targets {
+            let wanted = next.expect("every target has a value");
+            let reached = in_b.iter().find(|it| it.name == *name && it.has_reached(wanted));
+            match reached.and_then(|counter| counter.next) {
+                Some(next) => moved.push(MovedCounter { name: name.clone(), next }),
+                None => self.problems.push(format!(
+                    "the counter {name} in B cannot be set to {wanted}; check its range, and that the user may UPDATE it"
+                )),
+            }
+        }
+        Ok(moved)
+    }
+
+    /// A moved counter that has changed in A since. Taking a number leaves no row in the log.
+    pub fn used_since(&self, now: &[Counter]) -> Option<&str> {
+        self.sources.iter().find(|source| !now.contains(source)).map(|source| source.name.as_str())
+    }
+}
+
+fn is_in_scope(counter: &Counter, tables: &TableNames<'_>) -> bool {
+    counter.columns.is_empty()
+        || counter.columns.iter().any(|(table, _)| tables.contains_key(table.as_str()))
+}
+
+fn successors<'b>(
+    source: &Counter,
+    in_b: &'b [Counter],
+    tables: &TableNames<'_>,
+) -> Vec<&'b Counter> {
+    let columns: Vec<(&str, &String)> = source
+        .columns
+        .iter()
+        .filter_map(|(table, column)| Some((*tables.get(table.as_str())?, column)))
+        .collect();
+    let is_filled = |(table, column): &(String, String)| {
+        columns.iter().any(|own| own.0 == table && own.1.eq_ignore_ascii_case(column))
+    };
+    let takes_over = |counter: &&Counter| {
+        let is_namesake = source.is_sequence && counter.is_sequence && source.name == counter.name;
+        is_namesake || counter.columns.iter().any(is_filled)
+    };
+    in_b.iter().filter(takes_over).collect()
+}
+
+/// The first number from `wanted` on that is a whole number of steps from `current`. B may use only odd numbers, say.
+fn first_in_series(current: i128, step: i64, wanted: i128) -> i128 {
+    let direction = i128::from(step.signum());
+    wanted + direction * ((current - wanted) * direction).rem_euclid(i128::from(step))
+}
+
+/// A problem for each key that `source` fills in A, and that an INSERT in B would leave without a value.
+fn unnumbered_keys(source: &Counter, pairs: &[Pair], b: Engine) -> Vec<String> {
+    let problem = |(table, name): &(String, String)| {
+        let pair = pairs.iter().find(|pair| pair.name() == table && pair.a.key.contains(name))?;
+        let column = pair.b.column(name)?;
+        let is_number = matches!(column.kind, Type::Integer | Type::Decimal { .. });
+        let is_rowid = b == Engine::Sqlite
+            && pair.b.key == [column.name.as_str()]
+            && column.declared.eq_ignore_ascii_case("INTEGER");
+        let advice = numbering_advice(&pair.b.name, column, b);
+        (is_number && !is_rowid).then(|| format!("B has no counter for {table}.{name}; {advice}"))
+    };
+    source.columns.iter().filter_map(problem).collect()
+}
+
+fn without_successor(source: &Counter) -> String {
+    let what = match source.columns.first() {
+        Some((table, column)) => format!("counter for {table}.{column}"),
+        None => format!("sequence {}", source.name),
+    };
+    let start = source.next.map_or("A's next value".to_owned(), |next| next.to_string());
+    format!("B has no {what}; if your application needs one, create it to start at {start}")
+}
+
+/// Only PostgreSQL lists a counter that the user may not read.
+fn missing_right(side: &str, rights: &str, sequence: &str) -> String {
+    let sequence = table_name(sequence, Engine::Postgres);
+    format!("in {side}, run GRANT {rights} ON SEQUENCE {sequence} TO the user in the URL")
+}

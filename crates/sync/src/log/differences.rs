@@ -1,0 +1,132 @@
+//! Turns the rows that were read into work for B: compares the slices, checks their deletes, and adds the log's keys.
+
+use std::time::Instant;
+
+use syncline_base::codes;
+use syncline_base::error::{Error, Result};
+
+use super::fetched::Fetched;
+use super::guard::{too_many_changes, too_many_deletes};
+use super::state::TableState;
+use crate::endpoint::chunk::Difference;
+use crate::endpoint::survey::Measure;
+use crate::endpoint::{Endpoint, Range};
+use crate::find::compare::{Found, LOOKED_UP, compare};
+use crate::find::questions::ask;
+use crate::find::read_only::ReadOnly;
+use crate::guard::hidden::hidden_keys;
+use crate::guard::key_collisions::refuse_collisions;
+use crate::guard::outgrown_key::displaced_rows;
+use crate::guard::unequal_keys::lossy_update;
+use crate::job::TableJob;
+use crate::options::SyncOptions;
+use crate::sides::{Side, Sides};
+
+/// Adds the differences of a slice to the job, apart from the keys that the round writes anyway.
+pub(super) fn compare_slice(
+    b: &mut dyn Endpoint,
+    fetched: &mut Fetched<'_>,
+    at: usize,
+    slice: &Range,
+    job: &mut TableJob<'_>,
+) -> Result<()> {
+    // The comparison borrows `fetched` for its rows, so the keys are taken out meanwhile.
+    let mut table = fetched.tables.insert(at, Default::default()).expect("the slice was read");
+    let mut overlapping = Vec::new();
+    compare(
+        &mut Sides { a: &mut ReadOnly(fetched), b: &mut *b },
+        job.pair,
+        slice,
+        &mut |mut found| {
+            table.differences += match &found {
+                Found::Rows(rows) => rows.len() as u64,
+                Found::OnlyInA(_, rows) => *rows,
+            };
+            match &mut found {
+                Found::Rows(rows) => rows.retain(|(key, _)| !table.has_key(key)),
+                Found::OnlyInA(range, _) if table.has_key_in(range) => {
+                    overlapping.push(range.clone());
+                    return Ok(());
+                }
+                Found::OnlyInA(..) => {}
+            }
+            job.work.add(found)
+        },
+    )?;
+    for range in &overlapping {
+        fetched.rows.each(at, range, &mut |key, _| {
+            if table.has_key(key) { Ok(()) } else { job.work.add_row(key, Difference::OnlyInA) }
+        })?;
+    }
+    if slice.upto.is_some() {
+        let started = Instant::now();
+        ask(b, Side::B, &[(job.pair, Measure::NthKey(slice.after.clone(), 1))])?;
+        table.cost.fixed += started.elapsed();
+    }
+    fetched.tables.insert(at, table);
+    Ok(())
+}
+
+/// Why the differences of a slice must not be written, if that is so.
+pub(super) fn refusal(
+    sides: &mut Sides<'_>,
+    job: &mut TableJob<'_>,
+    state: &mut TableState,
+    options: &SyncOptions,
+    is_table_missing: bool,
+) -> Result<Option<Error>> {
+    if job.work.counts.only_in_a > 0 {
+        // This sees only the rows of this round. B itself refuses a key that collides with one of another slice.
+        match refuse_collisions(sides.a, job.pair) {
+            Err(error) if error.code() == codes::KEYS_COLLIDE => return Ok(Some(error)),
+            checked => checked?,
+        }
+    }
+    let deletes = job.work.counts.only_in_b;
+    if deletes > 0
+        && let Some(cause) = displaced_rows(sides, job)?
+    {
+        return Ok(Some(cause));
+    }
+    // The counts may show deletes that this slice has not reached.
+    if (deletes > 0 || state.pass.counted_deletes > 0)
+        && let Some(cause) = too_many_deletes(sides.b, job.pair, deletes, state, options)?
+    {
+        state.pass.refused_updates = state.pass.updates + job.work.counts.changed;
+        return Ok(Some(cause));
+    }
+    if let Some(cause) = too_many_changes(sides.b, job, state, options, is_table_missing) {
+        return Ok(Some(cause));
+    }
+    if deletes > 0 { lossy_update(sides, job) } else { Ok(None) }
+}
+
+/// Adds the keys that need no comparison to the job. No row in `protected` is deleted.
+pub(super) fn add_keys(
+    b: &mut dyn Endpoint,
+    fetched: &Fetched<'_>,
+    at: usize,
+    protected: Option<&Range>,
+    job: &mut TableJob<'_>,
+) -> Result<()> {
+    let Some(table) = fetched.tables.get(&at) else { return Ok(()) };
+    for keys in table.keys.chunks(LOOKED_UP) {
+        let mut gone = Vec::new();
+        fetched.rows.each_of(at, keys, |key, row| {
+            if row.is_some() {
+                job.work.add_row(key, Difference::Changed)?;
+            } else if !job.may_delete() {
+                job.outcome.postponed_deletes += 1;
+            } else if !protected.is_some_and(|range| range.contains(key)) {
+                gone.push(key.clone());
+            }
+            Ok(())
+        })?;
+        // B deletes by key alone, but its row with that key may be outside the condition.
+        let hidden = hidden_keys(b, job.pair.plan_b(), &gone)?;
+        for key in gone.iter().filter(|key| !hidden.contains(*key)) {
+            job.work.add_row(key, Difference::OnlyInB)?;
+        }
+    }
+    Ok(())
+}

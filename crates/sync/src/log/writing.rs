@@ -1,0 +1,318 @@
+//! Writes a round to B, after A's snapshot has ended.
+
+use std::collections::{BTreeSet, HashMap};
+
+use syncline_base::error::Result;
+use syncline_base::test_hooks;
+
+use super::describe::FollowedTables;
+use super::differences::{add_keys, compare_slice, refusal};
+use super::fetched::Fetched;
+use super::guard::too_many_deletes;
+use super::saved::SavedState;
+use super::state::{TableState, TableStates};
+use super::{hidden_writes, together};
+use crate::endpoint::watch::{Cause, CheckpointUpdate};
+use crate::endpoint::{Applied, Endpoint};
+use crate::event::Event;
+use crate::find::read_only::ReadOnly;
+use crate::find::work::Work;
+use crate::guard::pause::Paused;
+use crate::guard::permit::Permit;
+use crate::job::{Scan, TableJob};
+use crate::pair::Pair;
+use crate::record::keep::StateEntries;
+use crate::record::position::SyncPosition;
+use crate::run::write_differences;
+use crate::sides::Sides;
+use crate::write::apply::{WriteContext, now, too_many_held};
+use crate::write::retry::retry_held;
+
+/// If it fails, `states` may be ahead of B and must be loaded again.
+pub(super) struct RoundWriter<'r, 't, 'w> {
+    pub b: &'r mut dyn Endpoint,
+    pub tables: &'t FollowedTables,
+    pub states: &'r mut TableStates,
+    pub saved: &'r mut SavedState,
+    pub fetched: &'r mut Fetched<'t>,
+    pub writing: &'r mut WriteContext<'w>,
+    /// The tuned batch size of each table.
+    pub batch_sizes: &'r mut HashMap<String, usize>,
+}
+
+#[derive(Default)]
+pub(super) struct RoundOutput {
+    pub written: Vec<(String, Applied)>,
+    /// The differences that the walk has found.
+    pub repaired: Vec<(String, u64)>,
+    /// Whether B has newly refused a row for good, which may mean that its schema has changed.
+    pub has_refusals: bool,
+}
+
+impl<'t> RoundWriter<'_, 't, '_> {
+    pub fn write(mut self, update: CheckpointUpdate, fragile: &[usize]) -> Result<RoundOutput> {
+        let (witness, floor) = (update.witness, update.floor);
+        let mut before = self.saved.checkpoint_entries(witness);
+        before.extend(self.take_unsaved()?);
+        let precautions = self.as_compared(fragile)?;
+
+        let mut output = RoundOutput::default();
+        let (places, mut jobs) = self.jobs();
+        let causes: Vec<_> =
+            places.iter().map(|at| self.states[*at].comparison.map(|it| it.cause)).collect();
+        self.compare_slices(&places, &mut jobs)?;
+        for (at, job) in places.iter().zip(&mut jobs) {
+            self.complete_work(*at, job, &mut output)
+                .map_err(|error| error.with_table(job.pair.name()))?;
+        }
+        let mut after = self.saved.checkpoint_entries(floor);
+        after.extend(self.take_unsaved()?);
+
+        if jobs.iter().all(|job| job.work.counts.all() == 0 && job.held.readable().next().is_none())
+        {
+            after = [before, after].concat();
+        } else if self.write_together(&mut jobs, &before, &after)? {
+            after.clear();
+        } else {
+            self.save(&[before, precautions].concat())?;
+            let tables = &self.tables.pairs;
+            self.with_sides(|sides, writing| write_differences(sides, tables, &mut jobs, writing))?;
+            self.states.unsaved.extend(fragile);
+            test_hooks::pause("written");
+        }
+        for ((at, job), cause) in places.into_iter().zip(jobs).zip(causes) {
+            self.record_hidden_writes(at, &job)?;
+            self.finish_job(at, job, cause, &mut output);
+        }
+        after.extend(self.take_unsaved()?);
+        self.save(&after)?;
+        Ok(output)
+    }
+
+    fn record_hidden_writes(&mut self, at: usize, job: &TableJob<'_>) -> Result<()> {
+        let known = &self.states[at].hidden_writes;
+        let hidden = hidden_writes::find(self.b, self.fetched, at, job, known)?;
+        if hidden != *known {
+            if known.is_empty() {
+                let warning = hidden_writes::describe(job.pair.name(), &hidden[0]);
+                (self.writing.events)(Event::Note(&warning));
+            }
+            self.states.update(at, |state| state.hidden_writes = hidden);
+        }
+        Ok(())
+    }
+
+    fn save(&mut self, entries: &StateEntries) -> Result<()> {
+        self.saved.write(self.b, entries)
+    }
+
+    fn with_sides<T>(
+        &mut self,
+        write: impl FnOnce(&mut Sides<'_>, &mut WriteContext<'_>) -> T,
+    ) -> T {
+        self.saved.lend(self.writing, |writing| {
+            write(&mut Sides { a: &mut ReadOnly(self.fetched), b: &mut *self.b }, writing)
+        })
+    }
+
+    fn entry(&self, at: usize, state: &TableState) -> Result<(String, Option<String>)> {
+        self.saved.table_entry(self.tables.pairs[at].name(), Some(state))
+    }
+
+    fn take_unsaved(&mut self) -> Result<StateEntries> {
+        std::mem::take(&mut self.states.unsaved)
+            .into_iter()
+            .map(|at| self.entry(at, &self.states[at]))
+            .collect()
+    }
+
+    /// The entries that make the next round compare these tables, in case this round is interrupted.
+    fn as_compared(&self, tables: &[usize]) -> Result<StateEntries> {
+        let entry = |at: &usize| {
+            let mut state = self.states[*at].clone();
+            state.compare(Cause::Cascade);
+            self.entry(*at, &state)
+        };
+        tables.iter().map(entry).collect()
+    }
+
+    /// The jobs of the tables that were read and of their parents, and the indexes of those tables.
+    fn jobs(&mut self) -> (Vec<usize>, Vec<TableJob<'t>>) {
+        let FollowedTables { pairs, rules, .. } = self.tables;
+        let read = self.fetched.tables.keys();
+        let places: BTreeSet<usize> =
+            read.clone().flat_map(|at| &rules[*at].parents).chain(read).copied().collect();
+        let touched: Vec<&Pair> = places.iter().map(|at| &pairs[*at]).collect();
+        let mut jobs = Vec::new();
+        for at in &places {
+            let batch = self.batch_sizes.get(pairs[*at].name()).copied();
+            let position = SyncPosition { batch, ..SyncPosition::default() };
+            let held = self.states.held.remove(at).unwrap_or_default();
+            let mut job = TableJob::new(&touched, jobs.len(), (position, held), self.b.engine());
+            let table = self.fetched.tables.get(at);
+            job.held.unread = job
+                .held
+                .rows
+                .keys()
+                .filter(|key| !table.is_some_and(|it| it.knows(key)))
+                .cloned()
+                .collect();
+            job.scan =
+                table.and_then(|table| table.slice.clone()).map_or(Scan::Nothing, Scan::Slice);
+            job.permit = if rules[*at].may_delete { Permit::All } else { Permit::NoDeletes };
+            job.links.checks_hidden_rows = rules[*at].checks_hidden_rows;
+            jobs.push(job);
+        }
+        (places.into_iter().collect(), jobs)
+    }
+
+    fn compare_slices(&mut self, places: &[usize], jobs: &mut [TableJob<'_>]) -> Result<()> {
+        if self.fetched.tables.values().all(|it| it.slice.is_none() && it.stale_deletes == 0) {
+            return Ok(());
+        }
+        self.b.begin()?;
+        let compared = places.iter().zip(jobs).try_for_each(|(at, job)| {
+            self.compare_one(*at, job).map_err(|error| error.with_table(job.pair.name()))
+        });
+        compared.and(self.b.end())
+    }
+
+    fn stale_deletes(&self, at: usize) -> u64 {
+        self.fetched.tables.get(&at).map_or(0, |table| table.stale_deletes)
+    }
+
+    /// A refused slice is dropped from the job.
+    fn compare_one(&mut self, at: usize, job: &mut TableJob<'_>) -> Result<()> {
+        let stale_deletes = self.stale_deletes(at);
+        if job.scan.range().is_none() && stale_deletes == 0 {
+            return Ok(());
+        }
+        let mut state = self.states[at].clone();
+        let mut cause = None;
+        if let Some(slice) = job.scan.range().cloned() {
+            compare_slice(self.b, self.fetched, at, &slice, job)?;
+            let mut sides = Sides { a: &mut ReadOnly(self.fetched), b: &mut *self.b };
+            let is_table_missing = !self.tables.paused.is_empty();
+            cause = refusal(&mut sides, job, &mut state, self.writing.options, is_table_missing)?;
+            state.refusal = None;
+        }
+        if cause.is_none() && stale_deletes > 0 {
+            let found = stale_deletes + job.work.counts.only_in_b;
+            cause = too_many_deletes(self.b, job.pair, found, &mut state, self.writing.options)?;
+        }
+        if let Some(cause) = cause {
+            state.refusal = Some(Paused::new(job.pair.name(), &cause));
+            job.work = Work::new();
+            job.scan = Scan::Nothing;
+        }
+        self.states.update(at, |old| *old = state);
+        Ok(())
+    }
+
+    /// Moves the table's cursor, and adds the log's keys to the job. All slices have passed the guard by now.
+    fn complete_work(
+        &mut self,
+        at: usize,
+        job: &mut TableJob<'_>,
+        output: &mut RoundOutput,
+    ) -> Result<()> {
+        let options = self.writing.options;
+        if options.unattended_guard && self.states.is_guarded() {
+            job.permit = Permit::OnlyInserts;
+        }
+        let is_guarded = self.states[at].counts_deletes() && self.states.is_guarded();
+        let stale_deletes = self.stale_deletes(at);
+        if stale_deletes > 0 && self.states[at].counts_deletes() && job.may_delete() && !is_guarded
+        {
+            self.states.update(at, |state| state.pass.deletes += stale_deletes);
+        }
+        if let Some(slice) = job.scan.range() {
+            if is_guarded || !job.may_delete() {
+                job.outcome.postponed_deletes += job.work.discard_deletes();
+            }
+            let found = job.work.counts;
+            if self.states[at].comparison.is_none() && found.all() > 0 {
+                output.repaired.push((job.pair.name().to_owned(), found.all()));
+            }
+            let rows = self.fetched.tables[&at].cost.rows as u64;
+            self.states.update(at, |state| {
+                if slice.after.is_none() && state.comparison.is_some() {
+                    state.postponed_deletes = 0;
+                    state.postponed_updates = 0;
+                }
+                if state.counts_deletes() {
+                    state.pass.deletes += found.only_in_b;
+                    state.pass.updates += found.changed;
+                }
+                state.advance(slice, rows, now());
+            });
+        }
+        // The keys beyond the cursor include the children of the rows that a comparison wanted to delete.
+        let protected = self.states[at].waiting().filter(|_| is_guarded);
+        add_keys(self.b, self.fetched, at, protected.as_ref(), job)?;
+        if job.outcome.postponed_deletes > 0 {
+            self.states
+                .update(at, |state| state.postponed_deletes += job.outcome.postponed_deletes);
+        }
+        Ok(())
+    }
+
+    fn write_together(
+        &mut self,
+        jobs: &mut [TableJob<'_>],
+        before: &StateEntries,
+        after: &StateEntries,
+    ) -> Result<bool> {
+        if self.saved.store.is_file() {
+            self.save(before)?;
+        }
+        let tables = &self.tables.pairs;
+        self.with_sides(|sides, writing| {
+            if !together::write(sides, jobs, [&before[..], after].concat(), writing)? {
+                return Ok(false);
+            }
+            retry_held(sides, tables, jobs, writing)?;
+            Ok(true)
+        })
+    }
+
+    /// `cause` is that of the table's comparison before this round.
+    fn finish_job(
+        &mut self,
+        at: usize,
+        job: TableJob<'_>,
+        cause: Option<Cause>,
+        output: &mut RoundOutput,
+    ) {
+        let name = job.pair.name();
+        job.report_held(self.writing.events);
+        if job.outcome.applied.written() > 0 {
+            output.written.push((name.to_owned(), job.outcome.applied));
+        }
+        if let Some(size) = job.position.batch {
+            self.batch_sizes.insert(name.to_owned(), size);
+        }
+        if job.outcome.postponed_updates > 0 {
+            self.states
+                .update(at, |state| state.postponed_updates += job.outcome.postponed_updates);
+        }
+        if let Some(skipped) = &job.outcome.skipped {
+            // The rows may only wait for another table, so the first repetition follows without a pause.
+            let error = too_many_held(name, skipped.rows, &skipped.why);
+            self.states.update(at, |state| {
+                state.compare(Cause::Refused);
+                if cause == Some(Cause::Refused) && state.refusal.is_none() {
+                    state.refusal = Some(Paused::new(name, &error));
+                }
+            });
+        }
+        output.has_refusals |= job
+            .held
+            .rows
+            .iter()
+            .any(|(key, held)| !held.waits && !job.held.before.contains_key(key));
+        if !job.held.rows.is_empty() {
+            self.states.held.insert(at, job.held.rows);
+        }
+    }
+}

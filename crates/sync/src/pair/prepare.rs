@@ -1,0 +1,266 @@
+//! The start of a round: pairs the tables, and checks that B can store A's rows.
+
+use std::collections::BTreeSet;
+
+use syncline_base::codes;
+use syncline_base::error::{Error, Kind, Result};
+use syncline_base::spelling::is_near_miss;
+
+use crate::endpoint::{Endpoint, Engine, Table};
+
+use super::bare;
+use super::central;
+use super::create;
+use super::{Mismatch, Pair, Pairs};
+use crate::diff::estimate;
+use crate::event::{Event, Events};
+use crate::guard::pause::Pauses;
+use crate::guard::unequal_keys;
+use crate::options::SyncOptions;
+use crate::record::keep::StateStore;
+use crate::sides::Sides;
+
+/// How often B's schema is extended in a row while a migration keeps extending A's.
+const MAX_EXTENSIONS: usize = 50;
+
+/// Pairs the tables, creates those that are missing, and refuses or pauses those that could not end equal.
+///
+/// `before_create` receives B and the pairs before `--create` adds anything to B.
+pub(crate) fn prepare(
+    sides: &mut Sides<'_>,
+    options: &SyncOptions,
+    pauses: &mut Pauses,
+    events: &mut Events<'_>,
+    mut before_create: impl FnMut(&mut dyn Endpoint, &Pairs) -> Result<()>,
+) -> Result<Pairs> {
+    let (mut pairs, mut mismatched) = pair_tables(sides, options, pauses)?;
+    let warnings =
+        central::check(sides.b, &pairs, &mut |table, error| pauses.refuse(table, error))?;
+    let is_writing = options.create && !options.dry_run;
+    let lacks_columns = pairs.pairs.iter().any(|pair| !pair.agreement.only_a.is_empty());
+    if is_writing && (lacks_columns || !pairs.only_a.is_empty()) {
+        StateStore::for_sync(sides, options)?.ensure_unfinished(sides.b)?;
+    }
+    for _ in 0..MAX_EXTENSIONS {
+        let wanted = missing_in_b(&pairs, pauses);
+        if is_writing && !wanted.is_empty() {
+            before_create(sides.b, &pairs)?;
+        }
+        if create_tables(sides, &mut pairs, options, pauses, events)? && is_writing {
+            (pairs, mismatched) = pair_tables(sides, options, pauses)?;
+            let created =
+                pairs.pairs.iter().filter(|pair| wanted.contains(&(pair.a.name.clone(), None)));
+            if bare::strip(sides, &Vec::from_iter(created), options)? {
+                (pairs, mismatched) = pair_tables(sides, options, pauses)?;
+            }
+        }
+        // Columns come second, because an older site may have created the table at the same time.
+        if add_columns(sides, &pairs, options, pauses, events)? && is_writing {
+            (pairs, mismatched) = pair_tables(sides, options, pauses)?;
+        }
+        let missing = missing_in_b(&pairs, pauses);
+        let has_grown = !missing.is_empty() && missing.is_disjoint(&wanted);
+        if !(is_writing && options.pause_tables && has_grown) {
+            break;
+        }
+    }
+    if is_writing {
+        refuse_still_missing(&pairs, pauses)?;
+        create::labels(sides, &pairs.pairs, events)?;
+    }
+    pauses.leave_out(&mut pairs, mismatched)?;
+    central::ignore_central_schema(sides.b, &options.selection, &mut pairs)?;
+    warn(warnings, &pairs, pauses, options, events);
+    estimate(sides, &pairs, events);
+    Ok(pairs)
+}
+
+/// The tables, and the columns of tables, that B lacks. Paused tables do not count.
+fn missing_in_b(pairs: &Pairs, pauses: &Pauses) -> BTreeSet<(String, Option<String>)> {
+    let tables = pairs.only_a.iter().map(|table| (table.name.clone(), None));
+    let columns = pairs.pairs.iter().flat_map(|pair| {
+        pair.agreement.only_a.iter().map(|column| (pair.a.name.clone(), Some(column.clone())))
+    });
+    tables.chain(columns).filter(|(table, _)| !pauses.contains(table)).collect()
+}
+
+/// Pairs the tables, and checks the names in the options. Also returns B's tables whose columns do not match A's.
+fn pair_tables(
+    sides: &mut Sides<'_>,
+    options: &SyncOptions,
+    pauses: &mut Pauses,
+) -> Result<(Pairs, Vec<Table>)> {
+    let (mut pairs, mut mismatches) = options.selection.pair_leniently(sides.a, sides.b)?;
+    if options.create && mismatches.iter().any(|it| it.cause.code() == codes::NO_SUCH_COLUMN) {
+        let selection = create::without_missing_versions(sides, &options.selection)?;
+        (pairs, mismatches) = selection.pair_leniently(sides.a, sides.b)?;
+    }
+    if !options.allow_unknown_excludes {
+        refuse_misspelled_excludes(&pairs, &mismatches)?;
+    }
+    let mut mismatched = Vec::new();
+    for mismatch in mismatches {
+        pauses.refuse(&mismatch.name, mismatch.cause)?;
+        mismatched.push(mismatch.b);
+    }
+    for table in &pairs.only_b {
+        if options.selection.tables.iter().any(|name| name.eq_ignore_ascii_case(&table.name)) {
+            let what = format!("{} has no table {}", sides.a.address(), table.name);
+            let cause = Error::invalid(codes::MISSING_TABLE, what)
+                .hint("name tables that A has; B's own tables are left as they are");
+            pauses.refuse(&table.name, cause)?;
+        }
+    }
+    Ok((pairs, mismatched))
+}
+
+/// A sync must not write a table that the user has tried to exclude. Other unknown names only get a warning, because one
+/// script may serve databases with different tables.
+fn refuse_misspelled_excludes(pairs: &Pairs, mismatches: &[Mismatch]) -> Result<()> {
+    let mut written: Vec<&str> = pairs.pairs.iter().map(Pair::name).collect();
+    written.extend(pairs.only_a.iter().map(|table| table.name.as_str()));
+    written.extend(mismatches.iter().map(|mismatch| mismatch.name.as_str()));
+    for name in &pairs.unknown_excludes {
+        if let Some(table) = written.iter().find(|table| is_near_miss(name, table)) {
+            let what = format!(
+                "--exclude names the table {name}, which neither side has, and {table} would be written"
+            );
+            return Err(Error::invalid(codes::NO_SUCH_TABLE, what)
+                .hint("correct the name, or remove it from --exclude"));
+        }
+    }
+    Ok(())
+}
+
+/// Whether B has refused a table, as opposed to failing as a whole.
+fn is_refusal(error: &Error) -> bool {
+    matches!(error.kind(), Kind::Invalid | Kind::Forbidden) && error.code() != codes::ENDPOINT_LOGIN
+}
+
+fn refuse_table(pauses: &mut Pauses, table: &str, error: Error) -> Result<()> {
+    if is_refusal(&error) { pauses.refuse(table, error) } else { Err(error) }
+}
+
+/// Creates the tables that B lacks, or pauses them. Returns whether there were any.
+fn create_tables(
+    sides: &mut Sides<'_>,
+    pairs: &mut Pairs,
+    options: &SyncOptions,
+    pauses: &mut Pauses,
+    events: &mut Events<'_>,
+) -> Result<bool> {
+    let mut tables = std::mem::take(&mut pairs.only_a);
+    tables.retain(|table| !pauses.contains(&table.name));
+    if tables.is_empty() {
+        return Ok(false);
+    }
+    let mut attempts = vec![tables];
+    while let Some(tables) = attempts.pop() {
+        let Err(error) = create::tables(sides, &tables, options, events) else { continue };
+        // Under --follow, a table that B refuses must not keep unrelated tables out.
+        let groups = create::related_groups(&tables);
+        if options.create
+            && options.pause_tables
+            && error.kind() == Kind::Invalid
+            && groups.len() > 1
+        {
+            attempts.extend(groups);
+            continue;
+        }
+        for table in &tables {
+            let cause = Error::new(error.kind(), error.code(), error.message().to_owned());
+            refuse_table(pauses, &table.name, cause.hint(error.hint_text().to_owned()))?;
+        }
+    }
+    Ok(true)
+}
+
+/// Adds the columns that B lacks, or pauses their tables. Returns whether any were added.
+fn add_columns(
+    sides: &mut Sides<'_>,
+    pairs: &Pairs,
+    options: &SyncOptions,
+    pauses: &mut Pauses,
+    events: &mut Events<'_>,
+) -> Result<bool> {
+    let mut has_added = false;
+    for pair in &pairs.pairs {
+        if pair.agreement.only_a.is_empty() || pauses.contains(pair.name()) {
+            continue;
+        }
+        match create::columns(sides, pair, options, events) {
+            Ok(()) => has_added = true,
+            // A long report on the table keeps out its ALTER TABLE.
+            Err(error)
+                if error.code() == codes::ENDPOINT_BUSY && sides.b.engine() != Engine::Sqlite =>
+            {
+                let what = format!(
+                    "{} in B cannot get the column {} while another session uses the table: {}",
+                    pair.name(),
+                    pair.agreement.only_a.join(", "),
+                    error.message()
+                );
+                pauses.refuse(
+                    pair.name(),
+                    Error::retry(error.code(), what).hint(error.hint_text().to_owned()),
+                )?;
+            }
+            Err(error) => refuse_table(pauses, pair.name(), error)?,
+        }
+    }
+    Ok(has_added)
+}
+
+/// A's schema may have grown again while B's was being extended.
+fn refuse_still_missing(pairs: &Pairs, pauses: &mut Pauses) -> Result<()> {
+    const HINT: &str =
+        "run the same command again; if the error remains, leave the table out with --exclude";
+    for table in &pairs.only_a {
+        let what = format!("B still has no table {} after --create", table.name);
+        pauses.refuse(&table.name, Error::invalid(codes::MISSING_TABLE, what).hint(HINT))?;
+    }
+    for pair in pairs.pairs.iter().filter(|pair| !pair.agreement.only_a.is_empty()) {
+        let what = format!(
+            "{} in B still lacks {} after --create",
+            pair.b.name,
+            pair.agreement.only_a.join(", ")
+        );
+        pauses.refuse(pair.name(), Error::invalid(codes::COLUMNS_DIFFER, what).hint(HINT))?;
+    }
+    Ok(())
+}
+
+/// Reports B's warnings, and those about the options.
+fn warn(
+    mut warnings: Vec<String>,
+    pairs: &Pairs,
+    pauses: &Pauses,
+    options: &SyncOptions,
+    events: &mut Events<'_>,
+) {
+    warnings.extend(options.selection.warnings(pairs));
+    for (table, limit) in
+        options.max_delete_by_table.iter().filter(|(table, _)| !pauses.contains(table))
+    {
+        if !pairs.pairs.iter().any(|pair| pair.name().eq_ignore_ascii_case(table)) {
+            warnings.push(format!(
+                "the limit of {limit} for {table} has no effect: that table is not synced"
+            ));
+        }
+    }
+    for pair in pairs.pairs.iter().filter(|pair| pair.plan_a().version.is_none()) {
+        warnings.extend(unequal_keys::warning(pair));
+        let name = pair.name();
+        let mut versions = options.selection.versions.iter();
+        if let Some((_, column)) = versions.find(|(table, _)| table.eq_ignore_ascii_case(name)) {
+            let cause = match pair.a.column(column) {
+                Some(_) => "without a key that A and B have in common".to_owned(),
+                None => format!("because A no longer has the column {column}"),
+            };
+            warnings.push(format!(
+                "{name}: --version-column has no effect {cause}; every round compares all rows"
+            ));
+        }
+    }
+    warnings.iter().for_each(|warning| events(Event::Note(warning)));
+}

@@ -1,0 +1,495 @@
+//! One round of sync: compare, write, verify.
+//!
+//! ```text
+//!  look       recent rows, new rows, ranges ─▶ work                           find
+//!  guard      too many deletes? then nothing is written, or only new rows     guard
+//!  put        tables in the order of parents, in batches                      write
+//!  remove     tables in the order of children
+//!  try again  what is held and due, as long as something of it goes in
+//!  prove      B's digest beside that of A's snapshot
+//! ```
+//!
+//! All of A is read in one snapshot: whatever is written there meanwhile is the next round's.
+
+use std::sync::atomic::AtomicBool;
+use std::time::Instant;
+
+use syncline_base::error::Result;
+
+use crate::endpoint::survey::Measure;
+use crate::endpoint::{Applied, Endpoint, Engine, Range, Summary};
+
+use super::dry_run::report_changes;
+use super::event::Events;
+use super::find::compare::Totals;
+use super::find::look::look;
+use super::find::questions::ask;
+use super::find::snapshot::{FileReading, Snapshot};
+use super::find::surplus;
+use super::find::versions;
+use super::find::work::Counts;
+use super::guard::deletes::{guard, record_losses, would_stop};
+use super::guard::pause::{Paused, Pauses};
+use super::guard::source_check;
+use super::job::{Outcome, Saving, Scan, TableJob, Trust};
+use super::memory::SyncMemory;
+use super::options::SyncOptions;
+use super::pair::prepare::prepare;
+use super::pair::{NotCompared, Pair, Pairs, bare, indexes};
+use super::record::filled;
+use super::record::keep::StateStore;
+use super::repeat::give_way::{self, Patience, UnreportedWrites};
+use super::sides::{Side, Sides};
+use super::write::apply::{OnWait, WriteContext};
+use super::write::blocked::cycle::Cycle;
+use super::write::blocked::deferred::write_order;
+use super::write::blocked::relink::{complete, unlink};
+use super::write::fill::{put, remove};
+use super::write::held::Held;
+use super::write::rate::Rate;
+use super::write::retry::retry_held;
+use super::write::schedule::Due;
+
+/// The maximum of rounds if B keeps differing after it was written.
+const ROUNDS: usize = 3;
+
+/// What a sync did.
+#[derive(Debug, Clone, Default)]
+pub struct SyncReport {
+    /// By table.
+    pub tables: Vec<TableReport>,
+    /// How many rounds it took.
+    pub rounds: usize,
+    /// Tables that only B has. They are left as they are.
+    pub only_b: Vec<String>,
+    /// What was asked for, and cannot be synced.
+    pub not_synced: Vec<NotCompared>,
+    /// Tables that were left out under [`SyncOptions::pause_tables`].
+    pub paused: Vec<Paused>,
+}
+
+/// What a sync did to a table.
+#[derive(Debug, Clone, Default)]
+pub struct TableReport {
+    /// Its name.
+    pub table: String,
+    /// What was found to differ.
+    pub found: Counts,
+    /// What was done.
+    pub applied: Applied,
+    /// Rows that could not be written.
+    pub held: Vec<Held>,
+    /// What both sides hold now, if the whole table was compared.
+    pub totals: Option<Totals>,
+    /// When the last full comparison or pass of the walk ended, in seconds of Unix time.
+    pub compared_at: Option<u64>,
+    /// Rows skipped because B refused too many others.
+    pub put_aside: u64,
+    /// Why B refused them.
+    pub why_put_aside: String,
+    /// The version column missed a change.
+    pub is_doubted: bool,
+    /// Columns that only B has. They are left as they are.
+    pub columns_only_b: Vec<String>,
+    /// Columns that a side computes. They are neither compared nor written.
+    pub columns_computed: Vec<String>,
+    /// Columns that the centre has and the site lacks. They are not compared.
+    pub columns_central: Vec<String>,
+    /// Rows that were found only in B, and were not deleted because another table is paused.
+    pub postponed_deletes: u64,
+    /// Rows that differ, and were not updated because the delete guard has paused a table.
+    pub postponed_updates: u64,
+}
+
+impl TableReport {
+    /// Whether both sides were compared whole and are equal.
+    pub fn proved(&self) -> bool {
+        self.totals.is_some_and(|totals| totals.equal())
+    }
+}
+
+impl SyncReport {
+    /// Whether all rows of A that were asked for were synced: what was compared is equal, and nothing is held.
+    pub fn done(&self) -> bool {
+        let fine = |table: &TableReport| {
+            table.held.is_empty()
+                && table.put_aside == 0
+                && table.totals.is_none_or(|totals| totals.equal())
+        };
+        !self.tables.is_empty()
+            && self.paused.is_empty()
+            && self.left_out().next().is_none()
+            && self.tables.iter().all(fine)
+    }
+
+    /// A's unsynced objects that hold rows of their own.
+    pub fn left_out(&self) -> impl Iterator<Item = &NotCompared> {
+        self.not_synced.iter().filter(|skipped| skipped.sides[0] && skipped.kind.has_own_rows())
+    }
+
+    /// Whether B was compared whole with A, and is equal to it.
+    pub fn equal(&self) -> bool {
+        let whole = |table: &TableReport| table.proved() && table.columns_only_b.is_empty();
+        let own_rows = |skipped: &NotCompared| skipped.kind.has_own_rows();
+        self.done()
+            && self.only_b.is_empty()
+            && !self.not_synced.iter().any(own_rows)
+            && self.tables.iter().all(whole)
+    }
+}
+
+/// Makes B equal to A.
+pub fn sync_once(
+    (a, b): &mut (&mut dyn Endpoint, &mut dyn Endpoint),
+    options: &SyncOptions,
+    stop: &AtomicBool,
+    events: &mut Events<'_>,
+) -> Result<SyncReport> {
+    let context = RunContext { options, stop, on_wait: &|_, _| {} };
+    sync_with_memory(&mut Sides { a: *a, b: *b }, context, &mut SyncMemory::default(), events)
+}
+
+/// Like [`sync_once`], for a process that has synced before.
+pub(super) fn sync_with_memory(
+    sides: &mut Sides<'_>,
+    context: RunContext<'_>,
+    memory: &mut SyncMemory,
+    events: &mut Events<'_>,
+) -> Result<SyncReport> {
+    let began = Instant::now();
+    let mut pauses = Pauses::new(context.options);
+    for (table, cause) in memory.obstacles.waiting(began) {
+        pauses.refuse(table, cause.duplicate())?;
+    }
+    memory.guard.waiting.clear();
+    let report = rounds(sides, context, &mut pauses, memory, events);
+    memory.obstacles.update(pauses.causes(), began);
+    report
+}
+
+fn rounds(
+    sides: &mut Sides<'_>,
+    context: RunContext<'_>,
+    pauses: &mut Pauses,
+    memory: &mut SyncMemory,
+    events: &mut Events<'_>,
+) -> Result<SyncReport> {
+    let RunContext { options, stop, on_wait } = context;
+    let patience = if pauses.is_enabled() { Patience::Short } else { Patience::Long };
+    let mut run = Run {
+        context,
+        memory,
+        unreported: UnreportedWrites::default(),
+        reading: FileReading::Excerpt,
+    };
+    let mut attempt = |sides: &mut Sides<'_>, pauses: &mut Pauses| {
+        give_way::retry(sides, stop, patience, events, on_wait, |sides, events| {
+            give_way::until_sorted(|| run.round(sides, pauses, events))
+        })
+    };
+    let mut report = pauses.run(sides, options, &mut attempt)?;
+    report.rounds = 1;
+    // Repeat if another program writes to B, or B alters the written rows.
+    while !options.dry_run
+        && report.rounds < ROUNDS
+        && (unfinished(&report) || pauses.must_catch_up)
+    {
+        let next = pauses.run(sides, options, &mut attempt)?;
+        report.paused = next.paused;
+        for next in next.tables {
+            let Some(table) = report.tables.iter_mut().find(|table| table.table == next.table)
+            else {
+                report.tables.push(next);
+                continue;
+            };
+            table.postponed_deletes = next.postponed_deletes;
+            table.postponed_updates = next.postponed_updates;
+            table.applied += next.applied;
+            (table.held, table.totals) = (next.held, next.totals.or(table.totals));
+            table.compared_at = next.compared_at;
+            table.is_doubted = next.is_doubted;
+            (table.put_aside, table.why_put_aside) = (next.put_aside, next.why_put_aside);
+        }
+        report.rounds += 1;
+    }
+    pauses.finish()?;
+    Ok(report)
+}
+
+fn unfinished(report: &SyncReport) -> bool {
+    let changed = |table: &TableReport| {
+        table.held.is_empty()
+            && table.put_aside == 0
+            && table.postponed_deletes + table.postponed_updates == 0
+            && table.totals.is_some_and(|totals| !totals.equal())
+    };
+    report.tables.iter().any(|table| changed(table) || table.is_doubted)
+}
+
+/// What the caller passes to every round of a run.
+#[derive(Clone, Copy)]
+pub(super) struct RunContext<'a> {
+    pub options: &'a SyncOptions,
+    pub stop: &'a AtomicBool,
+    pub on_wait: OnWait<'a>,
+}
+
+/// What the attempts and rounds of one run share.
+struct Run<'r> {
+    context: RunContext<'r>,
+    memory: &'r mut SyncMemory,
+    unreported: UnreportedWrites,
+    reading: FileReading,
+}
+
+impl Run<'_> {
+    fn round(
+        &mut self,
+        sides: &mut Sides<'_>,
+        pauses: &mut Pauses,
+        events: &mut Events<'_>,
+    ) -> Result<SyncReport> {
+        loop {
+            let reading = self.reading;
+            match self.attempt(sides, pauses, events) {
+                Err(_) if self.reading != reading => {}
+                report => return report,
+            }
+        }
+    }
+
+    fn attempt(
+        &mut self,
+        sides: &mut Sides<'_>,
+        pauses: &mut Pauses,
+        events: &mut Events<'_>,
+    ) -> Result<SyncReport> {
+        let RunContext { options, stop, on_wait } = self.context;
+        let rate = Rate::apply_to(sides, options.limit_rate);
+        let mut pairs = prepare(sides, options, pauses, events, |_, _| Ok(()))?;
+        pairs.pairs =
+            write_order(&pairs.pairs).into_iter().map(|at| pairs.pairs[at].clone()).collect();
+        let mut keep = StateStore::for_sync(sides, options)?;
+        keep.preload(sides.b)?;
+        if !options.dry_run {
+            keep.ensure_loaded_unfinished(sides.b)?;
+        }
+        let mut writing = WriteContext::new(options, stop, events, keep);
+        writing.rate = rate;
+        writing.on_wait = on_wait;
+        writing.memory = std::mem::take(self.memory);
+        let report = self.sync_tables(sides, &pairs, &mut writing, pauses);
+        *self.memory = writing.memory;
+        report
+    }
+
+    /// `pairs` are in write order.
+    fn sync_tables(
+        &mut self,
+        sides: &mut Sides<'_>,
+        pairs: &Pairs,
+        writing: &mut WriteContext<'_>,
+        pauses: &mut Pauses,
+    ) -> Result<SyncReport> {
+        let options = writing.options;
+        let log_removals = writing.keep.log_removals(sides.b, &pairs.pairs)?;
+        let resets_log = !log_removals.is_empty() && !options.dry_run;
+        if resets_log {
+            writing.keep.write(sides.b, pairs.pairs[0].plan_b(), &log_removals)?;
+        }
+        let mut jobs = Vec::new();
+        let ordered = Vec::from_iter(&pairs.pairs);
+        for at in 0..ordered.len() {
+            let kept = writing.keep.load(sides.b, ordered[at])?;
+            jobs.push(TableJob::new(&ordered, at, kept, sides.b.engine()));
+        }
+        pauses.apply(&mut jobs, &writing.memory.guard.stopped);
+        writing.sources = source_check::load(sides, &mut jobs, writing)?;
+        if options.unattended_guard && !jobs.is_empty() {
+            writing.sources.find_missing(&pairs.only_b);
+        }
+        let done = self.in_snapshot(sides, &pairs.pairs, &mut jobs, writing, pauses);
+        let ended = sides.both(|end, _| end.end());
+        self.unreported.add(&jobs);
+        done?;
+        ended?;
+        if resets_log {
+            // A running `--log` has begun again meanwhile, and this round may have replaced its rows with older ones.
+            writing.keep.write(sides.b, pairs.pairs[0].plan_b(), &log_removals)?;
+        }
+        if !options.dry_run {
+            constrain(sides, &pairs.pairs, &mut jobs, writing)?;
+        }
+        indexes::build(sides.b, &pairs.pairs, writing)?;
+        filled::update(sides.b, &pairs.pairs, writing)?;
+        if options.prove && !options.dry_run {
+            prove(sides.b, &mut jobs, options)?;
+        }
+        self.unreported.move_into(&mut jobs);
+        let tables = jobs.into_iter().map(|job| job.report(sides.b)).collect();
+        let only_b = pairs.only_b.iter().map(|table| table.name.clone()).collect();
+        let paused = pauses.report(source_check::vanished(&writing.sources, &pairs.only_b));
+        Ok(SyncReport { tables, rounds: 0, only_b, paused, not_synced: pairs.not_compared.clone() })
+    }
+
+    fn in_snapshot(
+        &mut self,
+        sides: &mut Sides<'_>,
+        tables: &[Pair],
+        jobs: &mut [TableJob<'_>],
+        writing: &mut WriteContext<'_>,
+        pauses: &mut Pauses,
+    ) -> Result<()> {
+        let options = writing.options;
+        let mut snapshot = Snapshot::for_round(sides, jobs, options, self.reading)?;
+        snapshot.check_lock(
+            sides.a,
+            options.pause_tables || sides.b.site().is_some(),
+            writing.events,
+        )?;
+        let facts = snapshot.facts();
+        writing.memory.retries.begin_round();
+        let done = snapshot.with(sides.a, |a| {
+            let sides = &mut Sides { a, b: &mut *sides.b };
+            look(sides, jobs, facts, writing)?;
+            let guarded = guard(sides, jobs, writing, pauses);
+            if options.dry_run {
+                jobs.iter_mut().try_for_each(|job| report_changes(sides, job, writing))?;
+                return would_stop(guarded, writing.events);
+            }
+            guarded?;
+            write_and_record(sides, tables, jobs, writing)
+        });
+        if snapshot.was_too_small() {
+            self.reading = FileReading::Copy;
+        }
+        done
+    }
+}
+
+impl TableJob<'_> {
+    fn report(self, b: &dyn Endpoint) -> TableReport {
+        let mut held: Vec<Held> = self.held.rows.into_values().collect();
+        held.sort_by(|a, b| a.key.cmp(&b.key));
+        let Outcome { applied, skipped, postponed_deletes, postponed_updates, needs_another_round } =
+            self.outcome;
+        TableReport {
+            table: self.pair.name().to_owned(),
+            found: self.work.counts,
+            applied,
+            held,
+            totals: self.scan.totals(),
+            compared_at: self.position.compared_at,
+            put_aside: skipped.as_ref().map_or(0, |skipped| skipped.rows),
+            why_put_aside: skipped.map(|skipped| skipped.why).unwrap_or_default(),
+            is_doubted: needs_another_round,
+            columns_only_b: self.pair.agreement.only_b.clone(),
+            columns_computed: self.pair.computed(),
+            columns_central: self.pair.central_columns(b),
+            postponed_deletes,
+            postponed_updates,
+        }
+    }
+}
+
+fn write_and_record(
+    sides: &mut Sides<'_>,
+    tables: &[Pair],
+    jobs: &mut [TableJob<'_>],
+    writing: &mut WriteContext<'_>,
+) -> Result<()> {
+    sides.b.end()?;
+    source_check::record(sides.b, jobs, writing)?;
+    // The first writes may remove the evidence of a restore, which an interrupted round would need again.
+    let void =
+        jobs.iter().filter(|job| matches!(job.trust, Trust::Restored) && job.must_begin_anew());
+    writing.save_positions(sides.b, void.map(|job| (job.pair, job.position.unknown())))?;
+    write_differences(sides, tables, jobs, writing)?;
+    for job in jobs.iter_mut() {
+        versions::check_counts(sides.b, job, writing.events)?;
+        surplus::check_after_writes(job, writing.memory.retries.due == Due::All);
+        record_losses(job, writing);
+        if job.outcome.needs_another_round {
+            writing.memory.retries.wake_waiting();
+        }
+    }
+    let unsaved = jobs.iter().filter(|job| matches!(job.saving, Saving::AtEnd)).map(|job| {
+        (
+            job.pair,
+            if job.has_unwritten_rows() { job.position.unknown() } else { job.position.clone() },
+        )
+    });
+    writing.save_positions(sides.b, unsaved)?;
+    jobs.iter().for_each(|job| job.report_held(writing.events));
+    Ok(())
+}
+
+/// Writes each job's work in batches, and retries the held rows. `tables` are all tables of the sync, in write order.
+pub(super) fn write_differences(
+    sides: &mut Sides<'_>,
+    tables: &[Pair],
+    jobs: &mut [TableJob<'_>],
+    writing: &mut WriteContext<'_>,
+) -> Result<()> {
+    let mut cycles = Cycle::all(jobs, sides.b.engine());
+    for at in 0..jobs.len() {
+        if let Some(cycle) = cycles.iter_mut().find(|cycle| cycle.tables.start == at) {
+            cycle.put(sides, jobs, writing)?;
+        }
+        put(sides, jobs, at, writing)?;
+        complete(sides.b, jobs, at, writing)?;
+    }
+    unlink(sides.b, jobs)?;
+    for job in jobs.iter_mut().rev() {
+        remove(sides.b, job, writing)?;
+    }
+    retry_held(sides, tables, jobs, writing)?;
+    cycles.iter().for_each(|cycle| cycle.explain(jobs, writing.events));
+    Ok(())
+}
+
+/// Adds the constraints of tables that were loaded bare. The next round finds the rows that had to go for that.
+fn constrain(
+    sides: &mut Sides<'_>,
+    pairs: &[Pair],
+    jobs: &mut [TableJob<'_>],
+    writing: &mut WriteContext<'_>,
+) -> Result<()> {
+    let pending = bare::pending(sides, pairs)?;
+    bare::constrain(sides, pairs, pending, writing, &mut |b, at, writing| {
+        jobs[at].outcome.needs_another_round = true;
+        jobs[at].scan = Scan::Nothing;
+        writing.keep.forget_positions(b, &pairs[at])
+    })
+}
+
+/// Compares the tables of B that may have changed with what A's snapshot held.
+fn prove(b: &mut dyn Endpoint, jobs: &mut [TableJob<'_>], options: &SyncOptions) -> Result<()> {
+    // On a server, a write can change any other table. The list of triggers lacks rules, triggers on partitions and
+    // those that MySQL hides, so only --follow relies on it: its next round compares the tables again.
+    let may_change_others = |job: &TableJob<'_>| {
+        job.outcome.applied.written() > 0
+            && (!options.pause_tables || !job.pair.b.triggers.is_empty())
+    };
+    let checks_all = b.engine() != Engine::Sqlite && jobs.iter().any(may_change_others);
+    let unproved = |job: &&mut TableJob<'_>| {
+        job.scan.totals().is_some_and(|totals| {
+            checks_all || job.outcome.applied.written() > 0 || !totals.equal()
+        })
+    };
+    let jobs: Vec<_> = jobs.iter_mut().filter(unproved).collect();
+    if jobs.is_empty() {
+        return Ok(());
+    }
+    b.begin()?;
+    let questions: Vec<_> =
+        jobs.iter().map(|job| (job.pair, Measure::range(&Range::ALL))).collect();
+    let mut answers = ask(b, Side::B, &questions)?;
+    for job in jobs {
+        let Summary { rows, digest, .. } = answers.take();
+        if let Scan::Whole(Some(totals)) | Scan::FirstLoad(Some(totals)) = &mut job.scan {
+            (totals.rows[Side::B], totals.digests[Side::B]) = (rows, digest);
+        }
+    }
+    b.end()
+}
