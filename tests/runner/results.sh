@@ -69,7 +69,7 @@ unfinished_tests() {
         END { for (name in running) print "did not end: " name }' "$1"
 }
 
-# run_rust NAME COMMAND…: a Rust test program. A filter that matches no test is a failure.
+# run_rust NAME COMMAND…: Rust test programs. A filter that matches no test is a failure.
 run_rust() {
     local name=$1 log=$results/$1.log status=0 passed failed
     shift
@@ -81,7 +81,7 @@ run_rust() {
         without_successes <"$log" | grep -A5 -E ' panicked at |^FAIL timed out' >>"$results/reasons"
         grep '^test .* FAILED' "$log" >>"$results/reasons"
         unfinished_tests "$log" >>"$results/reasons"
-    elif [ "$passed" = 0 ]; then
+    elif ! grep -q '^running [1-9]' "$log"; then
         echo "no test of $name has such a name" >>"$results/reasons"
         status=1
     fi

@@ -12,24 +12,17 @@ SLOW_LINK_TEST=a_thin_line_takes_at_most_twice_the_time_of_its_bytes
 
 # The long rounds compute for hours without optimization, which is more than building them again takes.
 OPTIMIZED=()
-[ $tier != long ] || OPTIMIZED=(--config profile.dev.package.syncline.opt-level=2)
+if [ $tier = long ]; then
+    for package in syncline crates/*; do
+        OPTIMIZED+=(--config "profile.dev.package.${package/crates\//syncline-}.opt-level=2")
+    done
+fi
 
 build_program() {
     [ ! -e "$results/program" ] || return 0
     run "the program" cargo build --locked --quiet "${OPTIMIZED[@]}" || return
     mkdir -p target/tested
     ln -f target/debug/syncline $PROGRAM && touch "$results/program"
-}
-
-# build_tests [ARGUMENTS OF CARGO…]: links the test programs as $results/syncline, integration and faults. Steps call
-# them directly, because cargo would wait for its lock while the linter runs.
-build_tests() {
-    local path name
-    run "test programs" cargo test --locked --no-run --color never "$@" 2>&1 | tee "$results/build.log" || return
-    while read -r path; do
-        name=${path##*/}
-        ln -sf "$(realpath "$path")" "$results/${name%-*}"
-    done < <(sed -n '/ src\/main.rs /d; s/^ *Executable .* (\(.*\))$/\1/p' "$results/build.log")
 }
 
 # Builds those test programs that the chosen steps run. One call of cargo compiles them side by side.
@@ -43,62 +36,26 @@ build_chosen_tests() {
 
 step_build() {
     run "preload shim" tests/shim/build
-    build_chosen_tests && build_program
+    build_chosen_tests || return
+    [ -n "$crate" ] || build_program
 }
 
 # The filters of --changed as a step's arguments. The steps of the Rust test programs ask for their filters themselves.
 arguments_for() { [[ $1 =~ ^(unit|integration|faults)$ ]] || filters_of "$1"; }
 
-names_in() { "$results/$1" --list "${@:2}" | sed -n 's/: test$//p'; }
-
-# The tests of a program that this run has chosen. A filter that matches nothing is stale, and would hide tests.
-chosen_names() {
-    local filter filters
-    mapfile -t filters < <(filters_of "$1")
-    for filter in "${filters[@]}"; do
-        if [ -z "$(names_in "$1" "$filter")" ]; then count 0 1 1 "no test of $1 matches $filter: see tests/runner/affected"; fi
-    done
-    names_in "$1" "${filters[@]}"
-}
-
-# run_tests NAME PROGRAM [FILTER…]. Without a filter, it runs the tests that the function names_for_NAME prints.
-# The slowest tests are marked as ignored, and run in the larger tiers or by name.
-run_tests() {
-    local name=$1 program=$2 target=--test=$2 names ignored
-    shift 2
-    [ "$program" != syncline ] || target=--lib
-    [ -e "$results/$program" ] || build_tests "$target" || return
-    if [ $# -gt 0 ]; then
-        set -- --include-ignored "$@"
-    else
-        mapfile -t names < <("names_for_$name")
-        # With no name at all, the program would run every test.
-        if [ ${#names[@]} = 0 ]; then
-            [ -n "$affected" ] || count 0 1 1 "$name has no tests"
-            return
-        fi
-        set -- --exact "${names[@]}"
-        if [ "$tier" != quick ]; then
-            set -- --include-ignored "$@"
-        elif ignored=$(names_in "$program" --ignored "$@" | grep -c .); then
-            skip "the $ignored slowest tests of $name: ./test --ci"
-        fi
-    fi
-    run_rust "$name" "$results/$program" "$@"
-}
-
 # unless_in STEP PATTERN: drops the names that STEP will run.
 unless_in() { if will_run "$1"; then grep -vE "$2"; else cat; fi; }
 
-names_for_unit() { chosen_names syncline; }
-names_for_integration() { chosen_names integration | unless_in clusters "$CLUSTER_TESTS"; }
-names_for_clusters() { chosen_names integration | grep -E "$CLUSTER_TESTS"; }
-names_for_faults() { chosen_names faults | unless_in slow_link $SLOW_LINK_TEST; }
-names_for_slow_link() { chosen_names faults | grep $SLOW_LINK_TEST; }
+# Each is a filter for the names of one test program.
+names_for_unit() { cat; }
+names_for_integration() { unless_in clusters "$CLUSTER_TESTS"; }
+names_for_clusters() { grep -E "$CLUSTER_TESTS"; }
+names_for_faults() { unless_in slow_link $SLOW_LINK_TEST; }
+names_for_slow_link() { grep $SLOW_LINK_TEST; }
 
 step_unit() {
     [ "$tier" != long ] || build_tests "${OPTIMIZED[@]}" --lib || return
-    run_tests unit syncline "$@"
+    run_tests unit unit "$@"
 }
 
 step_faults() {
@@ -160,7 +117,7 @@ libraries() { cargo tree --locked --quiet --prefix none --format '{p} {f}' "$@" 
 # If a dev-dependency turned on a feature of one of the program's libraries, cargo would build Syncline twice.
 tests_share_the_programs_libraries() {
     local program tests
-    program=$(libraries --edges no-dev) && tests=$(libraries --workspace) || return
+    program=$(libraries --edges no-dev) && tests=$(libraries "${WORKSPACE[@]}") || return
     ! comm -23 <(echo "$program") <(echo "$tests") | sed 's/^/the tests need more features of /' | grep .
 }
 
@@ -191,8 +148,8 @@ step_lint() {
     done
 }
 
-step_doc() { run_rust doc cargo test --locked --doc -- "$@"; }
-step_bench() { run_rust bench cargo test --locked --workspace --example bench -- "$@"; }
+step_doc() { run_rust doc cargo test --locked --no-fail-fast "${PACKAGES[@]}" --doc -- "$@"; }
+step_bench() { run_rust bench cargo test --locked "${WORKSPACE[@]}" --example bench -- "$@"; }
 step_model() { run_lines model python3 -u tests/model/check.py ${SYNCLINE_LONG:+5000}; }
 step_merge() { run_lines merge tests/merge/run; }
 
@@ -234,7 +191,7 @@ step_newest() {
         "step_$1" "${@:2}"
         return
     fi
-    run_tests "unit on the newest servers" syncline postgres mysql endpoint::conformance::sites::
+    run_tests "unit on the newest servers" unit postgres mysql endpoint::conformance::sites::
     run_tests "integration on the newest servers" integration sync:: postgres coordination::spanning:: engine::demotion::
     TMPDIR=$disk RUST_TEST_THREADS=$cores run_tests "faults on the newest servers" faults sync::sites:: postgres every_script
     step_logs "$@"
@@ -337,8 +294,32 @@ step_console() {
     fi
 }
 
-# Builds the library and the tests again, with the feature.
-step_otlp() { run_rust otlp cargo test --locked --features otlp --lib --test integration -- otlp a_collector; }
+# Builds `api`, the crates above it and their tests again, with the feature.
+step_otlp() {
+    run_rust otlp cargo test --locked --package syncline --package syncline-api --features syncline/otlp \
+        --lib --test integration -- otlp a_collector
+}
+
+# Changes one decision at a time, and expects a unit test to fail. .cargo/mutants.toml chooses the decisions, and
+# arguments go to cargo-mutants.
+step_mutants() {
+    if has cargo-mutants; then
+        run "mutants of the protocol's decisions" no_mutant_survives "$@"
+    else
+        skip "mutants of the protocol's decisions: cargo-mutants is not installed: ./test --install mutants"
+    fi
+}
+
+no_mutant_survives() {
+    local status=0 survivors=target/mutants.out/missed.txt
+    mkdir -p target
+    # It builds in a copy of the sources, which must have a target folder of its own.
+    env -u CARGO_TARGET_DIR -u CARGO_INCREMENTAL TMPDIR="$disk" \
+        cargo mutants --package syncline-protocol --output target "$@" || status=$?
+    # 2 stands for survivors. 3 stands for mutants that made a test hang, which has caught them, but hides a 2.
+    [[ $status = [23] ]] || return $status
+    ! sed 's/^/survived: /' $survivors | tee -a "$results/reasons" | grep .
+}
 
 # Nodes of the previous release beside new ones, and the refusal of a release that is too old.
 step_upgrade() {
@@ -370,16 +351,3 @@ step_static() {
 
 # As people install the program and depend on the library.
 step_installing() { run_lines installing tests/install/run; }
-
-# Whether the library still has all that each release had.
-step_interface() {
-    local version commit
-    if ! has cargo-semver-checks; then
-        skip "the library's interface: cargo-semver-checks is not installed: ./test --long --install"
-        return
-    fi
-    while read -r version commit; do
-        run "the library's interface since $version" \
-            cargo semver-checks --package syncline --baseline-rev "$commit" --release-type minor </dev/null
-    done < <(grep -v '^#' tests/releases/list)
-}

@@ -69,9 +69,7 @@ step_install() {
         if has npm; then tests/brokers/install azurite; fi
     fi
     if will_run newest && has micromamba; then tests/logs/install newest; fi
-    if will_run interface && ! has cargo-semver-checks; then
-        # Its own profile optimizes all libraries, which takes longer than the checks do.
-        cargo install cargo-semver-checks --locked --debug --root target/tools \
-            --config 'profile.dev.package."*".opt-level=0'
+    if will_run mutants && ! has cargo-mutants; then
+        cargo install cargo-mutants --version 27.1.0 --locked --debug --root target/tools
     fi
 }
