@@ -1,7 +1,6 @@
-//! One scenario a test, through the library, HTTP or the program. `tests/README.md` has the map.
+//! One scenario a test, with the whole program. `tests/README.md` has the map.
 
 mod backup;
-mod change;
 mod cli;
 mod cluster;
 mod coordination;
@@ -9,6 +8,7 @@ mod engine;
 mod http;
 mod init;
 mod leader;
+mod library;
 mod local_only;
 mod mirror;
 mod monitoring;

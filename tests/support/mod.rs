@@ -3,47 +3,51 @@
 #![allow(dead_code, unused_imports, reason = "each test program uses a part of it")]
 
 pub mod aws;
-pub mod broken_node;
 pub mod brokers;
 pub mod client;
 pub mod corruption;
-pub mod cutter;
-pub mod engine;
 pub mod files;
 pub mod group;
 pub mod hosted;
-pub mod http;
 pub mod init;
-mod isolation;
 pub mod liar;
 pub mod links;
-pub mod load;
 pub mod markdown;
 pub mod nginx;
-#[cfg(feature = "postgres")]
-pub mod on_postgres;
-pub mod pair;
 pub mod peers;
-pub mod pipeline;
 pub mod process;
 pub mod program;
 pub mod relay;
 pub mod s3;
-mod shim;
 pub mod sickness;
-pub mod socket;
 pub mod tenants;
 pub mod terminal;
 pub mod thin_line;
 pub mod tls;
 pub mod trio;
 pub mod voters;
-pub mod world;
 pub mod writers;
 
-pub use isolation::ran_in_own_process;
-pub use random::Random;
-pub use shim::SHIM;
-pub use syncline_test_kit::{mariadb, pooler, ports, postgres, random, repository, tier, waiting};
-pub use tier::{is_long, scenario_size, seed_asked_for, sized};
-pub use waiting::{PATIENCE, back_off, expect_soon, retry, wait_until};
+#[path = "../../crates/engine/tests/support/engine.rs"]
+pub mod engine;
+#[cfg(feature = "postgres")]
+#[path = "../../crates/engine/tests/support/on_postgres.rs"]
+pub mod on_postgres;
+#[path = "../../crates/engine/tests/support/pair.rs"]
+pub mod pair;
+#[path = "../../crates/engine/tests/support/results.rs"]
+pub mod results;
+#[path = "../../crates/engine/tests/support/world.rs"]
+pub mod world;
+#[path = "../../crates/api/tests/support/broken_node.rs"]
+pub mod broken_node;
+#[path = "../../crates/api/tests/support/http.rs"]
+pub mod http;
+#[path = "../../crates/api/tests/support/pipeline.rs"]
+pub mod pipeline;
+#[path = "../../crates/api/tests/support/socket.rs"]
+pub mod socket;
+#[path = "../../crates/sync/tests/support/flights.rs"]
+pub mod flights;
+
+pub use syncline_test_kit::*;

@@ -1,4 +1,3 @@
-//! `sync` over random histories, and from many sites over bad lines.
+//! `sync` from many sites over bad lines.
 
-mod histories;
 mod sites;

@@ -1,6 +1,4 @@
-//! Locks, and transactions over several databases.
+//! Locks, and transactions over several databases, through the program.
 
 mod command;
-mod locks;
 mod served;
-mod spanning;

@@ -1,24 +1,5 @@
-//! The library: a writer and its readers in this process.
+//! The library beside nodes that run as processes.
 
-mod callers;
 mod concurrent;
-mod demotion;
 mod full_disk;
-mod groups;
-mod held;
 mod key_order;
-mod overwritten;
-mod promises;
-mod reader_ahead;
-mod readers;
-mod reads;
-mod receipts;
-mod replaced_copies;
-mod restored_at_start;
-mod restores;
-mod retries;
-mod shared_syncs;
-mod transactions;
-mod unflushed_at_stop;
-mod unused_copy;
-mod verify;

@@ -1,17 +1,5 @@
-//! PostgreSQL as the backing database.
+//! PostgreSQL as the backing database, with commands and with nodes that run as processes.
 
-mod additions;
 mod adopting;
-mod altering;
-mod backing;
-mod changed_copy;
-mod changed_rows;
-mod changed_start;
-mod decimals;
-mod edited;
 mod long_commits;
 mod outages;
-mod reading;
-mod restores;
-mod settings;
-mod types;

@@ -5,12 +5,13 @@ use std::time::Duration;
 use syncline_base::change::Value;
 use syncline_engine::{RequestOptions, StepOutcome, WorkingCopy};
 
-use super::{answer, plain_result, result};
+use super::answer;
 use crate::support::engine::{
     assert_equal, codes, number, ok, one_by_one, program, queued, run, select, try_run, wait,
 };
 use crate::support::pair::Pair;
 use crate::support::peers::{Site, equal};
+use crate::support::results::{plain_result, result};
 use crate::support::writers::{A, B, C, Writers};
 
 const HOUR: Duration = Duration::from_secs(3600);

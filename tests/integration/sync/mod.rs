@@ -1,9 +1,8 @@
-//! `diff` and `sync`, and the endpoints that they read and write.
+//! The commands `diff`, `sync` and `gateway`.
 
 mod commands;
 mod compared;
 mod create;
-mod engines;
 mod extensions;
 mod gateway;
 mod gateway_links;
@@ -13,8 +12,6 @@ mod gateway_pool;
 mod gateway_tables;
 mod gateway_uploads;
 mod kept;
-#[cfg(feature = "mysql")]
-mod mysql;
 mod node_endpoint;
 mod pausing;
 #[cfg(feature = "postgres")]
@@ -22,7 +19,6 @@ mod postgres;
 mod protected_rows;
 mod proxy;
 pub(crate) mod registry;
-mod related;
 #[cfg(all(feature = "mysql", feature = "postgres"))]
 mod servers;
 mod site_scope;

@@ -12,9 +12,9 @@ use syncline_sync::endpoint::sqlite::Access;
 use syncline_sync::endpoint::{Endpoint, Traffic};
 use syncline_sync::{Event, Selection, SyncOptions, SyncReport, sync_once};
 
-use super::engines::load_flights;
 use super::gateway::Gateway;
 use crate::support::files::{Place, TABLE};
+use crate::support::flights::load_flights;
 use crate::support::postgres::Server;
 use crate::support::{repository, sized};
 

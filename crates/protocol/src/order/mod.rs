@@ -10,7 +10,7 @@
 //! disks of their own, `promotion` decides who may lead, and `succession` whose history a node follows.
 //!
 //! Left out: ordering the writes of other programs. A node detects those in its backing database, and
-//! [`sync`](syncline_sync) copies a database that others write to.
+//! `syncline sync` copies a database that others write to.
 
 pub mod fence;
 #[doc(hidden)]
@@ -24,3 +24,6 @@ pub mod promotion;
 pub mod remarks;
 #[doc(hidden)]
 pub mod succession;
+
+#[cfg(test)]
+mod rare_cases;

@@ -1,8 +1,6 @@
-//! PostgreSQL as an endpoint.
+//! The commands on PostgreSQL.
 
-mod cancelling;
-mod filters;
 mod pooled;
-mod reading;
+#[allow(dead_code, reason = "the tests of `sync` use the rest")]
+#[path = "../../../../crates/sync/tests/integration/sync/postgres/side.rs"]
 mod side;
-mod writing;

@@ -1,6 +1,7 @@
 //! A receipt said that a write was durable on a reader whose copy is in memory, and on one that stood at a higher
 //! version of another history. An operator who then took the writer's disk away had neither.
 
+use syncline_base::change::capability::Capabilities;
 use syncline_engine::{Database, Keep, ReceiptState, WorkingCopy};
 
 use crate::support::world::*;
@@ -17,7 +18,7 @@ fn durable_on(database: &Database) -> Vec<String> {
 fn report(world: &World) {
     for reader in &world.readers {
         let node = &reader.options().node;
-        drop(world.writer.reader_reports(node, &reader.report()).unwrap());
+        drop(world.writer.receive_report(node, &reader.report(), Capabilities::OWN, true).unwrap());
     }
 }
 
@@ -46,7 +47,7 @@ fn a_higher_version_of_another_history_is_not_durable() {
     world.writer.resolve(Keep::Backing).unwrap();
     world.insert(10);
     assert!(before[1].position.version > world.writer.position().version);
-    drop(world.writer.reader_reports("s", &before[1]).unwrap());
+    drop(world.writer.receive_report("s", &before[1], Capabilities::OWN, true).unwrap());
     assert_eq!(durable_on(&world.writer), ["a"]);
     world.all_end_equal();
     report(&world);

@@ -11,7 +11,8 @@ use syncline_base::change::*;
 use xxhash_rust::xxh3::xxh3_128;
 
 fn vectors() -> Json {
-    let vectors: Json = serde_json::from_str(include_str!("../../vectors/format-1.json")).unwrap();
+    let vectors: Json =
+        serde_json::from_str(include_str!("../../../../../tests/vectors/format-1.json")).unwrap();
     assert_eq!(vectors["format"], FORMAT, "a new format needs new vectors beside the old ones");
     vectors
 }
@@ -289,8 +290,8 @@ fn everything_else_has_the_golden_bytes() {
 /// Every 128-bit number that `docs/internals/formats.md` shows is one of the vectors'.
 #[test]
 fn documented_hashes_are_golden() {
-    let documented = include_str!("../../../docs/internals/formats.md");
-    let vectors = include_str!("../../vectors/format-1.json");
+    let documented = include_str!("../../../../../docs/internals/formats.md");
+    let vectors = include_str!("../../../../../tests/vectors/format-1.json");
     let is_hash = |word: &&str| word.len() == 32 && word.bytes().all(|b| b.is_ascii_hexdigit());
     let hashes: Vec<_> =
         documented.split(|c: char| !c.is_ascii_alphanumeric()).filter(is_hash).collect();

@@ -6,10 +6,7 @@ use syncline_engine::{Database, DatabaseOptions, Role, State, WorkingCopy};
 use syncline_protocol::acknowledge::Level;
 
 use crate::support::engine::*;
-#[cfg(feature = "postgres")]
-use crate::support::on_postgres;
-#[cfg(feature = "postgres")]
-use crate::support::postgres;
+use crate::support::{on_postgres, postgres};
 
 /// Two nodes hand the epoch back and forth. Commits that were acknowledged from memory must survive each hand-over,
 /// and a trigger must not fire again on the node that has become a reader.
@@ -57,7 +54,6 @@ fn two_nodes_take_turns_over_a_file() {
     }
 }
 
-#[cfg(feature = "postgres")]
 #[test]
 fn two_nodes_take_turns_over_postgres() {
     let Some(server) = postgres::Server::get() else { return };

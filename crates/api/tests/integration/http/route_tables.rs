@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use syncline_api::routes;
 
 const PAGES: [&str; 2] = [
-    include_str!("../../../docs/reference/http.md"),
-    include_str!("../../../docs/internals/http.md"),
+    include_str!("../../../../../docs/reference/http.md"),
+    include_str!("../../../../../docs/internals/http.md"),
 ];
 
 /// The listeners of a table with this first heading. There are none if it is not a table of routes.

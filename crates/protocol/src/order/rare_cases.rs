@@ -1,10 +1,11 @@
-//! Promotions that few seeds reach, written out. Node 0 led term 0, and node 1 is the candidate.
+//! Promotions that few seeds of the simulation reach, written out. Node 0 led term 0, and node 1 is the candidate.
 
 use syncline_base::change::member::{
     Contact, EPOCHS_PER_TERM, ListedFollower, MemberId, NodeView, Promise, Promotion, Roster,
 };
 use syncline_base::change::{Epoch, LineageEntry, Tag, Version};
-use syncline_protocol::order::promotion::{LossRisk, plan, seal};
+
+use super::promotion::{LossRisk, plan, seal};
 
 fn contact(id: u64) -> Contact {
     Contact { id: MemberId(id), ..Contact::default() }

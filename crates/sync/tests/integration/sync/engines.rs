@@ -1,7 +1,6 @@
 //! Around all engines and back: SQLite → PostgreSQL → MariaDB → SQLite, with real data and with every type; what
 //! comes back is compared row by row, in SQL, with what went out. And random histories between engines.
 
-use std::io::Read;
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
 
@@ -12,7 +11,8 @@ use syncline_sync::endpoint::open::open;
 use syncline_sync::endpoint::sqlite::Access;
 use syncline_sync::{DiffOptions, Event, Selection, SyncOptions, SyncReport, diff, sync_once};
 
-use crate::support::{Random, mariadb, postgres, repository, sized};
+use crate::support::flights::load_flights;
+use crate::support::{Random, mariadb, postgres, sized};
 
 fn opened(address: &str, access: Access) -> Box<dyn Endpoint> {
     open(address, access).unwrap_or_else(|error| panic!("{address}: {error:?}"))
@@ -53,61 +53,6 @@ fn assert_no_difference(a: &str, b: &str) {
 /// PostgreSQL, MariaDB; none where one of them is not installed.
 fn servers() -> Option<(String, String)> {
     Some((postgres::Server::get()?.database(), mariadb::Server::get()?.database()))
-}
-
-/// The tables of the flights data, so many lines of each.
-pub(super) fn load_flights(file: &Path, most: usize) {
-    let mut db = Connection::open(file).unwrap();
-    for (table, key) in [
-        ("airlines", "carrier TEXT PRIMARY KEY"),
-        ("airports", "faa TEXT PRIMARY KEY"),
-        ("planes", "tailnum TEXT PRIMARY KEY"),
-        ("flights", "id INTEGER PRIMARY KEY"),
-    ] {
-        let path = repository(&format!("data/{table}.csv.gz"));
-        let mut text = String::new();
-        flate2::read::GzDecoder::new(std::fs::File::open(path).unwrap())
-            .read_to_string(&mut text)
-            .unwrap();
-        let mut lines = csv::Reader::from_reader(text.as_bytes());
-        let names: Vec<String> = lines.headers().unwrap().iter().map(str::to_owned).collect();
-        let own_key = table == "flights";
-        let columns = names.iter().enumerate().map(|(i, name)| match i {
-            0 if !own_key => key.to_owned(),
-            _ => format!("{name} {}", kind(name)),
-        });
-        let columns: Vec<String> =
-            own_key.then(|| key.to_owned()).into_iter().chain(columns).collect();
-        db.execute_batch(&format!("CREATE TABLE {table} ({})", columns.join(", "))).unwrap();
-        let transaction = db.transaction().unwrap();
-        {
-            let places = vec!["?"; columns.len()].join(", ");
-            let mut insert =
-                transaction.prepare(&format!("INSERT INTO {table} VALUES ({places})")).unwrap();
-            for (i, line) in lines.records().take(most).enumerate() {
-                // Between two SQLite columns text is compared as it stands: in the form that comes back.
-                let plain = |value: &str| match value.strip_suffix('Z') {
-                    Some(moment) => moment.replace('T', " "),
-                    None => value.to_owned(),
-                };
-                let values = line.unwrap();
-                let values = values.iter().map(|v| (v != "NA" && !v.is_empty()).then(|| plain(v)));
-                let id = own_key.then(|| Some((i + 1).to_string()));
-                insert.execute(rusqlite::params_from_iter(id.into_iter().chain(values))).unwrap();
-            }
-        }
-        transaction.commit().unwrap();
-    }
-}
-
-fn kind(column: &str) -> &'static str {
-    match column {
-        "carrier" | "tailnum" | "origin" | "dest" | "name" | "tzone" | "dst" | "type"
-        | "manufacturer" | "model" | "engine" => "TEXT",
-        "time_hour" => "DATETIME",
-        "lat" | "lon" => "REAL",
-        _ => "INTEGER",
-    }
 }
 
 /// Everything that is in one file and not in the other, by SQLite's own comparison.

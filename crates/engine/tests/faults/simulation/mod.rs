@@ -10,7 +10,6 @@
 //! | `node`, `leader`, `follower`, `candidate` | the engine's steps |
 //! | `replica` | a copy as plain values, and a SQLite store on a power-loss disk that must agree with it |
 //! | `checker` | the invariants |
-//! | `rare_cases` | promotions that few seeds reach, written out |
 //! | `cluster` | the same replicas and checker under a manager |
 //!
 //! SQLite takes most of a run's time, so only some seeds have stores beside the plain copies.
@@ -28,7 +27,6 @@ mod leader;
 mod network;
 mod node;
 mod operator;
-mod rare_cases;
 mod replica;
 mod world;
 

@@ -14,7 +14,7 @@ use crate::support::{postgres, repository, sized};
 
 #[test]
 fn every_script_ends_equal() {
-    let folder = repository("tests/faults/twin/scripts");
+    let folder = repository("crates/engine/tests/faults/twin/scripts");
     let mut paths: Vec<_> =
         fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
     paths.sort();

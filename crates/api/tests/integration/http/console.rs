@@ -12,8 +12,7 @@ use crate::support::http::{Answer, Running, SOON, ServedWriter, send};
 
 /// Every file of the console's folder but the page itself.
 fn files() -> Vec<String> {
-    let folder =
-        std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src/api/console")).unwrap();
+    let folder = std::fs::read_dir(crate::support::repository("crates/api/src/console")).unwrap();
     let names = folder.map(|entry| entry.unwrap().file_name().into_string().unwrap());
     names.filter(|name| name != "mod.rs" && name != "index.html").collect()
 }

@@ -1,15 +1,16 @@
 //! The fuzzer's checks over seeded mutations of good commits, so that every `cargo test` runs them.
 
-#[path = "../../../fuzz/commit.rs"]
+#[path = "../../../../../fuzz/commit.rs"]
 mod commit;
 
 use serde_json::Value as Json;
 
-use crate::support::Random;
+use syncline_test_kit::Random;
 
 /// Bodies and contents of the golden commits.
 fn seeds() -> Vec<Vec<u8>> {
-    let vectors: Json = serde_json::from_str(include_str!("../../vectors/format-1.json")).unwrap();
+    let vectors: Json =
+        serde_json::from_str(include_str!("../../../../../tests/vectors/format-1.json")).unwrap();
     let bytes = |json: &Json| -> Vec<u8> {
         let digits = json.as_str().unwrap().as_bytes().chunks(2);
         digits.map(|two| u8::from_str_radix(str::from_utf8(two).unwrap(), 16).unwrap()).collect()

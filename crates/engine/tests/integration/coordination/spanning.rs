@@ -341,7 +341,6 @@ fn an_idempotency_key_gives_the_first_answer_again() {
     repeats_have_no_second_effect(&Shop::open(dir.path()));
 }
 
-#[cfg(feature = "postgres")]
 #[test]
 fn locks_and_transactions_work_on_postgresql() {
     let (Some(server), dir) =

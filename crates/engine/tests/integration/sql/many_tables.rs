@@ -4,9 +4,9 @@ use rusqlite::Connection;
 use syncline_base::change::Value;
 use syncline_engine::{Arguments, Database, Program, Statement, StepOutcome};
 
-use super::{plain_result, result};
 use crate::support::Random;
 use crate::support::engine::{assert_equal, ok, options, reader_options, wait};
+use crate::support::results::{plain_result, result};
 
 /// Each change moves rows of `sqlite_sequence` away from where they were last found.
 #[test]

@@ -3,9 +3,9 @@
 use syncline_base::change::Value;
 use syncline_engine::WorkingCopy;
 
-use super::{plain_result, result};
 use crate::support::engine::{assert_equal, ok, select};
 use crate::support::pair::Pair;
+use crate::support::results::{plain_result, result};
 
 const SCHEMA: &[&str] = &[
     "CREATE TABLE u (k TEXT PRIMARY KEY, sqlite_master TEXT UNIQUE) STRICT, WITHOUT ROWID",

@@ -1,0 +1,10 @@
+//! What the tests of this crate share. The tests of the whole program include these files too.
+
+#![allow(dead_code, reason = "each test program uses a part of it")]
+
+pub mod broken_node;
+pub mod http;
+pub mod pipeline;
+pub mod socket;
+
+pub use syncline_test_kit::*;

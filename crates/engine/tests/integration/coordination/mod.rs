@@ -1,0 +1,4 @@
+//! Locks, and transactions over several databases.
+
+mod locks;
+mod spanning;

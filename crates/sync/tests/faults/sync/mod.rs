@@ -1,0 +1,3 @@
+//! `sync` over random histories.
+
+mod histories;
