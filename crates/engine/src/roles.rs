@@ -103,7 +103,7 @@ impl Database {
                 readers::forget_mark(options).and_then(|()| leader::return_to_readers(shared));
             returned.inspect_err(|_| database.close())?;
         }
-        relay::load_hints(shared);
+        relay::load_hints(shared).inspect_err(|_| database.close())?;
         backup::remove_leftovers(options);
         Ok(database)
     }

@@ -17,10 +17,11 @@ use crate::database::Database;
 use crate::mirror::forget_source;
 use crate::options::DatabaseOptions;
 use crate::replica::files::{
-    copy_failed, copy_path, current_number, highest_copy_found, make_current, open_synced, random,
+    copy_path, current_number, highest_copy_found, make_current, open_synced, random,
     remove_database,
 };
 use crate::state::lock;
+use crate::state::membership::member_file;
 use crate::state::task::no_thread;
 
 /// How long a hanging backup may delay an application that can start without it.
@@ -61,7 +62,7 @@ pub(super) fn choose(database: &Database, has_file: bool) -> Result<ChosenCopy> 
 
 /// Also removes the member file, whose epoch would outrank the next history.
 pub(super) fn discard_closed(options: &DatabaseOptions) -> Result<()> {
-    options.disk.remove(&options.data_file("member")).map_err(copy_failed)?;
+    member_file(options).remove()?;
     discard(options)
 }
 

@@ -12,10 +12,12 @@ use syncline_store::sqlite::watch::journal::change_counter;
 
 use crate::database::Database;
 use crate::options::DatabaseOptions;
-use crate::replica::files::io_failed;
+use crate::state::file::{IfDamaged, StateFile, json};
 
-const RECORD: &str = "rollback";
-const FAILED: &str = "the record of the last backup cannot be kept";
+/// Without the record, the file is not taken for a later state of the one that was backed up.
+fn record_file(options: &DatabaseOptions) -> StateFile<'_, RollbackRecord> {
+    StateFile::of(options, "rollback", json(), IfDamaged::Ignore)
+}
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct RollbackRecord {
@@ -29,14 +31,11 @@ pub(super) struct RollbackRecord {
 impl RollbackRecord {
     pub fn save(database: &Database, identity: FileIdentity, counter: u32) -> Result<()> {
         let record = RollbackRecord { identity, counter, chain: chain_of(database) };
-        let json = serde_json::to_vec(&record).expect("it is plain data");
-        let options = database.options();
-        options.disk.write_atomic(&options.data_file(RECORD), &json).map_err(io_failed(FAILED))
+        record_file(database.options()).save(&record)
     }
 
     pub fn load(options: &DatabaseOptions) -> Result<Option<RollbackRecord>> {
-        let json = options.disk.read(&options.data_file(RECORD)).map_err(io_failed(FAILED))?;
-        Ok(json.and_then(|json| serde_json::from_slice(&json).ok()))
+        record_file(options).load()
     }
 
     /// Returns the record if it precedes `file`, which the mirror is about to open for the first time.
@@ -48,7 +47,7 @@ impl RollbackRecord {
             let identity = FileIdentity::at(file).map_err(scratch_failed)?;
             record.precedes(&identity, change_counter(file)?)
         };
-        options.disk.remove(&options.data_file(RECORD)).map_err(io_failed(FAILED))?;
+        record_file(options).remove()?;
         Ok(precedes.then_some(record))
     }
 
@@ -64,4 +63,16 @@ impl RollbackRecord {
 
 fn chain_of(database: &Database) -> String {
     database.position().chain.0.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::file::tests::options;
+
+    #[test]
+    fn the_record_keeps_its_bytes() {
+        let bytes = r#"{"identity":"12 34","counter":5,"chain":"67"}"#;
+        record_file(&options()).assert_stored_as("main.rollback", bytes);
+    }
 }

@@ -5,7 +5,6 @@
 //!
 //! Left out: other nodes do not learn of it, so a new leader does not take a snapshot that is still due.
 
-use syncline_backup::scratch_failed;
 use syncline_base::change::Version;
 use syncline_base::error::Result;
 use syncline_base::net::run_blocking;
@@ -15,10 +14,19 @@ use crate::mirror;
 use crate::options::DatabaseOptions;
 use crate::replica::Replica;
 use crate::state::commit_kind::CommitKind;
+use crate::state::file::{Format, IfDamaged, StateFile};
 use crate::state::health::State;
 use crate::write::commit::admit;
 
-const FILE: &str = "outside-change";
+const UNKNOWN: Version = Version(u64::MAX);
+
+fn change_file(options: &DatabaseOptions) -> StateFile<'_, Version> {
+    let format = Format::<Version> {
+        encode: |version| version.0.to_be_bytes().to_vec(),
+        decode: |bytes| Ok(Version(u64::from_be_bytes(bytes.try_into()?))),
+    };
+    StateFile::of(options, "outside-change", format, IfDamaged::Assume(|| UNKNOWN))
+}
 
 impl Database {
     /// Whether a commit may build on a change that was neither adopted nor repaired.
@@ -56,13 +64,45 @@ fn record_outside_change(replica: &Replica, kind: CommitKind) -> Result<()> {
     // A command that is refused, for example on a full disk, needs no record.
     admit(replica, kind)?;
     let shared = &replica.shared;
-    let options = &shared.options;
-    let version = shared.position().version.0.to_be_bytes();
-    options.disk.write_atomic(&options.data_file(FILE), &version).map_err(scratch_failed)
+    change_file(&shared.options).save(&shared.position().version)
 }
 
-pub(super) fn last_outside_change(options: &DatabaseOptions) -> Result<Option<Version>> {
-    let bytes = options.disk.read(&options.data_file(FILE)).map_err(scratch_failed)?;
-    let bytes = bytes.and_then(|bytes| <[u8; 8]>::try_from(bytes).ok());
-    Ok(bytes.map(|bytes| Version(u64::from_be_bytes(bytes))))
+pub(super) fn last_outside_change(
+    options: &DatabaseOptions,
+    head: Version,
+) -> Result<Option<Version>> {
+    let file = change_file(options);
+    let recorded = file.load()?;
+    if recorded != Some(UNKNOWN) {
+        return Ok(recorded);
+    }
+    // Any commit may have been the adoption. Saving that assumption makes it cost one snapshot, not one for each commit.
+    let assumed = Version(head.0.saturating_sub(1));
+    file.save(&assumed)?;
+    Ok(Some(assumed))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::file::tests::options;
+
+    #[test]
+    fn the_record_keeps_its_bytes() {
+        let bytes = [0, 0, 0, 0, 0, 0, 1, 2];
+        assert_eq!(
+            change_file(&options()).assert_stored_as("main.outside-change", bytes),
+            Version(258)
+        );
+    }
+
+    #[test]
+    fn a_damaged_record_makes_one_snapshot_due() {
+        let options = options();
+        assert_eq!(last_outside_change(&options, Version(9)).unwrap(), None);
+        change_file(&options).overwrite("torn");
+        for head in [9, 20] {
+            assert_eq!(last_outside_change(&options, Version(head)).unwrap(), Some(Version(8)));
+        }
+    }
 }

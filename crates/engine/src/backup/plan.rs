@@ -12,12 +12,12 @@ use syncline_backup::fleet::{Fate, Member, PreparedParts, Trace, cut_together};
 use syncline_backup::restore::Moment;
 use syncline_backup::{Archive, Place, Survey};
 use syncline_base::codes;
-use syncline_base::error::{Kind, Result};
+use syncline_base::error::{Error, Kind, Result};
 use syncline_protocol::order::placement::RestorePoint;
 use syncline_store::disk::{Disk, NativeDisk};
 
 use crate::options::{DatabaseOptions, PLACED_FOLDER};
-use crate::replica::files::io_failed;
+use crate::state::file::{IfDamaged, StateFile, TEXT, io_failed, json};
 
 /// Backups that are read at the same time.
 const READERS: usize = 8;
@@ -35,8 +35,17 @@ pub(crate) struct RestorePlan {
 }
 
 /// Where a single node keeps its plan. It is lost together with the placed databases.
-fn plan_file(data_dir: &Path) -> PathBuf {
-    data_dir.join(PLACED_FOLDER).join("restore.json")
+fn plan_file(data_dir: &Path) -> StateFile<'static, RestorePlan> {
+    let if_damaged = IfDamaged::Fail(|why| {
+        Error::unavailable(codes::DATA_DIR_UNAVAILABLE, why)
+            .hint("move that file away if the restore had finished, or else the data directory")
+    });
+    StateFile::new(
+        &NativeDisk,
+        data_dir.join(PLACED_FOLDER).join("restore.json"),
+        json(),
+        if_damaged,
+    )
 }
 
 /// Names the transactions that a restore could not make whole. It is a finding until an operator dismisses or
@@ -57,19 +66,13 @@ pub(crate) fn set_mismatches_aside(data_dir: &Path) -> Result<bool> {
 
 impl RestorePlan {
     pub(crate) fn read(data_dir: &Path) -> Result<Option<RestorePlan>> {
-        let read = || -> std::io::Result<_> {
-            let bytes = NativeDisk.read(&plan_file(data_dir))?;
-            Ok(bytes.map(|bytes| serde_json::from_slice(&bytes)).transpose()?)
-        };
-        read().map_err(io_failed("databases/restore.json cannot be read"))
+        plan_file(data_dir).load()
     }
 
     pub(crate) fn write(&self, data_dir: &Path) -> Result<()> {
-        let bytes = serde_json::to_vec(self).expect("it is plain data");
-        let written = NativeDisk
-            .create_dir_all(&data_dir.join(PLACED_FOLDER))
-            .and_then(|()| NativeDisk.write_atomic(&plan_file(data_dir), &bytes));
-        written.map_err(io_failed("databases/restore.json cannot be written"))
+        let created = NativeDisk.create_dir_all(&data_dir.join(PLACED_FOLDER));
+        created.map_err(io_failed("the folder of the placed databases cannot be created"))?;
+        plan_file(data_dir).save(self)
     }
 }
 
@@ -102,18 +105,21 @@ pub(crate) fn restore_points(
         points.insert(member.key, RestorePoint::Planned { version, last: trace.wanted, epoch });
     }
     if !cut.mismatches.is_empty() {
-        let file = mismatch_file(data_dir);
-        let mut text = std::fs::read_to_string(&file).unwrap_or_default();
-        for mismatch in cut.mismatches {
-            tracing::warn!("{mismatch}");
-            if !text.contains(&mismatch) {
-                text += &(mismatch + "\n");
-            }
-        }
-        let written = NativeDisk.write_atomic(&file, text.as_bytes());
-        written.map_err(io_failed("restore-mismatches.txt cannot be written"))?;
+        add_mismatches(data_dir, cut.mismatches)?;
     }
     Ok(points)
+}
+
+fn add_mismatches(data_dir: &Path, mismatches: Vec<String>) -> Result<()> {
+    let file = StateFile::new(&NativeDisk, mismatch_file(data_dir), TEXT, IfDamaged::Ignore);
+    let mut text = file.load()?.unwrap_or_default();
+    for mismatch in mismatches {
+        tracing::warn!("{mismatch}");
+        if !text.contains(&mismatch) {
+            text += &(mismatch + "\n");
+        }
+    }
+    file.save(&text)
 }
 
 fn read_members(databases: &[DatabaseOptions], fate: Fate) -> Result<Vec<Member>> {
@@ -173,5 +179,39 @@ impl DatabaseOptions {
     pub(crate) fn source_archive(&self) -> Result<Option<Archive>> {
         let Some(source) = &self.restore_from else { return Ok(None) };
         Archive::open(&Place::parse(&source.location)?, source.key_file.as_deref()).map(Some)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_plan_keeps_its_bytes() {
+        let folder = tempfile::tempdir().unwrap();
+        RestorePlan::default().write(folder.path()).unwrap();
+        let bytes = concat!(
+            r#"{"points":{"a":"newest","b@01":{"planned":{"version":3,"last":4,"epoch":2}}},"#,
+            r#""is_recording":true,"unlisted":["c.02"]}"#
+        );
+        let file = plan_file(folder.path());
+        file.assert_stored_as("databases/restore.json", bytes);
+        file.overwrite("{");
+        assert!(RestorePlan::read(folder.path()).is_err());
+    }
+
+    #[test]
+    fn earlier_mismatches_are_never_overwritten() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("restore-mismatches.txt");
+        let add = || add_mismatches(folder.path(), vec!["one".into(), "two".into()]);
+        std::fs::write(&file, b"one\n\xff\n").unwrap();
+        add().unwrap();
+        assert_eq!(std::fs::read_to_string(&file).unwrap(), "one\n\u{fffd}\ntwo\n");
+
+        // A link to itself can be replaced, but not read.
+        std::fs::remove_file(&file).unwrap();
+        std::os::unix::fs::symlink(&file, &file).unwrap();
+        assert!(add().is_err());
     }
 }

@@ -189,7 +189,7 @@ impl Database {
     pub fn leader_info(&self) -> Result<LeaderInfo> {
         self.ensure_may_back_up()?;
         Ok(LeaderInfo {
-            outside_change: last_outside_change(self.options())?,
+            outside_change: last_outside_change(self.options(), self.position().version)?,
             is_damaged: self.may_have_unrestorable_commits(),
             ..self.own_info()
         })

@@ -145,7 +145,7 @@ impl Database {
             directory_id(options)?,
             membership,
             preset.order.new_rules(),
-        ));
+        )?);
         held_store::load_count(&shared)?;
         Ok(Some(Database(Arc::new(DatabaseInner {
             readers: ReadPool::new(shared.clone()),

@@ -28,7 +28,7 @@ use syncline_store::sqlite::watch::{
 use syncline_store::sqlite::{ReadConnection, SqliteStore};
 
 use super::provenance::{
-    FileState, Provenance, clear_suspect, mark_suspect, saved_wal_mark, suspicion,
+    FileState, Provenance, clear_suspect, mark_suspect, suspicion, wal_mark_file,
 };
 use super::state::MirrorState;
 use crate::options::MirrorOptions;
@@ -150,7 +150,7 @@ impl Guard {
         if self.accepted.is_none()
             && record.is_some_and(|it| it.is_mirroring)
             && let Some((now, saved)) =
-                round.report.wal.as_ref().zip(saved_wal_mark(&round.shared.options)?)
+                round.report.wal.as_ref().zip(wal_mark_file(&round.shared.options).load()?)
             && now.has_lost_end_of(&saved)
         {
             if now.ends_outside(&saved) {

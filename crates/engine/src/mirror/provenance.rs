@@ -10,12 +10,32 @@ use syncline_base::error::Result;
 use syncline_store::sqlite::watch::{FileIdentity, FileOrigin, WalMark};
 
 use crate::options::DatabaseOptions;
-use crate::replica::files::io_failed;
+use crate::state::file::{Format, IfDamaged, StateFile, TEXT, json};
 
-const SOURCE: &str = "source";
-const SUSPECT: &str = "suspect";
-const WAL_MARK: &str = "wal-mark";
+const DAMAGED_SUSPECT: &str = "may have been refused before, but the record of that is damaged";
 const MAX_STATES: usize = 256;
+
+/// A damaged record vouches for no file.
+fn source_file(options: &DatabaseOptions) -> StateFile<'_, Provenance> {
+    StateFile::of(options, "source", json(), IfDamaged::Assume(Provenance::default))
+}
+
+/// Save a mark only after the copy has the WAL's commits up to it.
+pub(super) fn wal_mark_file(options: &DatabaseOptions) -> StateFile<'_, WalMark> {
+    StateFile::of(options, "wal-mark", json(), IfDamaged::Ignore)
+}
+
+/// The reason, a space, and the file's identity, which ends in a digit. A damaged record applies to every file.
+fn suspect_file(options: &DatabaseOptions) -> StateFile<'_, String> {
+    let format = Format {
+        decode: |bytes| match bytes.last() {
+            Some(b'0'..=b'9') => Ok(String::from_utf8(bytes.to_vec())?),
+            _ => Err("it names no file".into()),
+        },
+        ..TEXT
+    };
+    StateFile::of(options, "suspect", format, IfDamaged::Assume(|| DAMAGED_SUSPECT.into()))
+}
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -38,13 +58,13 @@ pub(super) struct FileState {
 }
 
 impl Provenance {
-    /// None for the data directory of an earlier release or another preset. A damaged record vouches for no file.
+    /// None for the data directory of an earlier release or another preset.
     pub fn load(options: &DatabaseOptions) -> Result<Option<Provenance>> {
-        Ok(read(options, SOURCE)?.map(|json| serde_json::from_slice(&json).unwrap_or_default()))
+        source_file(options).load()
     }
 
     pub fn save(&self, options: &DatabaseOptions) -> Result<()> {
-        write(options, SOURCE, &serde_json::to_vec(self).expect("it is plain data"))
+        source_file(options).save(self)
     }
 
     pub fn remember(&mut self, state: FileState) {
@@ -76,46 +96,53 @@ pub(super) fn take_over(options: &DatabaseOptions) -> Result<()> {
     Provenance { is_mirroring: false, ..known }.save(options)
 }
 
-/// Call it only after the copy has the WAL's commits up to `mark`.
-pub(super) fn save_wal_mark(options: &DatabaseOptions, mark: &WalMark) -> Result<()> {
-    write(options, WAL_MARK, &serde_json::to_vec(mark).expect("it is plain data"))
-}
-
-pub(super) fn saved_wal_mark(options: &DatabaseOptions) -> Result<Option<WalMark>> {
-    Ok(read(options, WAL_MARK)?.and_then(|json| serde_json::from_slice(&json).ok()))
-}
-
 pub(super) fn mark_suspect(
     options: &DatabaseOptions,
     file: &FileIdentity,
     why: &str,
 ) -> Result<()> {
-    write(options, SUSPECT, format!("{why} {}", file.0).as_bytes())
+    suspect_file(options).save(&format!("{why} {}", file.0))
 }
 
 /// Why this file was refused, if it was.
 pub(super) fn suspicion(options: &DatabaseOptions, file: &FileIdentity) -> Result<Option<String>> {
-    let record = read(options, SUSPECT)?.unwrap_or_default();
-    Ok(match String::from_utf8_lossy(&record).strip_suffix(&format!(" {}", file.0)) {
+    let record = suspect_file(options).load()?.unwrap_or_default();
+    if record == DAMAGED_SUSPECT {
+        return Ok(Some(record));
+    }
+    Ok(match record.strip_suffix(&format!(" {}", file.0)) {
         Some("lacked-rows" | "too-old") => Some("was refused before the upgrade".into()),
         why => why.map(str::to_owned),
     })
 }
 
 pub(super) fn clear_suspect(options: &DatabaseOptions) -> Result<()> {
-    if read(options, SUSPECT)?.is_none() {
-        return Ok(());
+    let file = suspect_file(options);
+    if file.load()?.is_some() { file.remove() } else { Ok(()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::file::tests::options;
+
+    #[test]
+    fn a_refusal_keeps_its_bytes_and_applies_to_one_file() {
+        let options = options();
+        suspect_file(&options).assert_stored_as("main.suspect", "is older 12 34");
+        let why = |file: &str| suspicion(&options, &FileIdentity(file.into())).unwrap();
+        assert_eq!(why("12 34").as_deref(), Some("is older"));
+        assert_eq!(why("56 78"), None);
     }
-    let removed = options.disk.remove(&options.data_file(SUSPECT));
-    removed.map_err(io_failed("the mirror cannot record that it has resumed"))
-}
 
-fn read(options: &DatabaseOptions, kind: &str) -> Result<Option<Vec<u8>>> {
-    let read = options.disk.read(&options.data_file(kind));
-    read.map_err(io_failed("the mirror cannot read the record of its source"))
-}
-
-fn write(options: &DatabaseOptions, kind: &str, bytes: &[u8]) -> Result<()> {
-    let written = options.disk.write_atomic(&options.data_file(kind), bytes);
-    written.map_err(io_failed("the mirror cannot write the record of its source"))
+    #[test]
+    fn a_damaged_refusal_stands_until_it_is_cleared() {
+        let (options, file) = (options(), FileIdentity("12 34".into()));
+        for bytes in ["", "is ol", "\0\0\0"] {
+            suspect_file(&options).overwrite(bytes);
+            assert_eq!(suspicion(&options, &file).unwrap().as_deref(), Some(DAMAGED_SUSPECT));
+            clear_suspect(&options).unwrap();
+            assert_eq!(suspicion(&options, &file).unwrap(), None);
+        }
+    }
 }

@@ -19,7 +19,7 @@ use syncline_store::sqlite::watch::{RoundOptions, SourceStamp, SourceWatch, WalM
 
 use super::form;
 use super::guard::trusts_command;
-use super::provenance::save_wal_mark;
+use super::provenance::wal_mark_file;
 use super::round::{Round, RoundSummary, wait_for_backup};
 use super::state::{Command, MirrorState, Request, options_of};
 use crate::options::MirrorOptions;
@@ -410,7 +410,7 @@ impl<'a> Mirror<'a> {
             .is_none_or(|(saved, at)| saved != mark && at.elapsed() >= SAVE_MARK_EVERY);
         if is_due && lock(&self.shared.backup).host.is_run() {
             // An older mark only detects fewer losses.
-            let _ = save_wal_mark(&self.shared.options, mark);
+            let _ = wal_mark_file(&self.shared.options).save(mark);
             self.saved_mark = Some((mark.clone(), Instant::now()));
         }
     }

@@ -195,14 +195,14 @@ impl BackedLeader {
         self.ensure_not_overwritten()?;
         let mut mark = self.current_mark();
         let options = &self.shared.options;
-        let (path, disk) = (mark::path(options), options.disk.as_ref());
-        let last = mark::read(disk, &path)?;
+        let (own, disk) = (mark::own_file(options), options.disk.as_ref());
+        let last = own.load()?;
         // This task may have been queued before the writer noticed the restore.
         if self.shared.state() == State::Restored {
             mark.missing = last.as_ref().and_then(|last| last.missing.clone());
         }
         if last.as_ref() != Some(&mark) {
-            mark::write(disk, &path, &mark)?;
+            own.save(&mark)?;
         }
         self.backing.files().map_or(Ok(()), |files| mark::leave_beside(disk, &files.path, &mark))
     }

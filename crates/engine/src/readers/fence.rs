@@ -134,7 +134,7 @@ impl BackedLeader {
         if succeeds(lineage, &mark.lineage) {
             mark.lineage = lineage.clone();
         }
-        mark::write(options.disk.as_ref(), &mark::path(options), &mark)
+        mark::own_file(options).save(&mark)
     }
 
     pub fn ensure_same_file(&mut self) -> Result<()> {

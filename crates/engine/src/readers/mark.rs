@@ -24,8 +24,9 @@ use syncline_store::sqlite::SqliteSource;
 
 use super::wal_base::{BaseTracker, FileState, Mismatch, WalBase};
 use crate::options::DatabaseOptions;
-use crate::replica::files::{beside, disk_full, io_failed};
+use crate::replica::files::beside;
 use crate::state::Shared;
+use crate::state::file::{IfDamaged, StateFile, disk_full, json};
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Mark {
@@ -80,37 +81,31 @@ pub(super) fn path(options: &DatabaseOptions) -> PathBuf {
     options.data_file("mark")
 }
 
+fn mark_file(disk: &dyn Disk, path: PathBuf) -> StateFile<'_, Mark> {
+    let if_damaged = IfDamaged::Fail(|why| {
+        Error::corrupt(codes::MARK_CORRUPT, format!("the mark file {why}"))
+            .hint("if this database was not restored, remove that file and start again")
+    });
+    StateFile::new(disk, path, json(), if_damaged).on_io_error(io)
+}
+
+pub(super) fn own_file(options: &DatabaseOptions) -> StateFile<'_, Mark> {
+    mark_file(options.disk.as_ref(), path(options))
+}
+
+/// Where the last writer, whichever node it was, left its mark for the others.
+fn file_beside<'a>(disk: &'a dyn Disk, file: &Path) -> StateFile<'a, Mark> {
+    mark_file(disk, beside(file, "-mark"))
+}
+
 /// The mark that this node wrote last.
 pub(super) fn read_own(options: &DatabaseOptions) -> Result<Option<Mark>> {
-    read(options.disk.as_ref(), &path(options))
+    own_file(options).load()
 }
 
-/// The mark that the last writer, whichever node it was, left beside a backing file.
+/// The mark that the last writer left beside a backing file.
 pub(super) fn read_beside(options: &DatabaseOptions) -> Result<Option<Mark>> {
-    options.backing.file().map_or(Ok(None), |file| read(options.disk.as_ref(), &path_beside(file)))
-}
-
-pub(super) fn read(disk: &dyn Disk, path: &Path) -> Result<Option<Mark>> {
-    let bytes = disk
-        .read(path)
-        .map_err(|e| io("the mark file (this node's last position) cannot be read", e))?;
-    bytes
-        .map(|bytes| {
-            serde_json::from_slice(&bytes).map_err(|error| {
-                Error::corrupt(
-                    codes::MARK_CORRUPT,
-                    format!("the mark file {} does not parse: {error}", path.display()),
-                )
-                .hint("if this database was not restored, remove that file and start again")
-            })
-        })
-        .transpose()
-}
-
-pub(super) fn write(disk: &dyn Disk, path: &Path, mark: &Mark) -> Result<()> {
-    let bytes = serde_json::to_vec(mark).expect("a mark is plain data");
-    disk.write_atomic(path, &bytes)
-        .map_err(|e| io("the mark file (this node's last position) cannot be written", e))
+    options.backing.file().map_or(Ok(None), |file| file_beside(options.disk.as_ref(), file).load())
 }
 
 impl Mark {
@@ -160,22 +155,15 @@ impl Mark {
     }
 }
 
-/// Where the last writer, whichever node it was, left its mark for the others.
-fn path_beside(file: &Path) -> PathBuf {
-    beside(file, "-mark")
-}
-
 /// For a file that was written under another preset since the marks were made. They would take that for a restore.
 pub(crate) fn forget_mark(options: &DatabaseOptions) -> Result<()> {
-    let mut marks = std::iter::once(path(options)).chain(options.backing.file().map(path_beside));
-    marks
-        .try_for_each(|mark| options.disk.remove(&mark))
-        .map_err(io_failed("the mark file (this node's last position) cannot be removed"))
+    own_file(options).remove()?;
+    options.backing.file().map_or(Ok(()), |file| file_beside(options.disk.as_ref(), file).remove())
 }
 
 /// The last writer's mark: the one beside the file, unless this node has its own and that writer was no successor.
 fn read_last(disk: &dyn Disk, file: &Path, mine: Option<&Mark>) -> Result<Option<Mark>> {
-    let there = read(disk, &path_beside(file))?;
+    let there = file_beside(disk, file).load()?;
     let is_newer = |there: &Mark| mine.is_none_or(|mine| succeeds(&there.lineage, &mine.lineage));
     Ok(there.filter(is_newer).or_else(|| mine.cloned()))
 }
@@ -190,14 +178,12 @@ pub(super) fn has_later_writer(options: &DatabaseOptions, stored: Lineage) -> Re
 
 /// Leaves the mark beside the backing file, for the next writer.
 pub(super) fn leave_beside(disk: &dyn Disk, file: &Path, mark: &Mark) -> Result<()> {
-    let path = path_beside(file);
+    let left = file_beside(disk, file);
     // A writer that was overtaken, and has not noticed yet, must not hide its successor's.
-    if read(disk, &path)?
-        .is_some_and(|there| there == *mark || succeeds(&there.lineage, &mark.lineage))
-    {
+    if left.load()?.is_some_and(|there| there == *mark || succeeds(&there.lineage, &mark.lineage)) {
         return Ok(());
     }
-    write(disk, &path, mark)
+    left.save(mark)
 }
 
 /// The first epoch of which no commit may be missing, for a writer that has just begun `epoch`. After a reboot that is
@@ -215,7 +201,7 @@ pub(super) fn intact_since(options: &DatabaseOptions, epoch: Epoch) -> Result<Ep
 /// decided what to do about whatever lay beside it.
 pub(super) fn writer_accepted(disk: &dyn Disk, file: &Path) -> bool {
     let there = disk.identity(file).ok().flatten().map(numbers);
-    let mark = read(disk, &path_beside(file)).ok().flatten();
+    let mark = file_beside(disk, file).load().ok().flatten();
     there.is_some() && there == mark.map(|mark| mark.file)
 }
 
@@ -255,9 +241,8 @@ pub(super) fn files_were_restored(
 /// Makes the last writer's mark this node's own. Once the WAL is set aside, only that mark shows the restore to the next
 /// start.
 pub(super) fn adopt_last(options: &DatabaseOptions, file: &Path) -> Result<()> {
-    let disk = options.disk.as_ref();
-    let last = read_last(disk, file, read_own(options)?.as_ref())?;
-    last.map_or(Ok(()), |last| write(disk, &path(options), &last))
+    let last = read_last(options.disk.as_ref(), file, read_own(options)?.as_ref())?;
+    last.map_or(Ok(()), |last| own_file(options).save(&last))
 }
 
 fn files_mismatch(disk: &Arc<dyn Disk>, file: &Path, mark: &Mark) -> Result<Option<&'static str>> {

@@ -19,44 +19,48 @@ use syncline_transport::shipment::DestinationReport;
 use super::forwarder::{LogForwarder, ReportReader};
 use super::origin::{LogOrigin, LogSlice};
 use crate::database::{Database, DatabaseInner};
-use crate::options::{Role, Ship};
+use crate::options::{DatabaseOptions, Role, Ship};
+use crate::state::file::{Format, IfDamaged, StateFile};
 use crate::state::task::closing;
 use crate::state::{Shared, lock};
 
 const RETRY: Duration = Duration::from_millis(100);
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 const SAVE_EVERY: Duration = Duration::from_secs(5);
-const FILE: &str = "queue";
 
-/// The published position and its queue follow them in the file. Releases up to 0.4.0 neither write nor read it.
-type Hints = (Option<Bookmark>, Vec<DestinationReport>);
+/// The bookmark, the destinations, and the published position with its queue, which releases up to 0.4.0 leave out.
+type Hints = (Option<Bookmark>, Vec<DestinationReport>, (Option<Position>, String));
 
-pub(crate) fn load_hints(shared: &Shared) {
-    let options = &shared.options;
-    let bytes = options
-        .replication
-        .queue
-        .as_ref()
-        .and_then(|_| options.disk.read(&options.data_file(FILE)).ok()?);
-    let bytes = bytes.unwrap_or_default();
-    let ((bookmark, destinations), rest): (Hints, _) =
-        postcard::take_from_bytes(&bytes).unwrap_or_default();
+fn hints_file(options: &DatabaseOptions) -> StateFile<'_, Hints> {
+    let format = Format::<Hints> {
+        encode: |hints| postcard::to_stdvec(hints).expect("hints are plain data"),
+        decode: |bytes| {
+            let ((bookmark, destinations), rest) = postcard::take_from_bytes(bytes)?;
+            Ok((bookmark, destinations, postcard::from_bytes(rest).unwrap_or_default()))
+        },
+    };
+    StateFile::of(options, "queue", format, IfDamaged::Ignore)
+}
+
+pub(crate) fn load_hints(shared: &Shared) -> Result<()> {
+    if shared.options.replication.queue.is_none() {
+        return Ok(());
+    }
+    let (bookmark, destinations, (published, queue)) =
+        hints_file(&shared.options).load()?.unwrap_or_default();
     lock(&shared.queue).bookmark = bookmark;
-    let (published, queue): (Option<Position>, String) =
-        postcard::from_bytes(rest).unwrap_or_default();
     lock(&shared.queue).published_earlier = published.filter(|_| queue == queue_name(shared));
     destinations.into_iter().for_each(|report| register(shared, report));
+    Ok(())
 }
 
 pub(crate) fn save_hints(shared: &Shared) {
     // Two threads save, and the later state must win.
     let _saving = lock(&shared.saving_hints);
     let (view, options) = (lock(&shared.queue).clone(), &shared.options);
-    let published = view.last_published();
-    let hints: Hints = (view.bookmark, view.destinations.into_values().collect());
-    let bytes =
-        postcard::to_stdvec(&(hints, published, queue_name(shared))).expect("hints are plain data");
-    if let Err(error) = options.disk.write_atomic(&options.data_file(FILE), &bytes) {
+    let published = (view.last_published(), queue_name(shared));
+    let hints = (view.bookmark, view.destinations.into_values().collect(), published);
+    if let Err(error) = hints_file(options).save(&hints) {
         tracing::warn!(database = %options.name, %error, "could not save the position in the queue");
     }
 }
@@ -207,5 +211,22 @@ impl LogOrigin for OwnLog {
 
     fn part(&mut self, version: Version, index: u32) -> Result<Vec<u8>> {
         self.database()?.with_reader(|log| log.part(version, index))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::file::tests::options;
+
+    #[test]
+    fn the_hints_keep_their_bytes() {
+        let options = options();
+        let file = hints_file(&options);
+        let bytes = b"\x01\x05\x06\x07\x00\x01\x01\x02\x03\x04\x01q";
+        let (bookmark, _, (published, queue)) = file.assert_stored_as("main.queue", bytes);
+        assert_eq!((published.unwrap().version, queue.as_str()), (Version(2), "q"));
+        file.overwrite(&bytes[..5]);
+        assert_eq!(file.load().unwrap(), Some((bookmark, Vec::new(), (None, String::new()))));
     }
 }

@@ -36,22 +36,30 @@ use super::files::{
 };
 use super::{Location, Replica};
 use crate::options::{DatabaseOptions, WorkingCopy};
+use crate::state::file::{Format, IfDamaged, StateFile};
 
 /// SQLite gives `-wal` and `-shm` the mode of the main file.
 const MODE: u32 = 0o640;
 
-const RECORD: &str = "copy-file";
+/// Any bytes are a path.
+fn path_record(options: &DatabaseOptions) -> StateFile<'_, PathBuf> {
+    let format = Format::<PathBuf> {
+        encode: |path| path.as_os_str().as_bytes().to_vec(),
+        decode: |bytes| Ok(OsString::from_vec(bytes.to_vec()).into()),
+    };
+    StateFile::of(options, "copy-file", format, IfDamaged::Ignore)
+}
 
 /// Before a copy is opened: checks `copy_file`, and follows a change of that key since the last start.
 pub(crate) fn prepare(options: &DatabaseOptions) -> Result<()> {
     let wanted = options.copy_file.as_deref().map(|path| usable_path(options, path)).transpose()?;
-    let recorded = recorded_path(options)?;
+    let recorded = path_record(options).load()?;
     let is_fixed = recorded.is_some() && current_number(options)? == FIXED;
     let current = recorded.clone().filter(|path| is_fixed && exists(path));
     if let Some(path) = &wanted {
         // The operator has moved the file, or mounts its folder elsewhere.
         if is_fixed && current.is_none() && exists(path) && !is_foreign_file(&NativeDisk, path) {
-            return record_path(options, path);
+            return path_record(options).save(path);
         }
         ensure_ours_or_free(options, path)?;
     }
@@ -69,7 +77,7 @@ pub(crate) fn prepare(options: &DatabaseOptions) -> Result<()> {
     }
     make_current(options, number)?;
     if recorded != wanted {
-        options.disk.remove(&options.data_file(RECORD)).map_err(copy_failed)?;
+        path_record(options).remove()?;
     }
     Ok(())
 }
@@ -102,7 +110,7 @@ fn usable_path(options: &DatabaseOptions, path: &Path) -> Result<PathBuf> {
 }
 
 fn ensure_ours_or_free(options: &DatabaseOptions, path: &Path) -> Result<()> {
-    let is_taken = if recorded_path(options)?.as_deref() == Some(path) {
+    let is_taken = if path_record(options).load()?.as_deref() == Some(path) {
         exists(path) && is_foreign_file(&NativeDisk, path)
     } else {
         ["", "-wal", "-journal"].iter().any(|suffix| exists(&beside(path, suffix)))
@@ -169,24 +177,13 @@ fn create(options: &DatabaseOptions, copy: &SqliteStore, path: &Path) -> Result<
 
     // Copying takes time, in which another program may have taken the name.
     ensure_ours_or_free(options, path)?;
-    record_path(options, path)?;
+    path_record(options).save(&path.into())?;
     // The WAL of a lost file must not be applied to this one.
     for suffix in ["-wal", "-shm"] {
         NativeDisk.remove(&beside(path, suffix)).map_err(&failed)?;
     }
     building.persist_noclobber(path).map_err(|refusal| failed(refusal.error))?;
     sync_directory_of(path).map_err(&failed)
-}
-
-fn recorded_path(options: &DatabaseOptions) -> Result<Option<PathBuf>> {
-    let bytes = options.disk.read(&options.data_file(RECORD)).map_err(copy_failed)?;
-    Ok(bytes.map(|bytes| OsString::from_vec(bytes).into()))
-}
-
-fn record_path(options: &DatabaseOptions, path: &Path) -> Result<()> {
-    let written =
-        options.disk.write_atomic(&options.data_file(RECORD), path.as_os_str().as_bytes());
-    written.map_err(io_failed("the copy_file cannot be recorded"))
 }
 
 /// A file that cannot be looked at counts as present, so that it is not taken for lost.
@@ -196,4 +193,15 @@ fn exists(path: &Path) -> bool {
 
 fn refused(path: &Path, why: &str) -> Error {
     Error::invalid(codes::COPY_FILE_REFUSED, format!("copy_file {} {why}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::file::tests::options;
+
+    #[test]
+    fn the_recorded_path_keeps_its_bytes() {
+        path_record(&options()).assert_stored_as("main.copy-file", b"/srv/caf\xe9 .db");
+    }
 }

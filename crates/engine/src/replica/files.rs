@@ -12,6 +12,8 @@ use syncline_store::disk::Disk;
 use syncline_store::sqlite::{SqliteStore, Sync};
 
 use crate::options::{DatabaseOptions, WorkingCopy};
+pub(crate) use crate::state::file::io_failed;
+use crate::state::file::{IfDamaged, StateFile, TEXT, decimal, disk_full};
 pub(crate) use syncline_store::disk::beside;
 
 /// In place of a copy's number: the one at `copy_file`.
@@ -24,26 +26,27 @@ pub(crate) fn remove_database(disk: &dyn Disk, path: &Path) {
     }
 }
 
-/// `DISK_FULL`, if that is the cause.
-pub(crate) fn disk_full(what: &str, error: &std::io::Error) -> Option<Error> {
-    (error.kind() == std::io::ErrorKind::StorageFull).then(|| {
-        Error::unavailable(codes::DISK_FULL, format!("{what}: {error}"))
-            .hint("free space on the disk that holds the data directory")
-    })
-}
-
-pub(crate) fn io_failed(what: &str) -> impl Fn(io::Error) -> Error + '_ {
-    move |error| {
-        let refused = || {
-            Error::unavailable(codes::DATA_DIR_UNAVAILABLE, format!("{what}: {error}"))
-                .hint("check that the directory exists and that this user may write it")
-        };
-        disk_full(what, &error).unwrap_or_else(refused)
-    }
-}
-
 pub(crate) fn copy_failed(error: io::Error) -> Error {
     Error::storage(codes::COPY_FAILED, format!("the copy cannot be reached: {error}"))
+}
+
+fn number_failed(what: &str, error: io::Error) -> Error {
+    Error::storage(codes::COPY_FAILED, format!("{what}: {error}"))
+}
+
+/// Guessing the number could serve an older copy, and build the next one in the place of the current one.
+fn current_file(options: &DatabaseOptions) -> StateFile<'_, u64> {
+    let if_damaged = IfDamaged::Fail(|why| {
+        Error::storage(codes::COPY_FAILED, why)
+            .hint("write the number N of the current NAME.copy-N.db into it, or 0 for NAME.db; at a follower, you can also move the data directory away")
+    });
+    StateFile::of(options, "copy", decimal(), if_damaged).on_io_error(number_failed)
+}
+
+/// Without the number, a leftover is set aside like an operator's file.
+fn building_file(options: &DatabaseOptions) -> StateFile<'_, u64> {
+    StateFile::of(options, "building", decimal(), IfDamaged::Ignore)
+        .on_io_error(|what, e| disk_full(what, &e).unwrap_or_else(|| number_failed(what, e)))
 }
 
 /// Opens or creates a database whose commits are synced.
@@ -63,8 +66,7 @@ pub(crate) fn copy_path(options: &DatabaseOptions, number: u64) -> PathBuf {
 
 /// The number of the current copy; 0 if there never was one.
 pub(crate) fn current_number(options: &DatabaseOptions) -> Result<u64> {
-    let bytes = options.disk.read(&options.data_file("copy")).map_err(copy_failed)?;
-    Ok(String::from_utf8_lossy(&bytes.unwrap_or_default()).trim().parse().unwrap_or(0))
+    Ok(current_file(options).load()?.unwrap_or(0))
 }
 
 /// The number for a new copy, whose files do not exist. A file that no build has left is renamed, never removed.
@@ -73,18 +75,13 @@ pub(crate) fn clear_next_copy(options: &DatabaseOptions) -> Result<u64> {
         FIXED => 1,
         current => current + 1,
     };
-    let disk = options.disk.as_ref();
     let path = copy_path(options, number);
-    let marker = options.data_file("building");
-    let text = number.to_string().into_bytes();
-    if disk.read(&marker).map_err(copy_failed)?.as_ref() != Some(&text) {
+    let building = building_file(options);
+    if building.load()? != Some(number) {
         set_aside(options, &path)?;
-        let marked = disk.write_atomic(&marker, &text);
-        marked.map_err(|error| {
-            disk_full("a new copy cannot be created", &error).unwrap_or_else(|| copy_failed(error))
-        })?;
+        building.save(&number)?;
     }
-    remove_database(disk, &path);
+    remove_database(options.disk.as_ref(), &path);
     Ok(number)
 }
 
@@ -113,14 +110,7 @@ pub(crate) fn highest_copy_found(options: &DatabaseOptions) -> Option<u64> {
 }
 
 pub(crate) fn make_current(options: &DatabaseOptions, number: u64) -> Result<()> {
-    let written =
-        options.disk.write_atomic(&options.data_file("copy"), number.to_string().as_bytes());
-    written.map_err(|e| {
-        Error::storage(
-            codes::COPY_FAILED,
-            format!("the new copy cannot be made the current one: {e}"),
-        )
-    })
+    current_file(options).save(&number)
 }
 
 /// The number and path of the current copy, if this node keeps one on disk.
@@ -146,12 +136,12 @@ pub(crate) fn copy_on_disk(options: &DatabaseOptions) -> Result<Option<(u64, Pat
 /// The random id of the data directory; made at first use.
 pub(crate) fn directory_id(options: &DatabaseOptions) -> Result<String> {
     let path = options.data_dir.join("node-id");
-    let failed = io_failed("the data directory's id cannot be kept");
-    if let Some(id) = options.disk.read(&path).map_err(&failed)? {
-        return Ok(String::from_utf8_lossy(&id).trim().to_owned());
+    let file = StateFile::new(options.disk.as_ref(), path, TEXT, IfDamaged::Ignore);
+    if let Some(id) = file.load()? {
+        return Ok(id.trim().to_owned());
     }
     let id = format!("{:016x}{:016x}", random()?, random()?);
-    options.disk.write_atomic(&path, id.as_bytes()).map_err(&failed)?;
+    file.save(&id)?;
     Ok(id)
 }
 
@@ -164,4 +154,29 @@ pub(crate) fn random() -> Result<u64> {
         )
     })?;
     Ok(u64::from_be_bytes(bytes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::file::tests::options;
+
+    #[test]
+    fn the_numbers_keep_their_bytes() {
+        let options = options();
+        assert_eq!(current_file(&options).assert_stored_as("main.copy", "12"), 12);
+        assert_eq!(building_file(&options).assert_stored_as("main.building", "13"), 13);
+        current_file(&options).overwrite("7\n");
+        assert_eq!(current_number(&options).unwrap(), 7);
+    }
+
+    #[test]
+    fn a_damaged_number_does_not_cost_the_current_copy() {
+        let options = options();
+        let copy = copy_path(&options, clear_next_copy(&options).unwrap());
+        options.disk.write_atomic(&copy, b"rows").unwrap();
+        current_file(&options).overwrite("\0");
+        assert_eq!(clear_next_copy(&options).unwrap_err().code(), codes::COPY_FAILED);
+        assert_eq!(options.disk.read(&copy).unwrap().unwrap(), b"rows");
+    }
 }

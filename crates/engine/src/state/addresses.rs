@@ -11,12 +11,13 @@
 use std::sync::Mutex;
 
 use serde::{Deserialize, Serialize};
+use syncline_base::error::Result;
 use syncline_base::net::http::Target;
 
+use super::file::{IfDamaged, StateFile, json};
 use super::mutex::lock;
 use crate::options::DatabaseOptions;
 
-const FILE: &str = "addresses";
 /// Of each kind. The oldest make room.
 const MOST_ADDRESSES: usize = 256;
 
@@ -24,6 +25,11 @@ const MOST_ADDRESSES: usize = 256;
 struct Learned {
     proved: Vec<String>,
     confirmed: Vec<String>,
+}
+
+/// The configured nodes fill a damaged file again.
+fn learned_file(options: &DatabaseOptions) -> StateFile<'_, Learned> {
+    StateFile::of(options, "addresses", json(), IfDamaged::Ignore)
 }
 
 pub(crate) struct AddressBook {
@@ -46,8 +52,7 @@ fn add(list: &mut Vec<String>, url: &str) {
 }
 
 impl AddressBook {
-    /// An unreadable file counts as empty: the configured nodes fill it again.
-    pub fn load(options: &DatabaseOptions) -> AddressBook {
+    pub fn load(options: &DatabaseOptions) -> Result<AddressBook> {
         let replication = &options.replication;
         let queue = replication.queue.as_ref().map(ToString::to_string);
         let named = [&replication.follow, &replication.push_to, &replication.trusted_nodes];
@@ -55,9 +60,9 @@ impl AddressBook {
         for url in named.into_iter().flatten().chain(&options.writer).chain(&queue) {
             add(&mut configured, url);
         }
-        let bytes = queue.and_then(|_| options.disk.read(&options.data_file(FILE)).ok()?);
-        let saved: Learned = serde_json::from_slice(&bytes.unwrap_or_default()).unwrap_or_default();
-        AddressBook { configured, learned: Mutex::new(saved.clone()), saved: Mutex::new(saved) }
+        let saved = if queue.is_some() { learned_file(options).load()? } else { None };
+        let saved = saved.unwrap_or_default();
+        Ok(AddressBook { configured, learned: Mutex::new(saved.clone()), saved: Mutex::new(saved) })
     }
 
     /// A node without a token has nothing to give away, and dials any address.
@@ -92,8 +97,7 @@ impl AddressBook {
         if learned == *saved {
             return;
         }
-        let bytes = serde_json::to_vec(&learned).expect("addresses are plain data");
-        match options.disk.write_atomic(&options.data_file(FILE), &bytes) {
+        match learned_file(options).save(&learned) {
             Ok(()) => *saved = learned,
             Err(error) => {
                 tracing::warn!(database = %options.name, %error, "could not save the addresses of other nodes");
@@ -107,4 +111,16 @@ pub(crate) fn unconfirmed(url: &str) -> String {
     format!(
         "only the queue names {url}, so it gets no token: if that is one of your nodes, add it to trusted_nodes here"
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::file::tests::options;
+
+    #[test]
+    fn the_addresses_keep_their_bytes() {
+        let bytes = r#"{"proved":["http://a:8080"],"confirmed":["https://b:8080"]}"#;
+        learned_file(&options()).assert_stored_as("main.addresses", bytes);
+    }
 }

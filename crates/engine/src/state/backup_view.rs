@@ -15,6 +15,7 @@ use syncline_base::change::{Position, Timestamp, Version};
 use syncline_base::error::Result;
 use tokio::sync::oneshot;
 
+use super::file::{IfDamaged, StateFile, json};
 use super::freshness::Freshness;
 use crate::options::DatabaseOptions;
 
@@ -87,29 +88,24 @@ pub struct BackupCheck {
 }
 
 impl BackupCheck {
-    const FILE: &str = "backup-check";
-
-    /// None if the file is missing or unreadable, or is about another location.
-    fn load(options: &DatabaseOptions) -> Option<BackupCheck> {
-        let location = &options.backup.as_ref()?.to;
-        let bytes = options.disk.read(&options.data_file(Self::FILE)).ok()??;
-        serde_json::from_slice::<BackupCheck>(&bytes)
-            .ok()
-            .filter(|check| check.location == *location)
+    /// The next check replaces a damaged result.
+    fn file(options: &DatabaseOptions) -> StateFile<'_, BackupCheck> {
+        StateFile::of(options, "backup-check", json(), IfDamaged::Ignore)
     }
 
     /// Blocks on storage.
     pub(crate) fn save(&self, options: &DatabaseOptions) {
-        let bytes = serde_json::to_vec(self).expect("it is plain data");
-        if let Err(error) = options.disk.write_atomic(&options.data_file(Self::FILE), &bytes) {
+        if let Err(error) = BackupCheck::file(options).save(self) {
             tracing::warn!(database = %options.name, %error, "could not save the result of the backup's check");
         }
     }
 }
 
 impl BackupView {
-    pub fn load(options: &DatabaseOptions) -> BackupView {
-        BackupView { last_verification: BackupCheck::load(options), ..BackupView::default() }
+    pub fn load(options: &DatabaseOptions) -> Result<BackupView> {
+        let Some(backup) = &options.backup else { return Ok(BackupView::default()) };
+        let check = BackupCheck::file(options).load()?.filter(|it| it.location == backup.to);
+        Ok(BackupView { last_verification: check, ..BackupView::default() })
     }
 
     /// Makes the configured backup store now.

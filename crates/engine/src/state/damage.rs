@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use syncline_base::error::Error;
 use syncline_store::disk::Disk;
 
+use super::file::{IfDamaged, StateFile, json};
 use super::mutex::lock;
 use crate::options::DatabaseOptions;
 
@@ -31,15 +32,18 @@ struct DamageFile {
     other: Option<String>,
 }
 
+fn damage_file(disk: &dyn Disk, path: PathBuf) -> StateFile<'_, DamageFile> {
+    StateFile::new(disk, path, json(), IfDamaged::Assume(DamageFile::unknown))
+}
+
 impl DamageFile {
+    fn unknown() -> DamageFile {
+        DamageFile { rows: Some("the record of earlier damage cannot be read".into()), other: None }
+    }
+
     fn read(options: &DatabaseOptions) -> DamageFile {
-        let parsed = match options.disk.read(&options.data_file(FILE)) {
-            Ok(None) => return DamageFile::default(),
-            Ok(Some(bytes)) => serde_json::from_slice(&bytes).ok(),
-            Err(_) => None,
-        };
-        let unreadable = "the record of earlier damage cannot be read";
-        parsed.unwrap_or_else(|| DamageFile { rows: Some(unreadable.into()), other: None })
+        let loaded = damage_file(options.disk.as_ref(), options.data_file(FILE)).load();
+        loaded.map_or_else(|_| DamageFile::unknown(), Option::unwrap_or_default)
     }
 }
 
@@ -86,19 +90,16 @@ impl Damage {
     }
 
     fn write_file(&self) {
-        let Damage { disk, path, .. } = self;
+        let file = damage_file(self.disk.as_ref(), self.path.clone());
         let mut saved = lock(&self.saved);
         self.is_save_queued.store(false, Ordering::SeqCst);
         let current = self.current();
-        let written = if current == DamageFile::default() {
-            disk.remove(path)
-        } else {
-            disk.write_atomic(path, &serde_json::to_vec(&current).expect("it is plain data"))
-        };
+        let written =
+            if current == DamageFile::default() { file.remove() } else { file.save(&current) };
         match written {
             Ok(()) => *saved = current,
             Err(error) => {
-                tracing::warn!(file = %path.display(), %error, "could not update the record of damage");
+                tracing::warn!(%error, "could not update the record of damage");
             }
         }
     }
@@ -172,4 +173,21 @@ impl Damage {
 pub(crate) fn stored_damage(options: &DatabaseOptions) -> Option<String> {
     let DamageFile { rows, other } = DamageFile::read(options);
     other.or(rows)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::file::tests::{options, unreadable};
+
+    #[test]
+    fn the_record_keeps_its_bytes_and_counts_as_damage_if_it_is_unusable() {
+        let options = options();
+        assert_eq!(stored_damage(&options), None);
+        let file = damage_file(options.disk.as_ref(), options.data_file(FILE));
+        file.assert_stored_as("main.damage", r#"{"rows":"t differs","other":null}"#);
+        file.overwrite("{");
+        assert_eq!(stored_damage(&options), DamageFile::unknown().rows);
+        assert_eq!(stored_damage(&unreadable()), DamageFile::unknown().rows);
+    }
 }

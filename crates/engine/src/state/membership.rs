@@ -27,6 +27,7 @@ use syncline_transport::snapshot::pages::PageServer;
 use syncline_transport::tunnel::Tunnel;
 use tokio::sync::{Notify, watch};
 
+use super::file::{IfDamaged, StateFile, json};
 use super::leadership::Leadership;
 use super::refusals::Refusals;
 use super::tail::Tail;
@@ -186,6 +187,12 @@ fn failed(error: impl std::fmt::Display) -> Error {
         .hint("check space and permissions in the data directory")
 }
 
+/// Starting without it would forget this node's promises.
+pub(crate) fn member_file(options: &DatabaseOptions) -> StateFile<'_, MemberFile> {
+    StateFile::of(options, "member", json(), IfDamaged::Fail(failed))
+        .on_io_error(|what, error| failed(format!("{what}: {error}")))
+}
+
 fn anchor(options: &DatabaseOptions) -> io::Result<Option<(u64, Option<SystemTime>)>> {
     let path = options.data_file("anchor");
     Ok(options.disk.identity(&path)?.map(|id| (id.object, options.disk.created(&path))))
@@ -193,8 +200,7 @@ fn anchor(options: &DatabaseOptions) -> io::Result<Option<(u64, Option<SystemTim
 
 /// The member file, without opening the database. None if there is none, or its id does not hold in this directory.
 pub(crate) fn stored_member(options: &DatabaseOptions) -> Option<MemberFile> {
-    let bytes = options.disk.read(&options.data_file("member")).ok()??;
-    let file: MemberFile = serde_json::from_slice(&bytes).ok()?;
+    let file = member_file(options).load().ok()??;
     (file.anchor.is_some() && file.anchor == anchor(options).ok()?).then_some(file)
 }
 
@@ -214,10 +220,7 @@ impl Membership {
         new_id: MemberId,
         channels: Option<Channels>,
     ) -> Result<Membership> {
-        let bytes = options.disk.read(&options.data_file("member")).map_err(failed)?;
-        let saved: Option<MemberFile> =
-            bytes.map(|bytes| serde_json::from_slice(&bytes)).transpose().map_err(failed)?;
-        let saved = saved.unwrap_or_default();
+        let saved = member_file(options).load()?.unwrap_or_default();
         let mut file = saved.clone();
         if file.anchor.is_none() || file.anchor != anchor(options).map_err(failed)? {
             file.id = new_id;
@@ -384,8 +387,7 @@ fn write(options: &DatabaseOptions, file: &mut MemberFile, saved: &mut MemberFil
         options.disk.write_atomic(&options.data_file("anchor"), b"").map_err(failed)?;
     }
     file.anchor = anchor(options).map_err(failed)?;
-    let bytes = serde_json::to_vec(file).expect("a member file is plain data");
-    options.disk.write_atomic(&options.data_file("member"), &bytes).map_err(failed)?;
+    member_file(options).save(file)?;
     saved.clone_from(file);
     Ok(())
 }

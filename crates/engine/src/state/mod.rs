@@ -5,6 +5,7 @@
 //! | `health`, `damage` | the states of a database; what is known to be wrong with its copy |
 //! | `write_failures` | since when no write has worked |
 //! | `disks` | which disk the commits go to |
+//! | `file` | how a small state file is loaded and saved |
 //! | `serving` | which file serves reads |
 //! | `membership`, `leadership` | this node among nodes with disks of their own; its epoch while it leads |
 //! | `refusals` | the nodes that refuse this leader's history |
@@ -29,6 +30,7 @@ mod copy_support;
 pub(super) mod corruption;
 pub(super) mod damage;
 mod disks;
+pub(super) mod file;
 pub(super) mod freshness;
 pub(super) mod health;
 pub(super) mod leadership;
@@ -173,17 +175,17 @@ impl Shared {
         directory: String,
         membership: Membership,
         write_rules: Box<dyn WriteRules>,
-    ) -> Shared {
+    ) -> Result<Shared, Error> {
         let state = if options.role == Role::Reader { State::Loading } else { State::Ok };
-        Shared {
+        Ok(Shared {
             role: Mutex::new(options.role),
             meters: Meters::new(options.metrics_label()),
             write_rules,
-            addresses: AddressBook::load(&options),
+            addresses: AddressBook::load(&options)?,
             verifying: Default::default(),
             damage: damage::Damage::load(&options),
-            backup: Mutex::new(BackupView::load(&options)),
-            orphans: orphans::Orphans::load(&options),
+            backup: Mutex::new(BackupView::load(&options)?),
+            orphans: orphans::Orphans::load(&options)?,
             options,
             directory,
             position: watch::Sender::default(),
@@ -210,7 +212,7 @@ impl Shared {
             contention: Default::default(),
             counters: Counters::default(),
             stop: watch::Sender::default(),
-        }
+        })
     }
 
     pub(crate) fn now(&self) -> Timestamp {

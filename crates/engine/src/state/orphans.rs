@@ -12,12 +12,17 @@ use std::time::{Duration, Instant};
 use syncline_base::change::Position;
 use syncline_base::error::Result;
 
+use super::file::{IfDamaged, StateFile, json};
 use super::mutex::lock;
 use crate::options::DatabaseOptions;
 
-const FILE: &str = "dropped-parents";
 /// A migration has put the replacement in its place by then.
 const GRACE: Duration = Duration::from_secs(15);
+
+/// A damaged file costs only a warning about orphans.
+fn parents_file(options: &DatabaseOptions) -> StateFile<'_, Vec<String>> {
+    StateFile::of(options, "dropped-parents", json(), IfDamaged::Ignore)
+}
 
 pub(crate) struct Orphans {
     parents: Mutex<BTreeMap<String, DroppedTable>>,
@@ -36,11 +41,10 @@ impl DroppedTable {
 }
 
 impl Orphans {
-    pub fn load(options: &DatabaseOptions) -> Self {
-        let saved = options.disk.read(&options.data_file(FILE)).ok().flatten();
-        let names: Option<Vec<String>> = saved.and_then(|json| serde_json::from_slice(&json).ok());
-        let parents = names.into_iter().flatten().map(|name| (name, DroppedTable::now()));
-        Orphans { parents: Mutex::new(parents.collect()) }
+    pub fn load(options: &DatabaseOptions) -> Result<Self> {
+        let names = parents_file(options).load()?.unwrap_or_default();
+        let parents = names.into_iter().map(|name| (name, DroppedTable::now()));
+        Ok(Orphans { parents: Mutex::new(parents.collect()) })
     }
 
     /// Each child that has orphans, and its parent.
@@ -98,13 +102,22 @@ impl Orphans {
 }
 
 fn save(parents: &BTreeMap<String, DroppedTable>, options: &DatabaseOptions) {
-    let (disk, path) = (&options.disk, options.data_file(FILE));
-    let names: Vec<&String> = parents.keys().collect();
-    let saved = match names.is_empty() {
-        true => disk.remove(&path),
-        false => disk.write_atomic(&path, &serde_json::to_vec(&names).expect("it is text")),
-    };
+    let file = parents_file(options);
+    let names: Vec<String> = parents.keys().cloned().collect();
+    let saved = if names.is_empty() { file.remove() } else { file.save(&names) };
     if let Err(error) = saved {
         tracing::warn!(%error, "could not record the dropped tables whose children are watched");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::file::tests::{options, unreadable};
+
+    #[test]
+    fn the_names_keep_their_bytes_and_are_not_forgotten_if_unreadable() {
+        parents_file(&options()).assert_stored_as("main.dropped-parents", r#"["a","b"]"#);
+        assert!(Orphans::load(&unreadable()).is_err());
     }
 }

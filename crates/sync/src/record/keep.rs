@@ -244,6 +244,6 @@ impl StateFile {
         serde_json::to_writer(&mut file, &self.entries).map_err(|e| io(&self.path, e))?;
         file.as_file().sync_all().map_err(failed)?;
         file.persist(&self.path).map_err(|e| io(&self.path, e))?;
-        Ok(())
+        std::fs::File::open(folder).and_then(|folder| folder.sync_all()).map_err(failed)
     }
 }

@@ -5,7 +5,6 @@
 //! databases, and deletes the file.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
@@ -13,13 +12,12 @@ use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 use syncline_protocol::order::grant::{EpochRecord, Grant};
 use syncline_protocol::order::placement::{Existence, is_key, name_in};
-use syncline_store::disk::{Disk, NativeDisk};
+use syncline_store::disk::NativeDisk;
 
 use super::directory::name_key;
 use crate::cluster::raft::{LastState, Register};
-use crate::replica::files::io_failed;
+use crate::state::file::{IfDamaged, StateFile, json};
 
-const FILE: &str = "former-cluster.json";
 pub(super) const MISSING_PREFIX: &str = "/missing/";
 pub(super) const GIVEN_UP_KEY: &str = "/given-up";
 /// The serial of a missing database that an operator has given up. It outranks every memory.
@@ -52,32 +50,32 @@ pub struct FormerDatabase {
     pub(crate) epoch: Option<Grant>,
 }
 
+fn memory_file(data_dir: &Path) -> StateFile<'static, FormerCluster> {
+    let path = data_dir.join("former-cluster.json");
+    StateFile::new(&NativeDisk, path, json(), IfDamaged::Fail(unreadable))
+}
+
+fn unreadable(message: String) -> Error {
+    Error::storage(codes::MANAGER_FILE_FAILED, message).hint(
+        "check its permissions; if it is damaged, list every node in cluster.members, and move the file away",
+    )
+}
+
 impl FormerCluster {
     /// Empty if the node remembers nothing. Blocks on storage.
     pub(crate) fn read(data_dir: &Path) -> Result<FormerCluster> {
-        let path = data_dir.join(FILE);
-        let read = match std::fs::read(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Self::default()),
-            read => read.and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)),
-        };
-        read.map_err(|error| {
-            let message = format!("{} cannot be read: {error}", path.display());
-            Error::storage(codes::MANAGER_FILE_FAILED, message).hint(
-                "check its permissions; if it is damaged, list every node in cluster.members, and move the file away",
-            )
-        })
+        let file = memory_file(data_dir).on_io_error(|what, e| unreadable(format!("{what}: {e}")));
+        Ok(file.load()?.unwrap_or_default())
     }
 
     /// Blocks on storage.
     pub(crate) fn write(&self, data_dir: &Path) -> Result<()> {
-        let bytes = serde_json::to_vec(self).expect("it is plain data");
-        let written = NativeDisk.write_atomic(&data_dir.join(FILE), &bytes);
-        written.map_err(io_failed("the list of the cluster's nodes cannot be stored"))
+        memory_file(data_dir).save(self)
     }
 
     /// If this fails, the node only looks for the same databases again at its next start.
     pub(crate) fn delete(data_dir: &Path) {
-        let _ = std::fs::remove_file(data_dir.join(FILE));
+        let _ = memory_file(data_dir).remove();
     }
 
     /// The nodes that earlier resets have given up, as far as a voter knew.
@@ -148,4 +146,25 @@ pub(super) fn missing_in(register: &Register) -> BTreeMap<String, FormerDatabase
 /// Whether a placed database has a record again, or a successor under its name.
 pub(super) fn is_accounted_for(register: &Register, key: &str) -> bool {
     is_key(key) && (register.get(key).is_some() || register.get(&name_key(name_in(key))).is_some())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_memory_keeps_its_bytes() {
+        let folder = tempfile::tempdir().unwrap();
+        let bytes = concat!(
+            r#"{"nodes":{"a":"http://a:8080"},"without":["b"],"counted":["a"],"removed":["c"],"#,
+            r#""databases":{"shop@01":{"serial":3,"is_dropped":true,"adopted_at":4,"epoch":null}}}"#
+        );
+        let file = memory_file(folder.path());
+        file.assert_stored_as("former-cluster.json", bytes);
+        file.overwrite("{");
+        assert_eq!(
+            FormerCluster::read(folder.path()).err().unwrap().code(),
+            codes::MANAGER_FILE_FAILED
+        );
+    }
 }

@@ -27,14 +27,13 @@ use super::idle_backup::unchecked;
 use crate::backup::has_copy;
 use crate::backup::record::{BackupRecord, BackupSettings};
 use crate::options::{DatabaseOptions, PLACED_FOLDER};
-use crate::replica::files::io_failed;
 use crate::state::damage::stored_damage;
+use crate::state::file::{IfDamaged, StateFile, decimal, io_failed, json};
 use crate::state::membership::stored_member;
 
 const RECORD: &str = "record.json";
 const ENDED: &str = "ended";
 const UNFINISHED: &str = "unfinished";
-const HELD: &str = "held";
 const BACKUP: &str = "backup.json";
 /// Begins the name of a folder that is being deleted. No key has a dot.
 const DELETED_PREFIX: &str = ".deleted-";
@@ -82,10 +81,22 @@ impl Folder {
         fs::read_dir(&self.0).is_ok_and(|mut it| it.all(is_leftover))
     }
 
+    /// A folder without a usable record is kept as one that has data.
+    fn record_file(&self) -> StateFile<'static, EpochRecord> {
+        StateFile::new(&NativeDisk, self.0.join(RECORD), json(), IfDamaged::Ignore)
+    }
+
+    pub fn held_file(&self) -> StateFile<'static, usize> {
+        StateFile::new(&NativeDisk, self.0.join("held"), decimal(), IfDamaged::Assume(|| 1))
+    }
+
+    /// A copy whose count is unknown must not pass for one that holds nothing.
+    fn held(&self) -> usize {
+        self.held_file().load().map_or(1, Option::unwrap_or_default)
+    }
+
     pub fn read(&self, options: &PlacedOptions) -> Found {
-        let record = self.0.join(RECORD);
-        let mut stored: Option<EpochRecord> =
-            fs::read(&record).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        let mut stored = self.record_file().load().ok().flatten();
         let placement = stored.as_mut().and_then(|stored| stored.placement.as_mut());
         let Some(placement) = placement.filter(|placement| self.0.ends_with(placement.key()))
         else {
@@ -110,8 +121,8 @@ impl Folder {
             backup: self.read_backup(&database, term).or(missing),
             is_unfinished: self.0.join(UNFINISHED).exists(),
             has_data: fs::read_dir(&self.0).is_ok_and(|entries| entries.count() > 1),
-            held: fs::read_to_string(self.0.join(HELD)).map_or(0, |text| text.parse().unwrap_or(1)),
-            recounted: fs::metadata(&record).and_then(|file| file.modified()).ok(),
+            held: self.held(),
+            recounted: fs::metadata(self.0.join(RECORD)).and_then(|file| file.modified()).ok(),
             stored,
         }
     }
@@ -138,11 +149,9 @@ impl Folder {
     }
 
     pub fn store(&self, record: &EpochRecord, recounted: SystemTime) -> Result<()> {
-        let bytes = serde_json::to_vec(record).expect("a record is plain data");
-        let stored = NativeDisk
-            .create_dir_all(&self.0)
-            .and_then(|()| NativeDisk.write_atomic(&self.0.join(RECORD), &bytes));
-        stored.map_err(io_failed("a database's record cannot be stored"))?;
+        let created = NativeDisk.create_dir_all(&self.0);
+        created.map_err(io_failed("a database's folder cannot be created"))?;
+        self.record_file().save(record)?;
         self.note_recount(recounted);
         Ok(())
     }
@@ -165,10 +174,6 @@ impl Folder {
     pub fn mark_unfinished(&self) -> Result<()> {
         let created = File::create(self.0.join(UNFINISHED));
         created.map(drop).map_err(io_failed("a database's folder cannot be written"))
-    }
-
-    pub fn note_held(&self, count: usize) -> io::Result<()> {
-        NativeDisk.write_atomic(&self.0.join(HELD), count.to_string().as_bytes())
     }
 
     pub fn mark_finished(&self) {
@@ -246,6 +251,20 @@ fn remove_renamed(folder: &Path) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_unknown_count_of_held_entries_is_not_zero() {
+        let directory = tempfile::tempdir().unwrap();
+        let folder = Folder(directory.path().into());
+        assert_eq!(folder.held(), 0);
+        folder.held_file().assert_stored_as("held", "12");
+        assert_eq!(folder.held(), 12);
+        folder.held_file().overwrite("");
+        assert_eq!(folder.held(), 1);
+        folder.held_file().remove().unwrap();
+        fs::create_dir(directory.path().join("held")).unwrap();
+        assert_eq!(folder.held(), 1);
+    }
 
     #[test]
     fn a_key_names_no_other_folder() {

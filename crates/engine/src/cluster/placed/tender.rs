@@ -367,7 +367,7 @@ impl Placed {
         // A closed copy must go on saying that it holds something.
         let known = self.with_copy(key, |copy| copy.held);
         let held = hosted.database.held_commits().map_or(known, |held| held.len());
-        let is_finished = (held == noted || folder.note_held(held).is_ok()) && is_finished;
+        let is_finished = (held == noted || folder.held_file().save(&held).is_ok()) && is_finished;
         self.hosted.close(&hosted);
         if let Some(record) = &backup {
             folder.note_backup(record);
