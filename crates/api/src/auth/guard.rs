@@ -19,6 +19,7 @@ use hyper::http::request::Parts;
 use syncline_base::change::{Clock, SystemClock};
 use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
+use syncline_base::net::Address;
 
 use super::audit::{Audit, AuditEvent};
 use super::failures::{Failures, RateLimit, network};
@@ -200,9 +201,8 @@ impl RequestGuard {
 fn is_same_origin(head: &Parts, origin: &HeaderValue) -> bool {
     let asked = head.headers.get(HOST).map(HeaderValue::as_bytes);
     let asked = head.uri.authority().map(|authority| authority.as_str().as_bytes()).or(asked);
-    let place =
-        ["http://", "https://"].iter().find_map(|s| origin.as_bytes().strip_prefix(s.as_bytes()));
-    matches!((asked, place), (Some(asked), Some(place)) if asked.eq_ignore_ascii_case(place))
+    let origin = Address::new(origin.to_str().unwrap_or_default());
+    origin.is_http() && asked.is_some_and(|it| it.eq_ignore_ascii_case(origin.rest.as_bytes()))
 }
 
 /// The token of `Authorization: Bearer TOKEN`.

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use hyper::StatusCode;
 use rustls::{ClientConnection, StreamOwned};
+use syncline_base::net::Address;
 use syncline_base::net::verification::{Verification, client_config};
 
 use super::{Asked, Endpoint, Failure, ReadyScope, Result, read, read_reasons};
@@ -28,8 +29,7 @@ impl LocalProbe {
         token: Option<String>,
         timeout: Duration,
     ) -> Result<LocalProbe> {
-        let (_, place) = endpoint.base.split_once("://").unwrap_or_default();
-        match place.parse::<SocketAddr>() {
+        match Address::new(&endpoint.base).hosts.parse::<SocketAddr>() {
             Ok(address) if address.ip().is_loopback() => Ok(LocalProbe { address, token, timeout }),
             _ => Err(Failure::Address {
                 url: endpoint.base.clone(),

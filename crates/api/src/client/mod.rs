@@ -36,7 +36,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value as Json;
 use syncline_base::net::http_client::{self, HttpClient, HttpResponse, Lost, Timeout};
-use syncline_base::net::{Peers, discreet};
+use syncline_base::net::{Address, Peers};
 
 use crate::is_admin_only;
 
@@ -66,20 +66,19 @@ pub struct Endpoint {
 impl Endpoint {
     /// Reads `http(s)://host:port[/DB]`.
     pub fn parse(text: &str) -> Result<Endpoint> {
-        let bad = |why: &str| Failure::Address { url: discreet(text), why: why.into() };
-        let (scheme, rest) = text.split_once("://").unwrap_or_default();
-        if !matches!(scheme, "http" | "https") {
+        let address @ Address { hosts: host, path, .. } = Address::new(text);
+        let bad = |why: &str| Failure::Address { url: address.to_string(), why: why.into() };
+        let Some(scheme @ ("http" | "https")) = address.scheme else {
             return Err(bad("write http(s)://HOST:PORT or http(s)://HOST:PORT/DATABASE"));
-        }
-        if rest.contains('@') {
+        };
+        if address.may_have_login() {
             return Err(bad("a password or token does not belong in a URL: set SYNCLINE_TOKEN"));
         }
-        let (host, path) = rest.split_once('/').unwrap_or((rest, ""));
         let path = path.trim_end_matches('/');
-        if host.is_empty() || host.contains([' ', '?', '#']) {
+        if host.is_empty() || host.contains([' ', '#']) {
             return Err(bad("the host is missing"));
         }
-        if path.contains(['/', '?', '#']) {
+        if path.contains(['/', '#']) || address.base != text {
             return Err(bad("only the name of a database may follow the port"));
         }
         let database = (!path.is_empty()).then(|| path.to_string());
@@ -132,7 +131,7 @@ impl Client {
         idle: Duration,
     ) -> Result<Client> {
         let peers = Peers::new(None, ca);
-        if endpoint.base.starts_with("https:")
+        if Address::new(&endpoint.base).scheme == Some("https")
             && let Err(why) = peers.tls()
         {
             return Err(Failure::Unreachable { url: endpoint.base, why, perhaps_done: false });

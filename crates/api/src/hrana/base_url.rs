@@ -6,6 +6,7 @@
 
 use hyper::header::{FORWARDED, HOST, HeaderMap};
 use hyper::http::request::Parts;
+use syncline_base::net::Address;
 use syncline_engine::Database;
 
 use crate::auth::guard::{is_loopback, without_port};
@@ -27,7 +28,9 @@ pub(crate) fn own_base<'a>(node: &'a Node, request: &HeaderMap) -> Option<&'a st
 }
 
 fn should_redirect(advertise: &str, behind_proxy: bool, request: &HeaderMap) -> bool {
-    let Some((scheme, ours)) = advertise.split_once("://") else { return false };
+    let Address { scheme: Some(scheme), rest: ours, .. } = Address::new(advertise) else {
+        return false;
+    };
     let Some(theirs) = request.get(HOST).and_then(|host| host.to_str().ok()) else { return false };
     if ours.eq_ignore_ascii_case(theirs) || is_loopback(without_port(theirs)) {
         return false;

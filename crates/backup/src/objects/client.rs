@@ -24,7 +24,7 @@ use object_store::{
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 use syncline_base::net::aws::{Credentials, profile_region, variable};
-use syncline_base::net::{decoded, discreet};
+use syncline_base::net::{Address, decoded};
 use tokio::sync::Mutex;
 
 /// The deadline is for silence, which includes the upload of one part. A whole download may take any time.
@@ -94,17 +94,15 @@ enum Service {
 impl BucketSettings {
     /// Needs no credentials, and sends no request.
     pub fn resolve(url: &str) -> Result<BucketSettings> {
-        let (url, parameters) = url.split_once('?').unwrap_or((url, ""));
-        let (scheme, rest) = url.split_once("://").expect("`Place::parse` has checked it");
-        let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
+        let Address { base: url, scheme, hosts: bucket, path, query, .. } = Address::new(url);
         if url.len() > MAX_URL_BYTES {
             return Err(invalid(url, "it is too long"));
         }
         check_name(url, "bucket", bucket)?;
-        let prefix = Path::parse(prefix).map_err(|why| invalid(url, why))?;
+        let prefix = Path::parse(path).map_err(|why| invalid(url, why))?;
         let service = match scheme {
-            "s3" => s3(url, bucket, &decoded(parameters).map_err(|why| invalid(url, why))?)?,
-            "gs" => google(bucket),
+            Some("s3") => s3(url, bucket, &decoded(query).map_err(|why| invalid(url, why))?)?,
+            Some("gs") => google(bucket),
             _ => azure(url, bucket)?,
         };
         Ok(BucketSettings { url: url.trim_end_matches('/').to_owned(), prefix, service })
@@ -216,7 +214,7 @@ fn s3(url: &str, bucket: &str, parameters: &str) -> Result<Service> {
 
     if let Some(endpoint) = s3_endpoint(url, parameter("endpoint="))? {
         // An operator who names an http:// endpoint means it.
-        if endpoint.starts_with("http://") {
+        if Address::new(&endpoint).scheme == Some("http") {
             builder = builder.with_allow_http(true);
         }
         builder = builder.with_config(AmazonS3ConfigKey::S3Endpoint, endpoint);
@@ -248,8 +246,8 @@ fn s3_endpoint(url: &str, parameter: Option<&str>) -> Result<Option<String>> {
         {
             let message = format!(
                 "{url} is ambiguous: {origin} names the store {}, but {other_origin} names {}",
-                discreet(one),
-                discreet(other)
+                Address::new(one),
+                Address::new(other)
             );
             return Err(Error::invalid(codes::BACKUP_PLACE_INVALID, message).hint(
                 "keep the setting whose store has your backup, and remove the other; Syncline 0.3.0 \
@@ -298,7 +296,7 @@ fn check_endpoint(url: &str, origin: &str, endpoint: &str) -> Result<()> {
     if is_http_url(endpoint) {
         return Ok(());
     }
-    let why = format!("{origin} is {:?}, which is not the URL of a server", discreet(endpoint));
+    let why = format!("{origin} is {:?}, which is not the URL of a server", Address::new(endpoint));
     Err(invalid(url, why).hint("write the endpoint as https://HOST or http://HOST:PORT"))
 }
 

@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
-use syncline_base::net::discreet;
+use syncline_base::net::Address;
 
 pub(super) use seam::{Listed, Objects};
 
@@ -36,22 +36,23 @@ pub enum Place {
 impl Place {
     pub fn parse(text: &str) -> Result<Place> {
         let invalid = |why: &str| {
-            let message = format!("{} is not a valid backup location: {why}", discreet(text));
+            let message = format!("{} is not a valid backup location: {why}", Address::new(text));
             Error::invalid(codes::BACKUP_PLACE_INVALID, message)
                 .hint("write a folder, s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH")
         };
         if let Some(url) = mistyped_url(text) {
             let why = format!(
                 "it could mean {} or the local folder ./{}",
-                discreet(&url),
-                discreet(text)
+                Address::new(&url),
+                Address::new(text)
             );
             return Err(invalid(&why).hint(
                 "Syncline 0.3.0 took it for the folder: to keep a backup that is there, put ./ in \
                  front; a bucket begins with s3://, gs:// or az://",
             ));
         }
-        let (scheme, rest) = text.split_once("://").unwrap_or(("file", text));
+        let address @ Address { rest, hosts: bucket, query, .. } = Address::new(text);
+        let scheme = address.scheme.unwrap_or("file");
         if scheme == "file" {
             return if rest.is_empty() {
                 Err(invalid("it is empty"))
@@ -62,15 +63,14 @@ impl Place {
         if !["s3", "gs", "az"].contains(&scheme) {
             return Err(invalid("its scheme is unknown"));
         }
-        if rest.contains('@') {
+        if address.may_have_login() {
             return Err(invalid("credentials come from the environment, not from the URL"));
         }
-        let (path, parameters) = rest.split_once('?').unwrap_or((rest, ""));
-        if path.is_empty() || path.starts_with('/') {
+        if bucket.is_empty() {
             return Err(invalid("the bucket is missing"));
         }
         let is_known = |it: &str| it.starts_with("endpoint=") || it.starts_with("region=");
-        if !parameters.is_empty() && (scheme != "s3" || !parameters.split('&').all(is_known)) {
+        if !query.is_empty() && (scheme != "s3" || !query.split('&').all(is_known)) {
             return Err(invalid("only s3:// takes parameters, and only `endpoint` and `region`"));
         }
         if !cfg!(feature = "cloud") {
@@ -81,7 +81,7 @@ impl Place {
 
     /// Whether `text` is neither a URL nor a mistyped one.
     pub fn is_path(text: &str) -> bool {
-        !text.contains("://") && mistyped_url(text).is_none()
+        !Address::new(text).is_url() && mistyped_url(text).is_none()
     }
 
     /// One path for all spellings of the location `text`, for comparing only. None if the location is invalid.
@@ -110,9 +110,9 @@ impl Place {
 
     /// The text of a location below `parent`.
     pub fn below(parent: &str, name: &str) -> String {
-        let query = parent.find('?').filter(|_| parent.contains("://"));
-        let (path, query) = parent.split_at(query.unwrap_or(parent.len()));
-        format!("{}/{name}{query}", path.trim_end_matches('/'))
+        let join = |path: &str| format!("{}/{name}", path.trim_end_matches('/'));
+        let address = Address::new(parent);
+        if address.is_url() { address.with_base(&join(address.base)) } else { join(parent) }
     }
 
     /// The text of the location one folder above, if there is one.
@@ -122,9 +122,9 @@ impl Place {
                 Some(resolve_links(&std::path::absolute(path).ok()?).parent()?.to_str()?.into())
             }
             Place::Bucket(url) => {
-                let (path, query) = url.split_at(url.find('?').unwrap_or(url.len()));
-                let (above, _) = path.trim_end_matches('/').rsplit_once('/')?;
-                (!above.ends_with(":/")).then(|| format!("{above}{query}"))
+                let address = Address::new(&url);
+                let (above, _) = address.base.trim_end_matches('/').rsplit_once('/')?;
+                (!above.ends_with(":/")).then(|| address.with_base(above))
             }
         }
     }
@@ -174,7 +174,7 @@ impl fmt::Display for Place {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Place::Folder(path) => path.display().fmt(f),
-            Place::Bucket(url) => f.write_str(url.split('?').next().unwrap_or(url)),
+            Place::Bucket(url) => f.write_str(Address::new(url).base),
         }
     }
 }
@@ -195,5 +195,17 @@ mod tests {
     fn a_place_below_another_keeps_its_parameters() {
         assert_eq!(Place::below("s3://b/p/?region=x", "main"), "s3://b/p/main?region=x");
         assert_eq!(Place::below("what?", "main"), "what?/main");
+    }
+
+    #[test]
+    fn a_place_below_another_keeps_its_stored_spelling() {
+        for (text, spelling) in [
+            ("/mnt/me@host//", "/mnt/me@host/main"),
+            ("file:///a://b", "file:///a://b/main"),
+            ("s3://tenant:b?endpoint=http://h:1/", "s3://tenant:b/main?endpoint=http://h:1/"),
+            ("az://$root/a%20b#c/?", "az://$root/a%20b#c/main?"),
+        ] {
+            assert_eq!(Place::below(text, "main"), spelling);
+        }
     }
 }

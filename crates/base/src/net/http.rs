@@ -32,7 +32,7 @@ use super::peers::Peers;
 use super::proxy::Proxy;
 use super::rate::{LimitedSocket, RateLimit};
 use super::wait::{spawn, wait};
-use super::{stop, url};
+use super::{Address, stop, url};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// TCP probes detect a server that vanished during a long response.
@@ -57,11 +57,11 @@ pub struct Target {
 impl Target {
     /// Parses `http(s)://HOST[:PORT][/PATH][?ca=FILE]`.
     pub fn read(url: &str) -> Result<Target, &'static str> {
-        let (address, query) = url.split_once('?').unwrap_or((url, ""));
-        if address.contains('@') {
+        let Address { base, login, query, .. } = Address::new(url);
+        if login.is_some() {
             return Err("a password or token does not belong in a URL");
         }
-        let uri: Uri = address.parse().map_err(|_| "it is not a URL")?;
+        let uri: Uri = base.parse().map_err(|_| "it is not a URL")?;
         let is_secure = match uri.scheme_str() {
             Some("http") => false,
             Some("https") => true,
@@ -485,5 +485,16 @@ mod tests {
         let request = Request::get("/").body(Full::default()).unwrap();
         let lost = line.send(request, Duration::from_secs(5)).unwrap_err();
         assert!(matches!(lost, Lost::Unreachable(_)), "{lost:?}");
+    }
+
+    #[test]
+    fn an_origin_keeps_its_stored_spelling() {
+        for (text, spelling) in [
+            ("http://h", "http://h:80"),
+            ("HTTPS://H.example/d/?ca=a@b", "https://H.example:443"),
+            ("http://[::1]:1/", "http://[::1]:1"),
+        ] {
+            assert_eq!(Target::read(text).unwrap().origin(), spelling);
+        }
     }
 }

@@ -15,6 +15,7 @@
 //! `http_client` is the pool with which nodes and the command line send requests, and `aws` signs those to AWS.
 //! `forward` passes a client's request to another node. It chooses the error codes itself, so that all routes agree.
 
+mod address;
 pub mod aws;
 #[cfg(any(feature = "kafka", feature = "mysql", feature = "nats", feature = "postgres"))]
 mod client_certificate;
@@ -40,6 +41,7 @@ mod url;
 pub mod verification;
 mod wait;
 
+pub use address::Address;
 #[cfg(any(feature = "kafka", feature = "mysql", feature = "nats", feature = "postgres"))]
 pub use client_certificate::present_certificate;
 pub use host::host_name;
@@ -48,6 +50,5 @@ pub use redact::redact;
 pub(crate) use trust::nobody;
 pub use trust::{Validity, pem_problem};
 pub use url::decoded;
-pub use url::discreet;
 pub use wait::{beside, block_on, spawn, wait};
 pub use wait::{run_blocking, timer};

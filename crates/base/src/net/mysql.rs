@@ -26,7 +26,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, RootCertStore};
 
 use super::verification::{Verification, client_config, config_trusting};
-use super::{present_certificate, run_blocking, url};
+use super::{Address, present_certificate, run_blocking, url};
 use crate::codes;
 use crate::error::{Error, Result};
 
@@ -124,19 +124,21 @@ fn invalid_url(what: impl fmt::Display) -> Error {
 impl MysqlPlace {
     /// Reads a URL.
     pub fn read(url: &str) -> Result<MysqlPlace> {
-        let rest = ["mysql://", "mariadb://"].iter().find_map(|scheme| url.strip_prefix(scheme));
-        let rest = rest.ok_or_else(|| invalid_url("it must begin with mysql:// or mariadb://"))?;
-        let (base, parameters) = rest.split_once('?').unwrap_or((rest, ""));
-        if base.matches('@').count() > 1 {
+        let address = Address::new(url);
+        if !address.has_scheme(&["mysql", "mariadb"]) {
+            return Err(invalid_url("it must begin with mysql:// or mariadb://"));
+        }
+        if address.login.is_some_and(|login| login.contains('@')) {
             return Err(invalid_url("an @ in a user's name or password is written %40"));
         }
         let UrlParameters { mode, roots, certificate, key, connect_timeout } =
-            UrlParameters::read(parameters)?;
+            UrlParameters::read(address.query)?;
         if certificate.is_some() != key.is_some() {
             return Err(invalid_url("sslcert and sslkey must be given together"));
         }
         let identity = certificate.zip(key);
-        let options = Opts::from_url(&format!("mysql://{base}")).map_err(|error| match error {
+        let for_parser = format!("mysql://{}", Address::new(address.base).rest);
+        let options = Opts::from_url(&for_parser).map_err(|error| match error {
             // The parser's other errors may contain a part of the password.
             UrlError::Invalid => invalid_url("it must name a host and a database"),
             _ => invalid_url("a part of it is not understood"),
@@ -339,6 +341,18 @@ mod tests {
             let error = MysqlPlace::read(url).unwrap_err();
             assert_eq!(error.code(), "MYSQL_URL_INVALID", "{url}");
             assert!(!format!("{error:?}").contains("hunter2"), "{url}: {error:?}");
+        }
+    }
+
+    /// Its hash identifies a sync's state and its source.
+    #[test]
+    fn a_place_keeps_its_hashed_spelling() {
+        for (text, spelling) in [
+            ("mysql://u:p%40%2F:@h/d", "h:3306/d"),
+            ("mariadb://u@H.example:7/a%20b?sslmode=disable", "H.example:7/a b"),
+            ("mysql://u@[::1]:7/d", "[::1]:7/d"),
+        ] {
+            assert_eq!(MysqlPlace::read(text).unwrap().to_string(), spelling);
         }
     }
 }

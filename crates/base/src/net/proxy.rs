@@ -17,6 +17,7 @@ use hyper::header::{HeaderValue, PROXY_AUTHORIZATION};
 use hyper::{Request, StatusCode};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
+use super::Address;
 use super::http::{Lost, Target};
 use super::url::decoded;
 use crate::change::hex;
@@ -45,21 +46,19 @@ impl fmt::Display for Proxy {
 impl Proxy {
     /// Parses `[http://][USER[:PASSWORD]@]HOST[:PORT]`. An error quotes nothing of the URL.
     pub fn parse(url: &str) -> Result<Proxy, &'static str> {
-        let rest = match url.split_once("://") {
-            Some((scheme, rest)) if scheme.eq_ignore_ascii_case("http") => rest,
-            Some(_) => return Err("only http:// proxies are supported"),
-            None => url,
-        };
-        let (login, server) = match rest.rsplit_once('@') {
-            Some((login, server)) => (Some(login), server.trim_end_matches('/')),
-            None => (None, rest.trim_end_matches('/')),
-        };
+        // A proxy has no parameters, so a `?` belongs to the password.
+        let escaped = url.replace('?', "%3F");
+        let address = Address::new(&escaped);
+        if address.scheme.is_some_and(|scheme| !scheme.eq_ignore_ascii_case("http")) {
+            return Err("only http:// proxies are supported");
+        }
+        let server = address.hosts;
         let target = Target::read(&format!("http://{server}"))?;
         let has_valid_port = split_port(server).1.is_none_or(|port| port.parse::<u16>().is_ok());
-        if !has_valid_port || server.contains(['/', '?', '#']) {
+        if !has_valid_port || server.contains('#') || address.path.contains(|c| c != '/') {
             return Err("only a port may follow the host");
         }
-        let authorization = login.map(basic_authorization).transpose()?;
+        let authorization = address.login.map(|_| basic_authorization(&address)).transpose()?;
         Ok(Proxy { url: url.to_owned(), target, authorization })
     }
 
@@ -117,9 +116,8 @@ impl Proxy {
     }
 }
 
-fn basic_authorization(login: &str) -> Result<String, &'static str> {
-    let (user, password) = login.split_once(':').unwrap_or((login, ""));
-    let login = format!("{}:{}", decoded(user)?, decoded(password)?);
+fn basic_authorization(address: &Address<'_>) -> Result<String, &'static str> {
+    let login = format!("{}:{}", decoded(address.user)?, decoded(address.password)?);
     Ok(format!("Basic {}", STANDARD.encode(login)))
 }
 
@@ -201,4 +199,20 @@ fn is_in_network(address: IpAddr, network: &str) -> Option<bool> {
         _ => return None,
     };
     Some(common_bits >= bits.unwrap_or(width))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_password_needs_few_escapes() {
+        let login = |url| {
+            let header = Proxy::parse(url).unwrap().authorization.unwrap();
+            String::from_utf8(STANDARD.decode(&header["Basic ".len()..]).unwrap()).unwrap()
+        };
+        for (text, spelling) in [("HTTP://u:p@/:?#%25@h:1//", "u:p@/:?#%"), ("u@[::1]:1", "u:")] {
+            assert_eq!(login(text), spelling);
+        }
+    }
 }

@@ -12,7 +12,7 @@ use std::sync::LazyLock;
 
 use regex::bytes::{Regex, RegexBuilder};
 
-const HIDDEN: &str = "(hidden)";
+pub(super) const HIDDEN: &str = "(hidden)";
 /// Hints show the form of an address with these.
 const PLACEHOLDERS: [&str; 3] = ["USER", "PASSWORD", "TOKEN"];
 

@@ -9,6 +9,7 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, FromArgMatches};
 use syncline_base::background::{Background, StopGuard};
 use syncline_base::change::Position;
+use syncline_base::net::Address;
 use syncline_base::net::http::Target;
 use syncline_base::{codes, quoting};
 use syncline_engine::{
@@ -132,7 +133,7 @@ fn bad_source(why: &str) -> Failure {
 }
 
 fn backing(from: &str) -> Result<BackingPlace, Failure> {
-    if from.starts_with("postgres://") || from.starts_with("postgresql://") {
+    if Address::new(from).is_postgres() {
         return Ok(BackingPlace::Server(server_place(from)?));
     }
     let file = PathBuf::from(from.strip_prefix("sqlite:").unwrap_or(from));

@@ -30,7 +30,7 @@ use super::exit::{Exit, Failure, Outcome};
 use super::security::{ServerSecurity, Signals, scheme};
 use super::shutdown::{close_databases, fatal, finish_timeout, last_line};
 use super::{configure, container, log, supervisor};
-use crate::config::{Address, Config, Flag, keys};
+use crate::config::{Config, Flag, ListenAddress, keys};
 
 /// How long a node keeps answering after a fatal error, so that clients receive the reason. Also the drain timeout of
 /// the startup server.
@@ -188,11 +188,11 @@ async fn exit_on_second_signal(mut signals: Signals) {
     std::process::exit(Exit::No as i32);
 }
 
-pub(super) async fn bind(address: &Address, flag: &str) -> Result<TcpListener, Failure> {
+pub(super) async fn bind(address: &ListenAddress, flag: &str) -> Result<TcpListener, Failure> {
     listen(address).await.map_err(|e| cannot_listen(address, flag, &e))
 }
 
-fn cannot_listen(address: &Address, flag: &str, e: &std::io::Error) -> Failure {
+fn cannot_listen(address: &ListenAddress, flag: &str, e: &std::io::Error) -> Failure {
     let message = format!("cannot listen on {address}: {e}");
     Failure::new(
         Exit::Usage,
@@ -207,7 +207,7 @@ async fn bind_admin(config: &Config) -> Result<TcpListener, Failure> {
     let (address, flag) = (&config.node.admin_listen, "--admin-listen");
     match listen(address).await {
         Err(e) if e.kind() == ErrorKind::AddrInUse && config.node.admin_may_move => {
-            let admin = bind(&Address { port: 0, ..address.clone() }, flag).await?;
+            let admin = bind(&ListenAddress { port: 0, ..address.clone() }, flag).await?;
             let moved = admin.local_addr()?;
             tracing::warn!(
                 "{address} is taken: operators connect at {moved}; {flag} chooses another address"
@@ -218,7 +218,7 @@ async fn bind_admin(config: &Config) -> Result<TcpListener, Failure> {
     }
 }
 
-async fn listen(address: &Address) -> std::io::Result<TcpListener> {
+async fn listen(address: &ListenAddress) -> std::io::Result<TcpListener> {
     let mut refused = None;
     for place in lookup_host((address.host.as_str(), address.port)).await? {
         let socket = if place.is_ipv6() { TcpSocket::new_v6() } else { TcpSocket::new_v4() }?;

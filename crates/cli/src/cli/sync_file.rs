@@ -8,6 +8,7 @@ use std::time::Duration;
 use serde::Deserialize;
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
+use syncline_base::net::Address;
 use syncline_base::net::proxy::Proxy;
 use syncline_base::reloading::{self, Reloading, SecretFile};
 use syncline_sync::SyncOptions;
@@ -23,10 +24,8 @@ use super::exit::{Exit, Failure, Outcome};
 use super::new_path;
 use super::output::note;
 use super::proxy::{ProxyArgs, with_proxy};
-use super::sync::{
-    DEFAULT_EVERY, DeleteLimits, GivenLimit, follow, follow_log, serve_metrics, without_secrets,
-};
-use crate::config::{Address, units};
+use super::sync::{DEFAULT_EVERY, DeleteLimits, GivenLimit, follow, follow_log, serve_metrics};
+use crate::config::{ListenAddress, units};
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -119,7 +118,7 @@ fn read(file: &Path) -> Result<Vec<ResolvedSync>> {
         let name = format!("{}: [[sync]] {number}: ", file.display());
         new_path::check_sync(&name, &sync.b.get(), sync.options.state_file.as_deref())?;
         if let Some(WatchOptions { slot: Some(slot), .. }) = &sync.watch
-            && !slots.insert((without_secrets(&sync.a.get()), slot))
+            && !slots.insert((Address::new(&sync.a.get()).without_login(), slot))
         {
             return Err(invalid(
                 file,
@@ -237,10 +236,10 @@ fn reloading_address(
 ) -> Reloading<String> {
     let current = Reloading::new(with_proxy(address, proxy.as_ref()));
     let Some(file) = file else { return current };
-    let database = without_secrets(address);
+    let database = Address::new(address).without_login();
     let parse = move |text: &str| {
         let next = first_line(text);
-        match without_secrets(next) == database {
+        match Address::new(next).without_login() == database {
             true => Ok(with_proxy(next, proxy.as_ref())),
             false => Err(reloading::names_another_database()),
         }
@@ -256,7 +255,7 @@ pub(crate) fn count(file: &Path) -> Result<usize> {
 /// Runs all syncs of the file until `stop` is set.
 pub(crate) fn run(
     file: &Path,
-    metrics: Option<&Address>,
+    metrics: Option<&ListenAddress>,
     json: bool,
     stop: &AtomicBool,
 ) -> Outcome {

@@ -11,6 +11,7 @@ use syncline_api::check_name;
 use syncline_api::client::{Client, Endpoint};
 use syncline_base::codes;
 use syncline_base::error::Error;
+use syncline_base::net::Address;
 use syncline_base::net::cluster_folder::ClusterFolder;
 use syncline_base::net::http::Target;
 use syncline_sync::endpoint::http::Credentials;
@@ -147,13 +148,12 @@ fn side(url: &str, option: Option<&str>) -> Result<String, Error> {
     // Opening the side reports a malformed URL.
     let Ok(target) = Target::read(url) else { return Ok(url.to_owned()) };
     for_path(target.path.strip_prefix('/'), option)?;
-    let query = url.find('?').map_or("", |at| &url[at..]);
-    Ok(format!("{}/{name}{query}", target.origin()))
+    Ok(Address::new(url).with_base(&format!("{}/{name}", target.origin())))
 }
 
 /// Whether this is an HTTP address, as opposed to a file or another kind of server.
 pub(crate) fn is_node(url: &str) -> bool {
-    let Some((scheme, _)) = url.split_once("://") else { return false };
+    let scheme = Address::new(url).scheme.unwrap_or_default();
     ["http", "https"].iter().any(|it| it.eq_ignore_ascii_case(scheme))
 }
 

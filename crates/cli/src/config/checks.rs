@@ -3,14 +3,14 @@
 use syncline_api::RESERVED;
 use syncline_base::codes;
 use syncline_base::error::Error;
-use syncline_base::net::discreet;
+use syncline_base::net::Address;
 use syncline_base::net::http::Target;
 use syncline_engine::{Role, Ship, WorkingCopy};
 use syncline_protocol::acknowledge::Level;
 
 use super::raw::{Origin, RawConfig};
 use super::resolved::Config;
-use super::sections::{Address, Auth, Database, Tls};
+use super::sections::{Auth, Database, ListenAddress, Tls};
 use super::{backup, cluster, keys, mirror};
 
 /// Two policy values that exclude each other.
@@ -224,7 +224,7 @@ fn check_exposed_addresses(config: &Config) -> Vec<Error> {
         .collect()
 }
 
-fn check_exposed_address(config: &Config, key: &str, address: &Address) -> Option<Error> {
+fn check_exposed_address(config: &Config, key: &str, address: &ListenAddress) -> Option<Error> {
     let is_guarded = config.tls != Tls::Off && config.auth != Auth::None;
     if address.is_loopback() || is_guarded || is_protected_externally(config) {
         return None;
@@ -331,7 +331,7 @@ fn peer_urls(database: &Database) -> impl Iterator<Item = Error> {
             let message = format!(
                 "databases.{}: {:?} is not the address of another node: {why}",
                 database.name,
-                discreet(url)
+                Address::new(url)
             );
             Some(
                 Error::invalid(codes::CONFIG_INVALID, message)

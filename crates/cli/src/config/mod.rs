@@ -33,8 +33,8 @@ use syncline_base::error::Error;
 pub use raw::Sources;
 pub(crate) use raw::{Flag, Origin, Raw, RawConfig, Setting};
 pub use resolved::Config;
-pub(crate) use sections::{Address, ClusterSection, Limits, Node, Template, Tls};
 pub use sections::{Auth, Database};
+pub(crate) use sections::{ClusterSection, Limits, ListenAddress, Node, Template, Tls};
 pub(crate) use server::server_place;
 pub use show::reference;
 

@@ -15,7 +15,7 @@ use regex::bytes::{Regex, RegexBuilder};
 use syncline_backup::Place;
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
-use syncline_base::net::{decoded, redact};
+use syncline_base::net::{Address, decoded, redact};
 
 use super::keys;
 use super::raw::source_path;
@@ -104,10 +104,9 @@ pub(crate) fn check(what: &str, written: &str, path: &Path) -> Result<Option<Str
 /// The same for a backup location. `written` and `location` differ if the location is relative to a configuration.
 pub(crate) fn check_backup(what: &str, written: &str, location: &str) -> Result<Option<String>> {
     let Place::Folder(path) = Place::parse(location)? else { return Ok(None) };
-    let folder = written.strip_prefix("file://");
-    let written = folder.unwrap_or(written);
+    let Address { scheme, rest: written, .. } = Address::new(written);
     // `file://` says that it is not the address of a server.
-    let found = mistake(written).filter(|it| folder.is_none() || *it != Mistake::Address);
+    let found = mistake(written).filter(|it| scheme.is_none() || *it != Mistake::Address);
     found.map(|mistake| judge(mistake, what, written, &path)).transpose()
 }
 

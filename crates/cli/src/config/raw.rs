@@ -10,7 +10,7 @@ use std::{fmt, io};
 use syncline_backup::Place;
 use syncline_base::codes;
 use syncline_base::error::Error;
-use syncline_base::net::discreet;
+use syncline_base::net::Address;
 use syncline_base::net::http::Target;
 use syncline_base::reloading::SecretFile;
 use syncline_protocol::order::placement::is_name;
@@ -73,7 +73,7 @@ impl fmt::Display for Raw {
             Raw::Table(entries) => {
                 let entries: Vec<_> = entries
                     .iter()
-                    .map(|(name, text)| format!("{name:?} = {:?}", discreet(text)))
+                    .map(|(name, text)| format!("{name:?} = {:?}", Address::new(text)))
                     .collect();
                 write!(f, "{{ {} }}", entries.join(", "))
             }
@@ -350,7 +350,7 @@ impl RawConfig {
 
 /// The file that `sqlite:PATH` or `PATH` names; none for the URL of a server.
 pub(super) fn source_path(text: &str) -> Option<&str> {
-    let plain = Some(text).filter(|text| !text.contains("://"));
+    let plain = Some(text).filter(|text| !Address::new(text).is_url());
     text.strip_prefix("sqlite:").or(plain).filter(|path| !path.is_empty())
 }
 

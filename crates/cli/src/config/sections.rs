@@ -19,13 +19,13 @@ pub struct Node {
     /// Where it keeps its own files.
     pub data_dir: PathBuf,
     /// For clients.
-    pub listen: Address,
+    pub listen: ListenAddress,
     /// For operators.
-    pub admin_listen: Address,
+    pub admin_listen: ListenAddress,
     /// Whether `admin_listen` is the default, which may move to a free port when it is taken.
     pub admin_may_move: bool,
     /// For other nodes.
-    pub peer_listen: Address,
+    pub peer_listen: ListenAddress,
     /// The URL at which others reach `listen`, if configured.
     pub advertise: Option<String>,
     /// Further accepted values of the `Host` header.
@@ -141,23 +141,23 @@ pub struct Limits {
 
 /// A listen address.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Address {
+pub struct ListenAddress {
     /// A name or an IP address, without brackets.
     pub host: String,
     /// Zero: any free one.
     pub port: u16,
 }
 
-impl Address {
+impl ListenAddress {
     /// Reads `HOST:PORT`; an IPv6 address stands in brackets.
-    pub(crate) fn parse(text: &str) -> Option<Address> {
+    pub(crate) fn parse(text: &str) -> Option<ListenAddress> {
         let (host, port) = text.rsplit_once(':')?;
         let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
         let host = bare.unwrap_or(host);
         let plain = bare.is_some() || !host.contains(':');
         let valid = plain && !host.is_empty() && !host.contains(['/', ' ', '@']);
         valid.then_some(())?;
-        Some(Address { host: host.into(), port: port.parse().ok()? })
+        Some(ListenAddress { host: host.into(), port: port.parse().ok()? })
     }
 
     /// Whether only this machine can reach it.
@@ -167,7 +167,7 @@ impl Address {
     }
 }
 
-impl fmt::Display for Address {
+impl fmt::Display for ListenAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.host.contains(':') {
             true => write!(f, "[{}]:{}", self.host, self.port),

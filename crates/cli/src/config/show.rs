@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use syncline_base::net::{discreet, redact};
+use syncline_base::net::{Address, redact};
 
 use super::keys::{FOREIGN_KEYS, KEYS, Key, Kind, MERGE, TEMPLATE_FOREIGN_KEYS, expand};
 use super::raw::{Raw, RawConfig, Setting};
@@ -51,7 +51,9 @@ fn shown(key: &Key, raw: &Raw) -> String {
         (Kind::Backing, Raw::Text(path)) if path.starts_with("sqlite:") => {
             format!("{:?}", redact(path))
         }
-        (Kind::Backing | Kind::Url | Kind::Queue, Raw::Text(url)) => format!("{:?}", discreet(url)),
+        (Kind::Backing | Kind::Url | Kind::Queue, Raw::Text(url)) => {
+            format!("{:?}", Address::new(url))
+        }
         (Kind::Rules, Raw::Table(rules)) => {
             toml::Value::from(rules.iter().cloned().collect::<std::collections::BTreeMap<_, _>>())
                 .to_string()

@@ -116,7 +116,7 @@ fn a_reader_is_read_as_written() {
     assert_eq!(options.log_keep_size, 1 << 30);
     assert!(options.take_over);
     assert_eq!(config.node.hosts, ["r1.example", "r1"]);
-    assert_eq!(config.node.listen, Address { host: "::1".into(), port: 9000 });
+    assert_eq!(config.node.listen, ListenAddress { host: "::1".into(), port: 9000 });
 }
 
 #[test]

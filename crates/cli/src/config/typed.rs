@@ -9,7 +9,7 @@ use syncline_base::buffers::Buffers;
 use syncline_base::codes;
 use syncline_base::error::Error;
 use syncline_base::max_delete::MaxDelete;
-use syncline_base::net::discreet;
+use syncline_base::net::Address;
 use syncline_base::net::http::Target;
 use syncline_engine::{
     BackingPlace, FormatUpgrade, FullMode, MirrorOptions, OnRestore, OnTimeout, Role, Ship,
@@ -22,7 +22,7 @@ use syncline_transport::queue::{self, Broker};
 
 use super::keys::{self, Kind};
 use super::raw::{Raw, RawConfig, Setting, source_path};
-use super::sections::Address;
+use super::sections::ListenAddress;
 use super::server::server_place_from;
 use super::units;
 
@@ -119,7 +119,7 @@ impl FromSetting for Option<MirrorOptions> {
     fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
         let setting = read.written.get(key)?;
         let text = read.written.text(key).unwrap_or_default();
-        if is_postgres(text) {
+        if Address::new(text).is_postgres() {
             let message =
                 format!("{key} ({}): a PostgreSQL source is not supported", setting.origin);
             let hint = "name a SQLite file; `syncline sync --follow` keeps a database in step with PostgreSQL";
@@ -223,10 +223,10 @@ impl FromSetting for Vec<String> {
     }
 }
 
-impl FromSetting for Address {
+impl FromSetting for ListenAddress {
     fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
         let hint = "write HOST:PORT, for example \"127.0.0.1:8080\" or \"[::1]:8080\"";
-        read.text(key, hint, Address::parse)
+        read.text(key, hint, ListenAddress::parse)
     }
 }
 
@@ -350,7 +350,7 @@ impl FromSetting for OnRestore {
 impl FromSetting for BackingPlace {
     fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
         if let Some(Setting { raw: Raw::Text(url), origin }) = read.written.get(key)
-            && is_postgres(url)
+            && Address::new(url).is_postgres()
         {
             let place = server_place_from(url, read.written.secret_file(key));
             return place.map(Self::Server).unwrap_or_else(|error| {
@@ -464,16 +464,12 @@ fn split_groups(text: &str) -> Vec<String> {
     groups
 }
 
-fn is_postgres(text: &str) -> bool {
-    text.starts_with("postgres://") || text.starts_with("postgresql://")
-}
-
 /// A value that cannot be read; secrets are not repeated.
 fn bad_value(key: &str, known: &keys::Key, setting: &Setting, hint: &str) -> Error {
     let value = match &setting.raw {
         _ if known.secret => "its value".into(),
         // The value may contain a password.
-        Raw::Text(text) => format!("{:?}", discreet(text)),
+        Raw::Text(text) => format!("{:?}", Address::new(text)),
         raw => raw.to_string(),
     };
     let message = format!("{key} cannot be {value} ({})", setting.origin);

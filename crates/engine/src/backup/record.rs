@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
 use syncline_base::change::member::term_of;
-use syncline_base::net::discreet;
+use syncline_base::net::Address;
 
 use crate::database::Database;
 use crate::database::verdict::{Finding, Verdict};
@@ -24,7 +24,7 @@ pub(crate) struct BackupSettings {
 impl BackupSettings {
     pub fn of(options: &BackupOptions) -> BackupSettings {
         BackupSettings {
-            location: discreet(&options.to),
+            location: Address::new(&options.to).to_string(),
             key_file: options.key_file.clone(),
             keep_for: options.keep_for,
         }

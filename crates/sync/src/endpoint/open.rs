@@ -5,7 +5,7 @@ use std::path::Path;
 use rusqlite::Connection;
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
-use syncline_base::net::proxy;
+use syncline_base::net::{Address, proxy};
 
 use super::Endpoint;
 use super::http::watch::NodeWatch;
@@ -46,7 +46,7 @@ pub(crate) fn file_of(address: &str) -> Option<&str> {
     match address.split_once(':') {
         Some(("sqlite", path)) => Some(path.trim_start_matches("//")),
         Some(("postgres" | "postgresql" | "mysql" | "mariadb" | "http" | "https", _)) => None,
-        _ => Some(address).filter(|it| !it.contains("://")),
+        _ => Some(address).filter(|it| !Address::new(it).is_url()),
     }
 }
 
@@ -97,7 +97,7 @@ Err(unavailable("only MySQL and MariaDB log statements").hint("leave out --ignor
         #[cfg(not(feature = "mysql"))]
         "mysql" | "mariadb" => Err(left_out("mysql")),
         "http" | "https" => Ok(Box::new(NodeWatch::open(remote(address, Access::Read, None)?)?)),
-        other if other != "sqlite" && address.contains("://") => Err(unknown(other)),
+        other if other != "sqlite" && Address::new(address).is_url() => Err(unknown(other)),
         _ => Err(unavailable("A is a SQLite file, which has no log to follow").hint(
             "poll the file with --follow instead of --log, or mirror it with a node and use that node as A",
         )),
@@ -130,7 +130,7 @@ fn remote(address: &str, access: Access, site: Option<&Site>) -> Result<HttpEndp
 /// An empty stand-in for a SQLite file that does not exist yet. `None` for any other address.
 pub(crate) fn none_yet(address: &str) -> Option<Box<dyn Endpoint>> {
     let path = address.strip_prefix("sqlite:").unwrap_or(address);
-    if path.contains("://") || Path::new(path).exists() {
+    if Address::new(path).is_url() || Path::new(path).exists() {
         return None;
     }
     let memory = Connection::open_in_memory().ok()?;
@@ -151,4 +151,24 @@ fn unknown(scheme: &str) -> Error {
 fn left_out(feature: &str) -> Error {
     Error::invalid(codes::ENDPOINT_UNKNOWN, format!("this program was built without {feature}"))
         .hint(format!("build it with --features {feature}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_keeps_its_hashed_spelling() {
+        for (address, file) in [
+            ("me:pw@host?.db", Some("me:pw@host?.db")),
+            ("host=h dbname=d", Some("host=h dbname=d")),
+            ("sqlite:///a://b", Some("/a://b")),
+            ("sqlite:/a@b://c", Some("/a@b://c")),
+            ("file:a.db?mode=ro", Some("file:a.db?mode=ro")),
+            ("/a://b", None),
+            ("POSTGRES://h/d", None),
+        ] {
+            assert_eq!(file_of(address), file);
+        }
+    }
 }

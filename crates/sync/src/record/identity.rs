@@ -55,3 +55,18 @@ pub(crate) fn has_exited(process: &str) -> bool {
 fn short_hash(text: &str) -> String {
     format!("{:016x}", xxh3_64(text.as_bytes()))
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::record::keep::StateStore;
+
+    #[test]
+    fn a_sync_keeps_the_hash_of_its_addresses() {
+        for (sides, prefix) in [
+            (("postgres://h:5432/d", "mysql://h:3306/d"), "027fa3def45ca96c/index/"),
+            (("sqlite:/missing/a@b://c.db", "https://h/d"), "7a0845c5bda5ea4f/index/"),
+        ] {
+            assert_eq!(StateStore::open(sides, None, true).unwrap().index_prefix(), prefix);
+        }
+    }
+}

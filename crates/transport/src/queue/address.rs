@@ -5,7 +5,7 @@ use std::fmt;
 
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
-use syncline_base::net::decoded;
+use syncline_base::net::{Address, decoded};
 
 const DEFAULT_PREFIX: &str = "syncline";
 
@@ -55,12 +55,8 @@ fn parse_parameters(query: &str, known: &[&str]) -> Result<BTreeMap<String, Stri
 impl BrokerAddress {
     /// Errors repeat no part of the URL, which may hold a password anywhere.
     pub fn parse(url: &str, known: &[&str]) -> Result<BrokerAddress> {
-        let (scheme, rest) = url.split_once("://").ok_or_else(|| invalid("it has no scheme"))?;
-        let (place, query) = rest.split_once('?').unwrap_or((rest, ""));
-        // The last `@`, since a password may have one.
-        let (login, place) = place.rsplit_once('@').unwrap_or(("", place));
-        let (hosts, path) = place.split_once('/').unwrap_or((place, ""));
-
+        let Address { scheme, user, password, hosts, path, query, .. } = Address::new(url);
+        let scheme = scheme.ok_or_else(|| invalid("it has no scheme"))?;
         let hosts: Vec<String> = hosts.split(',').map(str::to_owned).collect();
         let mut prefix = path.trim_end_matches('/');
         if prefix.is_empty() {
@@ -75,7 +71,7 @@ impl BrokerAddress {
         let parameters = parse_parameters(query, known)?;
 
         // A login of one word is the user, on either side of the colon.
-        let mut words = login.splitn(2, ':').filter(|word| !word.is_empty());
+        let mut words = [user, password].into_iter().filter(|word| !word.is_empty());
         let user = words.next().map(decode).transpose()?;
         let password = words.next().map(decode).transpose()?;
         Ok(BrokerAddress {
@@ -139,6 +135,18 @@ mod tests {
         ] {
             let error = BrokerAddress::parse(url, &["tls"]).err().expect(url);
             assert!(!error.to_string().contains("secret"), "{error}");
+        }
+    }
+
+    /// The last word begins the names of streams, topics and queues.
+    #[test]
+    fn a_broker_keeps_its_spelling() {
+        for (text, spelling) in [
+            ("nats://token@h", "nats://h/syncline"),
+            ("kafka://u:p@/:#%25@[::1]:1,B:2/Eu_1//", "kafka://[::1]:1,B:2/Eu_1"),
+            ("sqs://eu-west-1/?endpoint=http://h:1/a@b", "sqs://eu-west-1/syncline"),
+        ] {
+            assert_eq!(BrokerAddress::parse(text, &["endpoint"]).unwrap().to_string(), spelling);
         }
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
+use syncline_base::net::Address;
 use syncline_base::reloading::{Reloading, SecretFile};
 
 use super::address::invalid;
@@ -13,7 +14,7 @@ use super::seam::{Broker, Call, Queue, Topic};
 
 /// Parses a queue's URL without connecting. `docs/reference/queues.md` lists the forms.
 pub fn broker(url: &str) -> Result<Arc<dyn Broker>> {
-    let scheme = url.split("://").next().unwrap_or_default();
+    let scheme = Address::new(url).scheme.unwrap_or_default();
     Ok(match scheme {
         "http" | "https" => Arc::new(super::node::NodeBroker::parse(url)?),
         #[cfg(feature = "nats")]

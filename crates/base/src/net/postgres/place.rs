@@ -34,7 +34,7 @@ use super::tls::untrusted;
 use crate::codes;
 use crate::error::{Error, Result};
 use crate::net::verification::{Verification, client_config};
-use crate::net::{present_certificate, url};
+use crate::net::{Address, present_certificate, url};
 use crate::reloading::{self, Reloading, SecretFile};
 
 /// The default timeout.
@@ -92,10 +92,11 @@ fn invalid_url(what: impl fmt::Display) -> Error {
 impl PostgresPlace {
     /// Reads a URL.
     pub fn read(url: &str) -> Result<PostgresPlace> {
-        let Some((base, parameters)) = split(url) else {
+        let address @ Address { base, query, .. } = Address::new(url);
+        if !address.is_postgres() {
             return Err(invalid_url("it must begin with postgres://"));
-        };
-        let parameters = UrlParameters::read(parameters).map_err(invalid_url)?;
+        }
+        let parameters = UrlParameters::read(query).map_err(invalid_url)?;
         let mut config = driver_config(base, &parameters.for_driver)?;
         if config.get_hosts().is_empty() || config.get_dbname().is_none() {
             return Err(invalid_url("it must name a host and a database"));
@@ -277,11 +278,6 @@ fn driver_config(base: &str, parameters: &[String]) -> Result<Config> {
     })
 }
 
-fn split(url: &str) -> Option<(&str, &str)> {
-    let known = ["postgres://", "postgresql://"].iter().any(|scheme| url.starts_with(scheme));
-    known.then(|| url.split_once('?').unwrap_or((url, "")))
-}
-
 /// Whether the host is local.
 fn is_here(host: &Host) -> bool {
     match host {
@@ -392,5 +388,21 @@ mod tests {
             assert!(!format!("{error:?}").contains("hunter2"), "{url}: {error:?}");
         }
         assert!(read("postgres://me:p@ss@db.example/x").is_err(), "an @ splits the password");
+    }
+
+    /// Its hash identifies a sync's state, which names its slot, and its source.
+    #[test]
+    fn a_place_keeps_its_hashed_spelling() {
+        for (text, spelling) in [
+            ("postgres://u:p%40%2F%3F@h/d", "h:5432/d"),
+            ("postgresql://u:p:/#@H.example:6/d?sslmode=disable", "H.example:6/d"),
+            ("postgres://u@[::1]:6/d", "::1:6/d"),
+            ("postgres://a:1,b/d", "a:1,b:5432/d"),
+            ("postgres://u@%2Frun%2Fpg/d", "/run/pg/d"),
+            ("postgres:///d?host=/run/pg", "/run/pg/d"),
+            ("postgres://h/a%20b?schema=App&password=p@", "h:5432/a b?schema=App"),
+        ] {
+            assert_eq!(read(text).unwrap().to_string(), spelling);
+        }
     }
 }

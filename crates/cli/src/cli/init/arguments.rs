@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
+use syncline_base::net::Address;
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("containers").args(["compose", "kubernetes"]))]
@@ -74,7 +75,7 @@ fn image(text: &str) -> Result<String, &'static str> {
 
 /// A folder would be lost with its container. The other characters would need quotes in `settings.env`.
 fn bucket(text: &str) -> Result<String, &'static str> {
-    let is_bucket = ["s3://", "gs://", "az://"].iter().any(|scheme| text.starts_with(scheme));
+    let is_bucket = Address::new(text).has_scheme(&["s3", "gs", "az"]);
     match is_bucket && !text.contains(|c: char| c.is_whitespace() || "\"'$#\\".contains(c)) {
         true => Ok(text.into()),
         false => Err(

@@ -1,5 +1,6 @@
 //! The folder's file for Docker Compose.
 
+use syncline_base::net::Address;
 use syncline_base::net::cluster_folder::{CONFIG, ListedNode, NodeList};
 
 use super::environment::{CREDENTIALS, SETTINGS};
@@ -50,8 +51,8 @@ pub(crate) fn service(file: &str, node: &NewNode, listed: &ListedNode) -> String
     let NewNode { name, url, admin_port, .. } = node;
     let host = &url.host;
     let port = url.port;
-    let published = listed.client.trim_start_matches("https://");
-    let published_admin = listed.admin.trim_start_matches("https://");
+    let published = Address::new(&listed.client).rest;
+    let published_admin = Address::new(&listed.admin).rest;
     // The image's user could not read the private files.
     let user = rustix::process::geteuid().as_raw();
     let group = rustix::process::getegid().as_raw();

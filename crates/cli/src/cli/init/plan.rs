@@ -5,10 +5,10 @@ use std::net::IpAddr;
 use rustls::pki_types::ServerName;
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
+use syncline_base::net::Address;
 use syncline_base::net::cluster_folder::{
     ADMIN_TOKEN, CA_CERTIFICATE, CA_KEY, ListedNode, NODE_LIST, NodeList, NodeName,
 };
-use syncline_base::net::discreet;
 use syncline_base::net::http::Target;
 
 use super::arguments::InitArgs;
@@ -30,7 +30,7 @@ pub(crate) fn new_list(arguments: &InitArgs) -> Result<NodeList> {
     let mut list = NodeList { compose: arguments.compose, ..NodeList::default() };
     for host in &arguments.hosts {
         let checked = certifiable(host).map_err(|why| {
-            invalid(format!("{:?} cannot be a host: {why}", discreet(host)))
+            invalid(format!("{:?} cannot be a host: {why}", Address::new(host)))
                 .hint("give --host a DNS name or an IP address, without a scheme or a port")
         })?;
         list.hosts.push(checked);
@@ -170,7 +170,7 @@ fn parse_name<'a>(name: &str, taken: impl Iterator<Item = &'a NodeName>) -> Resu
 
 fn parse_url(node: &NodeName, url: &str) -> Result<Target> {
     let refused = |why: &str| {
-        invalid(format!("{:?} cannot be the address of {node}: {why}", discreet(url)))
+        invalid(format!("{:?} cannot be the address of {node}: {why}", Address::new(url)))
             .hint("write https://HOST:PORT, as clients and the other nodes reach it")
     };
     let mut target = Target::read(url).map_err(refused)?;

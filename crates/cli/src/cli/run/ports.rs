@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 use crate::cli::exit::Failure;
 use crate::cli::security::{ServerSecurity, scheme};
 use crate::cli::serve::{bind, server};
-use crate::config::{Address, Config, keys};
+use crate::config::{Config, ListenAddress, keys};
 
 pub(super) struct Ports {
     clients: Option<TcpListener>,
@@ -21,7 +21,7 @@ pub(super) struct Ports {
 
 impl Ports {
     pub async fn bind(config: &Config) -> Result<Ports, Failure> {
-        let bind_if_set = async |key: &str, address: &Address, flag: &str| {
+        let bind_if_set = async |key: &str, address: &ListenAddress, flag: &str| {
             if !config.written.is_explicit(key) {
                 return Ok(None);
             }

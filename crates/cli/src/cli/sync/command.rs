@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::{Value as Json, json};
 use syncline_base::error::{Error, Result};
-use syncline_base::net::{discreet, redact};
+use syncline_base::net::Address;
 use syncline_sync::repeat::errors::GiveUp;
 use syncline_sync::repeat::polling::{self, PollingObserver};
 use syncline_sync::repeat::task::SyncTask;
@@ -58,7 +58,8 @@ pub(in crate::cli) fn follow(
     json: bool,
     stop: &AtomicBool,
 ) -> Outcome {
-    let (a, b) = (without_secrets(&task.a.get()), without_secrets(&task.b.get()));
+    let (a, b) =
+        (Address::new(&task.a.get()).without_login(), Address::new(&task.b.get()).without_login());
     let mut printer = RoundPrinter {
         name: format!("{a} → {b}"),
         every,
@@ -148,28 +149,5 @@ fn words(difference: &str) -> &str {
         "only_in_a" => "would be inserted",
         "only_in_b" => "would be deleted",
         _ => "would be written",
-    }
-}
-
-/// Removes the credentials from a URL, including those among its parameters.
-pub(crate) fn without_secrets(address: &str) -> String {
-    let address =
-        if address.contains("://") { discreet(address) } else { redact(address).into_owned() };
-    match (address.split_once("://"), address.rsplit_once('@')) {
-        (Some((scheme, _)), Some((_, rest))) => format!("{scheme}://{rest}"),
-        _ => address,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// `--follow` prints both addresses with every change and every failure.
-    #[test]
-    fn a_password_among_the_parameters_is_not_printed() {
-        assert_eq!(without_secrets("postgres://u@h/d?password=s@cret"), "postgres://h/d?(hidden)");
-        assert_eq!(without_secrets("mysql://u:secret@h/d"), "mysql://h/d");
-        assert_eq!(without_secrets("a@b?.db"), "a@b?.db");
     }
 }

@@ -24,8 +24,8 @@ use super::exit::Outcome;
 use super::proxy::ProxyArgs;
 use super::runtime::stop_on_signals;
 use super::{new_path, sync_file, target};
-use crate::config::{Address, units};
-pub(super) use command::{follow, without_secrets};
+use crate::config::{ListenAddress, units};
+pub(super) use command::follow;
 pub(super) use delete_limits::{DeleteLimits, GivenLimit};
 pub(super) use log::{DEFAULT_EVERY, follow_log, serve_metrics};
 
@@ -116,7 +116,7 @@ pub struct SyncArgs {
     undo_finish: bool,
     /// With --log: serves Prometheus metrics at http://ADDR/metrics, without authentication.
     #[arg(long, value_name = "ADDR", value_parser = listen_address, requires = "has_metrics")]
-    metrics_listen: Option<Address>,
+    metrics_listen: Option<ListenAddress>,
     /// The pause between two rounds. With --log, the default is 10ms.
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "30s")]
     #[arg(default_value_ifs = [("log", "true", DEFAULT_EVERY), ("finish", "true", DEFAULT_EVERY)])]
@@ -165,8 +165,8 @@ pub struct SyncArgs {
     pub json: bool,
 }
 
-fn listen_address(text: &str) -> Result<Address, String> {
-    Address::parse(text).ok_or_else(|| "write HOST:PORT, such as 127.0.0.1:9100".into())
+fn listen_address(text: &str) -> Result<ListenAddress, String> {
+    ListenAddress::parse(text).ok_or_else(|| "write HOST:PORT, such as 127.0.0.1:9100".into())
 }
 
 fn rate(text: &str) -> Result<u64, String> {

@@ -12,7 +12,7 @@ use syncline_backup::fleet::{DatabaseList, Lists, folder_of};
 use syncline_backup::incomplete::{incomplete, timed_out};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
-use syncline_base::net::discreet;
+use syncline_base::net::Address;
 use syncline_protocol::order::grant::EpochRecord;
 use syncline_protocol::order::remarks::Remarks;
 
@@ -327,7 +327,7 @@ impl Placed {
             // A conflict with another list does not keep this one from being stored.
             Err(cause) if self.has_list_lost_changes() => {
                 let missing = "may lack the last creations and drops of databases";
-                let error = incomplete(&discreet(&backup.to), missing, &cause);
+                let error = incomplete(&Address::new(&backup.to).to_string(), missing, &cause);
                 tracing::error!("{error}");
                 Err(error)
             }

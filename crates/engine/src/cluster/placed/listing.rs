@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use syncline_base::error::Result;
-use syncline_base::net::discreet;
+use syncline_base::net::Address;
 use syncline_protocol::order::placement::{Existence, Placement, name_in};
 
 use super::{Placed, unknown_database};
@@ -197,7 +197,10 @@ impl Placed {
             members: members.map(|member| member.name.clone()).collect(),
             pinned: placement.is_pinned,
             prefer: record.prefer.clone(),
-            backup: self.options.backup_place(placement).map(|place| discreet(&place)),
+            backup: self
+                .options
+                .backup_place(placement)
+                .map(|place| Address::new(&place).to_string()),
             ..DatabaseEntry::default()
         };
         if let Existence::Dropped(at) = placement.existence {

@@ -6,8 +6,8 @@
 use std::path::PathBuf;
 
 use syncline_base::error::Result;
-use syncline_base::net::Peers;
 use syncline_base::net::cluster_folder::{ADMIN_TOKEN, CA_CERTIFICATE, ClusterFolder};
+use syncline_base::net::{Address, Peers};
 use syncline_base::reloading::SecretFile;
 
 use super::login::Login;
@@ -23,7 +23,7 @@ impl Credentials {
     /// For a command that sends one token to all of `urls`. A token in the environment outranks the folder's.
     pub fn for_urls(urls: &[&str]) -> Result<Credentials> {
         // A command without TLS does not depend on the folder, which may not exist yet.
-        let has_tls = urls.iter().any(|url| url.starts_with("https://"));
+        let has_tls = urls.iter().any(|url| Address::new(url).scheme == Some("https"));
         Credentials::with_folder(
             urls,
             if has_tls { ClusterFolder::from_environment()? } else { None },

@@ -8,6 +8,7 @@ use serde::de::DeserializeOwned;
 use syncline_base::change::capability::release_too_old;
 use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
+use syncline_base::net::Address;
 use syncline_base::net::http::{Line, Target};
 use syncline_base::net::proxy::{self, Proxy};
 
@@ -65,8 +66,7 @@ impl RemoteSession {
                 .hint("write http://HOST:PORT or https://HOST[:PORT], and ?ca=FILE for certificates of your own")
         })?;
         let gateway_path = path(&target)?;
-        let address = url.split('?').next().unwrap_or_default().trim_end_matches('/');
-        let address = address.replacen("/v1/databases/", "/", 1);
+        let address = identity(url);
         let authorization = authorization(&target, proxy.as_ref(), login)?;
         let line = Line::new(target).map_err(|lost| lost_error(&address, lost))?.with_proxy(proxy);
         let mut session = RemoteSession {
@@ -213,6 +213,11 @@ impl Drop for RemoteSession {
     }
 }
 
+/// The spelling whose hash identifies a sync's state and its source.
+fn identity(url: &str) -> String {
+    Address::new(url).base.trim_end_matches('/').replacen("/v1/databases/", "/", 1)
+}
+
 /// Where its gateway is: the path names a node's database, or nothing.
 fn path(target: &Target) -> Result<String> {
     let segments: Vec<&str> = target.path.split('/').skip(1).collect();
@@ -254,4 +259,20 @@ fn authorization(
     })?;
     value.set_sensitive(true);
     Ok(Some(value))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_gateway_keeps_its_hashed_spelling() {
+        for (text, spelling) in [
+            ("http://H.example/", "http://H.example"),
+            ("https://[::1]:443/d//?ca=/a@b", "https://[::1]:443/d"),
+            ("http://h:1/v1/databases/d", "http://h:1/d"),
+        ] {
+            assert_eq!(identity(text), spelling);
+        }
+    }
 }

@@ -13,7 +13,7 @@ use crate::cli::comparison::refused;
 use crate::cli::exit::{Exit, Failure, Outcome};
 use crate::cli::output::note;
 use crate::cli::serve::bind;
-use crate::config::Address;
+use crate::config::ListenAddress;
 use printer::Printer;
 
 /// The default of `--every` with `--log`.
@@ -37,7 +37,7 @@ pub(in crate::cli) fn follow_log(
 
 /// Serves the metrics of these numbered syncs until the process exits.
 pub(in crate::cli) fn serve_metrics(
-    address: &Address,
+    address: &ListenAddress,
     monitors: Vec<(usize, Monitor)>,
 ) -> std::result::Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

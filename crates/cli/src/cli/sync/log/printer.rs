@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value as Json, json};
 use syncline_base::background::{Background, StopSignal};
 use syncline_base::error::{Error, Result};
+use syncline_base::net::Address;
 use syncline_sync::endpoint::Applied;
 use syncline_sync::endpoint::watch::Cause;
 use syncline_sync::log::monitor::{Activity, LogStatus, Monitor};
@@ -16,7 +17,6 @@ use syncline_sync::{Event, SyncReport, TableReport};
 use crate::cli::comparison::{Progress, counted, number};
 use crate::cli::output::{note, print_line, printable, size};
 use crate::cli::sync::changes::FollowLog;
-use crate::cli::sync::command::without_secrets;
 use crate::cli::sync::report::{HELD_SHOWN, leftovers};
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -72,8 +72,8 @@ impl Printer {
     pub fn start(task: &LogTask, json: bool) -> std::io::Result<Printer> {
         let LogTask { sync, every, monitor, .. } = task;
         let every = *every;
-        let a = without_secrets(&sync.a.get());
-        let b = without_secrets(&sync.b.get());
+        let a = Address::new(&sync.a.get()).without_login();
+        let b = Address::new(&sync.b.get()).without_login();
         let lines = Lines { a: a.clone(), b: b.clone(), json };
         let ticker = Background::spawn("status", {
             let (lines, monitor) = (lines.clone(), monitor.clone());
