@@ -118,3 +118,15 @@ pub fn attempt(node: &Node, sql: &str, headers: &str) -> Result<Json, String> {
         (_, refusal) => Err(refusal["code"].as_str().unwrap_or("no answer").into()),
     }
 }
+
+/// Asserts that `findings` has one with this code and subject, in the shape that all sources share. Returns it.
+#[track_caller]
+pub fn assert_finding<'a>(findings: &'a Json, code: &str, subject: &str) -> &'a Json {
+    let mut all = findings.as_array().into_iter().flatten();
+    let found = all.find(|it| it["code"] == code && it["subject"] == subject);
+    let found = found.unwrap_or_else(|| panic!("no {code} about {subject:?} in {findings}"));
+    let mut fields = Vec::from_iter(found.as_object().unwrap().keys());
+    fields.sort();
+    assert_eq!(fields, ["code", "databases", "grade", "hint", "more", "node", "subject", "what"]);
+    found
+}

@@ -7,6 +7,7 @@ pub mod buffers;
 pub mod change;
 pub mod codes;
 pub mod error;
+pub mod finding;
 pub mod functions;
 pub mod max_delete;
 pub mod net;

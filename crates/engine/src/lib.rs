@@ -83,8 +83,8 @@ pub use application::{Launch, back_up_file};
 pub use backup::shutdown::flush_backups;
 pub use backup::status::BackupStatus;
 pub use cluster::{
-    Cluster, ClusterDatabase, ClusterMember, ClusterNode, ClusterOptions, ClusterProblem,
-    ClusterStatus, DatabaseEntry, PlacedSummary,
+    Cluster, ClusterDatabase, ClusterMember, ClusterNode, ClusterOptions, ClusterStatus,
+    DatabaseEntry, PlacedSummary,
 };
 pub use cluster::{
     ClusterCommand, ClusterReport, CreateRequest, FillSource, ListQuery, LocalCopies, Placed,
@@ -93,10 +93,8 @@ pub use cluster::{
 pub use coordination::locks::{Lock, LockOutcome};
 pub use coordination::spanning::{Coordinator, TransactionPart};
 pub use coordination::spanning::{Phase, PhaseRequest, Requester, ensure_awaits};
-pub(crate) use database::held::Held;
 pub use database::history::SnapshotItem;
 pub use database::lookup::{Databases, Location, PlacedFinder, RemoteCopy, WantedCopy};
-pub(crate) use database::metrics_snapshot::DiskSpace;
 pub use database::metrics_snapshot::{MetricsSnapshot, ResourceUsage};
 pub use database::session::Resumption;
 pub use database::session::{RequestOptions, Session};
@@ -126,7 +124,6 @@ pub use relay::backing_origin::backing_log;
 pub use relay::forwarder::{LogForwarder, ReportReader};
 pub use relay::heartbeat::Heartbeat;
 pub use relay::origin::{LogOrigin, NodeOrigin};
-pub(crate) use relay::status::Lag;
 pub use relay::status::{DestinationStatus, QueueStatus};
 pub use roles::admits;
 pub use sql::fence::{Fence, LockToken};
@@ -141,7 +138,6 @@ pub use state::health::State;
 pub use state::registry::ReaderStatus;
 pub use state::task::{Presence, client_gone, no_thread};
 pub use syncline_protocol::acknowledge::receipt::ReceiptState;
-pub(crate) use syncline_protocol::heal::recount::VerifyReport;
 pub use syncline_store::sqlite::{
     Arguments, Description, ResultColumn, Row, Statement, StatementResult,
 };

@@ -15,6 +15,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
 use syncline_base::error::Result;
+use syncline_base::finding::Finding;
 
 use crate::endpoint::survey::Measure;
 use crate::endpoint::{Applied, Endpoint, Engine, Range, Summary};
@@ -29,7 +30,7 @@ use super::find::surplus;
 use super::find::versions;
 use super::find::work::Counts;
 use super::guard::deletes::{guard, record_losses, would_stop};
-use super::guard::pause::{Paused, Pauses};
+use super::guard::pause::Pauses;
 use super::guard::source_check;
 use super::job::{Outcome, Saving, Scan, TableJob, Trust};
 use super::memory::SyncMemory;
@@ -65,7 +66,7 @@ pub struct SyncReport {
     /// What was asked for, and cannot be synced.
     pub not_synced: Vec<NotCompared>,
     /// Tables that were left out under [`SyncOptions::pause_tables`].
-    pub paused: Vec<Paused>,
+    pub paused: Vec<Finding>,
 }
 
 /// What a sync did to a table.
@@ -94,6 +95,7 @@ pub struct TableReport {
     /// Columns that a side computes. They are neither compared nor written.
     pub columns_computed: Vec<String>,
     /// Columns that the centre has and the site lacks. They are not compared.
+    #[doc(hidden)]
     pub columns_central: Vec<String>,
     /// Rows that were found only in B, and were not deleted because another table is paused.
     pub postponed_deletes: u64,

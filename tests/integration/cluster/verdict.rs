@@ -7,7 +7,7 @@ use serde_json::{Value as Json, json};
 
 use crate::support::program::{exit_and_text, previous_version};
 use crate::support::retry;
-use crate::support::sickness::{SmallDisk, is_ready};
+use crate::support::sickness::{SmallDisk, assert_finding, is_ready};
 use crate::support::tenants::admin;
 use crate::support::voters::{QUORUM, Voters};
 
@@ -32,6 +32,16 @@ fn failing_backups_are_problems_at_every_node_and_fail_no_probe() {
     for i in voters.all() {
         wait_output(&voters, i, "cluster status URL/main", 1, "main: at n1: the backup fails");
         wait_output(&voters, i, "cluster status URL", 1, "shop: at n2: the backup fails");
+    }
+    // A node's database, a tenant and the cluster report findings of one shape.
+    let get =
+        |i: usize, path| admin(voters.group.nodes[i].admin, "GET", path, &Json::Null).unwrap();
+    assert_finding(&get(1, "/v1/status")["databases"][0]["health"]["findings"], "backup", "");
+    let problems = &get(0, "/v1/cluster")["problems"];
+    for (node, database) in [("n1", "main"), ("n2", "shop")] {
+        let at_node = problems.as_array().unwrap().iter().filter(|it| it["node"] == node);
+        let at_node = Json::from_iter(at_node.cloned());
+        assert_eq!(assert_finding(&at_node, "backup", "")["databases"], json!([database]));
     }
     voters.operate(1, "health URL/main --role writer");
     voters.operate(2, "health URL/shop --role writer");

@@ -43,7 +43,7 @@ fn round_with(
 fn round(place: &Place, options: &SyncOptions) -> Vec<String> {
     let report = round_with(place, options, |_| {});
     assert!(report.paused.is_empty() || !report.done());
-    report.paused.iter().map(|paused| format!("{} {}", paused.table, paused.code)).collect()
+    report.paused.iter().map(|paused| format!("{} {}", paused.subject, paused.code)).collect()
 }
 
 fn in_b(place: &Place, rows: &str) -> usize {

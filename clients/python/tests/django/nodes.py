@@ -107,9 +107,9 @@ class Cluster:
     def wait_until_well(self) -> None:
         def is_well() -> bool:
             reports = [get_json(f"{node.admin}/v1/cluster") for node in self.nodes]
-            problems = [problem["what"] for report in reports for problem in report["problems"]]
+            codes = [problem["code"] for report in reports for problem in report["problems"]]
             # A leader that was killed during a write holds that write for an operator.
-            has_recovered = all("writes were undone, and are held" in problem for problem in problems)
+            has_recovered = all(code == "held" for code in codes)
             return has_recovered and all(report["databases"][0]["leader"] for report in reports)
 
         wait_until("the cluster is well", is_well)

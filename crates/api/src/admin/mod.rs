@@ -62,7 +62,7 @@ pub(super) async fn status(node: &Node, call: &ApiRequest) -> ApiResult {
         placed_id = database.options().placed_id;
         databases.push(on_database(&database, |database| Ok(database.status())).await?);
     }
-    let placed = placed::health(node, principal).await?;
+    let placed = placed::PlacedCopies::of(node, principal).await?;
     let mut health = super::findings::node_verdict(node, principal.everywhere().has(Scopes::ALL));
     let only = query_value(&call.head.uri, "database");
     placed.judge_idle(only.as_deref(), &mut health);
@@ -96,11 +96,11 @@ pub(super) async fn status(node: &Node, call: &ApiRequest) -> ApiResult {
             "hosted_queues": hosted_queues,
             "placed": {
                 "asked_id": placed_id.map(|id| format!("{id:016x}")),
-                "copies": placed.copies,
-                "open": placed.open,
+                "copies": placed.local.count,
+                "open": placed.local.open,
                 "unwell": placed.unwell.iter().take(MAX_NAMED).map(database_json).collect::<Vec<_>>(),
-                "holding": placed.holding.iter().take(MAX_NAMED).map(|(name, held)| json!({"name": name, "held": held})).collect::<Vec<_>>(),
-                "held": placed.held,
+                "holding": placed.local.holding.iter().take(MAX_NAMED).map(|(name, held)| json!({"name": name, "held": held})).collect::<Vec<_>>(),
+                "held": placed.count_held(),
             },
             "databases": databases.iter().map(database_json).collect::<Vec<_>>(),
         }),

@@ -15,11 +15,10 @@ const OWN_STEPS = {
   prepared: "bring the deciding database back, or end the transaction.",
 };
 
-/** A cluster's problems have no code, so their text decides. */
-function viewOf(code, text = "") {
-  if (["held", "fenced"].includes(code) || /\bheld\b/.test(text)) return "held";
-  if (code === "prepared" || /wait for the decision/.test(text)) return "data/locks";
-  if (/backup|^restor(ing|e-|ed-)/.test(code) || /\bbackup\b/.test(text)) return "backups";
+function viewOf(code) {
+  if (["held", "fenced"].includes(code)) return "held";
+  if (code === "prepared") return "data/locks";
+  if (/backup|^displaced$|^restor(ing|e-|ed-)/.test(code)) return "backups";
   if (["source-damaged", "source-differs", "orphans"].includes(code)) return "data";
   return ["dropped-kept", "few-copies"].includes(code) ? "databases" : "nodes";
 }
@@ -44,14 +43,13 @@ function ofNode({ code, grade, what, hint }, database) {
   };
 }
 
-function ofCluster({ databases, more, what, hint }) {
+function ofCluster({ code, grade, databases, more, what, hint }) {
   const all = databases.length + more;
-  const subject = all > 3 ? count(all, "database") : databases.join(", ");
-  const view = all > 1 ? "databases" : viewOf("", what);
+  const names = all > 3 ? count(all, "database") : databases.join(", ");
   return {
-    level: what.startsWith("no writes") ? "bad" : "warn", title: "The cluster needs attention", view, isOfCluster: true,
-    text: all > 1 ? `${subject}: ${what}.` : sentence(what), database: all === 1 ? databases[0] : undefined,
-    next: view === "held" ? "review the held writes in that node's console." : hint,
+    level: GRADES[grade], title: "The cluster needs attention", view: all > 1 ? "databases" : viewOf(code), isOfCluster: true,
+    text: all > 1 ? `${names}: ${what}.` : sentence(what), database: all === 1 ? databases[0] : undefined,
+    next: code === "held" && all <= 1 ? "review the held writes in that node's console." : hint,
   };
 }
 
@@ -113,13 +111,14 @@ export function findingsOf(seen) {
     // A cluster's problems include those.
     ...(cluster ? [] : others).flatMap((other) => other.health.findings.map((finding) => [finding, other])),
   ];
-  const problems = cluster?.problems ?? [];
-  const isRepeated = ({ what, databases }) => databases.every((name) => name === database?.name)
-    && reported.some(([finding]) => what === `at ${status.node}: ${finding.what}`);
-  const isSaidByCluster = ({ code }) => code === "node-away" && problems.some((problem) => !isRepeated(problem));
+  // The node's summary of several databases does not say what is wrong with the chosen one.
+  const isRepeated = ({ code, subject, node, databases }) => node === status.node && databases.every((name) => name === database?.name)
+    && reported.some(([own]) => own.code === code && own.subject === subject && own.databases.length <= 1);
+  const problems = cluster?.problems.filter((problem) => !isRepeated(problem)) ?? [];
+  const isSaidByCluster = ({ code, subject }) => code === "node-away" && problems.some((problem) => [problem.subject, problem.node].includes(subject));
   const all = [
     ...reported.filter(([finding]) => !isSaidByCluster(finding)).map((pair) => ofNode(...pair)),
-    ...problems.filter((problem) => !isRepeated(problem)).map(ofCluster),
+    ...problems.map(ofCluster),
     ...[database, ...status.databases.filter((other) => other !== database)].filter(Boolean).flatMap((one) => added(seen, one)),
     ...doubts(seen),
   ];

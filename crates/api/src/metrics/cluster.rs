@@ -6,7 +6,7 @@ use syncline_engine::{ClusterDatabase, ClusterStatus, PlacedSummary};
 
 use super::followers::head;
 use super::table::escaped;
-use crate::admin::placed::PlacedHealth;
+use crate::admin::placed::PlacedCopies;
 
 pub(super) fn render(text: &mut String, status: &ClusterStatus) {
     head(text, "syncline_cluster_manager_up");
@@ -36,18 +36,21 @@ pub(super) fn render(text: &mut String, status: &ClusterStatus) {
 }
 
 /// Placed databases have no series of their own, since there may be thousands.
-pub(super) fn render_placed(text: &mut String, all: &PlacedSummary, own: &PlacedHealth) {
+pub(super) fn render_placed(text: &mut String, all: &PlacedSummary, own: &PlacedCopies) {
     for (name, value) in [
         ("syncline_placed_databases", all.databases),
         ("syncline_placed_moving", all.moving),
         ("syncline_placed_unavailable", all.unavailable),
         ("syncline_placed_lacking_copies", all.lacking_copies),
         ("syncline_placed_dropped", all.dropped),
-        ("syncline_placed_copies", own.copies),
-        ("syncline_placed_copies_open", own.open),
+        ("syncline_placed_copies", own.local.count),
+        ("syncline_placed_copies_open", own.local.open),
         ("syncline_placed_copies_unwell", own.count_unwell()),
-        ("syncline_placed_backups_failing", own.backups.iter().filter(|(is_up, _)| !is_up).count()),
-        ("syncline_placed_held", own.held),
+        (
+            "syncline_placed_backups_failing",
+            own.local.backups.iter().filter(|(is_up, _)| !is_up).count(),
+        ),
+        ("syncline_placed_held", own.count_held()),
     ] {
         head(text, name);
         let _ = writeln!(text, "{name} {value}");

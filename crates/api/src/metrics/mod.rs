@@ -136,7 +136,7 @@ pub(super) async fn render(node: &Node) -> ApiResult {
     followers::render(&mut text, &replication);
     let statuses: Vec<_> = seen.iter().map(|(status, _)| status).collect();
     queues::render(&mut text, &statuses);
-    let own = super::admin::placed::health(node, &Principal::anyone()).await?;
+    let own = super::admin::placed::PlacedCopies::of(node, &Principal::anyone()).await?;
     backups::render(&mut text, &statuses, &own);
     mirrors::render(&mut text, &statuses);
     if let Some(cluster) = node.placed.cluster().cloned() {

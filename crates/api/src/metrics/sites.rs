@@ -23,7 +23,7 @@ pub(super) async fn render(text: &mut String, gateway: &Gateway) {
     total(text, "syncline_sites_up", usize::from(list.is_some()));
     let Some(SiteList { now, mut sites }) = list else { return };
 
-    let is_ok = |site: &SiteRecord| site.problems(now, MAX_AGE).is_empty();
+    let is_ok = |site: &SiteRecord| site.findings(now, MAX_AGE).is_empty();
     total(text, "syncline_sites", sites.len());
     sites.sort_by_cached_key(is_ok);
     sites.truncate(MAX_SITES);
@@ -43,7 +43,7 @@ pub(super) async fn render(text: &mut String, gateway: &Gateway) {
 
     head(text, "syncline_site_problem");
     for site in &sites {
-        for problem in site.problems(now, MAX_AGE) {
+        for problem in site.findings(now, MAX_AGE).into_iter().map(|finding| finding.code) {
             let site = label(site);
             let _ =
                 writeln!(text, "syncline_site_problem{{site=\"{site}\",problem=\"{problem}\"}} 1");

@@ -65,7 +65,7 @@ pub(crate) fn hosted(topics: &[HostedQueue]) -> String {
 fn destinations(database: &DatabaseStatus, queue: &QueueStatus) -> String {
     let refuses = |node: &str| {
         let mut findings = database.health.iter().flat_map(|it| &it.findings);
-        findings.any(|finding| finding.what == Finding::of_refusal(node).what)
+        findings.any(|finding| finding.is(Finding::HISTORY_REFUSED, node))
     };
     let row = |it: &DestinationStatus| {
         let state = match it.lag.ms {

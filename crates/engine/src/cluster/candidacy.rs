@@ -37,12 +37,14 @@ use super::manager::duty::ElectionInput;
 use super::manager::report::Activity;
 use crate::backup::recover_as_candidate;
 use crate::database::Database;
+use crate::database::verdict::Finding;
 use crate::leader::own_disk_leader::OwnDiskLeader;
 use crate::leader::promote::{SEAL_TIMEOUT, take_replica};
 use crate::leader::transitions::{
     HELLO_TIMEOUT, ask, ask_one, follow, seal, start_writer, stop_leading, while_clients_wait,
 };
 use crate::replica::files::random;
+use crate::state::health::State;
 use crate::state::lock;
 use crate::state::membership::MemberState;
 use crate::write::leader::Leader;
@@ -348,6 +350,13 @@ pub(super) fn copy_lost() -> Error {
         "set backup.restore = \"if-empty\" and restart its nodes; or run `syncline database drop`, and \
          then `syncline database create`, with --from-backup if it has a backup",
     )
+}
+
+/// [`copy_lost`] as a finding.
+pub(super) fn lost_copy() -> Finding {
+    let error = copy_lost();
+    let what = format!("{} ({})", error.message(), error.code());
+    Finding::new(State::Failed.as_str(), what, error.hint_text())
 }
 
 fn refusal(obstacle: ElectionBlocker) -> Error {

@@ -12,17 +12,14 @@ use super::manager::report::Neighbour;
 use super::manager::unknown_node;
 use super::node::Cluster;
 use super::placed::Operation;
-use super::status::{ClusterProblem, ClusterStatus};
+use super::status::ClusterStatus;
+use crate::database::verdict::Finding;
 
 impl Cluster {
     /// Moves the placed copies of a node to others, and its vote to a learner. With `undo`, it takes copies again.
     ///
-    /// Fails with `LOSS_POSSIBLE` if a backup lacks acknowledged writes of that node.
-    pub(crate) async fn drain(&self, name: &str, undo: bool) -> Result<()> {
-        self.drain_accepting(name, undo, false).await
-    }
-
-    pub async fn drain_accepting(&self, name: &str, undo: bool, accept_loss: bool) -> Result<()> {
+    /// Without `accept_loss`, fails with `LOSS_POSSIBLE` if a backup lacks acknowledged writes of that node.
+    pub async fn drain(&self, name: &str, undo: bool, accept_loss: bool) -> Result<()> {
         let manager = &self.0.manager;
         self.0.placed.prepare_change().await?;
         manager.nodes().iter().find(|node| node.name == name).ok_or_else(|| unknown_node(name))?;
@@ -66,25 +63,16 @@ impl Cluster {
         for node in &drained {
             let undo = quoting::command("syncline cluster drain URL {} --undo", &[node]);
             let hint = format!("add a node, or end the drain: `{undo}`");
+            let what =
+                format!("the drain of {node} cannot finish: too few other nodes take copies");
+            let stuck = Finding::new(Finding::DRAIN_STUCK, what, hint).about(node);
             for placement in directory.live().map(|(_, it)| it.placement()) {
                 if placement.copies > takers && placement.has(node) {
-                    status.note(Some(&placement.name), &stuck_message(node), &hint);
+                    status.note(stuck.clone().in_database(&placement.name));
                 }
             }
         }
     }
-}
-
-impl ClusterStatus {
-    /// Why the drain of `node` cannot finish without an operator.
-    pub fn stuck_drain(&self, node: &str) -> Option<&ClusterProblem> {
-        let message = stuck_message(node);
-        self.problems.iter().find(|problem| problem.what == message)
-    }
-}
-
-fn stuck_message(node: &str) -> String {
-    format!("the drain of {node} cannot finish: too few other nodes take copies")
 }
 
 /// How many of `nodes` may have copies.

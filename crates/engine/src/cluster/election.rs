@@ -10,7 +10,7 @@ use syncline_protocol::acknowledge::decision::{
 
 use crate::database::Database;
 use crate::database::preset::{AckWait, Election};
-use crate::database::verdict::{Finding, Grade, Verdict};
+use crate::database::verdict::{Finding, Grade, SEE_CLUSTER_STATUS, Verdict};
 use crate::options::Role;
 use crate::state::membership::MemberState;
 use crate::state::{Shared, lock};
@@ -55,13 +55,17 @@ impl Election for ByManager {
     }
 
     fn judge(&self, state: &MemberState, verdict: &mut Verdict) {
-        let see_cluster = Finding::SEE_CLUSTER_STATUS;
         if state.cluster.misses_leader && !state.leadership.leads() {
             let what = "this node knows of no confirmed leader";
-            verdict.add(Finding::NO_LEADER, Grade::ReadOnly, what, see_cluster);
+            verdict.add(Finding::NO_LEADER, Grade::ReadOnly, what, SEE_CLUSTER_STATUS);
         }
         for (node, why) in &state.cluster.missing {
-            verdict.add(Finding::NODE_AWAY, Grade::Degraded, format!("{node} {why}"), see_cluster);
+            verdict.add_about(
+                Finding::NODE_AWAY,
+                node,
+                format!("{node} {why}"),
+                SEE_CLUSTER_STATUS,
+            );
         }
     }
 }

@@ -20,7 +20,7 @@ use super::node::Cluster;
 use super::requests::{FindingsReport, SharedFinding};
 use super::status::{ClusterStatus, DetailsByNode, findings_of};
 use crate::database::Database;
-use crate::database::verdict::{Finding, Grade, Verdict};
+use crate::database::verdict::{Finding, Grade, SEE_CLUSTER_STATUS, Verdict};
 use crate::options::Role;
 use crate::state::health::State;
 use crate::state::lock;
@@ -73,11 +73,11 @@ impl Cluster {
 
         let mut databases = self.0.hosted.all_configured();
         let placed = self.0.placed.local_copies(|_| true);
-        for (name, finding) in placed.idle_findings {
-            report.add(&name, finding);
-        }
-        for (name, finding) in self.0.placed.recorded_findings() {
-            report.add(&name, finding);
+        for mut finding in placed.idle_findings.into_iter().chain(self.0.placed.recorded_findings())
+        {
+            for name in std::mem::take(&mut finding.databases) {
+                report.add(&name, finding.clone());
+            }
         }
         databases.extend(placed.in_use);
         for database in databases {
@@ -127,11 +127,9 @@ impl ClusterStatus {
             for (value, names) in by_value {
                 values.push(format!("{value} at {}", Vec::from_iter(names).join(", ")));
             }
-            self.note(
-                None,
-                &format!("the nodes differ in {key}: {}", values.join("; ")),
-                "set the same value in every node's configuration, and restart the changed nodes one at a time",
-            );
+            let what = format!("the nodes differ in {key}: {}", values.join("; "));
+            let hint = "set the same value in every node's configuration, and restart the changed nodes one at a time";
+            self.note(Finding::new("settings-differ", what, hint).about(key));
         }
     }
 }
@@ -197,6 +195,7 @@ impl FindingsReport {
         let messages = self.databases.iter().filter(|known| known.finding.code == finding.code);
         if finding.what.is_empty() || (is_new && messages.count() >= MAX_MESSAGES_PER_CODE) {
             finding.what = format!("the node reports the finding `{}`", finding.code);
+            finding.subject.clear();
             finding.hint.clear();
         }
         match self.databases.iter_mut().find(|known| known.finding == finding) {
@@ -215,27 +214,27 @@ impl FindingsReport {
             let hint =
                 "this is normal just after a start; if it lasts, check the links between the nodes";
             if !self.has_manager {
-                status.note(None, &format!("{node} does not reach the manager"), hint);
+                let what = format!("{node} does not reach the manager");
+                status.note(Finding::new("no-manager", what, hint).about(node));
             }
             for other in self.disconnected.iter().filter(|it| !explained.nodes.contains(*it)) {
-                status.note(None, &format!("{node} is not connected with {other}"), hint);
+                let what = format!("{node} is not connected with {other}");
+                status.note(Finding::new("no-link", what, hint).about(node));
             }
         }
         for finding in &self.node {
-            status.note(None, &format!("at {node}: {}", finding.what), &finding.hint);
+            status.note(finding.clone().at(node));
         }
         for SharedFinding { finding, databases } in &self.databases {
-            let what = format!("at {node}: {}", finding.what);
-            let hint = match finding.hint.as_str() {
-                "" | Finding::SEE_CLUSTER_STATUS => {
-                    "run `syncline status --database NAME` at that node for details"
-                }
-                hint => hint,
-            };
+            let mut finding = finding.clone().at(node);
+            if matches!(finding.hint.as_str(), "" | SEE_CLUSTER_STATUS) {
+                finding.hint =
+                    "run `syncline status --database NAME` at that node for details".into();
+            }
             for database in databases {
                 let is_explained = is_node_explained || explained.databases.contains(database);
                 if !(is_explained && is_about_replication(&finding.code)) {
-                    status.note(Some(database), &what, hint);
+                    status.note(finding.clone().in_database(database));
                 }
             }
         }
@@ -247,7 +246,7 @@ mod tests {
     use super::*;
 
     fn finding(code: &str, what: &str) -> Finding {
-        Finding { code: code.into(), grade: Grade::Degraded, what: what.into(), hint: "fix".into() }
+        Finding::new(code, what, "fix")
     }
 
     fn merged(report: &FindingsReport, explained: &Explained) -> ClusterStatus {
@@ -312,9 +311,11 @@ mod tests {
     fn problems_beyond_the_limit_are_counted() {
         let mut status = ClusterStatus::default();
         for n in 0..1000 {
-            status.note(Some(&format!("t{n}")), &format!("t{n} does not open"), "fix");
+            let name = format!("t{n}");
+            status
+                .note(finding("copy-failed", &format!("{name} does not open")).in_database(&name));
         }
-        status.note(None, "c is down", "start it");
+        status.note(finding(Finding::NODE_AWAY, "c is down"));
         status.limit_problems(Some("t999"));
         assert_eq!(messages(&status)[..2], ["t999 does not open", "c is down"]);
         assert_eq!(messages(&status)[200..], ["801 more problems are not listed"]);

@@ -45,6 +45,4 @@ pub use placed::{CreateRequest, ListQuery, LocalCopies, Placed, PlacedHandle, Pl
 pub use recovery::{RecoveryPlan, StrandedDatabase};
 pub use requests::{ClusterCommand, FillSource};
 pub use status::ClusterReport;
-pub use status::{
-    ClusterDatabase, ClusterMember, ClusterNode, ClusterProblem, ClusterStatus, PlacedSummary,
-};
+pub use status::{ClusterDatabase, ClusterMember, ClusterNode, ClusterStatus, PlacedSummary};

@@ -14,13 +14,15 @@ use syncline_protocol::acknowledge::Level;
 use syncline_protocol::order::grant::EpochRecord;
 use syncline_protocol::order::placement::name_in;
 
-use super::candidacy::{copy_lost, loss_possible};
+use super::candidacy::{loss_possible, lost_copy};
 use super::manager::duty::ElectionInput;
 use super::manager::presence::{OF_ANOTHER_CLUSTER, REJOIN};
 use super::manager::report::{Activity, Neighbour};
 use super::node::Cluster;
 use super::recovery::indispensable_nodes;
 use super::requests::{CopyDetails, FindingsReport, NODE};
+use crate::database::verdict::{Finding, Grade};
+use crate::state::health::State;
 
 /// What `GET /v1/cluster` answers.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -41,7 +43,7 @@ pub struct ClusterStatus {
     /// The databases of the node that was asked which the cluster does not manage.
     pub unmanaged: Vec<String>,
     /// Empty if all is well.
-    pub problems: Vec<ClusterProblem>,
+    pub problems: Vec<Finding>,
 }
 
 /// A status, with more fields. A new field in [`ClusterStatus`] would break the code that builds one.
@@ -142,21 +144,7 @@ pub struct ClusterMember {
     pub version: Option<u64>,
 }
 
-/// Something that an operator should know.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct ClusterProblem {
-    /// The databases that it concerns; empty for the cluster as a whole.
-    pub databases: Vec<String>,
-    /// How many it concerns beyond the 100 that are named.
-    pub more: usize,
-    /// What is wrong.
-    pub what: String,
-    /// What to do.
-    pub hint: String,
-}
-
-/// Placed databases in a status, and databases in a problem.
+/// The placed databases in a status.
 const MAX_NAMED: usize = 100;
 const MAX_PROBLEMS: usize = 200;
 
@@ -164,12 +152,8 @@ pub(super) type DetailsByNode = BTreeMap<String, CopyDetails>;
 
 impl Cluster {
     /// Asks the other nodes how far they are, and what they find wrong. It waits a lease at most.
-    pub(crate) async fn status(&self) -> ClusterStatus {
-        self.status_with(None).await.status
-    }
-
-    /// The same, and `database` is among the databases, however many there are.
-    pub async fn status_with(&self, database: Option<&str>) -> ClusterReport {
+    /// `database` is among the listed databases, however many there are.
+    pub async fn status(&self, database: Option<&str>) -> ClusterReport {
         let nodes = self.0.manager.presence.nodes();
         let details = self.details_of(&nodes).await;
         let mut status = self.status_from(&nodes, &details, database);
@@ -179,7 +163,8 @@ impl Cluster {
             if !details.contains_key(name) {
                 // The heartbeats would show such a node as well for up to a lease.
                 let hint = "it may have just failed or stalled, so its copies are shown as they were, and its findings are unknown; ask again";
-                status.note(None, &format!("{name} did not answer just now"), hint);
+                let what = format!("{name} did not answer just now");
+                status.note(Finding::new(Finding::NODE_AWAY, what, hint).about(name));
             } else if let Some(report) = findings_of(&details, name) {
                 unmanaged_at.insert(name.clone(), report.unmanaged.clone());
             }
@@ -240,13 +225,10 @@ impl Cluster {
         for (key, record) in &records {
             let situation = ElectionInput { database: key, record, nodes };
             let database = describe(situation, details);
-            let problems = if nodes[0].belongs() {
-                database_problems(situation, &database, details, &status)
-            } else {
-                Vec::new()
-            };
-            for (what, hint) in &problems {
-                status.note(Some(&database.name), what, hint);
+            if nodes[0].belongs() {
+                for problem in database_problems(situation, &database, details, &status) {
+                    status.note(problem.in_database(&database.name));
+                }
             }
             if let Some(leader) = &database.leader {
                 *leads.entry(leader.clone()).or_default() += 1;
@@ -311,60 +293,52 @@ impl Cluster {
             let name = &node.contact.name;
             for (key, copy) in node.copies.iter() {
                 if matches!(copy.activity, Activity::Unrecorded(_)) {
-                    status.note(
-                        Some(name_in(key)),
-                        &format!("{name} has a copy that the cluster has no record of; it is neither \
-                            served nor deleted"),
-                        "after forming the cluster again, start all its nodes, and check that they can read \
-                         the backup; if a node or the backup is gone, or the copy is from another \
-                         cluster, `syncline database undrop` at that node takes it over",
+                    let what = format!(
+                        "{name} has a copy that the cluster has no record of; it is neither served nor deleted"
                     );
+                    let hint = "after forming the cluster again, start all its nodes, and check that they can read \
+                         the backup; if a node or the backup is gone, or the copy is from another \
+                         cluster, `syncline database undrop` at that node takes it over";
+                    let finding = Finding::new("copy-unrecorded", what, hint).about(name);
+                    status.note(finding.in_database(name_in(key)));
                 }
             }
         }
         for name in records.keys().filter(|name| directory.named(name).is_some()) {
-            status.note(
-                Some(name),
-                "a database of the configuration hides the placed one of this name",
-                "take it out of the configuration, or give it another name there",
-            );
+            let what = "a database of the configuration hides the placed one of this name";
+            let hint = "take it out of the configuration, or give it another name there";
+            status.note(Finding::new("name-hidden", what, hint).in_database(name));
         }
     }
 
     fn note_missing_databases(&self, details: &DetailsByNode, status: &mut ClusterStatus) {
         for key in self.0.manager.missing_databases() {
-            status.note(
-                Some(name_in(&key)),
-                "it existed before the cluster was reset, and no copy of it was found",
-                "start a node that has a copy, or restore it from its backup; `syncline cluster recover URL` lists all such databases",
-            );
+            let what = "it existed before the cluster was reset, and no copy of it was found";
+            let hint = "start a node that has a copy, or restore it from its backup; `syncline cluster recover URL` lists all such databases";
+            status.note(Finding::new("database-missing", what, hint).in_database(name_in(&key)));
         }
         let is_searching =
             details.values().filter_map(|all| all.get(NODE)).any(|it| it.is_searching);
         if is_searching && status.manager.is_some() {
-            status.note(
-                None,
-                "the cluster still looks for the databases that it had before the reset",
-                "this takes a moment once all nodes answer",
-            );
+            let what = "the cluster still looks for the databases that it had before the reset";
+            let hint = "this takes a moment once all nodes answer";
+            status.note(Finding::new("searching", what, hint));
         }
     }
 
     fn note_node_problems(&self, nodes: &[Neighbour], status: &mut ClusterStatus) {
         let (manager, me) = (&self.0.manager, &nodes[0]);
         if !me.belongs() {
-            return match manager.waiting_for.borrow().as_ref() {
-                None => status.note(
-                    None,
-                    "this node is not a voter",
-                    "a new node joins by itself; a removed one needs `syncline cluster add`",
+            let (what, hint) = match manager.waiting_for.borrow().as_ref() {
+                None => (
+                    "this node is not a voter".into(),
+                    "a new node joins by itself; a removed one needs `syncline cluster add`".into(),
                 ),
-                Some(waiting) => status.note(
-                    None,
-                    &format!("this node waits for its cluster: {}", waiting.why),
-                    &waiting.hint,
-                ),
+                Some(it) => {
+                    (format!("this node waits for its cluster: {}", it.why), it.hint.to_string())
+                }
             };
+            return status.note(Finding::new("not-joined", what, hint));
         }
         if status.manager.is_none() {
             let voters = manager.voters();
@@ -378,62 +352,59 @@ impl Cluster {
             } else {
                 "more than half of the voters must reach each other, and sync well within cluster.lease"
             };
-            status.note(
-                None,
-                "the manager is unavailable: a leader keeps running while it has enough followers, but \
-                 none can be replaced or restarted",
-                hint,
-            );
+            let what = "the manager is unavailable: a leader keeps running while it has enough followers, but \
+                 none can be replaced or restarted";
+            status.note(Finding::new("no-manager", what, hint));
         }
         for node in nodes[1..].iter().filter(|node| node.belongs()) {
             let name = &node.contact.name;
-            if !node.answers {
-                let failure = manager.presence.failure(name);
-                let why = failure.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
-                let too_old = release_too_old(name);
-                if failure.as_deref() == Some(too_old.message()) {
-                    status.note(None, too_old.message(), too_old.hint_text());
-                } else if why.contains(OF_ANOTHER_CLUSTER) {
-                    status.note(None, &format!("{name} is not of this cluster{why}"), REJOIN);
-                } else if failure.is_some_and(|why| is_token_refused(&why)) {
-                    let hint = "set auth.node_token here to a token that the other nodes know, with the scope replicate";
-                    status.note(None, &format!("{name} refuses this node{why}"), hint);
-                } else if status.manager.is_some() {
-                    let remove = quoting::command("syncline cluster remove URL {}", &[&name]);
-                    let hint = format!("start it; if it is gone for good: `{remove}`");
-                    status.note(None, &format!("{name} is down{why}"), &hint);
-                } else {
-                    status.note(
-                        None,
-                        &format!("{name} is down{why}"),
-                        "start it, or check the link from this node",
-                    );
-                }
+            let finding = if !node.answers {
+                why_silent(
+                    name,
+                    manager.presence.failure(name).as_deref(),
+                    status.manager.is_some(),
+                )
             } else if node.is_replaced {
-                status.note(
-                    None,
-                    &format!("{name} has a new data directory"),
-                    "it joins by itself while the manager has a majority; if it does not, use `syncline cluster add`",
-                );
+                let hint = "it joins by itself while the manager has a majority; if it does not, use `syncline cluster add`";
+                Finding::new("node-replaced", format!("{name} has a new data directory"), hint)
             } else if !me.reached_by.contains(name) {
                 let hint = format!(
                     "check that it can connect to {}, that its auth.node_token is right, and that this node was not removed",
                     me.contact.url
                 );
-                status.note(
-                    None,
-                    &format!("{name} answers, but does not connect to this node"),
-                    &hint,
-                );
-            }
+                let what = format!("{name} answers, but does not connect to this node");
+                Finding::new("no-link", what, hint)
+            } else {
+                continue;
+            };
+            status.note(finding.about(name));
         }
         if nodes.iter().filter(|node| node.is_voter).count() < 3 {
-            status.note(
-                None,
-                "with fewer than three voters there is no failover",
-                "start another node with `join`; it need not have a database",
-            );
+            let what = "with fewer than three voters there is no failover";
+            let hint = "start another node with `join`; it need not have a database";
+            status.note(Finding::new("few-voters", what, hint));
         }
+    }
+}
+
+/// The finding about a node that does not answer. `failure` is that of the last attempt to reach it.
+fn why_silent(name: &str, failure: Option<&str>, has_manager: bool) -> Finding {
+    let why = failure.map(|why| format!(": {why}")).unwrap_or_default();
+    let too_old = release_too_old(name);
+    if failure == Some(too_old.message()) {
+        Finding::new("node-refused", too_old.message(), too_old.hint_text())
+    } else if why.contains(OF_ANOTHER_CLUSTER) {
+        Finding::new("node-refused", format!("{name} is not of this cluster{why}"), REJOIN)
+    } else if failure.is_some_and(is_token_refused) {
+        let hint = "set auth.node_token here to a token that the other nodes know, with the scope replicate";
+        Finding::new("node-refused", format!("{name} refuses this node{why}"), hint)
+    } else {
+        let remove = quoting::command("syncline cluster remove URL {}", &[&name]);
+        let hint = match has_manager {
+            true => format!("start it; if it is gone for good: `{remove}`"),
+            false => "start it, or check the link from this node".into(),
+        };
+        Finding::new(Finding::NODE_AWAY, format!("{name} is down{why}"), hint)
     }
 }
 
@@ -473,32 +444,23 @@ impl ClusterStatus {
             let rest = self.problems.split_off(MAX_PROBLEMS);
             let what = format!("{} more problems are not listed", rest.len());
             let databases: BTreeSet<_> = rest.into_iter().flat_map(|it| it.databases).collect();
-            self.problems.push(ClusterProblem {
-                databases: Vec::from_iter(databases),
-                more: 0,
-                what,
-                hint: "`syncline cluster status --database NAME` shows those of one database"
-                    .into(),
-            });
+            let hint = "`syncline cluster status --database NAME` shows those of one database";
+            let databases = Vec::from_iter(databases);
+            self.problems.push(Finding { databases, ..Finding::new("not-listed", what, hint) });
         }
-        for problem in self.problems.iter_mut().filter(|it| it.databases.len() > MAX_NAMED) {
+        for problem in self.problems.iter_mut().filter(|it| it.databases.len() > Finding::MAX_NAMED)
+        {
             problem.databases.sort_by_key(|name| !is_asked(name));
-            problem.more = problem.databases.len() - MAX_NAMED;
-            problem.databases.truncate(MAX_NAMED);
+            problem.limit_names();
         }
     }
 
     /// Databases with the same problem share an entry.
-    pub(super) fn note(&mut self, database: Option<&str>, what: &str, hint: &str) {
-        let database = database.map(String::from);
-        match self.problems.iter_mut().find(|problem| problem.what == what) {
-            Some(known) => known.databases.extend(database),
-            None => self.problems.push(ClusterProblem {
-                databases: Vec::from_iter(database),
-                more: 0,
-                what: what.into(),
-                hint: hint.into(),
-            }),
+    pub(super) fn note(&mut self, finding: Finding) {
+        let is_same = |it: &&mut Finding| it.node == finding.node && it.says_the_same(&finding);
+        match self.problems.iter_mut().find(is_same) {
+            Some(known) => known.databases.extend(finding.databases),
+            None => self.problems.push(finding),
         }
     }
 }
@@ -617,7 +579,7 @@ pub(super) fn problem_of(
     let problems =
         database_problems(situation, database, &DetailsByNode::new(), &ClusterStatus::default());
     let down = database.members.iter().find(|member| member.state == "down");
-    let first = problems.into_iter().next().map(|(what, _)| what);
+    let first = problems.into_iter().next().map(|problem| problem.what);
     first.or_else(|| down.map(|member| format!("the copy at {} is unavailable", member.node)))
 }
 
@@ -627,11 +589,10 @@ fn database_problems(
     database: &ClusterDatabase,
     details: &DetailsByNode,
     status: &ClusterStatus,
-) -> Vec<(String, String)> {
+) -> Vec<Finding> {
     let key = situation.database;
     if situation.is_lost() {
-        let error = copy_lost();
-        return vec![(format!("{} ({})", error.message(), error.code()), error.hint_text().into())];
+        return vec![lost_copy().graded(Grade::Unavailable)];
     }
     // Giving up on members is advice only if some are gone, as a majority of the voters sees it.
     let is_gone = |member: &ClusterMember| matches!(member.state.as_str(), "down" | "joining");
@@ -641,62 +602,65 @@ fn database_problems(
             .to_owned(),
         false => hint.to_owned(),
     };
-    let mut problems = Vec::new();
-    let mut note = |what: &str, hint: &str| problems.push((what.to_owned(), hint.to_owned()));
+    let no_writes = |what: &str, hint: &str| {
+        Some(Finding::new(Finding::NO_LEADER, what, hint).graded(Grade::ReadOnly))
+    };
     let obstacle =
         details.iter().find_map(|(node, all)| Some((node, all.get(key)?.obstacle.as_ref()?)));
     let is_member =
         |member: &ClusterMember| !matches!(member.state.as_str(), "down" | "joining" | "disputed");
     let indispensable = indispensable_nodes(situation);
-    match (&database.leader, obstacle) {
-        _ if situation.is_fill_cut_off() => note(
-            "its creation was cut off, so it serves no client and does not move",
-            "drop it, and create it again",
-        ),
-        (None, Some((_, error))) => {
-            note(&format!("no writes: {}", error.message), &safe(&error.hint))
+    let of_leader = match (&database.leader, obstacle) {
+        _ if situation.is_fill_cut_off() => {
+            let what = "its creation was cut off, so it serves no client and does not move";
+            let hint = "drop it, and create it again";
+            Some(Finding::new("creation-cut-off", what, hint).graded(Grade::Unavailable))
         }
-        (None, None) if database.epoch == 0 => note(
+        (None, Some((_, error))) => {
+            no_writes(&format!("no writes: {}", error.message), &safe(&error.hint))
+        }
+        (None, None) if database.epoch == 0 => no_writes(
             "no writes before the first epoch",
             "it begins when every node that may have the database answers",
         ),
-        (None, None) if !database.members.iter().any(is_member) => note(
+        (None, None) if !database.members.iter().any(is_member) => no_writes(
             "no writes: every member is down or has lost its disk",
             &safe(hint_without_members(situation, database, may_advise_loss)),
         ),
         // An idle database has no candidate that would report this.
         (None, None) if database.closed && may_advise_loss && !indispensable.is_empty() => {
             let error = loss_possible(&indispensable);
-            note(&format!("no writes: {}", error.message()), error.hint_text());
+            no_writes(&format!("no writes: {}", error.message()), error.hint_text())
         }
-        (None, None) => note(
+        (None, None) => no_writes(
             "no writes: no leader is confirmed",
             "a failover takes a few times cluster.lease; if this lasts, start the members that are down",
         ),
         // Candidates of a placed database often overtake each other while it opens or moves.
-        (Some(_), Some((_, error))) if database.placed && error.kind() == Some(Kind::Retry) => {}
-        (Some(leader), Some((node, error))) if advises_loss(&error.hint) => note(
-            &format!("{node} cannot reach members that others reach"),
-            &format!(
+        (Some(_), Some((_, error))) if database.placed && error.kind() == Some(Kind::Retry) => None,
+        (Some(leader), Some((node, error))) if advises_loss(&error.hint) => {
+            let what = format!("{node} cannot reach members that others reach");
+            let hint = format!(
                 "{leader} leads and no write is lost; check the token and the links of {node}"
-            ),
-        ),
-        (Some(_), Some((node, error))) => {
-            note(&format!("{node} cannot begin an epoch: {}", error.message), &error.hint)
+            );
+            Some(Finding::new("cannot-lead", what, hint).about(node))
         }
-        (Some(_), None) => {}
-    }
+        (Some(_), Some((node, error))) => {
+            let what = format!("{node} cannot begin an epoch: {}", error.message);
+            Some(Finding::new("cannot-lead", what, &error.hint).about(node))
+        }
+        (Some(_), None) => None,
+    };
+    let mut problems = Vec::from_iter(of_leader);
     if lacks_copies(situation) {
-        note(
-            "it has fewer copies than configured",
-            "the cluster adds them if it has a node to spare; else add one, or ask for fewer with `syncline database move --copies`",
-        );
+        let what = "it has fewer copies than configured";
+        let hint = "the cluster adds them if it has a node to spare; else add one, or ask for fewer with `syncline database move --copies`";
+        problems.push(Finding::new(Finding::FEW_COPIES, what, hint));
     }
     if database.degraded {
-        note(
-            "degraded: writes are on the leader's disk alone",
-            "start the followers; the level returns when they have caught up",
-        );
+        let what = "degraded: writes are on the leader's disk alone";
+        let hint = "start the followers; the level returns when they have caught up";
+        problems.push(Finding::new(Finding::DEGRADED, what, hint));
     }
     problems.extend(copy_problems(situation, database, details));
     problems
@@ -707,47 +671,47 @@ fn copy_problems(
     situation: ElectionInput<'_>,
     database: &ClusterDatabase,
     details: &DetailsByNode,
-) -> Vec<(String, String)> {
+) -> Vec<Finding> {
     let key = situation.database;
     let mut problems = Vec::new();
-    let mut note = |what: &str, hint: &str| problems.push((what.to_owned(), hint.to_owned()));
     for ClusterMember { node, state, .. } in &database.members {
         if let Some(trouble) = details.get(node).and_then(|all| all.get(key)?.trouble.as_ref()) {
-            note(&format!("at {node}: {}", trouble.message), &trouble.hint);
+            problems.push(Finding::new("copy-failed", &trouble.message, &trouble.hint).at(node));
             continue;
         }
+        let mut note = |code: &str, what: String, hint: &str| {
+            problems.push(Finding::new(code, what, hint).about(node));
+        };
         let copy = situation.node(node).and_then(|node| situation.copy_at(node));
         if copy.is_some_and(|copy| copy.is_damaged) {
-            note(
-                &format!("the copy at {node} is damaged"),
-                "the cluster repairs it if a sound copy has caught up; otherwise run `syncline verify` at that node",
-            );
+            let hint = "the cluster repairs it if a sound copy has caught up; otherwise run `syncline verify` at that node";
+            note(State::SourceDamaged.as_str(), format!("the copy at {node} is damaged"), hint);
         }
         match state.as_str() {
             "failed" => {
-                note(&format!("the copy at {node} does not open"), "the log of that node says why")
+                let hint = "the log of that node says why";
+                note("copy-failed", format!("the copy at {node} does not open"), hint);
             }
-            "disputed" => note(
-                &format!("{node} has a conflicting history"),
-                "`syncline resolve --keep peer` there follows the cluster, and keeps the writes that \
-                 only that node has as held entries",
-            ),
-            "full" | "stalled" => note(
-                &format!("the disk of {node} is {state}"),
-                "check that disk; the node catches up by itself afterwards",
-            ),
-            "behind" | "joining" if database.leader.is_some() => note(
-                &format!("{node} has not caught up"),
-                "`syncline status` there shows its progress",
-            ),
+            "disputed" => {
+                let hint = "`syncline resolve --keep peer` there follows the cluster, and keeps the writes that only that node has as held entries";
+                note(Finding::DISPUTED, format!("{node} has a conflicting history"), hint);
+            }
+            "full" | "stalled" => {
+                let code = if state == "full" { Finding::DISK_LOW } else { Finding::DISK_STALLED };
+                let hint = "check that disk; the node catches up by itself afterwards";
+                note(code, format!("the disk of {node} is {state}"), hint);
+            }
+            "behind" | "joining" if database.leader.is_some() => {
+                let hint = "`syncline status` there shows its progress";
+                note("copy-behind", format!("{node} has not caught up"), hint);
+            }
             _ => {}
         }
     }
     for node in nodes_without_backup(situation) {
-        note(
-            &format!("no backup is made while {node} leads"),
-            "copy the other nodes' backup settings into its configuration, and restart it",
-        );
+        let what = format!("no backup is made while {node} leads");
+        let hint = "copy the other nodes' backup settings into its configuration, and restart it";
+        problems.push(Finding::new("no-backup", what, hint).about(node));
     }
     problems
 }

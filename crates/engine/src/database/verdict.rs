@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+pub use syncline_base::finding::{Finding, Grade};
 
 use crate::options::Role;
 use crate::state::health::{Health, State};
@@ -12,103 +13,21 @@ use crate::state::{Shared, lock};
 /// A prepared transaction that is older than this is not explained by a failover.
 pub(crate) const STUCK_AFTER: Duration = Duration::from_secs(10);
 
-/// How well a database is at this node; later ones are worse.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Grade {
-    /// It does its job, and nothing needs attention.
-    #[default]
-    Ok,
-    /// It does its job, but with less safety, or with old rows.
-    Degraded,
-    /// It serves reads, and cannot acknowledge a write.
-    ReadOnly,
-    /// It must not be used.
-    #[serde(other)]
-    Unavailable,
+/// A hint that `cluster status` itself replaces.
+pub(crate) const SEE_CLUSTER_STATUS: &str = "`syncline cluster status` says more";
+
+/// None if a copy holds no undone commit.
+pub(crate) fn undone_writes(count: u64) -> Option<Finding> {
+    let what = format!("writes were undone, and are held: {count}");
+    let hint = "`syncline held list` at that node shows them; replay or discard each";
+    (count > 0).then(|| Finding::new(Finding::HELD, what, hint).about("undone"))
 }
 
-impl Grade {
-    /// All of them.
-    pub const ALL: [Grade; 4] = [Grade::Ok, Grade::Degraded, Grade::ReadOnly, Grade::Unavailable];
-
-    /// A stable word for status and metrics.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Grade::Ok => "ok",
-            Grade::Degraded => "degraded",
-            Grade::ReadOnly => "read-only",
-            Grade::Unavailable => "unavailable",
-        }
-    }
-}
-
-/// One thing that is wrong.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Finding {
-    /// A stable word, such as `no-quorum`. For a state other than `ok`, that state.
-    pub code: String,
-    /// What it does to the database.
-    pub grade: Grade,
-    /// What was observed.
-    pub what: String,
-    /// The least destructive next step; empty if `what` has it.
-    pub hint: String,
-}
-
-/// The codes that other code looks for.
-impl Finding {
-    pub(crate) const BACKUP: &str = "backup";
-    pub const DEGRADED: &str = "degraded";
-    pub(crate) const DISK_LOW: &str = "disk-low";
-    pub(crate) const DISK_STALLED: &str = "disk-stalled";
-    pub const DISPUTED: &str = "disputed";
-    pub(crate) const FEW_COPIES: &str = "few-copies";
-    pub(crate) const HALF_TRANSACTION: &str = "half-transaction";
-    pub const HELD: &str = "held";
-    pub(crate) const HISTORY_REFUSED: &str = "history-refused";
-    pub(crate) const LEADER_READ_ONLY: &str = "leader-read-only";
-    pub(crate) const LOW_LEVEL: &str = "low-level";
-    pub(crate) const NODE_AWAY: &str = "node-away";
-    pub(crate) const NO_LEADER: &str = "no-leader";
-    pub(crate) const NO_QUORUM: &str = "no-quorum";
-    pub const PREPARED: &str = "prepared";
-    pub(crate) const RESTORED_BEHIND: &str = "restored-behind";
-    pub(crate) const RESTORE_MISMATCH: &str = "restore-mismatch";
-
-    /// A hint that `cluster status` itself replaces.
-    pub(crate) const SEE_CLUSTER_STATUS: &str = "`syncline cluster status` says more";
-}
-
-impl Finding {
-    /// Begins the message about undone commits. A cluster's problems have no code, so it identifies those too.
-    pub const UNDONE: &str = "writes were undone, and are held";
-
-    pub(crate) fn degraded(
-        code: &str,
-        what: impl Into<String>,
-        hint: impl Into<String>,
-    ) -> Finding {
-        Finding { code: code.into(), grade: Grade::Degraded, what: what.into(), hint: hint.into() }
-    }
-
-    /// None if a copy holds no undone commit.
-    pub(crate) fn of_undone(count: u64) -> Option<Finding> {
-        let hint = "`syncline held list` at that node shows them; replay or discard each";
-        (count > 0).then(|| {
-            Finding::degraded(Finding::HELD, format!("{}: {count}", Finding::UNDONE), hint)
-        })
-    }
-
-    /// The leader's finding about a follower or a destination whose history conflicts with its own.
-    pub fn of_refusal(node: &str) -> Finding {
-        Finding::degraded(
-            Finding::HISTORY_REFUSED,
-            format!("{node} has a conflicting history, and gets no commits from this leader"),
-            "run `syncline status` at that node, and `syncline resolve` there if it asks for a decision",
-        )
-    }
+/// The leader's finding about a follower or a destination whose history conflicts with its own.
+pub(crate) fn refused_history(node: &str) -> Finding {
+    let what = format!("{node} has a conflicting history, and gets no commits from this leader");
+    let hint = "run `syncline status` at that node, and `syncline resolve` there if it asks for a decision";
+    Finding::new(Finding::HISTORY_REFUSED, what, hint).about(node)
 }
 
 /// The health of a database at this node, or of the node as a whole.
@@ -125,20 +44,26 @@ pub struct Verdict {
 
 impl Verdict {
     pub fn add(&mut self, code: &str, grade: Grade, what: impl Into<String>, hint: &str) {
-        assert!(grade > Grade::Ok, "a finding is bad news");
-        self.grade = self.grade.max(grade);
-        let place = self.findings.partition_point(|known| known.grade >= grade);
-        self.findings.insert(
-            place,
-            Finding { code: code.into(), grade, what: what.into(), hint: hint.into() },
-        );
+        self.insert(Finding::new(code, what, hint).graded(grade));
     }
 
-    /// Adds each finding that is not there yet.
+    /// Adds a finding of the grade `degraded` about one of several nodes, tables or rules.
+    pub(crate) fn add_about(&mut self, code: &str, subject: &str, what: String, hint: &str) {
+        self.insert(Finding::new(code, what, hint).about(subject));
+    }
+
+    pub fn insert(&mut self, finding: Finding) {
+        assert!(finding.grade > Grade::Ok, "a finding is bad news");
+        self.grade = self.grade.max(finding.grade);
+        let place = self.findings.partition_point(|known| known.grade >= finding.grade);
+        self.findings.insert(place, finding);
+    }
+
+    /// Adds each finding whose code and subject are not there yet.
     pub(crate) fn include(&mut self, findings: impl IntoIterator<Item = Finding>) {
         for finding in findings {
-            if !self.findings.contains(&finding) {
-                self.add(&finding.code, finding.grade, finding.what, &finding.hint);
+            if !self.findings.iter().any(|known| known.is(&finding.code, &finding.subject)) {
+                self.insert(finding);
             }
         }
     }
@@ -163,27 +88,19 @@ impl Verdict {
     }
 
     pub(crate) fn add_stuck_transaction(&mut self) {
-        if self.findings.iter().all(|known| known.code != Finding::PREPARED) {
-            self.add(
-                Finding::PREPARED,
-                Grade::ReadOnly,
-                "writes wait for the decision of a transaction over several databases",
-                "bring the deciding database back, or use `syncline end transaction`",
-            );
-        }
+        let what = "writes wait for the decision of a transaction over several databases";
+        let hint = "bring the deciding database back, or use `syncline end transaction`";
+        self.include([Finding::new(Finding::PREPARED, what, hint).graded(Grade::ReadOnly)]);
     }
 
     pub(crate) fn add_held(&mut self, count: u64) {
-        if count > 0 && self.findings.iter().all(|known| known.code != Finding::HELD) {
-            self.add(
-                Finding::HELD,
-                Grade::Degraded,
-                format!(
-                    "acknowledged writes have lost conflicts with other writers, and are held: {count}"
-                ),
-                "`syncline held list` shows them; `syncline held replay URL --all` replays those that are safe",
-            );
-        }
+        let what = format!(
+            "acknowledged writes have lost conflicts with other writers, and are held: {count}"
+        );
+        let hint = "`syncline held list` shows them; `syncline held replay URL --all` replays those that are safe";
+        self.include(
+            (count > 0).then(|| Finding::new(Finding::HELD, what, hint).about("conflicts")),
+        );
     }
 
     /// The state to report. A copy that is `ok` by itself is not, if it can take no writes.
@@ -241,9 +158,7 @@ pub(crate) fn judge_orphans(shared: &Shared, verdict: &mut Verdict) {
         return;
     }
     for (child, parent) in shared.orphans.found() {
-        verdict.add(
-            "orphans",
-            Grade::Degraded,
+        verdict.add_about("orphans", &child,
             format!("rows of {child} have had no parent since {parent} was dropped"),
             "finish the migration that dropped it, or delete those rows; `PRAGMA foreign_key_check` lists them",
         );

@@ -4,7 +4,7 @@
 
 use crate::database::Database;
 use crate::database::verdict::{
-    Finding, Grade, STUCK_AFTER, Verdict, judge_disk, judge_orphans, judge_writes,
+    Grade, STUCK_AFTER, Verdict, judge_disk, judge_orphans, judge_writes, undone_writes,
 };
 use crate::leader::health::{judge_dispute, judge_source};
 use crate::state::health::{Health, State};
@@ -35,7 +35,7 @@ impl Database {
         }
         judge_writes(self.shared(), &mut verdict);
         judge_orphans(self.shared(), &mut verdict);
-        verdict.include(Finding::of_undone(self.shared().undone_count()));
+        verdict.include(undone_writes(self.shared().undone_count()));
         verdict
     }
 

@@ -2,7 +2,9 @@
 //! they can acknowledge a write.
 
 use crate::database::Database;
-use crate::database::verdict::{Finding, Grade, Verdict, judge_disk, judge_orphans, judge_writes};
+use crate::database::verdict::{
+    Finding, Grade, Verdict, judge_disk, judge_orphans, judge_writes, refused_history,
+};
 use crate::options::OnTimeout;
 use crate::state::leadership::{FOLLOWER_SILENCE, LedEpoch};
 use crate::state::membership::MemberState;
@@ -68,9 +70,9 @@ impl Database {
             for listed in roster.followers.iter().filter(|listed| listed.counts) {
                 if !led.followers.get(&listed.contact.id).is_some_and(|contact| contact.is_able()) {
                     let what = format!("the follower {} does not confirm", listed.contact.name);
-                    verdict.add(
+                    verdict.add_about(
                         "follower-away",
-                        Grade::Degraded,
+                        &listed.contact.name,
                         what,
                         "start it, and check its disk and its link to this node",
                     );
@@ -87,9 +89,7 @@ fn judge_lowered_level(state: &MemberState, led: &LedEpoch, verdict: &mut Verdic
     }
     for listed in roster.followers.iter().filter(|it| state.file.unaware.contains(&it.contact.id)) {
         let name = &listed.contact.name;
-        verdict.add(
-            "level-lowered",
-            Grade::Degraded,
+        verdict.add_about("level-lowered", name,
             format!("the follower {name} has not heard that the level was lowered, so promoting it may lose writes without --accept-loss"),
             "start it; if it is gone for good, use `syncline cluster remove`",
         );
@@ -98,7 +98,7 @@ fn judge_lowered_level(state: &MemberState, led: &LedEpoch, verdict: &mut Verdic
 
 pub(crate) fn judge_dispute(state: &MemberState, verdict: &mut Verdict) {
     if state.leadership.leads() {
-        verdict.include(state.refusals.nodes().map(Finding::of_refusal));
+        verdict.include(state.refusals.nodes().map(refused_history));
     }
     let Some(peer) = &state.disputed else { return };
     verdict.needs_decision = true;

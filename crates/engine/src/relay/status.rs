@@ -6,7 +6,7 @@ use syncline_store::Source;
 use syncline_transport::shipment::DestinationReport;
 
 use crate::database::Database;
-use crate::database::verdict::{Finding, Grade, Verdict};
+use crate::database::verdict::{Grade, Verdict, refused_history};
 use crate::options::{Role, Ship};
 use crate::state::addresses::unconfirmed;
 use crate::state::lock;
@@ -147,7 +147,7 @@ impl Database {
             let is_on_history =
                 position.version <= head && lock(&self.shared().lineage).has(position);
             if position.version > Version(0) && !is_on_history {
-                verdict.include([Finding::of_refusal(&node)]);
+                verdict.include([refused_history(&node)]);
             }
         }
     }
@@ -157,7 +157,7 @@ impl Database {
         let view = lock(&self.shared().queue);
         for reader in readers.iter().filter(|reader| reader.agrees == Some(false)) {
             if self.role() == Role::Writer && view.destinations.contains_key(&reader.node) {
-                verdict.include([Finding::of_refusal(&reader.node)]);
+                verdict.include([refused_history(&reader.node)]);
             }
         }
     }

@@ -206,9 +206,7 @@ impl Database {
                 "syncline cluster remove URL {} --database {}",
                 &[writer, &shared.options.name],
             );
-            verdict.add(
-                "writer-expired",
-                Grade::Degraded,
+            verdict.add_about("writer-expired", writer,
                 format!("the writer {writer} has expired: it was last heard {}, and may have writes that the others lack", when_heard(heard)),
                 &format!("reconnect it to the queue; if it is gone for good, run `{remove}`"),
             );
@@ -216,17 +214,13 @@ impl Database {
         let view = lock(&merge_state.view);
         verdict.add_held(view.held);
         for writer in with_other_rules(&view, rules(shared).digest()) {
-            verdict.add(
-                "rules-differ",
-                Grade::Degraded,
+            verdict.add_about("rules-differ", &writer,
                 format!("the writer {writer} has other merge rules than this one, so concurrent updates can be lost"),
                 "give all writers the same merge.default, merge.columns and merge.together, and restart those that you change",
             );
         }
         for rule in &view.unmatched_rules {
-            verdict.add(
-                "rule-unmatched",
-                Grade::Degraded,
+            verdict.add_about("rule-unmatched", rule,
                 format!("the merge rule for {rule} matches no column, or one that is generated or part of the key"),
                 "correct its name in merge.columns, or add the column; other columns follow merge.default",
             );

@@ -9,9 +9,9 @@
 //! - While the delete guard pauses a table, all tables postpone their deletes, because A may be the wrong database.
 //!   An unattended guard also postpones all updates. Its tables stay in the round, for their new rows.
 
-use serde::{Deserialize, Serialize};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
+use syncline_base::finding::Finding;
 
 use crate::endpoint::{Engine, Range, Table};
 
@@ -28,28 +28,9 @@ use crate::sides::Sides;
 /// How often a round starts again after a rejected statement. Each step of a migration can cause one.
 const MAX_RESTARTS: usize = 10;
 
-/// A table that a round left out.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Paused {
-    /// The table's name.
-    pub table: String,
-    /// A stable error code.
-    pub code: String,
-    /// Why the table is paused.
-    pub reason: String,
-    /// What the user can do.
-    pub hint: String,
-}
-
-impl Paused {
-    pub(crate) fn new(table: &str, cause: &Error) -> Paused {
-        Paused {
-            table: table.to_owned(),
-            code: cause.code().to_owned(),
-            reason: cause.message().to_owned(),
-            hint: cause.hint_text().to_owned(),
-        }
-    }
+/// The finding about a table that a round left out.
+pub(crate) fn paused_table(table: &str, cause: &Error) -> Finding {
+    Finding::new(cause.code(), cause.message(), cause.hint_text()).about(table)
 }
 
 /// The paused tables of one call of [`crate::sync_once`].
@@ -134,10 +115,13 @@ impl Pauses {
     }
 
     /// Lists the paused tables. Those that have `vanished` from A are reported, but affect no other table.
-    pub fn report(&self, vanished: Vec<Paused>) -> Vec<Paused> {
-        let paused =
-            self.causes.iter().chain(&self.guarded).map(|(table, cause)| Paused::new(table, cause));
-        let is_new = |vanished: &Paused| self.is_enabled && !self.contains(&vanished.table);
+    pub fn report(&self, vanished: Vec<Finding>) -> Vec<Finding> {
+        let paused = self
+            .causes
+            .iter()
+            .chain(&self.guarded)
+            .map(|(table, cause)| paused_table(table, cause));
+        let is_new = |vanished: &Finding| self.is_enabled && !self.contains(&vanished.subject);
         paused.chain(vanished.into_iter().filter(is_new)).collect()
     }
 

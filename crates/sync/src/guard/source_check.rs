@@ -2,10 +2,11 @@
 
 use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
+use syncline_base::finding::Finding;
 
 use crate::endpoint::{Endpoint, Table};
 
-use super::pause::Paused;
+use super::pause::paused_table;
 use crate::event::Event;
 use crate::job::TableJob;
 use crate::pair::Pair;
@@ -47,7 +48,7 @@ pub(crate) fn load(
 }
 
 /// Those of B's own tables that this source used to have.
-pub(crate) fn vanished(sources: &Sources, only_b: &[Table]) -> Vec<Paused> {
+pub(crate) fn vanished(sources: &Sources, only_b: &[Table]) -> Vec<Finding> {
     let was_synced = |table: &&Table| {
         sources.entries.iter().any(|entry| entry.table == table.name && entry.source == sources.own)
     };
@@ -55,7 +56,7 @@ pub(crate) fn vanished(sources: &Sources, only_b: &[Table]) -> Vec<Paused> {
         let what = format!("A no longer has the table {}; its rows stay in B", table.name);
         let cause = Error::invalid(codes::MISSING_TABLE, what)
             .hint("if the table was dropped on purpose, drop it in B too unless other sources use it, or leave it out with --exclude; for a site, `syncline sites --acknowledge` at the centre accepts it");
-        Paused::new(&table.name, &cause)
+        paused_table(&table.name, &cause)
     };
     only_b.iter().filter(was_synced).map(pause).collect()
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
+use syncline_base::finding::Finding;
 
 use super::new_indexes;
 use super::related::Relations;
@@ -13,7 +14,7 @@ use super::state::{TableState, TableStates};
 use crate::endpoint::watch::{Cause, Followed, Watch};
 use crate::endpoint::{Endpoint, Engine};
 use crate::event::Event;
-use crate::guard::pause::{Paused, Pauses};
+use crate::guard::pause::Pauses;
 use crate::guard::source_check;
 use crate::guard::unequal_keys::may_reset_columns;
 use crate::job::TableJob;
@@ -31,7 +32,7 @@ pub(super) struct FollowedTables {
     pub pairs: Vec<Pair>,
     pub rules: Vec<WriteRules>,
     pub by_name: HashMap<String, usize>,
-    pub paused: Vec<Paused>,
+    pub paused: Vec<Finding>,
     pub only_b: Vec<String>,
     pub not_synced: Vec<NotCompared>,
 }
@@ -180,7 +181,7 @@ impl Describer<'_, '_> {
     fn cause_to_compare(&mut self, pair: &Pair, state: Option<&TableState>) -> Option<Cause> {
         let is_start = self.previous.pairs.is_empty();
         match state {
-            None if self.previous.paused.iter().any(|it| it.table == pair.name()) => {
+            None if self.previous.paused.iter().any(|it| it.subject == pair.name()) => {
                 Some(Cause::Resumed)
             }
             None if is_start && self.saved.was_void => Some(Cause::TargetChanged),

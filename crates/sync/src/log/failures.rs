@@ -7,8 +7,9 @@ use std::time::{Duration, Instant};
 
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
+use syncline_base::finding::Finding;
 
-use crate::guard::pause::{Paused, Pauses, is_rejected_statement};
+use crate::guard::pause::{Pauses, is_rejected_statement, paused_table};
 
 /// Consecutive failures after which a table is paused.
 const MAX_FAILURES: u32 = 3;
@@ -70,7 +71,7 @@ impl TableFailures {
     }
 
     /// A table still counts as paused while it is being tried again.
-    pub fn paused(&self) -> impl Iterator<Item = Paused> {
-        self.lasting().map(|(table, error)| Paused::new(table, error))
+    pub fn paused(&self) -> impl Iterator<Item = Finding> {
+        self.lasting().map(|(table, error)| paused_table(table, error))
     }
 }

@@ -154,7 +154,7 @@ fn plan_moves(follower: &mut Follower, in_a: &[Counter]) -> Result<CounterMoves>
 fn gaps(report: &SyncReport) -> Vec<String> {
     let mut gaps = Vec::new();
     for paused in &report.paused {
-        gaps.push(format!("{} is paused: {}; {}", paused.table, paused.reason, paused.hint));
+        gaps.push(format!("{} is paused: {}; {}", paused.subject, paused.what, paused.hint));
     }
     for object in report.left_out() {
         gaps.push(format!("{} cannot be synced; copy it yourself, and --exclude it", object.name));

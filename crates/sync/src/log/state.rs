@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use serde::{Deserialize, Serialize};
 use syncline_base::codes;
+use syncline_base::finding::Finding;
 
 use crate::endpoint::watch::Cause;
 use crate::endpoint::{Key, Range, hex_key};
-use crate::guard::pause::Paused;
 use crate::record::position::Losses;
 use crate::write::held::Held;
 
@@ -34,9 +34,44 @@ pub(super) struct TableState {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub hidden_writes: Vec<Key>,
     /// Why the pass cannot go on.
-    pub refusal: Option<Paused>,
+    #[serde(with = "stored_pause")]
+    pub refusal: Option<Finding>,
     /// The hashes of A's plain indexes, once `--create` has seen them.
     pub indexes: Option<Vec<u32>>,
+}
+
+/// The saved state has names of its own for the fields of a finding, and every release must find them.
+mod stored_pause {
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+    use syncline_base::finding::Finding;
+
+    #[derive(Serialize, Deserialize)]
+    struct Stored {
+        table: String,
+        code: String,
+        reason: String,
+        hint: String,
+    }
+
+    pub(super) fn serialize<S: Serializer>(
+        pause: &Option<Finding>,
+        to: S,
+    ) -> Result<S::Ok, S::Error> {
+        let store = |it: Finding| Stored {
+            table: it.subject,
+            code: it.code,
+            reason: it.what,
+            hint: it.hint,
+        };
+        pause.clone().map(store).serialize(to)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+        from: D,
+    ) -> Result<Option<Finding>, D::Error> {
+        let stored = Option::<Stored>::deserialize(from)?;
+        Ok(stored.map(|it| Finding::new(&it.code, it.reason, it.hint).about(&it.table)))
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -234,5 +269,15 @@ mod tests {
         }
         assert_eq!(state.compared_at, Some(7));
         assert_eq!(state.waiting(), Some(Range::ALL), "the first rows have changed again");
+    }
+
+    #[test]
+    fn a_pause_is_saved_as_in_every_release() {
+        let saved =
+            serde_json::json!({"table": "t", "code": "CODE", "reason": "why", "hint": "fix"});
+        let state: TableState =
+            serde_json::from_value(serde_json::json!({"refusal": saved})).unwrap();
+        assert_eq!(state.refusal, Some(Finding::new("CODE", "why", "fix").about("t")));
+        assert_eq!(serde_json::to_value(&state).unwrap()["refusal"], saved);
     }
 }

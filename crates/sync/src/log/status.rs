@@ -1,9 +1,10 @@
 //! What a follower reports about its tables.
 
+use syncline_base::finding::Finding;
+
 use super::follower::Follower;
 use super::state::TableState;
 use crate::endpoint::watch::Cause;
-use crate::guard::pause::Paused;
 use crate::pair::Pair;
 use crate::run::{SyncReport, TableReport};
 
@@ -39,12 +40,12 @@ impl Follower {
         self.states.held.values().map(|held| held.len()).sum()
     }
 
-    pub(crate) fn paused(&self) -> Vec<Paused> {
+    pub(crate) fn paused(&self) -> Vec<Finding> {
         let mut paused = self.tables.paused.clone();
         paused.extend(self.failures.paused());
         paused.extend(self.states.unfinished().filter_map(|(_, state)| state.refusal.clone()));
-        paused.sort_by(|a, b| a.table.cmp(&b.table));
-        paused.dedup_by(|a, b| a.table == b.table);
+        paused.sort_by(|a, b| a.subject.cmp(&b.subject));
+        paused.dedup_by(|a, b| a.subject == b.subject);
         paused
     }
 

@@ -11,7 +11,7 @@ use super::reading::RoundInput;
 use crate::endpoint::registry::approval::WaitingChanges;
 use crate::find::questions::count;
 use crate::guard::limit::{DeleteLimit, GuardDialogue};
-use crate::guard::pause::Paused;
+use crate::guard::pause::paused_table;
 use crate::sides::Side;
 use crate::write::apply::now;
 
@@ -41,7 +41,7 @@ impl Follower {
             }
             state.pass.counted_deletes = state.pass.deletes + in_b.saturating_sub(in_a);
             if let Some(cause) = too_many_deletes(&mut *self.b, pair, 0, &mut state, &options)? {
-                state.refusal = Some(Paused::new(pair.name(), &cause));
+                state.refusal = Some(paused_table(pair.name(), &cause));
             }
             self.states.update(at, |old| *old = state);
         }

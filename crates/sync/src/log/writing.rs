@@ -17,7 +17,7 @@ use crate::endpoint::{Applied, Endpoint};
 use crate::event::Event;
 use crate::find::read_only::ReadOnly;
 use crate::find::work::Work;
-use crate::guard::pause::Paused;
+use crate::guard::pause::paused_table;
 use crate::guard::permit::Permit;
 use crate::job::{Scan, TableJob};
 use crate::pair::Pair;
@@ -201,7 +201,7 @@ impl<'t> RoundWriter<'_, 't, '_> {
             cause = too_many_deletes(self.b, job.pair, found, &mut state, self.writing.options)?;
         }
         if let Some(cause) = cause {
-            state.refusal = Some(Paused::new(job.pair.name(), &cause));
+            state.refusal = Some(paused_table(job.pair.name(), &cause));
             job.work = Work::new();
             job.scan = Scan::Nothing;
         }
@@ -302,7 +302,7 @@ impl<'t> RoundWriter<'_, 't, '_> {
             self.states.update(at, |state| {
                 state.compare(Cause::Refused);
                 if cause == Some(Cause::Refused) && state.refusal.is_none() {
-                    state.refusal = Some(Paused::new(name, &error));
+                    state.refusal = Some(paused_table(name, &error));
                 }
             });
         }

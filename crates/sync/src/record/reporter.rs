@@ -293,11 +293,11 @@ fn outcome(report: &SyncReport, options: &SyncOptions, unfilled: &[String]) -> R
     };
     let mut problems = Vec::new();
     for paused in &report.paused {
-        let reason = format!("{} ({})", paused.reason, paused.code);
-        let unfilled = report.only_b.contains(&paused.table);
-        problems.push(TableProblem { paused: true, unfilled, ..problem(&paused.table, &reason) });
+        let reason = format!("{} ({})", paused.what, paused.code);
+        let unfilled = report.only_b.contains(&paused.subject);
+        problems.push(TableProblem { paused: true, unfilled, ..problem(&paused.subject, &reason) });
     }
-    let is_paused = |table: &String| report.paused.iter().any(|paused| paused.table == *table);
+    let is_paused = |table: &String| report.paused.iter().any(|paused| paused.subject == *table);
     for table in &report.tables {
         let held = table.held.len() as u64 + table.put_aside;
         if let Some(reason) = why_unequal(table).filter(|_| held > 0 || !is_paused(&table.table)) {
@@ -328,7 +328,7 @@ fn outcome(report: &SyncReport, options: &SyncOptions, unfilled: &[String]) -> R
         problems.push(TableProblem { unfilled: true, ..problem(column, reason) });
     }
     // A table that A no longer has cannot be compared, and must not keep the others from counting as compared.
-    let has_all_tables = report.paused.iter().all(|paused| report.only_b.contains(&paused.table));
+    let has_all_tables = report.paused.iter().all(|paused| report.only_b.contains(&paused.subject));
     let compared_all = options.compare_all && has_all_tables;
     // `None` sorts first, so one table that was never compared makes the result `None`.
     let compared_at = report.tables.iter().map(|table| table.compared_at).min().flatten();

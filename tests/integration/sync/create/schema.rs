@@ -124,7 +124,7 @@ fn a_table_that_cannot_be_created_pauses_only_its_relatives() {
         &mut |_| {},
     )
     .unwrap();
-    assert_eq!(report.paused.iter().map(|it| &it.table).collect::<Vec<_>>(), ["bad"]);
+    assert_eq!(report.paused.iter().map(|it| &it.subject).collect::<Vec<_>>(), ["bad"]);
     assert_eq!(b.values("SELECT id FROM t"), ["1"]);
 }
 

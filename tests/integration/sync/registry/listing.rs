@@ -5,6 +5,7 @@ use std::fs;
 use serde_json::json;
 
 use super::{Company, NORTH, SOUTH, gateway_metrics};
+use crate::support::sickness::assert_finding;
 use crate::support::{SHIM, wait_until};
 
 #[test]
@@ -24,6 +25,7 @@ fn problems_come_first_and_end_when_they_are_repaired() {
         let first = company.first_listed();
         assert_eq!((&first["site"], &first["held"]), (&json!("south"), &json!(1)));
         assert!(first["last_comparison"].is_string(), "{first}");
+        assert_finding(&first["findings"], "held", "site=south");
         company.expect(0, "sites B --site site=north", "1 site, 0 with problems");
 
         company.sql("south.db", "UPDATE t SET note = 'good'");

@@ -15,7 +15,7 @@ fn round(a: &str, b: &str, versions: &[(String, String)]) -> Vec<String> {
     options.selection.versions = versions.to_vec();
     let report =
         sync_once(&mut (a.as_mut(), b.as_mut()), &options, &AtomicBool::new(false), &mut |_| {});
-    report.unwrap().paused.iter().map(|it| format!("{} {}", it.table, it.code)).collect()
+    report.unwrap().paused.iter().map(|it| format!("{} {}", it.subject, it.code)).collect()
 }
 
 #[test]

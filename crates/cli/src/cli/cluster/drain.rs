@@ -4,7 +4,7 @@ use clap::Args;
 use serde_json::json;
 use syncline_api::client::{Client, with_accept_loss};
 use syncline_base::codes;
-use syncline_engine::ClusterStatus;
+use syncline_engine::{ClusterStatus, Finding};
 
 use super::TIMEOUT;
 use crate::cli::arguments::NodeArgs;
@@ -102,7 +102,7 @@ async fn wait_until_empty(client: &Client, name: &str, quiet: bool) -> Result<St
             // It was removed meanwhile, and its copies with it.
             return Ok(Poll::Done(Ok(State::Drained { dropped: 0 })));
         };
-        if let Some(stuck) = cluster.stuck_drain(name) {
+        if let Some(stuck) = cluster.problems.iter().find(|it| it.is(Finding::DRAIN_STUCK, name)) {
             let failure = Failure::new(Exit::No, codes::TOO_FEW_MEMBERS, &stuck.what, &stuck.hint);
             return Ok(Poll::Done(Err(failure)));
         }

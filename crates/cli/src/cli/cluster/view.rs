@@ -1,7 +1,7 @@
 //! A cluster on one screen.
 
 use syncline_engine::{
-    ClusterDatabase, ClusterMember, ClusterNode, ClusterProblem, ClusterStatus, PlacedSummary,
+    ClusterDatabase, ClusterMember, ClusterNode, ClusterStatus, Finding, PlacedSummary,
 };
 
 use crate::cli::comparison::number;
@@ -139,34 +139,28 @@ fn database_row(database: &ClusterDatabase) -> Vec<String> {
         .into()
 }
 
-/// The nodes and the finding in `at NODES: FINDING`.
-fn finding_in(problem: &ClusterProblem) -> Option<(&str, &str)> {
-    problem.what.strip_prefix("at ")?.split_once(": ")
-}
-
-/// One problem for both, if they differ only in their nodes.
-fn merge(first: &ClusterProblem, second: &ClusterProblem) -> Option<ClusterProblem> {
-    let (nodes, finding) = finding_in(first)?;
-    let (node, other) = finding_in(second)?;
-    let is_equal = finding == other
-        && (&first.databases, first.more, &first.hint)
-            == (&second.databases, second.more, &second.hint);
-    is_equal
-        .then(|| ClusterProblem { what: format!("at {nodes}, {node}: {finding}"), ..first.clone() })
-}
-
-fn without_repeats(problems: &[ClusterProblem]) -> Vec<ClusterProblem> {
-    let mut shown = Vec::<ClusterProblem>::new();
+/// Joins the problems that differ only in the node that has found them.
+fn without_repeats(problems: &[Finding]) -> Vec<Finding> {
+    let mut shown = Vec::<Finding>::new();
     for problem in problems {
-        match shown.iter_mut().find_map(|known| Some((merge(known, problem)?, known))) {
-            Some((both, known)) => *known = both,
+        let is_repeat = |known: &&mut Finding| {
+            !known.node.is_empty()
+                && !problem.node.is_empty()
+                && known.says_the_same(problem)
+                && (&known.databases, known.more) == (&problem.databases, problem.more)
+        };
+        match shown.iter_mut().find(is_repeat) {
+            Some(known) => {
+                let nodes = format!("{}, {}", known.node, problem.node);
+                *known = Finding { what: problem.message().into(), ..problem.clone() }.at(&nodes);
+            }
             None => shown.push(problem.clone()),
         }
     }
     shown
 }
 
-fn verdict(problems: &[ClusterProblem]) -> String {
+fn verdict(problems: &[Finding]) -> String {
     if problems.is_empty() {
         return "\nall is well\n".into();
     }
@@ -179,7 +173,7 @@ fn verdict(problems: &[ClusterProblem]) -> String {
     out
 }
 
-fn problem(ClusterProblem { databases, more, what, hint }: &ClusterProblem) -> String {
+fn problem(Finding { databases, more, what, hint, .. }: &Finding) -> String {
     let named = &databases[..databases.len().min(MOST_NAMES)];
     let subject = match databases.len() - named.len() + more {
         _ if named.is_empty() => String::new(),
@@ -196,8 +190,8 @@ mod tests {
 
     #[test]
     fn a_finding_of_several_nodes_is_shown_once() {
-        let problems = ["at a: full", "at b: stalled", "at c: full"]
-            .map(|what| ClusterProblem { what: what.into(), ..ClusterProblem::default() });
+        let problems = [("a", "full"), ("b", "stalled"), ("c", "full")]
+            .map(|(node, what)| Finding::new(what, what, "").at(node));
         let shown = Vec::from_iter(without_repeats(&problems).into_iter().map(|it| it.what));
         assert_eq!(shown, ["at a, c: full", "at b: stalled"]);
     }

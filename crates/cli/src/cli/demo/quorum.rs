@@ -160,7 +160,7 @@ impl QuorumDemo {
             let cluster = self.nodes.all[self.entry].admin.cluster().await?;
             let copies = cluster.databases.first().map_or(&[][..], |database| &database.members);
             // A leader that is killed during a write may hold that write, which it had not acknowledged.
-            if cluster.problems.iter().all(|problem| problem.what.contains(Finding::UNDONE))
+            if cluster.problems.iter().all(|problem| problem.code == Finding::HELD)
                 && !copies.is_empty()
                 && copies.iter().all(|copy| copy.version == copies[0].version)
             {

@@ -10,6 +10,7 @@ use clap::Args;
 use serde_json::{Value as Json, json};
 use syncline_base::change::Timestamp;
 use syncline_base::error::Result;
+use syncline_base::finding::Finding;
 use syncline_base::quoting;
 use syncline_sync::endpoint::Endpoint;
 use syncline_sync::endpoint::open::{open, open_site};
@@ -105,7 +106,7 @@ fn change(arguments: &SitesArgs, site: &Site) -> Result<Exit> {
 
 struct ListedSite {
     record: SiteRecord,
-    problems: Vec<&'static str>,
+    findings: Vec<Finding>,
 }
 
 fn list(arguments: &SitesArgs) -> Result<Exit> {
@@ -114,10 +115,10 @@ fn list(arguments: &SitesArgs) -> Result<Exit> {
     let obstacles = Obstacles::read(&mut *b, arguments.site.as_ref(), &sites);
     let mut sites: Vec<ListedSite> = sites
         .into_iter()
-        .map(|record| ListedSite { problems: record.problems(now, arguments.max_age), record })
+        .map(|record| ListedSite { findings: record.findings(now, arguments.max_age), record })
         .collect();
-    sites.sort_by_cached_key(|site| (site.problems.is_empty(), site.record.site.to_string()));
-    let with_problems = sites.iter().filter(|site| !site.problems.is_empty()).count();
+    sites.sort_by_cached_key(|site| (site.findings.is_empty(), site.record.site.to_string()));
+    let with_problems = sites.iter().filter(|site| !site.findings.is_empty()).count();
     let is_ok = !sites.is_empty() && with_problems == 0;
     if arguments.json {
         for site in &sites {
@@ -157,6 +158,10 @@ fn list(arguments: &SitesArgs) -> Result<Exit> {
 }
 
 impl ListedSite {
+    fn codes(&self) -> Vec<&str> {
+        self.findings.iter().map(|finding| finding.code.as_str()).collect()
+    }
+
     fn row(&self, now: u64) -> Vec<String> {
         let record = &self.record;
         let time = |at: Option<u64>| at.map_or("never".to_owned(), |at| ago(at, now));
@@ -166,7 +171,7 @@ impl ListedSite {
         };
         vec![
             printable(&record.site.to_string()),
-            if self.problems.is_empty() { "ok".to_owned() } else { self.problems.join(", ") },
+            if self.findings.is_empty() { "ok".to_owned() } else { self.codes().join(", ") },
             time(record.last_round()),
             time(record.last_comparison()),
             number(record.held_rows()),
@@ -179,7 +184,7 @@ impl ListedSite {
     fn details(&self, now: u64) -> Vec<String> {
         let record = &self.record;
         let mut lines = Vec::new();
-        if let Some(owner) = record.ownership.owner.as_ref().filter(|_| !self.problems.is_empty()) {
+        if let Some(owner) = record.ownership.owner.as_ref().filter(|_| !self.findings.is_empty()) {
             for second in &record.ownership.refused {
                 lines.push(format!(
                     "a second source was refused {}: {}; the site belongs to {}",
@@ -189,10 +194,10 @@ impl ListedSite {
                 ));
             }
         }
-        if let Some(error) = record.open_error().filter(|_| self.problems.contains(&"error")) {
+        if let Some(error) = record.open_error().filter(|_| self.codes().contains(&"error")) {
             lines.push(format!("{} ({})", error.message, error.code));
         }
-        let may_be_stale = self.problems.contains(&"overdue") || record.tables().next().is_some();
+        let may_be_stale = self.codes().contains(&"overdue") || record.tables().next().is_some();
         if record.syncs.len() > 1 && may_be_stale {
             for sync in &record.syncs {
                 let selection =
@@ -233,7 +238,7 @@ impl ListedSite {
         let refused = refused.map(|it| json!({"source": it.source.name, "at": time(it.seen_at)}));
         json!({
             "type": "site", "column": record.site.column, "site": record.site.value,
-            "problems": self.problems,
+            "problems": self.codes(), "findings": self.findings,
             "source": record.ownership.owner.as_ref().map(|owner| &owner.name),
             "last_round": record.last_round().map(time),
             "age_seconds": record.last_round().and_then(|at| age(at, now)),

@@ -4,7 +4,8 @@ use std::collections::HashSet;
 
 use serde_json::{Value as Json, json};
 use syncline_base::error::Result;
-use syncline_sync::{Paused, SyncReport, TableReport};
+use syncline_base::finding::Finding;
+use syncline_sync::{SyncReport, TableReport};
 
 use super::report::{sentence, table_line, uncompared_columns};
 use crate::cli::comparison::not_compared;
@@ -30,7 +31,7 @@ pub(super) struct FollowLog {
     b: String,
     json: bool,
     pub notes: Notes,
-    paused: Vec<Paused>,
+    paused: Vec<Finding>,
     /// The tables whose postponed changes were reported during the current pause.
     postponing: HashSet<String>,
 }
@@ -70,10 +71,10 @@ impl FollowLog {
         }
     }
 
-    fn print_pauses(&self, paused: &[Paused]) -> Result<()> {
+    fn print_pauses(&self, paused: &[Finding]) -> Result<()> {
         let FollowLog { a, b, .. } = self;
         for new in paused.iter().filter(|new| !self.paused.contains(new)) {
-            let Paused { table, code, reason, hint } = new;
+            let Finding { subject: table, code, what: reason, hint, .. } = new;
             let line = printable(&format!("{table} is paused: {reason} ({code})"));
             let hint_lines: Vec<_> = hint.lines().map(printable).collect();
             note(format_args!("{a} → {b}: {line}\n  hint: {}", hint_lines.join("\n    ")));
@@ -81,8 +82,8 @@ impl FollowLog {
                 json!({"type": "paused", "table": table, "code": code, "reason": reason, "hint": hint}),
             )?;
         }
-        for Paused { table, .. } in &self.paused {
-            if !paused.iter().any(|still| still.table == *table) {
+        for Finding { subject: table, .. } in &self.paused {
+            if !paused.iter().any(|still| still.subject == *table) {
                 note(format_args!("{a} → {b}: {} is no longer paused", printable(table)));
                 self.print_json(json!({"type": "resumed", "table": table}))?;
             }

@@ -35,10 +35,10 @@ use syncline_protocol::order::placement::{Existence, Placement};
 
 use super::idle_backup::IdleBackup;
 use crate::backup::record::BackupRecord;
-use crate::cluster::candidacy::copy_lost;
+use crate::cluster::candidacy::lost_copy;
 use crate::cluster::hosted::Hosted;
 use crate::cluster::manager::report::{Activity, CopyReport};
-use crate::database::verdict::{Finding, Grade};
+use crate::database::verdict::{Finding, undone_writes};
 use crate::state::health::State;
 
 pub(super) const FAILED_COPY_HINT: &str = "the node tries again, and replaces a corrupt copy once another node \
@@ -446,28 +446,19 @@ impl LocalCopy {
             Some(hosted) => hosted.database.shared().known_damage(),
             None => self.damage.clone(),
         };
-        findings.extend(damage.map(|what| Finding {
-            code: State::SourceDamaged.as_str().into(),
-            grade: Grade::Degraded,
-            what,
-            hint: "run `syncline verify --database NAME` at that node".into(),
-        }));
-        findings.extend(self.failure_while_closed().map(|error| Finding {
-            code: State::Failed.as_str().into(),
-            grade: Grade::Degraded,
-            what: format!("this node's copy has failed: {} ({})", error.message(), error.code()),
-            hint: FAILED_COPY_HINT.into(),
-        }));
-        findings.extend((self.loss == Loss::AtSingleNode).then(copy_lost).map(|error| Finding {
-            code: State::Failed.as_str().into(),
-            grade: Grade::Degraded,
-            what: format!("{} ({})", error.message(), error.code()),
-            hint: error.hint_text().into(),
-        }));
+        let verify = "run `syncline verify --database NAME` at that node";
+        findings
+            .extend(damage.map(|what| Finding::new(State::SourceDamaged.as_str(), what, verify)));
+        if let Some(error) = self.failure_while_closed() {
+            let what =
+                format!("this node's copy has failed: {} ({})", error.message(), error.code());
+            findings.push(Finding::new(State::Failed.as_str(), what, FAILED_COPY_HINT));
+        }
+        findings.extend((self.loss == Loss::AtSingleNode).then(lost_copy));
         findings.extend(match self.hosted() {
             Some(_) if is_in_use => None,
-            Some(hosted) => Finding::of_undone(hosted.database.shared().undone_count()),
-            None => Finding::of_undone(self.held as u64),
+            Some(hosted) => undone_writes(hosted.database.shared().undone_count()),
+            None => undone_writes(self.held as u64),
         });
         findings.extend(match self.running_backup() {
             // There is nothing to back up.

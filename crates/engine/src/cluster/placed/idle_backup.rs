@@ -13,7 +13,7 @@ use std::time::{Duration, Instant, SystemTime};
 use syncline_base::backoff::Backoff;
 
 use crate::backup::record::BackupRecord;
-use crate::database::verdict::{Finding, Grade};
+use crate::database::verdict::Finding;
 
 const CHECKS_PER_PERIOD: u32 = 4;
 const FIRST_RETRY: Duration = Duration::from_secs(2);
@@ -30,13 +30,8 @@ pub(super) struct IdleBackup {
 }
 
 fn pending(what: &str) -> Option<Finding> {
-    Some(Finding {
-        code: Finding::BACKUP.into(),
-        grade: Grade::Degraded,
-        what: what.into(),
-        hint: "the node backs up idle databases a few at a time; a request to one backs it up now"
-            .into(),
-    })
+    let hint = "the node backs up idle databases a few at a time; a request to one backs it up now";
+    Some(Finding::new(Finding::BACKUP, what, hint))
 }
 
 /// Stands in for a record that is missing or outdated.

@@ -96,8 +96,8 @@ pub struct LocalCopies {
     pub in_use: Vec<Database>,
     /// The other ones that have held entries: name and number.
     pub holding: Vec<(String, usize)>,
-    /// The findings that no verdict of `in_use` shows, each with its database's name.
-    pub idle_findings: Vec<(String, Finding)>,
+    /// The findings that no verdict of `in_use` shows.
+    pub idle_findings: Vec<Finding>,
     /// For the backups that this node is responsible for: whether each works, and its age.
     pub backups: Vec<(bool, Option<Duration>)>,
 }
@@ -118,7 +118,7 @@ impl Placed {
                 && reports().any(|it| it.is_wanted)
                 && !reports().any(|it| it.is_opening);
             for finding in copy.lasting_findings(is_in_use) {
-                local.idle_findings.push((name_in(key).into(), finding));
+                local.idle_findings.push(finding.in_database(name_in(key)));
             }
             if let Some(record) = copy.backup_record() {
                 local.backups.push((record.finding.is_none(), record.age()));

@@ -14,7 +14,7 @@ use syncline_protocol::order::placement::{Placement, name_in};
 
 use super::{Placed, PlacedHandle};
 use crate::cluster::manager::report::Neighbour;
-use crate::database::verdict::Finding;
+use crate::database::verdict::{Finding, SEE_CLUSTER_STATUS};
 
 const SWAPS_AT_ONCE: usize = 16;
 
@@ -137,7 +137,7 @@ fn without_nodes(placement: &Placement, nodes: &[Neighbour]) -> Option<Finding> 
     let count = placed.count();
     (nodes[0].belongs() && count < placement.copies).then(|| {
         let what = format!("the cluster has nodes for {count} of its {} copies", placement.copies);
-        Finding::degraded(Finding::FEW_COPIES, what, Finding::SEE_CLUSTER_STATUS)
+        Finding::new(Finding::FEW_COPIES, what, SEE_CLUSTER_STATUS)
     })
 }
 
@@ -164,18 +164,18 @@ impl Placed {
         }
     }
 
-    /// The findings of the databases that have a copy here, each with its database's name. Never waits for storage.
-    pub fn recorded_findings(&self) -> Vec<(String, Finding)> {
+    /// The findings of the databases that have a copy here. Never waits for storage.
+    pub fn recorded_findings(&self) -> Vec<Finding> {
         let nodes = self.manager.presence.nodes();
         let mut findings = Vec::new();
         self.for_each_record(|key, record, configured| {
             if !self.is_alone && !record.needs_copy_at(self.own_name()) {
                 return;
             }
-            let mut note = |finding| findings.push((name_in(key).to_owned(), finding));
+            let mut note = |finding: Finding| findings.push(finding.in_database(name_in(key)));
             for concern in Concern::ALL {
                 if let Some(what) = concern.message(record, configured) {
-                    note(Finding::degraded(concern.code(), what, concern.hint()));
+                    note(Finding::new(concern.code(), what, concern.hint()));
                 }
             }
             let placement = record.placement.as_ref().filter(|_| !self.is_alone);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use syncline_base::finding::Finding;
 
 use super::approval::{Questions, WaitingChanges};
 use super::ownership::{Ownership, push_bounded};
@@ -222,25 +223,41 @@ impl SiteRecord {
         self.tables().filter(|table| table.paused).map(|table| table.table.as_str())
     }
 
-    /// The names of the site's problems, the most urgent first. Empty only if each sync succeeded within `max_age`.
-    pub fn problems(&self, now: u64, max_age: Duration) -> Vec<&'static str> {
+    /// The most urgent first. Empty only if each sync succeeded within `max_age`.
+    pub fn findings(&self, now: u64, max_age: Duration) -> Vec<Finding> {
         let is_recent = |at: u64| age(at, now).is_some_and(|age| age <= max_age.as_secs());
-        let checks = [
-            (
-                "second-source",
-                self.ownership.refused.iter().any(|second| is_recent(second.seen_at)),
-            ),
-            (
-                "error",
-                self.is_failing || self.open_error().is_some_and(|error| is_recent(error.at)),
-            ),
-            ("overdue", !self.last_round().is_some_and(is_recent)),
-            ("released", self.ownership.owner.is_none() && !self.syncs.is_empty()),
-            ("paused", self.paused_tables().next().is_some()),
-            ("held", self.held_rows() > 0),
-            ("differs", self.tables().any(|table| !table.paused && table.held == 0)),
-        ];
-        checks.into_iter().filter(|(_, applies)| *applies).map(|(name, _)| name).collect()
+        let mut findings = Vec::new();
+        let mut note = |code: &str, what: &str, hint: &str| {
+            findings.push(Finding::new(code, what, hint).about(&self.site.to_string()));
+        };
+        if self.ownership.refused.iter().any(|second| is_recent(second.seen_at)) {
+            let hint =
+                "stop the wrong one; if the refused one is right, use `syncline sites --release`";
+            note("second-source", "another source has tried to sync as this site", hint);
+        }
+        if self.is_failing || self.open_error().is_some_and(|error| is_recent(error.at)) {
+            note("error", "a sync has failed", "run `syncline help CODE` with the error's code");
+        }
+        if !self.last_round().is_some_and(is_recent) {
+            note("overdue", "no recent round", "check that the site's sync runs, and read its log");
+        }
+        if self.ownership.owner.is_none() && !self.syncs.is_empty() {
+            note("released", "the site has no source", "start the sync at its new source");
+        }
+        if self.paused_tables().next().is_some() {
+            note("paused", "a table is paused", "remove the cause that `syncline sites` shows");
+        }
+        if self.held_rows() > 0 {
+            note(
+                Finding::HELD,
+                "rows are held",
+                "correct them at the site, which retries by itself",
+            );
+        }
+        if self.tables().any(|table| !table.paused && table.held == 0) {
+            note("differs", "a table differs", "`syncline diff --site` at the site shows the rows");
+        }
+        findings
     }
 }
 

@@ -63,7 +63,7 @@ fn after_a_power_loss_the_site_waits_only_for_its_lease() {
     assert!(matches!(claim(record, "second boot", 99), Verdict::Wait { .. }));
     assert_eq!(claim(record, "second boot", 100), GRANTED);
     finish(record, "second boot", FinishedRound::default(), 101);
-    assert!(record.problems(101, HOUR).is_empty());
+    assert!(problems(record, 101).is_empty());
 }
 
 #[test]
@@ -84,15 +84,19 @@ fn a_clone_that_finishes_its_round_late_makes_the_original_compare_again() {
     assert_eq!(claim(record, "original", 240), Verdict::Granted { compare_all: true });
 }
 
+fn problems(record: &SiteRecord, now: u64) -> Vec<String> {
+    record.findings(now, HOUR).into_iter().map(|finding| finding.code).collect()
+}
+
 #[test]
 fn only_a_recent_round_is_good_news() {
     let record = &mut record();
     claim(record, "a", 1000);
-    assert_eq!(record.problems(1000, HOUR), ["overdue"]);
+    assert_eq!(problems(record, 1000), ["overdue"]);
     finish(record, "a", FinishedRound::default(), 1000);
-    assert!(record.problems(4600, HOUR).is_empty());
-    assert_eq!(record.problems(4601, HOUR), ["overdue"]);
-    assert_eq!(record.problems(500, HOUR), ["overdue"], "the round lies in the future");
+    assert!(problems(record, 4600).is_empty());
+    assert_eq!(problems(record, 4601), ["overdue"]);
+    assert_eq!(problems(record, 500), ["overdue"], "the round lies in the future");
 }
 
 #[test]
