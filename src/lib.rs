@@ -3,8 +3,8 @@
 //!
 //! # Where to start
 //!
-//! These items are meant for applications. Most other public items exist for the `syncline` program and its tests.
-//! To change Syncline itself, start with `ARCHITECTURE.md` in its repository.
+//! Depend only on this crate. The crates named `syncline-…` are its internals, and may change in any release. To change
+//! Syncline itself, start with `ARCHITECTURE.md` in its repository.
 //!
 //! | To | Use |
 //! | --- | --- |
@@ -13,7 +13,7 @@
 //! | get their results | [`Outcome`](engine::Outcome), [`StepOutcome`](engine::StepOutcome), [`Value`](change::Value) |
 //! | read on the calling thread | [`ReadHandle`](engine::ReadHandle) |
 //! | read your own write at a replica | [`Database::reached`](engine::Database::reached), [`Position`](change::Position) |
-//! | capture changes | [`Database::snapshot`](engine::Database::snapshot), then [`watch`](engine::Database::watch) and [`changes_after`](engine::Database::changes_after); [`Commit`](change::Commit) |
+//! | capture changes | [`Database::snapshot`](engine::Database::snapshot), then [`watch`](engine::Database::watch) and [`changes_after`](engine::Database::changes_after); [`Commit`](change::Commit), and the example in [`change`] |
 //! | take a distributed lock | [`Database::acquire_lock`](engine::Database::acquire_lock), [`release_lock`](engine::Database::release_lock) and [`Session::set_fence`](engine::Session::set_fence) at the leader; [`Client::acquire_lock`](client::Client::acquire_lock) at any node |
 //! | change several databases atomically | [`Coordinator`](engine::Coordinator), with a [`TransactionPart`](engine::TransactionPart) for each database |
 //! | serve clients and followers over HTTP | [`Server`](api::Server) |
@@ -59,10 +59,59 @@
 //! }
 //! ```
 
-pub use syncline_api::{self as api, client};
-pub use syncline_base::{change, error};
-pub use syncline_engine as engine;
-pub use syncline_sync::{self as sync, endpoint};
+#![warn(missing_docs)]
+
+// Plain data types are re-exported from the inner crates. Handles are wrapped, because most of their inner methods exist
+// only for other inner crates. `tests/releases/public-items.txt` lists the result.
+
+pub mod api;
+pub mod change;
+pub mod client;
+pub mod endpoint;
+pub mod engine;
+pub mod sync;
+
+/// Errors, each with a stable code, a message and a hint.
+pub mod error {
+    pub use syncline_base::error::{Error, Kind, Retry};
+
+    /// `Result` with an [`Error`].
+    pub type Result<T, E = Error> = std::result::Result<T, E>;
+}
+
+/// When a write is acknowledged.
+pub mod acknowledge {
+    pub use syncline_protocol::acknowledge::Level;
+}
+
+/// The limit on the memory of large requests and results.
+pub mod buffers {
+    pub use syncline_base::buffers::Buffers;
+}
+
+/// Credentials for connections to other nodes.
+pub mod dial {
+    pub use syncline_base::net::Peers;
+}
+
+/// How concurrent writes to a column are merged, under the preset `writers`.
+pub mod merge {
+    pub use syncline_protocol::merge::{Rule, Rules};
+}
+
+/// The queue of [`Replication::queue`](engine::Replication::queue).
+pub mod queue {
+    pub use syncline_transport::queue::broker;
+}
+
+/// Backing databases on servers, for [`BackingPlace::Server`](engine::BackingPlace::Server).
+#[cfg(feature = "postgres")]
+pub mod store {
+    /// A backing database on a PostgreSQL server.
+    pub mod postgres {
+        pub use syncline_base::net::postgres::PostgresPlace;
+    }
+}
 
 /// Runs the example of the manual's page on the library.
 #[cfg(doctest)]

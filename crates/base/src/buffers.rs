@@ -40,11 +40,13 @@ impl Buffers {
     }
 
     /// An empty share of the budget.
+    #[doc(hidden)]
     pub fn share(&self) -> Share {
         Share { buffers: self.clone(), held: None }
     }
 
     /// Bytes that are free; none if they are not counted.
+    #[doc(hidden)]
     pub fn free(&self) -> Option<usize> {
         self.0.as_ref().map(|units| units.available_permits() * UNIT)
     }

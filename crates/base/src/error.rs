@@ -106,28 +106,33 @@ impl Error {
     }
 
     /// The finer code (SQLite's extended result code), where there is one.
+    #[doc(hidden)]
     pub fn with_extended(mut self, code: &'static str) -> Self {
         self.0.extended = Some(code);
         self
     }
 
     /// Records that the error affects only this table. The name is not sent to other processes.
+    #[doc(hidden)]
     pub fn with_table(mut self, table: &str) -> Self {
         self.0.table = Some(table.to_owned());
         self
     }
 
     /// The only table that the error affects, if that is known.
+    #[doc(hidden)]
     pub fn table(&self) -> Option<&str> {
         self.0.table.as_deref()
     }
 
     /// Records the version of a commit that does not apply. It is not sent to other processes.
+    #[doc(hidden)]
     pub fn with_failed_commit(mut self, version: Option<u64>) -> Self {
         self.0.failed_commit = version;
         self
     }
 
+    #[doc(hidden)]
     pub fn failed_commit(&self) -> Option<u64> {
         self.0.failed_commit
     }
@@ -144,6 +149,7 @@ impl Error {
     }
 
     /// A request that may be sent again as it is.
+    #[doc(hidden)]
     pub fn retry(code: &'static str, message: impl Into<String>) -> Self {
         Error::new(Kind::Retry, code, message)
     }
@@ -154,11 +160,13 @@ impl Error {
     }
 
     /// Stored or received bytes that are not what was written.
+    #[doc(hidden)]
     pub fn corrupt(code: &'static str, message: impl Into<String>) -> Self {
         Error::new(Kind::Corrupt, code, message)
     }
 
     /// Two histories have diverged.
+    #[doc(hidden)]
     pub fn diverged(code: &'static str, message: impl Into<String>) -> Self {
         Error::new(Kind::Diverged, code, message)
     }
@@ -169,6 +177,7 @@ impl Error {
     }
 
     /// The same error for another caller, without its source.
+    #[doc(hidden)]
     pub fn duplicate(&self) -> Self {
         Self::new(self.kind(), self.code(), self.message())
             .with_extended(self.extended())

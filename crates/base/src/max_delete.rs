@@ -14,6 +14,7 @@ pub enum MaxDelete {
 
 impl MaxDelete {
     /// Whether `deletes` of `rows` rows are too many.
+    #[doc(hidden)]
     pub fn exceeded_by(self, deletes: u64, rows: u64) -> bool {
         match self {
             MaxDelete::Rows(most) => deletes > most,

@@ -158,6 +158,7 @@ pub struct Replication {
     /// When promoted, keep the former leader's acknowledge level instead of this node's own.
     pub inherit_acknowledge: bool,
     /// The preset `readers` was asked for by name, so a recorded leader becomes its writer again.
+    #[doc(hidden)]
     pub returns_to_readers: bool,
     /// While this node leads, it publishes its commits to this queue.
     pub queue: Option<Arc<dyn Broker>>,
@@ -315,6 +316,7 @@ pub struct DatabaseOptions {
     /// Its name.
     pub name: String,
     /// The id of a database that was created at run time. Its files then have a folder of their own.
+    #[doc(hidden)]
     pub placed_id: Option<u64>,
     /// The node's name.
     pub node: String,
@@ -382,8 +384,10 @@ pub struct DatabaseOptions {
     /// This node's token for other nodes, and the certificates that it trusts.
     pub peers: Peers,
     /// Files and the VFS.
+    #[doc(hidden)]
     pub disk: Arc<dyn Disk>,
     /// Time.
+    #[doc(hidden)]
     pub clock: Arc<dyn Clock>,
 }
 
@@ -470,6 +474,7 @@ impl DatabaseOptions {
     }
 
     /// What other nodes and the manager call it: its name, or `NAME@ID` if it was created at run time.
+    #[doc(hidden)]
     pub fn key(&self) -> String {
         self.placed_id.map_or_else(|| self.name.clone(), |id| key_of(&self.name, PlacedId(id)))
     }
@@ -483,6 +488,7 @@ impl DatabaseOptions {
     }
 
     /// The file `NAME.suffix` in its folder.
+    #[doc(hidden)]
     pub fn data_file(&self, suffix: &str) -> PathBuf {
         self.folder().join(format!("{}.{suffix}", self.name))
     }

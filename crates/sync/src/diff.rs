@@ -88,6 +88,7 @@ pub struct TableDiff {
     /// Columns that a side computes. They are not compared.
     pub columns_computed: Vec<String>,
     /// Columns that the centre has and the site lacks. They are not compared.
+    #[doc(hidden)]
     pub columns_central: Vec<String>,
     /// What each column was compared as.
     pub agreed: Vec<(String, String)>,

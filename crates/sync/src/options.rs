@@ -6,7 +6,7 @@ use syncline_base::max_delete::MaxDelete;
 
 use super::pair::Selection;
 
-/// Options of [`super::diff()`].
+/// Options of `diff`.
 #[derive(Debug, Clone)]
 pub struct DiffOptions {
     /// The tables, columns and rows to compare.
@@ -24,7 +24,7 @@ impl Default for DiffOptions {
     }
 }
 
-/// Options of [`super::sync_once`].
+/// Options of `sync_once`.
 #[derive(Debug, Clone)]
 pub struct SyncOptions {
     /// The tables, columns and rows to sync.
@@ -34,17 +34,20 @@ pub struct SyncOptions {
     /// Add the tables and columns that B lacks.
     pub create: bool,
     /// For a site, `create` also makes A's unique keys and foreign keys, which then bind all sites.
+    #[doc(hidden)]
     pub constraints: bool,
     /// For how long a version may be late, where the engine cannot tell.
     pub overlap: Duration,
     /// The limit on deletes per table.
     pub max_delete: MaxDelete,
     /// Under `--log`, `max_delete` also applies to the rows that TRUNCATE or a dropped partition removes.
+    #[doc(hidden)]
     pub limits_truncation: bool,
     /// Tables with a limit of their own, instead of `max_delete`.
     pub max_delete_by_table: Vec<(String, MaxDelete)>,
     /// Use the guard for syncs that nobody watches. A table without a limit of its own may then also lose a few rows
     /// each day. While the guard pauses a table, all tables postpone their updates too, and only new rows go on.
+    #[doc(hidden)]
     pub unattended_guard: bool,
     /// Ignore `max_delete`.
     pub yes: bool,
@@ -70,6 +73,7 @@ pub struct SyncOptions {
     /// Accept an unknown name among the excluded tables even if it looks like a misspelling of a table that is synced.
     pub allow_unknown_excludes: bool,
     /// Do not count B's rows of a table that has not changed in A. The round can then miss rows that B has lost.
+    #[doc(hidden)]
     pub skip_idle_counts: bool,
 }
 

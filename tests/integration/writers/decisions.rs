@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use syncline_api::client::held::ReplayOptions;
 use syncline_api::client::{Client, Endpoint};
 
 use crate::support::brokers::finish;
@@ -29,9 +30,11 @@ fn the_library_and_its_client_can_force_a_replay() {
     runtime.block_on(async {
         let endpoint = Endpoint::parse(&writers[A].admin_url()).unwrap();
         let client = Client::new(endpoint, PATIENCE).unwrap();
-        let refused = client.held_replay("shop", held[1].id).await.unwrap_err();
+        let mut options = ReplayOptions::default();
+        let refused = client.held_replay_with("shop", held[1].id, &options).await.unwrap_err();
         assert_eq!(refused.code(), "REPLAY_CONFLICT");
-        client.held_replay_forced("shop", held[1].id).await.unwrap();
+        options.force = true;
+        client.held_replay_with("shop", held[1].id, &options).await.unwrap();
     });
     assert_eq!(writers.text(A, "SELECT id, price FROM t ORDER BY id"), "1 7, 2 8");
 }

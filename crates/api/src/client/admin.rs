@@ -262,13 +262,6 @@ impl Client {
         self.get(&database_path(database, &format!("held/{id}"))).await
     }
 
-    /// Applies a held commit again; returns the position of the new one.
-    pub async fn held_replay(&self, database: &str, id: i64) -> Result<String> {
-        let moved: NewPosition =
-            self.post(&database_path(database, &format!("held/{id}/replay")), json!({})).await?;
-        Ok(moved.position)
-    }
-
     /// Discards a held commit.
     pub async fn held_discard(&self, database: &str, id: i64) -> Result<()> {
         let url =

@@ -97,10 +97,6 @@ impl Client {
     }
 
     /// Drops a database. Its entry says until when it can be brought back.
-    pub async fn drop_database(&self, name: &str) -> Result<DatabaseEntry> {
-        self.drop_accepting(name, false).await
-    }
-
     pub async fn drop_accepting(&self, name: &str, accept_loss: bool) -> Result<DatabaseEntry> {
         let body = with_accept_loss(json!({}), accept_loss);
         self.manage(Method::DELETE, &path(name), body.to_string()).await
@@ -124,15 +120,6 @@ impl Client {
     }
 
     /// Pins a database to the nodes `to`, or unpins it if there are none. Returns before the copies have moved.
-    pub async fn move_database(
-        &self,
-        name: &str,
-        to: &[String],
-        copies: Option<usize>,
-    ) -> Result<DatabaseEntry> {
-        self.move_accepting(name, to, copies, false).await
-    }
-
     pub async fn move_accepting(
         &self,
         name: &str,

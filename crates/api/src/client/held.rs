@@ -83,13 +83,6 @@ impl Client {
         Ok(self.get::<Script>(&format!("{}/{id}/sql", path(database))).await?.sql)
     }
 
-    /// Replays an entry as `syncline held replay --force` does, and returns the new position.
-    /// The replay writes to whichever row has the key now, even if the writer saw another row.
-    pub async fn held_replay_forced(&self, database: &str, id: i64) -> Result<String> {
-        let options = ReplayOptions { force: true, ..ReplayOptions::default() };
-        Ok(self.held_replay_with(database, id, &options).await?.position)
-    }
-
     pub async fn held_replay_with(
         &self,
         database: &str,

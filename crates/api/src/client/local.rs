@@ -44,7 +44,7 @@ impl LocalProbe {
         read::<serde_json::Value>(&self.url("/health"), status, &body).map(drop)
     }
 
-    /// Like [`Client::unready`](super::Client::unready), but it blocks.
+    /// Like [`Client::unready_in`](super::Client::unready_in), but it blocks.
     pub fn unready(&self, asked: &Asked, scope: ReadyScope<'_>) -> Result<Vec<String>> {
         let path = format!("/ready?{}", asked.query(scope));
         let (status, body) = self.get(&path)?;

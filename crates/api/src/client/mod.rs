@@ -41,7 +41,6 @@ use syncline_base::net::{Address, Peers};
 use crate::is_admin_only;
 
 pub use admin::{DatabaseStatus, HeldItem, HostedQueue, NodeStatus, PlacedCopies, VerifyAnswer};
-pub(crate) use admin::{HoldingCopy, ReaderEntry, TableStatus};
 pub use databases::{DatabaseList, NewDatabase};
 pub use databases::{ListEvidence, with_accept_loss};
 pub use failure::{Failure, Refusal};
@@ -86,6 +85,7 @@ impl Endpoint {
     }
 
     /// The base URL of SQL requests: the root, or the database's path.
+    #[doc(hidden)]
     pub fn sql(&self) -> String {
         match &self.database {
             Some(database) => format!("{}/{database}", self.base),
@@ -177,12 +177,7 @@ impl Client {
         self.get::<Json>("/health").await.map(|_| ())
     }
 
-    /// The reasons why the node is not ready as asked; empty if it is.
-    pub async fn unready(&self, asked: &Asked) -> Result<Vec<String>> {
-        self.unready_in(asked, ReadyScope::Configured).await
-    }
-
-    /// Like [`Client::unready`], but checks the databases of `scope`.
+    /// The reasons why the databases of `scope` are not ready as asked; empty if they are.
     pub async fn unready_in(&self, asked: &Asked, scope: ReadyScope<'_>) -> Result<Vec<String>> {
         let url = format!("{}/ready?{}", self.endpoint.base, asked.query(scope));
         let (status, bytes) = self.fetch(&Method::GET, &url, String::new()).await?;

@@ -188,6 +188,7 @@ impl ObjectKind {
     }
 
     /// From `sqlite_schema.type`.
+    #[doc(hidden)]
     pub fn parse(text: &str) -> Option<Self> {
         Some(match text {
             "table" => ObjectKind::Table,
@@ -231,11 +232,13 @@ pub enum SchemaStep {
 
 impl SchemaStep {
     /// Whether it begins the switch to format 2. The rest of that commit restates tables, and changes no value.
+    #[doc(hidden)]
     pub fn begins_format_2(&self) -> bool {
         matches!(self, SchemaStep::Create(object) if object.name == ROWIDS_TABLE)
     }
 
     /// The tables that it creates, drops or alters; a renamed one under both names.
+    #[doc(hidden)]
     pub fn tables(&self) -> Vec<&str> {
         let objects = match self {
             SchemaStep::Create(object) | SchemaStep::Drop(object) => vec![object],

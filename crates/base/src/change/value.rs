@@ -91,6 +91,7 @@ impl ValueRef<'_> {
     }
 
     /// The length of a text or a blob, and otherwise 0.
+    #[doc(hidden)]
     pub fn payload_bytes(&self) -> usize {
         match self {
             ValueRef::Text(text) => text.len(),

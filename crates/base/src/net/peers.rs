@@ -41,6 +41,7 @@ impl Peers {
     }
 
     /// The same, with a token that was read from `file`.
+    #[doc(hidden)]
     pub fn with_token_file(
         first_token: Option<String>,
         file: Option<SecretFile>,
@@ -55,12 +56,14 @@ impl Peers {
     }
 
     /// The node's own token, as it is now.
+    #[doc(hidden)]
     pub fn token(&self) -> Option<&str> {
         let renewed = *self.0.renewed_token.get();
         renewed.or(self.0.first_token.as_deref())
     }
 
     /// The TLS configuration for a new connection to another node.
+    #[doc(hidden)]
     pub fn tls(&self) -> Result<Arc<ClientConfig>, String> {
         match &*self.authorities() {
             Ok(authorities) => Ok(authorities.config.clone()),
@@ -69,6 +72,7 @@ impl Peers {
     }
 
     /// When the certificates of the file `ca` are valid. The first call may read the file.
+    #[doc(hidden)]
     pub fn ca_validity(&self) -> Option<Validity> {
         self.0.ca.as_ref()?;
         Some(self.authorities().as_ref().as_ref().ok()?.validity.clone())

@@ -40,7 +40,7 @@ pub struct Lock {
 }
 
 impl Lock {
-    /// For [`Session::set_fence`](crate::Session::set_fence) and [`Database::release_lock`].
+    /// For `Session::set_fence` and `Database::release_lock`.
     pub fn fence(&self) -> Fence {
         Fence { name: self.name.clone(), token: self.token }
     }

@@ -34,16 +34,7 @@ impl Database {
     /// Takes a report that another node has sent, if it is signed for this database (else `READER_UNPROVED`). The future
     /// tells whether the report made this writer stop.
     ///
-    /// The caller must have authenticated that node.
-    pub fn reader_reports(
-        &self,
-        node: &str,
-        report: &Report,
-    ) -> Result<impl Future<Output = bool> + Send + use<>> {
-        self.receive_report(node, report, Capabilities::OWN, true)
-    }
-
-    /// The same for any sender. Unless it is known to be a node, only a report with a proof can stop the writer.
+    /// Unless the sender is known to be a node, only a report with a proof can stop the writer.
     pub fn receive_report(
         &self,
         node: &str,

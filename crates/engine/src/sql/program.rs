@@ -149,11 +149,12 @@ pub enum StepOutcome {
 /// How a program ended.
 #[derive(Debug)]
 pub struct Outcome {
-    /// One for each step; none at all if a [`Sink`](crate::Sink) got them while they came.
+    /// One for each step, unless the steps were streamed to an HTTP client.
     pub steps: Vec<StepOutcome>,
     /// The receipt, if something was written.
     pub receipt: Option<Position>,
     /// The memory that the rows of the steps take.
+    #[doc(hidden)]
     pub share: Share,
 }
 

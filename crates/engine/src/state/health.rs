@@ -28,6 +28,7 @@ pub enum State {
 
 impl State {
     /// All of them.
+    #[doc(hidden)]
     pub const ALL: [State; 9] = [
         State::Ok,
         State::Loading,

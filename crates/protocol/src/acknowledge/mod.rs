@@ -48,6 +48,7 @@ pub enum Level {
 
 impl Level {
     /// What a commit acknowledged at this level survives, in words for the receipt.
+    #[doc(hidden)]
     pub fn survives(self) -> &'static str {
         match self {
             Level::Memory => "nothing yet: a crash of the writer may undo it",

@@ -55,6 +55,7 @@ impl Rules {
     }
 
     /// Writers compare this. It ignores the case of names, their order, and rules that repeat the default.
+    #[doc(hidden)]
     pub fn digest(&self) -> u64 {
         let own = self.columns.iter().filter(|(_, rule)| **rule != self.default);
         let columns: BTreeMap<_, _> =
@@ -65,6 +66,7 @@ impl Rules {
     }
 
     /// The groups among the columns of a table. Groups that share a column are one.
+    #[doc(hidden)]
     pub fn groups(&self, table: &str, columns: &[String]) -> Vec<Vec<String>> {
         let mut groups: Vec<Vec<String>> = Vec::new();
         for listed in self.together.iter().filter_map(|group| after_table(group, table)) {
@@ -81,6 +83,7 @@ impl Rules {
     }
 
     /// The rules that name none of these tables and columns. While there are none, the schema is still to come.
+    #[doc(hidden)]
     pub fn unmatched<'a, I>(&self, columns: impl Fn() -> I) -> Vec<String>
     where
         I: Iterator<Item = (&'a str, &'a str)>,

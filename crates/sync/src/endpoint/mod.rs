@@ -132,7 +132,7 @@ impl Batch<'_> {
     }
 }
 
-/// What [`Endpoint::apply`] did.
+/// How many rows were written, and how.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Applied {
     /// Rows that were not there.

@@ -122,6 +122,7 @@ impl Row<'_> {
     }
 
     /// A column's value for a response. Fails on infinite numbers, which JSON cannot represent.
+    #[doc(hidden)]
     pub fn for_client(&self, column: usize) -> Result<ValueRef<'_>> {
         match self.get(column)? {
             ValueRef::Real(x) if !x.is_finite() => Err(infinite(&self.0.column_name(column))),

@@ -38,6 +38,7 @@ impl Statement {
     }
 
     /// The memory that its text and its arguments take.
+    #[doc(hidden)]
     pub fn bytes(&self) -> usize {
         let arguments: usize = match &self.arguments {
             Arguments::None => 0,
