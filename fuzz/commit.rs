@@ -1,5 +1,5 @@
 //! What the fuzzer asks of any bytes, whether it is the fuzzer or the seeded test in
-//! `tests/integration/change/fuzz.rs`: reading never panics, and what was read is written to the same bytes.
+//! `crates/base/tests/integration/change/fuzz.rs`: reading never panics, and what was read is written to the same bytes.
 
 use syncline_base::change::*;
 use xxhash_rust::xxh3::xxh3_64;

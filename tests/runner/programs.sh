@@ -64,6 +64,10 @@ run_tests() {
         fi
     fi
     local arguments=("$@")
+    if [ -n "${SYNCLINE_TIMES:-}" ]; then
+        local -x RUSTC_BOOTSTRAP=1
+        arguments+=(-Zunstable-options --report-time)
+    fi
     run_programs "$results/$kind"/* 3>&1
 }
 

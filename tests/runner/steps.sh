@@ -132,7 +132,7 @@ lint_rust() {
     RUSTDOCFLAGS="-D warnings" run "documentation" cargo doc --locked --quiet --no-deps &&
         run "the list of public items" tests/releases/public-items
     if has cargo-deny; then
-        run "licences and sources" cargo deny check bans licenses sources
+        run "licences and sources" cargo deny --workspace check bans licenses sources
     else
         skip "licences and sources: cargo-deny is not installed"
     fi
@@ -191,7 +191,7 @@ step_newest() {
         "step_$1" "${@:2}"
         return
     fi
-    run_tests "unit on the newest servers" unit postgres mysql endpoint::conformance::sites::
+    run_tests "unit on the newest servers" unit postgres mysql endpoint::tests::sites::
     run_tests "integration on the newest servers" integration sync:: postgres coordination::spanning:: engine::demotion::
     TMPDIR=$disk RUST_TEST_THREADS=$cores run_tests "faults on the newest servers" faults sync::sites:: postgres every_script
     step_logs "$@"

@@ -28,26 +28,26 @@ pub mod trio;
 pub mod voters;
 pub mod writers;
 
+#[path = "../../crates/api/tests/support/broken_node.rs"]
+pub mod broken_node;
 #[path = "../../crates/engine/tests/support/engine.rs"]
 pub mod engine;
+#[path = "../../crates/sync/tests/support/flights.rs"]
+pub mod flights;
+#[path = "../../crates/api/tests/support/http.rs"]
+pub mod http;
 #[cfg(feature = "postgres")]
 #[path = "../../crates/engine/tests/support/on_postgres.rs"]
 pub mod on_postgres;
 #[path = "../../crates/engine/tests/support/pair.rs"]
 pub mod pair;
-#[path = "../../crates/engine/tests/support/results.rs"]
-pub mod results;
-#[path = "../../crates/engine/tests/support/world.rs"]
-pub mod world;
-#[path = "../../crates/api/tests/support/broken_node.rs"]
-pub mod broken_node;
-#[path = "../../crates/api/tests/support/http.rs"]
-pub mod http;
 #[path = "../../crates/api/tests/support/pipeline.rs"]
 pub mod pipeline;
+#[path = "../../crates/engine/tests/support/results.rs"]
+pub mod results;
 #[path = "../../crates/api/tests/support/socket.rs"]
 pub mod socket;
-#[path = "../../crates/sync/tests/support/flights.rs"]
-pub mod flights;
+#[path = "../../crates/engine/tests/support/world.rs"]
+pub mod world;
 
 pub use syncline_test_kit::*;

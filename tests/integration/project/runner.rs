@@ -18,6 +18,7 @@ fn an_unknown_path_and_the_core_select_everything() {
         "new folder/file",
         "src/new.rs",
         "crates/engine/src/lib.rs",
+        "crates/sync/tests/support/mod.rs",
         "tests/support/mod.rs",
         "Cargo.lock",
     ] {
@@ -27,7 +28,7 @@ fn an_unknown_path_and_the_core_select_everything() {
 
 #[test]
 fn a_change_selects_its_tests_and_the_linters_of_its_language() {
-    let cases: [(&str, &[&str], &[&str]); 5] = [
+    let cases: [(&str, &[&str], &[&str]); 7] = [
         (
             "crates/sync/src/record/position.rs",
             &["integration:sync", "logs", "lint:rust"],
@@ -38,6 +39,12 @@ fn a_change_selects_its_tests_and_the_linters_of_its_language() {
             &["integration:engine::", "lint:rust"],
             &["integration", "unit"],
         ),
+        (
+            "crates/engine/tests/faults/twin/plain.rs",
+            &["faults:twin::", "lint:rust"],
+            &["faults", "unit"],
+        ),
+        ("crates/cli/src/cli/init/mod.rs", &["integration:init", "unit"], &["logs"]),
         ("tests/logs/main.py", &["logs", "lint:python"], &["lint:rust", "mirror"]),
         ("clients/python/pyproject.toml", &["python", "django", "lint:python"], &["unit"]),
         ("README.md", &["manual:README.md", "integration:project::"], &["manual", "lint:rust"]),
@@ -57,11 +64,13 @@ fn the_rules_name_only_steps_that_exist() {
     // The files need not exist. These names match every rule for a folder.
     let mut paths = Vec::new();
     for parent in [
-        "src",
+        "crates",
         "crates/api/src",
         "crates/cli/src/cli",
         "crates/engine/src",
+        "crates/protocol/src",
         "crates/store/src",
+        "crates/transport/src",
         "tests",
         "clients",
         "packaging",

@@ -4,7 +4,7 @@
 //! then enforces the row's permission. Even a 404 needs a token.
 //!
 //! To add a route: a variant of [`Route`], a row in [`ROUTES`] with its [`Permission`], and an arm in
-//! `dispatch_cold`. `tests/integration/http/access.rs` fails until its own table has the row, too.
+//! `dispatch_cold`. This crate's `tests/integration/http/access.rs` fails until its own table has the row, too.
 //!
 //! ```text
 //! /{db}?/v3/pipeline      `{db}?`: a database's name, or nothing for the default one

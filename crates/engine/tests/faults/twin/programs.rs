@@ -3,7 +3,7 @@
 //! A writer, a reader in memory and a reader on disk run each program, and plain SQLite runs it beside them.
 //! After every few steps all rows, the schema, sequences and settings are compared: the type and every byte of
 //! each value. A program that shows a difference is made small and printed; what it prints is a script, which
-//! `tests/faults/twin/scripts` keeps once the fault is mended.
+//! `scripts/` keeps once the fault is mended.
 
 use std::fs;
 
