@@ -2,14 +2,17 @@
 # For production, add `--build-arg PGO=yes`: the build takes twice as long, and the program is faster.
 FROM rust:1-slim AS build
 WORKDIR /build
-COPY Cargo.toml Cargo.lock build.rs ./
+COPY Cargo.toml Cargo.lock ./
 COPY src src
+COPY crates crates
+# What the links in crates/cli/embedded point to.
 COPY data data
 COPY docs/runbook.md docs/
 COPY packaging/prometheus/syncline.rules.yml packaging/prometheus/
 COPY packaging/cluster/kubernetes.yaml packaging/cluster/
 # Cargo reads the manifests of all members of the workspace.
 COPY bench/Cargo.toml bench/
+COPY tests/kit tests/kit
 COPY tests/merge/Cargo.toml tests/merge/
 COPY packaging/pgo packaging/pgo
 ARG PGO=no
