@@ -3,12 +3,10 @@
 //! Tests may write codes as literals: that is how they notice a renamed one.
 
 use std::collections::HashSet;
-use std::fs;
-use std::path::{Path, PathBuf};
 
 use syncline_base::codes::ALL;
 
-use crate::support::repository;
+use super::sources;
 
 /// How other words in capitals begin: SQLite's own codes, environment variables, SQL, and an outcome in the audit log.
 const OTHER_WORDS: &[&str] = &[
@@ -31,21 +29,12 @@ const OTHER_WORDS: &[&str] = &[
 ];
 
 /// The program's files, without the table, tests and comments.
-fn sources(folder: &Path) -> Vec<(PathBuf, String)> {
+fn files() -> Vec<(String, String)> {
     let mut files = Vec::new();
-    for entry in fs::read_dir(folder).unwrap() {
-        let path = entry.unwrap().path();
-        let name = path.file_stem().unwrap();
-        if name == "tests" || name == "conformance" || path.ends_with("crates/base/src/codes.rs") {
-            continue;
-        }
-        if path.is_dir() {
-            files.extend(sources(&path));
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            let text = fs::read_to_string(&path).unwrap();
-            let product = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
-            let lines = product.lines().filter(|line| !line.trim_start().starts_with("//"));
-            files.push((path, lines.collect::<Vec<_>>().join("\n")));
+    for file in sources::product() {
+        if file.path != "crates/base/src/codes.rs" {
+            let lines = file.text.lines().filter(|line| !line.trim_start().starts_with("//"));
+            files.push((file.path, lines.collect::<Vec<_>>().join("\n")));
         }
     }
     files
@@ -77,9 +66,9 @@ fn literal_codes(line: &str) -> Vec<&str> {
 #[test]
 fn no_code_is_written_as_a_literal() {
     let mut found = Vec::new();
-    for (file, text) in sources(&repository("src")) {
+    for (file, text) in files() {
         for code in text.lines().flat_map(literal_codes) {
-            found.push(format!("{}: {code}", file.display()));
+            found.push(format!("{file}: {code}"));
         }
     }
     assert!(found.is_empty(), "use constants of crates/base/src/codes.rs:\n{}", found.join("\n"));
@@ -95,9 +84,9 @@ fn a_literal_code_is_seen() {
 
 #[test]
 fn every_code_is_used() {
-    let sources = sources(&repository("src"));
+    let files = files();
     let mut used = HashSet::new();
-    for (_, text) in &sources {
+    for (_, text) in &files {
         for rest in text.split("codes::").skip(1) {
             used.extend(rest.split(|c| !is_code_character(c)).next());
         }

@@ -276,11 +276,24 @@ fn the_image_is_built_from_what_is_there() {
     let cli = Cli::try_parse_from(&command).unwrap();
     assert!(matches!(cli.command, Runs::Serve(_)), "{command:?}");
     let copied = copied();
-    let needed = ["Cargo.toml", "Cargo.lock", "build.rs", "src", "data"];
+    let needed = ["Cargo.toml", "Cargo.lock", "src", "crates"];
     assert!(needed.iter().all(|path| copied.contains(&PathBuf::from(path))), "{copied:?}");
     let bases = instructions().into_iter().filter(|(word, _)| word == "FROM");
     for (_, image) in bases {
         assert!(!image.split(' ').next().unwrap().contains('/'), "{image} is Docker's own");
+    }
+}
+
+/// These files are compiled in through links, so one that is not copied breaks only the image's build.
+#[test]
+fn the_image_gets_the_embedded_files() {
+    let (copied, root) = (copied(), root().canonicalize().unwrap());
+    let links: Vec<_> = std::fs::read_dir(root.join("crates/cli/embedded")).unwrap().collect();
+    assert!(!links.is_empty());
+    for link in links {
+        let target = link.unwrap().path().canonicalize().unwrap();
+        let is_copied = copied.iter().any(|path| target.starts_with(root.join(path)));
+        assert!(is_copied, "{}", target.display());
     }
 }
 

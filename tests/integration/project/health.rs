@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
 
 use syncline_engine::{Grade, State};
 
+use super::sources;
 use crate::support::repository;
 
 /// The words in backticks in the first column of the table below a heading.
@@ -24,13 +24,16 @@ fn codes_in(source: &str) -> Vec<String> {
     let constants = constants.split("\n}").next().unwrap();
     let places = [
         (source, "verdict.add("),
+        (source, "verdict.add_about("),
+        (source, "Finding::new("),
         (source, " add("),
+        (source, " note("),
         (source, " code: "),
         (constants, ": &str = "),
     ];
     for (text, start) in places {
         for rest in text.split(start).skip(1) {
-            let rest = rest.trim_start().trim_start_matches("&format!(");
+            let rest = rest.trim_start().trim_start_matches("format!(");
             if let Some(literal) = rest.strip_prefix('"') {
                 codes.push(literal.split('"').next().unwrap().replace("{code}", "CODE"));
             } else if start == "verdict.add(" {
@@ -41,30 +44,13 @@ fn codes_in(source: &str) -> Vec<String> {
             }
         }
     }
-    // One constant is a hint.
-    codes.retain(|code| !code.contains(' '));
     codes
 }
 
-fn codes_below(folder: &Path) -> BTreeSet<String> {
-    let mut codes = BTreeSet::new();
-    for entry in fs::read_dir(folder).unwrap() {
-        let path = entry.unwrap().path();
-        if path.file_stem().unwrap() == "tests" {
-            continue;
-        }
-        if path.is_dir() {
-            codes.extend(codes_below(&path));
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            let text = fs::read_to_string(&path).unwrap();
-            let product = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
-            // Every finding has a grade.
-            if product.contains("Grade") {
-                codes.extend(codes_in(product));
-            }
-        }
-    }
-    codes
+fn codes_below(folder: &str) -> BTreeSet<String> {
+    let texts = sources::below(folder).into_iter().map(|file| file.text);
+    let texts = texts.filter(|text| text.contains("Grade") || text.contains("Finding::"));
+    texts.flat_map(|text| codes_in(&text)).collect()
 }
 
 #[test]
@@ -77,5 +63,8 @@ fn the_page_lists_every_state_and_grade() {
 
 #[test]
 fn the_page_lists_every_finding() {
-    assert_eq!(documented("Findings"), codes_below(&repository("src")));
+    let listed = &documented("Findings") | &documented("The status of a cluster");
+    let folders = ["base", "engine", "api"].map(|name| format!("crates/{name}/src"));
+    let written: BTreeSet<_> = folders.iter().flat_map(|folder| codes_below(folder)).collect();
+    assert_eq!(listed, written);
 }

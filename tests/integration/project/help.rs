@@ -4,7 +4,7 @@ use std::fs;
 
 use saphyr::{LoadableYamlNode, Yaml};
 
-use super::layers::sources;
+use super::sources::{self, Source};
 use crate::support::program::exit_and_text;
 use crate::support::repository;
 
@@ -92,18 +92,14 @@ fn a_code_with_a_procedure_prints_the_runbooks_section() {
 #[test]
 fn hints_name_entries_that_exist_and_no_pages() {
     let mut topics = 0;
-    for file in sources(&repository("src")) {
-        let text = fs::read_to_string(&file).unwrap();
-        if file.starts_with(repository("crates/cli/src/cli/topic"))
-            || file.iter().any(|it| it == "tests")
-        {
+    for Source { path, text } in sources::product() {
+        if path.starts_with("crates/cli/src/cli/topic/") {
             continue;
         }
-        let product = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
         let is_code = |line: &&str| !line.trim_start().starts_with("//") && !line.starts_with('#');
-        for line in product.lines().filter(is_code) {
+        for line in text.lines().filter(is_code) {
             let names_page = line.contains(" docs/") || line.contains("the runbook");
-            assert!(!names_page, "{}: {line}", file.display());
+            assert!(!names_page, "{path}: {line}");
             for rest in line.split("`syncline help ").skip(1) {
                 let topic = rest.split('`').next().unwrap();
                 if !["COMMAND", "CODE", "ALERT"].contains(&topic) {

@@ -5,10 +5,7 @@
 //!
 //! Left out: commands that are joined from several literals, and SQL.
 
-use std::fs;
-
-use super::layers::{raw_string_end, sources, string_end};
-use crate::support::repository;
+use super::sources::{self, Source, raw_string_end, string_end};
 
 const PROGRAMS: &[&str] =
     &["syncline", "nats", "kubectl", "docker", "scp", "sqlite3", "psql", "curl"];
@@ -20,8 +17,8 @@ const PLAIN_OPTIONS: &[&str] =
 /// How the placeholders begin that hold a number, or a result of the function.
 const PLAIN_PLACEHOLDERS: &[&str] = &["{port}", "{quoted"];
 
-/// Tests, and the files whose commands contain only constants and addresses that the program has chosen.
-const OTHER_FILES: &[&str] = &["/tests", "/cli/demo/", "/cli/examples.rs"];
+/// The files whose commands contain only constants and addresses that the program has chosen.
+const OTHER_FILES: &[&str] = &["crates/cli/src/cli/demo/", "crates/cli/src/cli/examples.rs"];
 
 /// Texts that are hashed or stored, and so can never change.
 const NO_COMMANDS: &[&str] = &["\"syncline address {url}\"", "\"--where {table}:{sql}\""];
@@ -57,9 +54,8 @@ fn is_in_command(before: &str) -> bool {
 }
 
 fn unquoted_commands(text: &str) -> Vec<&str> {
-    let product = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
     let mut found = Vec::new();
-    for (code, literal) in literals(product) {
+    for (code, literal) in literals(text) {
         if code.trim_end().ends_with("quoting::command(") || NO_COMMANDS.contains(&literal) {
             continue;
         }
@@ -79,14 +75,9 @@ fn unquoted_commands(text: &str) -> Vec<&str> {
 #[test]
 fn proposed_commands_are_built_by_the_function_that_quotes() {
     let mut found = Vec::new();
-    let src = repository("src");
-    for file in sources(&src) {
-        let name = format!("/{}", file.strip_prefix(&src).unwrap().display());
-        if !OTHER_FILES.iter().any(|other| name.contains(other)) {
-            let text = fs::read_to_string(&file).unwrap();
-            found.extend(
-                unquoted_commands(&text).iter().map(|literal| format!("src{name}: {literal}")),
-            );
+    for Source { path, text } in sources::product() {
+        if !OTHER_FILES.iter().any(|other| path.starts_with(other)) {
+            found.extend(unquoted_commands(&text).iter().map(|it| format!("{path}: {it}")));
         }
     }
     assert!(found.is_empty(), "build these with quoting::command:\n{}", found.join("\n"));

@@ -13,3 +13,4 @@ mod limits;
 mod packages;
 mod reference;
 mod runner;
+mod sources;

@@ -216,20 +216,11 @@ fn the_package_has_the_manual_in_its_folders() {
     }
 }
 
-/// A file that is compiled in, but not shipped, breaks only the builds of the crate and of the image.
+/// `cargo package` follows a link, but ships nothing else from outside a crate's folder.
 #[test]
-fn the_crate_and_the_image_get_the_files_that_help_and_init_use() {
-    let manifest: toml::Table = file("Cargo.toml").parse().unwrap();
-    let sources = ["topic/alerts", "topic/runbook", "init/kubernetes"]
-        .map(|it| file(&format!("crates/cli/src/cli/{it}.rs")))
-        .concat();
-    let included = sources.split("include_str!(\"../../../").skip(1);
-    let paths: Vec<_> = included.map(|rest| rest.split('"').next().unwrap()).collect();
-    assert_eq!(paths.len(), 4);
-    for path in paths {
-        assert!(texts(&manifest["package"]["include"]).contains(&&*format!("/{path}")), "{path}");
-        assert!(file(".dockerignore").contains(&format!("\n!{path}\n")), "{path}");
-        assert!(file("Dockerfile").contains(&format!("\nCOPY {path} ")), "{path}");
+fn each_crate_has_the_licence() {
+    for name in super::sources::crates() {
+        assert_eq!(file(&format!("crates/{name}/LICENSE")), file("LICENSE"), "{name}");
     }
 }
 

@@ -1,13 +1,13 @@
 //! The import graph of the source files, and the rings in it.
 //!
 //! An edge leads to the file that defines a name, through any re-exports. A `mod` line is no edge, and neither is a
-//! `pub use` that the file does not use itself. Unit tests are left out.
+//! `pub use` that the file does not use itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::code_only;
 
-/// A path from the crate's root, such as `["engine", "write", "group"]`.
+/// A crate and a path from its root, such as `["engine", "write", "group"]`.
 pub type Module = Vec<String>;
 
 /// For each file, the files that it imports and the names that it takes from them.
@@ -64,7 +64,7 @@ fn leaves(tree: &[&str]) -> Vec<(String, Module)> {
 }
 
 fn paths(text: &str) -> Paths {
-    let code = code_only(text.split("\nmod tests {").next().unwrap_or(text));
+    let code = code_only(text);
     let tokens = tokens(&code);
     let mut paths = Paths::default();
     let mut at = 0;
@@ -99,8 +99,8 @@ fn resolve(files: &BTreeMap<Module, Paths>, module: &[String], path: &[String]) 
     let child = [module, &path[..1]].concat();
     let alias = files.get(module).and_then(|paths| paths.aliases.get(first));
     match (first.as_str(), alias) {
-        ("crate" | "syncline", _) => resolve(files, &[], rest),
-        ("super", _) => resolve(files, &module[..module.len().saturating_sub(1)], rest),
+        ("crate", _) => resolve(files, &module[..1], rest),
+        ("super", _) => resolve(files, &module[..(module.len() - 1).max(1)], rest),
         ("self", _) => resolve(files, module, rest),
         _ if files.contains_key(&child) && !rest.is_empty() => resolve(files, &child, rest),
         (_, Some(alias)) if alias[0] != *first || files.contains_key(&child) => {
