@@ -6,7 +6,7 @@
 //! | [`order`] | who may lead, and whose history counts | `grant`, `promotion`, `succession` |
 //! | [`acknowledge`] | whether a write is on enough nodes | `decision` |
 //! | [`merge`] | which of two writers' transactions wins, and what becomes of the other | `apply`, `judge` |
-//! | [`heal`] | where two histories part, and how to mend a copy | `ladder` |
+//! | [`heal`] | where two histories part, and how to repair a copy | `ladder` |
 
 pub mod acknowledge;
 pub mod heal;

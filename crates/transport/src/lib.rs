@@ -6,7 +6,7 @@
 //! | `stream` | a follower asks for everything after its position, and the source holds the request until there is news |
 //! | `pull` | the same request, at an interval |
 //! | `push` | the same requests, through a `tunnel` that the source dials |
-//! | `queue` | a forwarder publishes each `shipment` to a broker |
+//! | `queue` | a forwarder publishes each `shipment` to a broker, through [`queue`] |
 //!
 //! Followers send each `message` over a `link`, and the databases of a cluster share a `channel`. A follower that the log
 //! no longer reaches gets a `snapshot`.

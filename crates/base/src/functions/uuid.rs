@@ -13,7 +13,7 @@ use super::call::{PURE, VARYING, failure, integer};
 /// The start of 1970 on SQLite's clock, which counts the milliseconds of Julian days.
 const UNIX_EPOCH: i64 = 210_866_760_000_000;
 
-// In `store/sqlite/hooks.c`.
+// In `crates/base/sqlite/hooks.c`.
 unsafe extern "C" {
     fn syncline_random(db: *mut ffi::sqlite3, length: c_int, bytes: *mut c_void);
     fn syncline_now(db: *mut ffi::sqlite3) -> i64;
