@@ -3146,7 +3146,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__import)
-            opts="-h --database --csv --jsonl --sqlite --table --delimiter --skip --no-header --null --decimal --types --columns --primary-key --exclude --batch --json --help"
+            opts="-h --database --csv --jsonl --sqlite --table --encoding --delimiter --skip --no-header --null --decimal --types --columns --primary-key --exclude --batch --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -3169,6 +3169,10 @@ _syncline() {
                     return 0
                     ;;
                 --table)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --encoding)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;

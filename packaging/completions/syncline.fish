@@ -112,6 +112,7 @@ complete -c syncline -n "__fish_syncline_using_subcommand import" -l csv -d 'The
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l jsonl -d 'The objects in this file of JSON Lines or with a JSON array, `-` for standard input; gzip is recognised' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l sqlite -d 'Tables, indexes, views and triggers of this SQLite file, with all rows' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l table -d 'The table for the rows of the CSV or JSON file; created if missing' -r
+complete -c syncline -n "__fish_syncline_using_subcommand import" -l encoding -d 'The encoding of a file without a byte order mark, such as windows-1252; UTF-8 if not given' -r
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l delimiter -d 'The field delimiter: a character, or `tab`; detected if not given' -r
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l skip -d 'How many lines to skip before the header, such as a title' -r
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l null -d 'Reads this text as NULL, like an unquoted empty field. May be given several times' -r

@@ -4,3 +4,4 @@ pub mod cli;
 pub mod config;
 mod exit;
 mod import;
+mod text;

@@ -735,10 +735,10 @@ fn csv_files_are_read_as_programs_write_them() {
         let rows: Vec<String> = rows.query_map([], shown).unwrap().map(Result::unwrap).collect();
         assert_eq!(rows.join(" "), expected, "{table}");
     }
-    // Files from Warsaw were to be read as Western European ones.
+    // Another encoding is not guessed.
     let path = file(dir.path(), "x.csv", b"id,city\n1,\xa3\xf3d\x9f\n");
     let said = said(&import(&node, &["--csv", &path, "--table", "cities"]));
-    assert!(said.contains("line 2 is not UTF-8") && said.contains("-f WINDOWS-1250"), "{said}");
+    assert!(said.contains("line 2 is not UTF-8") && said.contains("--encoding"), "{said}");
 }
 
 /// An application without write-ahead logging could not write as long as its file was imported.
@@ -820,7 +820,7 @@ fn what_is_wrong_with_a_csv_file_is_said_with_its_line() {
         (b"Report 2024\nid,name\n1,a\n", "t1", &[], 2, &["from 2 on have 2 fields", "--skip 1 "]),
         (b"Report, 2024\nid,name,b\n1,a,b\n", "t1", &[], 1, &["line 2 has 3 fields", "--skip"]),
         (b"Report 2024\na,b\n1\n", "t1", &["--skip", "1"], 1, &["line 3 has 1 fields"]),
-        (b"a,b\n1,\xff\n", "t2", &[], 1, &["line 2 is not UTF-8", "iconv -f WINDOWS-1252"]),
+        (b"a,b\n1,\xff\n", "t2", &[], 1, &["line 2 is not UTF-8", "--encoding"]),
         (b"a,b\n\"1,2\n", "t3", &[], 1, &["line 2 begins a record with a quote that does not end"]),
         (b"", "t4", &[], 2, &["there is nothing in it"]),
         (b"a,A\n1,2\n", "t5", &[], 2, &["two columns are named A", "--columns"]),
@@ -842,8 +842,9 @@ fn what_is_wrong_with_a_csv_file_is_said_with_its_line() {
             1,
             &["refused, line 3:", "SQLITE_CONSTRAINT_PRIMARYKEY", "0 rows imported so far"],
         ),
-        (b"\xff\xfea\x00", "t9", &[], 2, &["UTF-16"]),
-        (b"a\x00,\x00b\x00\n\x00", "t9", &[], 2, &["UTF-16", "-f UTF-16LE"]),
+        (b"\xff\xfea\x00\n\x00b", "t9", &[], 1, &["line 2 is not UTF-16LE"]),
+        (b"a\n1\n", "t9", &["--encoding", "cp850"], 2, &["iconv"]),
+        (b"a\x00,\x00b\x00\n\x00", "t9", &[], 2, &["UTF-16LE", "--encoding"]),
         (b"PK\x03\x04\x14\x00", "t9", &[], 2, &["a workbook", "save it as CSV"]),
         (b"SQLite format 3\x00\x10", "t9", &[], 2, &["a SQLite file", "--sqlite"]),
         (b"a,b\r1,2\r", "t10", &[], 1, &["line 1 has a CR that is not followed by LF", "tr '"]),

@@ -103,6 +103,43 @@ fn csv_refuses_json_sql_and_endless_records_with_the_cause() {
 }
 
 #[test]
+fn a_byte_order_mark_or_the_option_names_the_encoding() {
+    let to = Importer::new();
+    let little = |text: &str| Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
+    let big = |text: &str| Vec::from_iter(text.encode_utf16().flat_map(u16::to_be_bytes));
+    let variants = [
+        ("--csv", little("\u{feff}id\tcity\r\n1\tŁódź\r\n")),
+        ("--jsonl", big("\u{feff}{\"id\":1,\"city\":\"Łódź\"}")),
+        ("--encoding UTF-16LE --csv", little("id,city\n1,Łódź\n")),
+        ("--encoding windows-1250 --csv", b"id,city\n1,\xa3\xf3d\x9f\n".to_vec()),
+        ("--encoding cp1250 --jsonl", b"{\"id\":1,\"city\":\"\xa3\xf3d\x9f\"}".to_vec()),
+        ("--encoding windows-1250 --csv", "\u{feff}id,city\n1,Łódź\n".into()),
+    ];
+    for (index, (options, content)) in variants.iter().enumerate() {
+        to.imported(&format!("t{index}"), options, content);
+        let rows = to.sql(&format!("SELECT * FROM t{index}"));
+        assert_eq!(rows, "{\"id\":1,\"city\":\"Łódź\"}\n", "{index}");
+    }
+}
+
+#[test]
+fn invalid_bytes_after_the_sample_report_the_imported_rows_and_the_option_resumes() {
+    let to = Importer::new();
+    let rows = format!("{}\n", "x".repeat(1 << 16)).repeat(130);
+    let content = [b"name\n".as_slice(), rows.as_bytes(), b"Zo\xeb\n"].concat();
+
+    let (code, text) = to.import("t", "--csv", &content);
+    assert_eq!(code, 1, "{text}");
+    for words in ["line 132 is not UTF-8", "--encoding", "rows imported so far"] {
+        assert!(text.contains(words), "{text}");
+    }
+
+    assert!(to.imported("t", "--encoding windows-1252 --csv", &content).contains("resuming"));
+    let found = to.sql("SELECT count(*) AS n, min(name) AS name FROM t");
+    assert_eq!(found, "{\"n\":131,\"name\":\"Zoë\"}\n");
+}
+
+#[test]
 fn ordinary_variants_of_json_give_the_same_rows() {
     let to = Importer::new();
     let lines = concat!(

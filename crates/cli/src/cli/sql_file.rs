@@ -6,6 +6,7 @@ use std::path::Path;
 use syncline_base::codes;
 
 use crate::cli::exit::{Exit, Failure};
+use crate::text::{TextReader, last_line};
 
 /// `-` is standard input.
 pub(crate) fn read(file: &Path) -> Result<String, Failure> {
@@ -14,10 +15,9 @@ pub(crate) fn read(file: &Path) -> Result<String, Failure> {
         let hint = "check the file's name and permissions";
         Failure::new(Exit::Usage, codes::SCRIPT_INVALID, &message, hint)
     })?;
-    decode(&bytes).ok_or_else(|| {
-        let message =
-            format!("{} is neither UTF-8, nor UTF-16 with a byte order mark", file.display());
-        let hint = "convert it: iconv -f ENCODING -t UTF-8";
+    decode(&bytes).map_err(|problem| {
+        let message = format!("{}: {problem}", file.display());
+        let hint = "convert it to UTF-8: iconv -f ENCODING -t UTF-8";
         Failure::new(Exit::Usage, codes::SCRIPT_ENCODING, &message, hint)
     })
 }
@@ -31,20 +31,15 @@ fn read_bytes(file: &Path) -> std::io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn decode(bytes: &[u8]) -> Option<String> {
-    let text = match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes)?,
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes)?,
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8(rest.to_vec()).ok()?,
-    };
+fn decode(bytes: &[u8]) -> Result<String, String> {
+    let mut text = Vec::new();
+    let read = TextReader::new(bytes, encoding_rs::UTF_8).read_to_end(&mut text);
+    read.map_err(|invalid| format!("line {} {invalid}", last_line(&text)))?;
     // UTF-16 without a mark, and UTF-32, decode to a text with zeros.
-    (!text.contains('\0')).then_some(text)
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {
-    let (pairs, []) = bytes.as_chunks::<2>() else { return None };
-    let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
-    String::from_utf16(&units).ok()
+    if let Some(at) = text.iter().position(|byte| *byte == 0) {
+        return Err(format!("line {} has a zero byte", last_line(&text[..at])));
+    }
+    Ok(String::from_utf8(text).expect("the reader yields UTF-8"))
 }
 
 #[cfg(test)]
@@ -58,11 +53,16 @@ mod tests {
         let little: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
         let big: Vec<u8> = marked.encode_utf16().flat_map(u16::to_be_bytes).collect();
         for bytes in [text.as_bytes(), marked.as_bytes(), &little, &big] {
-            assert_eq!(decode(bytes).as_deref(), Some(text));
+            assert_eq!(decode(bytes).as_deref(), Ok(text));
         }
         let cut = &little[..little.len() - 1];
-        for bytes in [cut, b"S\0E\0L\0", b"SELECT '\xf6'", b"\xff\xfe\0\0S\0\0\0"] {
-            assert_eq!(decode(bytes), None, "{bytes:?}");
+        for (bytes, problem) in [
+            (cut, "line 1 is not UTF-16LE"),
+            (b"S\0E\0L\0", "line 1 has a zero byte"),
+            (b"SELECT\n'\xf6'", "line 2 is not UTF-8"),
+            (b"\xff\xfe\0\0S\0\0\0", "line 1 has a zero byte"),
+        ] {
+            assert_eq!(decode(bytes).unwrap_err(), problem);
         }
     }
 }

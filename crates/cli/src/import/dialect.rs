@@ -5,7 +5,6 @@
 
 use syncline_base::codes;
 
-use super::encodings;
 use super::records::{CsvLayout, CsvParser, CsvRecord, MAX_FIELDS, TOO_MANY_FIELDS};
 use crate::exit::{Exit, Failure};
 
@@ -16,24 +15,17 @@ const TRIED: usize = 100;
 const TITLES: usize = 10;
 
 /// File types mistaken for CSV: magic bytes, name and hint.
-const OTHERS: [(&[u8], &str, &str); 5] = [
+const OTHERS: [(&[u8], &str, &str); 3] = [
     (b"PK\x03\x04", "a workbook, or another archive", SAVE),
     (b"\xd0\xcf\x11\xe0", "a workbook", SAVE),
     (b"SQLite format 3\0", "a SQLite file", "syncline import URL --sqlite FILE"),
-    (b"\xff\xfe", "UTF-16", CONVERT),
-    (b"\xfe\xff", "UTF-16", CONVERT),
 ];
 const SAVE: &str = "save it as CSV in the program that made it";
-const CONVERT: &str = "convert it to UTF-8 first, such as with iconv -f UTF-16 -t UTF-8";
-const CONVERT_UNMARKED: &str = "convert it to UTF-8 first, such as with iconv -f UTF-16LE -t UTF-8";
 
-pub(crate) fn check_text(sample: &[u8]) -> Result<(), Failure> {
-    // UTF-16 without a byte order mark has a zero beside each ASCII letter.
-    let unmarked = matches!(sample, [a, 0, b, 0, ..] if *a != 0 && *b != 0);
-    let (what, hint) = match OTHERS.iter().find(|(start, ..)| sample.starts_with(start)) {
-        Some((_, what, hint)) => (*what, *hint),
-        None if unmarked => ("UTF-16", CONVERT_UNMARKED),
-        None => return Ok(()),
+/// `start` has the first bytes of the file, not yet decoded.
+pub(crate) fn check_text(start: &[u8]) -> Result<(), Failure> {
+    let Some((_, what, hint)) = OTHERS.iter().find(|(magic, ..)| start.starts_with(magic)) else {
+        return Ok(());
     };
     Err(Failure::new(Exit::Usage, codes::IMPORT_MALFORMED, &format!("the file is {what}"), hint))
 }
@@ -86,20 +78,6 @@ fn is_sql(sample: &[u8]) -> bool {
     is_setting
         || first == b"BEGIN;"
         || (sample.contains(&b';') && STARTS.iter().any(|it| first.starts_with(it.as_bytes())))
-}
-
-/// Refuses invalid UTF-8. `above` is the number of skipped lines.
-pub(crate) fn check_encoding(sample: &[u8], above: usize) -> Result<(), Failure> {
-    match std::str::from_utf8(sample) {
-        // The sample may end within a character.
-        Err(wrong) if wrong.error_len().is_some() => {
-            let before = sample[..wrong.valid_up_to()].iter().filter(|byte| **byte == b'\n');
-            let message = format!("line {} is not UTF-8", above + before.count() + 1);
-            let hint = encodings::hint(sample);
-            Err(Failure::new(Exit::No, codes::IMPORT_MALFORMED, &message, &hint))
-        }
-        _ => Ok(()),
-    }
 }
 
 /// Reads Excel's `sep=;` directive from the first line.

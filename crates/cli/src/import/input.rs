@@ -1,4 +1,4 @@
-//! Opens a text file, or standard input.
+//! Opens a text file, or standard input, and decodes it.
 //!
 //! The first 8 MiB are a sample from which the format is guessed. The rest is streamed, so standard input works and memory
 //! does not grow with the file.
@@ -9,30 +9,42 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use encoding_rs::{Encoding, UTF_8};
 use syncline_base::codes;
 
 use super::dialect::check_text;
+use super::records::Malformed;
 use crate::exit::{Exit, Failure};
+use crate::text::{InvalidBytes, TextReader, last_line};
 
 /// The sample size; smaller in tests.
 pub(crate) const SAMPLE: u64 = if cfg!(test) { 64 << 10 } else { 8 << 20 };
+const PIECE: usize = 128 << 10;
 
 pub(crate) type Text = Chain<Cursor<Vec<u8>>, Box<dyn BufRead + Send>>;
 
+#[derive(Clone)]
+pub(crate) struct TextFile {
+    /// `-` stands for standard input.
+    pub path: PathBuf,
+    /// The encoding that the user has named.
+    pub encoding: Option<&'static Encoding>,
+}
+
 pub(crate) struct Input {
-    /// Without a byte order mark.
+    /// Valid UTF-8, without a byte order mark.
     pub sample: Vec<u8>,
-    /// Whether more may follow the sample, which then ends anywhere.
+    /// Whether more may follow the sample, which then ends after any character.
     pub is_cut: bool,
     /// The file, if it is longer than the sample and can be read a second time.
-    pub whole: Option<PathBuf>,
+    pub whole: Option<TextFile>,
     pub meter: ReadProgress,
     rest: Box<dyn BufRead + Send>,
 }
 
 impl Input {
-    /// The path `-` stands for standard input.
-    pub fn open(path: &Path) -> Result<Input, Failure> {
+    pub fn open(source: &TextFile) -> Result<Input, Failure> {
+        let path = source.path.as_path();
         let (raw, size): (Box<dyn Read + Send>, _) = match path == Path::new("-") {
             true => (Box::new(io::stdin()), None),
             false => {
@@ -43,15 +55,26 @@ impl Input {
         };
         let meter =
             ReadProgress { read: Arc::default(), text: Arc::default(), used: Arc::default(), size };
-        let mut rest = plain(raw, &meter).map_err(|e| unreadable(path, &e))?;
+        let mut bytes = plain(raw, &meter).map_err(|e| unreadable(path, &e))?;
+        let mut start = Vec::new();
+        bytes.by_ref().take(16).read_to_end(&mut start).map_err(|e| unreadable(path, &e))?;
+        check_text(&start)?;
+
+        let bytes = Cursor::new(start).chain(bytes);
+        let text = TextReader::new(bytes, source.encoding.unwrap_or(UTF_8));
+        let text = CountingReader(text, meter.text.clone());
+        let mut rest = Box::new(BufReader::with_capacity(PIECE, text));
         let mut sample = Vec::new();
-        rest.by_ref().take(SAMPLE).read_to_end(&mut sample).map_err(|e| unreadable(path, &e))?;
-        let is_cut = sample.len() as u64 >= SAMPLE;
-        check_text(&sample)?;
-        if sample.starts_with(b"\xef\xbb\xbf") {
-            sample.drain(..3);
+        let sampled = read_sample(&mut rest, &mut sample);
+        if source.encoding.is_none() {
+            check_no_zero(&sample)?;
         }
-        let whole = (is_cut && size.is_some()).then(|| path.to_owned());
+        sampled.map_err(|error| match InvalidBytes::of(&error) {
+            Some(_) => Malformed::unreadable(last_line(&sample), &error).into(),
+            None => unreadable(path, &error),
+        })?;
+        let is_cut = sample.len() as u64 >= SAMPLE;
+        let whole = (is_cut && size.is_some()).then(|| source.clone());
         Ok(Input { sample, is_cut, whole, meter, rest })
     }
 
@@ -61,7 +84,26 @@ impl Input {
     }
 }
 
-/// Read progress in bytes: of the file, of its decompressed text, and of the parsed records.
+fn read_sample(text: &mut impl BufRead, sample: &mut Vec<u8>) -> io::Result<()> {
+    text.by_ref().take(SAMPLE).read_to_end(sample)?;
+    // Complete the last character.
+    while let [byte @ 0x80..=0xbf, ..] = *text.fill_buf()? {
+        sample.push(byte);
+        text.consume(1);
+    }
+    Ok(())
+}
+
+/// UTF-16 without a byte order mark can be valid UTF-8, and would be imported with a zero beside each letter.
+fn check_no_zero(sample: &[u8]) -> Result<(), Failure> {
+    if !sample.iter().take_while(|byte| **byte != b'\n').any(|byte| *byte == 0) {
+        return Ok(());
+    }
+    let hint = "name the file's encoding with import's option --encoding, such as UTF-16LE";
+    Err(Failure::new(Exit::Usage, codes::IMPORT_MALFORMED, "line 1 has a zero byte", hint))
+}
+
+/// Read progress in bytes: of the file, of its decoded text, and of the parsed records.
 #[derive(Clone)]
 pub(crate) struct ReadProgress {
     read: Arc<AtomicU64>,
@@ -98,13 +140,12 @@ impl<R: Read> Read for CountingReader<R> {
 
 /// Decompresses the input if it is gzip.
 fn plain(raw: Box<dyn Read + Send>, meter: &ReadProgress) -> io::Result<Box<dyn BufRead + Send>> {
-    const PIECE: usize = 128 << 10;
     let mut raw = BufReader::with_capacity(PIECE, CountingReader(raw, meter.read.clone()));
-    let text: Box<dyn Read + Send> = match raw.fill_buf()?.starts_with(&[0x1f, 0x8b]) {
-        true => Box::new(flate2::bufread::MultiGzDecoder::new(raw)),
-        false => Box::new(raw),
-    };
-    Ok(Box::new(BufReader::with_capacity(PIECE, CountingReader(text, meter.text.clone()))))
+    if raw.fill_buf()?.starts_with(&[0x1f, 0x8b]) {
+        let unpacked = flate2::bufread::MultiGzDecoder::new(raw);
+        return Ok(Box::new(BufReader::with_capacity(PIECE, unpacked)));
+    }
+    Ok(Box::new(raw))
 }
 
 fn unreadable(path: &Path, error: &io::Error) -> Failure {

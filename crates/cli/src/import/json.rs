@@ -13,7 +13,6 @@
 use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::io::BufRead;
-use std::path::PathBuf;
 
 use serde::de::{self, Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
@@ -22,7 +21,7 @@ use syncline_base::codes;
 use syncline_base::quoting::printable;
 
 use super::columns::{ColumnConverter, Destination, GuessedColumn, RowSource, same};
-use super::input::{Input, ReadProgress, Text};
+use super::input::{Input, ReadProgress, Text, TextFile};
 use super::items::{InsertTarget, Packer};
 use super::kinds::{Fit, ImportType, fit};
 use super::objects::{Object, ObjectReader};
@@ -34,7 +33,7 @@ pub(crate) struct JsonSource {
     sampled: Vec<KeySurvey>,
     /// Several objects are on one line, so their numbers identify refused rows.
     shares_lines: bool,
-    whole_file: Option<PathBuf>,
+    whole_file: Option<TextFile>,
     meter: ReadProgress,
 }
 
@@ -56,8 +55,8 @@ impl JsonSource {
     fn has_key(&self, name: &str) -> Result<bool, Failure> {
         let is_among = |keys: &[KeySurvey]| keys.iter().any(|key| same(&key.name, name));
         match &self.whole_file {
-            Some(path) if !is_among(&self.sampled) => {
-                Ok(is_among(&survey(Input::open(path)?.into_text())?))
+            Some(file) if !is_among(&self.sampled) => {
+                Ok(is_among(&survey(Input::open(file)?.into_text())?))
             }
             _ => Ok(is_among(&self.sampled)),
         }
@@ -66,9 +65,9 @@ impl JsonSource {
 
 impl RowSource for JsonSource {
     fn guess_columns(&mut self, announce: &mut dyn FnMut()) -> Result<Vec<GuessedColumn>, Failure> {
-        if let Some(path) = &self.whole_file {
+        if let Some(file) = &self.whole_file {
             announce();
-            self.sampled = survey(Input::open(path)?.into_text())?;
+            self.sampled = survey(Input::open(file)?.into_text())?;
         }
         if self.sampled.is_empty() {
             if let Some(object) = self.objects.next()? {

@@ -2,8 +2,7 @@
 //!
 //! ```text
 //! records   CSV text ─┐
-//! dialect   delimiter │
-//! encodings hints     ├ sheet ─┐
+//! dialect   delimiter ├ sheet ─┐
 //! guess     types     ┘        ├ columns ─┐
 //! objects   JSON text ─ json ──┘ kinds    ├ items ──────────────── target ─────────── node
 //! file      a SQLite file ────────────────┘ transactions, each with its checkpoint
@@ -23,7 +22,6 @@ mod columns;
 mod contentless;
 mod dependents;
 mod dialect;
-mod encodings;
 mod file;
 mod guess;
 mod input;
@@ -45,8 +43,10 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use syncline_api::client::Client;
 use syncline_base::codes;
+use syncline_base::quantity::counted;
 use tokio::sync::mpsc::channel;
 
+pub(crate) use input::TextFile;
 pub(crate) use kinds::Decimal;
 pub(crate) use options::{CsvOptions, RowFormat, TableOptions};
 
@@ -95,14 +95,14 @@ impl Import {
     /// Prepares to append the rows of a file to `table`, and creates that table if it is missing.
     pub async fn of_rows(
         client: Client,
-        path: &Path,
+        source: &TextFile,
         format: &RowFormat,
         table: &str,
         options: TableOptions,
         observer: &mut impl Observer,
     ) -> Result<Import, Failure> {
         file::check_name(table, "name another table")?;
-        let input = Input::open(path)?;
+        let input = Input::open(source)?;
         let meter = input.meter.clone();
         let mut source: Box<dyn RowSource> = match format {
             RowFormat::Csv(csv) => Box::new(sheet::CsvSource::open(input, csv, &options)?),
@@ -243,13 +243,23 @@ impl Import {
         let panicked = |_| {
             Failure::new(Exit::No, codes::INTERNAL, "internal error while reading the source", "")
         };
-        let (end, notes) = reader.join().map_err(panicked)??;
+        let read = reader.join().map_err(panicked)?;
+        let (end, notes) = read.map_err(|failure| with_rows_kept(failure, reached.rows))?;
         observer.succeeded(end.rows, &notes)?;
         if let Some(left_over) = target.leave().await {
             observer.note(&left_over);
         }
         Ok(())
     }
+}
+
+/// Adds to an error in the source that the import is partly done, if it is.
+fn with_rows_kept(mut failure: Failure, rows: u64) -> Failure {
+    if rows > 0 {
+        let rows = counted(rows as usize, "row");
+        failure.text += &format!("\n  {rows} imported so far; the next run resumes after them");
+    }
+    failure
 }
 
 fn note_limitations(file: &file::SqliteFile, path: &Path, observer: &mut impl Observer) {

@@ -5,7 +5,6 @@
 
 use std::io::{BufRead, ErrorKind};
 
-use super::encodings;
 use super::records::{LONGEST, Malformed};
 
 /// One object, without the white space between its tokens.
@@ -44,6 +43,7 @@ pub(crate) struct ObjectReader<R> {
 }
 
 impl<R: BufRead> ObjectReader<R> {
+    /// `input` must be valid UTF-8.
     pub fn new(input: R) -> Self {
         ObjectReader {
             input,
@@ -61,13 +61,8 @@ impl<R: BufRead> ObjectReader<R> {
         }
         let line = self.line;
         self.read_object()?;
-        match std::str::from_utf8(&self.text) {
-            Ok(text) => Ok(Some(Object { text, line, size: self.size })),
-            Err(_) => {
-                let hint = encodings::hint(&self.text).into();
-                Err(Malformed { line, what: "is not UTF-8".into(), hint })
-            }
-        }
+        let text = std::str::from_utf8(&self.text).expect("the input is UTF-8");
+        Ok(Some(Object { text, line, size: self.size }))
     }
 
     /// Reads up to and including the next `{`. Returns false at the end of the text.
@@ -162,9 +157,7 @@ impl<R: BufRead> ObjectReader<R> {
                 Ok([]) => return Ok(None),
                 Ok([byte, ..]) => break *byte,
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) => {
-                    return Err(wrong(self.line, &format!("cannot be read: {error}"), ""));
-                }
+                Err(error) => return Err(Malformed::unreadable(self.line, &error)),
             }
         };
         self.input.consume(1);
@@ -189,9 +182,11 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::text::TextReader;
 
     fn all(text: &[u8]) -> Result<Vec<String>, Malformed> {
-        let mut reader = ObjectReader::new(text);
+        let text = TextReader::new(text, encoding_rs::UTF_8);
+        let mut reader = ObjectReader::new(std::io::BufReader::new(text));
         let mut objects = Vec::new();
         while let Some(object) = reader.next()? {
             objects.push(object.text.to_owned());

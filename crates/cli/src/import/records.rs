@@ -1,7 +1,7 @@
 //! A streaming CSV parser that holds one record in memory.
 //!
 //! It follows RFC 4180, with LF or CR LF line ends. It refuses malformed input with the line number: an unterminated
-//! quote, text after a closing quote, a field count that differs from the first record's, invalid UTF-8, or a lone CR
+//! quote, text after a closing quote, a field count that differs from the first record's, or a lone CR
 //! outside quotes. Blank lines are skipped if records have several fields. A [`CsvLayout`] allows padding and trailing
 //! delimiters.
 //!
@@ -11,12 +11,12 @@
 //! Left out: other quotes than `"`, escapes with `\`, comments.
 
 use std::borrow::Cow;
-use std::io::{BufRead, ErrorKind};
+use std::io::{self, BufRead, ErrorKind};
 
 use syncline_base::codes;
 
-use super::encodings;
 use crate::exit::{Exit, Failure};
+use crate::text::InvalidBytes;
 
 /// A record that is longer has a quote missing.
 pub(crate) const LONGEST: usize = 64 << 20;
@@ -32,6 +32,18 @@ pub(crate) struct Malformed {
     /// The sentence after "line N".
     pub what: String,
     pub hint: Cow<'static, str>,
+}
+
+impl Malformed {
+    /// Reading has failed on this line.
+    pub fn unreadable(line: u64, error: &io::Error) -> Malformed {
+        let Some(invalid) = InvalidBytes::of(error) else {
+            return Malformed { line, what: format!("cannot be read: {error}"), hint: "".into() };
+        };
+        let hint = "correct that line, or name the file's encoding with import's option --encoding, such as \
+                    windows-1252 (Western Europe), windows-1250 (Central Europe) or shift_jis (Japan)";
+        Malformed { line, what: invalid.to_string(), hint: hint.into() }
+    }
 }
 
 impl From<Malformed> for Failure {
@@ -75,17 +87,11 @@ impl CsvRecord {
 
     /// Its fields, and whether each was quoted.
     pub fn fields(&self) -> impl Iterator<Item = (&str, bool)> {
-        let text = std::str::from_utf8(&self.text).expect("the parser has checked it");
+        let text = std::str::from_utf8(&self.text).expect("the input is UTF-8");
         let mut start = 0;
         self.ends
             .iter()
             .map(move |&(end, quoted)| (&text[std::mem::replace(&mut start, end)..end], quoted))
-    }
-
-    /// The ends of two invalid fields can form a valid character, because `text` has no delimiters.
-    fn is_utf8(&self) -> bool {
-        std::str::from_utf8(&self.text)
-            .is_ok_and(|text| self.ends.iter().all(|(end, _)| text.is_char_boundary(*end)))
     }
 
     /// Nothing is on its line, or spaces.
@@ -103,13 +109,6 @@ impl CsvRecord {
         if self.trimmed {
             self.ends.pop();
         }
-    }
-
-    fn encoding_hint(&self) -> String {
-        let mut start = 0;
-        let field =
-            |(end, _): &(usize, bool)| &self.text[std::mem::replace(&mut start, *end)..*end];
-        encodings::hint(&self.ends.iter().map(field).collect::<Vec<_>>().join(&b'\n'))
     }
 }
 
@@ -138,7 +137,7 @@ pub(crate) struct CsvParser<R> {
 }
 
 impl<R: BufRead> CsvParser<R> {
-    /// `input` must not start with a byte order mark.
+    /// `input` must be valid UTF-8, without a byte order mark.
     pub fn new(input: R, delimiter: u8) -> CsvParser<R> {
         let (layout, record) = Default::default();
         CsvParser { input, delimiter, layout, line: 1, record, fields: None }
@@ -174,13 +173,10 @@ impl<R: BufRead> CsvParser<R> {
                 "is a delimiter inside a field not quoted? --skip skips a title above the names";
             return Err(self.wrong(what, hint));
         }
-        if !self.record.is_utf8() {
-            return Err(self.wrong("is not UTF-8".into(), self.record.encoding_hint()));
-        }
         Ok(Some(&self.record))
     }
 
-    fn wrong(&self, what: String, hint: impl Into<Cow<'static, str>>) -> Malformed {
+    fn wrong(&self, what: String, hint: &'static str) -> Malformed {
         Malformed { line: self.record.line, what, hint: hint.into() }
     }
 
@@ -195,7 +191,7 @@ impl<R: BufRead> CsvParser<R> {
             let chunk = match self.input.fill_buf() {
                 Ok(chunk) => chunk,
                 Err(e) if e.kind() == ErrorKind::Interrupted => continue,
-                Err(e) => return Err(self.wrong(format!("cannot be read: {e}"), "")),
+                Err(e) => return Err(Malformed::unreadable(self.line, &e)),
             };
             if chunk.is_empty() {
                 return self.end(at, quoted, any);
@@ -332,9 +328,11 @@ fn step(at: ParserState, byte: u8, delimiter: u8, blanks: bool) -> ParserAction 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::text::TextReader;
     use proptest::prelude::*;
 
     fn all(text: &[u8]) -> Result<Vec<Vec<(String, bool)>>, Malformed> {
+        let text = TextReader::new(text, encoding_rs::UTF_8);
         // Small pieces: every state meets a border between two of them.
         let mut records = CsvParser::new(std::io::BufReader::with_capacity(3, text), b',');
         let mut out = Vec::new();

@@ -5,18 +5,15 @@
 
 use std::collections::HashSet;
 use std::io::BufRead;
-use std::path::PathBuf;
 
 use syncline_base::change::ValueRef;
 use syncline_base::codes;
 use syncline_base::quoting::printable;
 
 use super::columns::{ColumnConverter, Destination, GuessedColumn, RowSource, check_names, same};
-use super::dialect::{
-    check_encoding, check_is_csv, delimiter_of, layout_of, named_delimiter, skip_lines,
-};
+use super::dialect::{check_is_csv, delimiter_of, layout_of, named_delimiter, skip_lines};
 use super::guess::{Guess, looks_like_data};
-use super::input::{Input, ReadProgress, Text};
+use super::input::{Input, ReadProgress, Text, TextFile};
 use super::items::{InsertTarget, Packer};
 use super::kinds::ImportType;
 use super::options::{CsvOptions, TableOptions};
@@ -31,7 +28,7 @@ pub(crate) struct CsvSource {
     sample: Survey,
     /// What the whole file shows, if it was read for that.
     whole: Option<Survey>,
-    whole_file: Option<PathBuf>,
+    whole_file: Option<TextFile>,
     meter: ReadProgress,
 }
 
@@ -94,7 +91,6 @@ impl CsvSource {
         if options.delimiter.is_none() && options.columns.is_empty() {
             check_is_csv(text)?;
         }
-        check_encoding(text, above)?;
         let delimiter = match options.delimiter.or(named) {
             Some(delimiter) => delimiter,
             None => delimiter_of(text, above)?,
@@ -169,11 +165,11 @@ impl CsvSource {
 
 impl RowSource for CsvSource {
     fn guess_columns(&mut self, announce: &mut dyn FnMut()) -> Result<Vec<GuessedColumn>, Failure> {
-        if let Some(path) =
+        if let Some(file) =
             self.whole_file.as_ref().filter(|_| self.sample.is_undecided(&self.options))
         {
             announce();
-            let mut input = Input::open(path)?;
+            let mut input = Input::open(file)?;
             skip_lines(&mut input.sample, self.dialect.above);
             let mut records = self.dialect.parser(input.into_text());
             if !self.options.no_header {
@@ -342,7 +338,8 @@ mod tests {
     use super::*;
 
     fn open(path: &std::path::Path, options: &CsvOptions) -> CsvSource {
-        CsvSource::open(Input::open(path).unwrap(), options, &TableOptions::default()).unwrap()
+        let file = TextFile { path: path.into(), encoding: None };
+        CsvSource::open(Input::open(&file).unwrap(), options, &TableOptions::default()).unwrap()
     }
 
     /// Where the sample ends, a record may be cut in two: whatever was taken away at its beginning.
@@ -356,6 +353,17 @@ mod tests {
             std::fs::write(&path, format!("{before}a,b,c\n{rows}")).unwrap();
             let sheet = open(&path, &CsvOptions { skip, ..CsvOptions::default() });
             assert_eq!(sheet.sample.columns, ["a", "b", "c"], "{before:?}");
+        }
+    }
+
+    #[test]
+    fn the_sample_does_not_end_within_a_character() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("large.csv");
+        for name in ["a", "ab", "abc"] {
+            std::fs::write(&path, format!("{name}\n{}\n", "€".repeat(SAMPLE as usize))).unwrap();
+            let input = Input::open(&TextFile { path: path.clone(), encoding: None }).unwrap();
+            assert!(input.is_cut && std::str::from_utf8(&input.sample).is_ok(), "{name}");
         }
     }
 

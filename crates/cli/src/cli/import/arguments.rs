@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
+use encoding_rs::Encoding;
 use syncline_base::quoting;
 
 use super::super::target::TargetArgs;
@@ -28,6 +29,9 @@ pub struct ImportArgs {
     /// The table for the rows of the CSV or JSON file; created if missing.
     #[arg(long, value_name = "TABLE")]
     pub table: Option<String>,
+    /// The encoding of a file without a byte order mark, such as windows-1252; UTF-8 if not given.
+    #[arg(long, value_name = "NAME", value_parser = encoding, conflicts_with = "sqlite")]
+    pub encoding: Option<&'static Encoding>,
     #[command(flatten)]
     pub reading: CsvArgs,
     /// Leaves this table or trigger of the SQLite file out; may be given several times, or with commas.
@@ -94,6 +98,12 @@ type ColumnTypes = Vec<(String, String)>;
 fn batch(text: &str) -> Result<usize, String> {
     let size = units::size(text).filter(|n| (1024..=(1 << 30)).contains(n));
     size.map(|n| n as usize).ok_or_else(|| "write a size from 1KiB on, such as 2MiB".into())
+}
+
+fn encoding(name: &str) -> Result<&'static Encoding, String> {
+    let hint = "write a name such as windows-1252, iso-8859-2, shift_jis or utf-16le; convert other encodings, \
+                such as CP850, to UTF-8 with iconv";
+    Encoding::for_label_no_replacement(name.as_bytes()).ok_or_else(|| hint.into())
 }
 
 fn delimiter(text: &str) -> Result<u8, String> {

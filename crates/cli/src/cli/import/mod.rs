@@ -14,7 +14,7 @@ use syncline_base::quoting;
 
 use super::exit::{Exit, Failure, Outcome};
 use super::runtime::{block_on, stop_on_signals};
-use crate::import::{CsvOptions, Import, RowFormat, TableOptions};
+use crate::import::{CsvOptions, Import, RowFormat, TableOptions, TextFile};
 use progress::ImportProgress;
 
 /// A transaction, or an index over many rows, may take minutes.
@@ -48,13 +48,15 @@ async fn prepare(
         (None, None, None) => unreachable!("clap asks for one of them"),
     };
     let table = table.as_deref().expect("clap asks for it");
-    Import::of_rows(client, path, &format, table, reading.table(), progress).await
+    let file = TextFile { path: path.clone(), encoding: arguments.encoding };
+    Import::of_rows(client, &file, &format, table, reading.table(), progress).await
 }
 
 /// Imports a CSV file with default options.
 pub(crate) async fn sheet_into(client: Client, path: &Path, table: &str) -> Result<(), Failure> {
     let mut progress = ImportProgress::new(false);
     let (format, options) = (RowFormat::Csv(CsvOptions::default()), TableOptions::default());
-    let import = Import::of_rows(client, path, &format, table, options, &mut progress).await?;
+    let file = TextFile { path: path.into(), encoding: None };
+    let import = Import::of_rows(client, &file, &format, table, options, &mut progress).await?;
     import.run(BATCH, &AtomicBool::new(false), &mut progress).await
 }

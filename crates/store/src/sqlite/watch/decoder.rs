@@ -151,14 +151,15 @@ impl RowDecoder {
     }
 
     pub fn text<'a>(&self, bytes: &'a [u8]) -> Mirrored<'a> {
-        let text = match self.encoding {
+        let encoding = match self.encoding {
             Encoding::Utf8 => {
                 return std::str::from_utf8(bytes)
                     .map_or(Mirrored::InvalidText(bytes), |text| Mirrored::Text(text.into()));
             }
-            Encoding::Utf16Le => from_utf16(bytes, u16::from_le_bytes).map(Cow::Owned),
-            Encoding::Utf16Be => from_utf16(bytes, u16::from_be_bytes).map(Cow::Owned),
+            Encoding::Utf16Le => encoding_rs::UTF_16LE,
+            Encoding::Utf16Be => encoding_rs::UTF_16BE,
         };
+        let text = encoding.decode_without_bom_handling_and_without_replacement(bytes);
         text.map_or(Mirrored::Inexact(ValueRef::Blob(bytes)), Mirrored::Text)
     }
 
@@ -189,9 +190,4 @@ fn unquoted(literal: &[u8]) -> Option<Vec<u8>> {
     // A doubled quote leaves an empty piece between its two halves.
     let pieces: Vec<&[u8]> = inside.split(|byte| byte == quote).step_by(2).collect();
     (last == quote).then(|| pieces.join(quote))
-}
-
-fn from_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {
-    let (pairs, []) = bytes.as_chunks() else { return None };
-    char::decode_utf16(pairs.iter().copied().map(unit)).map(Result::ok).collect()
 }

@@ -52,13 +52,14 @@ fn trimmed(text: &[u8]) -> &[u8] {
 }
 
 fn utf8(text: &[u8], encoding: Encoding) -> Cow<'_, [u8]> {
-    let unit: fn([u8; 2]) -> u16 = match encoding {
+    let encoding = match encoding {
         Encoding::Utf8 => return Cow::Borrowed(text),
-        Encoding::Utf16Le => u16::from_le_bytes,
-        Encoding::Utf16Be => u16::from_be_bytes,
+        Encoding::Utf16Le => encoding_rs::UTF_16LE,
+        Encoding::Utf16Be => encoding_rs::UTF_16BE,
     };
-    let units: Vec<u16> = text.as_chunks().0.iter().copied().map(unit).collect();
-    Cow::Owned(String::from_utf16_lossy(&units).into_bytes())
+    // SQLite ignores an odd last byte.
+    let (decoded, _) = encoding.decode_without_bom_handling(&text[..text.len() / 2 * 2]);
+    Cow::Owned(decoded.into_owned().into_bytes())
 }
 
 /// The variants are in SQLite's order.

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use encoding_rs::{Encoding, UTF_16BE, UTF_16LE};
 use syncline_base::error::Result;
 
 use super::super::catalogue::field;
@@ -13,9 +14,7 @@ use super::super::value::bits;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Charset {
     Utf8,
-    Utf16 {
-        is_little_endian: bool,
-    },
+    Utf16(&'static Encoding),
     Utf32,
     /// The server's own character for each byte. The multi-byte characters of a set such as `gbk` are unknown.
     ByByte(Arc<[char]>),
@@ -25,12 +24,9 @@ impl Charset {
     pub(super) fn decode(&self, bytes: &[u8]) -> Option<String> {
         match self {
             Charset::Utf8 => String::from_utf8(bytes.to_vec()).ok(),
-            Charset::Utf16 { is_little_endian } => {
-                let unit = if *is_little_endian { u16::from_le_bytes } else { u16::from_be_bytes };
-                let units: Option<Vec<u16>> =
-                    bytes.chunks(2).map(|pair| pair.try_into().ok().map(unit)).collect();
-                String::from_utf16(&units?).ok()
-            }
+            Charset::Utf16(encoding) => encoding
+                .decode_without_bom_handling_and_without_replacement(bytes)
+                .map(String::from),
             Charset::Utf32 => {
                 let character =
                     |unit: &[u8]| char::from_u32(bits(unit) as u32).filter(|_| unit.len() == 4);
@@ -59,7 +55,8 @@ impl Charsets {
         }
         let charset = match name {
             "utf8" | "utf8mb3" | "utf8mb4" => Charset::Utf8,
-            "ucs2" | "utf16" | "utf16le" => Charset::Utf16 { is_little_endian: name == "utf16le" },
+            "ucs2" | "utf16" => Charset::Utf16(UTF_16BE),
+            "utf16le" => Charset::Utf16(UTF_16LE),
             "utf32" => Charset::Utf32,
             _ => Charset::ByByte(characters(session, name)?),
         };
