@@ -27,7 +27,7 @@ mod omissions;
 mod references;
 mod special_index;
 mod structure;
-mod tokens;
+pub(crate) mod tokens;
 mod types;
 mod unconstrained;
 

@@ -1,4 +1,7 @@
-//! A tokenizer for CREATE TABLE statements.
+//! The tokenizer for table definitions, and for the statements in MySQL's binary log.
+//!
+//! MySQL's text is read as with ANSI_QUOTES and backslash escapes. A caller that does not know the session's `sql_mode`
+//! must not rely on what follows a double quote or a backslash.
 
 use syncline_base::sqlite_format::sql::{SqlTokens, TokenKind};
 
@@ -42,24 +45,69 @@ impl DdlToken {
     }
 }
 
-/// `None` if the statement has an unknown token.
+/// A part of a statement.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Piece {
+    Token(DdlToken),
+    /// White space, or a comment.
+    Gap,
+    /// `/*!50100` or `/*M!`, which begins a comment that the server may execute.
+    CodeStart,
+    CodeEnd,
+    /// A character that begins no token, or a quote or comment that does not end.
+    Unknown,
+}
+
+/// Splits all of a text of MySQL or PostgreSQL. Each piece comes with its source.
+pub(crate) fn pieces(sql: &str, engine: Engine) -> impl Iterator<Item = (Piece, &str)> {
+    use Piece::{CodeEnd, CodeStart, Gap, Token, Unknown};
+    let mysql = engine == Engine::Mysql;
+    let (mut rest, mut is_in_code, mut is_after_name) = (sql, false, false);
+    std::iter::from_fn(move || {
+        let first = rest.chars().next()?;
+        let line = || rest.find('\n').unwrap_or(rest.len());
+        let (piece, length) = match rest.as_bytes() {
+            _ if first.is_whitespace() => (Gap, rest.len() - rest.trim_start().len()),
+            [b'#', ..] | [b'-', b'-'] | [b'-', b'-', 0..=b' ', ..] if mysql => (Gap, line()),
+            [b'-', b'-', ..] if !mysql => (Gap, line()),
+            [b'/', b'*', b'!', code @ ..] | [b'/', b'*', b'M' | b'm', b'!', code @ ..] if mysql => {
+                let version = code.iter().take_while(|byte| byte.is_ascii_digit()).count();
+                (CodeStart, rest.len() - code.len() + version)
+            }
+            [b'*', b'/', ..] if is_in_code => (CodeEnd, 2),
+            [b'/', b'*', ..] => {
+                rest[2..].find("*/").map_or((Unknown, rest.len()), |n| (Gap, n + 4))
+            }
+            // No number begins in `shop.2024_sales`.
+            [b'.', ..] if mysql && is_after_name => (Token(DdlToken::Sign(".")), 1),
+            _ => match token(rest, first, engine) {
+                Some((token, length)) => (Token(token), length),
+                None if matches!(first, '\'' | '"' | '`') => (Unknown, rest.len()),
+                None => (Unknown, first.len_utf8()),
+            },
+        };
+        is_in_code = piece == CodeStart || is_in_code && piece != CodeEnd;
+        is_after_name = matches!(&piece, Token(token) if token.name().is_some());
+        let source = &rest[..length];
+        rest = &rest[length..];
+        Some((piece, source))
+    })
+}
+
+/// The tokens outside all comments. `None` if the statement has an unknown token.
 pub(crate) fn tokenize(sql: &str, engine: Engine) -> Option<Vec<DdlToken>> {
     if engine == Engine::Sqlite {
         return tokenize_sqlite(sql);
     }
     let mut tokens = Vec::new();
-    let mut rest = sql.trim_start();
-    while let Some(first) = rest.chars().next() {
-        let end = match first {
-            '-' if rest.starts_with("--") => rest.find('\n').unwrap_or(rest.len()),
-            '/' if rest.starts_with("/*") => rest[2..].find("*/")? + 4,
-            _ => {
-                let (token, end) = token(rest, first, engine)?;
-                tokens.push(token);
-                end
-            }
-        };
-        rest = rest[end..].trim_start();
+    let mut pieces = pieces(sql, engine).map(|(piece, _)| piece);
+    while let Some(piece) = pieces.next() {
+        match piece {
+            Piece::Token(token) => tokens.push(token),
+            Piece::Gap => {}
+            Piece::CodeStart => _ = pieces.find(|piece| *piece == Piece::CodeEnd)?,
+            Piece::CodeEnd | Piece::Unknown => return None,
+        }
     }
     Some(tokens)
 }
@@ -90,6 +138,8 @@ fn tokenize_sqlite(sql: &str) -> Option<Vec<DdlToken>> {
 /// The token that a text begins with, and where it ends.
 fn token(text: &str, first: char, engine: Engine) -> Option<(DdlToken, usize)> {
     let is_digit = |c: char| c.is_ascii_digit();
+    let is_in_word = |c: char| c.is_alphanumeric() || c == '_' || c == '$';
+    let word = &text[..text.find(|c| !is_in_word(c)).unwrap_or(text.len())];
     Some(match first {
         '\'' => {
             let (inside, end) = quoted_by(text, first, engine == Engine::Mysql)?;
@@ -115,15 +165,15 @@ fn token(text: &str, first: char, engine: Engine) -> Option<(DdlToken, usize)> {
             let (inside, end) = quoted_by(text, first, false)?;
             (DdlToken::Name(inside), end)
         }
+        // MySQL's names may begin with a digit.
+        '0'..='9' if engine == Engine::Mysql && !begins_number(word) => {
+            (DdlToken::Word(word.into()), word.len())
+        }
         _ if is_digit(first) || first == '.' && text[1..].starts_with(is_digit) => {
             let end = number_end(text);
             (DdlToken::Number(text[..end].into()), end)
         }
-        _ if first.is_alphabetic() || first == '_' => {
-            let is_over = |c: char| !(c.is_alphanumeric() || c == '_' || c == '$');
-            let end = text.find(is_over).unwrap_or(text.len());
-            (DdlToken::Word(text[..end].into()), end)
-        }
+        _ if first.is_alphabetic() || first == '_' => (DdlToken::Word(word.into()), word.len()),
         _ => {
             let sign = *SIGNS.iter().find(|sign| text.starts_with(**sign))?;
             (DdlToken::Sign(sign), sign.len())
@@ -153,6 +203,11 @@ fn quoted_by(text: &str, quote: char, escapes: bool) -> Option<(String, usize)> 
         }
     }
     None
+}
+
+fn begins_number(word: &str) -> bool {
+    let is_decimal = word.trim_end_matches(['e', 'E']).parse::<f64>().is_ok();
+    is_decimal || word.starts_with("0x") || word.starts_with("0b")
 }
 
 fn number_end(text: &str) -> usize {
@@ -266,6 +321,47 @@ mod tests {
     use syncline_test_kit::random::Random;
     use syncline_test_kit::sql_text;
     use syncline_test_kit::tier::sized;
+
+    #[test]
+    fn mysql_comments_quotes_and_numbers_end_where_the_server_ends_them() {
+        for (sql, expected) in [
+            ("a # b\n-- c\n/* ' */ d --", Some("a d")),
+            ("1--2", Some("1 - - 2")),
+            ("a /*!50100 '*/' { */ b /*M!100100 c*/", Some("a b")),
+            (r#"'a\'b''c' `d``\` "e""#, Some(r"'a''b''c' `d``\` `e`")),
+            ("2024_a.1b = .5 + 1e-5 + 0x61", Some("2024_a.1b = .5 + 1e-5 + 0x61")),
+            ("a /*! b", None),
+            ("a /*/", None),
+            (r"'a\'", None),
+        ] {
+            let tokens = tokenize(sql, Engine::Mysql);
+            let found = tokens.map(|tokens| written(&tokens, Engine::Mysql));
+            assert_eq!(found.as_deref(), expected, "{sql}");
+        }
+        let tokens = tokenize("2024_a.1b .5 1e-5", Engine::Mysql).unwrap();
+        let names = Vec::from_iter(tokens.iter().map(DdlToken::name));
+        assert_eq!(names, [Some("2024_a"), None, Some("1b"), None, None]);
+    }
+
+    #[test]
+    fn pieces_cover_any_text() {
+        const PARTS: [&str; 28] = [
+            "'", "\"", "`", "\\", "/*", "*/", "/*!", "/*M!", "--", "#", "\n", " ", "\u{a0}", "\0",
+            "a", "b", "x", "E", "e", "0", "17", ".", "-", "_", "$", "é", "😀", "(",
+        ];
+        let mut random = Random::fresh();
+        for _ in 0..sized(3_000, 30_000, 300_000) {
+            let length: usize = random.below(12);
+            let sql = String::from_iter((0..length).map(|_| random.pick(&PARTS)));
+            for engine in [Engine::Mysql, Engine::Postgres] {
+                let sources =
+                    Vec::from_iter(pieces(&sql, engine).map(|it| it.1).take(sql.len() + 1));
+                assert!(!sources.contains(&""), "{sql:?}");
+                assert_eq!(sources.concat(), sql);
+                drop(tokenize(&sql, engine));
+            }
+        }
+    }
 
     #[test]
     fn a_table_written_from_its_tokens_has_the_same_column_in_sqlite() {

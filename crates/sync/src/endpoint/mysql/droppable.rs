@@ -9,8 +9,9 @@ use super::catalogue::{Referrer, field, referrers};
 use super::declared::quoted;
 use super::references::definition;
 use super::session::{MysqlSession, ServerInfo};
-use crate::endpoint::Table;
+use crate::endpoint::ddl::tokens::{DdlToken, Piece, pieces};
 use crate::endpoint::site::{Droppable, is_key};
+use crate::endpoint::{Engine, Table};
 
 const FOREIGN_KEYS: &str = "SELECT DISTINCT table_name, constraint_name, table_schema \
     FROM information_schema.key_column_usage WHERE table_schema = DATABASE() AND referenced_table_name IS NOT NULL \
@@ -39,7 +40,7 @@ pub(super) fn of_table(session: &mut MysqlSession, table: &Table) -> Result<Vec<
 /// One line of a table's definition.
 struct Clause<'d> {
     sql: &'d str,
-    /// The same bytes, but with `_` for everything between quotes.
+    /// The same bytes, but with `_` for each string, and for the inside of each quoted name.
     masked: String,
 }
 
@@ -62,32 +63,21 @@ impl<'d> Clause<'d> {
 
     /// The quoted names, in order.
     fn names(&self) -> Vec<String> {
-        let quotes: Vec<usize> = self.masked.match_indices('`').map(|(at, _)| at).collect();
-        let pairs = quotes.chunks(2).filter_map(|pair| Some(pair[0] + 1..*pair.get(1)?));
-        pairs.map(|inside| self.sql[inside].replace("``", "`")).collect()
+        let name = |(piece, _): (Piece, &str)| match piece {
+            Piece::Token(DdlToken::Name(name)) => Some(name),
+            _ => None,
+        };
+        pieces(self.sql, Engine::Mysql).filter_map(name).collect()
     }
 }
 
 fn masked(sql: &str) -> String {
-    let mut masked = String::with_capacity(sql.len());
-    let mut open = None;
-    let mut chars = sql.chars().peekable();
-    while let Some(c) = chars.next() {
-        let Some(quote) = open else {
-            open = matches!(c, '`' | '\'').then_some(c);
-            masked.push(c);
-            continue;
-        };
-        let escapes = c == '\\' && quote == '\'' || c == quote && chars.peek() == Some(&quote);
-        if c == quote && !escapes {
-            open = None;
-            masked.push(c);
-            continue;
-        }
-        let escaped = if escapes { chars.next().map_or(0, char::len_utf8) } else { 0 };
-        masked.push_str(&"_".repeat(c.len_utf8() + escaped));
-    }
-    masked
+    let mask = |(piece, source): (Piece, &str)| match piece {
+        Piece::Token(DdlToken::Name(_)) => format!("`{}`", "_".repeat(source.len() - 2)),
+        Piece::Token(DdlToken::Text(_)) => "_".repeat(source.len()),
+        _ => source.to_owned(),
+    };
+    pieces(sql, Engine::Mysql).map(mask).collect()
 }
 
 fn alter(table: &str, change: &str) -> Option<String> {

@@ -16,8 +16,9 @@ use super::input::Input;
 use super::rows::{Cell, Encoding, LoggedColumn, Rows};
 use super::scalar;
 use crate::endpoint::canon::{self, form};
+use crate::endpoint::ddl::tokens::{DdlToken, closing, listed, tokenize};
 use crate::endpoint::watch::Followed;
-use crate::endpoint::{Column, Key, Type};
+use crate::endpoint::{Column, Engine, Key, Type};
 
 /// MariaDB's mark on a time type in its old format. The log does not give the size of its fraction.
 const OLD_FORMAT: &str = "/* mariadb-5.3 */";
@@ -121,27 +122,14 @@ fn labels(declared: &str) -> Option<Vec<String>> {
     if declared.contains(['?', '\\']) {
         return None;
     }
-    let mut rest = declared.split_once("('")?.1;
-    let mut labels = Vec::new();
-    let mut label = String::new();
-    loop {
-        let (text, after) = rest.split_once('\'')?;
-        label += text;
-        if let Some(more) = after.strip_prefix('\'') {
-            label.push('\'');
-            rest = more;
-            continue;
-        }
+    let tokens = tokenize(declared, Engine::Mysql)?;
+    let label = |item: &[DdlToken]| match item {
         // The server does not always write a comma after an empty member.
-        if label.is_empty() && declared.starts_with("set") {
-            return None;
-        }
-        labels.push(std::mem::take(&mut label));
-        match after.strip_prefix(",'") {
-            Some(more) => rest = more,
-            None => return after.starts_with(')').then_some(labels),
-        }
-    }
+        [DdlToken::Text(label)] if label.is_empty() && declared.starts_with("set") => None,
+        [DdlToken::Text(label)] => Some(label.clone()),
+        _ => None,
+    };
+    listed(tokens.get(2..closing(&tokens, 1)?)?).into_iter().map(label).collect()
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

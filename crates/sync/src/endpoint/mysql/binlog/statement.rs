@@ -2,6 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use crate::endpoint::Engine;
+use crate::endpoint::ddl::tokens::{Piece, pieces};
+
 const DDL_VERBS: [&str; 7] =
     ["alter", "create", "drop", "rename", "truncate", "optimize", "repair"];
 /// With more words than this, a statement counts as mentioning every name.
@@ -26,7 +29,8 @@ impl Statement {
             return Statement::Harmless;
         }
         let text = String::from_utf8_lossy(text).to_ascii_lowercase();
-        let mut first_words = words(skip_comments(&text));
+        let mut first_words = pieces(&text, Engine::Mysql)
+            .filter_map(|(piece, source)| matches!(piece, Piece::Token(_)).then_some(source));
         let verb = first_words.next().unwrap_or_default();
         let xid = || text.splitn(3, ' ').nth(2).unwrap_or_default().to_owned();
         let has = |wanted: &str| words(&text).any(|word| word == wanted);
@@ -59,24 +63,9 @@ pub(crate) fn xid(global: &[u8], branch: &[u8], format: u64) -> String {
     format!("x'{}',x'{}',{format}", hex::encode(global), hex::encode(branch))
 }
 
+/// Also those within quotes, whose ends depend on the session.
 fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').filter(|word| !word.is_empty())
-}
-
-/// Skips leading comments, but enters those that the server executes: `/*!40000 ALTER … */`.
-fn skip_comments(mut text: &str) -> &str {
-    loop {
-        text = text.trim_start();
-        if let Some(code) = text.strip_prefix("/*!").or_else(|| text.strip_prefix("/*m!")) {
-            text = code.trim_start_matches(|c: char| c.is_ascii_digit());
-        } else if let Some(comment) = text.strip_prefix("/*") {
-            text = comment.split_once("*/").unwrap_or_default().1;
-        } else if text.starts_with('#') || text.starts_with("--") {
-            text = text.split_once('\n').unwrap_or_default().1;
-        } else {
-            return text;
-        }
-    }
 }
 
 /// The names that may occur in some statements, however they are quoted or encoded.

@@ -3,6 +3,9 @@
 //! Anything whose meaning could depend on the session is not simple: other characters than ASCII, a backslash, double
 //! quotes, variables, and comments that the server executes.
 
+use crate::endpoint::Engine;
+use crate::endpoint::ddl::tokens::{DdlToken, Piece, pieces};
+
 /// These compute only from their arguments and the clock. Any other function may be a stored one, which can write.
 const BEFORE_BRACKETS: &str =
     "values value in and or not now sysdate utc_timestamp current_timestamp unix_timestamp";
@@ -32,26 +35,19 @@ pub(crate) enum Target {
     Emptied(TableName),
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Token<'t> {
-    Word(&'t str),
-    Quoted(&'t str),
-    Text,
-    Sign(u8),
-    /// The rest of the statement.
-    Unknown,
-}
+/// Stands for anything that is not simple.
+const UNKNOWN: DdlToken = DdlToken::Sign("?");
 
-impl Token<'_> {
-    fn is_among(self, words: &str) -> bool {
-        matches!(self, Token::Word(word) if words.split(' ').any(|it| it.eq_ignore_ascii_case(word)))
+impl DdlToken {
+    fn is_among(&self, words: &str) -> bool {
+        words.split(' ').any(|word| self.is(word))
     }
 }
 
 impl Target {
     /// `database` is the session's default.
     pub fn of(text: &[u8], database: &str) -> Option<Target> {
-        let tokens = tokenize(text);
+        let tokens = simple_tokens(text);
         let (verb, rest) = tokens.split_first()?;
         let skip = |words| &rest[rest.iter().take_while(|it| it.is_among(words)).count()..];
         if verb.is_among("truncate") {
@@ -76,8 +72,8 @@ impl Target {
             () => return None,
         };
         let (name, mut rest) = table_name(skip(modifiers), database)?;
-        if verb.is_among("insert replace") && rest.first() == Some(&Token::Sign(b'(')) {
-            rest = after_columns(&rest[1..]).unwrap_or(&[Token::Unknown]);
+        if verb.is_among("insert replace") && rest.first() == Some(&DdlToken::Sign("(")) {
+            rest = after_columns(&rest[1..]).unwrap_or(&[UNKNOWN]);
         } else if !rest.first().is_none_or(|token| token.is_among(next) || token.is_among("select"))
         {
             return None;
@@ -90,105 +86,75 @@ impl Target {
     }
 }
 
-fn after_columns<'r, 't>(tokens: &'r [Token<'t>]) -> Option<&'r [Token<'t>]> {
-    let end = tokens.iter().position(|token| *token == Token::Sign(b')'))?;
-    let is_column = |token: &Token<'_>| {
-        matches!(token, Token::Word(_) | Token::Quoted(_) | Token::Sign(b','))
-            && !token.is_among(REACHING)
-    };
-    tokens[..end].iter().all(is_column).then(|| &tokens[end + 1..])
+fn after_columns(tokens: &[DdlToken]) -> Option<&[DdlToken]> {
+    let is_column = |token: &DdlToken| token.name().is_some() && !token.is_among(REACHING);
+    let end = tokens.iter().position(|it| !is_column(it) && *it != DdlToken::Sign(","))?;
+    tokens[end..].strip_prefix(&[DdlToken::Sign(")")])
 }
 
-fn is_self_contained(tokens: &[Token<'_>]) -> bool {
+fn is_self_contained(tokens: &[DdlToken]) -> bool {
     tokens.iter().enumerate().all(|(at, token)| {
-        let is_call = tokens.get(at + 1) == Some(&Token::Sign(b'('));
+        let is_call = tokens.get(at + 1) == Some(&DdlToken::Sign("("));
         match token {
-            Token::Word(_) => {
+            DdlToken::Word(_) => {
                 !token.is_among(REACHING) && (!is_call || token.is_among(BEFORE_BRACKETS))
             }
-            Token::Quoted(_) => !is_call,
-            Token::Text => true,
-            Token::Sign(sign) => *sign != b'.',
-            Token::Unknown => false,
+            DdlToken::Name(_) | DdlToken::Number(_) => !is_call,
+            DdlToken::Text(_) | DdlToken::Bytes(_) => true,
+            DdlToken::Sign(sign) => sign.chars().all(|c| "(),=<>!+-*/%".contains(c)),
         }
     })
 }
 
-fn only_empties_partitions(tokens: &[Token<'_>]) -> bool {
+fn only_empties_partitions(tokens: &[DdlToken]) -> bool {
     let [verb, object, names @ ..] = tokens else { return false };
     let names = match names {
         [first, second, names @ ..] if first.is_among("if") && second.is_among("exists") => names,
         names => names,
     };
-    let mut names = names.split(|token| *token == Token::Sign(b','));
+    let mut names = names.split(|token| *token == DdlToken::Sign(","));
     verb.is_among("drop truncate")
         && object.is_among("partition")
-        && names.all(|name| matches!(name, [Token::Word(_) | Token::Quoted(_)]))
+        && names.all(|name| matches!(name, [DdlToken::Word(_) | DdlToken::Name(_)]))
 }
 
-fn table_name<'r, 't>(
-    tokens: &'r [Token<'t>],
-    default: &str,
-) -> Option<(TableName, &'r [Token<'t>])> {
-    use Token::{Quoted, Sign, Word};
+fn table_name<'t>(tokens: &'t [DdlToken], default: &str) -> Option<(TableName, &'t [DdlToken])> {
     let (database, table, rest) = match tokens {
-        [Word(database) | Quoted(database), Sign(b'.'), Word(table) | Quoted(table), rest @ ..] => {
-            (*database, table, rest)
-        }
-        [Word(table) | Quoted(table), rest @ ..] => (default, table, rest),
-        _ => return None,
+        [database, DdlToken::Sign("."), table, rest @ ..] => (database.name()?, table, rest),
+        [table, rest @ ..] => (default, table, rest),
+        [] => return None,
     };
-    Some((TableName { database: database.into(), table: (*table).into() }, rest))
+    Some((TableName { database: database.into(), table: table.name()?.into() }, rest))
 }
 
-fn tokenize(text: &[u8]) -> Vec<Token<'_>> {
+fn simple_tokens(text: &[u8]) -> Vec<DdlToken> {
     /// A longer statement is no heartbeat.
     const MAX_BYTES: usize = 8192;
     let simple =
         text.iter().take(MAX_BYTES).take_while(|byte| byte.is_ascii() && **byte != b'\\').count();
-    let mut rest = str::from_utf8(&text[..simple]).expect("it is ASCII").trim();
+    let sql = str::from_utf8(&text[..simple]).expect("it is ASCII").trim_end();
+    let mut pieces = pieces(sql.strip_suffix(';').unwrap_or(sql), Engine::Mysql).peekable();
     let mut tokens = Vec::new();
-    while !rest.is_empty() && rest != ";" {
-        let Some((token, length)) = next_token(rest) else { break };
-        tokens.extend(token);
-        rest = rest[length..].trim_start();
+    while let Some((piece, source)) = pieces.next() {
+        let is_call = matches!(pieces.peek(), Some((_, "(")));
+        tokens.push(match piece {
+            Piece::Gap => continue,
+            Piece::Token(token) if is_simple(&token, source, is_call) => token,
+            _ => UNKNOWN,
+        });
     }
-    if simple < text.len() || !rest.is_empty() && rest != ";" {
-        tokens.push(Token::Unknown);
-    }
+    tokens.extend((simple < text.len()).then_some(UNKNOWN));
     tokens
 }
 
-/// The first token, which is none for a comment, and its length.
-fn next_token(text: &str) -> Option<(Option<Token<'_>>, usize)> {
-    let is_word = |it: char| it.is_ascii_alphanumeric() || it == '_' || it == '$';
-    let word = text.find(|it| !is_word(it)).unwrap_or(text.len());
-    Some(match text.as_bytes() {
-        [b'/', b'*', b'!', ..] | [b'/', b'*', b'M' | b'm', b'!', ..] | [b'-', b'-', ..] => {
-            return None;
-        }
-        [b'/', b'*', ..] => (None, text[2..].find("*/")? + 4),
-        // A doubled quote gives two tokens, which no name matches.
-        [b'\'', ..] => (Some(Token::Text), text[1..].find('\'')? + 2),
-        [b'`', ..] => {
-            text[1..].find('`').map(|end| (Some(Token::Quoted(&text[1..=end])), end + 2))?
-        }
+fn is_simple(token: &DdlToken, source: &str, is_call: bool) -> bool {
+    match token {
+        DdlToken::Name(name) => !source.starts_with('"') && !name.contains('`'),
+        // The server reads a keyword in `1.5from`.
+        DdlToken::Number(_) => !source.contains(['.', '+', '-']) || source.parse::<f64>().is_ok(),
         // With anything before its bracket, such a name means a stored function.
-        _ if Token::Word(&text[..word]).is_among("now sysdate")
-            && !text[word..].starts_with('(') =>
-        {
-            return None;
-        }
-        _ if word > 0 => match text[word..].strip_prefix('.') {
-            Some(fraction) if text[..word].bytes().all(|it| it.is_ascii_digit()) => (
-                Some(Token::Text),
-                word + 1 + fraction.bytes().take_while(u8::is_ascii_digit).count(),
-            ),
-            _ => (Some(Token::Word(&text[..word])), word),
-        },
-        [sign, ..] if b"(),.=<>!+-*/%".contains(sign) => (Some(Token::Sign(*sign)), 1),
-        _ => return None,
-    })
+        _ => is_call || !token.is_among("now sysdate"),
+    }
 }
 
 #[cfg(test)]
@@ -211,14 +177,23 @@ mod tests {
             "/* pt */ UPDATE `beat` SET ts = NOW(), n = n + 1.5 WHERE id = 'it''s';",
             "delete from ops.beat where name = 'select'",
             "REPLACE beat VALUES (1)",
+            "REPLACE beat VALUES (1e-5, 0x61, x'61') -- select",
         ] {
             assert_eq!(target(text), Some(Target::Written(name("ops", "beat"))), "{text}");
         }
+        let numbered = Some(Target::Written(name("ops", "2024_beat")));
+        assert_eq!(target("DELETE FROM ops.2024_beat"), numbered);
         for rest in [
             "VALUES (shop.sell())",
             "VALUES (sell ())",
             "VALUES (`sell`())",
             "VALUES (sell/**/())",
+            "VALUES (now ())",
+            "VALUES (1sell())",
+            "VALUES (0xsell())",
+            "VALUES (1--sell())",
+            "VALUES (@a)",
+            "SET n = 1.5from",
             "(SELECT 1)",
             "SELECT * FROM shop.orders",
             "VALUES (NEXT VALUE FOR numbers)",
