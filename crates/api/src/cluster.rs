@@ -175,7 +175,7 @@ pub(super) async fn audit_voters(node: Arc<Node>) {
 
 pub(super) async fn status(node: &Node, call: &ApiRequest) -> ApiResult {
     let database = query(&call.head.uri, "database");
-    let mut report = cluster_of(node)?.status_with(database.as_deref()).await;
+    let mut report = cluster_of(node)?.status(database.as_deref()).await;
     for (name, database) in node.databases.configured() {
         if !database.shared().membership.is_managed() {
             report.status.unmanaged.push(name.clone());
@@ -194,7 +194,7 @@ pub(super) async fn change(node: &Node, call: ApiRequest) -> ApiResult {
     match read_options(node, call).await? {
         Some(ClusterChange::Add { node, url }) => cluster.add(&node, &url).await?,
         Some(ClusterChange::Remove { node, accept_loss }) => {
-            cluster.remove_accepting(&node, accept_loss).await?
+            cluster.remove(&node, accept_loss).await?
         }
         Some(ClusterChange::Promote { database, node, accept_loss }) => {
             answer["position"] =
@@ -209,7 +209,7 @@ pub(super) async fn change(node: &Node, call: ApiRequest) -> ApiResult {
             cluster.prefer(database.as_deref(), &nodes).await?
         }
         Some(ClusterChange::Drain { node, undo, accept_loss }) => {
-            cluster.drain_accepting(&node, undo, accept_loss).await?
+            cluster.drain(&node, undo, accept_loss).await?
         }
         Some(ClusterChange::PlanRecovery) => answer = json!(cluster.plan_recovery().await?),
         Some(ClusterChange::Recover { database, node, without }) => {

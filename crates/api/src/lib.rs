@@ -4,6 +4,7 @@
 //!
 //! | modules | do |
 //! | --- | --- |
+//! | [`client`] | send requests to a node, for the commands and for library users |
 //! | [`server`], [`accept`] | build the node, serve connections, shut down |
 //! | [`dispatch`] | check, authenticate and authorize each request, then call its handler |
 //! | [`hrana`], [`feed`], [`wake`], [`health`], [`admin`], [`databases`], [`metrics`], [`console`] | handle requests |
@@ -69,7 +70,6 @@ mod wake;
 
 pub use auth::audit::Audit;
 pub use auth::grants::Grants;
-pub(crate) use auth::grants::Scopes;
 pub use auth::guard::Logins;
 pub use auth::jwt::Jwt;
 pub use auth::token_file::TokenFile;

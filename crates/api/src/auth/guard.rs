@@ -43,15 +43,6 @@ pub enum Logins {
 }
 
 impl Logins {
-    /// Reads the file of tokens or of keys again, if there is one.
-    pub(crate) fn reload(&self) -> Result<()> {
-        match self {
-            Logins::Tokens(tokens) => tokens.reload(),
-            Logins::Signed(jwt) => jwt.reload(),
-            Logins::None => Ok(()),
-        }
-    }
-
     /// Records each change of that file.
     fn audit_changes(&self, audit: Audit) {
         let observer = Box::new(move |read: &Result<()>| {

@@ -135,6 +135,7 @@ impl Jwt {
     }
 
     /// Follows the file from which the keys were read, if there is one.
+    #[doc(hidden)]
     pub fn key_file(mut self, file: Option<SecretFile>) -> Jwt {
         let algorithm = self.algorithm;
         if let Some(file) = file {
@@ -142,10 +143,6 @@ impl Jwt {
             self.keys = self.keys.watching_secret("the key for signed tokens", file, parse);
         }
         self
-    }
-
-    pub(super) fn reload(&self) -> Result<()> {
-        self.keys.reload()
     }
 
     pub(super) fn observe(&self, observer: Observer) {

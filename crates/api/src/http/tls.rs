@@ -45,11 +45,6 @@ impl Tls {
     pub(crate) fn validity(&self) -> Validity {
         self.0.get().validity.clone()
     }
-
-    /// Reads the files again. A failure is logged.
-    pub(crate) fn reload(&self) {
-        let _ = self.0.reload();
-    }
 }
 
 fn load(chain: &Path, key: &Path) -> Result<ServerCertificate> {

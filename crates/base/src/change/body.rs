@@ -84,13 +84,9 @@ pub struct Image<'a> {
 
 impl<'a> Image<'a> {
     /// How many values it has.
+    #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
         self.count
-    }
-
-    /// Whether it has no value at all.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.count == 0
     }
 
     /// Appends the values; `before` holds those that an update may have left alone.
@@ -195,14 +191,17 @@ impl RowNote {
 }
 
 impl Change<'_> {
+    #[doc(hidden)]
     pub fn is_vacuum(&self) -> bool {
         matches!(self, Change::Sequence { table, before: None, after: None } if table == VACUUM)
     }
 
+    #[doc(hidden)]
     pub fn is_analyze(&self) -> bool {
         matches!(self, Change::Sequence { table, before: None, after: None } if table == ANALYZE)
     }
 
+    #[doc(hidden)]
     pub fn note(&self) -> Option<RowNote> {
         let Change::Sequence { table, before: None, after: None } = self else { return None };
         [RowNote::Ignores, RowNote::Fired].into_iter().find(|note| note.name() == table)
@@ -379,6 +378,7 @@ impl BodyReader {
     }
 
     /// How many tables are declared; falls to zero at a schema step.
+    #[cfg(test)]
     pub(crate) fn declared(&self) -> usize {
         self.tables.len()
     }

@@ -376,22 +376,6 @@ impl Connection for Box<dyn HttpSocket> {
     }
 }
 
-/// The next bytes of an answer; none at its end.
-pub(crate) fn piece(body: &mut Incoming, limit: Duration) -> Result<Option<Bytes>, Lost> {
-    loop {
-        match wait(limit, body.frame()) {
-            None => return Err(Lost::Broken("timed out waiting for data".into())),
-            Some(None) => return Ok(None),
-            Some(Some(Err(error))) => return Err(Lost::Broken(root_cause(&error))),
-            Some(Some(Ok(frame))) => {
-                if let Ok(bytes) = frame.into_data() {
-                    return Ok(Some(bytes));
-                }
-            }
-        }
-    }
-}
-
 /// The innermost reason: the outer ones only say that a request failed.
 pub(crate) fn root_cause(mut error: &dyn std::error::Error) -> String {
     while let Some(inner) = error.source() {

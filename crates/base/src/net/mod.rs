@@ -47,7 +47,6 @@ pub use client_certificate::present_certificate;
 pub use host::host_name;
 pub use peers::Peers;
 pub use redact::redact;
-pub(crate) use trust::nobody;
 pub use trust::{Validity, pem_problem};
 pub use url::decoded;
 pub use wait::{beside, block_on, spawn, wait};

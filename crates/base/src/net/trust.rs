@@ -83,11 +83,6 @@ impl Validity {
     }
 }
 
-/// A TLS configuration that trusts no certificate, for a client that will not use TLS.
-pub(crate) fn nobody() -> ClientConfig {
-    trusting(RootCertStore::empty()).expect("ring speaks the default versions")
-}
-
 pub(super) fn trusting(roots: RootCertStore) -> Result<ClientConfig, String> {
     let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions();

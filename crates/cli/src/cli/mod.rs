@@ -61,7 +61,6 @@ mod wait;
 mod watch;
 
 pub use command::{Cli, Command};
-pub(crate) use exit::Exit;
 pub use exit::{Failure, Outcome};
 pub use reference::reference;
 #[doc(hidden)]

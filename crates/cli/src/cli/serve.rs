@@ -101,7 +101,7 @@ async fn node(config: &Config, arguments: &ServeArgs) -> Outcome {
     let mut signals = Signals::listen(security.clone())?;
     let cluster = match config.cluster_options(&advertise) {
         Some(options) => {
-            let started = Cluster::start_with(options, config.placed_options(&advertise), false);
+            let started = Cluster::start(options, config.placed_options(&advertise), false);
             Some(started.await.map_err(Failure::at_start)?)
         }
         None => None,

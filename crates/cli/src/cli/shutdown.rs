@@ -38,7 +38,7 @@ pub(super) async fn close_databases(
     open.extend(cluster.into_iter().flat_map(Cluster::open_placed_databases));
     let incomplete = blocking(move || finish_writes(&open, finish_timeout)).await;
     let stopped = match cluster {
-        Some(cluster) => cluster.stop_with_outcome().await,
+        Some(cluster) => cluster.stop().await,
         None => Ok(()),
     };
     let closing = configured.clone();

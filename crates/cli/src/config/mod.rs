@@ -31,10 +31,10 @@ use std::fmt;
 use syncline_base::error::Error;
 
 pub use raw::Sources;
-pub(crate) use raw::{Flag, Origin, Raw, RawConfig, Setting};
+pub(crate) use raw::{Flag, RawConfig};
 pub use resolved::Config;
 pub use sections::{Auth, Database};
-pub(crate) use sections::{ClusterSection, Limits, ListenAddress, Node, Template, Tls};
+pub(crate) use sections::{ListenAddress, Tls};
 pub(crate) use server::server_place;
 pub use show::reference;
 

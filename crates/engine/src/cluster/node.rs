@@ -80,18 +80,8 @@ pub(super) struct ClusterInner {
 
 impl Cluster {
     /// Starts this node's voter on the current runtime. It finds the others in the background.
-    pub(crate) async fn start(options: ClusterOptions) -> Result<Cluster> {
-        let template = DatabaseOptions {
-            node: options.node.clone(),
-            advertise: options.url.clone(),
-            peers: options.peers.clone(),
-            ..DatabaseOptions::leader(&options.data_dir)
-        };
-        Cluster::start_with(options, PlacedOptions::around(template), false).await
-    }
-
     /// With `is_alone`, the voter's state is in memory.
-    pub async fn start_with(
+    pub async fn start(
         options: ClusterOptions,
         placed: PlacedOptions,
         is_alone: bool,
@@ -273,13 +263,8 @@ impl Cluster {
     }
 
     /// Stops the voter. Closing the databases that the caller has opened is the caller's.
-    pub(crate) async fn stop(&self) {
-        // The error is logged.
-        let _ = self.stop_with_outcome().await;
-    }
-
     /// Fails afterwards if the backup's list of databases is incomplete.
-    pub async fn stop_with_outcome(&self) -> Result<()> {
+    pub async fn stop(&self) -> Result<()> {
         let Some((mut tasks, _idle)) = lock(&self.0.tasks).take() else { return Ok(()) };
         tasks.shutdown().await;
         let listed = self.0.placed.flush_list().await;

@@ -279,12 +279,8 @@ impl Cluster {
 
     /// Takes a node out of the cluster. Each of its databases then begins an epoch without it.
     ///
-    /// Fails with `LOSS_POSSIBLE` if the node runs, and acknowledged writes exist only there.
-    pub(crate) async fn remove(&self, name: &str) -> Result<()> {
-        self.remove_accepting(name, false).await
-    }
-
-    pub async fn remove_accepting(&self, name: &str, accept_loss: bool) -> Result<()> {
+    /// Without `accept_loss`, fails with `LOSS_POSSIBLE` if the node runs, and acknowledged writes exist only there.
+    pub async fn remove(&self, name: &str, accept_loss: bool) -> Result<()> {
         let (manager, placed) = (&self.0.manager, &self.0.placed);
         self.ensure_removable(name)?;
         if !accept_loss {

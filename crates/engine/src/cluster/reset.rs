@@ -22,20 +22,13 @@ pub struct ResetOutcome {
 
 impl Cluster {
     /// Makes the stopped node in `data_dir` leave its cluster. It keeps its databases, and remembers which nodes and
-    /// databases the cluster had. Returns the new name of the voter's file; none if the node had none. Blocks on storage.
+    /// databases the cluster had. Blocks on storage.
     ///
     /// At its next start the node joins the other nodes. If all of them were reset, they form the cluster again.
-    pub(crate) fn reset(data_dir: &Path) -> Result<Option<PathBuf>> {
-        Ok(Cluster::reset_without(data_dir, &[], &[])?.kept)
-    }
-
-    /// Like [`reset`](Self::reset), and the new cluster does not wait for the `lost` nodes. Each of those must be
-    /// remembered, `configured`, or counted by an attempt to form.
-    pub fn reset_without(
-        data_dir: &Path,
-        lost: &[String],
-        configured: &[String],
-    ) -> Result<ResetOutcome> {
+    ///
+    /// The new cluster does not wait for the `lost` nodes. Each of those must be remembered, `configured`, or counted by an
+    /// attempt to form.
+    pub fn reset(data_dir: &Path, lost: &[String], configured: &[String]) -> Result<ResetOutcome> {
         // A replacement that has never run has no directory, and nothing to reset.
         let _locked = data_dir.exists().then(|| lock_voter(data_dir)).transpose()?;
         let file = data_dir.join(MANAGER_FILE);

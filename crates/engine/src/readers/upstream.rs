@@ -7,7 +7,7 @@ use syncline_base::error::Result;
 use syncline_store::disk::Disk;
 use syncline_store::sqlite::{Files, SqliteSource};
 use syncline_store::{ServerPlace, Source};
-use syncline_transport::readers::{Waker, news_stream, wake_stream_from};
+use syncline_transport::readers::{Waker, news_stream, wake_stream};
 
 use super::{mark, unused_copy};
 use crate::follow::follower::{Follower, Upstream};
@@ -84,7 +84,7 @@ pub(crate) fn listen(shared: &Arc<Shared>, thread: &mut FollowerThread) {
         peers: shared.options.peers.clone(),
     };
     let address = Some(shared.options.advertise.clone());
-    match wake_stream_from(address, waker, move |_| wake(), move || reporting.report()) {
+    match wake_stream(address, waker, move |_| wake(), move || reporting.report()) {
         Ok(stream) => thread.listeners.push(Box::new(stream)),
         Err(error) => {
             tracing::warn!(%error, "cannot get notifications from the writer; still polling")

@@ -53,7 +53,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 pub(crate) use listen::Listener;
 pub(crate) use source::PostgresSource;
 pub use syncline_base::net::postgres::PostgresPlace;
-pub(crate) use types::TableTypes;
 
 use syncline_base::change::{Lineage, Position, Tag, Timestamp};
 use syncline_base::error::Result;
@@ -243,13 +242,5 @@ impl PostgresStore {
         let news = [text(&listen::channel(&self.schema)), text(&work.becomes.0.to_string())];
         let end = state::end(digests, news, work.logged.take());
         self.requests(work, [end])
-    }
-
-    /// Runs `work`, which must not change user rows, in an unfenced transaction.
-    fn without_fence(&mut self, work: impl FnOnce(&mut StoreSession) -> Result<()>) -> Result<()> {
-        let session = self.session()?;
-        session.begin("")?;
-        let done = work(session).and_then(|()| session.commit());
-        done.inspect_err(|_| session.rollback())
     }
 }

@@ -3,6 +3,7 @@
 mod cut;
 mod followed;
 mod forms;
+mod held;
 mod random;
 
 use std::time::Duration;

@@ -14,9 +14,9 @@ use std::sync::Arc;
 pub(super) use super::random::checks::{
     assert_replicates, assert_same, dump, empty, holder, integrity, rows,
 };
-use syncline_base::change::{Holder, Lineage, Position, Tag, Timestamp, Value, Version};
+use syncline_base::change::{Lineage, Tag, Timestamp, Version};
 
-use super::{Budget, SqliteStore, Statement, StatementFailure, Sync};
+use super::{Budget, SqliteStore, Statement, StatementFailure};
 use crate::vfs::MemoryDisk;
 use crate::{Source, Store};
 

@@ -157,6 +157,7 @@ impl MemoryDisk {
     }
 
     /// Changes so far: writes, truncations, syncs, and files created, renamed or removed.
+    #[cfg(test)]
     pub(crate) fn operations(&self) -> u64 {
         self.volume.gate.operations()
     }

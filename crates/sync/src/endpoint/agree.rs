@@ -220,11 +220,6 @@ fn agree_sides(a: Owned<'_>, b: Owned<'_>) -> Option<Type> {
     })
 }
 
-/// The agreed type of two columns, by their descriptions alone.
-pub(crate) fn agree_column(a: &Column, b: &Column) -> Option<Type> {
-    agree_kinds(a.kind, b.kind)
-}
-
 /// What a column holds. Documents are texts where the engine keeps them as they were written.
 fn held((engine, column): Owned<'_>) -> Type {
     let is_kept = match engine {

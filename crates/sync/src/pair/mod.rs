@@ -306,16 +306,12 @@ impl Selection {
     }
 
     /// Pairs the tables of two endpoints by name, and then those whose names differ in case only.
-    pub(crate) fn pair(&self, a: &mut dyn Endpoint, b: &mut dyn Endpoint) -> Result<Pairs> {
-        self.pair_strictly(Catalogues::read(a, b)?)
-    }
-
     pub(super) fn pair_strictly(&self, catalogues: Catalogues) -> Result<Pairs> {
         let (pairs, mismatches) = self.pair_catalogues(catalogues)?;
         mismatches.into_iter().next().map_or(Ok(pairs), |mismatch| Err(mismatch.cause))
     }
 
-    /// Like [`Self::pair`], but returns the tables that cannot be paired instead of failing.
+    /// Like [`Self::pair_strictly`], but returns the tables that cannot be paired instead of failing.
     pub(super) fn pair_leniently(
         &self,
         a: &mut dyn Endpoint,

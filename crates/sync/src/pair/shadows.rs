@@ -10,7 +10,7 @@ use super::{Catalogues, Pairs, Selection};
 use crate::endpoint::{Engine, SkippedKind, Table, VirtualTable};
 use crate::sides::Sides;
 
-/// Like [`Selection::pair`], with shadow tables in place of their virtual tables.
+/// Like [`Selection::pair_strictly`], with shadow tables in place of their virtual tables.
 pub(crate) fn pair(sides: &mut Sides<'_>, selection: &Selection) -> Result<Pairs> {
     let mut catalogues = Catalogues::read(sides.a, sides.b)?;
     let mut selection = selection.clone();

@@ -10,8 +10,6 @@ mod news;
 pub mod report_signature;
 mod wake;
 
-pub(crate) use news::NewsStream;
 pub use news::news_stream;
-pub use wake::wake_stream_from;
+pub use wake::wake_stream;
 pub use wake::{Report, Signature, Waker};
-pub(crate) use wake::{WakeStream, wake_stream};

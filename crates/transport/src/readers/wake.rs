@@ -77,17 +77,8 @@ pub struct WakeStream {
 /// stream that breaks or cannot be opened is retried after 50 ms to 5 s. Each retry calls `wake` without a position,
 /// because the writer may have changed.
 ///
-/// Neither function may wait for the guard to be dropped.
-pub(crate) fn wake_stream(
-    waker: Waker,
-    wake: impl Fn(Option<Position>) + Send + 'static,
-    report: impl Fn() -> Report + Send + 'static,
-) -> io::Result<WakeStream> {
-    wake_stream_from(None, waker, wake, report)
-}
-
-/// Like [`wake_stream`], and each report names the reader's own `address`.
-pub fn wake_stream_from(
+/// Each report names the reader's own `address`. Neither function may wait for the guard to be dropped.
+pub fn wake_stream(
     address: Option<String>,
     waker: Waker,
     wake: impl Fn(Option<Position>) + Send + 'static,
@@ -276,7 +267,8 @@ mod tests {
                 }
             });
         let (woken, positions) = mpsc::channel();
-        let guard = wake_stream(waker, move |p| woken.send(p).unwrap_or(()), || stands(0)).unwrap();
+        let guard =
+            wake_stream(None, waker, move |p| woken.send(p).unwrap_or(()), || stands(0)).unwrap();
         // Each break is a reason to look, too.
         let expected = [None, Some(at(1)), None, Some(at(2)), Some(at(3)), None];
         for woken in expected {
@@ -292,7 +284,7 @@ mod tests {
     fn the_position_is_reported() {
         let (waker, requests) = writer(|_, _| OK.into());
         let report = || Report { undone: Some(at(43)), signature: Some([0xab; 32]), ..stands(41) };
-        let _guard = wake_stream(waker, |_| {}, report).unwrap();
+        let _guard = wake_stream(None, waker, |_| {}, report).unwrap();
         let report = std::iter::from_fn(|| requests.recv_timeout(SOON).ok())
             .find(|request| request.starts_with("POST"))
             .unwrap();
@@ -311,7 +303,8 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let waker = waker(format!("http://{}", listener.local_addr().unwrap()));
         let (woken, positions) = mpsc::channel::<Option<Position>>();
-        let guard = wake_stream(waker, move |p| woken.send(p).unwrap_or(()), || stands(0)).unwrap();
+        let guard =
+            wake_stream(None, waker, move |p| woken.send(p).unwrap_or(()), || stands(0)).unwrap();
         let _open = listener.accept().unwrap();
         drop(guard);
         let ended = positions.recv_timeout(IDLE_TIMEOUT / 2);

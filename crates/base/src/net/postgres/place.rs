@@ -160,6 +160,7 @@ impl PostgresPlace {
     }
 
     /// Follows the file from which the URL was read, if there is one: later connections use its login and TLS settings.
+    #[doc(hidden)]
     pub fn url_file(mut self, file: Option<SecretFile>) -> PostgresPlace {
         let Some(file) = file else { return self };
         let database = self.to_string();
@@ -193,17 +194,13 @@ impl PostgresPlace {
         self
     }
 
-    /// With the password from elsewhere: a file, or the environment.
-    pub(crate) fn with_password(mut self, password: &str) -> PostgresPlace {
-        self.config.password(password);
-        self
-    }
-
+    #[doc(hidden)]
     pub fn limit(&self) -> Duration {
         self.limit
     }
 
     /// The time for the login at one address.
+    #[doc(hidden)]
     pub fn connect_limit(&self) -> Duration {
         self.connect_timeout.unwrap_or(self.limit)
     }
@@ -215,6 +212,7 @@ impl PostgresPlace {
     }
 
     /// The schema that takes the place of `search_path`, if the URL names one.
+    #[doc(hidden)]
     pub fn schema(&self) -> Option<&str> {
         self.schema.as_deref()
     }
@@ -226,11 +224,13 @@ impl PostgresPlace {
     }
 
     /// The URL's parameters.
+    #[doc(hidden)]
     pub fn config(&self) -> &Config {
         &self.config
     }
 
     /// The TLS settings for a connection that the driver does not make.
+    #[doc(hidden)]
     pub fn tls_config(&self) -> Result<rustls::ClientConfig> {
         // A variable that is meant for other programs must not break a URL that works without it.
         let also_trusted = variable("PGSSLROOTCERT").filter(|_| self.roots.is_none());
@@ -253,6 +253,7 @@ impl PostgresPlace {
     }
 
     /// Prefixes a connection error with the address.
+    #[doc(hidden)]
     pub fn not_reached(&self, error: Error) -> Error {
         let message = format!("{self}: {}", error.message());
         Error::new(error.kind(), error.code(), message).hint(error.hint_text()).source(error)
@@ -373,8 +374,6 @@ mod tests {
     fn nothing_shows_the_password() {
         let place = read("postgres://me:hunter2@db.example:99/x").unwrap();
         assert_eq!(format!("{place} {place:?}"), "db.example:99/x PostgresPlace(db.example:99/x)");
-        let place = place.with_password("hunter2");
-        assert!(!format!("{place:?}").contains("hunter2"));
         for url in [
             "postgres://me:hunter2@h/x?nonsense=1",
             "postgres://me:hunter2@h:port/x",

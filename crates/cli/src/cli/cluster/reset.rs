@@ -36,7 +36,7 @@ pub(crate) fn run(ResetArgs { config, without }: &ResetArgs) -> Outcome {
         let hint = "run the command with the configuration of a node that stays";
         return Err(Failure::new(Exit::Usage, codes::MEMBER_REFUSED, &message, hint));
     }
-    let outcome = Cluster::reset_without(&node.data_dir, without, &members)?;
+    let outcome = Cluster::reset(&node.data_dir, without, &members)?;
     match &outcome.kept {
         Some(kept) => print_line(format_args!(
             "{name} has left its cluster; its cluster state is saved in {}",

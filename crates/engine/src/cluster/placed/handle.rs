@@ -108,7 +108,7 @@ impl PlacedHandle {
                 lease: LEASE_ALONE,
                 peers,
             };
-            let cluster = Cluster::start_with(own, options.clone(), true).await?;
+            let cluster = Cluster::start(own, options.clone(), true).await?;
             cluster.know_configured(&self.configured);
             Ok(cluster)
         };
