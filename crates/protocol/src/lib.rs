@@ -12,3 +12,6 @@ pub mod acknowledge;
 pub mod heal;
 pub mod merge;
 pub mod order;
+
+#[cfg(test)]
+mod tests;

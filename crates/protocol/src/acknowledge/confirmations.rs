@@ -80,3 +80,81 @@ impl Confirmations {
         self.names(roster, wanted).count() >= needed(level, roster)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::{TERM_0, node, promising, restarted, retagged, roster, storing, with};
+
+    fn at(version: u64, beat: u64) -> Confirmed {
+        Confirmed { version: Version(version), beat }
+    }
+
+    #[test]
+    fn only_a_durable_follower_in_the_leaders_epoch_and_history_confirms() {
+        let leader = with(&node(0, TERM_0, 9), |it| it.record.leads = true);
+        let follower = node(1, TERM_0, 5);
+        let chain = Some(follower.position.chain);
+        let confirms = |follower: &NodeView| is_confirmation(&leader, follower, chain);
+        assert!(confirms(&follower));
+        assert!(!confirms(&with(&follower, |it| it.is_durable = false)));
+        assert!(!confirms(&node(0, TERM_0, 5)), "the leader itself");
+        assert!(!confirms(&promising(&follower, 2, 1)), "sealed for a later term");
+        assert!(!confirms(&retagged(&follower)), "another epoch with the same number");
+        assert!(!is_confirmation(&node(0, TERM_0, 9), &follower, chain), "it does not lead");
+        assert!(!is_confirmation(&leader, &follower, Some(Chain(55))), "another commit");
+        assert!(!is_confirmation(&leader, &follower, None), "beyond the leader's log");
+
+        let leader = restarted(&leader, 8);
+        let catching_up = with(&follower, |it| it.lineage.clone_from(&leader.lineage));
+        assert!(!is_confirmation(&leader, &catching_up, chain), "it only knows of the epoch");
+    }
+
+    #[test]
+    fn a_quorum_is_a_majority_with_the_leader_but_never_the_leader_alone() {
+        let among = |level| [0, 1, 2, 3, 4].map(|followers| needed_of(level, followers));
+        assert_eq!(among(Level::Memory), [0; 5]);
+        assert_eq!(among(Level::Disk), [0; 5]);
+        assert_eq!(among(Level::Followers(2)), [2; 5]);
+        assert_eq!(among(Level::Quorum), [1, 1, 1, 2, 2]);
+        assert_eq!(among(Level::All), [1, 1, 2, 3, 4]);
+        assert_eq!(needed(Level::All, &roster(0, &[1, 2, 3])), 3);
+    }
+
+    #[test]
+    fn a_follower_must_be_listed_and_know_it() {
+        let recorded = |listed: &[u64], known: &[u64]| {
+            let mut confirmations = Confirmations::default();
+            let follower = storing(&node(1, TERM_0, 5), &roster(0, known));
+            confirmations.record(&roster(0, listed), &follower, 3);
+            confirmations.of(MemberId(1))
+        };
+        assert_eq!(recorded(&[1], &[1]), Some(at(5, 3)));
+        assert_eq!(recorded(&[1], &[2]), None);
+        assert_eq!(recorded(&[2], &[1]), None);
+    }
+
+    #[test]
+    fn a_late_message_takes_no_confirmation_back() {
+        let (roster, mut confirmations) = (roster(0, &[1]), Confirmations::default());
+        for (version, beat) in [(5, 3), (4, 2)] {
+            confirmations.record(&roster, &storing(&node(1, TERM_0, version), &roster), beat);
+        }
+        assert_eq!(confirmations.of(MemberId(1)), Some(at(5, 3)));
+    }
+
+    #[test]
+    fn a_level_needs_followers_that_count_and_have_both_the_version_and_the_beat() {
+        let roster = with(&roster(0, &[1, 2, 3, 4]), |it| it.followers[2].counts = false);
+        let mut confirmations = Confirmations::default();
+        for (id, version, beat) in [(1, 5, 4), (2, 6, 3), (3, 9, 9)] {
+            confirmations.record(&roster, &storing(&node(id, TERM_0, version), &roster), beat);
+        }
+        let names = |wanted| confirmations.names(&roster, wanted).collect::<Vec<_>>();
+        assert_eq!(names(at(5, 3)), ["n1", "n2"]);
+        assert_eq!(names(at(5, 4)), ["n1"]);
+        assert_eq!(names(at(6, 3)), ["n2"]);
+        let satisfy = |count| confirmations.satisfy(Level::Followers(count), &roster, at(5, 3));
+        assert_eq!([1, 2, 3].map(satisfy), [true, true, false]);
+    }
+}

@@ -163,15 +163,22 @@ mod tests {
         Tally { confirmations, roster }
     }
 
+    fn evidence<'a>(
+        current: Option<&'a (Confirmations, Roster)>,
+        retired: Option<&'a (Confirmations, Roster)>,
+    ) -> Evidence<'a> {
+        Evidence {
+            epoch: Epoch(TERM * EPOCHS_PER_TERM),
+            wanted: Confirmed { version: Version(VERSION), beat: 0 },
+            current: current.map(tally),
+            retired: retired.map(tally),
+        }
+    }
+
     fn decide(case: Case) -> Decision {
         let current = case.current.map(Led::build);
         let retired = case.retired.map(Led::build);
-        let evidence = Evidence {
-            epoch: Epoch(TERM * EPOCHS_PER_TERM),
-            wanted: Confirmed { version: Version(VERSION), beat: 0 },
-            current: current.as_ref().map(tally),
-            retired: retired.as_ref().map(tally),
-        };
+        let evidence = evidence(current.as_ref(), retired.as_ref());
         let complete = case.complete.map(|(term, followers, needed)| CompleteEpoch {
             term,
             followers,
@@ -271,5 +278,29 @@ mod tests {
         let degraded = Case { complete: Some((TERM + 1, 2, 0)), own_term: TERM + 1, ..DEPOSED };
         assert_eq!(decide(degraded), Decision::Acknowledged);
         assert_eq!(decide(Case { asked: Some(Level::Quorum), ..degraded }), Decision::Wait);
+    }
+
+    #[test]
+    fn a_leader_waits_for_its_followers_until_it_steps_down() {
+        use Decision::*;
+        use Level::*;
+        let (one_ack, no_ack) = (Some(ONE_ACK), Some(Led { acks: 0, ..ONE_ACK }));
+        let other_epoch = Some(Led { term: TERM + 1, ..ONE_ACK });
+        for case @ (level, current, retired, is_waived, expected) in [
+            (Memory, None, None, false, Acknowledged),
+            (Disk, None, None, false, Acknowledged),
+            (Followers(1), one_ack, None, false, Acknowledged),
+            (Followers(1), no_ack, None, false, Wait),
+            (All, one_ack, None, false, Wait),
+            (All, no_ack, None, true, Acknowledged),
+            (Followers(1), None, one_ack, false, Acknowledged),
+            (Followers(1), None, no_ack, false, Never),
+            (Followers(1), None, other_epoch, false, Never),
+            (Followers(1), None, None, true, Never),
+        ] {
+            let (current, retired) = (current.map(Led::build), retired.map(Led::build));
+            let evidence = evidence(current.as_ref(), retired.as_ref());
+            assert_eq!(by_own_followers(&evidence, level, is_waived), expected, "{case:?}");
+        }
     }
 }

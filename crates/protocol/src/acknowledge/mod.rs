@@ -95,3 +95,25 @@ impl FromStr for Level {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::Level::{self, *};
+
+    #[test]
+    fn a_level_is_read_as_it_is_written() {
+        for (text, level) in [
+            ("memory", Memory),
+            ("disk", Disk),
+            ("followers(2)", Followers(2)),
+            ("all", All),
+            ("quorum", Quorum),
+        ] {
+            assert_eq!(text.parse::<Level>().unwrap(), level);
+            assert_eq!(level.to_string(), text);
+        }
+        for text in ["", "Disk", "followers", "followers()", "followers(-1)", "followers(2"] {
+            assert_eq!(text.parse::<Level>().unwrap_err().code(), "ACKNOWLEDGE_INVALID", "{text}");
+        }
+    }
+}

@@ -55,4 +55,14 @@ mod tests {
         assert_eq!([state(5, true, false), state(6, false, true)], [Pending, Pending]);
         assert_eq!([state(4, false, true), state(6, false, false)], [Undone, Undone]);
     }
+
+    #[test]
+    fn a_commit_is_pending_until_it_has_arrived_and_some_node_has_it_on_disk() {
+        let state = |version, nodes| {
+            let (head, durable) = (Version(5), Version(9));
+            ReceiptFacts { head, durable, in_history: true, may_arrive: true, nodes }
+                .state_of(Version(version))
+        };
+        assert_eq!([state(6, vec!["a".into()]), state(5, Vec::new())], [Pending, Pending]);
+    }
 }

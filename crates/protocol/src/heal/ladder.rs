@@ -268,4 +268,36 @@ mod tests {
         }
         assert_eq!(only(&copy, &copy), Only::Nothing);
     }
+
+    /// A rewind to the copy's own version would change nothing, and be decided again for ever.
+    #[test]
+    fn a_copy_whose_position_contradicts_both_logs_is_copied_in_full() {
+        let copy = history(&[0, 1, 2], ONE, 1);
+        let mut standing = copy.standing();
+        standing.position.chain = Chain(22);
+        let rung = decide(&copy, &copy, |_, theirs| {
+            let mut chain_at = |version: Version| Ok(Some(Chain(version.0.into())));
+            let oldest = Some(Version(1));
+            next_step(&mut Side { standing: &standing, oldest, chain_at: &mut chain_at }, theirs)
+        });
+        assert!(matches!(rung, Rung::Full(_)));
+    }
+
+    #[test]
+    fn bisection_finds_every_fork_that_both_logs_reach() {
+        let chains: Vec<u128> = (0..10).collect();
+        for fork in 0..9u64 {
+            let parted =
+                |chain: &u128| if *chain > u128::from(fork) { chain + 100 } else { *chain };
+            let source = history(&chains.iter().map(parted).collect::<Vec<_>>(), ONE, 1);
+            for oldest in 1..=10 {
+                let rung = step(&history(&chains, ONE, oldest), &source);
+                if oldest <= fork + 1 {
+                    assert_eq!(rung, Rung::Rewind(Version(fork)), "from {oldest} on");
+                } else {
+                    assert!(matches!(rung, Rung::Full(_)), "fork {fork}, from {oldest} on");
+                }
+            }
+        }
+    }
 }

@@ -62,3 +62,58 @@ fn findings(claimed: &DatabaseDigest, found: &DatabaseDigest) -> Vec<String> {
     }
     lines
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::{TERM_0, node, standing, with};
+    use syncline_base::change::{Digest, TableDigest};
+
+    const TABLE: TableDigest =
+        TableDigest { fingerprint: Fingerprint(1), rows: 2, digest: Digest(3) };
+
+    fn digests(tables: &[(&str, TableDigest)]) -> DatabaseDigest {
+        tables.iter().map(|&(name, table)| (name.to_owned(), table)).collect()
+    }
+
+    /// The history claims that there is only `TABLE`, named t, and the position has `digest`.
+    fn report(digest: Digest, found: &[(&str, TableDigest)]) -> VerifyReport {
+        let standing = with(&standing(&node(0, TERM_0, 5)), |it| it.position.digest = digest);
+        VerifyReport::of((standing, digests(&[("t", TABLE)]), digests(found)))
+    }
+
+    #[test]
+    fn each_table_that_differs_is_a_finding() {
+        let recounted = |found: &[(&str, TableDigest)], start: &str| {
+            let report = report(digests(found).total(), found);
+            assert!(!report.equal, "{report:?}");
+            assert!(
+                report.findings.len() == 1 && report.findings[0].starts_with(start),
+                "{report:?}"
+            );
+        };
+        recounted(&[("t", TableDigest { rows: 1, ..TABLE })], "table t: row count 1");
+        recounted(&[("t", TableDigest { digest: Digest(4), ..TABLE })], "table t: row count 2");
+        recounted(&[("t", TableDigest::empty(Fingerprint::default()))], "table t: it was dropped");
+        recounted(&[], "table t: it is gone");
+        recounted(&[("t", TABLE), ("u", TABLE)], "table u: no commit has created it");
+    }
+
+    #[test]
+    fn tables_that_agree_must_also_give_the_digest_of_the_position() {
+        let found = [("t", TABLE)];
+        assert_eq!(report(TABLE.term("t"), &found).difference(), None);
+        let difference = report(Digest(9), &found).difference();
+        assert_eq!(difference.as_deref(), Some("the rows do not match the digest"));
+    }
+
+    #[test]
+    fn an_added_finding_is_a_difference_for_good() {
+        let mut report = report(TABLE.term("t"), &[("t", TABLE)]);
+        report.add(Vec::new());
+        assert!(report.equal);
+        report.add(vec!["a".into(), "b".into()]);
+        report.add(Vec::new());
+        assert_eq!(report.difference().as_deref(), Some("a; b"));
+    }
+}

@@ -28,3 +28,36 @@ pub fn restore_evidence(
     let differs = chain.is_some_and(|chain| chain != seen.chain);
     differs.then(|| format!("version {} has different content", seen.version))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::{TERM_0, TERM_1, TERM_2, node, retagged, standing};
+    use syncline_base::change::member::NodeView;
+
+    #[test]
+    fn the_chain_decides_what_is_in_a_history_and_beyond_the_log_the_lineage() {
+        let lineage = node(0, TERM_1, 7).lineage;
+        let has = |terms, version, chain: Option<u128>| {
+            is_in_history(node(1, terms, version).position, Version(7), &lineage, chain.map(Chain))
+        };
+        assert!(has(TERM_0, 5, Some(5)) && !has(TERM_0, 5, Some(55)));
+        assert!(has(TERM_0, 5, None) && !has(TERM_0, 6, None), "term 1 began at version 6");
+        assert!(has(TERM_1, 7, None) && !has(TERM_1, 8, None), "the head is version 7");
+    }
+
+    #[test]
+    fn a_database_was_restored_if_it_lacks_a_version_an_epoch_or_a_commit_that_was_seen() {
+        let seen = node(1, TERM_1, 7);
+        let evidence = |stored: NodeView, chain: Option<u128>| {
+            restore_evidence(seen.position, &seen.lineage, &standing(&stored), chain.map(Chain))
+        };
+        assert_eq!(evidence(node(0, TERM_1, 7), Some(7)), None);
+        assert_eq!(evidence(node(0, TERM_2, 9), None), None);
+        for stored in [node(0, TERM_1, 6), node(0, TERM_0, 9), retagged(&node(0, TERM_1, 9))] {
+            assert!(evidence(stored, None).unwrap().contains("but this node had seen"));
+        }
+        let repeated = evidence(node(0, TERM_1, 9), Some(77));
+        assert_eq!(repeated.as_deref(), Some("version 7 has different content"));
+    }
+}

@@ -73,6 +73,7 @@ impl RebuildBackoff {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tests::{TERM_0, node, standing, with};
 
     #[test]
     fn a_small_database_is_recounted_soon_and_a_large_one_seldom() {
@@ -80,5 +81,35 @@ mod tests {
         let after = |took| recount_pause(every, Duration::from_millis(took)).as_secs();
         assert_eq!([after(0), after(100), after(1_000)], [10, 10, 100]);
         assert_eq!([after(10_000), after(60_000)], [300, 1_200]);
+    }
+
+    #[test]
+    fn commits_postpone_a_full_check_up_to_four_intervals() {
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let mut timer = FullCheckTimer::start(Duration::from_secs(10), start);
+        assert_eq!(timer.due, at(10));
+        for (now, due) in [(5, 15), (29, 39), (31, 40), (50, 40)] {
+            timer.postpone(at(now));
+            assert_eq!(timer.due, at(due), "at {now}");
+        }
+    }
+
+    #[test]
+    fn a_rebuild_is_retried_late_but_early_if_the_source_has_moved_and_at_once_if_it_was_verified()
+    {
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let (same, moved) = (standing(&node(0, TERM_0, 5)), standing(&node(0, TERM_0, 6)));
+        let (took, every) = (Duration::from_secs(2), Duration::from_secs(300));
+        let mut backoff = RebuildBackoff::new(&same, took, every, start);
+        assert_eq!(
+            [20, 299, 300].map(|now| backoff.may_retry(&same, at(now))),
+            [false, false, true]
+        );
+        assert_eq!(backoff.early_retry(), None);
+        assert_eq!([19, 20].map(|now| backoff.may_retry(&moved, at(now))), [false, true]);
+        assert_eq!(backoff.early_retry(), Some(at(20)));
+        assert!(backoff.may_retry(&with(&same, |it| it.verified = Version(5)), start));
     }
 }

@@ -37,6 +37,7 @@ pub fn was_committed(before: Chain, attempted: Chain, stored: Chain) -> Option<b
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tests::{TERM_0, TERM_1, TERM_2, node, retagged, standing};
     use syncline_base::change::{Epoch, LineageEntry, Tag, Timestamp, Version};
 
     /// Epochs 1, 2, … that begin at these versions.
@@ -63,5 +64,38 @@ mod tests {
         assert!(!overtaken(&[1, 5], None), "the successor began before version 5");
         assert!(!overtaken(&[1, 6], Some(56)), "version 5 is another commit");
         assert!(!overtaken(&[1], Some(55)), "there is no successor");
+    }
+
+    #[test]
+    fn a_successor_has_every_epoch_and_one_more() {
+        let earlier = node(0, TERM_1, 9).lineage;
+        let later = |terms| succeeds(&node(0, terms, 9).lineage, &earlier);
+        assert_eq!([TERM_0, TERM_1, TERM_2].map(later), [false, false, true]);
+        let rival = retagged(&node(0, TERM_1, 9)).lineage;
+        assert!(!succeeds(&node(0, TERM_2, 9).lineage, &rival));
+    }
+
+    #[test]
+    fn a_successor_must_have_reached_the_writers_version() {
+        let writer = node(0, TERM_0, 5);
+        let overtaken = |version| {
+            let stored = standing(&node(1, TERM_1, version));
+            was_overtaken(&writer.lineage, writer.position, &stored, None)
+        };
+        assert_eq!([4, 5, 6].map(overtaken), [false, true, true]);
+    }
+
+    #[test]
+    fn a_receipt_is_superseded_from_the_first_version_of_a_later_epoch() {
+        let lineage = node(0, TERM_1, 9).lineage;
+        let superseded = |terms, version| is_superseded(&lineage, node(0, terms, version).position);
+        assert_eq!([5, 6, 7].map(|version| superseded(TERM_0, version)), [false, true, true]);
+        assert!(!superseded(TERM_1, 7) && !superseded(TERM_2, 9));
+    }
+
+    #[test]
+    fn only_the_chain_before_or_after_a_commit_tells_its_outcome() {
+        let outcome = |stored| was_committed(Chain(1), Chain(2), Chain(stored));
+        assert_eq!([1, 2, 3].map(outcome), [Some(false), Some(true), None]);
     }
 }

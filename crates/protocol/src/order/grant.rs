@@ -243,3 +243,191 @@ pub fn source<'a>(
     let candidate = promise.map(|promise| (promise.promotion.term, &promise.candidate));
     candidate.into_iter().chain(leader).max_by_key(|(term, _)| *term).map(|(_, contact)| contact)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::ElectionBlocker::*;
+    use super::Mandate::*;
+    use super::*;
+    use crate::tests::{TERM_0, TERM_1, contact, node, promise, promising, retagged, roster, with};
+
+    /// The first member leads, and waits for one follower.
+    fn grant(term: u64, members: &[u64]) -> Grant {
+        Grant {
+            promotion: promise(members[0], term).promotion,
+            leader: contact(members[0]),
+            members: members.iter().copied().map(contact).collect(),
+            needed: 1,
+            acknowledge: "quorum".into(),
+        }
+    }
+
+    /// Node 0 leads nodes 1 and 2 in term 1.
+    fn running() -> EpochRecord {
+        EpochRecord { complete: Some(grant(1, &[0, 1, 2])), ..EpochRecord::default() }
+    }
+
+    fn ballot(id: u64, misses_leader: bool) -> PreVoteReply {
+        PreVoteReply { view: node(id, TERM_0, 5), misses_leader }
+    }
+
+    fn chosen(
+        record: &EpochRecord,
+        sealed: &[NodeView],
+        mandate: Mandate,
+    ) -> Result<u64, ElectionBlocker> {
+        furthest(record, sealed, mandate).map(|node| node.contact.id.0)
+    }
+
+    fn missing(ids: &[u64]) -> Result<u64, ElectionBlocker> {
+        Err(Missing(ids.iter().map(|id| contact(*id).name).collect()))
+    }
+
+    #[test]
+    fn the_roster_of_a_grant_lists_the_other_members() {
+        let expected = Roster {
+            leader: Contact::default(),
+            acknowledge: "quorum".into(),
+            granted: Some(1),
+            ..roster(0, &[0, 2])
+        };
+        assert_eq!(grant(3, &[1, 0, 2]).roster(), expected);
+        assert_eq!(grant(3, &[1, 0, 2]).promise(), promise(1, 3));
+        assert!(!Grant { needed: 0, ..grant(3, &[1, 0, 2]) }.roster().is_synchronous);
+    }
+
+    /// Sets of members are bit masks, and the leader is bit 0.
+    #[test]
+    fn members_cover_an_epoch_if_they_meet_every_set_that_can_acknowledge() {
+        for size in 1..=5u32 {
+            let members: Vec<u64> = (0..u64::from(size)).collect();
+            let sets: Vec<u32> = (0..(1u32 << size)).collect();
+            for needed in 0..size {
+                let grant = Grant { needed: needed as usize, ..grant(1, &members) };
+                let acknowledges = |set: u32| set & 1 == 1 && set.count_ones() > needed;
+                for &there in &sets {
+                    let is_there = |member: &Contact| (there >> member.id.0) & 1 == 1;
+                    let covers = sets.iter().all(|&set| !acknowledges(set) || set & there != 0);
+                    let goes_on = covers && there.count_ones() > needed;
+                    assert_eq!(grant.is_covered_by(is_there), covers, "{there:b} of {grant:?}");
+                    assert_eq!(grant.can_go_on_with(is_there), goes_on, "{there:b} of {grant:?}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_proposed_term_is_above_every_recorded_and_promised_one() {
+        let proposed = |record: &EpochRecord, view| {
+            let ballots = [ballot(1, true), PreVoteReply { view, misses_leader: true }];
+            propose(record, grant(0, &[1, 0, 2]), &ballots, Planned)
+        };
+        let trying = |term| EpochRecord { trying: Some(grant(term, &[1, 0, 2])), ..running() };
+        // The candidate has drawn the tag, and `propose` leaves it alone.
+        let expected = |term| {
+            let wanted = with(&grant(0, &[1, 0, 2]), |it| it.promotion.term = term);
+            Ok(EpochRecord { trying: Some(wanted), ..running() })
+        };
+        assert_eq!(proposed(&running(), node(2, TERM_0, 5)), expected(2));
+        assert_eq!(proposed(&trying(4), node(2, TERM_0, 5)), expected(5));
+        assert_eq!(proposed(&trying(4), promising(&node(2, TERM_0, 5), 2, 6)), expected(7));
+    }
+
+    #[test]
+    fn a_proposal_needs_enough_followers_and_every_member_that_joins() {
+        let blocker = |members: &[u64], answering: &[u64]| {
+            let ballots: Vec<_> = answering.iter().map(|id| ballot(*id, false)).collect();
+            propose(&running(), grant(0, members), &ballots, Planned).err()
+        };
+        let too_few = |answer, needed| Some(TooFewFollowers { answer, needed });
+        assert_eq!(blocker(&[0, 1, 2], &[0, 1]), None);
+        assert_eq!(blocker(&[0, 1, 2], &[0]), too_few(0, 1));
+        assert_eq!(blocker(&[0, 1, 2, 3], &[0, 3]), None);
+        assert_eq!(blocker(&[0, 1, 2, 3], &[0, 1, 2]), too_few(2, 3));
+        assert_eq!(blocker(&[1, 0, 2], &[1]), missing(&[0, 2]).err());
+    }
+
+    #[test]
+    fn a_failover_needs_the_leaders_consent_or_members_that_miss_it_and_cover_its_epoch() {
+        let blocker = |ballots: &[PreVoteReply]| {
+            propose(&running(), grant(0, &[1, 0, 2]), ballots, Failover).err()
+        };
+        assert_eq!(blocker(&[ballot(1, true), ballot(2, true)]), None);
+        assert_eq!(blocker(&[ballot(1, true), ballot(2, false)]), Some(LeaderAlive));
+        assert_eq!(blocker(&[ballot(1, false), ballot(0, true)]), None);
+        assert_eq!(
+            blocker(&[ballot(1, true), ballot(2, true), ballot(0, false)]),
+            Some(LeaderAlive)
+        );
+    }
+
+    #[test]
+    fn the_furthest_member_of_the_last_epoch_has_every_acknowledged_write() {
+        let beside = |other| chosen(&running(), &[node(1, TERM_0, 7), other], Failover);
+        assert_eq!(beside(node(2, TERM_0, 7)), Ok(1), "the candidate wins a tie");
+        assert_eq!(beside(node(2, TERM_0, 8)), Ok(2));
+        assert_eq!(beside(node(2, TERM_1, 5)), Ok(2), "the later epoch, not the longer log");
+        assert_eq!(beside(node(3, TERM_0, 8)), missing(&[0, 2]));
+        let mut sealed = [node(1, TERM_0, 7), node(2, TERM_0, 6), node(3, TERM_0, 9)];
+        assert_eq!(chosen(&running(), &sealed, Failover), Ok(1), "node 3 is no member");
+        sealed.reverse();
+        assert_eq!(chosen(&running(), &sealed, Failover), Err(NotMember));
+    }
+
+    #[test]
+    fn a_member_that_joins_a_placed_database_must_be_sealed() {
+        let configured = EpochRecord { trying: Some(grant(2, &[1, 0, 2, 3])), ..running() };
+        let placed = with(&configured, |it| it.placement = Some(Placement::default()));
+        let sealed = [1, 2, 3].map(|id| node(id, TERM_0, 5));
+        assert_eq!(chosen(&placed, &sealed, Planned), Ok(1));
+        assert_eq!(chosen(&placed, &sealed[..2], Planned), missing(&[0, 3]));
+        assert_eq!(chosen(&configured, &sealed[..2], Planned), Ok(1));
+    }
+
+    #[test]
+    fn accepting_loss_takes_the_furthest_copy_of_this_database_in_this_cluster() {
+        let beside = |other| chosen(&running(), &[node(1, TERM_0, 5), other], AcceptLoss);
+        let outsider = node(3, TERM_0, 7);
+        assert_eq!(beside(node(2, TERM_0, 7)), Ok(2));
+        assert_eq!(beside(retagged(&node(2, TERM_0, 7))), Ok(1), "another database");
+        assert_eq!(beside(with(&outsider, |it| it.record.roster.granted = Some(1))), Ok(3));
+        assert_eq!(beside(outsider), Ok(1), "it was never in a granted epoch");
+    }
+
+    #[test]
+    fn the_first_epoch_needs_every_member_and_one_history_among_those_with_rows() {
+        let first = EpochRecord { trying: Some(grant(1, &[1, 2])), ..EpochRecord::default() };
+        let beside = |other| chosen(&first, &[node(1, TERM_1, 7), other], Planned);
+        let unrelated = Err(Unrelated("n1".into(), "n2".into()));
+        assert_eq!(beside(node(3, TERM_1, 7)), missing(&[2]));
+        assert_eq!(beside(node(2, TERM_0, 5)), Ok(1));
+        assert_eq!(beside(node(2, TERM_1, 8)), Ok(2));
+        assert_eq!(beside(node(2, &[(5, 1)], 0)), Ok(1), "an empty database in a later term");
+        assert_eq!(beside(retagged(&node(2, TERM_0, 5))), unrelated);
+        assert_eq!(beside(retagged(&node(2, TERM_1, 6))), unrelated, "promoted separately");
+    }
+
+    #[test]
+    fn completing_an_epoch_changes_nothing_else_in_the_record() {
+        let record = |complete, trying| EpochRecord {
+            complete,
+            trying,
+            prefer: vec!["n2".into()],
+            ..EpochRecord::default()
+        };
+        let (last, next) = (Some(grant(1, &[0, 1])), Some(grant(2, &[1, 0])));
+        assert_eq!(completed(&record(last, next.clone())), record(next, None));
+    }
+
+    #[test]
+    fn a_member_follows_its_candidate_only_for_a_later_term() {
+        let (last, promises) = (grant(2, &[0, 1]), [1, 2, 3].map(|term| promise(1, term)));
+        let followed = |complete, promise| source(complete, promise).map(|contact| contact.id.0);
+        assert_eq!(followed(Some(&last), Some(&promises[0])), Some(0));
+        assert_eq!(followed(Some(&last), Some(&promises[1])), Some(0));
+        assert_eq!(followed(Some(&last), Some(&promises[2])), Some(1));
+        assert_eq!(followed(Some(&last), None), Some(0));
+        assert_eq!(followed(None, Some(&promises[0])), Some(1));
+        assert_eq!(followed(None, None), None);
+    }
+}

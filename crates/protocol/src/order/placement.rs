@@ -184,6 +184,7 @@ impl EpochRecord {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tests::{contact, with};
 
     #[test]
     fn a_rebuilt_register_does_not_speak_for_a_copy_that_it_has_missed() {
@@ -195,5 +196,77 @@ mod tests {
         assert!(!rebuilt.supersedes(&at(4, None)));
         assert!(!rebuilt.supersedes(&at(10, Some(4))), "this node's register lags");
         assert!(!rebuilt.supersedes(&Placement { cluster: 1, ..at(3, None) }));
+    }
+
+    fn epoch(members: &[u64]) -> Option<Grant> {
+        Some(Grant { members: members.iter().copied().map(contact).collect(), ..Grant::default() })
+    }
+
+    /// A database that is placed on n1 and n2, and has had no epoch.
+    fn placed(change: impl FnOnce(&mut Placement)) -> EpochRecord {
+        let placement = Placement { nodes: vec!["n1".into(), "n2".into()], ..Placement::default() };
+        EpochRecord { placement: Some(with(&placement, change)), ..EpochRecord::default() }
+    }
+
+    #[test]
+    fn a_key_is_a_name_with_an_id() {
+        let key =
+            Placement { name: "shop".into(), id: PlacedId(255), ..Placement::default() }.key();
+        assert_eq!(key, "shop@00000000000000ff");
+        assert_eq!([name_in(&key), name_in("shop")], ["shop", "shop"]);
+        assert!(is_key(&key) && !is_key("shop"));
+        assert!(is_name("Shop_2-b"));
+        assert_eq!(["", "a@b", "a/b", "a b", "é"].map(is_name), [false; 5]);
+    }
+
+    #[test]
+    fn the_keys_of_a_name_include_every_id_and_no_other_name() {
+        for id in [0, 255, u64::MAX] {
+            let is_inside = |name| keys_of("shop").contains(&key_of(name, PlacedId(id)));
+            assert!(is_inside("shop"));
+            assert_eq!(["sho", "shop2", "shops"].map(is_inside), [false; 3]);
+        }
+    }
+
+    #[test]
+    fn a_purged_database_stays_dropped() {
+        use Existence::*;
+        let is_dropped = |existence| Placement { existence, ..Placement::default() }.is_dropped();
+        assert_eq!([Live, Filling].map(is_dropped), [false; 2]);
+        assert_eq!([Dropped(Timestamp(1)), Purged].map(is_dropped), [true; 2]);
+    }
+
+    #[test]
+    fn a_database_moves_until_exactly_the_placed_nodes_are_members() {
+        let is_moving = |complete| EpochRecord { complete, ..placed(|_| ()) }.is_moving();
+        assert!(!is_moving(epoch(&[2, 1])) && !is_moving(None));
+        assert_eq!([epoch(&[1]), epoch(&[1, 3]), epoch(&[1, 2, 3])].map(is_moving), [true; 3]);
+        assert!(!EpochRecord { complete: epoch(&[1]), ..EpochRecord::default() }.is_moving());
+    }
+
+    #[test]
+    fn a_copy_is_kept_while_it_is_placed_or_an_epoch_lists_it() {
+        let record = EpochRecord { complete: epoch(&[3]), trying: epoch(&[4]), ..placed(|_| ()) };
+        assert_eq!(["n1", "n3", "n4"].map(|node| record.needs_copy_at(node)), [true; 3]);
+        assert!(!record.needs_copy_at("n5"));
+        assert!(EpochRecord::default().needs_copy_at("n5"), "a database of the configuration");
+    }
+
+    #[test]
+    fn a_placed_database_is_new_or_restoring_only_until_an_epoch_is_complete() {
+        let state = |it: &EpochRecord| (it.is_new(), it.is_restoring(), it.has_begun());
+        let lost = placed(|it| {
+            (it.adopted_at, it.had_epoch) = (Some(4), true);
+            it.restore = Some(RestorePoint::Newest);
+        });
+        for (record, before, after) in [
+            (placed(|_| ()), (true, false, false), (false, false, true)),
+            (placed(|it| it.adopted_at = Some(4)), (false, false, false), (false, false, true)),
+            (lost, (false, true, true), (false, false, true)),
+            (EpochRecord::default(), (false, false, false), (false, false, false)),
+        ] {
+            assert_eq!(state(&record), before, "{record:?}");
+            assert_eq!(state(&with(&record, |it| it.complete = epoch(&[1]))), after, "{record:?}");
+        }
     }
 }

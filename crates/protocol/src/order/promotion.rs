@@ -180,3 +180,171 @@ fn fits(answers: &[NodeView], furthest: &NodeView, roster: &Roster) -> bool {
         || promises(answers).any(|open| Some(open.promotion) == furthest.promotion());
     knows_leader && rank(furthest.position) >= (roster.epoch, roster.since)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::LossRisk::*;
+    use super::*;
+    use crate::tests::{
+        TERM_0, TERM_1, TERM_2, contact, node, promise, promising, restarted, retagged, roster,
+        storing, with,
+    };
+    use syncline_base::change::{Tag, Version};
+
+    /// These nodes, all at version 5 of term 0 with `roster`. The first is the candidate.
+    fn answers(ids: &[u64], roster: &Roster) -> Vec<NodeView> {
+        ids.iter().map(|id| storing(&node(*id, TERM_0, 5), roster)).collect()
+    }
+
+    fn missing(ids: &[u64]) -> Option<LossRisk> {
+        Some(Missing(ids.iter().copied().map(contact).collect()))
+    }
+
+    #[test]
+    fn a_node_seals_only_for_a_term_above_its_lineage_roster_and_promise() {
+        let plain = node(2, TERM_0, 5);
+        for knows_term_2 in [
+            with(&plain, |it| it.lineage = node(2, TERM_2, 9).lineage),
+            storing(&plain, &roster(2, &[])),
+            promising(&plain, 3, 2),
+        ] {
+            let seals = |term| seal(&knows_term_2, &promise(1, term)).is_some();
+            assert_eq!([1, 2, 3].map(seals), [false, false, true], "{knows_term_2:?}");
+        }
+    }
+
+    #[test]
+    fn sealing_ends_leading_and_can_be_repeated() {
+        let leader = with(&node(0, TERM_0, 5), |it| it.record.leads = true);
+        let sealed = promising(&node(0, TERM_0, 5), 1, 1);
+        assert_eq!(seal(&leader, &promise(1, 1)).as_ref(), Some(&sealed.record));
+        assert_eq!(seal(&sealed, &promise(1, 1)).as_ref(), Some(&sealed.record));
+    }
+
+    #[test]
+    fn a_promise_is_kept_while_its_candidate_may_have_succeeded_unseen() {
+        // The node has promised term 1 to `candidate`, and now promises term 5 to node 1.
+        let is_kept = |candidate, terms, roster_term| {
+            let view = storing(&node(3, terms, 9), &roster(roster_term, &[]));
+            let record = seal(&promising(&view, candidate, 1), &promise(1, 5)).unwrap();
+            assert_eq!(record.promises.last(), Some(&promise(1, 5)));
+            record.promises.contains(&promise(candidate, 1))
+        };
+        let terms = [TERM_0, TERM_1, TERM_2];
+        assert_eq!(terms.map(|terms| is_kept(2, terms, 0)), [true; 3]);
+        assert_eq!(terms.map(|terms| is_kept(1, terms, 0)), [false, true, true], "a second try");
+        assert_eq!([1, 2].map(|term| is_kept(2, TERM_2, term)), [false; 2], "a roster tells more");
+    }
+
+    #[test]
+    fn a_node_concedes_only_to_a_rival_that_has_won_the_promised_term_by_hand() {
+        let sealed = promising(&node(1, TERM_0, 5), 2, 1);
+        let won = Roster { leader: contact(3), ..roster(1, &[]) };
+        let rival = storing(&retagged(&node(4, TERM_1, 7)), &won);
+        let to_winner = with(&promise(3, 1), |it| it.promotion.tag = Tag(99));
+        assert_eq!(concede(&sealed, &rival).unwrap().promises, [promise(2, 1), to_winner]);
+
+        for (other, why) in [
+            (storing(&node(4, TERM_1, 7), &won), "the promised promotion has won"),
+            (storing(&node(4, TERM_2, 9), &roster(2, &[])), "another term"),
+            (with(&rival, |it| it.lineage.0[0].tag = Tag(98)), "another database"),
+            (storing(&rival, &roster(0, &[])), "it does not know the winner"),
+            (with(&rival, |it| it.record.roster.granted = Some(1)), "a manager granted the term"),
+        ] {
+            assert_eq!(concede(&sealed, &other), None, "{why}");
+        }
+        assert_eq!(concede(&node(1, TERM_0, 5), &rival), None, "it has promised nothing");
+        let arrived = promising(&node(1, TERM_1, 7), 2, 1);
+        assert_eq!(concede(&arrived, &rival), None, "its own candidate has won too");
+    }
+
+    #[test]
+    fn a_promotion_asks_the_latest_candidate_first_and_nobody_without_an_address() {
+        let roster = with(&roster(0, &[1, 2]), |it| it.followers[0].contact.url.clear());
+        let view = promising(&promising(&storing(&node(1, TERM_0, 5), &roster), 3, 1), 4, 2);
+        assert_eq!(contacts(&view).map(|contact| contact.id.0).collect::<Vec<_>>(), [4, 3, 0, 2]);
+    }
+
+    #[test]
+    fn the_furthest_copy_is_in_the_latest_epoch_and_was_not_restored() {
+        let candidate = with(&node(1, TERM_0, 7), |it| it.record.vouched = Version(5));
+        let beside = |other| plan(&[candidate.clone(), other]).furthest.contact.id.0;
+        assert_eq!(beside(node(2, TERM_0, 7)), 1, "the candidate wins a tie");
+        assert_eq!(beside(node(2, TERM_0, 8)), 2);
+        assert_eq!(beside(node(2, TERM_1, 5)), 2);
+        assert_eq!(
+            beside(restarted(&node(2, TERM_0, 9), 6)),
+            2,
+            "a crash took what was not synced"
+        );
+        assert_eq!(beside(restarted(&node(2, TERM_0, 9), 5)), 1, "it has lost version 5");
+    }
+
+    #[test]
+    fn a_plan_takes_the_next_term_and_the_newest_roster_without_its_grant() {
+        let newest = Roster { serial: 1, ..roster(0, &[1, 2]) };
+        let other = storing(&node(2, TERM_0, 5), &Roster { granted: Some(1), ..newest.clone() });
+        let answers = [storing(&node(1, TERM_0, 5), &roster(0, &[1])), promising(&other, 2, 3)];
+        let PromotionPlan { term, roster, doubt, .. } = plan(&answers);
+        assert_eq!((term, roster, doubt), (4, newest, Some(Cluster)));
+    }
+
+    #[test]
+    fn a_leader_becomes_a_follower_only_by_handing_over_to_one_that_counts() {
+        let inherited = |ids: &[u64]| plan(&answers(ids, &roster(0, &[1, 2]))).roster;
+        assert_eq!(inherited(&[1, 0]), roster(0, &[1, 2, 0]));
+        assert_eq!(inherited(&[1, 2]), roster(0, &[1, 2]));
+        assert_eq!(inherited(&[3, 0]), roster(0, &[1, 2]));
+    }
+
+    #[test]
+    fn a_promotion_needs_the_leader_or_all_followers_of_a_synchronous_one() {
+        let (two, none) = (roster(0, &[1, 2]), roster(0, &[]));
+        let asynchronous = Roster { is_synchronous: false, ..two.clone() };
+        let risk = |ids: &[u64], roster: &Roster| plan(&answers(ids, roster)).doubt;
+        assert_eq!(risk(&[1, 2], &two), None);
+        assert_eq!(risk(&[1], &two), missing(&[2]));
+        assert_eq!(risk(&[1, 0], &two), None);
+        assert_eq!(risk(&[3, 0], &two), missing(&[1, 2]), "the candidate does not count");
+        assert_eq!(risk(&[3, 0, 1, 2], &two), None);
+        assert_eq!(risk(&[1], &none), Some(NoFollowers));
+        assert_eq!(risk(&[1, 0], &none), None);
+        assert_eq!(risk(&[1, 2], &asynchronous), Some(Asynchronous));
+        assert_eq!(risk(&[1, 0], &asynchronous), None);
+    }
+
+    #[test]
+    fn a_leader_that_may_have_been_replaced_vouches_for_nothing() {
+        let roster = roster(0, &[1, 2]);
+        let risk = |candidate: NodeView| {
+            plan(&[storing(&candidate, &roster), storing(&node(0, TERM_0, 5), &roster)]).doubt
+        };
+        let candidate = node(1, TERM_0, 5);
+        assert_eq!(risk(promising(&candidate, 1, 1)), None, "that candidate has answered");
+        assert_eq!(risk(promising(&candidate, 2, 1)), missing(&[2]));
+        assert_eq!(risk(promising(&candidate, 3, 1)), missing(&[2, 3]));
+        assert_eq!(risk(node(1, TERM_1, 5)), missing(&[2]));
+    }
+
+    #[test]
+    fn a_roster_vouches_for_a_later_term_only_if_a_promise_names_its_leader() {
+        let candidate = storing(&node(1, TERM_1, 7), &roster(0, &[1]));
+        assert_eq!(plan(&[promising(&candidate, 1, 1)]).doubt, None);
+        assert_eq!(plan(&[promising(&candidate, 1, 2)]).doubt, Some(NoFollowers));
+    }
+
+    #[test]
+    fn a_node_that_was_promoted_separately_is_named() {
+        let answers = [node(1, TERM_1, 7), retagged(&node(2, TERM_1, 6))];
+        assert_eq!(plan(&answers).doubt, Some(Split(contact(2))));
+    }
+
+    #[test]
+    fn a_rival_is_a_candidate_for_a_term_that_no_node_has_reached() {
+        let sealed = promising(&promising(&node(1, TERM_0, 5), 2, 1), 3, 2);
+        let beside = |terms| rivals(&[sealed.clone(), node(4, terms, 9)]);
+        assert_eq!(beside(TERM_0), [MemberId(2), MemberId(3)]);
+        assert_eq!(beside(TERM_1), [MemberId(3)]);
+        assert!(beside(TERM_2).is_empty());
+    }
+}

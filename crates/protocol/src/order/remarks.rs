@@ -67,4 +67,22 @@ mod tests {
         assert_eq!(placement.expected_copies(3), 3);
         assert_eq!(placement.expected_copies(2), 2);
     }
+
+    #[test]
+    fn a_restore_from_a_backup_that_is_behind_is_remembered() {
+        for (is_backup_behind, was_restored_behind, expected) in
+            [(false, false, false), (true, false, true), (false, true, true), (true, true, true)]
+        {
+            let remarks = Remarks { is_backup_behind, was_restored_behind, ..Remarks::default() };
+            let placement = Some(Placement::default());
+            let mut record = EpochRecord { placement, remarks, ..EpochRecord::default() };
+            record.begin_restore(RestorePoint::Newest);
+            assert!(record.is_restoring());
+            assert_eq!(
+                record.remarks,
+                Remarks { was_restored_behind: expected, ..Remarks::default() }
+            );
+            assert_eq!(record.remarks.is_empty(), !expected);
+        }
+    }
 }

@@ -117,3 +117,125 @@ pub fn judge_rejoining(
         verdict => verdict,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::Succession::*;
+    use super::*;
+    use crate::tests::{
+        TERM_0, TERM_1, TERM_2, Terms, node, promising, restarted, retagged, roster, storing, with,
+    };
+    use syncline_base::change::Version;
+
+    /// Started from a backup that ended at version 5.
+    const RECOVERED: Terms = &[(0, 1), (1_000_000, 6)];
+
+    fn leader(version: u64) -> NodeView {
+        with(&node(0, TERM_0, version), |it| it.record.leads = true)
+    }
+
+    /// A follower at version 7, whose leader has said that it has synced up to `vouched`.
+    fn witness(vouched: u64) -> NodeView {
+        with(&node(1, TERM_0, 7), |it| it.record.vouched = Version(vouched))
+    }
+
+    fn stranger(version: u64) -> NodeView {
+        retagged(&node(2, TERM_0, version))
+    }
+
+    #[test]
+    fn a_node_follows_a_later_epoch_or_a_log_that_is_at_least_as_long() {
+        let mine = node(1, TERM_0, 7);
+        let verdict = |version| judge(&mine, &leader(version));
+        assert_eq!([6, 7, 8].map(verdict), [Behind, Follow, Follow]);
+        assert_eq!(judge(&mine, &node(0, TERM_1, 5)), Follow);
+        assert_eq!(judge(&node(1, TERM_1, 5), &leader(9)), Behind);
+        assert_eq!(judge(&mine, &node(0, &[], 0)), Behind);
+    }
+
+    #[test]
+    fn only_an_empty_copy_takes_another_database() {
+        assert_eq!(judge(&node(1, &[], 0), &stranger(0)), Follow);
+        assert_eq!(judge(&node(1, TERM_0, 0), &stranger(5)), Follow);
+        assert_eq!(judge(&node(1, TERM_0, 0), &stranger(0)), Unrelated);
+        assert_eq!(judge(&node(1, TERM_0, 1), &stranger(5)), Unrelated);
+    }
+
+    #[test]
+    fn a_sealed_node_follows_only_the_promised_promotion_or_a_later_term() {
+        let sealed = promising(&node(1, TERM_0, 5), 2, 1);
+        assert_eq!(judge(&sealed, &leader(9)), Sealed);
+        assert_eq!(judge(&sealed, &retagged(&node(3, TERM_1, 9))), Sealed);
+        assert_eq!(judge(&sealed, &node(2, TERM_1, 9)), Follow);
+        assert_eq!(judge(&sealed, &node(3, TERM_2, 9)), Follow);
+    }
+
+    #[test]
+    fn separate_promotions_are_split_unless_a_later_promise_or_a_manager_orders_them() {
+        let (mine, theirs) = (retagged(&node(1, TERM_1, 7)), node(2, TERM_2, 9));
+        assert_eq!(judge(&mine, &theirs), Split);
+        let promised = |term| judge(&promising(&mine, 2, term), &theirs);
+        assert_eq!([1, 2, 3].map(promised), [Split, Follow, Split]);
+        assert_eq!(judge(&mine, &with(&theirs, |it| it.record.roster.granted = Some(1))), Follow);
+    }
+
+    #[test]
+    fn a_copy_follows_a_start_from_a_backup_only_if_it_loses_nothing() {
+        let verdict = |terms, version| judge(&node(1, terms, version), &node(0, RECOVERED, 9));
+        assert_eq!([4, 5, 6].map(|version| verdict(TERM_0, version)), [Follow, Follow, Restored]);
+        assert_eq!(verdict(TERM_1, 5), Follow, "the backup never saw this promotion");
+        assert_eq!(verdict(RECOVERED, 10), Behind);
+    }
+
+    #[test]
+    fn a_leader_that_lacks_what_it_had_synced_was_restored() {
+        let verdict = |other: NodeView| judge(&witness(5), &other);
+        assert_eq!([4, 5].map(leader).map(verdict), [Restored, Behind]);
+        assert_eq!(verdict(node(2, TERM_0, 4)), Behind, "a follower may lag");
+        assert_eq!(verdict(restarted(&node(2, TERM_0, 9), 5)), Restored);
+        assert_eq!(verdict(restarted(&node(2, TERM_0, 9), 6)), Follow, "a crash");
+        assert_eq!(verdict(node(2, &[(0, 1), (1, 5)], 9)), Follow, "a failover");
+        assert_eq!(judge(&witness(9), &leader(7)), Follow, "the witness has no more itself");
+    }
+
+    #[test]
+    fn a_leader_is_deposed_by_a_later_term_of_its_database_or_by_commits_that_it_has_lost() {
+        let (superseded, lost) = (Some(Deposed::Superseded), Some(Deposed::LostCommits));
+        for (version, other, expected) in [
+            (6, node(1, TERM_0, 6), None),
+            (6, witness(6), None),
+            (6, witness(7), lost),
+            (6, node(1, TERM_1, 5), superseded),
+            (6, node(1, RECOVERED, 5), superseded),
+            (6, node(2, &[(1, 1)], 9), None),
+            (6, node(2, &[(1_000_000, 1)], 9), None),
+            (0, stranger(0), None),
+            (0, stranger(5), lost),
+        ] {
+            assert_eq!(deposed_by(&leader(version), &other), expected, "{version}, {other:?}");
+        }
+    }
+
+    #[test]
+    fn a_leader_looks_wiped_if_it_never_had_followers_and_meets_another_replicated_database() {
+        let fresh = with(&leader(2), |it| it.record.roster.serial = 1);
+        let replicated = |node: NodeView| storing(&node, &roster(0, &[2]));
+        let other = replicated(stranger(5));
+        assert!(looks_wiped(&fresh, &other));
+        assert!(looks_wiped(&fresh, &node(2, &[(1, 1)], 5)), "a promotion shows replication");
+        assert!(!looks_wiped(&fresh, &stranger(5)));
+        assert!(!looks_wiped(&fresh, &replicated(stranger(0))));
+        assert!(!looks_wiped(&fresh, &replicated(node(2, TERM_0, 5))));
+        assert!(!looks_wiped(&replicated(leader(2)), &other));
+        assert!(!looks_wiped(&with(&fresh, |it| it.record.roster.serial = 2), &other));
+    }
+
+    #[test]
+    fn a_wiped_leader_rejoins_only_the_database_that_it_once_led() {
+        let origin = |node: NodeView| node.lineage.0.first().copied();
+        let verdict = |rejoins| judge_rejoining(&leader(2), &stranger(5), rejoins);
+        assert_eq!(verdict(origin(stranger(5))), Follow);
+        assert_eq!([None, origin(leader(2))].map(verdict), [Unrelated; 2]);
+        assert_eq!(judge_rejoining(&stranger(6), &stranger(5), origin(stranger(5))), Behind);
+    }
+}
