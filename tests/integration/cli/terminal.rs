@@ -88,7 +88,7 @@ fn a_person_edits_completes_cancels_and_goes_on_after_errors() {
     says("DELETE FROM flights;\r", &["UNREACHABLE", open]);
     node.start();
     node.wait_ready();
-    says("DELETE FROM flights;\r", &["STREAM_EXPIRED", "limits.idle_stream", open]);
+    says("DELETE FROM flights;\r", &["limits.idle_stream", "STREAM_EXPIRED", open]);
     says("ROLLBACK;\r", &["\n", fresh]);
     says("SELECT count(*) AS still FROM flights;\r", &["still = 1", fresh]);
     shell.types(".quit\r");

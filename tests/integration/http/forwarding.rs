@@ -76,7 +76,7 @@ async fn a_reader_calls_a_lost_response_unknown() {
     let more = [
         spanning_transaction(),
         // This opens a topic that is stored in `main`.
-        (queue, b"\x01\x04main\0\0".into(), queue),
+        (queue, b"\x01\x04main\0\0\x01\x01".into(), queue),
         // The writer may have another default database.
         ("POST /v1/backup", empty_message(), "POST /main/v1/backup"),
         ("POST /v1/restore", empty_message(), "POST /main/v1/restore"),

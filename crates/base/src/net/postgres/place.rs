@@ -399,7 +399,7 @@ mod tests {
             ("postgres://a:1,b/d", "a:1,b:5432/d"),
             ("postgres://u@%2Frun%2Fpg/d", "/run/pg/d"),
             ("postgres:///d?host=/run/pg", "/run/pg/d"),
-            ("postgres://h/a%20b?schema=App&password=p@", "h:5432/a b?schema=App"),
+            ("postgres://h/a%20b?schema=App&password=p%40", "h:5432/a b?schema=App"),
         ] {
             assert_eq!(read(text).unwrap().to_string(), spelling);
         }
