@@ -269,6 +269,7 @@ fn problems(job: &BackupJob) -> Result<Vec<Error>> {
 
 /// Two shippers at once, restarts, failovers, a clock that goes back, and a place that fails a fifth of its requests.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn every_kept_moment_survives_faults_merges_and_expiry() {
     let keep_for = Duration::from_secs(40);
     for seed in 0..sized(2, 10, 200) {

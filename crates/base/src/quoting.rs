@@ -177,6 +177,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "it is slower than its neighbours: ./test --ci"]
     fn a_shell_reads_every_value_as_it_was() {
         let mut random = Random::fresh();
         let names: Vec<String> =

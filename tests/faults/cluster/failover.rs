@@ -16,6 +16,7 @@ const NODES: usize = 3;
 const TWO_LEASES: Duration = Duration::from_secs(4);
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn after_a_power_cut_everywhere_the_cluster_comes_back_and_retried_writes_happen_once() {
     let mut voters = Voters::configured(&[QUORUM; NODES]).with_faults().started().with_table();
     let (addresses, acknowledged) = (voters.group.addresses(), Mutex::new(Vec::new()));
@@ -103,6 +104,7 @@ fn a_follower_that_alone_misses_the_leader_does_not_replace_it_and_knows_that_it
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_pair_degrades_behind_an_epoch_and_then_waits_for_its_only_copy() {
     let pair = "[databases.main]\npreset = \"leader\"\non_timeout = \"degrade\"\n";
     let mut voters = Voters::configured(&[pair, pair, ""]).started().with_table();
@@ -144,6 +146,7 @@ fn replace_leader_whose_disk_fails(variable: &'static str) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_leader_with_a_full_disk_is_replaced_and_the_write_that_it_shipped_happens_once() {
     replace_leader_whose_disk_fails("SHIM_FULL_FILE");
 }

@@ -217,6 +217,7 @@ fn a_writers_follower_takes_over_in_the_middle_of_merging() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_writer_that_is_a_cluster_fails_over_by_itself() {
     let (site, broker, load) = (Site::new(), TestBroker::start("node").unwrap(), Load::default());
     let mut members =
@@ -253,6 +254,7 @@ fn a_writer_that_is_a_cluster_fails_over_by_itself() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn an_operator_decides_conflicts_and_removes_a_writer() {
     let (site, mut broker) = (Site::new(), TestBroker::start("node").unwrap());
     let [a, b, mut c] = three(&site, &broker.url);

@@ -49,6 +49,7 @@ pub fn the_stream_repeats_loses_and_expires(url: &str) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_lost_tail_is_published_again_and_needs_no_other_connection() {
     let mut writers = Writers::start();
     writers.all.iter_mut().for_each(|writer| writer.stop_serving());
@@ -76,6 +77,7 @@ fn a_lost_tail_is_published_again_and_needs_no_other_connection() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn writers_that_a_lost_tail_has_given_two_orders_end_with_one() {
     let writers = Writers::start();
     writers.queue.lies().cut_off = vec!["c"];
@@ -174,6 +176,7 @@ fn a_writer_that_was_removed_and_whose_place_has_expired_comes_back() {
 
 /// Its clients' transactions are small, but undoing and repeating them all is one commit.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_writer_returns_with_a_backlog_above_its_commit_limit() {
     let mut writers = Writers::start();
     writers.add(|options| options.limits.commit_bytes = 20_000);
@@ -215,6 +218,7 @@ fn a_clock_that_is_ahead_stops_its_writer_and_one_that_is_behind_loses_nothing()
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn existing_rows_reach_empty_writers_but_replace_no_others() {
     let mut writers = Writers::none();
     let with_row = |n: i64| {

@@ -119,6 +119,7 @@ fn staging_takes_no_backup_over_and_the_operator_keeps_one_branch() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_drill_that_writes_nothing_needs_no_operator() {
     let site = Site::new();
     let place = site.path("place");
@@ -284,6 +285,7 @@ fn a_node_that_the_last_writer_refuses_restores_with_a_warning() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_leader_that_was_cut_off_closes_its_branch_when_it_follows() {
     let site = Site::new();
     let place = site.path("place");

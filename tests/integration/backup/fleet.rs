@@ -186,6 +186,7 @@ fn a_cluster_gets_its_tenants_back_and_none_starts_empty() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_transfer_that_one_backup_lacks_is_left_out_of_both() {
     for lagging in ["acme", "main"] {
         let dir = tempfile::tempdir().unwrap();
@@ -206,6 +207,7 @@ fn a_transfer_that_one_backup_lacks_is_left_out_of_both() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_surviving_database_does_not_go_back_and_the_mismatch_is_reported() {
     let dir = tempfile::tempdir().unwrap();
     let (mut node, place) = node_with_tenant(dir.path());
@@ -253,6 +255,7 @@ fn other_nodes_do_not_harm_the_list() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_backup_without_a_list_names_its_tenants_and_restores_none() {
     let dir = tempfile::tempdir().unwrap();
     let (mut node, place) = node_with_tenant(dir.path());
@@ -381,6 +384,7 @@ fn missing_databases_leave_the_list_one_by_one() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_dropped_tenant_takes_no_database_back_and_is_not_back_without_its_backup() {
     let dir = tempfile::tempdir().unwrap();
     let (mut node, place) = node_with_tenant(dir.path());
@@ -445,6 +449,7 @@ fn node_with_partner(dir: &Path, other: &str) -> (Node, PathBuf) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_tenant_that_is_created_from_an_older_backup_reports_half_of_a_transfer() {
     for other in PARTNERS {
         let dir = tempfile::tempdir().unwrap();

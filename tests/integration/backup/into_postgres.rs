@@ -47,6 +47,7 @@ impl Shop {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn no_cascade_trigger_or_rule_reaches_an_excluded_table() {
     let site = Site::new();
     let Some(shop) = Shop::start(&site) else { return };

@@ -55,6 +55,7 @@ fn a_node_starts_empty_only_if_the_place_is_and_else_goes_on_with_its_backup() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_follower_that_returns_with_more_than_the_backup_stops_and_asks() {
     let site = Site::new();
     let place = tempfile::tempdir().unwrap();
@@ -187,6 +188,7 @@ fn a_cluster_restores_even_if_only_one_member_has_the_setting() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_cluster_that_found_the_writer_running_restores_only_after_a_restart() {
     let site = Site::new();
     let settings = recovering_from(&site.path("place"), "50ms");

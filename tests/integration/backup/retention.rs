@@ -97,6 +97,7 @@ fn an_object_is_as_old_as_the_store_says() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_displaced_branch_keeps_the_old_objects_that_it_needs() {
     let site = Site::new();
     let place = site.path("place");
@@ -158,6 +159,7 @@ pub(super) mod bucket {
 
     /// The second snapshot is the newest object, so the first expires only if time passes without uploads.
     #[test]
+    #[ignore = "it is slower than its neighbours: ./test --ci"]
     fn a_full_bucket_ages_and_the_backup_resumes() {
         let site = Site::new();
         let s3 = S3::start();
@@ -168,6 +170,7 @@ pub(super) mod bucket {
     }
 
     #[test]
+    #[ignore = "it is slower than its neighbours: ./test --ci"]
     fn expire_makes_room_in_a_full_bucket_that_keeps_a_longer_period() {
         let site = Site::new();
         let s3 = S3::start();

@@ -152,6 +152,7 @@ fn a_difference_beyond_the_commit_limit_is_refused() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_prepared_part_refuses_a_restore_and_an_adoption_but_not_a_repair() {
     let mut trio = Trio::start("leader", "").with(&["CREATE TABLE t (x)"]);
     let file = trio.nodes[0].folder().join("moment.db");
@@ -210,6 +211,7 @@ fn restores_through_any_node(preset: &'static str) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_cluster_is_restored_through_any_node() {
     restores_through_any_node("quorum");
 }

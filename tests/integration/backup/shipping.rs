@@ -11,6 +11,7 @@ use crate::support::program::command;
 use crate::support::{retry, wait_until};
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_commit_that_is_not_acknowledged_is_not_stored() {
     let site = Site::new();
     let place = tempfile::tempdir().unwrap();
@@ -31,6 +32,7 @@ fn a_commit_that_is_not_acknowledged_is_not_stored() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_failing_place_shows_in_the_status_and_the_log_is_kept_for_it() {
     let site = Site::new();
     let folder = tempfile::tempdir().unwrap();
@@ -86,6 +88,7 @@ impl Drop for Killed {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_backup_in_another_process_survives_kills_and_a_failover() {
     let site = Site::new();
     let folder = tempfile::tempdir().unwrap();

@@ -130,6 +130,7 @@ fn a_node_gives_up_on_a_bucket_that_hangs_and_names_the_missing_versions() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn an_unconfirmed_commit_does_not_keep_acknowledged_ones_out() {
     let site = Site::new();
     let place = site.path("place");
@@ -146,6 +147,7 @@ fn an_unconfirmed_commit_does_not_keep_acknowledged_ones_out() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_leader_that_starts_and_stops_without_its_follower_misses_nothing() {
     let site = Site::new();
     let mut leader = site.leader(&backup_to(&site.path("place")));
@@ -191,6 +193,7 @@ fn a_mirror_that_is_stopped_while_it_opens_stores_its_source() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_mirror_that_cannot_read_its_source_does_not_exit_with_0() {
     let site = Site::new();
     let (_application, mirror) = application(&site);

@@ -42,6 +42,7 @@ fn a_second_backup_does_not_hide_a_failing_one() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_dead_follow_is_reported_until_it_stops_cleanly() {
     let site = Site::new();
     let place = site.path("place");

@@ -155,6 +155,7 @@ fn assert_no_panic(node: &Node) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_node_works_with_the_largest_value_of_every_key() {
     for setup in SETUPS {
         eprintln!("{setup}");
@@ -175,6 +176,7 @@ fn a_node_works_with_the_largest_value_of_every_key() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_quorum_works_with_the_largest_value_of_every_key() {
     let dir = tempfile::tempdir().unwrap();
     let names = ["a", "b", "c"];

@@ -13,6 +13,7 @@ fn start(dir: &tempfile::TempDir, variable: &str, value: &str) -> Node {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn without_a_temporary_directory_a_sort_spills_to_the_data_directory() {
     // An empty variable counts as unset.
     ["", "/missing"].into_iter().for_each(assert_spills_to_the_data_directory);

@@ -52,6 +52,7 @@ fn only_commands_that_read_find_the_local_node() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn the_folder_of_init_leads_to_a_running_node_and_an_unformed_cluster_says_so() {
     let mut operator = Operator::new();
     let ports = Ports::reserve(6);

@@ -358,6 +358,7 @@ fn lossy_line(node: &Node) -> (String, Arc<AtomicUsize>) {
 
 /// The node does what it is asked, and the response is lost: sent again, it must count once.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_transaction_whose_answer_is_lost_counts_once() {
     let dir = tempfile::tempdir().unwrap();
     let node = node(dir.path());

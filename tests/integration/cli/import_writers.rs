@@ -130,6 +130,7 @@ impl Import {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn rows_that_refer_to_later_batches_are_imported() {
     let import = Import::of(REFERENCES);
     let (exit, printed) = import.run("4KiB");
@@ -138,6 +139,7 @@ fn rows_that_refer_to_later_batches_are_imported() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn the_keys_and_circles_of_an_application_are_imported_and_both_writers_go_on() {
     let import = Import::of(APPLICATION);
     let (exit, printed) = import.run("4KiB");
@@ -158,6 +160,7 @@ fn the_keys_and_circles_of_an_application_are_imported_and_both_writers_go_on() 
 
 /// The list's rows are in, and some of its references are set, when the node refuses one.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn an_import_resumes_among_the_references_that_it_postponed() {
     let import = Import::of(
         "CREATE TABLE list (id INT NOT NULL PRIMARY KEY, before INT REFERENCES list,

@@ -48,6 +48,7 @@ impl Folder {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_name_that_was_meant_as_something_else_is_refused() {
     let folder = Folder::new();
     for name in [
@@ -138,6 +139,7 @@ fn an_ordinary_name_is_created_and_the_user_is_told() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn every_argument_that_creates_a_path_is_checked() {
     let folder = Folder::new();
     let ports = Ports::reserve(1);
@@ -172,6 +174,7 @@ fn every_argument_that_creates_a_path_is_checked() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_setting_is_judged_as_it_was_written() {
     let folder = Folder::new();
     let check = ["config", "check", "-c", "node.toml"];

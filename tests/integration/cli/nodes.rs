@@ -184,6 +184,7 @@ fn a_reader_is_promoted_when_the_writer_is_dead() {
 /// Yesterday's backup is put back while the writer is down. The writer must not write on as if
 /// nothing had happened; a person decides, and what is undone comes back by hand.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_restore_is_decided_with_resolve_and_held_commits_are_replayed() {
     let dir = tempfile::tempdir().unwrap();
     let (backing, backup) = (dir.path().join("main.db"), dir.path().join("backup.db"));
@@ -292,6 +293,7 @@ const DEMO_PORTS: u16 = 13;
 
 /// The whole show: three processes, real data, a killed reader that catches up, nothing left.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn the_demo_ends_with_equal_copies_and_leaves_nothing_behind() {
     let temp = tempfile::tempdir().unwrap();
     let ports = Ports::reserve(DEMO_PORTS);
@@ -357,6 +359,7 @@ fn the_relay_and_writers_demos_end_equal() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn the_mirror_demo_ships_a_migration_that_it_missed() {
     let ports = Ports::reserve(DEMO_PORTS);
     let out = ok(&["demo", "mirror", "--port", &ports.port(0).to_string(), "--for", "1s"]);
@@ -366,6 +369,7 @@ fn the_mirror_demo_ships_a_migration_that_it_missed() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn the_sites_demo_follows_a_restore_and_holds_a_refused_row() {
     let ports = Ports::reserve(DEMO_PORTS);
     let out = ok(&["demo", "sites", "--port", &ports.port(0).to_string(), "--for", "1s"]);

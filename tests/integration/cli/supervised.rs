@@ -79,6 +79,7 @@ fn a_supervisor_may_listen_in_the_abstract_namespace() {
 /// Units that are ordered behind this one would find a node that answers 503.
 #[cfg(feature = "postgres")]
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_node_that_waits_for_its_server_is_not_ready() {
     let dir = tempfile::tempdir().unwrap();
     let supervisor = Supervisor::at_a_path(dir.path());

@@ -528,6 +528,7 @@ fn a_statement_that_is_not_ended_is_named() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_script_without_its_commit_is_told_so() {
     let dir = tempfile::tempdir().unwrap();
     let node = node(dir.path(), "w");
@@ -541,6 +542,7 @@ fn a_script_without_its_commit_is_told_so() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_watched_node_may_go_and_come_back() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = node(dir.path(), "w");

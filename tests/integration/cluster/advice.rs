@@ -16,6 +16,7 @@ fn edit(voters: &Voters, i: usize, old: &str, new: &str) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_wrong_token_brings_no_advice_that_loses_writes() {
     let dir = tempfile::tempdir().unwrap();
     let create = |name: &str, scope: &str, file: &str| {
@@ -78,6 +79,7 @@ fn a_wrong_token_brings_no_advice_that_loses_writes() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_node_of_another_cluster_is_not_taken_for_a_member() {
     let mut ours = Voters::configured(&[QUORUM; 3]).started();
     let mut theirs = Voters::configured(&[QUORUM; 3]).started();
@@ -100,6 +102,7 @@ fn a_database_that_the_cluster_does_not_replicate_is_named() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn the_problem_of_an_unmanaged_database_is_shown_by_name_at_any_node() {
     let mut voters = Voters::configured(&["[databases.own]\npreset = 'readers'\n", "", ""]);
     voters.all().for_each(|i| voters.start(i));
@@ -126,6 +129,7 @@ fn a_second_database_that_takes_the_root_address_away_is_warned_of() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_backup_under_the_name_of_a_copy_is_served_after_all_disks_were_lost() {
     let mut voters = Voters::configured(&[QUORUM; 3]).started().with_table();
     voters.insert(0, 1);
@@ -148,6 +152,7 @@ fn a_backup_under_the_name_of_a_copy_is_served_after_all_disks_were_lost() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn an_unknown_file_under_the_name_of_the_next_copy_is_kept() {
     let mut voters = Voters::configured(&[QUORUM; 3]).started().with_table();
     let follower = (voters.healthy() + 1) % 3;
@@ -162,6 +167,7 @@ fn an_unknown_file_under_the_name_of_the_next_copy_is_kept() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_node_without_the_backup_of_the_others_is_a_problem() {
     let backups = tempfile::tempdir().unwrap();
     let backed_up = format!("{QUORUM}\n[backup]\nto = {:?}\n", backups.path());
@@ -182,6 +188,7 @@ fn a_node_without_the_backup_of_the_others_is_a_problem() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn all_is_not_well_right_after_a_node_has_stopped() {
     let voters = Voters::configured(&[QUORUM; 3]).started();
     voters.group.nodes[1].signal(libc::SIGSTOP);

@@ -87,6 +87,7 @@ fn an_added_node_returns_on_a_new_disk_although_its_join_address_is_retired() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_configured_database_that_starts_empty_after_a_reset_is_named() {
     let mut voters = Voters::configured(&[QUORUM, QUORUM, ""]).started();
     (0..2).for_each(|i| drop(voters.take_files(i)));

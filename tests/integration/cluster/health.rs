@@ -18,6 +18,7 @@ fn three_with_short_lease() -> Voters {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_replaced_leader_is_neither_fresh_nor_ready_to_write() {
     let voters = three(QUORUM);
     let old = voters.healthy();
@@ -61,6 +62,7 @@ fn a_leader_whose_disk_hangs_between_writes_says_so_and_is_replaced() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn the_others_do_not_wait_for_a_candidate_whose_disk_hangs() {
     let mut voters = three_with_short_lease();
     // The first leader is also the first in line.
@@ -90,6 +92,7 @@ fn a_write_that_needs_several_leases_on_its_link_is_acknowledged() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn the_feed_waits_for_a_commit_that_is_on_its_way() {
     let voters = three(&format!("{QUORUM}[limits]\nbusy_timeout = '300ms'\n"));
     let leader = voters.healthy();
@@ -156,6 +159,7 @@ fn nodes_with_full_disks_restart_and_take_deletes() {
 
 /// As a pod with a new address, while DNS gives the others its old one.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_restarted_node_is_not_ready_before_the_others_reach_it() {
     let mut voters = three(QUORUM);
     let leader = voters.healthy();

@@ -36,6 +36,7 @@ fn single_nodes(count: usize) -> Group {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_cluster_forms_around_the_only_data_and_refuses_two_histories() {
     let mut voters = Voters::around(single_nodes(2), &[QUORUM; 3]);
     voters.start(0);
@@ -96,6 +97,7 @@ fn wiped_and_restored_directories_are_new_members() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn with_more_than_w_disks_gone_the_database_stops_and_asks() {
     let mut voters = Voters::configured(&[QUORUM, QUORUM, QUORUM, "", ""]).started().with_table();
     let leader = voters.healthy();
@@ -155,6 +157,7 @@ fn a_node_joins_and_the_leader_is_removed_and_added_again() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_member_that_is_started_without_its_cluster_cannot_make_it_forget() {
     let mut voters = Voters::configured(&[QUORUM; 3]).started().with_table();
     let leader = voters.healthy();
@@ -178,6 +181,7 @@ fn a_member_that_is_started_without_its_cluster_cannot_make_it_forget() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_read_replica_counts_for_nothing_and_finds_the_next_leader() {
     let mut voters = Voters::configured(&[QUORUM; 3]).started().with_table();
     let leader = voters.healthy();
@@ -191,6 +195,7 @@ fn a_read_replica_counts_for_nothing_and_finds_the_next_leader() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn without_most_of_its_voters_a_cluster_is_formed_anew_around_the_last_copy() {
     let mut voters = Voters::configured(&[QUORUM; 3]).started().with_table();
     voters.insert(2, 1);

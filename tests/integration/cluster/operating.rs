@@ -69,6 +69,7 @@ fn without_errors(
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn hand_overs_and_changes_of_level_only_make_clients_wait() {
     let mut voters = Voters::configured(&[PATIENT; 3]).started().with_table();
     without_errors(&mut voters, &[0, 1, 2], sized(4, 12, 200), |voters, round| {
@@ -213,6 +214,7 @@ fn a_promoted_follower_changes_to_readers_and_back() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_stream_keeps_its_stored_sql_while_the_leader_changes() {
     let voters = Voters::configured(&[PATIENT; 3]).started().with_table();
     let (node, mut baton) = (voters.group.addresses()[0], Json::Null);
@@ -232,6 +234,7 @@ fn a_stream_keeps_its_stored_sql_while_the_leader_changes() {
 
 /// The operator asks n0, which passes the promotion on to a voter without the database. A retry cannot help.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_promotion_that_another_node_refuses_keeps_its_code_and_kind() {
     let voters = Voters::steady(&[QUORUM, QUORUM, ""]).started();
     let (exit, said) = voters.cli(0, "promote URL --to n2");
@@ -241,6 +244,7 @@ fn a_promotion_that_another_node_refuses_keeps_its_code_and_kind() {
 
 /// The steps that the hint of `REPAIR_IMPOSSIBLE` gives. No write ends the follower's fetch meanwhile.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_damaged_leader_is_repaired_as_a_follower_of_an_idle_cluster() {
     let voters = Voters::steady(&[QUORUM; 3]).started().with_table();
     let leader = voters.healthy();

@@ -20,6 +20,7 @@ fn wait_output(voters: &Voters, i: usize, command: &str, exit: i32, part: &str) 
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn failing_backups_are_problems_at_every_node_and_fail_no_probe() {
     let dir = tempfile::tempdir().unwrap();
     let backups = dir.path().join("backups");
@@ -52,6 +53,7 @@ fn failing_backups_are_problems_at_every_node_and_fail_no_probe() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_full_disk_is_a_problem_without_an_open_database() {
     let voters = Voters::configured(&[""; 3]);
     let Some(disk) = SmallDisk::mount(voters.group.nodes[2].folder()) else {
@@ -88,6 +90,7 @@ fn health_checks_the_database_in_its_url() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_cut_between_two_other_nodes_is_a_problem() {
     let voters = Voters::configured(&[""; 3]).with_faults().started_empty();
     voters.cut(|from, to| from != 0 && to != 0);
@@ -96,6 +99,7 @@ fn a_cut_between_two_other_nodes_is_a_problem() {
 
 /// The other nodes still have the heartbeats of the old process, while the new one has heard from no voter.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_restarted_node_can_be_promoted_once_all_is_well() {
     let mut voters = Voters::steady(&[QUORUM; 3]).started();
     let leader = voters.healthy();
@@ -108,6 +112,7 @@ fn a_restarted_node_can_be_promoted_once_all_is_well() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_rolling_upgrade_has_no_problem() {
     let mut voters = Voters::steady(&[QUORUM; 3]);
     voters.group.nodes[2].program = previous_version();
@@ -119,6 +124,7 @@ fn a_rolling_upgrade_has_no_problem() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_node_that_shows_a_release_before_0_5_is_refused_until_it_is_upgraded() {
     let voters = Voters::configured(&[""; 3]).with_faults().started_empty();
     let let_n2_look_old = |is_old| {

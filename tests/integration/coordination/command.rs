@@ -52,6 +52,7 @@ fn exit_code(child: Child) -> i32 {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn commands_take_turns_and_give_their_exit_codes() {
     let site = Site::new();
     let node = site.start("a", "");
@@ -73,6 +74,7 @@ fn commands_take_turns_and_give_their_exit_codes() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn the_command_ends_when_the_lock_is_taken_or_cannot_be_renewed() {
     let site = Site::new();
     let node = site.start("a", "");
@@ -155,6 +157,7 @@ fn no_process_of_the_job_outlives_a_holder_that_gets_a_signal() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn the_job_goes_on_while_one_of_the_addresses_answers() {
     let site = Site::new();
     let a = site.leader("acknowledge = 'disk'");

@@ -76,6 +76,7 @@ fn a_lock_outlives_its_leader(preset: &'static str) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_lock_outlives_its_leader_under_each_preset() {
     ["readers", "leader", "quorum"].into_iter().for_each(a_lock_outlives_its_leader);
 }
@@ -109,6 +110,7 @@ fn an_operator_ends_a_transaction_whose_decider_is_gone() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_degraded_leader_gives_up_a_part_without_its_follower() {
     let site = Site::new();
     let both = |role: &str| {
@@ -135,6 +137,7 @@ fn a_degraded_leader_gives_up_a_part_without_its_follower() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_part_that_no_follower_has_does_not_overwrite_the_previous_decision() {
     let mut trio = Trio::start("leader", "").with(&[TABLE]);
     trio.nodes[1..].iter_mut().for_each(|node| node.kill());

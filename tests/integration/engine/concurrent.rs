@@ -114,6 +114,7 @@ fn a_conditional_begin_does_not_commit_the_rest_of_a_lost_transaction() {
 
 /// Each case: what a transaction is told after its first write, and a write that makes it untrue.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_transaction_fails_whole_if_an_answer_no_longer_holds() {
     let cases = [
         ("SELECT n FROM account WHERE id = 1", "UPDATE account SET n = 0 WHERE id = 1"),
@@ -435,6 +436,7 @@ fn a_transaction_that_idles_or_whose_client_vanishes_gives_up_its_keys() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn among_many_writers_a_merge_suspends_a_transaction_and_its_keys_stay_its_own() {
     let writers = Writers::start();
     writers[A].sql("CREATE TABLE visit (id INTEGER PRIMARY KEY, who)");

@@ -211,6 +211,7 @@ fn play_in_a_cluster(has_tenant: bool) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_full_disk_ends_under_every_preset_that_needs_no_votes() {
     let key = KEYS.iter().find(|key| key.path == "databases.*.preset").unwrap();
     let Kind::Choice(presets) = key.kind else { panic!("the preset is a choice") };
@@ -235,6 +236,7 @@ fn a_full_disk_ends_for_a_tenant_under_quorum() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_backing_file_on_another_disk_has_its_own_reserve() {
     let site = Site::new();
     let folder = site.path("backing");
@@ -288,6 +290,7 @@ fn a_follower_takes_a_backlog_that_does_not_fit_as_one_batch() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_full_folder_for_temporary_files_is_named() {
     let sort = "CREATE TABLE sorted AS WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 60) \
                 SELECT length(v) FROM (SELECT zeroblob(1 << 20) || i AS v FROM n ORDER BY -i LIMIT -1 OFFSET 1)";

@@ -106,6 +106,7 @@ async fn a_request_that_a_proxy_rejects_keeps_its_status() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 async fn a_cluster_node_without_a_copy_calls_a_lost_response_unknown() {
     let member = BrokenNode::start();
     let voters = Voters::steady(&[""; 3]);

@@ -188,6 +188,7 @@ fn readers_that_take_nothing_leave_room_for_small_answers() {
 
 /// `POST /` built a tree of JSON values for its batch: 200 times the request's size, and counted nowhere.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn plain_statements_cost_about_what_their_batch_costs_and_are_counted() {
     const ROWS: usize = 20_000;
     let insert = "INSERT INTO t VALUES (?, ?, ?, ?)";
@@ -399,6 +400,7 @@ async fn frames_that_break_the_rules_end_their_connection_alone() {
 
 /// A client that asks without end and reads nothing is not read any further.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 async fn a_flood_of_requests_stands_still_until_it_is_read() {
     let (node, _dir) = node(&[]);
     let address = node.listen.to_string();

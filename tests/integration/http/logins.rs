@@ -132,6 +132,7 @@ fn tokens(dir: &Path) -> (String, String) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn running_requests_end_with_their_token() {
     let dir = tempfile::tempdir().unwrap();
     let (tokens, token) = tokens(dir.path());

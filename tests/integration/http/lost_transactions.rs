@@ -232,6 +232,7 @@ async fn check_pause(is_at_writer: bool, set: Option<Duration>, transports: &[Tr
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 async fn nothing_commits_after_a_stream_was_idle() {
     let set = Some(10 * IDLE);
     tokio::join!(
@@ -301,6 +302,7 @@ impl Loss for Interrupt {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 async fn nothing_commits_after_a_statement_was_interrupted() {
     let node = ServedWriter::with(|server| server, |it| it.limits.statement = 3 * IDLE).await;
     check(Interrupt { node, disconnects: false }, ALL).await;
@@ -363,16 +365,19 @@ impl Loss for LeaderChange {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 async fn nothing_commits_at_a_leader_that_was_replaced() {
     check(LeaderChange::new(Event::Promotion, true), ALL).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 async fn nothing_commits_at_a_leader_that_has_restarted() {
     check(LeaderChange::new(Event::Restart, true), HTTP).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 async fn nothing_commits_at_a_follower_whose_leader_has_changed() {
     for event in [Event::Promotion, Event::Restart, Event::Death] {
         check(LeaderChange::new(event, false), ALL).await;

@@ -89,6 +89,7 @@ fn csv(dir: &Path, lengths: impl IntoIterator<Item = usize>) -> String {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn the_configuration_of_the_manual_carries_transactions_sockets_the_feed_and_large_requests() {
     let site = Site::new();
     let Some((mut node, nginx)) = site.node("a") else { return };
@@ -121,6 +122,7 @@ fn the_configuration_of_the_manual_carries_transactions_sockets_the_feed_and_lar
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_cluster_forms_through_the_configuration_of_the_manual() {
     let site = Site::new();
     let nodes: Option<Vec<_>> = ["a", "b", "c"].into_iter().map(|name| site.node(name)).collect();
@@ -217,6 +219,7 @@ fn an_import_shrinks_its_batches_for_a_proxy_and_goes_on_behind_a_row_that_is_to
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn an_import_shrinks_its_batches_for_the_limit_of_a_node() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::new(dir.path(), "a", "[limits]\nrequest = '64KiB'");

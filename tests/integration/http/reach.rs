@@ -306,6 +306,7 @@ fn a_consumer_of_every_feed_records_no_decision() {
 
 /// The decider's node cannot tell the other's token from that of a consumer.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_node_with_a_token_of_its_own_learns_the_decision() {
     let site = Site::new();
     site.writer().stop();

@@ -61,6 +61,7 @@ async fn wait_for_expiry(socket: &mut Socket) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 async fn an_idle_transaction_fails_until_its_client_ends_it() {
     let node = impatient_node().await;
     let socket = &mut connect(&node.running.client, "hrana3").await;
@@ -95,6 +96,7 @@ async fn an_idle_transaction_fails_until_its_client_ends_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 async fn a_stream_outlives_an_idle_cursor_only_if_its_settings_are_known() {
     let node = impatient_node().await;
     let socket = &mut connect(&node.running.client, "hrana3").await;
@@ -196,6 +198,7 @@ async fn a_stream_recovers_whichever_response_of_the_writer_is_lost() {
 
 /// The COMMIT has succeeded, so the error must not say otherwise, and the statement after it must not run twice.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 async fn a_stream_over_http_outlives_a_lost_response_too() {
     let (pair, fault) = pair_with_proxy().await;
     let mut baton = Json::Null;
@@ -259,6 +262,7 @@ async fn no_statement_joins_a_transaction_that_a_pool_has_abandoned() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 async fn a_stream_keeps_its_fence_and_settings_through_a_failover() {
     let mut voters = Voters::configured(&[QUORUM; 3]).started().with_table();
     let mut attempts = 0;

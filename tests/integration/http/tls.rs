@@ -131,6 +131,7 @@ fn a_local_probe_needs_neither_the_scheme_nor_the_authority() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_certificate_is_exchanged_while_the_node_serves() {
     let place = Place::new();
     let node = place.start("w", "role = \"writer\"\nbacking = \"sqlite:main.db\"");
@@ -297,6 +298,7 @@ fn a_follower_confirms_and_takes_over_with_tls_and_tokens() {
 
 /// The nodes' connections are older than the expiry, so their heartbeats continue.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn an_expired_or_future_certificate_is_a_problem_of_a_cluster() {
     let place = Place::new();
     let mut nodes = ["a", "b", "c"].map(|name| place.configure(name, ""));
@@ -339,6 +341,7 @@ fn an_expired_or_future_certificate_is_a_problem_of_a_cluster() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn an_expired_or_future_ca_is_a_finding_unless_the_file_has_a_valid_one() {
     let place = Place::new();
     let mut params = rcgen::CertificateParams::default();
@@ -379,6 +382,7 @@ fn an_expired_or_future_ca_is_a_finding_unless_the_file_has_a_valid_one() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_cluster_forms_over_tls_and_drops_its_channels_when_their_token_is_revoked() {
     let place = Place::new();
     let mut nodes = ["a", "b", "c"].map(|name| place.configure(name, ""));

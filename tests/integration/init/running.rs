@@ -24,6 +24,7 @@ fn served_certificate(client: &HttpsClient, node: SocketAddr) -> CertificateDer<
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn the_page_starts_a_cluster_adds_a_node_and_renews_its_certificates() {
     let ports = Ports::reserve(8);
     let nodes = [1, 3, 5, 7].map(|index| ports.address(index));
@@ -77,6 +78,7 @@ fn the_page_starts_a_cluster_adds_a_node_and_renews_its_certificates() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn the_page_on_tenants_works_on_a_cluster_from_init() {
     let ports = Ports::reserve(6);
     let [a, b, c] = [1, 3, 5].map(|index| format!("https://{}", ports.address(index)));

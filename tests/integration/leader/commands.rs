@@ -88,6 +88,7 @@ fn dead_followers_degrade_the_leader_and_can_be_removed() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn two_forced_promotions_name_their_risk_and_need_a_decision() {
     let dir = tempfile::tempdir().unwrap();
     let [mut a, mut b, mut c] = three_nodes(dir.path(), "");

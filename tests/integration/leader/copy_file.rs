@@ -63,6 +63,7 @@ fn assert_refused(node: &mut Peer) {
 
 /// A connection stays with its file. If a rebuild put another file there, it would serve old rows for ever.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn an_open_connection_sees_the_rows_of_a_rebuild() {
     let site = Site::new();
     let (a, b, file) = pair(&site);
@@ -200,6 +201,7 @@ fn a_file_with_other_pages_and_another_encoding_is_rebuilt() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_node_that_is_killed_while_it_overwrites_the_file_leaves_a_whole_copy() {
     let site = Site::new();
     let (a, mut b, file) = pair(&site);

@@ -131,6 +131,7 @@ fn an_inconsistent_full_text_index_is_named_but_is_no_damage() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_table_that_cannot_be_checked_is_named_and_hides_no_other_corruption() {
     let skipped = "could not check the index i of table a b";
     for (known, unknown, printed) in [
@@ -215,6 +216,7 @@ fn a_node_reports_the_corruption_that_its_snapshot_meets() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_leader_goes_on_when_its_statistics_meet_corruption() {
     let mut group = Group::start(1);
     fill(&group);

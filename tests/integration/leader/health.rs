@@ -21,6 +21,7 @@ fn set_busy_timeout(node: &Peer, timeout: &str) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_leader_is_ready_to_write_only_while_a_follower_confirms() {
     let site = Site::new();
     let a = site.leader("");
@@ -48,6 +49,7 @@ fn a_follower_is_not_well_while_its_leader_takes_no_writes() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_repeated_write_that_changes_nothing_still_needs_a_follower() {
     let site = Site::new();
     let mut a = site.leader("");
@@ -122,6 +124,7 @@ fn a_first_leader_on_a_new_disk_follows_its_successor() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_first_leader_that_acknowledged_nothing_on_a_new_disk_follows_and_holds_it() {
     let site = Site::new();
     let [mut a, b, c] = site.three();
@@ -172,6 +175,7 @@ fn a_leader_whose_disk_hung_during_a_promotion_follows_afterwards() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_deposed_leader_is_not_fresh_while_it_steps_down() {
     let site = Site::new();
     let [mut a, b, c] = site.three();
@@ -222,6 +226,7 @@ fn a_promotion_that_meets_one_under_way_leaves_it_its_followers() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_leader_gets_the_followers_back_that_a_broken_off_promotion_has_sealed() {
     let site = Site::new();
     let [a, mut b, mut c] = site.three();

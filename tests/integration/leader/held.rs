@@ -97,6 +97,7 @@ impl Failover {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_replay_does_not_give_a_payment_to_whoever_has_got_the_key() {
     let it = Failover::after(&[ANN, ANN_PAYS], &[BOB]);
     assert_eq!(it.objects(0, "list")[1]["builds_on"][0], 1);
@@ -262,6 +263,7 @@ fn a_bulk_replay_sees_newer_children_across_a_rename_or_a_rebuild() {
 
 /// The index names rows by their rowids, and the replayed row has got another one.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_full_text_index_is_not_replayed_over_other_rows() {
     let index = "BEGIN; CREATE VIRTUAL TABLE search USING fts5(n, content = 'orders'); \
                  INSERT INTO search (search) VALUES ('rebuild'); COMMIT";

@@ -31,6 +31,7 @@ fn assert_fails(result: Result<(), impl ToString>, code: &str) {
 
 /// The second run of a command finds nothing to change, but its rows are still on one disk only.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn adopt_and_restore_succeed_only_with_the_follower_even_when_repeated() {
     let site = Site::new();
     let mut a = site.node("a", "preset = 'leader'");
@@ -60,6 +61,7 @@ fn adopt_and_restore_succeed_only_with_the_follower_even_when_repeated() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_replay_that_no_follower_confirms_stays_held_and_can_be_repeated() {
     let site = Site::new();
     let mut a = site.leader("");

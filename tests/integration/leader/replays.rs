@@ -61,6 +61,7 @@ fn wait_held(group: &Group, i: usize, commits: u64) {
 
 /// n2 joins while n1 is down. A promotion of n1 cannot ask n2, so n2's confirmation must not count.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_joining_follower_that_no_promotion_would_ask_does_not_count() {
     let mut group = group_with_row(1);
     group.nodes[1].kill();
@@ -103,6 +104,7 @@ fn a_promotion_asks_the_new_follower_that_alone_confirmed_a_write() {
 
 /// The old leader restarts alone until it has begun more epochs, and has a longer log, than its successor.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn restarts_of_the_old_leader_do_not_outrank_a_promotion() {
     let mut group = group_with_row(2);
     group.nodes[0].kill();
@@ -161,6 +163,7 @@ fn repeat_broken_hand_over_at(leader: usize) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_broken_hand_over_is_repeated_at_the_candidate() {
     repeat_broken_hand_over_at(2);
 }

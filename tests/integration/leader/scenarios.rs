@@ -32,6 +32,7 @@ fn one_flag_makes_a_replica_of_a_plain_writer_and_it_can_take_over() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn commits_travel_by_stream_pull_push_and_through_a_chain() {
     let site = Site::new();
     let mut pushed = site.node("pushed", "preset = 'leader'\nrole = 'follower'\nship = 'push'");
@@ -159,6 +160,7 @@ fn no_client_sees_an_error_during_hand_overs() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_paused_leader_acknowledges_nothing_more_and_its_tail_is_held() {
     let site = Site::new();
     let mut a = site.leader("");
@@ -247,6 +249,7 @@ fn followers_do_not_forget_what_a_restored_leader_has_lost() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_follower_confirms_nothing_once_its_files_are_removed() {
     for suffix in [".db", ".db-wal"] {
         let site = Site::new();

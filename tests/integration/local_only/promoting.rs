@@ -13,6 +13,7 @@ fn wait_published(leader: &Peer) {
 
 /// The destination has not read the queue since it started, when the operator promotes it.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_promoted_destination_first_reads_the_rest_of_its_queue() {
     let (site, mut broker) = (Site::new(), TestBroker::start("node").unwrap());
     let mut east = east(&site, &broker.url, "");

@@ -18,6 +18,7 @@ use crate::support::{retry, wait_until};
 
 /// The leader used to exit with 0 at once, and its destination then saw nothing unread.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_clean_stop_waits_until_its_last_commits_are_published() {
     let (site, mut broker) = (Site::new(), TestBroker::start("node").unwrap());
     let mut east = east(&site, &broker.url, "");
@@ -35,6 +36,7 @@ fn a_clean_stop_waits_until_its_last_commits_are_published() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_stop_needs_no_queue_for_what_an_earlier_process_has_published() {
     let (site, mut broker) = (Site::new(), TestBroker::start("node").unwrap());
     let mut east = east(&site, &broker.url, "");
@@ -77,6 +79,7 @@ fn a_cluster_asks_and_verifies_the_databases_that_it_does_not_manage() {
 
 /// That queue takes nothing once the node's listeners have closed.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_busy_node_that_hosts_its_own_queue_stops_cleanly() {
     for preset in ["relay", "writers"] {
         let site = Site::new();

@@ -135,6 +135,7 @@ fn promised_ones_are_there(node: &Node) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn what_nodes_answer_is_what_the_reference_lists() {
     let dir = tempfile::tempdir().unwrap();
     let (writer, reader) = nodes(dir.path());

@@ -49,6 +49,7 @@ fn says<'a>(lines: &'a [Json], message: &str) -> Option<&'a Json> {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn every_line_of_a_nodes_life_is_one_object() {
     let dir = tempfile::tempdir().unwrap();
     let (mut writer, mut reader) = nodes(dir.path());

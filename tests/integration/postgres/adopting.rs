@@ -144,6 +144,7 @@ fn dump(server: &Server, url: &str) -> String {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn tables_that_were_there_are_replicated_and_given_back() {
     let Some(server) = Server::get() else { return };
     let (url, dir) = (server.database(), tempfile::tempdir().unwrap());
@@ -242,6 +243,7 @@ fn a_database_that_sync_filled_is_adopted_with_its_rows() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn what_sqlite_could_not_hold_is_left_out_by_choice_only() {
     let Some(server) = Server::get() else { return };
     let (url, dir) = (server.database(), tempfile::tempdir().unwrap());
@@ -313,6 +315,7 @@ fn a_plan_that_is_out_of_date_is_not_carried_out() {
 
 /// Foreign keys go on being PostgreSQL's, which checks them after each statement or at the end.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn rows_come_in_an_order_that_foreign_keys_allow() {
     let Some(server) = Server::get() else { return };
     for when in ["", "DEFERRABLE INITIALLY DEFERRED"] {

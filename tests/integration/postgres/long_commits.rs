@@ -126,6 +126,7 @@ fn outlasts_the_lease(obstacle: &str, write: &str) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_slow_index_costs_neither_the_commit_nor_the_lease() {
     outlasts_the_lease(SLOW_INDEX, INSERT);
 }
@@ -160,6 +161,7 @@ fn a_large_value_crosses_a_slow_link() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_writer_that_freezes_while_the_server_works_loses_its_lease() {
     let Some(scene) = Scene::new() else { return };
     let writer = scene.writer_process(&scene.url);
@@ -170,6 +172,7 @@ fn a_writer_that_freezes_while_the_server_works_loses_its_lease() {
 
 /// Its locks must go even if no other node takes over.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_writer_that_freezes_between_statements_loses_its_transaction() {
     let Some(scene) = Scene::new() else { return };
     let writer = scene.writer_process(&scene.url);

@@ -69,6 +69,7 @@ impl Nodes {
 
 /// While the server is away writes are refused, reads go on, every node reports it; then all goes on by itself.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_server_that_stops_is_waited_for() {
     let Some(server) = Server::own() else { return };
     let nodes = Nodes::over(&server);
@@ -104,6 +105,7 @@ fn configure(server: &Server, setting: &str, value: &str) {
 
 /// A job against long queries cancels the wait. PostgreSQL then reports success, with only a warning.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_cancelled_wait_for_the_standby_is_not_acknowledged() {
     const CANCEL: &str =
         "SELECT count(pg_cancel_backend(pid)) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
@@ -136,6 +138,7 @@ fn a_cancelled_wait_for_the_standby_is_not_acknowledged() {
 
 /// The server's process is busy with our COMMIT, but makes no progress.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn the_wait_for_an_absent_standby_ends() {
     let Some(server) = Server::own() else { return };
     let nodes = Nodes::with_lease(&server, Duration::from_secs(2));
@@ -153,6 +156,7 @@ fn is_failing(writer: &Database) -> bool {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_server_that_refuses_new_sessions_for_its_settings_is_a_finding() {
     let Some(server) = Server::own() else { return };
     let (url, dir) = (server.database(), tempfile::tempdir().unwrap());
@@ -172,6 +176,7 @@ fn a_server_that_refuses_new_sessions_for_its_settings_is_a_finding() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_flush_that_the_server_refuses_is_a_finding() {
     let Some(server) = Server::get() else { return };
     let (url, dir) = (server.database(), tempfile::tempdir().unwrap());
@@ -195,6 +200,7 @@ fn a_flush_that_the_server_refuses_is_a_finding() {
 
 /// A reload changes the setting in open sessions too. A deferred trigger sees the value that the COMMIT uses.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn synchronous_commit_stays_on_and_may_become_stronger() {
     let Some(server) = Server::own() else { return };
     let nodes = Nodes::over(&server);
@@ -243,6 +249,7 @@ fn a_server_that_goes_away_is_missed_at_once() {
 
 /// Machines that start together start in any order: a node that is first waits, and can be asked meanwhile.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_server_that_starts_later_is_waited_for() {
     let Some(server) = Server::own() else { return };
     let (url, dir) = (server.database(), tempfile::tempdir().unwrap());
@@ -267,6 +274,7 @@ fn a_server_that_starts_later_is_waited_for() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_server_that_takes_no_writes_is_waited_for() {
     let Some(server) = Server::own() else { return };
     let nodes = Nodes::over(&server);
@@ -295,6 +303,7 @@ fn a_server_that_takes_no_writes_is_waited_for() {
 
 /// The address leads to a standby that has everything: no more than a connection that was lost.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_standby_that_has_all_takes_over_silently() {
     let Some(primary) = Server::own() else { return };
     let nodes = Nodes::over(&primary);
@@ -430,6 +439,7 @@ fn a_silent_server_is_skipped_only_if_the_url_asks_for_the_primary() {
 
 /// A URL that names several servers reaches the one that takes writes.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn of_several_servers_the_primary_is_found() {
     let Some(primary) = Server::own() else { return };
     let (url, dir) = (primary.database(), tempfile::tempdir().unwrap());
@@ -586,6 +596,7 @@ fn a_pooler_of_transactions_is_refused() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_new_password_in_the_file_of_the_url_needs_no_restart() {
     let Some(server) = Server::own() else { return };
     let url = server.database();

@@ -64,6 +64,7 @@ fn literal_codes(line: &str) -> Vec<&str> {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn no_code_is_written_as_a_literal() {
     let mut found = Vec::new();
     for (file, text) in files() {

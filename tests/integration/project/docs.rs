@@ -310,6 +310,7 @@ fn the_help_lists_each_command_once_in_a_group() {
 
 /// Runs the block as a whole, because `tests/manual` would wait for each node between the lines.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn the_example_of_the_readme_works_when_it_is_pasted() {
     use std::os::unix::process::CommandExt;
     use std::process::{Child, Command};

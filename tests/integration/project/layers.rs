@@ -125,6 +125,7 @@ fn violations(graph: &imports::Graph) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_module_names_only_modules_below_it() {
     let graph = graph_of(sources::product());
     for (name, rows) in LAYERS {
@@ -196,6 +197,7 @@ fn the_engine_seals_commits_only_on_the_commit_path() {
 
 /// Files that import each other in a ring can only be understood together. Three of them still fit in one's head.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn no_ring_has_more_than_three_files() {
     let graph = graph_of(sources::product());
     let mut report = String::new();

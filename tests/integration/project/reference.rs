@@ -132,6 +132,7 @@ fn said(program: &str, arguments: &[&str]) -> Option<std::process::Output> {
 
 /// A dot or a quote at the beginning of a help's line would be a command to the formatter.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn the_manual_is_set_without_a_warning() {
     for name in manual().keys() {
         let page = format!("packaging/man/{name}");

@@ -41,6 +41,7 @@ struct Told {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_node_that_drains_loses_nothing_it_acknowledged_and_does_nothing_in_secret() {
     let dir = tempfile::tempdir().unwrap();
     let (mut writer, mut reader) = writer_and_reader(dir.path());

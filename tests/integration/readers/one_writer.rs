@@ -141,6 +141,7 @@ fn a_writer_that_was_stopped_past_its_lease_writes_nothing_after_the_takeover() 
 /// It has written, and not committed: SQLite's lock is its own, and no other process can take that away. So the
 /// takeover waits, gives up, and says whom to wake or to kill.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_writer_that_was_stopped_inside_a_group_is_named_by_the_takeover() {
     let dir = tempfile::tempdir().unwrap();
     let mut old = started(dir.path(), "old", "writer");
@@ -303,6 +304,7 @@ fn a_new_wal_with_the_old_inode_number_is_no_restore() {
 
 /// SQLite keeps the WAL beside the link's target.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_backing_file_may_be_a_symbolic_link() {
     let dir = tempfile::tempdir().unwrap();
     let [link, target, copy] = ["main.db", "target.db", "copy.db"].map(|it| dir.path().join(it));
@@ -355,6 +357,7 @@ fn a_writer_that_finds_its_file_overwritten_while_stopping_exits_with_5() {
 /// SQLite writes on into a log that has no name any more, and no reader would ever read it: nothing of that may be
 /// acknowledged. What the log alone had is not lost.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_writer_whose_log_was_taken_away_acknowledges_nothing_more() {
     for replaced in [false, true] {
         let dir = tempfile::tempdir().unwrap();

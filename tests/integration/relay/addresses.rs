@@ -28,6 +28,7 @@ fn knows(node: &Peer, other: &Peer) -> bool {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_stranger_in_the_queue_is_never_dialled() {
     let (site, broker) = (Site::new(), TestBroker::start("node").unwrap());
     let mut east = started(relay_node(&site, "east", &broker.url, None, "ours"));

@@ -19,6 +19,7 @@ fn wait_reported(east: &Peer) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_broker_that_is_away_costs_the_leader_nothing_and_shows_as_lag() {
     let (site, mut broker) = (Site::new(), TestBroker::start("node").unwrap());
     let east = east(&site, &broker.url, "");
@@ -57,6 +58,7 @@ fn a_broker_that_is_away_costs_the_leader_nothing_and_shows_as_lag() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_dead_destination_raises_the_alarm_and_returns_by_diff() {
     let site = Site::new();
     let mut east = site.node(
@@ -94,6 +96,7 @@ fn a_dead_destination_raises_the_alarm_and_returns_by_diff() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_consumer_that_is_killed_at_any_moment_applies_each_commit_once() {
     let (site, broker, mut chance) =
         (Site::new(), TestBroker::start("node").unwrap(), Random::fresh());
@@ -207,6 +210,7 @@ fn a_listed_follower_returns_from_a_destination_to_its_leader() {
 
 /// Any node can tell the wiped leader of its successor. Here its configuration makes that a destination.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_wiped_leader_returns_from_a_destination_and_confirms_writes() {
     let (site, broker) = (Site::new(), TestBroker::start("node").unwrap());
     let queue = format!("queue = '{}'", broker.url);
@@ -277,6 +281,7 @@ fn promote_says_what_to_do_when_the_queue_was_lost_with_the_leader() {
 
 /// It remembered only the node that had told it of its successor.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_deposed_leader_heals_from_the_leader_that_the_queue_names() {
     let (site, mut broker) = (Site::new(), TestBroker::start("node").unwrap());
     let mut east = east(&site, &broker.url, "");
@@ -309,6 +314,7 @@ fn a_deposed_leader_heals_from_the_leader_that_the_queue_names() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_retired_destination_is_removed_and_stays_so() {
     let (site, broker) = (Site::new(), TestBroker::start("node").unwrap());
     let mut east = east(&site, &broker.url, "");

@@ -49,6 +49,7 @@ fn a_busy_relay_gathers_its_commits_and_an_idle_one_asks_little() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn rarer_heartbeats_cost_less_and_leave_a_destination_well() {
     let (site, aws) = (Site::new(), Aws::start());
     let queue = aws.queue_url("id:secret@");
@@ -133,6 +134,7 @@ fn credentials_come_from_profiles_and_roles_and_are_renewed() {
 /// A read whose answer was lost blocks the queue, and SQS may give out fewer messages than it has. A promotion took
 /// either for the end of the queue, and lost the rest.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_promotion_takes_neither_an_empty_answer_nor_a_short_one_for_the_end() {
     const QUEUE: &str = "q/test-main-commits--west.fifo";
     let (site, aws) = (Site::new(), Aws::start());

@@ -31,6 +31,7 @@ fn directories_of_a_mirror_open_and_go_on() {
 
 /// Either node can be upgraded first.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_mirror_feeds_its_follower_during_a_rolling_upgrade() {
     for [first, second] in [[0, 1], [1, 0]] {
         let dir = tempfile::tempdir().unwrap();

@@ -27,11 +27,13 @@ fn directories_of_a_leader_and_its_followers_open_and_go_on() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn directories_of_a_cluster_open_and_go_on() {
     all_versions_open("quorum", 31_010);
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn directories_of_a_relay_open_and_go_on() {
     all_versions_open("relay", 31_020);
 }

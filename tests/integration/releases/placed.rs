@@ -19,6 +19,7 @@ use crate::support::retry;
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn placed_databases_of_a_cluster_open_and_go_on() {
     all_versions_open("placed", &[31_050, 31_053, 31_056]);
 }

@@ -68,6 +68,7 @@ fn run_together(node: &Node, statements: &[&str]) {
 
 /// Every version's directories open as if nothing had happened in between, prove the same, and go on.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn data_directories_of_every_version_open_and_go_on() {
     if let Some(fixture) = fixture_to_write("readers") {
         write_fixture(&fixture);

@@ -39,21 +39,25 @@ fn upgrade(preset: &'static str) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn under_readers() {
     upgrade("readers");
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn under_leader() {
     upgrade("leader");
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn under_quorum() {
     upgrade("quorum");
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn under_relay() {
     upgrade("relay");
 }
@@ -227,6 +231,7 @@ fn under_writers_whose_writes_collide() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn spanning_transactions_with_one_old_node() {
     const CLIENTS: usize = 6;
     const EACH: usize = 10;
@@ -277,6 +282,7 @@ fn spanning_transactions_with_one_old_node() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn an_upgraded_cluster_creates_its_first_placed_database() {
     let mut deployment = Deployment::new("quorum", [(); 3].map(|()| Ports::reserve(3)));
     deployment.create();

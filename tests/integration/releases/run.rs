@@ -15,6 +15,7 @@ use super::sample::{self, FIRST, LATER, SECOND};
 use super::{Folder, copy_data, expected, fixture_to_write, fixtures, save};
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn directories_of_run_open_and_go_on() {
     if let Some(fixture) = fixture_to_write("run") {
         write_fixture(&fixture);

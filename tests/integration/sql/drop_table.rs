@@ -360,6 +360,7 @@ fn both_parents_of_a_table_can_be_dropped() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn many_writers_keep_the_children_with_and_without_a_transaction() {
     let writers = Writers::start();
     writers[A].sql(&blog("CASCADE"));
@@ -484,6 +485,7 @@ fn compare_with_sqlite(session: &mut Session, random: &mut Random) -> bool {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn random_rebuilds_and_drops_equal_plain_sqlite() {
     let mut random = Random::fresh();
     with_schema("SELECT 1", |session| {

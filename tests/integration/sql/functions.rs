@@ -69,6 +69,7 @@ fn a_new_library_database_accepts_functions_in_its_schema() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn many_writers_merge_rows_under_such_a_schema() {
     let writers = Writers::start();
     writers.text(A, TABLE);

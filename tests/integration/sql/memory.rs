@@ -124,6 +124,7 @@ fn under_small_limits(refusals: impl Fn(&Database, &Database) -> usize) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_refusal_at_any_point_leaves_the_copies_equal() {
     under_small_limits(|writer, _| {
         let (mut session, mut refusals) = (writer.session(), 0);
@@ -142,6 +143,7 @@ fn a_refusal_at_any_point_leaves_the_copies_equal() {
 
 /// Another client's schema change makes the writer prepare and run the transaction's statements again.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_refusal_in_a_repeated_transaction_stores_only_what_was_committed() {
     under_small_limits(|writer, reader| {
         let (mut session, mut other) = (writer.session(), writer.session());

@@ -214,6 +214,7 @@ fn a_short_busy_timeout_fails_only_on_the_lock_of_another_transaction() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_long_busy_timeout_outlasts_the_nodes_default_up_to_a_limit() {
     let pair = patient_pair(Duration::from_secs(2));
     let mut holder = pair.writer.session();

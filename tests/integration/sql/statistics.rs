@@ -56,6 +56,7 @@ fn copies_analyze_tables_that_have_grown_and_indexes_that_are_new() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_reader_in_memory_has_statistics_of_its_own() {
     let site = Site::new();
     let writer = site.start("a", "");
@@ -93,6 +94,7 @@ fn analyze_reaches_followers_and_open_read_connections() {
 
 /// An idle follower of a cluster asks its leader only once a minute.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn followers_of_a_cluster_analyze_right_after_the_last_commit() {
     let voters = Voters::steady(&["[databases.main]"; 3]).started();
     for sql in SCHEMA {
@@ -111,6 +113,7 @@ fn followers_of_a_cluster_analyze_right_after_the_last_commit() {
 
 /// The first 2,500 entries of the index `by_state` are distinct, and all others are equal.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn skewed_values_of_a_large_table_are_counted_exactly() {
     let site = Site::new();
     let leader = site.leader("lease = '3s'");

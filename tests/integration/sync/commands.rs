@@ -229,6 +229,7 @@ fn a_poison_row_holds_up_only_what_depends_on_it() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn unique_values_change_places() {
     let place = Place::with("CREATE TABLE t (id INTEGER PRIMARY KEY, name TEXT UNIQUE, note TEXT)");
     let all = "WITH n(i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM n WHERE i < 3000) INSERT INTO t SELECT i, 'n' || i, 'x' FROM n";

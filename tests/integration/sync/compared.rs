@@ -135,6 +135,7 @@ fn what_only_b_has_is_named() {
 /// A counter of each row, as optimistic locks have: new rows begin at 1, which was old news, and six runs said that what
 /// is new had arrived.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_version_that_does_not_grow_is_noticed() {
     let place = Place::with(TABLE);
     let rows = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 60000) \
@@ -160,6 +161,7 @@ fn a_version_that_does_not_grow_is_noticed() {
 /// Without a write-ahead log a reader keeps others from writing. A sync over a slow line held up the application for as
 /// long as it took.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn the_source_can_be_written_while_it_is_read() {
     let place = Place::with(TABLE);
     place.sql(

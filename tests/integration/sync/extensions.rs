@@ -104,6 +104,7 @@ fn sync_runs_no_trigger_for_an_index_that_depends_on_more_than_the_row() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn unknown_collations_and_functions_and_latin_1_do_not_hide_a_difference() {
     let columns: Vec<String> = (2..2000).map(|n| format!("c{n}")).collect();
     let tables = [

@@ -152,6 +152,7 @@ fn only_orders_are_reachable(address: &str, aliases: &[&str]) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn no_call_reaches_a_hidden_table_of_sqlite() {
     let directory = tempfile::tempdir().unwrap();
     only_orders_are_reachable(

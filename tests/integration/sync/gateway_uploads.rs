@@ -167,6 +167,7 @@ fn an_upload_needs_a_gateway_the_right_to_write_and_a_row_within_the_limit() {
 
 /// The whole row would take 19 s on the link, or 37 s at the limit. Its compressible start must not mislead the sizing.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn an_upload_ends_soon_after_its_deadline_on_a_slow_link_and_under_a_rate_limit() {
     let centre = Centre::new("");
     let line = ThinLine::to(centre.gateway.url.trim_start_matches("http://").parse().unwrap());

@@ -231,6 +231,7 @@ fn rows_in_flight_are_no_difference() {
 
 /// A node that is asked to end does, even while a client still compares.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_session_keeps_no_node_from_ending() {
     use syncline_sync::endpoint::Endpoint;
     use syncline_sync::endpoint::http::{HttpEndpoint, Login};

@@ -55,6 +55,7 @@ fn counts<const N: usize>(run: &Run, fields: [&str; N]) -> [u64; N] {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_second_source_neither_overwrites_nor_deletes_rows_outside_its_condition() {
     on_every_engine(|place, centre| {
         let sync = |site: u8, more: &[&str]| {

@@ -235,6 +235,7 @@ fn a_refusal_names_the_proxy_and_the_cause() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_proxy_that_is_down_malformed_or_useless_is_reported() {
     let shop = Shop::new("http");
     let down = shop.closed.address(0);

@@ -237,6 +237,7 @@ fn infinity_is_no_version_and_a_key_like_others() {
 
 /// A row of which B makes another one would be written again for ever.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn rows_that_the_server_rewrites_are_held() {
     let Some(server) = Server::get() else { return };
     let (files, b) = (Place::with(""), server.database());
@@ -302,6 +303,7 @@ fn rows_that_the_server_rewrites_are_held() {
 
 /// The one that has the value of a row is in another batch.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn unique_values_change_places_across_batches() {
     let files = Place::with("");
     let numbers = "WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 5000)";

@@ -56,6 +56,7 @@ fn write_everywhere(writers: &Writers, sql: &str) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_long_list_is_grouped_and_shortened_and_a_group_is_discarded_at_once() {
     let sign_ups: Vec<_> = (10..31)
         .map(|id| format!("INSERT INTO customers (id, mail) VALUES ({id}, 'z{id}')"))
@@ -127,6 +128,7 @@ fn infinite_values_are_shown() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn only_force_replays_onto_another_row() {
     let same_key = (B, "INSERT INTO customers (id, name) VALUES (3, 'second')");
     let rename = (B, "UPDATE customers SET name = 'renamed' WHERE id = 3");
@@ -149,6 +151,7 @@ fn only_force_replays_onto_another_row() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn set_supplies_a_column_that_was_added_during_the_cut() {
     let writers = Writers::start();
     write_everywhere(&writers, "CREATE TABLE notes (id INTEGER PRIMARY KEY, v)");
@@ -167,6 +170,7 @@ fn set_supplies_a_column_that_was_added_during_the_cut() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn edited_sql_resolves_an_entry_but_a_wrong_command_decides_nothing() {
     let writers = after_a_cut(&[WINNER, SIGN_UP]);
     let [id] = ids(&writers).try_into().unwrap();

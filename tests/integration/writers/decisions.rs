@@ -11,6 +11,7 @@ use crate::support::writers::{A, B, C, NAMES, Writers};
 use crate::support::{PATIENCE, retry, wait_until};
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn the_library_and_its_client_can_force_a_replay() {
     let writers = Writers::start();
     writers[A].sql("CREATE TABLE t (id INTEGER PRIMARY KEY, price)");
@@ -40,6 +41,7 @@ fn the_library_and_its_client_can_force_a_replay() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn nothing_is_decided_while_another_writer_may_have_applied_it() {
     let mut writers = Writers::start();
     // No writer can fetch another's rows, so the difference lasts.
@@ -65,6 +67,7 @@ fn nothing_is_decided_while_another_writer_may_have_applied_it() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_replay_that_lost_to_another_is_told_so_and_leaves_no_entry() {
     let writers = Writers::start();
     let take = "UPDATE customers SET stock = stock - 6 WHERE id = 1";
@@ -105,6 +108,7 @@ fn a_replay_does_not_drop_rows_that_its_writer_never_saw() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_repeated_command_stays_unknown_until_the_stream_confirms_the_first() {
     let mut writers = Writers::start();
     writers.add(|options| options.limits.busy_timeout = Duration::from_millis(300));

@@ -68,6 +68,7 @@ fn a_waiting_program_gets_the_entry_with_the_rows_in_its_way() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn the_sql_of_an_entry_keeps_its_values_and_rules_and_fires_no_trigger_twice() {
     let writers = Writers::start();
     writers[A].sql(
@@ -209,6 +210,7 @@ fn a_resolution_needs_statements_and_cannot_replace_a_migration() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_resolution_is_atomic_and_only_one_decision_wins() {
     let writers = Writers::start();
     writers.race(B, &[(A, FIRST), (B, SECOND)]);
@@ -255,6 +257,7 @@ fn a_resolution_is_atomic_and_only_one_decision_wins() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_dry_run_predicts_a_replay_of_several_steps_in_which_the_stock_runs_out() {
     let writers = Writers::start();
     writers[A].sql("UPDATE customers SET stock = 300 WHERE id = 1");
@@ -279,6 +282,7 @@ fn a_dry_run_predicts_a_replay_of_several_steps_in_which_the_stock_runs_out() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_bulk_replay_that_is_repeated_after_an_unknown_outcome_counts_once() {
     let mut writers = Writers::start();
     writers.add(|options| options.limits.busy_timeout = Duration::from_millis(300));
@@ -327,6 +331,7 @@ fn a_follower_shows_an_entry_and_names_its_leader_for_decisions() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_supplied_value_takes_the_type_of_its_column() {
     let writers = Writers::start();
     writers[A].sql("CREATE TABLE t (id INTEGER PRIMARY KEY, v)");
@@ -361,6 +366,7 @@ fn a_supplied_value_takes_the_type_of_its_column() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn what_builds_on_a_counter_replays_after_a_resolution_has_added_to_it() {
     const HIT: &str = "INSERT INTO hits VALUES ('new', 1) ON CONFLICT DO UPDATE SET n = n + 1";
     let writers = Writers::start();

@@ -36,6 +36,7 @@ fn begin_case(writers: &Writers) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn old_and_concurrent_rows_get_the_default_of_an_added_column() {
     let writers = Writers::start();
     let insert = "INSERT INTO typed (id) VALUES (2)";
@@ -55,6 +56,7 @@ fn old_and_concurrent_rows_get_the_default_of_an_added_column() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_step_destroys_only_what_its_writer_saw() {
     let writers = Writers::start();
     let steps = [COPY_AND_DROP, "BEGIN; DROP TABLE pets; DROP TABLE people; COMMIT"];
@@ -141,6 +143,7 @@ fn a_rename_needs_the_stream_and_a_rebuild_keeps_the_foreign_keys() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_rebuild_of_a_busy_table_succeeds_at_the_second_try_and_loses_no_row() {
     let writers = Writers::start();
     begin_case(&writers);

@@ -72,6 +72,7 @@ fn values_that_differ_only_after_a_nul_meet_under_nocase() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn what_lost_is_replayed_or_decided_at_any_writer() {
     let writers = Writers::start();
     let notes = ["a", "b"].map(|name| {
@@ -117,6 +118,7 @@ fn what_lost_is_replayed_or_decided_at_any_writer() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn acknowledge_all_waits_for_the_verdict() {
     let (writers, all) = (
         Writers::start(),
@@ -216,12 +218,14 @@ const STATEMENTS: [&str; 20] = [
 ];
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn random_sql_at_all_writers_ends_equal_without_healing() {
     check_random_sql(Random::fresh());
 }
 
 /// The seed fixes the statements but not their timing, and it failed in a round of `--long`.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_seed_that_once_failed_passes() {
     check_random_sql(Random::new(1_798_203_612_941_764_397));
 }
@@ -258,6 +262,7 @@ fn check_random_sql(mut chance: Random) {
 
 /// An adoption recreates tables in the log, which no other writer can merge.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn changed_rows_cannot_be_adopted_and_a_repair_keeps_the_writers_together() {
     let writers = Writers::start();
     let options = writers[A].options();
@@ -318,6 +323,7 @@ fn a_writer_that_cannot_repair_its_rows_is_rebuilt_from_another_without_loss() {
 
 /// Merging needs no follower, because the stream can repeat it. An operator's decision exists only at this writer.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_decision_about_a_held_transaction_waits_for_the_writers_follower() {
     const D: usize = 3;
     let mut writers = Writers::start();

@@ -107,11 +107,13 @@ fn a_write_reaches_only_the_row_that_its_writer_saw() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn what_builds_on_a_held_transaction_is_held() {
     check(&BUILDS_ON_HELD);
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn columns_that_belong_together_win_or_lose_as_one() {
     check(&TOGETHER);
 }
@@ -129,6 +131,7 @@ fn a_held_delete_is_replayed_on_the_row_as_it_is_now() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn one_write_under_a_clock_a_year_ahead_moves_no_stamps() {
     let mut writers = Writers::start();
     // A writer that starts while the stream is away cannot compare its clock.
@@ -155,6 +158,7 @@ fn one_write_under_a_clock_a_year_ahead_moves_no_stamps() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_note_on_a_row_survives_a_restart_before_it_is_published() {
     let mut writers = start();
     writers.wait_merged();

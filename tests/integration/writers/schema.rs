@@ -3,6 +3,7 @@
 use crate::support::writers::{A, B, C, Writers};
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn what_cannot_be_merged_is_refused_with_the_way_around_it() {
     let writers = Writers::start();
     writers[A].sql("CREATE TABLE codes (code TEXT PRIMARY KEY); CREATE TABLE keyless (v)");
@@ -41,6 +42,7 @@ fn what_cannot_be_merged_is_refused_with_the_way_around_it() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn schema_steps_run_at_their_place_and_columns_are_matched_by_name() {
     let writers = Writers::start();
     for late in [A, B] {
@@ -72,6 +74,7 @@ fn schema_steps_run_at_their_place_and_columns_are_matched_by_name() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn ordinary_schemas_are_merged_and_copied() {
     let mut writers = Writers::start();
     writers[A].sql(
@@ -161,6 +164,7 @@ fn a_unique_index_on_rows_wins_or_loses_at_its_place() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn no_key_is_given_out_again_after_a_column_was_dropped() {
     let writers = Writers::start();
     writers[A].sql("ALTER TABLE customers ADD spare");

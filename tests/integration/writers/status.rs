@@ -145,6 +145,7 @@ fn an_expired_writer_is_named_until_it_returns_or_is_removed() {
 
 /// Writers keep what they know about a table across the schema steps of other tables. Some of those concern it.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_table_that_was_merged_before_gets_a_child_and_a_trigger() {
     let writers = Writers::start();
     let at_all = |sql: &str| {
@@ -194,6 +195,7 @@ fn a_follower_of_a_writer_is_well_and_a_receipt_claims_only_the_stream() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn an_old_leader_holds_only_the_writes_that_it_had_not_published() {
     let dir = tempfile::tempdir().unwrap();
     let (mut hub, [mut old]) = processes(dir.path(), ["a"]);
@@ -239,6 +241,7 @@ fn an_old_leader_holds_only_the_writes_that_it_had_not_published() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn writers_start_again_with_a_circle_that_their_steps_have_made_together() {
     let dir = tempfile::tempdir().unwrap();
     let (mut hub, mut nodes) = processes(dir.path(), ["a", "b"]);

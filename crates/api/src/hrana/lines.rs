@@ -326,6 +326,7 @@ mod tests {
 
     /// What is sent gathers on its way: a client that is fast enough takes megabytes after a while of nothing.
     #[tokio::test]
+    #[ignore = "it is slower than its neighbours: ./test --ci"]
     async fn a_client_that_takes_much_at_a_time_is_waited_for() {
         assert_eq!(taken_in_bursts(32, Duration::from_millis(400), 8).await, "CLIENT_GONE");
     }
@@ -333,6 +334,7 @@ mod tests {
     /// It takes a little again and again, never so late that one wait is too long: all waits together are. Its
     /// snapshot would keep the log from being cut for as long as it liked.
     #[tokio::test]
+    #[ignore = "it is slower than its neighbours: ./test --ci"]
     async fn a_client_that_trickles_does_not_keep_its_snapshot() {
         assert_eq!(taken_in_bursts(1, Duration::from_millis(600), 8).await, "CLIENT_SLOW");
     }

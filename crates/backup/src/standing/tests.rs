@@ -230,6 +230,7 @@ impl World {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn no_restore_chooses_between_histories_that_both_went_on() {
     // In seed 2034, a drill starts from another drill, which then writes again.
     for seed in (0..sized(200, 2_000, 20_000)).chain([2034]) {

@@ -48,6 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "it is slower than its neighbours: ./test --ci"]
     fn every_day_follows_the_one_before() {
         let mut expected = (1, 1, 1);
         for days in -719_162..200_000 {

@@ -33,6 +33,7 @@ fn sqlite_has_what_other_builds_switch_on() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn text_is_matched_and_padded_by_characters() {
     check(
         r"'Ünï 42' REGEXP '^\w{3} \d+$' => 1
@@ -151,6 +152,7 @@ fn dates_are_computed_as_django_does() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn no_argument_makes_a_function_panic() {
     const ARGUMENTS: [&str; 19] = [
         "NULL",

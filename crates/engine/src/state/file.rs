@@ -25,8 +25,11 @@ pub(crate) struct StateFile<'a, T> {
 
 pub(crate) struct Format<T> {
     pub encode: fn(&T) -> Vec<u8>,
-    pub decode: fn(&[u8]) -> Result<T, Box<dyn std::error::Error>>,
+    pub decode: fn(&[u8]) -> Result<T, Damage>,
 }
+
+/// Why bytes do not decode.
+type Damage = Box<dyn std::error::Error>;
 
 /// What loading does with bytes that do not decode. It never changes the file.
 pub(crate) enum IfDamaged<T> {

@@ -214,7 +214,7 @@ impl Database {
         let view = lock(&merge_state.view);
         verdict.add_held(view.held);
         for writer in with_other_rules(&view, rules(shared).digest()) {
-            verdict.add_about("rules-differ", &writer,
+            verdict.add_about("rules-differ", writer,
                 format!("the writer {writer} has other merge rules than this one, so concurrent updates can be lost"),
                 "give all writers the same merge.default, merge.columns and merge.together, and restart those that you change",
             );

@@ -77,6 +77,7 @@ fn strike_each(author: &mut Author, on: FaultOn, every: usize) -> usize {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn an_apply_is_whole_or_not_there_whichever_call_fails() {
     for on in [FaultOn::Write, FaultOn::Sync] {
         for length in [ONE_WRITE, MANY_WRITES] {
@@ -104,6 +105,7 @@ fn dies(author: &mut Author, nth: u64) -> bool {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn an_apply_is_whole_or_not_there_wherever_the_power_goes() {
     let mut author = small(ONE_WRITE);
     assert!((0..).take_while(|nth| dies(&mut author, *nth)).count() > 1);

@@ -150,6 +150,7 @@ const DECLARED: [&str; 33] = [
 
 /// Every value that a type does not refuse comes back as it was, from the real server.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn what_is_not_refused_comes_back() {
     let Some(server) = Server::get() else { return };
     let mut session = StoreSession::open(&place(server), Purpose::Write).unwrap();

@@ -371,6 +371,7 @@ fn text_that_is_not_utf8_fails_its_statement() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_large_commit_travels_in_parts() {
     let mut store = captures(
         &[

@@ -293,6 +293,7 @@ mod tests {
     proptest! {
         /// The dumb twin compares every row. What is found holds all of it, and nothing that is equal.
         #[test]
+        #[ignore = "it is slower than its neighbours: ./test --ci"]
         fn narrowing_finds_exactly_what_differs(
             a in rows(), edits in proptest::collection::vec((0u16..420, proptest::option::of(0u8..3)), 0..20),
         ) {

@@ -49,6 +49,7 @@ fn drop_asks_at_a_terminal_and_takes_no_name_but_the_exact_one() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_terminal_gets_the_first_rows_and_a_pipe_all() {
     let Single { node, .. } = &Single::start("");
     for n in 10..55 {

@@ -229,6 +229,7 @@ fn explain_and_forward_select_the_database() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn cluster_set_selects_the_database() {
     let cluster = super::cluster_of(3);
     let node = &cluster.group.nodes[0];

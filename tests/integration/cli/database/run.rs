@@ -5,6 +5,7 @@ use super::{INCREMENT, Single, assert_has, counters, create_tenants, expect, obj
 const RUN: &str = "database run ADMIN --match tenant_*";
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn failures_are_grouped_and_change_nothing_and_a_rerun_does_only_them() {
     let Single { node, .. } = &Single::start("");
     let names = create_tenants(node, 5);

@@ -87,6 +87,7 @@ fn expect_end(exit: i32, run: Child) -> String {
 
 /// The fourth database has committed when the command dies, but the command has not heard so.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_run_that_is_killed_halfway_resumes() {
     let Single { node, .. } = &Single::start("");
     let names = create_tenants(node, 8);
@@ -159,6 +160,7 @@ fn a_run_goes_on_through_a_failover() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn runs_at_the_same_time_apply_it_once() {
     let cluster = cluster_of(3);
     let nodes = &cluster.group.nodes;

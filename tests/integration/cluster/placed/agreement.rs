@@ -51,6 +51,7 @@ fn of_two_drains_that_leave_too_few_nodes_one_is_refused() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_removed_node_strands_no_drain_silently_and_vouches_for_no_list() {
     let mut voters = Voters::for_tenants(4, "");
     voters.create(0, "shop", &[0, 1, 2]);

@@ -101,6 +101,7 @@ fn deleting_makes_room_although_the_log_and_the_stored_responses_grow() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 async fn no_kind_of_write_grows_past_max_size() {
     let (node, dir) = single("[template]\nmax_size = '400KiB'\n", &["a", "full", "z"]);
     sql(&node, "full", "CREATE TABLE strict (n NOT NULL)").unwrap();
@@ -245,6 +246,7 @@ fn a_lone_database_gets_all_connections_and_operators_keep_their_own() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn more_tenants_than_the_files_allow_take_turns() {
     let dir = tempfile::tempdir().unwrap();
     let script = dir.path().join("limited");
@@ -269,6 +271,7 @@ fn more_tenants_than_the_files_allow_take_turns() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn every_node_lists_and_sorts_the_figures_of_open_and_closed_tenants() {
     let backups = tempfile::tempdir().unwrap();
     let rest = format!("{BRIEF}[limits]\nconnections = 48\n[backup]\nto = {:?}\n", backups.path());

@@ -69,6 +69,7 @@ fn has_metric(node: &Node, line: &str) -> bool {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_single_node_reports_a_copy_that_does_not_open() {
     let dir = tempfile::tempdir().unwrap();
     let node = single_with_tenant(dir.path(), "");
@@ -84,6 +85,7 @@ fn a_single_node_reports_a_copy_that_does_not_open() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_damaged_leader_hands_over_and_is_repaired() {
     let voters = Voters::for_tenants(3, BRIEF);
     voters.create(0, "shop", &[0, 1, 2]);
@@ -156,6 +158,7 @@ fn a_database_closes_only_after_its_locks_have_expired() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_read_stores_nothing_in_the_backup_and_the_next_write_does() {
     let dir = tempfile::tempdir().unwrap();
     let backups = dir.path().join("backups");
@@ -211,6 +214,7 @@ fn a_closed_database_reports_a_new_location_until_it_is_backed_up_there() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_closed_database_stores_a_lost_backup_again() {
     let dir = tempfile::tempdir().unwrap();
     let config = format!("[backup]\nto = {:?}\nkeep_for = '16s'\n", dir.path().join("backups"));

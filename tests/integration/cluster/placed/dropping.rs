@@ -125,6 +125,7 @@ fn the_files_go_after_keep_dropped_also_at_a_node_that_was_down() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn of_two_creations_of_one_name_one_succeeds() {
     let voters = Voters::steady(&[""; 3]).started_empty();
     voters.create(0, "first", &[]);

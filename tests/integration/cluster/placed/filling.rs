@@ -29,6 +29,7 @@ fn begin_slow_creation() -> (Voters, JoinHandle<Result<Json, String>>) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_late_fill_does_not_reach_the_next_database_of_its_name() {
     let (mut voters, creation) = begin_slow_creation();
     voters.manage(0, "DELETE", "shop", Json::Null).unwrap();

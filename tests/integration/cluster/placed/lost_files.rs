@@ -57,6 +57,7 @@ fn wait_refused_as_lost(node: &Node, name: &str) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_single_node_refuses_a_database_without_files_until_it_may_restore_it() {
     let dir = tempfile::tempdir().unwrap();
     let config = format!("{BRIEF}[backup]\nto = {:?}\n", dir.path().join("backups"));
@@ -126,6 +127,7 @@ fn a_database_without_files_is_named_before_and_after_a_reset() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_running_cluster_restores_a_database_without_files() {
     let dir = tempfile::tempdir().unwrap();
     let config = format!("[backup]\nto = {:?}\nrestore = 'if-empty'\n", dir.path());
@@ -209,6 +211,7 @@ fn a_copy_that_does_not_open_is_set_aside_only_if_another_is_sound() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn the_last_copy_of_an_idle_database_takes_over_when_a_client_asks() {
     let voters = with_idle("", &["shop"], &[0, 1, 2]);
     let nodes = &voters.group.nodes;

@@ -28,6 +28,7 @@ fn assert_rows(voters: &Voters, i: usize, names: &[String]) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn six_nodes_have_five_voters_and_spread_each_database_over_the_zones() {
     let mut voters = Voters::steady(&[BRIEF; 6]);
     for i in voters.all().rev() {
@@ -111,6 +112,7 @@ fn a_copy_that_has_moved_away_is_kept_while_it_holds_something() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_creation_does_without_a_node_that_has_just_failed() {
     let mut voters = Voters::for_tenants(4, BRIEF);
     // These three have a copy more, so the next database is placed on the fourth.
@@ -159,6 +161,7 @@ fn a_database_in_the_url_is_refused_where_it_could_mean_less_than_the_node() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_copy_that_no_node_can_replace_is_reported() {
     let mut voters = Voters::for_tenants(4, "");
     voters.create(0, "shop", &[0, 1, 2, 3]);

@@ -100,6 +100,7 @@ fn a_leader_that_freezes_costs_an_unknown_outcome_and_the_retry_happens_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 async fn a_socket_shows_its_token_in_hello_and_ends_with_its_database() {
     let dir = tempfile::tempdir().unwrap();
     let tokens = dir.path().join("tokens");

@@ -62,6 +62,7 @@ fn an_idle_database_is_unavailable_without_the_manager() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_database_that_was_found_again_does_not_move_before_its_first_epoch() {
     let mut voters = Voters::for_tenants(3, "");
     voters.create(0, "shop", &[0, 1]);
@@ -80,6 +81,7 @@ fn a_database_that_was_found_again_does_not_move_before_its_first_epoch() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_node_with_a_new_disk_gets_its_copies_back() {
     let mut voters = Voters::for_tenants(3, BRIEF);
     voters.create(0, "shop", &[0, 1, 2]);

@@ -36,6 +36,7 @@ fn in_dialect(sql: &str, engine: Engine) -> String {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn the_printed_statements_let_the_rows_arrive() {
     let tables = ["Odd `'; name", "checked", "required", "unfilled"];
     let key = "site VARCHAR(9) NOT NULL, id INT NOT NULL";
@@ -69,6 +70,7 @@ fn the_printed_statements_let_the_rows_arrive() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn foreign_keys_and_the_unique_keys_that_they_need_can_be_dropped() {
     for b in [Engine::Postgres, Engine::Mysql].into_iter().filter_map(Database::new) {
         let a = Database::sqlite(

@@ -41,6 +41,7 @@ fn state_entries(b: &Database) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn only_the_sites_rows_go_and_a_later_sync_brings_them_back() {
     let a = Database::sqlite(SHOP);
     for b in Database::of_each_engine() {
@@ -76,6 +77,7 @@ fn only_the_sites_rows_go_and_a_later_sync_brings_them_back() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn no_cascade_reaches_the_centres_rows_or_another_sites() {
     let a = Database::sqlite(SMALL);
     for b in Database::of_each_engine() {

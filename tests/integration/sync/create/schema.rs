@@ -33,6 +33,7 @@ const INDEXED: &str = "CREATE TABLE t (id INTEGER PRIMARY KEY, n INTEGER, word V
     CREATE INDEX by_n ON t (n); CREATE INDEX by_word ON t (word, n DESC); INSERT INTO t VALUES (1, 1, 'a')";
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn plain_indexes_are_created_between_all_engines() {
     for a in Database::of_each_engine() {
         a.run(INDEXED);
@@ -77,6 +78,7 @@ fn an_index_that_b_refuses_is_named_and_costs_no_row() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn later_columns_are_announced_and_added_through_a_gateway_and_none_is_dropped() {
     for b in Database::of_each_engine() {
         let gateway = Gateway::start(Path::new(&b.url), &[]);

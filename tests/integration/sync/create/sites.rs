@@ -30,6 +30,7 @@ fn described(sql: &str) -> Vec<Table> {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn the_site_column_leads_every_key_and_index() {
     for (a, b) in Database::of_each_engine().zip(Database::of_each_engine()) {
         a.run(SHOP);
@@ -49,6 +50,7 @@ fn the_site_column_leads_every_key_and_index() {
 
 /// The second site has rows that the first site's constraints would refuse.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn without_the_flag_constraints_become_plain_indexes() {
     let codes = "CREATE TABLE codes (code VARCHAR(9) NOT NULL UNIQUE, n INTEGER); INSERT INTO codes VALUES ('a', 1)";
     let lax = Database::sqlite(
@@ -118,6 +120,7 @@ fn text_that_refers_to_an_integer_stays_text() {
 
 /// Half of the sites have a newer schema, and half of each kind use a gateway.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn sites_with_different_schemas_start_at_once() {
     let upgrade = "ALTER TABLE users ADD COLUMN phone TEXT NOT NULL DEFAULT 'none'; \
         CREATE TABLE visits (id INTEGER PRIMARY KEY REFERENCES USERS); INSERT INTO visits VALUES (1)";
@@ -163,6 +166,7 @@ fn sites_that_lose_the_race_for_a_table_or_column_succeed() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn the_first_sites_rows_and_columns_do_not_keep_later_sites_out() {
     let columns =
         "id INTEGER PRIMARY KEY, code VARCHAR(3), price MONEY, part INTERVAL, document JSON";
@@ -188,6 +192,7 @@ fn the_first_sites_rows_and_columns_do_not_keep_later_sites_out() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn no_sql_of_a_site_reaches_the_central_schema() {
     let sql = "CREATE TABLE t (id INTEGER PRIMARY KEY, n INT DEFAULT (abs(-7)) CHECK (n < 0), twice INT AS (n * 2))";
     for b in Database::of_each_engine() {

@@ -87,6 +87,7 @@ const AWAIT_SIGNAL: &str = "DO $$ BEGIN FOR i IN 1..1800 LOOP
     EXIT WHEN EXISTS (SELECT FROM pg_namespace WHERE nspname = 'proceed'); PERFORM pg_sleep(0.05); END LOOP; END $$";
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn sync_and_diff_start_over_after_a_migration() {
     for (verb, in_b, summary) in [
         ("sync", "DELETE FROM orders; DELETE FROM customers", "\"inserted\":3"),

@@ -19,6 +19,7 @@ fn round(a: &str, b: &str, versions: &[(String, String)]) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_missing_write_privilege_pauses_its_table() {
     let schema =
         "CREATE TABLE denied (id int PRIMARY KEY, v int); CREATE TABLE other (id int PRIMARY KEY)";

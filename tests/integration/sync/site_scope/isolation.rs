@@ -12,6 +12,7 @@ use crate::support::wait_until;
 
 /// Two sites begin with the same rows. One swaps unique values, and deletes parents, children and keyless rows.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_site_changes_no_row_of_its_neighbour() {
     for centre in Centre::of_each_engine() {
         centre.execute(
@@ -47,6 +48,7 @@ fn a_site_changes_no_row_of_its_neighbour() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn conditions_and_the_delete_guard_see_only_the_site() {
     for centre in Centre::of_each_engine() {
         centre.execute(CENTRAL);
@@ -142,6 +144,7 @@ fn row(id: i64, v: i64) -> (Key, Row) {
 
 /// The sites call the endpoint directly, so no retry of `sync` hides a deadlock or a serialization failure.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn concurrent_sites_do_not_abort_each_other() {
     for centre in Centre::of_each_engine() {
         centre.execute(CENTRAL);

@@ -33,6 +33,7 @@ fn a_wider_key_at_a_site_is_refused_until_the_centre_has_it() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_renamed_or_new_key_at_a_site_replaces_no_central_rows() {
     let keyless = "CREATE TABLE t (id INTEGER, v INTEGER); INSERT INTO t VALUES (1, 10), (2, 20)";
     let cases = [

@@ -143,6 +143,7 @@ fn a_plan_reaches_nothing_outside_the_view() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_sync_without_its_site_is_refused() {
     for centre in Centre::of_each_engine() {
         centre.execute(

@@ -13,6 +13,7 @@ const SHOP: &str = "CREATE TABLE customers (id INTEGER PRIMARY KEY, email TEXT N
 const RENUMBER: &str = "PRAGMA foreign_keys = ON; UPDATE customers SET id = id + 2";
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_unique_value_moves_to_another_id_with_its_children() {
     for centre in Centre::of_each_engine() {
         centre.run(0, "sync", &centre.source("a", SHOP), SITE);

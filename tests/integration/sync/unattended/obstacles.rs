@@ -49,6 +49,7 @@ fn a_lock_at_the_centre_stops_only_its_table() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_byte_that_is_not_utf8_pauses_its_table_and_names_its_row() {
     let Some(server) = postgres::Server::get() else { return };
     let mut shop = Shop::new("");

@@ -3,6 +3,7 @@
 use super::{Shop, numbers};
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_row_that_is_dated_ahead_hides_no_later_update() {
     for (kind, at) in [
         ("DATETIME", "datetime("),
@@ -74,6 +75,7 @@ fn a_deleted_row_of_a_large_table_goes_at_once_and_frees_its_unique_value() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_renamed_column_or_table_is_a_problem_until_the_centre_acknowledges_it() {
     let shop = Shop::new(
         "CREATE TABLE orders (id INTEGER PRIMARY KEY, total INTEGER); INSERT INTO orders VALUES (1, 10);

@@ -299,6 +299,7 @@ fn sign_up_twice(application: &mut Application, name: &'static str) -> [i64; 3] 
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_replay_reaches_only_the_row_that_its_writer_saw() {
     let mut application = Application::start();
     for (name, close) in [("ann", Discard as fn(i64) -> Move), ("bob", Resolve)] {
@@ -318,6 +319,7 @@ fn a_replay_reaches_only_the_row_that_its_writer_saw() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_bulk_replay_that_loses_a_race_leaves_its_entries_to_the_next_one() {
     let mut application = Application::start();
     let entries = sign_up_twice(&mut application, "ann");
@@ -330,6 +332,7 @@ fn a_bulk_replay_that_loses_a_race_leaves_its_entries_to_the_next_one() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn of_two_racing_decisions_only_the_first_takes_effect() {
     let mut application = Application::start();
     let [sign_up, edit, order] = sign_up_twice(&mut application, "ann");
@@ -356,6 +359,7 @@ fn a_replay_leaves_out_a_value_that_its_own_writer_has_replaced() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn only_a_single_replay_overwrites_a_newer_value_and_it_warns() {
     let mut application = Application::start();
     let [sign_up, edit, order] = sign_up_twice(&mut application, "ann");

@@ -174,6 +174,7 @@ impl Client {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn random_transactions_keep_every_confirmed_value() {
     let mut random = Random::fresh();
     let mut application = Application::start();
@@ -212,6 +213,7 @@ fn random_transactions_keep_every_confirmed_value() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_transaction_is_whole_or_held() {
     let mut application = Application::start();
     application.prepare(&[SignUp("ann"), Hit("pages", "x")]);
@@ -225,6 +227,7 @@ fn a_transaction_is_whole_or_held() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_write_reaches_only_the_row_that_its_writer_saw() {
     let mut application = Application::start();
     application.prepare(&[SignUp("ann"), SignUp("bob")]);
@@ -236,6 +239,7 @@ fn a_write_reaches_only_the_row_that_its_writer_saw() {
 
 /// The late writer has seen the insertion of the row that stays, so only its held transaction tells the two apart.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn what_builds_on_a_held_transaction_is_held() {
     let mut application = Application::start();
     application.prepare(&[SignUp("ann"), SignUp("bob")]);

@@ -82,6 +82,7 @@ fn errors_come_through() {
 
 /// A new session takes the place of one that expired, but not of its snapshot.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn an_expired_session_is_begun_anew() {
     let directory = tempfile::tempdir().unwrap();
     let path = customers(directory.path(), "a.db", 30);

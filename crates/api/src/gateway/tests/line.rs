@@ -140,6 +140,7 @@ fn asked(url: &str) -> Result<(Vec<Vec<Chunk>>, Vec<Key>, u64)> {
 /// Every byte of a short talk is changed once, and the line is cut at each: there is an error, or the response that
 /// there is without harm. Some bytes may be other ones, as those of the date. A cut is never an error.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_bad_line_is_an_error_and_never_a_wrong_answer() {
     let directory = tempfile::tempdir().unwrap();
     let file = customers(directory.path(), "a.db", 40);

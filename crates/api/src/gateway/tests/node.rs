@@ -225,6 +225,7 @@ fn an_address_that_leads_nowhere_says_what_to_write() {
 
 /// A copy that is rebuilt takes the place of the one that a session reads: that one must not be kept.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn sessions_end_with_their_copy() {
     let directory = tempfile::tempdir().unwrap();
     let writer = Node::writer(directory.path());

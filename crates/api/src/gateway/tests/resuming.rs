@@ -28,12 +28,14 @@ fn write_and_read(row_bytes: u64, harm: impl FnOnce(&Proxy)) -> u64 {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_row_crosses_a_link_whose_connections_are_much_shorter() {
     let bytes = write_and_read(3_000_000, |proxy| proxy.harm(Harm::Cut(70_000), Harm::Cut(70_000)));
     assert!(bytes < 9_000_000, "{bytes} bytes for 3 MB in each direction");
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_write_runs_once_wherever_its_connection_is_cut() {
     for place in (0..1_600).step_by(scenario_size(61, 41, 1)) {
         write_and_read(10, |proxy| proxy.harm_once(Harm::None, Harm::Cut(place)));
@@ -42,12 +44,14 @@ fn a_write_runs_once_wherever_its_connection_is_cut() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_stalled_upload_continues_on_a_new_connection() {
     let bytes = write_and_read(30_000, |proxy| proxy.harm_once(Harm::Stall(25_000), Harm::None));
     assert!(bytes < 80_000, "{bytes} bytes");
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_stalled_response_continues_on_a_new_connection() {
     let bytes = write_and_read(100_000, |proxy| proxy.harm_once(Harm::None, Harm::Stall(90_000)));
     assert!(bytes < 250_000, "{bytes} bytes");
@@ -87,6 +91,7 @@ fn a_snapshot_that_an_outage_left_behind_ends_when_its_client_returns() {
 
 /// `--follow` would exit on a refused certificate.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_broken_tls_handshake_is_a_transient_error() {
     let directory = tempfile::tempdir().unwrap();
     let ca = directory.path().join("ca.pem");

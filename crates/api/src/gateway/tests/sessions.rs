@@ -222,6 +222,7 @@ async fn a_site_that_reads_no_response_holds_no_connection() {
 }
 
 #[tokio::test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 async fn abandoned_snapshots_give_way_and_never_lock_sites_out() {
     let world = World::new();
     let mut lost = Vec::new();

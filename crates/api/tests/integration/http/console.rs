@@ -211,6 +211,7 @@ async fn no_statement_changes_anything_however_it_is_dressed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 async fn an_answer_ends_after_as_many_rows_as_asked_for_and_says_so() {
     let node = ServedWriter::start().await;
     let many = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 5000) SELECT i FROM n";

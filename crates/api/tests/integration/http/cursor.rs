@@ -292,6 +292,7 @@ async fn rows_arrive_while_their_statement_runs_and_a_client_that_goes_ends_it()
 /// The only read thread steps aside for those who do take their rows; a client that takes none is not
 /// waited for, and hears so when it takes them after all.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 async fn a_slow_client_delays_no_other_client_and_is_not_waited_for() {
     let node = ServedWriter::with(
         |server| server,
@@ -350,6 +351,7 @@ async fn a_row_without_a_form_ends_its_statement_with_a_line() {
 /// `limits.statement` is for the time without a row. One whose rows leave goes on, and leaves its thread's turn to
 /// others meanwhile.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 async fn a_statement_whose_rows_leave_outlasts_its_limit_and_blocks_no_other_client() {
     let statement = Duration::from_secs(2);
     let node = ServedWriter::with(

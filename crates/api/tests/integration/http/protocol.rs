@@ -29,6 +29,7 @@ async fn another_stream_has_other_texts() {
 
 /// What is wrong with a request as a whole: nothing of it runs, and the body says `error`.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 async fn a_refused_request_has_its_status_and_its_code() {
     let line = |name: &str, scope: &str| format!("{name} {scope} {}\n", hex::text(&hash_of(name)));
     let tokens = Tokens::read(&(line("all", "main:ddl") + &line("other", "orders:read"))).unwrap();

@@ -255,6 +255,7 @@ async fn reads_that_ask_for_the_writer_go_there() {
 
 /// Who cannot set headers asks by SQL functions: they count for the rest of their stream, and no other.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 async fn functions_ask_for_what_headers_ask_for() {
     let pair = Pair::start().await;
     run(&pair.writer, "CREATE TABLE t(a)").await;
@@ -334,6 +335,7 @@ async fn a_forwarded_request_goes_no_further() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 async fn without_a_writer_reads_go_on_and_writes_may_be_tried_again() {
     let mut pair = Pair::start().await;
     run(&pair.writer, "CREATE TABLE t(a)").await;

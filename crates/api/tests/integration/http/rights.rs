@@ -293,6 +293,7 @@ async fn a_client_without_the_read_scope_learns_no_name() {
 
 /// What ANALYZE keeps is its own, and where the file lies is hidden from clients.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 async fn statistics_need_ddl_and_the_path_of_the_file_is_not_told() {
     let pair = start().await;
     pair.ask(&pair.writer, "ddl", json!([execute("CREATE INDEX i ON t (x)"), execute("ANALYZE")]))

@@ -222,6 +222,7 @@ async fn a_client_keeps_the_baton_of_a_lost_transaction_until_it_ends_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 async fn a_transaction_may_pause_until_a_waiting_write_would_time_out() {
     let node = with_table().await;
     let begin = async || {

@@ -517,6 +517,7 @@ async fn the_end_answers_what_it_accepted() {
 
 /// Who has shown nothing may say no more than who it is, and not take long.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 async fn a_stranger_costs_little() {
     let limits = HttpLimits { head_timeout: Duration::from_millis(700), ..HttpLimits::default() };
     let hash = hex::text(&hash_of("good"));

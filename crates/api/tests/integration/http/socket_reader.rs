@@ -116,6 +116,7 @@ async fn a_stream_that_is_closed_ends_at_the_writer_too() {
 
 /// The writer forgets batons that idle; one whose client still holds its connection must not be among them.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 async fn a_stream_at_the_writer_may_idle_as_long_as_one_here() {
     let idle = Duration::from_millis(2500);
     let limits = || HttpLimits { stream_idle: idle, ..HttpLimits::default() };

@@ -299,6 +299,7 @@ async fn texts_are_stored_for_the_stream() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 async fn hostile_bodies_are_refused_and_the_node_goes_on() {
     let limits = HttpLimits { body_timeout: Duration::from_millis(300), ..HttpLimits::default() };
     let node = ServedWriter::with(|server| server.limits(limits), |_| {}).await;

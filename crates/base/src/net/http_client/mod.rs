@@ -177,6 +177,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "it is slower than its neighbours: ./test --ci"]
     fn a_plain_thread_reads_a_stream_until_it_falls_silent() {
         let read = async {
             let address = server("HTTP/1.0 200 OK\r\n\r\na\nlonger");

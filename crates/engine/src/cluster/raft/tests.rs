@@ -47,6 +47,7 @@ fn swap(revision: u64, value: &str) -> Swap {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn the_storage_suite_of_openraft_passes_with_a_power_loss_after_every_call() {
     Suite::test_all(OnForgetfulDisk).unwrap();
 }

@@ -84,6 +84,7 @@ impl Client {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_lone_client_gets_the_answers_of_the_writers_thread_and_they_are_durable() {
     let script = [
         "INSERT INTO t (v) VALUES (1) RETURNING id",

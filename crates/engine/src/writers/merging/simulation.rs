@@ -446,6 +446,7 @@ fn an_old_batch_changes_the_schema_as_its_release_did() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn writers_end_as_the_witness_of_their_stream() {
     let seeds = match (seed_asked_for(), is_long()) {
         (first, true) => (first.unwrap_or(0)..).take(3000).collect(),

@@ -220,6 +220,7 @@ fn a_failed_flush_stops_the_database() {
 
 /// One write finds no space, wherever it is: it costs what was being written, and nothing else.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn no_space_costs_one_write_and_not_the_database() {
     for working_copy in [WorkingCopy::Disk, WorkingCopy::Memory] {
         let (mut nth, mut refusals) = (1, 0);

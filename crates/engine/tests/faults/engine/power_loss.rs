@@ -350,6 +350,7 @@ fn crash_again_and_again(crashes: usize, base: u64, new: impl Fn() -> Lives) {
 
 /// A machine loses power while three clients write to the file itself, at `disk`.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn power_loss_takes_no_acknowledged_commit() {
     crash_again_and_again(1000, 1_000, || Lives::new(|options| options));
 }
@@ -364,6 +365,7 @@ fn power_loss_takes_no_acknowledged_commit_of_a_copy_in_memory() {
 /// Under `memory` the last commits may go, and only those: what is left is a prefix, a lost receipt is
 /// known to be undone, and what was durable by the node's own word is there.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn power_loss_under_memory_takes_only_the_unflushed_tail() {
     crash_again_and_again(400, 3_000, || {
         Lives::new(|options| DatabaseOptions { acknowledge: Level::Memory, ..options })

@@ -13,6 +13,7 @@ use crate::support::engine::behind_its_back;
 use crate::support::{postgres, repository, sized};
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn every_script_ends_equal() {
     let folder = repository("crates/engine/tests/faults/twin/scripts");
     let mut paths: Vec<_> =

@@ -21,6 +21,7 @@ pub fn take(database: &Database, name: &str, owner: &str, ttl: Duration) -> Lock
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_holder_that_slept_changes_nothing_even_in_an_open_transaction() {
     let dir = tempfile::tempdir().unwrap();
     let database = Database::open(options(dir.path())).unwrap();

@@ -191,6 +191,7 @@ fn a_redone_part_equals_the_same_sql_run_directly() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_transaction_that_stops_after_any_step_is_finished_after_a_restart() {
     std::thread::scope(|scope| {
         for steps in 1..=4 {
@@ -243,6 +244,7 @@ fn a_transaction_that_stops_after_any_step_is_finished_after_a_restart() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_late_coordinator_cannot_commit_what_was_given_up() {
     let (dir, parts, options) =
         (tempfile::tempdir().unwrap(), ["a", "b", "c"].map(slow), RequestOptions::default());
@@ -342,6 +344,7 @@ fn an_idempotency_key_gives_the_first_answer_again() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn locks_and_transactions_work_on_postgresql() {
     let (Some(server), dir) =
         (crate::support::postgres::Server::get(), tempfile::tempdir().unwrap())

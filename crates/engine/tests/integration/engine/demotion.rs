@@ -70,6 +70,7 @@ fn two_nodes_take_turns_over_postgres() {
 /// `NOT_WRITER` makes the HTTP interface forward a statement, and the new writer would commit it alone. Nor may the
 /// statement join another client's transaction when the node is the writer again.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn the_rest_of_an_open_transaction_is_refused() {
     for is_promoted_again in [false, true] {
         let dir = tempfile::tempdir().unwrap();

@@ -199,6 +199,7 @@ fn a_statement_that_fails_fails_alone() {
 /// A batch that is one transaction and meets one of those failures in its middle: what SQLite would
 /// keep of it is kept, and its COMMIT is answered as SQLite would.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_batch_with_a_failing_step_affects_no_other_client() {
     let pair = Pair::new(|o| DatabaseOptions { limits: limits(), ..o });
     for (round, (offender, code, rows)) in OFFENDERS.iter().enumerate() {
@@ -243,6 +244,7 @@ fn expected_of_batch(code: &'static str, offender: &str, rows: i64) -> (Vec<&'st
 /// A batch whose COMMIT is conditional leaves its transaction open: it gets the writer to itself, the
 /// others do not wait for it, and it can still be ended.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_batch_that_leaves_its_transaction_open_waits_for_no_other_client() {
     let pair = Pair::new(|o| o);
     let mut open = program(&["BEGIN", "INSERT INTO t VALUES (60, 'open', 0)", "COMMIT"]);

@@ -223,6 +223,7 @@ fn removing_the_wal_of_an_overwritten_file_leaves_no_mixture() {
 
 /// The copy fails a recount, but it is no mixture, and has the only record of the last insert.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn removing_only_the_wal_keeps_rows_that_another_program_has_edited() {
     let mut scene = Scene::new();
     scene.insert();

@@ -253,6 +253,7 @@ fn a_reader_goes_on_with_a_replaced_file_once_its_writer_has_it() {
 /// The log is kept for readers, but not at any price. One that stayed away longer is given up, and
 /// comes back by copying everything.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_reader_that_the_log_was_trimmed_past_comes_back_in_full() {
     for working_copy in BOTH {
         let pair = Pair::with(working_copy, |options| DatabaseOptions {

@@ -125,6 +125,7 @@ fn an_edited_copy_is_not_rebuilt_from_a_restored_server() {
 
 /// Of this copy and the server, the server counts: also if it is this copy that is wrong.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_wrong_copy_is_never_adopted() {
     let Some(server) = Server::get() else { return };
     for others_wrote in [false, true] {

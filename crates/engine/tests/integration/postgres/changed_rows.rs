@@ -98,6 +98,7 @@ fn verify_finds_no_difference_beside_writes() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn rows_of_adopted_tables_are_adopted_without_a_touch() {
     let Some(server) = Server::get() else { return };
     let (url, dir) = (server.database(), tempfile::tempdir().unwrap());
@@ -144,6 +145,7 @@ fn rows_of_adopted_tables_are_adopted_without_a_touch() {
 
 /// Between the snapshot and the count another program commits: the count is another, and nothing is done.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn rows_that_change_again_meanwhile_are_not_adopted() {
     let Some(server) = Server::get() else { return };
     let (url, dir) = (server.database(), tempfile::tempdir().unwrap());
@@ -253,6 +255,7 @@ fn a_table_emptied_on_the_server_is_found_without_verify() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_periodic_recount_does_not_clear_a_difference_on_the_server() {
     let Some(server) = Server::get() else { return };
     let (url, dir) = (server.database(), tempfile::tempdir().unwrap());
@@ -277,6 +280,7 @@ fn a_periodic_recount_does_not_clear_a_difference_on_the_server() {
 
 /// A commit too large for one body goes to the server, and from there to readers, in parts.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn many_rows_are_adopted_in_parts() {
     let Some(server) = Server::get() else { return };
     let (url, dir) = (server.database(), tempfile::tempdir().unwrap());

@@ -24,6 +24,7 @@ fn replay(holder: &Database, writer: &Database) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn rows_that_only_a_late_reader_had_are_held_before_anybody_decides() {
     let Some(server) = Server::get() else { return };
     for working_copy in [WorkingCopy::Memory, WorkingCopy::Disk] {
@@ -180,6 +181,7 @@ fn a_writer_that_started_on_changed_rows_has_a_copy_on_disk_after_adopting_them(
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_former_writer_holds_its_saved_commit_once_after_another_node_has_decided() {
     let Some(server) = Server::get() else { return };
     for (working_copy, follows_before_decision) in

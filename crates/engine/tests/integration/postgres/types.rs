@@ -236,6 +236,7 @@ fn columns_of_these_types_come_and_move_with_the_schema() {
 
 /// The declared type says all, also where a table is made anew; one that was adopted never is.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_full_copy_makes_the_types_again_and_no_adopted_table() {
     let Some(server) = Server::get() else { return };
     let (url, dir) = (server.database(), tempfile::tempdir().unwrap());

@@ -68,6 +68,7 @@ fn a_background_recount_gives_way_to_a_change_of_the_schema() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn tables_follow_every_step_there_and_back() {
     let Some(server) = Server::get() else { return };
     let url = server.database();
@@ -120,6 +121,7 @@ fn what_others_read_is_ordinary() {
 
 /// Each refusal leaves everything as it was, and the store goes on.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn what_cannot_be_held_is_refused_by_name() {
     let Some(server) = Server::get() else { return };
     for (code, named, sql) in [

@@ -113,6 +113,7 @@ fn nearly(text: &str, place: usize, with: char) -> String {
 
 /// A form holds exactly what comes back from PostgreSQL to the letter.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_form_holds_what_the_server_gives_back_and_nothing_else() {
     let Some(server) = Server::get() else { return };
     let mut session = StoreSession::open(&place(server), Purpose::Write).unwrap();

@@ -234,6 +234,7 @@ fn checked(seed: u64) -> usize {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn whatever_sql_does_the_log_tells_it_all() {
     let wanted =
         if seed_asked_for().is_some() && !is_long() { 1 } else { sized(500, 3_000, 100_000) };
@@ -245,6 +246,7 @@ fn whatever_sql_does_the_log_tells_it_all() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_seed_that_once_failed_passes() {
     checked(1_195);
 }

@@ -448,6 +448,7 @@ fn rounding_a_decimal_leaves_a_row_whose_key_differs_only_in_case() {
 
 /// Each of these rows has to be read back. Searching all earlier ones for each would exceed the time limit.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn an_update_to_whole_reals_takes_linear_time() {
     let fill = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 30000) INSERT INTO t SELECT i, 0 FROM n";
     let mut store = writer();

@@ -209,6 +209,7 @@ fn random_statement(random: &mut Random) -> String {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn every_round_equals_what_sql_reads() {
     let mut random = Random::fresh();
     for _ in 0..sized(2, 8, 100) {
@@ -330,6 +331,7 @@ fn the_probe_under_the_lock_decides_and_a_late_opener_is_not_locked_out() {
 /// Damage gives a refusal or other rows, never a panic, an endless loop or a failure of the copy. And the copy follows the
 /// file back.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn fuzzed_pages_are_refused_or_read() {
     let rows =
         rows_into("a", 1, 25, 1200) + &rows_into("b", 1, 25, 60) + &rows_into("c", 1, 25, 700);

@@ -295,6 +295,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "it is slower than its neighbours: ./test --ci"]
     fn every_replicated_rowid_is_steered_in_triggers_and_past_a_block() {
         let mut store = sharing(
             Some(SLOT),

@@ -123,6 +123,7 @@ fn nothing_is_lost(mode: Mode, seeds: std::ops::Range<u64>) {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn wal_with_full_syncs_loses_no_acknowledged_commit() {
     let mode = Mode { journal: "WAL", synchronous: "FULL" };
     nothing_is_lost(mode, 0..200);
@@ -131,6 +132,7 @@ fn wal_with_full_syncs_loses_no_acknowledged_commit() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn rollback_journals_with_full_syncs_lose_no_acknowledged_commit() {
     for journal in ["DELETE", "TRUNCATE", "PERSIST"] {
         nothing_is_lost(Mode { journal, synchronous: "FULL" }, 0..40);

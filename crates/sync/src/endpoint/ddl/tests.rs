@@ -139,6 +139,7 @@ fn a_hexadecimal_default_does_not_become_its_own_spelling() {
 
 /// Another machine may say anything of its tables: brackets without end took all of the stack.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn nested_expressions_are_not_followed_for_ever() {
     let (open, close) = ("(".repeat(100_000), ")".repeat(100_000));
     for part in [format!("CHECK ({open}x > 0{close})"), format!("x DEFAULT {open}1{close}")] {

@@ -66,6 +66,7 @@ fn only_in(one: &Path, other: &Path, table: &str) -> i64 {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn real_data_comes_around_equal() {
     let Some((postgres, mariadb)) = servers() else { return };
     let dir = tempfile::tempdir().unwrap();
@@ -102,6 +103,7 @@ fn real_data_comes_around_equal() {
 /// A table with a column of every type, with the values at which engines differ. Documents are written as `jsonb`, which
 /// is on the way, leaves them.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn every_type_comes_around_equal() {
     let Some((postgres, mariadb)) = servers() else { return };
     let dir = tempfile::tempdir().unwrap();
@@ -148,6 +150,7 @@ fn every_type_comes_around_equal() {
 /// Writes into A, which is a server, through plain SQL; the sync goes to another engine and must end equal, with
 /// the walk and without.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn histories_between_servers_end_equal() {
     let Some((postgres, mariadb)) = servers() else { return };
     let (pg, maria) = (postgres::Server::get().unwrap(), mariadb::Server::get().unwrap());
@@ -315,6 +318,7 @@ fn keys_that_are_one_for_the_other_side_are_named() {
 
 /// Many equal rows that must go: in one run, and in few batches, for each reads the whole table.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn rows_without_a_key_go_in_one_run() {
     let Some((postgres, mariadb)) = servers() else { return };
     let dir = tempfile::tempdir().unwrap();
@@ -430,6 +434,7 @@ fn names_that_differ_in_case_are_paired_with_their_own() {
 
 /// A row whose unique value another one has comes once that one lets it go, though it did not change itself.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_row_in_whose_way_another_was_is_tried_again() {
     let Some((postgres, mariadb)) = servers() else { return };
     let dir = tempfile::tempdir().unwrap();

@@ -277,6 +277,7 @@ fn triggers_and_engines_without_transactions_are_told() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_table_that_was_reloaded_under_the_snapshot_is_not_read_as_empty() {
     for reload in [
         "TRUNCATE t; INSERT INTO t VALUES (1)",

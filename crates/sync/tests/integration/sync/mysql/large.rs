@@ -38,6 +38,7 @@ fn a_row_above_the_limit_is_refused_and_the_rest_arrives() {
 
 /// An administrator may lower the limit below what rows have: they are read all the same.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn rows_above_the_limit_are_read() {
     let Some(server) = Server::own() else { return };
     let url = server.database();

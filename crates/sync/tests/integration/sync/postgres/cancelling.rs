@@ -97,6 +97,7 @@ fn count_first_row(endpoint: &mut PostgresEndpoint, plan: &Plan) -> Result<u64, 
 
 /// PostgreSQL signals a session twice for one request. On a busy server, the second signal can come much later.
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_slow_cancel_request_does_not_hit_a_later_statement() {
     let Some(mut side) = side(LARGE_TABLE) else { return };
     let plan = side.plan("t");
@@ -155,6 +156,7 @@ fn a_cancel_request_reaches_the_server_by_every_kind_of_address() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_cancel_request_does_not_go_to_the_other_hosts_of_the_url() {
     let Some(mut side) = side(LARGE_TABLE) else { return };
     let plan = side.plan("t");

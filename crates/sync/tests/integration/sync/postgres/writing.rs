@@ -350,6 +350,7 @@ fn a_lock_is_waited_for_and_then_tried_again() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_standby_is_read_and_never_written() {
     let Some(primary) = Server::own() else { return };
     let url = primary.database();
