@@ -39,6 +39,9 @@ pub(super) fn share_with_cluster(node: &Arc<Node>) {
 }
 
 fn judge_server(node: &Node, verdict: &mut Verdict) {
+    if let Some(finding) = node.queues.finding() {
+        verdict.insert(finding);
+    }
     let now = SystemTime::now();
     let chain = node.tls.as_ref().map(Tls::validity).unwrap_or_default();
     if chain.any_expired(now) {

@@ -3,13 +3,15 @@
 //! A queue whose address names no database lies in `DATA_DIR/queue/main.db`, which is opened at its first use.
 
 use std::sync::atomic::Ordering;
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use syncline_base::change::{Timestamp, Value, quoted};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 use syncline_engine::{
-    Database, DatabaseOptions, OnRestore, Program, RequestOptions, Statement, Step, StepOutcome,
+    Database, DatabaseOptions, Finding, OnRestore, Program, RequestOptions, Statement, Step,
+    StepOutcome,
 };
 use syncline_protocol::acknowledge::Level;
 use syncline_transport::queue::node::{QueueOperation, QueueResponse, READ_BYTES};
@@ -24,12 +26,16 @@ const MOST_RECORDS: u32 = 1024;
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
-pub(super) struct QueueDatabase(OnceCell<Database>);
+pub(super) struct QueueDatabase {
+    database: OnceCell<Database>,
+    /// Why the last attempt to open it failed.
+    failure: Mutex<Option<Finding>>,
+}
 
 impl QueueDatabase {
     /// It lies beside the database with the options `beside`.
     pub async fn get(&self, beside: &DatabaseOptions) -> Result<&Database> {
-        let open = || {
+        let open = || async move {
             let options = DatabaseOptions {
                 name: "_queue".into(),
                 node: beside.node.clone(),
@@ -42,15 +48,39 @@ impl QueueDatabase {
                 full_every: Duration::from_secs(24 * 3600),
                 ..DatabaseOptions::writer(beside.data_dir.join(FILE))
             };
-            blocking(move || Database::open(options))
+            let opened = blocking(move || Database::open(options)).await;
+            self.note_failure(opened.as_ref().err());
+            opened
         };
-        self.0.get_or_try_init(open).await
+        self.database.get_or_try_init(open).await
+    }
+
+    fn note_failure(&self, error: Option<&Error>) {
+        let finding = error.map(|error| {
+            let (message, code) = (error.message(), error.code());
+            let what = format!("the queues that this node hosts do not open: {message} ({code})");
+            let hint = match error.hint_text() {
+                "" => "fix that cause; the node tries again at the next request",
+                hint => hint,
+            };
+            Finding::new("queue", what, hint)
+        });
+        let mut known = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
+        // Clients repeat their requests many times a second.
+        if let Some(new) = finding.as_ref().filter(|_| *known != finding) {
+            tracing::warn!("{}; {}", new.what, new.hint);
+        }
+        *known = finding;
+    }
+
+    pub fn finding(&self) -> Option<Finding> {
+        self.failure.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// None if no topic was ever stored in it.
     pub async fn get_if_used(&self, beside: &DatabaseOptions) -> Result<Option<&Database>> {
-        if self.0.initialized() {
-            return Ok(self.0.get());
+        if self.database.initialized() {
+            return Ok(self.database.get());
         }
         let disk = beside.disk.clone();
         let file = beside.data_dir.join(FILE);
@@ -61,7 +91,7 @@ impl QueueDatabase {
     }
 
     pub async fn close(&self) {
-        if let Some(database) = self.0.get().cloned() {
+        if let Some(database) = self.database.get().cloned() {
             let _ = tokio::task::spawn_blocking(move || database.close()).await;
         }
     }
@@ -215,5 +245,28 @@ impl TopicTable<'_> {
                 return Ok(rows.into_iter().filter_map(record).collect());
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_store_that_does_not_open_is_a_finding_until_it_opens() {
+        let directory = tempfile::tempdir().unwrap();
+        let beside = DatabaseOptions::writer(directory.path().join("main.db"));
+        let mark = directory.path().join("queue/_queue.mark");
+        std::fs::create_dir(directory.path().join("queue")).unwrap();
+        std::fs::write(&mark, "junk").unwrap();
+
+        let queues = QueueDatabase::default();
+        assert!(queues.get(&beside).await.is_err());
+        assert!(queues.finding().unwrap().what.contains("_queue.mark"));
+
+        std::fs::remove_file(&mark).unwrap();
+        assert!(queues.get(&beside).await.is_ok());
+        assert_eq!(queues.finding(), None);
+        queues.close().await;
     }
 }

@@ -748,8 +748,8 @@ codes! {
         "the mark file, which records this node's last position to detect restores, cannot be read or written",
         "check the data directory: space, permissions, and that it is on a healthy disk";
     MEMBER_FILE_FAILED, area: Replication, retry: Unknown,
-        "the member file cannot be read or written",
-        "check space and permissions in the data directory";
+        "the member file is damaged, or cannot be read or written",
+        "check space and permissions in the data directory; move a damaged file away, but outside a cluster first configure a node that has a leader or followers as a follower";
     MEMBER_REFUSED, area: Replication, retry: No,
         "the node cannot join the cluster, or its address cannot be used",
         "correct what the message names; a member is written NAME=http://HOST:PORT";

@@ -68,6 +68,7 @@ impl Default for Finding {
 /// The codes that other code looks for.
 impl Finding {
     pub const BACKUP: &str = "backup";
+    pub const COPY_UNRECORDED: &str = "copy-unrecorded";
     pub const DEGRADED: &str = "degraded";
     pub const DISK_LOW: &str = "disk-low";
     pub const DISK_STALLED: &str = "disk-stalled";

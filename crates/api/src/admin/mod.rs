@@ -63,6 +63,8 @@ pub(super) async fn status(node: &Node, call: &ApiRequest) -> ApiResult {
         databases.push(on_database(&database, |database| Ok(database.status())).await?);
     }
     let placed = placed::PlacedCopies::of(node, principal).await?;
+    // A store of queues that does not open becomes a finding of the node, so this comes before the verdict.
+    let hosted_queues = super::queue::hosted(node, &databases, principal).await.unwrap_or_default();
     let mut health = super::findings::node_verdict(node, principal.everywhere().has(Scopes::ALL));
     let only = query_value(&call.head.uri, "database");
     placed.judge_idle(only.as_deref(), &mut health);
@@ -70,8 +72,6 @@ pub(super) async fn status(node: &Node, call: &ApiRequest) -> ApiResult {
         only.as_deref().is_none_or(|only| only == name) && principal.on(name).has(Scopes::ALL)
     };
     placed::judge_records(node, is_shown, &mut health);
-    // A store of queues that does not open must not hide the databases' status. Its users report the error.
-    let hosted_queues = super::queue::hosted(node, &databases, principal).await.unwrap_or_default();
     let default = node.default.as_ref().map(|database| database.options().name.as_str());
     let default = default.filter(|name| principal.on(name).has(Scopes::ALL));
     let scopes: serde_json::Map<_, _> = databases

@@ -233,7 +233,8 @@ fn placed(PlacedCopies { copies, open, unwell, holding }: &PlacedCopies) -> Stri
         return String::new();
     }
     let health = match unwell.len() {
-        0 => "all that are in use are healthy".to_owned(),
+        // A copy that waits for a leader to open it has no verdict.
+        0 => "`syncline database list` shows their states".to_owned(),
         shown => format!("the table shows {shown} unhealthy"),
     };
     let copies = number(*copies as u64);
@@ -297,7 +298,8 @@ fn findings(database: &DatabaseStatus) -> String {
     for Finding { code, what, hint, .. } in database.health.iter().flat_map(|it| &it.findings) {
         let described_elsewhere =
             [Finding::DEGRADED, Finding::DISPUTED, Finding::HELD, Finding::PREPARED];
-        if hint.is_empty() || described_elsewhere.contains(&code.as_str()) {
+        let is_in_note = database.note == format!("{what}; {hint}");
+        if hint.is_empty() || is_in_note || described_elsewhere.contains(&code.as_str()) {
             continue;
         }
         if *what != database.note {
@@ -432,6 +434,22 @@ mod tests {
     fn what_waits_for_a_person_names_the_next_step() {
         assert!(render(&parsed("restored")).contains("`syncline resolve --keep node`"));
         assert!(!render(&parsed("stale")).contains("hint:"));
+    }
+
+    #[test]
+    fn a_step_that_the_note_has_is_not_repeated() {
+        let mut status = node("stale");
+        status["databases"][0]["note"] = "it is down (X); start it".into();
+        let finding = Finding::new("stale", "it is down (X)", "start it");
+        status["databases"][0]["health"] = json!({"findings": [finding]});
+        assert_eq!(render(&read(&status).unwrap()).matches("start it").count(), 1);
+    }
+
+    #[test]
+    fn copies_without_a_verdict_are_not_called_healthy() {
+        let mut status = parsed("ok");
+        status.placed.copies = 2;
+        assert!(!render(&status).contains("healthy"));
     }
 
     #[test]

@@ -15,7 +15,7 @@ use syncline_backup::origin::{BackupReport, Heartbeat, leader_damaged};
 use syncline_base::codes;
 
 use crate::database::Database;
-use crate::database::verdict::{Finding, Grade, Verdict};
+use crate::database::verdict::{Finding, Grade, Verdict, split_hint};
 use crate::mirror;
 use crate::options::Role;
 use crate::state::backup_view::{Mark, TrackedBackup};
@@ -136,7 +136,7 @@ impl Database {
         self.judge_checked_backup(verdict);
         self.for_each_backup(|runner, backup, status| {
             if let Some((what, hint)) = finding(runner, backup, &status) {
-                verdict.add(Finding::BACKUP, Grade::Degraded, what, hint);
+                verdict.add(Finding::BACKUP, Grade::Degraded, what, &hint);
             }
             if let Some((what, hint)) = &backup.displaced {
                 verdict.add("displaced", Grade::Degraded, what.clone(), hint);
@@ -218,28 +218,28 @@ fn silence(backup: &TrackedBackup, expiry: Duration) -> Option<String> {
     })
 }
 
-/// A report has one text for its problem, in the format of an error: `message (CODE); hint`.
-fn split_hint(problem: &str) -> (&str, &str) {
+/// The message and the next step in a report's problem.
+fn explain(problem: &str) -> (&str, String) {
+    let (message, mut hint) = match split_hint(problem) {
+        (message, "") => (message, "fix that cause; the backup then resumes by itself".to_owned()),
+        (message, hint) => (message, hint.to_owned()),
+    };
     if problem.contains(codes::BACKUP_UNAVAILABLE) {
-        let hint = "the log is kept for it, up to log.keep_size; if the location is full, \
-                    `syncline backup expire LOCATION --keep-for TIME` makes room";
-        return (problem, hint);
+        hint += "; the log is kept for it, up to log.keep_size; if the location is full, \
+                 `syncline backup expire LOCATION --keep-for TIME` makes room";
     }
-    match problem.split_once("); ") {
-        Some((message, hint)) => (&problem[..=message.len()], hint),
-        None => (problem, "fix that cause; the backup then resumes by itself"),
-    }
+    (message, hint)
 }
 
 /// What is wrong with a backup, and the next step.
-fn finding<'a>(
+fn finding(
     runner: Runner,
     backup: &TrackedBackup,
-    status: &'a BackupStatus,
-) -> Option<(String, &'a str)> {
+    status: &BackupStatus,
+) -> Option<(String, String)> {
     let to = &status.to;
     if let Some(problem) = &status.problem {
-        let (problem, hint) = split_hint(problem);
+        let (problem, hint) = explain(problem);
         let what = match runner {
             Runner::ThisNode => format!("the backup fails: {problem}"),
             Runner::External => format!("the backup at {to} fails: {problem}"),
@@ -263,5 +263,18 @@ fn finding<'a>(
             "a snapshot takes a while; otherwise check that `syncline backup --follow` runs"
         }
     };
-    Some((what, hint))
+    Some((what, hint.into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_step_of_an_error_becomes_the_hint() {
+        let (message, hint) = explain("/b cannot be written (BACKUP_UNAVAILABLE); check the mount");
+        assert_eq!(message, "/b cannot be written (BACKUP_UNAVAILABLE)");
+        assert!(hint.starts_with("check the mount; ") && hint.contains("backup expire"), "{hint}");
+        assert!(explain("it broke").1.starts_with("fix that cause"));
+    }
 }

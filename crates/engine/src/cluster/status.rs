@@ -299,7 +299,7 @@ impl Cluster {
                     let hint = "after forming the cluster again, start all its nodes, and check that they can read \
                          the backup; if a node or the backup is gone, or the copy is from another \
                          cluster, `syncline database undrop` at that node takes it over";
-                    let finding = Finding::new("copy-unrecorded", what, hint).about(name);
+                    let finding = Finding::new(Finding::COPY_UNRECORDED, what, hint).about(name);
                     status.note(finding.in_database(name_in(key)));
                 }
             }

@@ -16,6 +16,11 @@ pub(crate) const STUCK_AFTER: Duration = Duration::from_secs(10);
 /// A hint that `cluster status` itself replaces.
 pub(crate) const SEE_CLUSTER_STATUS: &str = "`syncline cluster status` says more";
 
+/// Splits a text in the format of an error, `message (CODE); hint`. The hint is empty if it has none.
+pub(crate) fn split_hint(text: &str) -> (&str, &str) {
+    text.split_once("); ").map_or((text, ""), |(message, hint)| (&text[..=message.len()], hint))
+}
+
 /// None if a copy holds no undone commit.
 pub(crate) fn undone_writes(count: u64) -> Option<Finding> {
     let what = format!("writes were undone, and are held: {count}");

@@ -4,7 +4,7 @@
 
 use crate::database::Database;
 use crate::database::verdict::{
-    Grade, STUCK_AFTER, Verdict, judge_disk, judge_orphans, judge_writes, undone_writes,
+    Grade, STUCK_AFTER, Verdict, judge_disk, judge_orphans, judge_writes, split_hint, undone_writes,
 };
 use crate::leader::health::{judge_dispute, judge_source};
 use crate::state::health::{Health, State};
@@ -53,7 +53,9 @@ impl Database {
             _ => Grade::ReadOnly,
         };
         verdict.needs_decision |= matches!(state, State::Restored | State::Fenced);
-        verdict.add(state.as_str(), grade, note, "");
+        let (what, hint) =
+            if state == State::Stale { split_hint(&note) } else { (note.as_str(), "") };
+        verdict.add(state.as_str(), grade, what, hint);
         // A database has only one state, and an outage must not hide that reads may be wrong.
         if state != State::SourceDamaged
             && let Some(damage) = shared.known_damage()

@@ -187,9 +187,27 @@ fn failed(error: impl std::fmt::Display) -> Error {
         .hint("check space and permissions in the data directory")
 }
 
-/// Starting without it would forget this node's promises.
+/// Without the file, a node draws a new id, so nothing counts on what it has confirmed or promised. But it also takes its
+/// configured role, and a leader that was deposed would begin a second history.
+fn damaged(why: String) -> Error {
+    Error::storage(codes::MEMBER_FILE_FAILED, why).hint(
+        "move that file away and restart the node, which keeps its rows and counts as a new member; \
+         with a leader and followers outside a cluster, first configure this node as a follower of the \
+         others, and afterwards run `syncline promote` if no node leads",
+    )
+}
+
+/// A placed copy has no configured role.
+fn damaged_when_placed(why: String) -> Error {
+    Error::storage(codes::MEMBER_FILE_FAILED, why).hint(
+        "move that file away and restart the node; the copy keeps its rows and counts as a new member",
+    )
+}
+
+/// Starting without it would forget this node's promises and its role, so that is left to an operator.
 pub(crate) fn member_file(options: &DatabaseOptions) -> StateFile<'_, MemberFile> {
-    StateFile::of(options, "member", json(), IfDamaged::Fail(failed))
+    let if_damaged = if options.placed_id.is_some() { damaged_when_placed } else { damaged };
+    StateFile::of(options, "member", json(), IfDamaged::Fail(if_damaged))
         .on_io_error(|what, error| failed(format!("{what}: {error}")))
 }
 
@@ -390,4 +408,19 @@ fn write(options: &DatabaseOptions, file: &mut MemberFile, saved: &mut MemberFil
     member_file(options).save(file)?;
     saved.clone_from(file);
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::file::tests::options;
+
+    #[test]
+    fn a_damaged_member_file_is_named_with_a_step_that_avoids_a_second_leader() {
+        let options = options();
+        member_file(&options).overwrite("");
+        let error = member_file(&options).load().unwrap_err();
+        assert!(error.message().starts_with("/data/main.member is damaged"), "{error}");
+        assert!(error.hint_text().contains("configure this node as a follower"), "{error}");
+    }
 }

@@ -57,6 +57,46 @@ fn wait_refused_as_lost(node: &Node, name: &str) {
 }
 
 #[test]
+fn the_hints_lead_from_a_damaged_record_and_member_file_back_to_the_rows() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut node = Node::new(dir.path(), "n0", BRIEF);
+    node.start();
+    node.wait_ready();
+    admin(node.admin, "PUT", "/v1/databases/shop", &json!({})).unwrap();
+    run_on(node.listen, "shop", "CREATE TABLE t AS SELECT 7 AS n", &[]).unwrap();
+    node.stop();
+    let folder = folders_of(&node, "shop").remove(0);
+    fs::write(folder.join("record.json"), "").unwrap();
+
+    node.start();
+    node.wait_ready();
+    let url = format!("http://{}", node.admin);
+    let (exit, said) = exit_and_text(&["status", &url]);
+    assert!(exit == 1 && said.contains("record.json is damaged"), "{said}");
+    let (exit, said) = exit_and_text(&["database", "undrop", &url, "shop"]);
+    assert_eq!(exit, 0, "{said}");
+    let rows = retry("it is served", || run_on(node.listen, "shop", "SELECT n FROM t", &[]));
+    assert_eq!(rows.numbers(), [7]);
+    node.stop();
+
+    // A copy that is unfinished opens without a client.
+    fs::write(folder.join("unfinished"), "").unwrap();
+    fs::write(folder.join("shop.member"), "").unwrap();
+    node.start();
+    let said = retry("it names the file", || {
+        let said = exit_and_text(&["status", &url]).1;
+        if said.contains("shop.member is damaged") { Ok(said) } else { Err(said) }
+    });
+    assert!(said.contains("move that file away") && !said.contains("drop"), "{said}");
+    node.stop();
+    fs::remove_file(folder.join("shop.member")).unwrap();
+    node.start();
+    let rows = retry("it is served", || run_on(node.listen, "shop", "SELECT n FROM t", &[]));
+    assert_eq!(rows.numbers(), [7]);
+    wait_until("all is well", || exit_and_text(&["status", &url]).0 == 0);
+}
+
+#[test]
 #[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_single_node_refuses_a_database_without_files_until_it_may_restore_it() {
     let dir = tempfile::tempdir().unwrap();

@@ -11,20 +11,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use futures_util::StreamExt;
 use syncline_backup::fleet::{Lists, placement_of};
 use syncline_base::error::Result;
 use syncline_protocol::order::grant::EpochRecord;
-use syncline_protocol::order::placement::{Existence, Placement};
+use syncline_protocol::order::placement::{Existence, PlacedId, Placement, key_of, keys_of};
 
 use super::Placed;
 use super::backup_list::on_thread;
+use super::copy::LocalCopy;
 use crate::cluster::manager::FormerDatabase;
 use crate::cluster::manager::report::{Activity, Neighbour};
 use crate::cluster::raft::Swap;
 use crate::cluster::requests::NodeRequest;
+use crate::replica::files::random;
 use crate::state::lock;
 
 const SWAPS_AT_ONCE: usize = 64;
@@ -206,10 +208,13 @@ impl Placed {
     /// Records this node's copy because an operator says so: also if its other nodes are gone, or it is from another
     /// cluster. A dropped one is recorded as dropped. Returns its key; none if this node has no such copy.
     pub(super) async fn adopt_by_hand(
-        &self,
+        self: &Arc<Self>,
         name: &str,
         id: Option<&str>,
     ) -> Result<Option<String>> {
+        if let Some(id) = self.sole_copy_without_record(name, id) {
+            self.replace_record(name, id).await?;
+        }
         let is_meant = |stored: &EpochRecord| {
             let placement = placement_of(stored);
             placement.name == name && id.is_none_or(|id| id == placement.id.to_string())
@@ -221,6 +226,61 @@ impl Placed {
         let key = placement_of(&stored).key();
         self.adopt(stored, &self.manager.presence.nodes()).await?;
         Ok(Some(key))
+    }
+
+    /// The id of a copy here whose record is unusable, and of which neither the register nor another node can have one.
+    fn sole_copy_without_record(&self, name: &str, id: Option<&str>) -> Option<PlacedId> {
+        let nodes = self.manager.presence.nodes();
+        let directory = self.manager.directory();
+        let copies = lock(&self.copies);
+        let mut damaged = copies.range(keys_of(name)).filter(|(_, it)| it.record_damage.is_some());
+        damaged.find_map(|(key, _)| {
+            let (_, own_id) = key.split_once('@')?;
+            let mut others = nodes[1..].iter().filter(|node| node.belongs());
+            let is_meant = id.is_none_or(|id| id == own_id)
+                && !directory.placed.contains_key(key)
+                && directory.named(name).is_none()
+                && others.all(|node| node.answers && !node.copies.contains_key(key));
+            u64::from_str_radix(own_id, 16).ok().filter(|_| is_meant).map(PlacedId)
+        })
+    }
+
+    /// Gives such a copy the record of a live database at this node alone, and reads its folder again.
+    async fn replace_record(self: &Arc<Self>, name: &str, id: PlacedId) -> Result<()> {
+        let key = key_of(name, id);
+        // The new record must outrank the one in the backup's list, and keep the cluster's id.
+        let this = self.clone();
+        let all_listed = on_thread(move || this.listed_records()).await?;
+        let listed = all_listed.get(&key).map(placement_of);
+        let other_cluster = self.unrecorded().first().map(|it| placement_of(it).cluster);
+        let cluster = other_cluster.or(listed.map(|it| it.cluster)).map_or_else(random, Ok)?;
+        let placement = Placement {
+            name: name.into(),
+            id,
+            cluster: self.settle_cluster_id(cluster).await?,
+            serial: listed.map_or(0, |it| it.serial) + 1,
+            adopted_at: listed.and_then(|it| it.adopted_at),
+            copies: 1,
+            nodes: vec![self.own_name().into()],
+            grows_in_cluster: true,
+            ..Placement::default()
+        };
+        let record = EpochRecord { placement: Some(placement), ..EpochRecord::default() };
+        let this = self.clone();
+        let store = move || {
+            let folder = this.folder(&key)?;
+            folder.store(&record, SystemTime::now())?;
+            let found = LocalCopy::found(folder.read(&this.options));
+            // Another request may have done the same, and the copy may be in use by now.
+            if let Some(copy) = lock(&this.copies).get_mut(&key)
+                && copy.record_damage.is_some()
+                && !copy.is_busy()
+            {
+                *copy = found;
+            }
+            Ok(())
+        };
+        on_thread(store).await
     }
 }
 

@@ -29,6 +29,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use syncline_base::backoff::Backoff;
 use syncline_base::change::member::MemberId;
+use syncline_base::codes;
 use syncline_base::error::Error;
 use syncline_protocol::order::grant::EpochRecord;
 use syncline_protocol::order::placement::{Existence, Placement};
@@ -39,11 +40,28 @@ use crate::cluster::candidacy::lost_copy;
 use crate::cluster::hosted::Hosted;
 use crate::cluster::manager::report::{Activity, CopyReport};
 use crate::database::verdict::{Finding, undone_writes};
+use crate::state::corruption::is_sqlite_corruption;
 use crate::state::health::State;
 
-pub(super) const FAILED_COPY_HINT: &str = "the node tries again, and replaces a corrupt copy once another node \
+pub(super) const FAILED_COPY_HINT: &str =
+    "fix the cause that the node's log names; the node tries again";
+const CORRUPT_COPY_HINT: &str = "the node tries again, and replaces a corrupt copy once another node \
     has a sound one; if no sound copy is left, run `syncline database drop`, and then \
     `syncline database create --from-backup`";
+const DAMAGED_RECORD_HINT: &str = "the rows are kept; if no other node has a copy, \
+    `syncline database undrop URL NAME --id ID` at this node writes a new record for the folder NAME@ID";
+
+/// The next step for a copy that has failed. Only a corrupt database file is a reason to give it up.
+pub(super) fn hint_for(failure: &Error) -> &str {
+    // A copy that has failed while it was open has the cause only in its message.
+    let is_corrupt =
+        is_sqlite_corruption(failure) || failure.message().contains(codes::SQLITE_CORRUPT);
+    match failure.hint_text() {
+        _ if is_corrupt => CORRUPT_COPY_HINT,
+        "" => FAILED_COPY_HINT,
+        hint => hint,
+    }
+}
 
 const FIRST_RETRY: Duration = Duration::from_secs(2);
 const LONGEST_RETRY: Duration = Duration::from_secs(120);
@@ -134,6 +152,8 @@ enum Loss {
 pub(super) struct Found {
     /// None if it is missing or cannot be read.
     pub stored: Option<EpochRecord>,
+    /// Why the folder has no usable record.
+    pub record_damage: Option<String>,
     pub id: MemberId,
     pub term: u64,
     pub is_unfinished: bool,
@@ -161,6 +181,8 @@ pub(super) struct LocalCopy {
     retention: Retention,
     loss: Loss,
     pub stored: Option<EpochRecord>,
+    /// Why its folder had no usable record at the start. None once a record is stored.
+    pub record_damage: Option<String>,
     /// What is reported while it is closed.
     closed: CopyReport,
     /// When a client last asked for it.
@@ -196,6 +218,7 @@ impl LocalCopy {
             retention: Retention::None,
             loss: Loss::None,
             stored: found.stored,
+            record_damage: found.record_damage,
             closed: CopyReport {
                 id: found.id,
                 term: found.term,
@@ -452,7 +475,11 @@ impl LocalCopy {
         if let Some(error) = self.failure_while_closed() {
             let what =
                 format!("this node's copy has failed: {} ({})", error.message(), error.code());
-            findings.push(Finding::new(State::Failed.as_str(), what, FAILED_COPY_HINT));
+            findings.push(Finding::new(State::Failed.as_str(), what, hint_for(error)));
+        }
+        if let Some(why) = &self.record_damage {
+            let what = format!("this node's copy is not served, because {why}");
+            findings.push(Finding::new(Finding::COPY_UNRECORDED, what, DAMAGED_RECORD_HINT));
         }
         findings.extend((self.loss == Loss::AtSingleNode).then(lost_copy));
         findings.extend(match self.hosted() {
@@ -468,5 +495,18 @@ impl LocalCopy {
             None => self.backup.record().and_then(|record| record.finding.clone()),
         });
         findings
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_corrupt_database_file_is_a_reason_to_drop() {
+        assert!(hint_for(&Error::corrupt(codes::SQLITE_CORRUPT, "")).contains("database drop"));
+        let failure = Error::storage(codes::MEMBER_FILE_FAILED, "");
+        assert!(!hint_for(&failure).contains("drop"));
+        assert_eq!(hint_for(&failure.hint("move it away")), "move it away");
     }
 }

@@ -237,7 +237,7 @@ impl Placed {
 
     /// Brings back the last dropped database of this name, or the one with `id`. If the register has none, it takes over
     /// this node's copy of that name as it is: the operator cannot know whether that was dropped.
-    pub async fn undrop(&self, name: &str, id: Option<&str>) -> Result<DatabaseEntry> {
+    pub async fn undrop(self: &Arc<Self>, name: &str, id: Option<&str>) -> Result<DatabaseEntry> {
         self.prepare_change().await?;
         let newest = {
             let directory = self.manager.directory();

@@ -81,9 +81,20 @@ impl Folder {
         fs::read_dir(&self.0).is_ok_and(|mut it| it.all(is_leftover))
     }
 
-    /// A folder without a usable record is kept as one that has data.
     fn record_file(&self) -> StateFile<'static, EpochRecord> {
-        StateFile::new(&NativeDisk, self.0.join(RECORD), json(), IfDamaged::Ignore)
+        let if_damaged = IfDamaged::Fail(|why| Error::storage(codes::COPY_FAILED, why));
+        StateFile::new(&NativeDisk, self.0.join(RECORD), json(), if_damaged)
+    }
+
+    /// A record with this folder's placement. The error names the file.
+    fn read_record(&self) -> Result<EpochRecord, String> {
+        let path = self.0.join(RECORD);
+        let record = self.record_file().load().map_err(|error| error.message().to_owned())?;
+        let record = record.ok_or_else(|| format!("{} is missing", path.display()))?;
+        if !record.placement.as_ref().is_some_and(|it| self.0.ends_with(it.key())) {
+            return Err(format!("{} does not describe this database", path.display()));
+        }
+        Ok(record)
     }
 
     pub fn held_file(&self) -> StateFile<'static, usize> {
@@ -95,13 +106,22 @@ impl Folder {
         self.held_file().load().map_or(1, Option::unwrap_or_default)
     }
 
+    /// A folder without a usable record is kept as one that has data.
     pub fn read(&self, options: &PlacedOptions) -> Found {
-        let mut stored = self.record_file().load().ok().flatten();
-        let placement = stored.as_mut().and_then(|stored| stored.placement.as_mut());
-        let Some(placement) = placement.filter(|placement| self.0.ends_with(placement.key()))
-        else {
-            return Found { has_data: true, ..Found::default() };
+        let held = self.held();
+        let mut stored = match self.read_record() {
+            Ok(stored) => stored,
+            Err(why) => {
+                tracing::warn!("a placed copy has no usable record: {why}");
+                return Found {
+                    record_damage: Some(why),
+                    has_data: true,
+                    held,
+                    ..Found::default()
+                };
+            }
         };
+        let placement = stored.placement.as_mut().expect("a usable record has one");
         let database = options.database_options(placement);
         let member = stored_member(&database);
         // Older releases did not store this with the record.
@@ -121,9 +141,10 @@ impl Folder {
             backup: self.read_backup(&database, term).or(missing),
             is_unfinished: self.0.join(UNFINISHED).exists(),
             has_data: fs::read_dir(&self.0).is_ok_and(|entries| entries.count() > 1),
-            held: self.held(),
+            held,
             recounted: fs::metadata(self.0.join(RECORD)).and_then(|file| file.modified()).ok(),
-            stored,
+            stored: Some(stored),
+            record_damage: None,
         }
     }
 
@@ -251,6 +272,7 @@ fn remove_renamed(folder: &Path) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cluster::placed::copy::LocalCopy;
 
     #[test]
     fn an_unknown_count_of_held_entries_is_not_zero() {
@@ -264,6 +286,25 @@ mod tests {
         folder.held_file().remove().unwrap();
         fs::create_dir(directory.path().join("held")).unwrap();
         assert_eq!(folder.held(), 1);
+    }
+
+    #[test]
+    fn an_unusable_record_is_a_finding_that_names_the_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let folder = Folder(directory.path().into());
+        let options = PlacedOptions::around(DatabaseOptions::writer("main.db"));
+        let assert_reported = |why: &str| {
+            let findings = LocalCopy::found(folder.read(&options)).lasting_findings(false);
+            assert!(findings[0].what.contains(&format!("record.json {why}")), "{findings:?}");
+        };
+        assert_reported("is missing");
+        folder.record_file().overwrite("");
+        assert_reported("is damaged");
+        folder.record_file().save(&EpochRecord::default()).unwrap();
+        assert_reported("does not describe");
+        folder.record_file().remove().unwrap();
+        fs::create_dir(directory.path().join(RECORD)).unwrap();
+        assert_reported("cannot be read");
     }
 
     #[test]

@@ -174,11 +174,12 @@ impl Placed {
                 return Ok(hosted.database.clone());
             }
             if !patience.pause().await {
-                let why =
-                    self.obstacles().remove(&key).map(|obstacle| format!(": {}", obstacle.message));
+                let obstacle = self.obstacles().remove(&key);
+                let why = obstacle.as_ref().map(|obstacle| format!(": {}", obstacle.message));
+                let hint = obstacle.as_ref().map_or(FAILED_COPY_HINT, |it| it.hint.as_str());
                 let message =
                     format!("this node's copy of {name} does not open{}", why.unwrap_or_default());
-                return Err(Error::unavailable(codes::NOT_READY, message).hint(FAILED_COPY_HINT));
+                return Err(Error::unavailable(codes::NOT_READY, message).hint(hint));
             }
         }
         let message = format!("this node has no copy of {name}");

@@ -14,7 +14,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 
 use super::Placed;
 use super::copy::decision::{Observed, Surroundings};
-use super::copy::{Closure, FAILED_COPY_HINT, Found, LocalCopy, Step};
+use super::copy::{Closure, Found, LocalCopy, Step, hint_for};
 use super::folder::Folder;
 use super::idle_backup::at_closing;
 use crate::cluster::hosted::{Demand, Hosted};
@@ -262,7 +262,10 @@ impl Placed {
             Step::Store(record) => {
                 let recounted = self.with_copy(key, |copy| copy.recounted);
                 folder.store(&record, recounted)?;
-                self.with_copy(key, |copy| copy.stored = Some(*record));
+                self.with_copy(key, |copy| {
+                    copy.stored = Some(*record);
+                    copy.record_damage = None;
+                });
                 Ok(())
             }
             // The folder was deleted while the copy was closed. The next step stores the record again.
@@ -317,7 +320,7 @@ impl Placed {
         self.make_due(key);
     }
 
-    fn folder(&self, key: &str) -> Result<Folder> {
+    pub(super) fn folder(&self, key: &str) -> Result<Folder> {
         Folder::of(&self.options.template.data_dir, key).ok_or_else(|| {
             Error::invalid(
                 codes::DATABASE_NAME_INVALID,
@@ -423,10 +426,9 @@ impl Placed {
     pub(in crate::cluster) fn obstacles(&self) -> BTreeMap<String, WireError> {
         let copies = lock(&self.copies);
         let obstacles = copies.iter().filter_map(|(key, copy)| {
-            let mut obstacle = WireError::from(copy.obstacle()?);
-            if obstacle.hint.is_empty() {
-                obstacle.hint = FAILED_COPY_HINT.into();
-            }
+            let error = copy.obstacle()?;
+            let mut obstacle = WireError::from(error);
+            obstacle.hint = hint_for(error).into();
             Some((key.clone(), obstacle))
         });
         obstacles.collect()

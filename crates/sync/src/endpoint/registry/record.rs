@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use syncline_base::finding::Finding;
+use syncline_base::quoting;
 
 use super::approval::{Questions, WaitingChanges};
 use super::ownership::{Ownership, push_bounded};
@@ -244,8 +245,15 @@ impl SiteRecord {
         if self.ownership.owner.is_none() && !self.syncs.is_empty() {
             note("released", "the site has no source", "start the sync at its new source");
         }
-        if self.paused_tables().next().is_some() {
-            note("paused", "a table is paused", "remove the cause that `syncline sites` shows");
+        let paused: Vec<&str> = self.paused_tables().collect();
+        if !paused.is_empty() {
+            let mut hint = "remove the cause that `syncline sites` shows".to_owned();
+            if self.questions.waiting().next().is_some() {
+                let approve =
+                    quoting::command("syncline sites B --site {} --approve", &[&self.site]);
+                hint += &format!("; if the changes that wait are intended, run `{approve}`");
+            }
+            note("paused", &format!("the sync has paused {}", paused.join(", ")), &hint);
         }
         if self.held_rows() > 0 {
             note(

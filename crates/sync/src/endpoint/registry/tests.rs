@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::approval::WaitingChanges;
 use super::ownership::{Claim, SourceIdentity, Verdict};
 use super::record::{RoundOutcome, SiteRecord, SiteReport};
 use super::syncs::{FinishedRound, TableProblem};
@@ -97,6 +98,25 @@ fn only_a_recent_round_is_good_news() {
     assert!(problems(record, 4600).is_empty());
     assert_eq!(problems(record, 4601), ["overdue"]);
     assert_eq!(problems(record, 500), ["overdue"], "the round lies in the future");
+}
+
+#[test]
+fn a_pause_names_its_table_and_the_approval_that_it_waits_for() {
+    let record = &mut record();
+    claim(record, "a", 0);
+    let table = TableProblem {
+        table: "orders".into(),
+        held: 0,
+        paused: true,
+        reason: String::new(),
+        unfilled: false,
+    };
+    finish(record, "a", FinishedRound { tables: vec![table], ..Default::default() }, 0);
+    let finding = record.findings(0, HOUR).remove(0);
+    assert!(finding.what.contains("orders") && !finding.hint.contains("--approve"), "{finding:?}");
+    let waiting = WaitingChanges { table: "orders".into(), rows: 9, deletes: 9, updates: 0 };
+    record.questions.record("", "a", &[waiting]);
+    assert!(record.findings(0, HOUR)[0].hint.contains("--approve"));
 }
 
 #[test]
