@@ -14,8 +14,6 @@ use crate::error::{Error, Kind};
 /// A serialized error. The order of the fields is part of the format.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct WireError {
-    /// A node of 0.2.0 leaves it out in its answers to cluster operations.
-    #[serde(default)]
     kind: String,
     pub code: String,
     pub message: String,
@@ -47,7 +45,7 @@ impl From<&Error> for WireError {
 }
 
 impl WireError {
-    /// `None` if the sender gave no kind, or one that this version does not know.
+    /// `None` for a kind that this version does not know.
     pub fn kind(&self) -> Option<Kind> {
         KINDS.into_iter().find(|kind| format!("{kind:?}") == self.kind)
     }
@@ -96,9 +94,5 @@ mod tests {
     fn the_released_encodings_stay() {
         let error = WireError::from(&Error::retry("STALE", "m").hint("h"));
         assert_eq!(postcard::to_stdvec(&error).unwrap(), b"\x05Retry\x05STALE\x01m\x01h");
-
-        let without_kind = r#"{"code":"STALE","message":"m","hint":"h"}"#;
-        let error: WireError = serde_json::from_str(without_kind).unwrap();
-        assert_eq!((error.kind(), error.code.as_str()), (None, "STALE"));
     }
 }

@@ -12,6 +12,8 @@
 //! Left out: a store that keeps rows without a log. Every replica can feed others, and any can be
 //! promoted, because they are all alike.
 
+#![cfg_attr(not(feature = "postgres"), allow(dead_code, reason = "that feature uses the rest"))]
+
 pub mod adoption;
 pub mod answers;
 #[cfg(test)]

@@ -33,6 +33,11 @@
 //! writers, one on each side, are another matter: B's own changes are overwritten. Of A's schema changes, `--create` follows
 //! only new tables and columns.
 
+#![cfg_attr(
+    not(all(feature = "mysql", feature = "postgres")),
+    allow(dead_code, unused_imports, reason = "those features use the rest")
+)]
+
 mod contention;
 pub mod diff;
 mod dry_run;

@@ -332,6 +332,10 @@ fn a_statement_arrives_as_it_was_written() {
     let dump = ran(&node, &["-c", ".dump"]);
     assert!(texts(&dump).0.contains(view), "{:?}", texts(&dump));
     assert!(texts(&dump).1.contains("the text of v has CR LF"), "{:?}", texts(&dump));
+    let wide: Vec<u8> =
+        "\u{feff}SELECT 'Łódź';\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let read = fed(&node, &wide);
+    assert!(texts(&read).0.contains("Łódź"), "{:?}", texts(&read));
     let broken = fed(&node, b"SELECT '\xff';\n");
     assert_eq!(broken.status.code(), Some(1));
     assert!(texts(&broken).1.contains("line 1 is not UTF-8"), "{:?}", texts(&broken));

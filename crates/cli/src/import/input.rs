@@ -99,7 +99,8 @@ fn check_no_zero(sample: &[u8]) -> Result<(), Failure> {
     if !sample.iter().take_while(|byte| **byte != b'\n').any(|byte| *byte == 0) {
         return Ok(());
     }
-    let hint = "name the file's encoding with import's option --encoding, such as UTF-16LE";
+    let hint = "name the file's encoding with import's option --encoding: UTF-16LE if the second byte is zero, and \
+                UTF-16BE if the first is; convert UTF-32 to UTF-8 with iconv";
     Err(Failure::new(Exit::Usage, codes::IMPORT_MALFORMED, "line 1 has a zero byte", hint))
 }
 

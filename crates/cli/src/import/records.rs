@@ -40,7 +40,8 @@ impl Malformed {
         let Some(invalid) = InvalidBytes::of(error) else {
             return Malformed { line, what: format!("cannot be read: {error}"), hint: "".into() };
         };
-        let hint = "correct that line, or name the file's encoding with import's option --encoding, such as \
+        let hint = "correct that line; but if the whole file has another encoding, and no byte order mark, name the \
+                    encoding with import's option --encoding, such as \
                     windows-1252 (Western Europe), windows-1250 (Central Europe) or shift_jis (Japan)";
         Malformed { line, what: invalid.to_string(), hint: hint.into() }
     }

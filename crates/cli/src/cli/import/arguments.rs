@@ -101,8 +101,8 @@ fn batch(text: &str) -> Result<usize, String> {
 }
 
 fn encoding(name: &str) -> Result<&'static Encoding, String> {
-    let hint = "write a name such as windows-1252, iso-8859-2, shift_jis or utf-16le; convert other encodings, \
-                such as CP850, to UTF-8 with iconv";
+    let hint = "write a name such as utf-8, latin1, windows-1252, iso-8859-2, shift_jis or utf-16le; convert other \
+                encodings, such as CP850, to UTF-8 with iconv";
     Encoding::for_label_no_replacement(name.as_bytes()).ok_or_else(|| hint.into())
 }
 

@@ -25,6 +25,7 @@ pub(crate) mod table;
 use std::io::{BufRead, IsTerminal};
 use std::time::{Duration, Instant};
 
+use crate::text::{InvalidBytes, TextReader};
 use syncline_api::client::{Client, Part, Rows, SqlError, Stream};
 use syncline_base::change::Value;
 use syncline_base::codes;
@@ -288,11 +289,14 @@ fn exit_of(error: &SqlError) -> Exit {
 
 /// The lines of a script. Only the LF between them is taken: a CR before it may belong to a text.
 fn whole_lines(script: impl BufRead) -> impl Iterator<Item = Result<String, Failure>> {
-    script.split(b'\n').zip(1..).map(|(line, at)| {
-        String::from_utf8(line?).map_err(|_| {
-            let message = format!("line {at} is not UTF-8");
-            Failure::new(Exit::No, codes::SCRIPT_ENCODING, &message, "convert the script to UTF-8, for example with iconv, and write binary values as x'...'")
-        })
+    let text = std::io::BufReader::new(TextReader::new(script, encoding_rs::UTF_8));
+    text.split(b'\n').zip(1..).map(|(line, at)| match line {
+        Ok(line) => Ok(String::from_utf8(line).expect("the reader yields UTF-8")),
+        Err(error) => {
+            let Some(invalid) = InvalidBytes::of(&error) else { return Err(error.into()) };
+            let hint = "convert the script to UTF-8, for example with iconv, and write binary values as x'...'";
+            Err(Failure::new(Exit::No, codes::SCRIPT_ENCODING, &format!("line {at} {invalid}"), hint))
+        }
     })
 }
 

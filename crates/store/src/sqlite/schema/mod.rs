@@ -19,7 +19,6 @@
 //! Left out: `sqlite_stat*` (each copy keeps its own) and TEMP objects, which end with their transaction.
 
 pub(super) mod apply_schema;
-#[cfg_attr(not(feature = "postgres"), allow(dead_code))]
 pub(super) mod catalogue;
 pub(super) mod constraints;
 pub(super) mod defaults;

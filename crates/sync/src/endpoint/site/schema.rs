@@ -52,7 +52,6 @@ pub struct Deletion<'t> {
 
 impl Deletion<'_> {
     /// The foreign keys among the tables, each with the indexes of its child and its parent.
-    #[cfg_attr(not(any(feature = "mysql", feature = "postgres")), allow(dead_code))]
     pub(crate) fn foreign_keys(&self) -> Vec<(usize, usize, &ForeignKey)> {
         let mut keys = Vec::new();
         for (child, (table, _)) in self.parts.iter().enumerate() {
