@@ -15,7 +15,7 @@ fails_with = partial(TestCase().assertRaisesRegex, AssertionError)
     ("UPDATE t SET n = 1 WHERE id = 5", "B lacks 1 rows .* extra 1 rows"),
     ("DELETE FROM t WHERE id = 5", "B lacks 1 rows .* extra 0 rows"),
     ("INSERT INTO t VALUES (31, 0)", "B lacks 0 rows .* extra 1 rows"),
-    ("ALTER TABLE t DROP n", "t differs"),
+    ("ALTER TABLE t DROP n", 't"? differs'),
 )
 def test_a_tampered_b_differs(scene, tampering, symptom):
     a, b = scene.database("postgres", TABLE), scene.database("sqlite")
