@@ -1,6 +1,7 @@
 """Runs `sync --log` one round at a time, and compares B with each round's snapshot.
 
-A debug build reports each point of a round to a socket, and waits there (crates/base/src/test_hooks.rs, crates/sync/src/log/audit.rs).
+A debug build reports each point of a round to a socket, and waits there
+(crates/base/src/test_hooks.rs, crates/sync/src/log/audit.rs).
 The points are `idle`, `before_snapshot`, `after_snapshot` (MySQL), `begun`, `read`, `written` and `confirmed`.
 """
 
