@@ -28,7 +28,7 @@ static PROVIDER: OnceLock<SdkTracerProvider> = OnceLock::new();
 
 /// Exports spans, where the environment asks for it. To be called before there is a runtime: the exporter
 /// has a thread of its own.
-pub(crate) fn export_layer() -> Option<Box<dyn Layer<Registry> + Send + Sync>> {
+pub fn export_layer() -> Option<Box<dyn Layer<Registry> + Send + Sync>> {
     if !is_wanted(|name| std::env::var(name).ok()) {
         return None;
     }
@@ -62,7 +62,7 @@ fn is_wanted(variable: impl Fn(&str) -> Option<String>) -> bool {
 }
 
 /// Sends what was not sent yet.
-pub(crate) fn export_ended() {
+pub fn export_ended() {
     if let Some(provider) = PROVIDER.get()
         && let Err(error) = provider.shutdown()
     {
