@@ -7,9 +7,10 @@ use std::fmt;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
+use crate::message::if_sent;
 use bytes::Bytes;
 use hyper::header::HeaderMap;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 use syncline_base::error::Result;
 use syncline_base::net::Peers;
 use syncline_base::net::http::Target;
@@ -34,11 +35,6 @@ pub struct QueueRequest {
     /// About how many bytes a read may return. None only from release 0.2.0, which is refused.
     #[serde(deserialize_with = "if_sent")]
     pub read_bytes: Option<usize>,
-}
-
-/// Postcard has no optional fields: an older request just ends before this one.
-fn if_sent<'de, D: Deserializer<'de>>(rest: D) -> Result<Option<usize>, D::Error> {
-    Ok(Option::deserialize(rest).unwrap_or(None))
 }
 
 #[derive(Serialize, Deserialize)]
