@@ -11,6 +11,7 @@
 //! Followers send each `message` over a `link`, and the databases of a cluster share a `channel`. A follower that the log
 //! no longer reaches gets a `snapshot`.
 
+pub mod added_field;
 pub mod channel;
 pub mod link;
 pub mod message;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 use syncline_base::change::capability::{Capabilities, release_too_old};
 use syncline_base::change::member::{Contact, MemberId, NodeView, Promise};
 use syncline_base::change::{Chain, Epoch, Version};
@@ -19,6 +19,7 @@ use syncline_base::error::{Error, Result};
 use syncline_store::frames::may_compress_well;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::added_field::if_sent;
 use super::snapshot::pages::BlockRequest;
 
 const PROTOCOL: u8 = 1;
@@ -163,13 +164,6 @@ impl FetchResponse {
         }
         Ok(())
     }
-}
-
-/// Reads a field at the end of a message. A release from before that field does not send it, and ignores it.
-pub fn if_sent<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
-    rest: D,
-) -> Result<Option<T>, D::Error> {
-    Ok(Option::deserialize(rest).unwrap_or(None))
 }
 
 pub fn encode(message: &impl Serialize) -> Bytes {

@@ -27,7 +27,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         ],
     ),
     ("protocol", &["acknowledge heal merge order"]),
-    ("transport", &["queue", OTHERS]),
+    ("transport", &["added_field", "queue", OTHERS]),
     (
         "engine",
         &[

@@ -7,7 +7,6 @@ use std::fmt;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use crate::message::if_sent;
 use bytes::Bytes;
 use hyper::header::HeaderMap;
 use serde::{Deserialize, Serialize};
@@ -21,6 +20,7 @@ use super::batch_size::BatchSize;
 use super::seam::{
     Broker, Call, Queue, Record, Topic, TopicKind, Traffic, traffic_of, unavailable,
 };
+use crate::added_field::if_sent;
 
 pub use super::seam::READ_BYTES;
 

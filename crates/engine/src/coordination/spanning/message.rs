@@ -10,7 +10,7 @@ use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 use syncline_base::wire_error::WireError;
 use syncline_store::sqlite::{Arguments, Statement, StatementResult};
-use syncline_transport::message::if_sent;
+use syncline_transport::added_field::if_sent;
 
 use crate::sql::fence::Fence;
 use crate::sql::program::{Condition, Step, StepOutcome};
