@@ -4,6 +4,8 @@ use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::thread;
+use std::time::Duration;
 
 use serde_json::{Value as Json, json};
 
@@ -71,6 +73,18 @@ impl SmallDisk {
         filler.unwrap().write_all(&vec![1; 24 << 20]).unwrap_err();
     }
 
+    /// Fills the disk until `node` reports that it is low. The node answers the first attempt by shrinking its WAL, which
+    /// can give it room again.
+    #[track_caller]
+    pub fn fill_under(&self, node: &Node) {
+        retry("disk-low", || {
+            self.fill();
+            // The node measures its disk once a second.
+            thread::sleep(Duration::from_millis(1500));
+            expect_finding(node, "disk-low")
+        });
+    }
+
     pub fn free(&self) {
         fs::remove_file(self.0.join("filler")).unwrap();
     }
@@ -94,17 +108,15 @@ pub fn health(node: &Node) -> Json {
     http(node.admin, "GET /v1/status", "", &Json::Null).1["databases"][0]["health"].take()
 }
 
-fn has_finding(health: &Json, code: &str) -> bool {
+fn expect_finding(node: &Node, code: &str) -> Result<(), String> {
+    let health = health(node);
     let mut findings = health["findings"].as_array().into_iter().flatten();
-    findings.any(|finding| finding["code"] == code)
+    if findings.any(|finding| finding["code"] == code) { Ok(()) } else { Err(health.to_string()) }
 }
 
 #[track_caller]
 pub fn wait_finding(node: &Node, code: &str) {
-    retry(code, || {
-        let health = health(node);
-        if has_finding(&health, code) { Ok(()) } else { Err(health.to_string()) }
-    });
+    retry(code, || expect_finding(node, code));
 }
 
 pub fn is_ready(node: &Node, query: &str) -> bool {

@@ -114,8 +114,7 @@ fn disks_fill_up_under_load_and_are_freed() {
             let first = trial.choose_node(&mut random);
             let full: Vec<usize> = (0..=round % 3).map(|step| (first + step) % 3).collect();
             for &i in &full {
-                disks[i].fill();
-                wait_finding(&voters.group.nodes[i], "disk-low");
+                disks[i].fill_under(&voters.group.nodes[i]);
             }
             // A quorum with room goes on. Without one, any node may refuse, if it says so.
             let excused = if full.len() == 1 { full.clone() } else { voters.all().collect() };

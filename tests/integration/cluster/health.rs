@@ -125,14 +125,12 @@ fn nodes_with_full_disks_restart_and_take_deletes() {
 
     // The others take over from a leader that alone is full.
     let first = voters.healthy();
-    disks[first].fill();
-    wait_finding(&voters.group.nodes[first], "disk-low");
+    disks[first].fill_under(&voters.group.nodes[first]);
     voters.insert(first, 4);
     voters.group.wait_equal();
 
     for i in voters.all() {
-        disks[i].fill();
-        wait_finding(&voters.group.nodes[i], "disk-low");
+        disks[i].fill_under(&voters.group.nodes[i]);
     }
     for i in voters.all() {
         voters.kill(i);

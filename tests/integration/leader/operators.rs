@@ -148,8 +148,7 @@ fn a_full_disk_refuses_a_command_before_it_writes() {
     a.restart();
     a.sql(TABLE);
     a.change_file("INSERT INTO t VALUES (1, 'adopted')");
-    disk.fill();
-    wait_finding(&a, "disk-low");
+    disk.fill_under(&a);
     assert_fails(verify(&a, "adopt"), "DISK_FULL");
     let (exit, said) = exit_and_text(&["lock", &a.url(), "job", "--", "true"]);
     assert_eq!(exit, 0, "a lock uses the reserve: {said}");
