@@ -107,6 +107,11 @@ impl<'a, T> StateFile<'a, T> {
         written.map_err(|error| self.cannot_be("written", error))
     }
 
+    /// For a file on the native disk whose loss is harmless. A crash may tear it, and errors are ignored.
+    pub fn save_unsynced(&self, value: &T) {
+        let _ = std::fs::write(&self.path, (self.format.encode)(value));
+    }
+
     /// An absent file is no error.
     pub fn remove(&self) -> Result<()> {
         self.disk.remove(&self.path).map_err(|error| self.cannot_be("removed", error))

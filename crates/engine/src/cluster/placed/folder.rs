@@ -28,13 +28,11 @@ use crate::backup::has_copy;
 use crate::backup::record::{BackupRecord, BackupSettings};
 use crate::options::{DatabaseOptions, PLACED_FOLDER};
 use crate::state::damage::stored_damage;
-use crate::state::file::{IfDamaged, StateFile, decimal, io_failed, json};
+use crate::state::file::{IfDamaged, StateFile, TEXT, decimal, io_failed, json};
 use crate::state::membership::stored_member;
 
 const RECORD: &str = "record.json";
-const ENDED: &str = "ended";
 const UNFINISHED: &str = "unfinished";
-const BACKUP: &str = "backup.json";
 /// Begins the name of a folder that is being deleted. No key has a dot.
 const DELETED_PREFIX: &str = ".deleted-";
 /// Keeps a disk that corrupts every new copy of a database from filling up.
@@ -151,18 +149,12 @@ impl Folder {
     /// None if the settings have changed, or the database has been open since.
     fn read_backup(&self, options: &DatabaseOptions, term: u64) -> Option<BackupRecord> {
         let settings = BackupSettings::of(options.backup.as_ref()?);
-        self.last_backup_record().filter(|it| it.settings == settings && it.term == term)
-    }
-
-    pub fn last_backup_record(&self) -> Option<BackupRecord> {
-        serde_json::from_slice(&fs::read(self.0.join(BACKUP)).ok()?).ok()
+        self.backup_file().load().ok()?.filter(|it| it.settings == settings && it.term == term)
     }
 
     /// It needs no sync: if this is lost or torn, the next start checks the backup again.
-    pub fn note_backup(&self, record: &BackupRecord) {
-        if let Ok(bytes) = serde_json::to_vec(record) {
-            let _ = fs::write(self.0.join(BACKUP), bytes);
-        }
+    pub fn backup_file(&self) -> StateFile<'static, BackupRecord> {
+        StateFile::new(&NativeDisk, self.0.join("backup.json"), json(), IfDamaged::Ignore)
     }
 
     pub fn has_record(&self) -> bool {
@@ -178,12 +170,8 @@ impl Folder {
     }
 
     /// Names an ended epoch of which the copy has every write. If this is lost, a recovery only needs an operator.
-    pub fn note_ended(&self, mark: &str) {
-        let _ = fs::write(self.0.join(ENDED), mark);
-    }
-
-    pub fn ended(&self) -> Option<String> {
-        fs::read_to_string(self.0.join(ENDED)).ok()
+    pub fn ended_file(&self) -> StateFile<'static, String> {
+        StateFile::new(&NativeDisk, self.0.join("ended"), TEXT, IfDamaged::Ignore)
     }
 
     /// If this is lost, the rows are only recounted at another time.

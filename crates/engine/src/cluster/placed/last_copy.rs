@@ -49,7 +49,7 @@ impl Placed {
             && leader.closed_at == Some(hosted.database.shared().durable())
             && hosted.failure().is_none()
         {
-            folder.note_ended(&ended_mark(last, member));
+            folder.ended_file().save_unsynced(&ended_mark(last, member));
         }
     }
 
@@ -110,7 +110,8 @@ impl Placed {
                 return None;
             }
             let own = last.followers().find(|it| it.name == self.own_name())?;
-            let mark = Folder::of(&self.options.template.data_dir, &key)?.ended()?;
+            let folder = Folder::of(&self.options.template.data_dir, &key)?;
+            let mark = folder.ended_file().load().ok()??;
             if !input.is_usable(own) || mark != ended_mark(last, own) {
                 return None;
             }

@@ -233,7 +233,8 @@ impl Placed {
         if !folder.has_record() || !found.has_data || found.is_empty {
             return None;
         }
-        let backup = folder.last_backup_record().filter(|_| self.options.template.backup.is_some());
+        let backup = folder.backup_file().load().unwrap_or_default();
+        let backup = backup.filter(|_| self.options.template.backup.is_some());
         let mut writes = Vec::from_iter(LocalOnly::held(found.held));
         if let Some(record) = backup.as_ref().filter(|record| !record.had_every_write()) {
             let what = match record.stored {

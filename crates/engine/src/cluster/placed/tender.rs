@@ -373,7 +373,7 @@ impl Placed {
         let is_finished = (held == noted || folder.held_file().save(&held).is_ok()) && is_finished;
         self.hosted.close(&hosted);
         if let Some(record) = &backup {
-            folder.note_backup(record);
+            folder.backup_file().save_unsynced(record);
         }
         self.note_ended_epoch(&hosted, folder);
         // This comes last, because a finished copy is not opened again to complete its notes.
