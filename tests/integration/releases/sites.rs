@@ -24,7 +24,13 @@ fn the_sites_and_tokens_of_a_centre_open_and_go_on() {
 }
 
 fn opens_and_goes_on(fixture: &Path) {
-    let expected = expected(fixture);
+    let mut expected = expected(fixture);
+    // Only 0.4.0 lists no release.
+    for site in expected["sites"].as_array_mut().unwrap() {
+        if site.get("release").is_none() {
+            site["problems"].as_array_mut().unwrap().push("outdated".into());
+        }
+    }
     let centre = Centre::start(Folder::copy_of(fixture), expected["secrets"].clone());
     assert_recorded(&centre.sites(), &expected["sites"]);
     assert_recorded(&centre.tokens(), &expected["tokens"]);

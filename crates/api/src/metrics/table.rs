@@ -166,7 +166,10 @@ const LABELS: &[(&str, &str)] = &[
     ("role", "`writer` (also a leader), `reader` (also a follower)"),
     ("follower", "names of listed followers, 32 at most"),
     ("site", "`COLUMN=VALUE` of up to 2,000 sites, those with problems first"),
-    ("problem", "`second-source`, `error`, `overdue`, `released`, `paused`, `held`, `differs`"),
+    (
+        "problem",
+        "`second-source`, `error`, `overdue`, `released`, `paused`, `held`, `differs`, `outdated`",
+    ),
     ("voter", "names of the cluster's voters"),
     ("destination", "names of the nodes that consume a queue, 64 at most"),
     ("member", "the id of that follower's data directory"),

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use syncline_base::change::capability::release_too_old;
 use syncline_base::finding::Finding;
 use syncline_base::quoting;
 
@@ -264,6 +265,12 @@ impl SiteRecord {
         }
         if self.tables().any(|table| !table.paused && table.held == 0) {
             note("differs", "a table differs", "`syncline diff --site` at the site shows the rows");
+        }
+        // A site of 0.4.0 misses some differences. Without a gateway, it writes its record itself, with no release.
+        if !self.syncs.is_empty() && self.release.as_ref().is_none_or(|it| *it == unnamed_release())
+        {
+            let refusal = release_too_old("the site");
+            note("outdated", refusal.message(), refusal.hint_text());
         }
         findings
     }

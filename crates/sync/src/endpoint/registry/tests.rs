@@ -101,6 +101,21 @@ fn only_a_recent_round_is_good_news() {
 }
 
 #[test]
+fn a_site_of_0_4_is_a_problem_until_a_later_release_reports() {
+    let record = &mut record();
+    claim(record, "a", 0);
+    finish(record, "a", FinishedRound::default(), 0);
+    // The record as a gateway writes it, and as the site itself does.
+    for release in [Some("0.4.0".to_owned()), None] {
+        record.release = release;
+        assert_eq!(problems(record, 0), ["outdated"]);
+        claim(record, "a", 0);
+        finish(record, "a", FinishedRound::default(), 0);
+        assert!(problems(record, 0).is_empty());
+    }
+}
+
+#[test]
 fn a_pause_names_its_table_and_the_approval_that_it_waits_for() {
     let record = &mut record();
     claim(record, "a", 0);
