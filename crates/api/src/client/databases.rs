@@ -97,7 +97,7 @@ impl Client {
     }
 
     /// Drops a database. Its entry says until when it can be brought back.
-    pub async fn drop_accepting(&self, name: &str, accept_loss: bool) -> Result<DatabaseEntry> {
+    pub async fn drop_database(&self, name: &str, accept_loss: bool) -> Result<DatabaseEntry> {
         let body = with_accept_loss(json!({}), accept_loss);
         self.manage(Method::DELETE, &path(name), body.to_string()).await
     }
@@ -120,7 +120,7 @@ impl Client {
     }
 
     /// Pins a database to the nodes `to`, or unpins it if there are none. Returns before the copies have moved.
-    pub async fn move_accepting(
+    pub async fn move_database(
         &self,
         name: &str,
         to: &[String],

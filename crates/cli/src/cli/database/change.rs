@@ -42,7 +42,7 @@ pub(crate) async fn relocate(arguments: &MoveArgs) -> Outcome {
     {
         note(format_args!("note: this leaves {left} of the {} copies of {name}", before.copies));
     }
-    let request = |accept| client.move_accepting(&name, &arguments.to, arguments.copies, accept);
+    let request = |accept| client.move_database(&name, &arguments.to, arguments.copies, accept);
     let entry = wait::giving_up_copies(json, arguments.accept_loss, request).await?;
     if arguments.no_wait {
         return report(&entry, json, &format!("{name} will be {}", place(&entry)));
@@ -94,7 +94,7 @@ pub(crate) async fn drop(arguments: &DropArgs) -> Outcome {
             return Ok(Exit::No);
         }
     }
-    let request = |accept| client.drop_accepting(&name, accept);
+    let request = |accept| client.drop_database(&name, accept);
     let dropped = wait::giving_up_copies(arguments.target.json, arguments.accept_loss, request);
     let entry = match dropped.await {
         // Only after the drop did it turn out that the backup may lack writes.
