@@ -39,8 +39,9 @@ impl Database {
         SystemCall { kind, session, schedule, mut options, description }: SystemCall,
         work: impl Fn(&mut Runner<'_>) -> Result<T> + Send + Sync + 'static,
     ) -> Result<(SystemOutcome<T>, Position)> {
-        options.acknowledge =
-            options.acknowledge.max(Some(Level::Disk)).filter(|level| *level > self.policy());
+        let asked = options.acknowledge.map_or(Level::Disk, |level| level.max(Level::Disk));
+        let policy = self.policy();
+        options.acknowledge = Some(self.stricter(asked, policy)).filter(|level| *level != policy);
 
         let result = Arc::new(Mutex::new(None));
         let slot = result.clone();

@@ -8,7 +8,7 @@ use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
 use syncline_base::net::timer;
 use syncline_protocol::acknowledge::Level;
-use syncline_protocol::acknowledge::confirmations::{Confirmed, needed};
+use syncline_protocol::acknowledge::confirmations::{Confirmed, needed, stricter};
 use syncline_protocol::acknowledge::decision::{Decision, Evidence, Tally};
 use syncline_store::disk_watch::disk_stalled;
 
@@ -60,6 +60,15 @@ impl Database {
 
     pub(crate) fn level_of(&self, demand: Demand) -> Level {
         demand.level.unwrap_or_else(|| self.policy())
+    }
+
+    /// The level that waits for more of this database's followers.
+    pub(crate) fn stricter(&self, one: Level, other: Level) -> Level {
+        if one == other {
+            return one;
+        }
+        let followers = self.shared().membership.state().file.record.roster.followers.len();
+        stricter(one, other, followers)
     }
 
     /// Refuses a level that this database can never reach, before anything is written.

@@ -36,6 +36,11 @@ pub fn needed_of(level: Level, followers: usize) -> usize {
     }
 }
 
+/// The level that waits for more among so many `followers`.
+pub fn stricter(one: Level, other: Level, followers: usize) -> Level {
+    std::cmp::max_by_key(one, other, |level| (needed_of(*level, followers), *level))
+}
+
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Confirmed {
     pub version: Version,
@@ -88,6 +93,24 @@ mod tests {
 
     fn at(version: u64, beat: u64) -> Confirmed {
         Confirmed { version: Version(version), beat }
+    }
+
+    #[test]
+    fn the_stricter_level_is_the_one_that_waits_for_more() {
+        use Level::*;
+        for (lower, higher, followers) in [
+            (Memory, Disk, 2),
+            (Disk, Quorum, 0),
+            (Quorum, All, 1),
+            (Quorum, All, 2),
+            (Followers(1), Quorum, 2),
+            (Quorum, Followers(2), 2),
+            (Followers(2), Quorum, 6),
+            (Followers(2), All, 2),
+        ] {
+            assert_eq!(stricter(lower, higher, followers), higher);
+            assert_eq!(stricter(higher, lower, followers), higher);
+        }
     }
 
     #[test]

@@ -30,7 +30,8 @@ use std::str::FromStr;
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 
-/// How safe a commit must be before its client hears "done"; later ones are safer.
+/// How safe a commit must be before its client hears "done". Later ones are safer, except that `Followers` can
+/// ask for more than `Quorum`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub enum Level {
     /// In the writer's memory.
@@ -40,10 +41,10 @@ pub enum Level {
     Disk,
     /// Also durable on this many followers.
     Followers(u32),
-    /// Also durable on every registered follower.
-    All,
     /// Durable on a majority.
     Quorum,
+    /// Also durable on every registered follower.
+    All,
 }
 
 impl Level {

@@ -84,7 +84,11 @@ impl Session {
         let is_strict = is_linearizable || level > Level::Disk || self.system.is_some();
         let before = is_strict.then(|| self.database.position());
         let answer_demand = Demand {
-            level: if is_linearizable { Some(level.max(self.database.policy())) } else { asked },
+            level: if is_linearizable {
+                Some(self.database.stricter(level, self.database.policy()))
+            } else {
+                asked
+            },
             timeout: options.timeout,
         };
         let may_stay_open = (self.open.is_some() || program.may_write_later())
@@ -223,7 +227,10 @@ impl Session {
         timeout: Option<Duration>,
     ) -> Result<()> {
         // A transaction keeps the level that it began with, unless its end asks for more.
-        let asked = self.began_at.max(by_header.or(self.stream.acknowledge));
+        let asked = match (self.began_at, by_header.or(self.stream.acknowledge)) {
+            (Some(first), Some(last)) => Some(self.database.stricter(first, last)),
+            (first, last) => first.or(last),
+        };
         if receipt.version > self.database.shared().durable()
             && asked.unwrap_or_else(|| self.database.policy()) > Level::Disk
         {
