@@ -84,6 +84,7 @@ impl FromStr for Level {
             "all" => Level::All,
             "quorum" => Level::Quorum,
             _ => match followers() {
+                Some(0) => Level::Disk,
                 Some(n) => Level::Followers(n),
                 None => {
                     return Err(Error::invalid(
@@ -100,6 +101,11 @@ impl FromStr for Level {
 #[cfg(test)]
 mod tests {
     use super::Level::{self, *};
+
+    #[test]
+    fn waiting_for_no_follower_is_the_level_disk() {
+        assert_eq!("followers(0)".parse::<Level>().unwrap(), Disk);
+    }
 
     #[test]
     fn a_level_is_read_as_it_is_written() {

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant, SystemTime};
 
 use syncline_base::change::Version;
+use syncline_protocol::acknowledge::Level;
 use syncline_protocol::order::grant::EpochRecord;
 use syncline_protocol::order::placement::{Existence, Placement};
 
@@ -275,7 +276,7 @@ fn has_sound_copy_elsewhere(input: &ElectionInput<'_>) -> bool {
 /// Whether an operator has set a level that the last epoch does not have. One copy cannot go beyond `disk`.
 fn has_new_level(record: &EpochRecord) -> bool {
     let (Some(level), Some(last)) = (&record.acknowledge, &record.complete) else { return false };
-    *level != last.acknowledge && last.members.len() > 1
+    level.parse::<Level>().ok() != last.acknowledge.parse::<Level>().ok() && last.members.len() > 1
 }
 
 #[cfg(test)]
