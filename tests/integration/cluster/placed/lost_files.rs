@@ -97,6 +97,24 @@ fn the_hints_lead_from_a_damaged_record_and_member_file_back_to_the_rows() {
 }
 
 #[test]
+fn a_new_record_does_not_let_a_database_without_files_start_empty() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut node = Node::new(dir.path(), "n0", BRIEF);
+    node.start();
+    node.wait_ready();
+    admin(node.admin, "PUT", "/v1/databases/shop", &json!({})).unwrap();
+    run_on(node.listen, "shop", "CREATE TABLE t AS SELECT 7 AS n", &[]).unwrap();
+    node.stop();
+    keep_only_record(&node, "shop");
+    fs::write(folders_of(&node, "shop")[0].join("record.json"), "").unwrap();
+
+    node.start();
+    node.wait_ready();
+    admin(node.admin, "POST", "/v1/databases/shop/undrop", &json!({})).unwrap();
+    wait_refused_as_lost(&node, "shop");
+}
+
+#[test]
 #[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_single_node_refuses_a_database_without_files_until_it_may_restore_it() {
     let dir = tempfile::tempdir().unwrap();

@@ -263,9 +263,12 @@ impl Placed {
             copies: 1,
             nodes: vec![self.own_name().into()],
             grows_in_cluster: true,
+            // If its other files are gone too, it must not start empty.
+            had_epoch: true,
             ..Placement::default()
         };
-        let record = EpochRecord { placement: Some(placement), ..EpochRecord::default() };
+        let remarks = all_listed.get(&key).map(|it| it.remarks.clone()).unwrap_or_default();
+        let record = EpochRecord { placement: Some(placement), remarks, ..EpochRecord::default() };
         let this = self.clone();
         let store = move || {
             let folder = this.folder(&key)?;
