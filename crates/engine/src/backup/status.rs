@@ -15,7 +15,7 @@ use syncline_backup::origin::{BackupReport, Heartbeat, leader_damaged};
 use syncline_base::codes;
 
 use crate::database::Database;
-use crate::database::verdict::{Finding, Grade, Verdict, split_hint};
+use crate::database::verdict::{Finding, Grade, Verdict};
 use crate::mirror;
 use crate::options::Role;
 use crate::state::backup_view::{Mark, TrackedBackup};
@@ -218,11 +218,11 @@ fn silence(backup: &TrackedBackup, expiry: Duration) -> Option<String> {
     })
 }
 
-/// The message and the next step in a report's problem.
+/// The message and the next step in a report's problem, which a backup process sends as `message (CODE); hint`.
 fn explain(problem: &str) -> (&str, String) {
-    let (message, mut hint) = match split_hint(problem) {
-        (message, "") => (message, "fix that cause; the backup then resumes by itself".to_owned()),
-        (message, hint) => (message, hint.to_owned()),
+    let (message, mut hint) = match problem.split_once("); ") {
+        Some((message, hint)) => (&problem[..=message.len()], hint.to_owned()),
+        None => (problem, "fix that cause; the backup then resumes by itself".to_owned()),
     };
     if problem.contains(codes::BACKUP_UNAVAILABLE) {
         hint += "; the log is kept for it, up to log.keep_size; if the location is full, \

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use syncline_base::error::Error;
 pub use syncline_base::finding::{Finding, Grade};
 
 use crate::options::Role;
@@ -16,9 +17,9 @@ pub(crate) const STUCK_AFTER: Duration = Duration::from_secs(10);
 /// A hint that `cluster status` itself replaces.
 pub(crate) const SEE_CLUSTER_STATUS: &str = "`syncline cluster status` says more";
 
-/// Splits a text in the format of an error, `message (CODE); hint`. The hint is empty if it has none.
-pub(crate) fn split_hint(text: &str) -> (&str, &str) {
-    text.split_once("); ").map_or((text, ""), |(message, hint)| (&text[..=message.len()], hint))
+/// An error's text, without its hint.
+pub(crate) fn without_hint(error: &Error) -> String {
+    format!("{} ({})", error.message(), error.extended())
 }
 
 /// None if a copy holds no undone commit.
@@ -117,9 +118,7 @@ impl Verdict {
         };
         let found = self.findings.iter().find_map(|finding| Some((state_of(finding)?, finding)));
         match found {
-            Some((state, finding)) if own.state == State::Ok => {
-                Health { state, note: finding.what.clone() }
-            }
+            Some((state, finding)) if own.state == State::Ok => Health::new(state, &finding.what),
             _ => own,
         }
     }

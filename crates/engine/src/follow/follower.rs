@@ -159,12 +159,12 @@ impl Follower {
             Err(HealError::Source(error)) => {
                 self.upstream.disconnect();
                 let state = if self.replica.is_some() { State::Stale } else { State::Loading };
-                shared.set_health(state, error.to_string());
+                shared.set_health_after(state, &error);
                 self.log_failed_start(&error);
                 return Err(error);
             }
             Err(HealError::Copy(error)) if error.code() == codes::DISK_FULL => {
-                shared.set_health(State::DiskFull, error.to_string());
+                shared.set_health_after(State::DiskFull, &error);
                 shared.disk().measure();
                 self.trim();
                 return Err(error);
@@ -173,7 +173,7 @@ impl Follower {
                 shared.storage_failed(&error);
                 self.ended = true;
             }
-            Err(HealError::Copy(error)) => shared.set_health(State::Healing, error.to_string()),
+            Err(HealError::Copy(error)) => shared.set_health_after(State::Healing, &error),
         }
         Ok(())
     }
@@ -302,7 +302,7 @@ impl Follower {
             Err(HealError::Source(error)) if is_damage(error) => {
                 let (took, every) = (began.elapsed(), shared.options.full_every);
                 self.damaged = Some(RebuildBackoff::new(&standing, took, every, Instant::now()));
-                shared.set_health(State::SourceDamaged, error.to_string());
+                shared.set_health_after(State::SourceDamaged, error);
                 shared.count_mismatch();
             }
             Err(_) => {}
@@ -345,7 +345,7 @@ impl Follower {
         self.upstream.disconnect();
         let Some(replica) = &mut self.replica else {
             polled?;
-            let Health { state: State::SourceDamaged, note } = self.shared.health() else {
+            let Health { state: State::SourceDamaged, note, .. } = self.shared.health() else {
                 return Err(no_copy());
             };
             return Err(Error::corrupt(codes::SOURCE_DAMAGED, note).hint(

@@ -4,7 +4,8 @@
 
 use crate::database::Database;
 use crate::database::verdict::{
-    Grade, STUCK_AFTER, Verdict, judge_disk, judge_orphans, judge_writes, split_hint, undone_writes,
+    Grade, STUCK_AFTER, Verdict, judge_disk, judge_orphans, judge_writes, undone_writes,
+    without_hint,
 };
 use crate::leader::health::{judge_dispute, judge_source};
 use crate::state::health::{Health, State};
@@ -41,7 +42,7 @@ impl Database {
 
     fn judge_copy(&self, verdict: &mut Verdict) {
         let shared = self.shared();
-        let Health { state, note } = shared.reported_health();
+        let Health { state, note, cause } = shared.reported_health();
         let has_copy = shared.serving.file().is_ok();
         let grade = match state {
             _ if !has_copy => Grade::Unavailable,
@@ -54,7 +55,7 @@ impl Database {
         };
         verdict.needs_decision |= matches!(state, State::Restored | State::Fenced);
         let (what, hint) =
-            if state == State::Stale { split_hint(&note) } else { (note.as_str(), "") };
+            cause.as_deref().map_or((note, ""), |error| (without_hint(error), error.hint_text()));
         verdict.add(state.as_str(), grade, what, hint);
         // A database has only one state, and an outage must not hide that reads may be wrong.
         if state != State::SourceDamaged

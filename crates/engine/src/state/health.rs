@@ -1,5 +1,9 @@
 //! How a database is doing.
 
+use std::sync::Arc;
+
+use syncline_base::error::Error;
+
 use crate::options::Role;
 
 /// How a database is doing.
@@ -78,6 +82,14 @@ impl State {
 pub(crate) struct Health {
     pub state: State,
     pub note: String,
+    /// The error that `note` describes, if it is one.
+    pub cause: Option<Arc<Error>>,
+}
+
+impl Health {
+    pub fn new(state: State, note: impl Into<String>) -> Health {
+        Health { state, note: note.into(), cause: None }
+    }
 }
 
 #[cfg(test)]

@@ -198,7 +198,7 @@ impl Shared {
             highest_epoch: AtomicU64::new(0),
             intact_since: AtomicU64::new(0),
             serving: Serving::default(),
-            health: Mutex::new(Health { state, note: String::new() }),
+            health: Mutex::new(Health::new(state, "")),
             write_failures: Mutex::default(),
             flush_failures: Mutex::default(),
             undone: Mutex::default(),
@@ -316,19 +316,28 @@ impl Shared {
     pub(crate) fn reported_health(&self) -> Health {
         let health = self.health();
         match self.known_damage() {
-            Some(note) if health.state == State::Ok => Health { state: State::SourceDamaged, note },
+            Some(note) if health.state == State::Ok => Health::new(State::SourceDamaged, note),
             _ => health,
         }
     }
 
-    /// [`State::Failed`] is final: a thread that has not seen the failure cannot take it back.
     pub(crate) fn set_health(&self, state: State, note: impl Into<String>) {
-        let note = note.into();
+        self.replace_health(Health::new(state, note));
+    }
+
+    pub(crate) fn set_health_after(&self, state: State, error: &Error) {
+        let cause = Some(Arc::new(error.duplicate()));
+        self.replace_health(Health { state, note: error.to_string(), cause });
+    }
+
+    /// [`State::Failed`] is final: a thread that has not seen the failure cannot take it back.
+    fn replace_health(&self, new: Health) {
+        let (state, note) = (new.state, new.note.clone());
         let mut health = lock(&self.health);
         if health.state == State::Failed {
             return;
         }
-        let old = std::mem::replace(&mut *health, Health { state, note: note.clone() });
+        let old = std::mem::replace(&mut *health, new);
         drop(health);
         if old.state != state {
             tracing::info!(database = %self.options.name, from = old.state.as_str(), to = state.as_str(), note, "state changed");
@@ -384,7 +393,7 @@ impl Shared {
     }
 
     pub(crate) fn ensure_not_failed(&self) -> Result<(), Error> {
-        let Health { state: State::Failed, note } = self.health() else { return Ok(()) };
+        let Health { state: State::Failed, note, .. } = self.health() else { return Ok(()) };
         Err(Error::unavailable(codes::STORAGE_FAILED, note)
             .hint("nothing of this was done; restart the node, or send it to another one"))
     }
@@ -525,7 +534,7 @@ impl Shared {
         if self.membership.has_own_disk() {
             self.note_if_corrupt(error);
         }
-        self.set_health(State::Failed, error.to_string());
+        self.set_health_after(State::Failed, error);
         self.stop(5, error.to_string());
     }
 

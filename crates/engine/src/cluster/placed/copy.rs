@@ -29,7 +29,6 @@ use std::time::{Duration, Instant, SystemTime};
 
 use syncline_base::backoff::Backoff;
 use syncline_base::change::member::MemberId;
-use syncline_base::codes;
 use syncline_base::error::Error;
 use syncline_protocol::order::grant::EpochRecord;
 use syncline_protocol::order::placement::{Existence, Placement};
@@ -53,11 +52,8 @@ const DAMAGED_RECORD_HINT: &str = "the rows are kept; if no other node has a cop
 
 /// The next step for a copy that has failed. Only a corrupt database file is a reason to give it up.
 pub(super) fn hint_for(failure: &Error) -> &str {
-    // A copy that has failed while it was open has the cause only in its message.
-    let is_corrupt =
-        is_sqlite_corruption(failure) || failure.message().contains(codes::SQLITE_CORRUPT);
     match failure.hint_text() {
-        _ if is_corrupt => CORRUPT_COPY_HINT,
+        _ if is_sqlite_corruption(failure) => CORRUPT_COPY_HINT,
         "" => FAILED_COPY_HINT,
         hint => hint,
     }
@@ -500,6 +496,8 @@ impl LocalCopy {
 
 #[cfg(test)]
 mod tests {
+    use syncline_base::codes;
+
     use super::*;
 
     #[test]
@@ -507,6 +505,8 @@ mod tests {
         assert!(hint_for(&Error::corrupt(codes::SQLITE_CORRUPT, "")).contains("database drop"));
         let failure = Error::storage(codes::MEMBER_FILE_FAILED, "");
         assert!(!hint_for(&failure).contains("drop"));
+        let quoting = Error::storage(codes::COPY_FAILED, "databases/SQLITE_CORRUPT@1 is read-only");
+        assert!(!hint_for(&quoting).contains("drop"));
         assert_eq!(hint_for(&failure.hint("move it away")), "move it away");
     }
 }

@@ -391,7 +391,11 @@ impl Placed {
             ..CopyReport::default()
         };
         self.with_copy(key, |copy| copy.end_closing(Closure { report, held, backup, is_finished }));
-        hosted.failure().map_or(Ok(last), Err)
+        let Some(failure) = hosted.failure() else { return Ok(last) };
+        Err(match hosted.database.shared().health().cause {
+            Some(cause) if is_sqlite_corruption(&cause) => failure.hint(hint_for(&cause)),
+            _ => failure,
+        })
     }
 
     /// Returns whether it has deleted the copy's folder.
