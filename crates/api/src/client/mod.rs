@@ -233,8 +233,7 @@ impl Client {
     fn admin_url(&self, method: &Method, url: &str) -> Option<String> {
         let admin = self.admin.as_ref()?;
         let rest = url.strip_prefix(&self.endpoint.base)?;
-        let path = rest.split('?').next()?;
-        is_admin_only(method, path).then(|| format!("{admin}{rest}"))
+        is_admin_only(method, Address::new(rest).base).then(|| format!("{admin}{rest}"))
     }
 
     async fn start(

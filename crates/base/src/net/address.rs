@@ -5,7 +5,7 @@
 use std::fmt;
 
 use super::proxy;
-use super::redact::{HIDDEN, redact, redact_values};
+use super::redact::{HIDDEN, redact, redact_as_recorded};
 
 /// Parameters that are shown. Any other may hold a password or a token.
 const SHOWN: [&str; 2] = ["sslmode", "sslrootcert"];
@@ -69,16 +69,56 @@ impl<'a> Address<'a> {
         format!("{base}{}", &self.text[self.base.len()..])
     }
 
-    /// As it is displayed, but without a trace of the login, so that a new login leaves it the same.
+    /// As it is displayed, but without the login.
     pub fn without_login(&self) -> String {
+        self.drop_login(self.to_string())
+    }
+
+    /// Stays the same with a new login, and differs for another database. Only for comparing.
+    pub fn identity(&self) -> String {
+        self.drop_login(self.recorded())
+    }
+
+    fn drop_login(&self, spelled: String) -> String {
         if !self.is_url() {
             return redact(self.text).into_owned();
         }
-        let shown = self.to_string();
-        match Address::new(&shown).login {
-            Some(login) => shown.replacen(&format!("{login}@"), "", 1),
-            None => shown,
+        match Address::new(&spelled).login {
+            Some(login) => spelled.replacen(&format!("{login}@"), "", 1),
+            None => spelled,
         }
+    }
+
+    /// A folder or a bucket as backup records store it, so it must not change. It hides less than `Display` does.
+    pub fn recorded(&self) -> String {
+        let address = Address::new(proxy::detach(self.text).0);
+        let base = redact_as_recorded(address.base);
+        let (start, place) = base.split_at(base.find("//").map_or(0, |at| at + 2));
+
+        // A password may contain a `?`, or something like `token=`. Then nothing shows where the host begins.
+        let ends_in_query = (address.query.split_once('@'))
+            .is_some_and(|(before, _)| !(place.contains('@') && before.contains('=')));
+        let ends_in_value = address.scheme.is_some_and(|scheme| scheme != "file")
+            && base.matches('@').count() < address.base.matches('@').count();
+        if ends_in_query || ends_in_value {
+            return format!("{start}{HIDDEN}");
+        }
+
+        let mut spelled = match place.rsplit_once('@') {
+            None => format!("{start}{place}"),
+            // Users of PostgreSQL have names. Elsewhere a token may stand in their place.
+            Some((_, server)) if !address.is_postgres() => format!("{start}{HIDDEN}@{server}"),
+            Some((login, server)) => match login.split_once(':') {
+                Some((user, _)) => format!("{start}{user}:{HIDDEN}@{server}"),
+                None => format!("{start}{place}"),
+            },
+        };
+        for (index, parameter) in address.query.split('&').filter(|it| !it.is_empty()).enumerate() {
+            let is_shown = parameter.split_once('=').is_some_and(|(name, _)| SHOWN.contains(&name));
+            spelled.push(if index == 0 { '?' } else { '&' });
+            spelled.push_str(if is_shown { parameter } else { HIDDEN });
+        }
+        spelled
     }
 }
 
@@ -89,39 +129,27 @@ fn optional_start<'a>(
     split.map_or((None, whole), |(start, rest)| (Some(start), rest))
 }
 
-/// Backup records store this form of a folder or a bucket, so it must not change for those.
+/// Where a text can be split in two ways, it hides what would be secret in either.
 impl fmt::Display for Address<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let address = Address::new(proxy::detach(self.text).0);
-        // The text may be a connection string of another form, or have a mistyped scheme.
-        let base = redact_values(address.base);
-        let (start, place) = base.split_at(base.find("//").map_or(0, |at| at + 2));
-
-        // A password may contain a `?`, or something like `token=`. Then nothing shows where the host begins.
-        let ends_in_query = (address.query.split_once('@'))
-            .is_some_and(|(before, _)| !(place.contains('@') && before.contains('=')));
-        let ends_in_value = address.scheme.is_some_and(|scheme| scheme != "file")
-            && base.matches('@').count() < address.base.matches('@').count();
-        if ends_in_query || ends_in_value {
-            return write!(f, "{start}{HIDDEN}");
+        let text = proxy::detach(self.text).0;
+        // What precedes a `://` may also be a login, or a connection string of another form.
+        let is_name = |it: &&str| it.chars().all(|c| c.is_ascii_alphanumeric() || c == '+');
+        // The last `@` may end a password or be inside a secret value, so neither side of it is safe.
+        let at_follows = |marks: &[char]| {
+            text.rsplit_once('@').is_some_and(|(before, _)| before.contains(marks))
+        };
+        let shown = match self.scheme.filter(is_name) {
+            Some(scheme) if at_follows(&['?', '#']) => format!("{scheme}://{HIDDEN}"),
+            Some(_) => redact(&self.recorded()).into_owned(),
+            None if at_follows(&['?', '#', '=']) => HIDDEN.to_owned(),
+            None if text.contains('@') && text.contains("//") => HIDDEN.to_owned(),
+            None => Address::new(&redact(text)).recorded(),
+        };
+        match shown.split_once('#') {
+            Some((before, _)) => write!(f, "{before}#{HIDDEN}"),
+            None => f.write_str(&shown),
         }
-
-        f.write_str(start)?;
-        match place.rsplit_once('@') {
-            None => f.write_str(place)?,
-            // Users of PostgreSQL have names. Elsewhere a token may stand in their place.
-            Some((_, server)) if !address.is_postgres() => write!(f, "{HIDDEN}@{server}")?,
-            Some((login, server)) => match login.split_once(':') {
-                Some((user, _)) => write!(f, "{user}:{HIDDEN}@{server}")?,
-                None => f.write_str(place)?,
-            },
-        }
-        for (index, parameter) in address.query.split('&').filter(|it| !it.is_empty()).enumerate() {
-            let is_shown = parameter.split_once('=').is_some_and(|(name, _)| SHOWN.contains(&name));
-            f.write_str(if index == 0 { "?" } else { "&" })?;
-            f.write_str(if is_shown { parameter } else { HIDDEN })?;
-        }
-        Ok(())
     }
 }
 
@@ -164,7 +192,13 @@ mod tests {
             ("http://u:pw@h:1", "http://(hidden)@h:1"),
             ("libsql://u:p@w@h", "libsql://(hidden)@h"),
             ("http://h:1/?authToken=pw", "http://h:1/?(hidden)"),
-            ("http://u:pw@h?x=pw@z", "http://(hidden)@h?(hidden)"),
+            ("http://u:pw@h?x=pw@z", "http://(hidden)"),
+            ("postgres://u:a@b?c=d@h", "postgres://(hidden)"),
+            ("postgres://h/d?sslmode=require#token=pw", "postgres://h/d?sslmode=require#(hidden)"),
+            ("u:pw@h//d", "(hidden)"),
+            ("u:pw@h?next=http://b", "(hidden)"),
+            ("host=h password=a&b=c", "host=h password=(hidden)"),
+            ("host=h password='a b?c' port=1", "host=h password=(hidden) port=1"),
             ("h:1", "h:1"),
             ("u:pw@h:1", "(hidden)@h:1"),
             ("http://u:p?w@h", "http://(hidden)"),
@@ -181,16 +215,43 @@ mod tests {
         }
     }
 
-    /// `--follow` prints both addresses with every change and every failure.
     #[test]
-    fn a_password_among_the_parameters_is_not_printed() {
-        for (text, shown) in [
+    fn an_identity_has_the_database_and_no_password() {
+        for (text, identity) in [
             ("postgres://u@h/d?password=s@cret", "postgres://h/d?(hidden)"),
             ("postgres://u@h/d?sslrootcert=a@b", "postgres://h/d?sslrootcert=a@b"),
             ("mysql://u:secret@h/d", "mysql://h/d"),
             ("a@b?.db", "a@b?.db"),
         ] {
+            assert_eq!(Address::new(text).identity(), identity);
+        }
+    }
+
+    /// `--follow` prints both addresses with every change and every failure.
+    #[test]
+    fn a_password_among_the_parameters_is_not_printed() {
+        for (text, shown) in [
+            ("postgres://u@h/d?password=secret", "postgres://h/d?(hidden)"),
+            ("postgres://u@h/d?password=s@cret", "postgres://(hidden)"),
+            ("mysql://u:secret@h/d", "mysql://h/d"),
+            ("a@b?.db", "a@b?.db"),
+        ] {
             assert_eq!(Address::new(text).without_login(), shown);
+        }
+    }
+
+    #[test]
+    fn a_message_hides_the_whole_value_of_any_spelling_of_a_name() {
+        for (message, shown) in [
+            (
+                "not postgres://h/d?pass%77ord=pw here",
+                "not postgres://h/d?pass%77ord=(hidden) here",
+            ),
+            ("'%70wd=pw", "'%70wd=(hidden)"),
+            ("host=h password=a&b=c port=1", "host=h password=(hidden) port=1"),
+            ("CHECK(n%10=0 OR n%50=1)", "CHECK(n%10=0 OR n%50=1)"),
+        ] {
+            assert_eq!(redact(message), shown);
         }
     }
 
@@ -205,6 +266,8 @@ mod tests {
             ("/mnt/what?", "/mnt/what"),
             ("/mnt/a?b@c", "(hidden)"),
             ("/mnt/token=a@b", "/mnt/token=(hidden)"),
+            ("/mnt/token=a&b=c", "/mnt/token=(hidden)&b=c"),
+            ("/mnt/a&b%20c=d#e", "/mnt/a&b%20c=d#e"),
             ("file:///mnt/a@b", "file://(hidden)@b"),
             ("file:///mnt/token=a@b", "file:///mnt/token=(hidden)"),
             ("file://a://b", "file://a://b"),
@@ -213,7 +276,7 @@ mod tests {
             ("gs://b/a%20b#c", "gs://b/a%20b#c"),
             ("az://$root/p?", "az://$root/p"),
         ] {
-            assert_eq!(Address::new(location).to_string(), stored);
+            assert_eq!(Address::new(location).recorded(), stored);
         }
     }
 
@@ -232,15 +295,13 @@ mod tests {
             let scheme = random.pick(&["postgres", "POSTGRES", "mysql", "https", "nats", "s3"]);
             let server = random.pick(&["h", "h:1/d", "[::1]:1/d", "a:1,b:2/d", "%2Frun/d"]);
             let query = random.pick(&["", "?sslmode=require", "?ca=a@b"]);
-            let name = random.pick(&["password", "authToken", "sslpassword", "other"]);
-            let text = match random.below(4) {
-                // `u:a@b?c=d@h` is also a valid URL of the host `b`.
-                0 if secret.split_once('@').is_some_and(|(_, it)| it.contains('?')) => continue,
+            let name = random.pick(&["password", "authToken", "pass%77ord", "other"]);
+            let text = match random.below(6) {
                 0 => format!("{scheme}://u:{secret}@{server}{query}"),
                 1 => format!("{scheme}://u@{server}?sslmode=require&{name}={secret}"),
                 2 => format!("{scheme}://{server}?{name}={secret}"),
-                // In `password=a&b=c`, `b` may be a URL's next parameter.
-                _ if secret.contains("&Z") && secret.contains('=') => continue,
+                3 => format!("{scheme}://{server}{query}#{name}={secret}"),
+                4 => format!("u:{secret}@{server}{}", random.pick(&["", "//d", "?a=http://b"])),
                 _ => format!("host=h password={secret} dbname=d"),
             };
             let address = Address::new(&text);

@@ -32,11 +32,11 @@ const LOGINS: [&str; 6] = [
     r"(?:^|[\s':])\w+/([^\s/@]+)@[\w.-]+:\d",
 ];
 
-/// A parameter's value: quoted, in braces, or up to a space or a URL's next parameter.
-const VALUE: &str = r#"('.*'\S*|\\?".*"\S*|\{.*\}\S*|(?:\\ |\S)+?)(?:&\w+=|\s|$)"#;
+/// A parameter's value: quoted, in braces, or up to `END`, which [`value_rules`] fills in.
+const VALUE: &str = r#"('.*'\S*|\\?".*"\S*|\{.*\}\S*|(?:\\ |\S)+?)(?:END)"#;
 
 /// A value that is no string of SQL. Hints quote schemas, which may compare a column named `token` with a string.
-const UNQUOTED_VALUE: &str = r#"(\\?".*"\S*|\{.*\}\S*|(?:\\ |[^\s'])(?:\\ |\S)*?)(?:&\w+=|\s|$)"#;
+const UNQUOTED_VALUE: &str = r#"(\\?".*"\S*|\{.*\}\S*|(?:\\ |[^\s'])(?:\\ |\S)*?)(?:END)"#;
 
 /// What precedes a secret value, and the form of that value.
 const PARAMETERS: [(&str, &str); 5] = [
@@ -55,6 +55,9 @@ const PARAMETERS: [(&str, &str); 5] = [
     ),
 ];
 
+/// A name with an escape, such as `pass%77ord`, may spell anything. After a space or a parenthesis, it is SQL.
+const ESCAPED_NAME: (&str, &str) = (r#"(?:^|[?&;#'"])[\w%-]*%[0-9a-f]{2}[\w%-]*="#, VALUE);
+
 /// Secrets that need no `@`, and that do not end as a [`VALUE`] does.
 const OTHERS: [&str; 5] = [
     // In ADO and ODBC, a password may contain spaces, and only a `;` ends it.
@@ -68,10 +71,17 @@ const OTHERS: [&str; 5] = [
 ];
 
 static LOGIN_RULES: LazyLock<Vec<Regex>> = LazyLock::new(|| LOGINS.map(compile).into());
-static VALUE_RULES: LazyLock<Vec<Regex>> = LazyLock::new(|| {
-    let parameters = PARAMETERS.map(|(name, value)| compile(&format!("{name}{value}")));
-    parameters.into_iter().chain(OTHERS.map(compile)).collect()
-});
+/// An `&` ends no value, since it may be a part of a password.
+static VALUE_RULES: LazyLock<Vec<Regex>> =
+    LazyLock::new(|| value_rules(&[&PARAMETERS[..], &[ESCAPED_NAME]].concat(), r"\s|$"));
+/// Backup records store what these leave of a location, so a new rule belongs only in [`VALUE_RULES`].
+static RECORDED_RULES: LazyLock<Vec<Regex>> =
+    LazyLock::new(|| value_rules(&PARAMETERS, r"&\w+=|\s|$"));
+
+fn value_rules(parameters: &[(&str, &str)], end: &str) -> Vec<Regex> {
+    let patterns = parameters.iter().map(|(name, value)| format!("{name}{value}"));
+    patterns.map(|it| compile(&it.replace("END", end))).chain(OTHERS.map(compile)).collect()
+}
 
 fn compile(pattern: &str) -> Regex {
     let mut builder = RegexBuilder::new(pattern);
@@ -81,22 +91,22 @@ fn compile(pattern: &str) -> Regex {
 
 /// Replaces each password or token in `text` with `(hidden)`.
 pub fn redact(text: &str) -> Cow<'_, str> {
-    let mut secrets = secret_values(text);
+    let mut secrets = secret_values(&VALUE_RULES, text);
     if text.contains('@') {
         secrets.extend(find(&LOGIN_RULES, text));
     }
     hide(text, secrets)
 }
 
-/// Like [`redact`], for a caller that hides the login itself.
-pub(super) fn redact_values(text: &str) -> Cow<'_, str> {
-    hide(text, secret_values(text))
+/// Hides values as backup records do, and leaves the login to the caller.
+pub(super) fn redact_as_recorded(text: &str) -> Cow<'_, str> {
+    hide(text, secret_values(&RECORDED_RULES, text))
 }
 
-fn secret_values(text: &str) -> Vec<Range<usize>> {
+fn secret_values(rules: &LazyLock<Vec<Regex>>, text: &str) -> Vec<Range<usize>> {
     // Most commands then never compile the patterns.
     let may_have_one = ["=", "%3", "slt_", "eyJ"].iter().any(|mark| text.contains(mark));
-    if may_have_one { find(&VALUE_RULES, text) } else { Vec::new() }
+    if may_have_one { find(rules, text) } else { Vec::new() }
 }
 
 fn find(rules: &[Regex], text: &str) -> Vec<Range<usize>> {

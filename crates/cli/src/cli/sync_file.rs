@@ -118,7 +118,7 @@ fn read(file: &Path) -> Result<Vec<ResolvedSync>> {
         let name = format!("{}: [[sync]] {number}: ", file.display());
         new_path::check_sync(&name, &sync.b.get(), sync.options.state_file.as_deref())?;
         if let Some(WatchOptions { slot: Some(slot), .. }) = &sync.watch
-            && !slots.insert((Address::new(&sync.a.get()).without_login(), slot))
+            && !slots.insert((Address::new(&sync.a.get()).identity(), slot))
         {
             return Err(invalid(
                 file,
@@ -236,10 +236,10 @@ fn reloading_address(
 ) -> Reloading<String> {
     let current = Reloading::new(with_proxy(address, proxy.as_ref()));
     let Some(file) = file else { return current };
-    let database = Address::new(address).without_login();
+    let database = Address::new(address).identity();
     let parse = move |text: &str| {
         let next = first_line(text);
-        match Address::new(next).without_login() == database {
+        match Address::new(next).identity() == database {
             true => Ok(with_proxy(next, proxy.as_ref())),
             false => Err(reloading::names_another_database()),
         }

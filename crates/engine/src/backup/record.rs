@@ -24,7 +24,7 @@ pub(crate) struct BackupSettings {
 impl BackupSettings {
     pub fn of(options: &BackupOptions) -> BackupSettings {
         BackupSettings {
-            location: Address::new(&options.to).to_string(),
+            location: Address::new(&options.to).recorded(),
             key_file: options.key_file.clone(),
             keep_for: options.keep_for,
         }

@@ -53,8 +53,7 @@ pub(crate) fn file_of(address: &str) -> Option<&str> {
 /// The same as a path. SQLite itself reads `file:PATH?OPTIONS` as a URI of a local file.
 pub fn path_of(address: &str) -> Option<&str> {
     let file = file_of(address)?;
-    let Some(uri) = file.strip_prefix("file:") else { return Some(file) };
-    Some(uri.split_once('?').map_or(uri, |(path, _)| path))
+    Some(file.strip_prefix("file:").map_or(file, |uri| Address::new(uri).base))
 }
 
 /// Opens one site's rows of a central database, directly or through its gateway.

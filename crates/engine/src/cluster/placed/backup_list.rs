@@ -327,7 +327,7 @@ impl Placed {
             // A conflict with another list does not keep this one from being stored.
             Err(cause) if self.has_list_lost_changes() => {
                 let missing = "may lack the last creations and drops of databases";
-                let error = incomplete(&Address::new(&backup.to).to_string(), missing, &cause);
+                let error = incomplete(&Address::new(&backup.to).recorded(), missing, &cause);
                 tracing::error!("{error}");
                 Err(error)
             }

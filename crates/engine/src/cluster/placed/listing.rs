@@ -200,7 +200,7 @@ impl Placed {
             backup: self
                 .options
                 .backup_place(placement)
-                .map(|place| Address::new(&place).to_string()),
+                .map(|place| Address::new(&place).recorded()),
             ..DatabaseEntry::default()
         };
         if let Existence::Dropped(at) = placement.existence {
