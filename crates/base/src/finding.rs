@@ -54,7 +54,7 @@ pub struct Finding {
     pub grade: Grade,
     /// What was observed.
     pub what: String,
-    /// The least destructive next step; empty if `what` has it.
+    /// The least destructive next step. Release 0.5.0 may send none.
     pub hint: String,
 }
 
@@ -108,6 +108,11 @@ impl Finding {
 
     pub fn graded(self, grade: Grade) -> Finding {
         Finding { grade, ..self }
+    }
+
+    /// For a finding that has its hint from an error, which may have none.
+    pub fn or_hint(self, hint: &str) -> Finding {
+        if self.hint.is_empty() { Finding { hint: hint.into(), ..self } } else { self }
     }
 
     pub fn about(self, subject: &str) -> Finding {

@@ -130,7 +130,7 @@ pub(crate) fn node_findings(written: &Json) -> Vec<Finding> {
 pub(crate) fn node_notes(written: &Json, status: &NodeStatus) -> String {
     let mut out = String::new();
     for Finding { code, what, hint, .. } in node_findings(written) {
-        let verdicts = status.databases.iter().flat_map(|database| &database.health);
+        let verdicts = status.databases.iter().map(|database| &database.health);
         if verdicts.flat_map(|it| &it.findings).all(|shown| shown.code != code) {
             out += &format!("\n{}\n  hint: {}\n", printable(&what), printable(&hint));
         }
@@ -273,6 +273,10 @@ pub(crate) fn stale(database: &DatabaseStatus) -> String {
 
 /// The operator's next step, unless the state resolves by itself.
 fn next_step(database: &DatabaseStatus) -> Option<&'static str> {
+    // At a mirror these states are about the application's file, and the node names the step.
+    if database.mirror.is_some() {
+        return None;
+    }
     let has_many_writers = database.writers.is_some() || database.writers_digest.is_some();
     Some(match database.state.as_str() {
         "restored" => "`syncline resolve --keep node` or `--keep backing` chooses the side to keep",
@@ -295,11 +299,19 @@ fn next_step(database: &DatabaseStatus) -> Option<&'static str> {
 /// The findings that no other part of the output describes.
 fn findings(database: &DatabaseStatus) -> String {
     let mut out = String::new();
-    for Finding { code, what, hint, .. } in database.health.iter().flat_map(|it| &it.findings) {
-        let described_elsewhere =
-            [Finding::DEGRADED, Finding::DISPUTED, Finding::HELD, Finding::PREPARED];
-        let is_in_note = database.note == format!("{what}; {hint}");
-        if hint.is_empty() || is_in_note || described_elsewhere.contains(&code.as_str()) {
+    for Finding { code, what, hint, .. } in &database.health.findings {
+        let described_elsewhere = [
+            Finding::DEGRADED,
+            Finding::DISPUTED,
+            Finding::HELD,
+            Finding::PREPARED,
+            "queue",
+            "writers",
+        ];
+        let is_step_shown = database.note == format!("{what}; {hint}")
+            || (*code == database.state && next_step(database).is_some());
+        let is_incomplete = what.is_empty() || hint.is_empty();
+        if is_incomplete || is_step_shown || described_elsewhere.contains(&code.as_str()) {
             continue;
         }
         if *what != database.note {
@@ -337,8 +349,7 @@ pub(crate) fn notes(database: &DatabaseStatus) -> String {
     if !database.note.is_empty() {
         out.push_str(&format!("\n{}: {}\n", database.name, printable(&database.note)));
     }
-    // At a mirror these states are about the application's file, and the node names the step.
-    if let Some(step) = next_step(database).filter(|_| database.mirror.is_none()) {
+    if let Some(step) = next_step(database) {
         out.push_str(&format!("  hint: {step}\n"));
     }
     out.push_str(&findings(database));
@@ -443,6 +454,17 @@ mod tests {
         let finding = Finding::new("stale", "it is down (X)", "start it");
         status["databases"][0]["health"] = json!({"findings": [finding]});
         assert_eq!(render(&read(&status).unwrap()).matches("start it").count(), 1);
+    }
+
+    #[test]
+    fn a_state_gets_one_step() {
+        for state in ["stale", "restored"] {
+            let mut status = node(state);
+            status["databases"][0]["note"] = "why".into();
+            let finding = Finding::new(state, "why", "do this");
+            status["databases"][0]["health"] = json!({"findings": [finding]});
+            assert_eq!(render(&read(&status).unwrap()).matches("hint:").count(), 1, "{state}");
+        }
     }
 
     #[test]

@@ -196,7 +196,7 @@ impl FindingsReport {
         if finding.what.is_empty() || (is_new && messages.count() >= MAX_MESSAGES_PER_CODE) {
             finding.what = format!("the node reports the finding `{}`", finding.code);
             finding.subject.clear();
-            finding.hint.clear();
+            finding.hint = "`syncline status` at that node says more".into();
         }
         match self.databases.iter_mut().find(|known| known.finding == finding) {
             Some(known) => _ = known.databases.insert(database.into()),

@@ -46,7 +46,7 @@ pub struct ClusterStatus {
     pub problems: Vec<Finding>,
 }
 
-/// A status, with more fields. A new field in [`ClusterStatus`] would break the code that builds one.
+/// A status as a node sends it.
 #[derive(Serialize, Deserialize)]
 pub struct ClusterReport {
     #[serde(flatten)]
@@ -647,7 +647,8 @@ fn database_problems(
         }
         (Some(_), Some((node, error))) => {
             let what = format!("{node} cannot begin an epoch: {}", error.message);
-            Some(Finding::new("cannot-lead", what, &error.hint).about(node))
+            let finding = Finding::new("cannot-lead", what, &error.hint).about(node);
+            Some(finding.or_hint("fix the cause that the node's log names; the node tries again"))
         }
         (Some(_), None) => None,
     };

@@ -4,7 +4,7 @@
 
 use crate::database::Database;
 use crate::database::verdict::{
-    Grade, STUCK_AFTER, Verdict, judge_disk, judge_orphans, judge_writes, undone_writes,
+    Finding, Grade, STUCK_AFTER, Verdict, judge_disk, judge_orphans, judge_writes, undone_writes,
     without_hint,
 };
 use crate::leader::health::{judge_dispute, judge_source};
@@ -56,7 +56,8 @@ impl Database {
         verdict.needs_decision |= matches!(state, State::Restored | State::Fenced);
         let (what, hint) =
             cause.as_deref().map_or((note, ""), |error| (without_hint(error), error.hint_text()));
-        verdict.add(state.as_str(), grade, what, hint);
+        verdict
+            .insert(Finding::new(state.as_str(), what, hint).or_hint(state.hint()).graded(grade));
         // A database has only one state, and an outage must not hide that reads may be wrong.
         if state != State::SourceDamaged
             && let Some(damage) = shared.known_damage()

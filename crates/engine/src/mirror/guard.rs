@@ -339,10 +339,10 @@ impl PendingRound<'_> {
         let what = format!(
             "{file} was replaced after version {version}, and lacks {deleted} of its {before} rows"
         );
-        let message = format!("{what}; {}", advice_on_lost_rows(version));
-        tracing::warn!(%database, "{message}");
+        let hint = advice_on_lost_rows(version);
+        tracing::warn!(%database, "{what}; {hint}");
         lock(&self.shared.backup).versions_to_keep.push(version);
-        lock(&MirrorState::of(self.shared).view).lost_rows.get_or_insert(message);
+        lock(&MirrorState::of(self.shared).view).lost_rows.get_or_insert((what, hint));
         Ok(())
     }
 

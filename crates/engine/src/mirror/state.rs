@@ -70,8 +70,8 @@ pub(super) struct MirrorView {
     pub differences: Vec<String>,
     /// The command of `run` has had time to create its tables, and the file has none.
     pub lacks_tables: bool,
-    /// What happened when the command of `run` replaced its file by one that lacks most rows.
-    pub lost_rows: Option<String>,
+    /// What happened when the command of `run` replaced its file by one that lacks most rows, and the next step.
+    pub lost_rows: Option<(String, String)>,
 }
 
 #[derive(Default)]

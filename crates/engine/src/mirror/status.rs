@@ -10,7 +10,7 @@ use syncline_store::sqlite::watch::ScanCause;
 
 use super::state::MirrorState;
 use crate::database::Database;
-use crate::database::verdict::{Grade, Verdict};
+use crate::database::verdict::{Finding, Grade, Verdict, without_hint};
 use crate::state::health::State;
 use crate::state::{Shared, lock};
 
@@ -111,7 +111,8 @@ impl Database {
 
 /// What happened, if the command of `run` has replaced its file by one that lacks most rows.
 pub(crate) fn lost_rows(shared: &Shared) -> Option<String> {
-    lock(&MirrorState::if_leading(shared)?.view).lost_rows.clone()
+    let (what, hint) = lock(&MirrorState::if_leading(shared)?.view).lost_rows.clone()?;
+    Some(format!("{what}; {hint}"))
 }
 
 /// Why the last round failed, if this node mirrors a source now.
@@ -137,13 +138,17 @@ pub(super) fn judge(shared: &Shared, verdict: &mut Verdict) {
         };
         verdict.needs_decision |= state == State::Restored;
         let grade = if has_copy { Grade::ReadOnly } else { Grade::Unavailable };
-        verdict.add(state.as_str(), grade, problem.to_string(), "");
+        let finding = Finding::new(state.as_str(), without_hint(problem), problem.hint_text());
+        verdict.insert(
+            finding.or_hint("fix that cause; the mirror then resumes by itself").graded(grade),
+        );
     } else if !view.has_read_source {
         let read = (state.progress.read_bytes.load(Ordering::Relaxed) - view.read_earlier) >> 20;
         let what = format!("reading the whole source: {read} MiB so far");
+        let hint = "wait until it has been read";
         match has_copy {
-            true => verdict.add(State::Stale.as_str(), Grade::Degraded, what, ""),
-            false => verdict.add(State::Loading.as_str(), Grade::Unavailable, what, ""),
+            true => verdict.add(State::Stale.as_str(), Grade::Degraded, what, hint),
+            false => verdict.add(State::Loading.as_str(), Grade::Unavailable, what, hint),
         }
     } else if lag > every.saturating_add(LAG_TOLERANCE) {
         let what = format!("the copy is {} s behind its source", lag.as_secs());
@@ -171,8 +176,8 @@ pub(super) fn judge(shared: &Shared, verdict: &mut Verdict) {
             hint,
         );
     }
-    if let Some(what) = &view.lost_rows {
-        verdict.add("rows-vanished", Grade::Degraded, what.clone(), "");
+    if let Some((what, hint)) = &view.lost_rows {
+        verdict.add("rows-vanished", Grade::Degraded, what.clone(), hint);
     }
     if view.wal_backlog >= LARGE_WAL {
         let what = format!(

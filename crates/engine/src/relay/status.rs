@@ -135,7 +135,9 @@ impl Database {
 
     pub(crate) fn judge_queue(&self, verdict: &mut Verdict) {
         if let Some(problem) = self.queue_problem() {
-            verdict.add("queue", Grade::Degraded, problem, "");
+            let hint =
+                "unless the message names a step, check the queue and this node's link to it";
+            verdict.add("queue", Grade::Degraded, problem, hint);
         }
         if self.role() != Role::Writer {
             return;

@@ -61,6 +61,27 @@ impl State {
         matches!(self, State::Restored | State::Fenced | State::Failed)
     }
 
+    /// The next step in this state, if its cause names none.
+    pub(crate) fn hint(self) -> &'static str {
+        match self {
+            State::Ok | State::Loading | State::Healing => {
+                "wait; if this lasts, check the node's log and its link to the leader or the backing database"
+            }
+            State::Stale => {
+                "check that the leader or the backing database is reachable; the node then resumes by itself"
+            }
+            State::Restored => {
+                "`syncline resolve --keep node` or `--keep backing` chooses the side to keep"
+            }
+            State::Fenced => "start it again as a reader",
+            State::DiskFull => "free some space; the node then resumes by itself",
+            State::SourceDamaged => {
+                "run `syncline verify` at this node and at the writer, to see which copy is damaged"
+            }
+            State::Failed => "check the disk, and start the node again",
+        }
+    }
+
     /// A stable word for status and metrics.
     pub fn as_str(self) -> &'static str {
         match self {

@@ -197,7 +197,8 @@ impl Database {
         if let Some(problem) = status.problem {
             let may_write = merge_state.ensure_may_write(shared.now()).is_ok();
             let grade = if may_write { Grade::Degraded } else { Grade::ReadOnly };
-            verdict.add("writers", grade, problem, "");
+            let hint = "unless the message names a step, compare `syncline status` at all writers";
+            verdict.add("writers", grade, problem, hint);
         }
         for WriterStatus { writer, heard, .. } in
             status.others.iter().filter(|it| it.state == "expired")

@@ -30,7 +30,8 @@ const MAX_RESTARTS: usize = 10;
 
 /// The finding about a table that a round left out.
 pub(crate) fn paused_table(table: &str, cause: &Error) -> Finding {
-    Finding::new(cause.code(), cause.message(), cause.hint_text()).about(table)
+    let finding = Finding::new(cause.code(), cause.message(), cause.hint_text()).about(table);
+    finding.or_hint("fix that cause, or leave the table out with --exclude")
 }
 
 /// The paused tables of one call of [`crate::sync_once`].
