@@ -7,8 +7,6 @@ import json
 import re
 import subprocess
 import sys
-import threading
-from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import pytest
@@ -203,20 +201,35 @@ def test_a_lost_response_is_not_taken_for_somebody_elses_decision(sites):
     assert sites.rows("SELECT stock FROM items") == [(11,)]
 
 
-def test_a_resolver_gets_the_commits_that_a_failover_has_undone(tmp_path):
+@contextlib.contextmanager
+def failover_that_undoes(tmp_path, script):
+    """Yields the old leader, which holds the script's commits, and the new one."""
     with Writer(tmp_path, "old") as old, Writer(tmp_path, "new") as new:
         old.configure('[databases.main]\npreset = "leader"\nacknowledge = "disk"\n').start()
         old.run((EXAMPLES / "resolver.sql").read_text())
         new.configure(f'[databases.main]\nfollow = ["{old.url}"]\n').start()
         wait_until(lambda: new.rows("SELECT 1 FROM sqlite_schema WHERE name = 'orders'"), "the follower has loaded")
         new.kill()
-        old.run(SECOND_SAM + ORDER)
+        old.run(script)
         old.kill()
         new.start()
         promote = [PROGRAM, "promote", f"http://127.0.0.1:{new.admin_port}", "--accept-loss"]
         subprocess.run(promote, check=True, capture_output=True)
         old.start()
+        yield old, new
 
+
+def test_a_resolver_gets_an_undone_commit_that_changes_no_table(tmp_path):
+    with failover_that_undoes(tmp_path, "CREATE VIEW emails AS SELECT email FROM users;") as (old, _):
+        held = syncline.HeldTransactions(old.held_url)
+        [listed] = wait_until(held.entries, "the commit is held")
+        assert listed.tables == []
+        [entry] = held.watch(timeout=0)
+        assert (entry.id, entry.writer, entry.changes) == (listed.id, None, [])
+
+
+def test_a_resolver_gets_the_commits_that_a_failover_has_undone(tmp_path):
+    with failover_that_undoes(tmp_path, SECOND_SAM + ORDER) as (old, new):
         held = syncline.HeldTransactions(old.held_url)
         sign_up = next(held.watch(timeout=PATIENCE))
         [change] = sign_up.changes
@@ -247,29 +260,9 @@ def test_both_clients_take_the_same_calls():
     assert methods(syncline.aio.HeldTransactions) == methods(syncline.HeldTransactions)
 
 
-def test_an_older_node_is_refused_without_a_retry_or_a_decision():
-    entry = {"id": 7, "reason": "a conflict", "changes": 1}
-    answers = {"": {"held": [entry]}, "/7": entry}
-    asked = []
-
-    class OlderNode(BaseHTTPRequestHandler):
-        protocol_version = "HTTP/1.1"
-
-        def do_GET(self):
-            route = self.path.partition("/held")[2].partition("?")[0]
-            asked.append(route)
-            body = json.dumps(answers.get(route, {"error": {"code": "NOT_FOUND", "message": "no route"}})).encode()
-            self.send_response(200 if route in answers else 404)
-            self.send_header("Content-Length", str(len(body)))
-            self.end_headers()
-            self.wfile.write(body)
-
-    with HTTPServer(("127.0.0.1", 0), OlderNode) as server, contextlib.ExitStack() as cleanup:
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-        cleanup.callback(server.shutdown)
-        held = syncline.HeldTransactions(f"http://127.0.0.1:{server.server_port}/main")
-        calls = held.entries, lambda: held.sql(7), lambda: held.replay(7), lambda: held.discard(7, dependents=True)
-        for call in calls:
-            with pytest.raises(syncline.OperationalError, match="upgrade the node"):
-                call()
-    assert asked == ["", "/7/sql", "/7", "/7"]
+def test_the_address_for_clients_is_refused_with_a_hint(tmp_path):
+    with Writer(tmp_path, "node") as node:
+        node.configure('[databases.main]\npreset = "leader"\nacknowledge = "disk"\n').start()
+        held = syncline.HeldTransactions(f"http://127.0.0.1:{node.port}/main")
+        with pytest.raises(syncline.OperationalError, match="admin address"):
+            held.entries()

@@ -89,7 +89,7 @@ pub struct DatabaseStatus {
     /// One sentence on the state; empty if all is well.
     pub note: String,
     /// The node's verdict.
-    pub health: Option<Verdict>,
+    pub health: Verdict,
     /// `EPOCH.VERSION.CHAIN`.
     pub position: String,
     /// The sum over the rows.
@@ -146,11 +146,7 @@ impl DatabaseStatus {
 
     /// Whether an operator must decide how the database goes on.
     pub fn needs_decision(&self) -> bool {
-        if let Some(verdict) = &self.health {
-            return verdict.needs_decision;
-        }
-        matches!(self.state.as_str(), "restored" | "fenced")
-            || self.replication.as_ref().is_some_and(|it| it.needs_decision)
+        self.health.needs_decision
     }
 
     /// The version part of the position.
@@ -171,14 +167,7 @@ impl DatabaseStatus {
 
     /// Whether the database needs no attention from an operator.
     pub fn is_well(&self) -> bool {
-        if let Some(verdict) = &self.health {
-            return verdict.grade == Grade::Ok;
-        }
-        matches!(self.state.as_str(), "ok" | "healing")
-            && !self.replication.as_ref().is_some_and(|it| it.degraded || it.needs_decision)
-            && self.queue.as_ref().is_none_or(|queue| queue.problem.is_none())
-            && self.writers.as_ref().is_none_or(|writers| writers.problem.is_none())
-            && self.prepared.as_ref().is_none_or(|prepared| !prepared.is_stuck())
+        self.health.grade == Grade::Ok
     }
 }
 

@@ -3,7 +3,7 @@
 use hyper::Method;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value as Json, json};
+use serde_json::json;
 use syncline_engine::DatabaseEntry;
 
 use super::{Client, Result};
@@ -22,7 +22,7 @@ struct Page {
     databases: Vec<DatabaseEntry>,
     next: Option<String>,
     clients: String,
-    confirmed: Option<bool>,
+    confirmed: bool,
     doubt: Option<String>,
 }
 
@@ -76,7 +76,7 @@ impl Client {
         loop {
             let page: Page = self.get(&path).await?;
             databases.extend(page.databases);
-            if page.confirmed == Some(false) {
+            if !page.confirmed {
                 evidence = ListEvidence::Doubted(page.doubt.unwrap_or_default());
             }
             match page.next {
@@ -98,7 +98,7 @@ impl Client {
 
     /// Drops a database. Its entry says until when it can be brought back.
     pub async fn drop_database(&self, name: &str, accept_loss: bool) -> Result<DatabaseEntry> {
-        let body = with_accept_loss(json!({}), accept_loss);
+        let body = json!({"accept_loss": accept_loss});
         self.manage(Method::DELETE, &path(name), body.to_string()).await
     }
 
@@ -115,7 +115,7 @@ impl Client {
         id: Option<&str>,
         accept_loss: bool,
     ) -> Result<DatabaseEntry> {
-        let body = with_accept_loss(json!({"id": id}), accept_loss);
+        let body = json!({"id": id, "accept_loss": accept_loss});
         self.manage(Method::POST, &format!("{}/purge", path(name)), body.to_string()).await
     }
 
@@ -127,7 +127,7 @@ impl Client {
         copies: Option<usize>,
         accept_loss: bool,
     ) -> Result<DatabaseEntry> {
-        let mut body = with_accept_loss(json!({}), accept_loss);
+        let mut body = json!({"accept_loss": accept_loss});
         if !to.is_empty() {
             body["to"] = json!(to);
         }
@@ -141,14 +141,6 @@ impl Client {
         let url = format!("{}{path}", self.endpoint.base);
         self.send(method, &url, body).await
     }
-}
-
-/// Adds the field `accept_loss`, if it is set.
-pub fn with_accept_loss(mut body: Json, accept_loss: bool) -> Json {
-    if accept_loss {
-        body["accept_loss"] = true.into();
-    }
-    body
 }
 
 fn path(name: &str) -> String {

@@ -41,8 +41,7 @@ use syncline_base::net::{Address, Peers};
 use crate::is_admin_only;
 
 pub use admin::{DatabaseStatus, HeldItem, HostedQueue, NodeStatus, PlacedCopies, VerifyAnswer};
-pub use databases::{DatabaseList, NewDatabase};
-pub use databases::{ListEvidence, with_accept_loss};
+pub use databases::{DatabaseList, ListEvidence, NewDatabase};
 pub use failure::{Failure, Refusal};
 pub use local::LocalProbe;
 pub use sql::from_json as value_from_json;

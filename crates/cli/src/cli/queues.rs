@@ -64,7 +64,7 @@ pub(crate) fn hosted(topics: &[HostedQueue]) -> String {
 
 fn destinations(database: &DatabaseStatus, queue: &QueueStatus) -> String {
     let refuses = |node: &str| {
-        let mut findings = database.health.iter().flat_map(|it| &it.findings);
+        let mut findings = database.health.findings.iter();
         findings.any(|finding| finding.is(Finding::HISTORY_REFUSED, node))
     };
     let row = |it: &DestinationStatus| {

@@ -405,25 +405,14 @@ mod tests {
 
     #[test]
     fn the_exit_says_whether_an_operator_must_act() {
-        for (state, exit) in [
-            ("ok", Exit::Yes),
-            ("healing", Exit::Yes),
-            ("stale", Exit::No),
-            ("disk-full", Exit::No),
-            ("source-damaged", Exit::No),
-            ("restored", Exit::Decision),
-            ("fenced", Exit::Decision),
+        for (health, exit) in [
+            (json!({"grade": "ok"}), Exit::Yes),
+            (json!({"grade": "degraded"}), Exit::No),
+            (json!({"grade": "degraded", "needs_decision": true}), Exit::Decision),
         ] {
-            assert_eq!(verdict(&parsed(state).databases), exit, "{state}");
-        }
-    }
-
-    #[test]
-    fn a_degraded_or_disputed_leader_is_not_well() {
-        for (flag, exit) in [("degraded", Exit::No), ("needs_decision", Exit::Decision)] {
             let mut status = node("ok");
-            status["databases"][0]["replication"] = json!({"role": "leader", flag: true});
-            assert_eq!(verdict(&read(&status).unwrap().databases), exit, "{flag}");
+            status["databases"][0]["health"] = health.clone();
+            assert_eq!(verdict(&read(&status).unwrap().databases), exit, "{health}");
         }
     }
 

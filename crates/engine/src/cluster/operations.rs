@@ -391,7 +391,7 @@ impl Cluster {
                 .await
                 .map(drop);
         };
-        manager.ensure_upgraded().await?;
+        manager.ensure_settings().await?;
         let key = self.key_of(database).await?;
         if manager.revision(&key) == 0 {
             self.hosted(&key)?;

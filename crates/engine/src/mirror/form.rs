@@ -1,7 +1,6 @@
 //! Decides when the copies may hold STORED columns as plain ones.
 //!
-//! A new copy does so from the start. A copy that release 0.3.0 made is converted. A node of that release could follow
-//! the result, but after a promotion it would take writes without computing the columns. As a follower it is refused.
+//! A new copy does so from the start. A copy that release 0.3.0 made is converted.
 
 use syncline_base::error::Result;
 use syncline_store::sqlite::watch::SourceWatch;
@@ -38,13 +37,8 @@ pub(super) fn unconverted_tables(shared: &Shared, watch: &SourceWatch) -> Vec<(S
 
 /// What the conversion waits for. The text follows "until".
 fn waits_until(shared: &Shared) -> Option<&'static str> {
-    let options = &shared.options;
-    match options.format_upgrade {
+    match shared.options.format_upgrade {
         FormatUpgrade::Never => Some("you remove format_upgrade = 'never'"),
-        // A queue's destinations do not show their release, so an old one cannot be refused.
-        FormatUpgrade::Auto if options.replication.queue.is_some() => {
-            Some("you upgrade the queue's destinations and set format_upgrade = 'now'")
-        }
         FormatUpgrade::Auto | FormatUpgrade::Now => None,
     }
 }

@@ -49,7 +49,6 @@ pub struct EpochRecord {
     /// None for a database of the configuration.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub placement: Option<Placement>,
-    /// Release 0.4.0 erases these when it changes the record.
     #[serde(default, skip_serializing_if = "Remarks::is_empty")]
     pub remarks: Remarks,
 }

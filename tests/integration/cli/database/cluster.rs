@@ -111,3 +111,11 @@ fn a_database_with_a_problem_is_listed_first() {
     assert_has(&expect(1, node, "cluster status ADMIN", &[]), "1 unavailable");
     expect(0, node, "database list ADMIN acme", &[]);
 }
+
+#[test]
+fn the_first_database_is_created_while_a_node_is_down() {
+    let mut cluster = Voters::for_tenants(3, "");
+    cluster.kill(2);
+    cluster.operate(0, "database create URL acme --to n0,n1");
+    cluster.write_to(0, "acme", "CREATE TABLE t (n INTEGER)");
+}

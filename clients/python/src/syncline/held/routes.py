@@ -41,10 +41,10 @@ class Routes:
         query = f"?wait={max(1, math.ceil(wait * 1000))}ms"
         if after and wait > 0:
             query += "&" + urlencode({"after": after})
-        return await self._call(query, None, _json(parse_list, needs="state"), wait)
+        return await self._call(query, None, _json(parse_list), wait)
 
     async def get(self, id: int) -> Entry:
-        return await self._call(f"/{id:d}", None, _json(parse_entry, needs="tables"))
+        return await self._call(f"/{id:d}", None, _json(parse_entry))
 
     async def sql(self, id: int) -> str:
         return await self._call(f"/{id:d}/sql", None, _json(lambda answer: str(answer["sql"])))
@@ -57,14 +57,11 @@ class Routes:
         await self._call(f"/{id:d}/resolve", body, _json(lambda answer: answer["position"]))
 
     async def discard(self, id: int, dependents: bool) -> list[int]:
-        if dependents:
-            await self._ensure_current_node(id)
         body = json.dumps({"dependents": dependents})
         return await self._call(f"/{id:d}/discard", body, _json(lambda answer: [id, *answer.get("dependents", ())]))
 
     async def replay(self, id: int, force: bool, values: Mapping[str, Any] | None) -> list[str]:
         body = json.dumps({"force": force, "set": _literals(values)})
-        await self._ensure_current_node(id)
         return await self._call(f"/{id:d}/replay", body, _json(lambda answer: list(answer["warnings"])))
 
     async def replay_all(
@@ -75,10 +72,6 @@ class Routes:
             return await self._call("/replay", body, lambda: _ReplayLines(progress))
         except _CallbackFailure as failure:
             raise failure.args[0] from None
-
-    async def _ensure_current_node(self, id: int) -> None:
-        """An older node would ignore the options of a decision, and replay without any checks."""
-        await self.get(id)
 
     async def _call(self, route: str, body: str | None, parser: Callable[[], decode.Parser[T]], wait: float = 0) -> T:
         """A request with a body is a decision."""
@@ -99,7 +92,7 @@ class Routes:
                     raise failure.error from failure.__cause__
             except Error as error:
                 if error.code in ("NOT_FOUND", "METHOD_NOT_ALLOWED"):
-                    raise _outdated() from error
+                    raise _wrong_address() from error
                 raise
             finally:
                 nodes.disconnect()
@@ -153,20 +146,12 @@ def _admin_options(given: options.Options) -> options.Options:
     return dataclasses.replace(given, addresses=addresses)
 
 
-def _json(parse: Callable[[Any], T], needs: str | None = None) -> Callable[[], decode.Parser[T]]:
-    """`needs` is a field that an older node does not send."""
-
-    def read(body: bytes) -> T:
-        document = json.loads(body)
-        if needs is not None and needs not in document:
-            raise make_error("NOT_FOUND", f"the response has no field {needs!r}")
-        return parse(document)
-
-    return lambda: decode.WholeBody(read)
+def _json(parse: Callable[[Any], T]) -> Callable[[], decode.Parser[T]]:
+    return lambda: decode.WholeBody(lambda body: parse(json.loads(body)))
 
 
-def _outdated() -> Error:
-    hint = "nothing was changed; use the node's admin address, and upgrade the node if it is older than this package"
+def _wrong_address() -> Error:
+    hint = "nothing was changed; use the node's admin address"
     return make_error("NOT_FOUND", "this address does not offer that call for held transactions", hint)
 
 

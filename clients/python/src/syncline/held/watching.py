@@ -50,8 +50,7 @@ class Watch:
         listed, self._state = await self._routes.entries(self._state, max(0, wake_at - now))
         now = time.monotonic()
         self._retry_at = {id: due for id, due in self._retry_at.items() if due > now}
-        # An older node shows no rows of an undone commit, and names no tables for it. A resolver could only discard it.
-        self._pass = deque(entry for entry in listed if entry.writer is not None or entry.tables)
+        self._pass = deque(listed)
         self._is_held.clear()
 
     async def _next_of_pass(self) -> Entry | None:

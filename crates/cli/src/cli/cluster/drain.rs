@@ -2,7 +2,7 @@
 
 use clap::Args;
 use serde_json::json;
-use syncline_api::client::{Client, with_accept_loss};
+use syncline_api::client::Client;
 use syncline_base::codes;
 use syncline_engine::{ClusterStatus, Finding};
 
@@ -40,8 +40,10 @@ pub(crate) async fn run(arguments: &DrainArgs) -> Outcome {
     if let Some(database) = client.endpoint().database.as_deref().filter(|_| !undo) {
         check_named(&client, database).await?;
     }
-    let change = json!({"action": "drain", "node": name, "undo": undo});
-    let drain = |accept| client.change_cluster(with_accept_loss(change.clone(), accept));
+    let drain = |accept: bool| {
+        let change = json!({"action": "drain", "node": name, "undo": undo, "accept_loss": accept});
+        client.change_cluster(change)
+    };
     wait::giving_up_copies(*json, *accept_loss, drain).await?;
 
     let state = match (undo, no_wait) {

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
-use syncline_api::client::{self, Client, with_accept_loss};
+use syncline_api::client::{self, Client};
 use syncline_base::codes;
 use syncline_engine::ClusterStatus;
 
@@ -194,8 +194,9 @@ async fn remove(target: &DatabaseArgs, name: &str, accept_loss: bool) -> Outcome
             hint,
         ));
     }
-    let change = json!({"action": "remove", "node": name});
-    let remove = |accept| client.change_cluster(with_accept_loss(change.clone(), accept));
+    let remove = |accept: bool| {
+        client.change_cluster(json!({"action": "remove", "node": name, "accept_loss": accept}))
+    };
     wait::giving_up_copies(false, accept_loss, remove).await?;
     print_line(format_args!(
         "{name} is no longer a voter, and each database begins an epoch without it"

@@ -8,8 +8,7 @@
 //! | `/restore` | the plan of a restore, which `placed::restoring` reads |
 //! | `/cluster` | [`ClusterSettings`] |
 //!
-//! A register begins with only the first kind. `/cluster` is written before any other, and only once every node has shown
-//! a supported release: see `Manager::ensure_upgraded`.
+//! A register begins with only the first kind. `/cluster` is written before any other: see `Manager::ensure_settings`.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;

@@ -58,7 +58,7 @@ impl Manager {
             }
             // Joining again tells the group this node's address, or completes a join that stopped halfway.
             let has_moved = listed.is_some_and(|listed| *listed != self.contact);
-            let is_learner = self.is_learner() && (listed.is_none() || !self.is_upgraded());
+            let is_learner = self.is_learner() && (listed.is_none() || !self.has_settings());
             let mut waiting_for = None;
             if is_new || is_learner || has_moved {
                 waiting_for = self.form_or_join(data_dir).await.err();

@@ -113,7 +113,7 @@ impl Manager {
             }
         }
         for batch in missing.chunks(SWAPS_AT_ONCE) {
-            self.ensure_upgraded().await?;
+            self.ensure_settings().await?;
             let mut marks = Vec::new();
             for (key, database) in batch {
                 marks.push(self.mark(key, database.clone()));
@@ -130,7 +130,7 @@ impl Manager {
         let (revision, known) = given_up_in(&self.register.borrow());
         let all = &known | &(&former.without | &former.removed);
         if all != known {
-            self.ensure_upgraded().await?;
+            self.ensure_settings().await?;
             self.submit_and_learn(Swap::new(GIVEN_UP_KEY, revision, &all)).await?;
         }
         Ok(())

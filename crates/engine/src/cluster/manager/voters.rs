@@ -65,6 +65,7 @@ impl Manager {
     }
 
     /// Asks every other node of the cluster. Fails with `CLUSTER_NOT_UPGRADED` unless each answers and has the capability.
+    #[expect(dead_code, reason = "all supported releases have the same capabilities")]
     pub async fn ensure_all_support(&self, capability: Capability) -> Result<()> {
         let mut others = self.nodes();
         others.retain(|node| node.id != self.contact.id);
@@ -78,23 +79,21 @@ impl Manager {
     }
 
     /// Whether the register may have more than the records of configured databases.
-    pub fn is_upgraded(&self) -> bool {
+    pub fn has_settings(&self) -> bool {
         self.directory().settings.is_some()
     }
 
     /// Call it before anything else is recorded, and before a node stays a learner.
     ///
-    /// The first call needs an answer from every node. Raft's messages name no release, so a refused node still gets the
-    /// log, and one of release 0.2.0 would store such entries incompletely.
-    pub async fn ensure_upgraded(&self) -> Result<()> {
-        if !self.is_upgraded() {
+    /// Without the key, nodes of this release and of 0.5.0 move no copies, and make every learner a voter.
+    pub async fn ensure_settings(&self) -> Result<()> {
+        if !self.has_settings() {
             // The key may be written already. If the manager is away, the steps below say so.
             let _ = self.catch_up().await;
         }
-        if self.is_upgraded() {
+        if self.has_settings() {
             return Ok(());
         }
-        self.ensure_all_support(Capability::Baseline).await?;
         match self.submit_and_learn(Swap::new(SETTINGS_KEY, 0, &ClusterSettings::default())).await {
             Err(error) if error.code() != codes::EPOCH_OVERTAKEN => Err(error),
             _ => Ok(()),
@@ -106,7 +105,7 @@ impl Manager {
         &self,
         change: impl Fn(&mut ClusterSettings),
     ) -> Result<ClusterSettings> {
-        self.ensure_upgraded().await?;
+        self.ensure_settings().await?;
         let mut attempts = 0;
         loop {
             let (revision, before) = self.directory().settings.clone().unwrap_or_default();
@@ -152,7 +151,7 @@ impl Manager {
 
         // If this fails, the node joins as one more voter.
         if self.voters().len() >= MAX_VOTERS {
-            let _ = self.ensure_upgraded().await;
+            let _ = self.ensure_settings().await;
         }
         self.change(GroupChange::Add(contact)).await?;
         Ok(())
@@ -170,7 +169,7 @@ impl Manager {
     }
 
     pub async fn set_voters(&self, ids: BTreeSet<u64>) -> Result<()> {
-        self.ensure_upgraded().await?;
+        self.ensure_settings().await?;
         self.change(GroupChange::Voters(ids)).await?;
         Ok(())
     }
@@ -202,7 +201,7 @@ impl Manager {
 
         if let Some(contact) = successor {
             assert_eq!(contact.name, name, "a node is replaced under its own name");
-            let votes = was_voter || voters.len() < MAX_VOTERS || !self.is_upgraded();
+            let votes = was_voter || voters.len() < MAX_VOTERS || !self.has_settings();
             if votes {
                 voter_ids.insert(contact.id.0);
             }
@@ -225,7 +224,7 @@ impl Manager {
         let name = |id: &u64| stored.membership().get_node(id).map(|node| &node.name);
         let is_replaced = |old| new_voters.iter().any(|new| name(new) == name(old));
         let stays = new_voters.len() >= old_voters.len().min(MAX_VOTERS)
-            && self.is_upgraded()
+            && self.has_settings()
             && !old_voters.difference(new_voters).any(is_replaced);
         // It fails unless this voter leads the group. Every voter tries, and tries again.
         let second_entry = self.raft.change_membership(new_voters.clone(), stays);

@@ -44,7 +44,7 @@ impl Placed {
             pause = self.lease() / 5;
             let leads =
                 self.manager.leader().is_some_and(|leader| leader.id == self.manager.contact.id);
-            if !leads || !self.manager.has_majority() || !self.manager.is_upgraded() {
+            if !leads || !self.manager.has_majority() || !self.manager.has_settings() {
                 mover = Mover::default();
                 lock(&self.overdue).clear();
                 pause = self.lease();

@@ -76,7 +76,7 @@ impl Placed {
 
     pub(in crate::cluster) async fn prepare_change(&self) -> Result<()> {
         self.catch_up(5 * self.lease()).await?;
-        self.manager.ensure_upgraded().await
+        self.manager.ensure_settings().await
     }
 
     /// The nodes of the cluster, as `plan` sees them.

@@ -25,8 +25,7 @@ pub(crate) enum DefaultOutcome {
     Lost,
 }
 
-/// A default of one engine's for a column of another's. Between two SQLite files it is written anew, too: one may have
-/// been described by an earlier version.
+/// A default of one engine's for a column of another's. Between two SQLite files it is written anew, too.
 pub(crate) fn default_for(
     default: &[DdlToken],
     column: &Column,
