@@ -219,13 +219,12 @@ def failover_that_undoes(tmp_path, script):
         yield old, new
 
 
-def test_a_resolver_gets_an_undone_commit_that_changes_no_table(tmp_path):
+def test_a_resolver_never_gets_an_undone_commit_that_shows_no_changes(tmp_path):
     with failover_that_undoes(tmp_path, "CREATE VIEW emails AS SELECT email FROM users;") as (old, _):
         held = syncline.HeldTransactions(old.held_url)
         [listed] = wait_until(held.entries, "the commit is held")
         assert listed.tables == []
-        [entry] = held.watch(timeout=0)
-        assert (entry.id, entry.writer, entry.changes) == (listed.id, None, [])
+        assert list(held.watch(timeout=0)) == []
 
 
 def test_a_resolver_gets_the_commits_that_a_failover_has_undone(tmp_path):

@@ -50,7 +50,9 @@ class Watch:
         listed, self._state = await self._routes.entries(self._state, max(0, wake_at - now))
         now = time.monotonic()
         self._retry_at = {id: due for id, due in self._retry_at.items() if due > now}
-        self._pass = deque(listed)
+        # An undone commit that is too large to examine, or that writes no rows, names no tables and shows no changes.
+        # A resolver would commit nothing in its place, and so discard it.
+        self._pass = deque(entry for entry in listed if entry.writer is not None or entry.tables)
         self._is_held.clear()
 
     async def _next_of_pass(self) -> Entry | None:
