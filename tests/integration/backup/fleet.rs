@@ -91,6 +91,38 @@ fn node_with_tenant(dir: &Path) -> (Node, PathBuf) {
     (node, place)
 }
 
+#[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn a_replaced_record_keeps_the_listed_settings() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut node, place) = node_with_tenant(dir.path());
+    node.stop();
+    let file = folders_of(&node, "acme")[0].join("record.json");
+    let read = || serde_json::from_slice::<Json>(&fs::read(&file).unwrap()).unwrap();
+    let mut record = read();
+    record["acknowledge"] = json!("disk");
+    record["prefer"] = json!(["a"]);
+    fs::write(&file, record.to_string()).unwrap();
+
+    node.start();
+    node.wait_ready();
+    assert_eq!(sql(&node, "acme", "SELECT n FROM t"), [100]);
+    // A list that has this database has the changed record too.
+    create(&node, "late").unwrap();
+    sql(&node, "late", "CREATE TABLE t AS SELECT 100 AS n");
+    wait_restorable(&place, "acme=100 late=100 main=100");
+    node.stop();
+    fs::write(&file, "").unwrap();
+
+    node.start();
+    node.wait_ready();
+    admin(node.admin, "POST", "/v1/databases/acme/undrop", &json!({})).unwrap();
+    assert_eq!(sql(&node, "acme", "SELECT n FROM t"), [100]);
+    let replaced = read();
+    assert_eq!(replaced["acknowledge"], "disk");
+    assert_eq!(replaced["prefer"], json!(["a"]));
+}
+
 /// Moves 30 from `acme` to `main`, stops the node, and leaves the backup of `lagging` without that.
 fn transfer_behind_backup(node: &mut Node, place: &Path, lagging: &str) {
     let backup = backup_of(place, lagging);

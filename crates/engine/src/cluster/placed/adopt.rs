@@ -267,8 +267,8 @@ impl Placed {
             had_epoch: true,
             ..Placement::default()
         };
-        let remarks = all_listed.get(&key).map(|it| it.remarks.clone()).unwrap_or_default();
-        let record = EpochRecord { placement: Some(placement), remarks, ..EpochRecord::default() };
+        let mut record = all_listed.get(&key).cloned().unwrap_or_default();
+        record.placement = Some(placement);
         let this = self.clone();
         let store = move || {
             let folder = this.folder(&key)?;
