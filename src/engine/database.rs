@@ -5,7 +5,8 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::{
-    DatabaseOptions, Fence, Lock, LockOutcome, ReadHandle, Role, Session, SnapshotItem, State,
+    DatabaseOptions, Fence, Finding, Grade, Lock, LockOutcome, ReadHandle, Role, Session,
+    SnapshotItem, State,
 };
 use crate::change::{Commit, Object, Position};
 use crate::error::Result;
@@ -148,9 +149,19 @@ impl Database {
 
     /// How this copy is doing. Blocks on storage.
     pub fn status(&self) -> Status {
-        let syncline_engine::Status { name, role, state, note, position, is_ready, stale, .. } =
-            self.0.status();
-        Status { name, role, state, note, position, is_ready, stale }
+        let syncline_engine::Status {
+            name,
+            role,
+            state,
+            note,
+            health,
+            position,
+            is_ready,
+            stale,
+            ..
+        } = self.0.status();
+        let (grade, findings) = (health.grade, health.findings);
+        Status { name, role, state, note, grade, findings, position, is_ready, stale }
     }
 
     /// Resolves when the database cannot go on and your program should exit. Returns an exit code and the reason.
@@ -167,10 +178,14 @@ pub struct Status {
     pub name: String,
     /// This node's role.
     pub role: Role,
-    /// Whether it works, or else what is wrong.
+    /// Whether the copy itself works. It stays `Ok` while its backup or queue fails, so monitor `grade`.
     pub state: State,
-    /// One sentence on the state, with the next step where one is needed. Empty if all is well.
+    /// One sentence on the state, with the next step where one is needed. Empty if there is nothing to say.
     pub note: String,
+    /// The worst grade of the findings. `Ok` if nothing needs attention.
+    pub grade: Grade,
+    /// Everything that is wrong, the worst first.
+    pub findings: Vec<Finding>,
     /// The position that reads see.
     pub position: Position,
     /// Whether clients may be sent here.

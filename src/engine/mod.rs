@@ -20,6 +20,6 @@ pub use syncline_engine::{
 };
 // Results.
 pub use syncline_engine::{
-    Lock, LockOutcome, LockToken, Outcome, ResultColumn, Row, SnapshotItem, State, StatementResult,
-    StepOutcome,
+    Finding, Grade, Lock, LockOutcome, LockToken, Outcome, ResultColumn, Row, SnapshotItem, State,
+    StatementResult, StepOutcome,
 };

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use syncline::acknowledge::Level;
 use syncline::api::Server;
@@ -12,8 +12,8 @@ use syncline::endpoint::chunk::Difference;
 use syncline::endpoint::open::open;
 use syncline::endpoint::sqlite::Access;
 use syncline::engine::{
-    Coordinator, Database, DatabaseOptions, LockOutcome, Outcome, Program, RequestOptions, Role,
-    SnapshotItem, State, Statement, StepOutcome, TransactionPart,
+    BackupOptions, Coordinator, Database, DatabaseOptions, Finding, Grade, LockOutcome, Outcome,
+    Program, RequestOptions, Role, SnapshotItem, State, Statement, StepOutcome, TransactionPart,
 };
 use syncline::error::{Error, Kind, Result};
 use syncline::sync::{DiffOptions, SyncOptions, diff, sync_once};
@@ -100,6 +100,33 @@ async fn a_reader_shows_a_write_and_refuses_its_own() {
     let malformed = error_of(session.sequence("SELECT FROM", &defaults).await).unwrap();
     assert_eq!(malformed.kind(), Kind::Invalid);
     close(vec![reader, writer]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_shows_a_failing_backup() {
+    let folder = tempfile::tempdir().unwrap();
+    let location = folder.path().join("backups");
+    let backup = BackupOptions {
+        to: location.display().to_string(),
+        every: Duration::from_millis(10),
+        keep_for: Duration::from_secs(3600),
+        key_file: None,
+        restore_if_empty: false,
+    };
+    close(vec![writer_with_table(folder.path(), "main").await]).await;
+    std::fs::write(&location, "no folder").unwrap();
+    let options = DatabaseOptions::writer(folder.path().join("main.db"));
+    let options = DatabaseOptions { name: "main".into(), backup: Some(backup), ..options };
+    let database = Database::open(options).unwrap();
+
+    let began = Instant::now();
+    while !database.status().findings.iter().any(|it: &Finding| it.code == "backup") {
+        assert!(began.elapsed() < PATIENCE, "{:?}", database.status());
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    assert_eq!(database.status().grade, Grade::Degraded);
+    std::fs::remove_file(&location).unwrap();
+    close(vec![database]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

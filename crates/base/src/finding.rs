@@ -23,6 +23,7 @@ pub enum Grade {
 
 impl Grade {
     /// All of them.
+    #[doc(hidden)]
     pub const ALL: [Grade; 4] = [Grade::Ok, Grade::Degraded, Grade::ReadOnly, Grade::Unavailable];
 
     /// A stable word for status and metrics.
@@ -45,10 +46,13 @@ pub struct Finding {
     /// The node, site, table or setting that it is about. Empty if it is about the whole of what reports it.
     pub subject: String,
     /// In the status of a cluster: the node that has found it. Empty if the heartbeats show it.
+    #[doc(hidden)]
     pub node: String,
     /// In a report that covers several databases: those that it concerns.
+    #[doc(hidden)]
     pub databases: Vec<String>,
     /// How many it concerns beyond those.
+    #[doc(hidden)]
     pub more: usize,
     /// What it does to the database.
     pub grade: Grade,
@@ -66,6 +70,7 @@ impl Default for Finding {
 }
 
 /// The codes that other code looks for.
+#[doc(hidden)]
 impl Finding {
     pub const BACKUP: &str = "backup";
     pub const COPY_UNRECORDED: &str = "copy-unrecorded";
@@ -88,6 +93,7 @@ impl Finding {
     pub const RESTORE_MISMATCH: &str = "restore-mismatch";
 }
 
+#[doc(hidden)]
 impl Finding {
     /// The most databases that a finding in a report names.
     pub const MAX_NAMED: usize = 100;
@@ -134,7 +140,21 @@ impl Finding {
     }
 
     pub fn is(&self, code: &str, subject: &str) -> bool {
-        self.code == code && self.subject == subject
+        (self.code == code && self.subject == subject)
+            || self.in_words_of_0_5_0() == Some((code, subject))
+    }
+
+    /// Release 0.5.0 sends no subject. This reads the code and subject from the two texts that commands act on.
+    fn in_words_of_0_5_0(&self) -> Option<(&str, &str)> {
+        if !self.subject.is_empty() {
+            return None;
+        }
+        if self.code == Finding::HISTORY_REFUSED {
+            let (node, _) = self.what.split_once(" has a conflicting history")?;
+            return Some((Finding::HISTORY_REFUSED, node));
+        }
+        let (node, _) = self.what.strip_prefix("the drain of ")?.split_once(" cannot finish: ")?;
+        Some((Finding::DRAIN_STUCK, node))
     }
 
     /// Whether one entry can stand for both, at several nodes or in several databases, without losing a detail.
@@ -160,5 +180,17 @@ mod tests {
         let sent = r#"{"databases":["main"],"more":0,"what":"c is down","hint":"start it"}"#;
         let expected = Finding::new("other", "c is down", "start it").in_database("main");
         assert_eq!(serde_json::from_str::<Finding>(sent).unwrap(), expected);
+    }
+
+    #[test]
+    fn a_stuck_drain_and_a_refused_history_of_release_0_5_0_are_recognized() {
+        let drain = r#"{"what":"the drain of b cannot finish: too few other nodes take copies"}"#;
+        let history = r#"{"code":"history-refused","grade":"degraded",
+            "what":"b has a conflicting history, and gets no commits from this leader"}"#;
+        for (sent, code) in [(drain, Finding::DRAIN_STUCK), (history, Finding::HISTORY_REFUSED)] {
+            let finding: Finding = serde_json::from_str(sent).unwrap();
+            assert!(finding.is(code, "b"), "{sent}");
+            assert!(!finding.is(code, "c") && !finding.is(Finding::NODE_AWAY, "b"), "{sent}");
+        }
     }
 }
