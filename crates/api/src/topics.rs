@@ -63,7 +63,7 @@ impl QueueDatabase {
                 "" => "fix that cause; the node tries again at the next request",
                 hint => hint,
             };
-            Finding::new("queue", what, hint)
+            Finding::new("queue", what, hint).about("hosted")
         });
         let mut known = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
         // Clients repeat their requests many times a second.
@@ -84,7 +84,10 @@ impl QueueDatabase {
         }
         let disk = beside.disk.clone();
         let file = beside.data_dir.join(FILE);
-        if !blocking(move || Ok(disk.identity(&file).is_ok_and(|it| it.is_some()))).await? {
+        let exists =
+            blocking(move || Ok(disk.identity(&file).is_ok_and(|it| it.is_some()))).await?;
+        // Opening can fail before the file exists, so only another attempt shows whether a failure has ended.
+        if !exists && self.finding().is_none() {
             return Ok(None);
         }
         self.get(beside).await.map(Some)
@@ -262,10 +265,12 @@ mod tests {
 
         let queues = QueueDatabase::default();
         assert!(queues.get(&beside).await.is_err());
-        assert!(queues.finding().unwrap().what.contains("_queue.mark"));
+        assert!(queues.get_if_used(&beside).await.is_err());
+        let finding = queues.finding().unwrap();
+        assert!(finding.is("queue", "hosted") && finding.what.contains("_queue.mark"));
 
-        std::fs::remove_file(&mark).unwrap();
-        assert!(queues.get(&beside).await.is_ok());
+        std::fs::remove_dir_all(directory.path().join("queue")).unwrap();
+        assert!(queues.get_if_used(&beside).await.is_ok());
         assert_eq!(queues.finding(), None);
         queues.close().await;
     }

@@ -185,7 +185,7 @@ impl FindingsReport {
 
     fn add(&mut self, database: &str, mut finding: Finding) {
         // Each open database would repeat that the disk is full, or that another node is down.
-        let is_node_wide = self.node.iter().any(|known| known.code == finding.code)
+        let is_node_wide = self.node.iter().any(|known| known.is(&finding.code, &finding.subject))
             || (finding.code == Finding::NODE_AWAY && !self.disconnected.is_empty());
         if is_node_wide {
             return;
@@ -267,6 +267,17 @@ mod tests {
         let explained = Explained { databases: ["shop".into()].into(), nodes: ["b".into()].into() };
         let status = merged(&report, &explained);
         assert_eq!(messages(&status), ["at b: the fan is broken", "at b: too large"]);
+    }
+
+    #[test]
+    fn a_finding_of_the_node_hides_only_those_with_its_subject() {
+        let mut report = FindingsReport { has_manager: true, ..FindingsReport::default() };
+        report.node.push(finding("queue", "the store does not open").about("hosted"));
+        report.node.push(finding(Finding::DISK_LOW, "the disk is full"));
+        report.add("shop", finding("queue", "the broker is down"));
+        report.add("shop", finding(Finding::DISK_LOW, "the disk is full"));
+        assert_eq!(report.databases.len(), 1);
+        assert_eq!(report.databases[0].finding.what, "the broker is down");
     }
 
     #[test]
