@@ -68,8 +68,8 @@ pub(super) fn begin(format: LogFormat) {
 
 /// For a command that has no log: prints the warnings that its endpoints log.
 pub(super) fn print_warnings() {
-    let sources =
-        ["syncline_cli::cli", "syncline_sync::endpoint"].map(|target| (target, Level::WARN));
+    let sources = ["syncline_cli::cli", "syncline_sync::endpoint", "syncline_base::net"]
+        .map(|target| (target, Level::WARN));
     let warnings = PrintedWarnings.with_filter(Targets::new().with_targets(sources));
     // A program that calls `cli::run` may have a log of its own.
     let _ = tracing_subscriber::registry().with(warnings).try_init();

@@ -2,14 +2,18 @@
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+use std::sync::Once;
 
 /// The password of the first line that matches these four fields. Like libpq, it ignores a file that others may read.
 pub(super) fn look_up(file: &Path, wanted: [&str; 4]) -> Option<String> {
     if file.metadata().ok()?.permissions().mode() & 0o077 != 0 {
-        tracing::warn!(
-            "{} is ignored, because other users may read it; run chmod 600 on it",
-            file.display()
-        );
+        static WARNED: Once = Once::new();
+        WARNED.call_once(|| {
+            tracing::warn!(
+                "{} is ignored, because other users may read it; run chmod 600 on it",
+                file.display()
+            );
+        });
         return None;
     }
     find(&std::fs::read_to_string(file).ok()?, wanted)

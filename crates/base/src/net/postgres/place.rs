@@ -21,6 +21,7 @@
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::Once;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
@@ -242,7 +243,8 @@ impl PostgresPlace {
         } else if let Some((certificate, key)) = variable("PGSSLCERT").zip(variable("PGSSLKEY"))
             && let Err(why) = present_certificate(&mut config, &certificate, &key)
         {
-            tracing::warn!("PGSSLCERT and PGSSLKEY are ignored: {why}");
+            static WARNED: Once = Once::new();
+            WARNED.call_once(|| tracing::warn!("PGSSLCERT and PGSSLKEY are ignored: {why}"));
         }
         Ok(config)
     }
