@@ -791,6 +791,7 @@ fn standard_input_is_read_and_an_import_of_it_goes_on() {
     assert!((100..=500).contains(&count(&node, "t")), "{}", count(&node, "t"));
     let other = pipe(b"n,t\n7,other\n");
     assert!(said(&other).contains("IMPORT_SOURCE_CHANGED"), "{}", said(&other));
+    assert!(!said(&other).contains("the next run resumes"), "{}", said(&other));
     let output = pipe(format!("n,t\n{good}501,x\n").as_bytes());
     assert_eq!(output.status.code(), Some(0), "{}", said(&output));
     assert!(said(&output).contains("rows already imported"), "{}", said(&output));

@@ -253,9 +253,9 @@ impl Import {
     }
 }
 
-/// Adds to an error in the source that the import is partly done, if it is.
+/// Adds to an error in the source that the import is partly done, if it is. A changed source cannot resume.
 fn with_rows_kept(mut failure: Failure, rows: u64) -> Failure {
-    if rows > 0 {
+    if rows > 0 && !failure.text.contains(codes::IMPORT_SOURCE_CHANGED) {
         let rows = counted(rows as usize, "row");
         failure.text += &format!("\n  {rows} imported so far; the next run resumes after them");
     }
