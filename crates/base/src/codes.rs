@@ -432,7 +432,7 @@ codes! {
         "stop that node first, or give each node a data directory of its own";
     DATA_DIR_UNAVAILABLE, area: Machine, retry: Yes,
         "the data directory cannot be used",
-        "check that the directory exists and that this user may write it";
+        "check that the directory exists, and the owner and permissions of the directory and its files";
     DECISION_FORGOTTEN, area: Transactions, retry: No,
         "the deciding database had finished the transaction, but has since returned to an earlier state",
         "look at the other databases, then `syncline end transaction` with --commit or --abort";

@@ -134,7 +134,7 @@ pub(crate) fn io_failed(what: &str) -> impl Fn(io::Error) -> Error + '_ {
     move |error| {
         let refused = || {
             Error::unavailable(codes::DATA_DIR_UNAVAILABLE, format!("{what}: {error}"))
-                .hint("check that the directory exists and that this user may write it")
+                .hint("check that the directory exists, and the owner and permissions of the directory and its files")
         };
         disk_full(what, &error).unwrap_or_else(refused)
     }
