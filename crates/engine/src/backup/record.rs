@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 use syncline_base::change::member::term_of;
 use syncline_base::net::Address;
 
 use crate::database::Database;
-use crate::database::verdict::{Finding, Verdict};
+use crate::database::verdict::{Finding, Grade, Verdict};
 use crate::options::{BackupOptions, Role};
 use crate::state::lock;
 
@@ -43,9 +43,28 @@ pub(crate) struct BackupRecord {
     pub behind_since: Option<SystemTime>,
     /// When the location was last listed, repaired and expired.
     pub checked_at: Option<SystemTime>,
+    #[serde(serialize_with = "store_finding")]
     pub finding: Option<Finding>,
     /// Whether the location had every acknowledged write. Releases up to 0.4.0 do not record it.
     pub is_complete: Option<bool>,
+}
+
+/// Stores only the fields that a backup's finding uses.
+fn store_finding<S: Serializer>(finding: &Option<Finding>, to: S) -> Result<S::Ok, S::Error> {
+    #[derive(Serialize)]
+    struct Stored<'a> {
+        code: &'a str,
+        grade: Grade,
+        what: &'a str,
+        hint: &'a str,
+    }
+    let stored = finding.as_ref().map(|it| Stored {
+        code: &it.code,
+        grade: it.grade,
+        what: &it.what,
+        hint: &it.hint,
+    });
+    stored.serialize(to)
 }
 
 impl BackupRecord {
