@@ -97,6 +97,55 @@ fn the_hints_lead_from_a_damaged_record_and_member_file_back_to_the_rows() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn the_hints_lead_out_of_a_damaged_record_whose_name_was_used_twice() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut node = Node::new(dir.path(), "n0", BRIEF);
+    node.start();
+    node.wait_ready();
+    let create = |n: u8| {
+        let entry = admin(node.admin, "PUT", "/v1/databases/shop", &json!({})).unwrap();
+        run_on(node.listen, "shop", &format!("CREATE TABLE t AS SELECT {n} AS n"), &[]).unwrap();
+        entry["id"].as_str().unwrap().to_owned()
+    };
+    let dropped = create(1);
+    admin(node.admin, "DELETE", "/v1/databases/shop", &Json::Null).unwrap();
+    let live = create(2);
+
+    let url = format!("http://{}", node.admin);
+    let databases = node.folder().join("databases");
+    let folder = |id: &str| databases.join(format!("shop@{id}"));
+    let damage = |node: &mut Node, id: &str| {
+        node.stop();
+        fs::write(folder(id).join("record.json"), "junk").unwrap();
+        node.start();
+        node.wait_ready();
+    };
+    let undrop = |id: &str| exit_and_text(&["database", "undrop", &url, "shop", "--id", id]);
+    let assert_live_is_served = |node: &Node| {
+        let rows = retry("it is served", || run_on(node.listen, "shop", "SELECT n FROM t", &[]));
+        assert_eq!(rows.numbers(), [2]);
+    };
+
+    damage(&mut node, &live);
+    let (exit, said) = exit_and_text(&["database", "undrop", &url, "shop"]);
+    assert!(exit != 0 && said.contains(&dropped) && said.contains(&live), "{said}");
+    let (exit, said) = undrop(&live);
+    assert!(exit == 0 && !said.contains("its drop"), "{said}");
+    assert_live_is_served(&node);
+
+    damage(&mut node, &dropped);
+    assert_live_is_served(&node);
+    let (exit, said) = undrop(&dropped);
+    assert!(exit != 0 && said.contains("move that folder out of databases/"), "{said}");
+    node.stop();
+    fs::rename(folder(&dropped), dir.path().join("kept")).unwrap();
+    node.start();
+    assert_live_is_served(&node);
+    wait_until("all is well", || exit_and_text(&["status", &url]).0 == 0);
+}
+
+#[test]
 fn a_new_record_does_not_let_a_database_without_files_start_empty() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::new(dir.path(), "n0", BRIEF);

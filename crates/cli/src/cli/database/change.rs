@@ -136,7 +136,7 @@ pub(crate) async fn undrop(arguments: &UndropArgs) -> Outcome {
         _ => {
             report(&entry, json, &format!("{name} is back {}", place(&entry)))?;
             note(
-                "  note: it has missed any migrations since its drop; repeat them with `syncline database run`",
+                "  note: if it was dropped, it has missed any migrations since; repeat them with `syncline database run`",
             );
             return Ok(Exit::Yes);
         }

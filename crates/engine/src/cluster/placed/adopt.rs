@@ -15,7 +15,8 @@ use std::time::{Duration, SystemTime};
 
 use futures_util::StreamExt;
 use syncline_backup::fleet::{Lists, placement_of};
-use syncline_base::error::Result;
+use syncline_base::codes;
+use syncline_base::error::{Error, Result};
 use syncline_protocol::order::grant::EpochRecord;
 use syncline_protocol::order::placement::{Existence, PlacedId, Placement, key_of, keys_of};
 
@@ -205,6 +206,40 @@ impl Placed {
         }
     }
 
+    /// Fails if several databases may be meant by `name`, and the register cannot order them because it lacks one.
+    pub(super) fn ensure_undrop_needs_no_id(&self, name: &str) -> Result<()> {
+        let nodes = self.manager.presence.nodes();
+        let directory = self.manager.directory();
+        let mut choices = BTreeMap::new();
+        for node in nodes.iter().filter(|node| node.belongs()) {
+            for (key, copy) in node.copies.iter() {
+                if matches!(copy.activity, Activity::Unrecorded(_))
+                    && !directory.placed.contains_key(key)
+                    && let Some((_, id)) = key.split_once('@').filter(|(own, _)| *own == name)
+                {
+                    choices.insert(key, format!("{id} (unrecorded, at {})", node.contact.name));
+                }
+            }
+        }
+        if choices.is_empty() {
+            return Ok(());
+        }
+        for (key, placed) in directory.placed.range(keys_of(name)) {
+            if matches!(placed.placement().existence, Existence::Dropped(_)) {
+                choices.insert(key, format!("{} (dropped)", placed.placement().id));
+            }
+        }
+        if choices.len() == 1 {
+            return Ok(());
+        }
+        let ids = Vec::from_iter(choices.into_values()).join(", ");
+        let message = format!("several databases have had the name {name:?}: {ids}");
+        Err(Error::invalid(codes::DATABASE_AMBIGUOUS, message).hint(
+            "nothing has changed; choose one with --id. An unrecorded one may never have been dropped; \
+             run the command for it at its node",
+        ))
+    }
+
     /// Records this node's copy because an operator says so: also if its other nodes are gone, or it is from another
     /// cluster. A dropped one is recorded as dropped. Returns its key; none if this node has no such copy.
     pub(super) async fn adopt_by_hand(
@@ -213,16 +248,17 @@ impl Placed {
         id: Option<&str>,
     ) -> Result<Option<String>> {
         if let Some(id) = self.sole_copy_without_record(name, id) {
+            // Only the lost record said which of the two was dropped, so the operator decides.
+            if self.manager.directory().named(name).is_some() {
+                return Err(name_taken_by_another(name, id));
+            }
             self.replace_record(name, id).await?;
         }
         let is_meant = |stored: &EpochRecord| {
             let placement = placement_of(stored);
             placement.name == name && id.is_none_or(|id| id == placement.id.to_string())
         };
-        let meant = self.unrecorded().into_iter().filter(is_meant);
-        let Some(stored) = meant.min_by_key(|it| placement_of(it).is_dropped()) else {
-            return Ok(None);
-        };
+        let Some(stored) = self.unrecorded().into_iter().find(is_meant) else { return Ok(None) };
         let key = placement_of(&stored).key();
         self.adopt(stored, &self.manager.presence.nodes()).await?;
         Ok(Some(key))
@@ -239,7 +275,6 @@ impl Placed {
             let mut others = nodes[1..].iter().filter(|node| node.belongs());
             let is_meant = id.is_none_or(|id| id == own_id)
                 && !directory.placed.contains_key(key)
-                && directory.named(name).is_none()
                 && others.all(|node| node.answers && !node.copies.contains_key(key));
             u64::from_str_radix(own_id, 16).ok().filter(|_| is_meant).map(PlacedId)
         })
@@ -285,6 +320,16 @@ impl Placed {
         };
         on_thread(store).await
     }
+}
+
+fn name_taken_by_another(name: &str, id: PlacedId) -> Error {
+    let key = key_of(name, id);
+    let message =
+        format!("{key} has no usable record, and another database is called {name:?} now");
+    Error::diverged(codes::DATABASE_EXISTS, message).hint(format!(
+        "if you had dropped {key}, stop this node, move that folder out of databases/, and start the node; \
+         to serve it instead, drop the present {name} and repeat this command"
+    ))
 }
 
 /// Whether all nodes that may have a copy answer, and this one has the latest record.

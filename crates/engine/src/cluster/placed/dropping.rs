@@ -239,6 +239,9 @@ impl Placed {
     /// this node's copy of that name as it is: the operator cannot know whether that was dropped.
     pub async fn undrop(self: &Arc<Self>, name: &str, id: Option<&str>) -> Result<DatabaseEntry> {
         self.prepare_change().await?;
+        if id.is_none() {
+            self.ensure_undrop_needs_no_id(name)?;
+        }
         let newest = {
             let directory = self.manager.directory();
             let dropped = directory.placed.iter().filter_map(|(key, placed)| {
