@@ -34,6 +34,9 @@ fn opens_and_goes_on(fixture: &Path) {
     let centre = Centre::start(Folder::copy_of(fixture), expected["secrets"].clone());
     assert_recorded(&centre.sites(), &expected["sites"]);
     assert_recorded(&centre.tokens(), &expected["tokens"]);
+    let is_outdated = expected["sites"][0].get("release").is_none();
+    let listing = centre.run("operator", "sites B --max-age 10000d").out();
+    assert_eq!(listing.contains("upgrade Syncline at that site"), is_outdated, "{listing}");
     let refusal = centre.run("north", "sync west.db B --site site=west").err();
     assert!(refusal.contains("AUTH_SITE"), "{refusal}");
 

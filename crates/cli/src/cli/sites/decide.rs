@@ -2,7 +2,6 @@
 
 use serde_json::json;
 use syncline_base::error::Result;
-use syncline_base::quoting;
 use syncline_sync::endpoint::Endpoint;
 use syncline_sync::endpoint::registry::approval::WaitingChanges;
 use syncline_sync::endpoint::registry::record::SiteRecord;
@@ -18,28 +17,14 @@ use crate::cli::shell::table;
 
 /// The lines that show what waits for a site's delete guard.
 pub(super) fn question(record: &SiteRecord, now: u64) -> Vec<String> {
-    let waiting: Vec<&WaitingChanges> = record.questions.waiting().collect();
-    let Some(owner) = record.ownership.owner.as_ref().filter(|_| !waiting.is_empty()) else {
-        return Vec::new();
-    };
-    let describe = |changes: &&WaitingChanges| {
+    let Some(step) = record.approval_step(now) else { return Vec::new() };
+    let describe = |changes: &WaitingChanges| {
         let WaitingChanges { table, rows, deletes, updates } = changes;
         let (deletes, updates) =
             (counted(*deletes as usize, "delete"), counted(*updates as usize, "update"));
         format!("{table} waits with {deletes} and {updates}, of {}", counted(*rows as usize, "row"))
     };
-    let approved = record.questions.approved(&owner.instance, now);
-    let command = quoting::command("syncline sites B --site {} --approve", &[&record.site]);
-    let next = match approved.is_empty() {
-        true => format!("if these changes are intended, run `{command}`"),
-        false if approved.iter().eq(waiting.iter().copied()) => {
-            "these changes are approved, and follow with the site's next round".to_owned()
-        }
-        false => format!(
-            "an approval was given for other numbers; if the site goes on waiting, check them and run `{command}`"
-        ),
-    };
-    waiting.iter().map(describe).chain([next]).collect()
+    record.questions.waiting().map(describe).chain([step]).collect()
 }
 
 /// Opens B for a change.

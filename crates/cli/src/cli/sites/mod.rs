@@ -223,6 +223,9 @@ impl ListedSite {
                 lines.push(format!("if that is intended, run `{command}`"));
             }
         }
+        if let Some(outdated) = self.findings.iter().find(|finding| finding.code == "outdated") {
+            lines.push(format!("{}; {}", outdated.what, outdated.hint));
+        }
         lines.extend(record.progress.iter().map(|progress| format!("is sending {progress}")));
         lines.extend(decide::question(record, now));
         lines

@@ -81,7 +81,7 @@ impl Questions {
         self.0.iter().flat_map(|question| &question.waiting)
     }
 
-    pub fn approved(&self, instance: &str, now: u64) -> Vec<WaitingChanges> {
+    pub(super) fn approved(&self, instance: &str, now: u64) -> Vec<WaitingChanges> {
         let own = self.0.iter().filter(|question| question.instance == instance);
         let approvals = own.filter_map(|question| question.approval.as_ref());
         let valid = approvals.filter(|approval| now.abs_diff(approval.at) < VALID_SECONDS);

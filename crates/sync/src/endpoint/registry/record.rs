@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use syncline_base::change::capability::release_too_old;
 use syncline_base::finding::Finding;
 use syncline_base::quoting;
 
@@ -225,6 +224,23 @@ impl SiteRecord {
         self.tables().filter(|table| table.paused).map(|table| table.table.as_str())
     }
 
+    /// The next step for the changes that wait for the delete guard. None if none wait.
+    pub fn approval_step(&self, now: u64) -> Option<String> {
+        let owner = self.ownership.owner.as_ref()?;
+        self.questions.waiting().next()?;
+        let approved = self.questions.approved(&owner.instance, now);
+        let command = quoting::command("syncline sites B --site {} --approve", &[&self.site]);
+        Some(if approved.is_empty() {
+            format!("if these changes are intended, run `{command}`")
+        } else if approved.iter().eq(self.questions.waiting()) {
+            "these changes are approved, and follow with the site's next round".to_owned()
+        } else {
+            format!(
+                "an approval was given for other numbers; if the site goes on waiting, check them and run `{command}`"
+            )
+        })
+    }
+
     /// The most urgent first. Empty only if each sync succeeded within `max_age`.
     pub fn findings(&self, now: u64, max_age: Duration) -> Vec<Finding> {
         let is_recent = |at: u64| age(at, now).is_some_and(|age| age <= max_age.as_secs());
@@ -232,13 +248,23 @@ impl SiteRecord {
         let mut note = |code: &str, what: &str, hint: &str| {
             findings.push(Finding::new(code, what, hint).about(&self.site.to_string()));
         };
+        let with_approval = |hint: &str| match self.approval_step(now) {
+            Some(step) => format!("{hint}. The delete guard has stopped changes; {step}"),
+            None => hint.to_owned(),
+        };
         if self.ownership.refused.iter().any(|second| is_recent(second.seen_at)) {
             let hint =
                 "stop the wrong one; if the refused one is right, use `syncline sites --release`";
             note("second-source", "another source has tried to sync as this site", hint);
         }
-        if self.is_failing || self.open_error().is_some_and(|error| is_recent(error.at)) {
-            note("error", "a sync has failed", "run `syncline help CODE` with the error's code");
+        let error = match self.is_failing {
+            true => self.last_error.as_ref(),
+            false => self.open_error().filter(|error| is_recent(error.at)),
+        };
+        if let Some(RecordedError { code, message, .. }) = error {
+            let help = quoting::command("syncline help {}", &[code]);
+            let what = format!("a sync has failed: {message} ({code})");
+            note("error", &what, &with_approval(&format!("`{help}` explains the error")));
         }
         if !self.last_round().is_some_and(is_recent) {
             note("overdue", "no recent round", "check that the site's sync runs, and read its log");
@@ -248,12 +274,7 @@ impl SiteRecord {
         }
         let paused: Vec<&str> = self.paused_tables().collect();
         if !paused.is_empty() {
-            let mut hint = "remove the cause that `syncline sites` shows".to_owned();
-            if self.questions.waiting().next().is_some() {
-                let approve =
-                    quoting::command("syncline sites B --site {} --approve", &[&self.site]);
-                hint += &format!("; if the changes that wait are intended, run `{approve}`");
-            }
+            let hint = with_approval("remove the cause that `syncline sites` shows");
             note("paused", &format!("the sync has paused {}", paused.join(", ")), &hint);
         }
         if self.held_rows() > 0 {
@@ -269,8 +290,8 @@ impl SiteRecord {
         // A site of 0.4.0 misses some differences. Without a gateway, it writes its record itself, with no release.
         if !self.syncs.is_empty() && self.release.as_ref().is_none_or(|it| *it == unnamed_release())
         {
-            let refusal = release_too_old("the site");
-            note("outdated", refusal.message(), refusal.hint_text());
+            let hint = "upgrade Syncline at that site, and start its sync again";
+            note("outdated", "the site runs a release before 0.5.0", hint);
         }
         findings
     }

@@ -116,6 +116,27 @@ fn a_site_of_0_4_is_a_problem_until_a_later_release_reports() {
 }
 
 #[test]
+fn an_error_names_its_code_and_the_approval_that_it_waits_for() {
+    let record = &mut record();
+    claim(record, "a", 0);
+    let report = SiteReport {
+        process: "a".into(),
+        selection: String::new(),
+        lease_seconds: 0,
+        outcome: RoundOutcome::Failed { code: "GUARD".into(), message: "too many".into() },
+        release: "0.5.0".into(),
+        waiting: vec![WaitingChanges { table: "orders".into(), rows: 9, deletes: 9, updates: 0 }],
+    };
+    record.report(&report, 0);
+    let finding = record.findings(0, HOUR).remove(0);
+    assert!(finding.what.contains("too many (GUARD)"), "{finding:?}");
+    assert!(finding.hint.contains("`syncline help GUARD`"), "{finding:?}");
+    assert!(finding.hint.contains("--approve"), "{finding:?}");
+    record.approve(0);
+    assert!(record.findings(0, HOUR)[0].hint.contains("are approved"));
+}
+
+#[test]
 fn a_pause_names_its_table_and_the_approval_that_it_waits_for() {
     let record = &mut record();
     claim(record, "a", 0);
