@@ -339,6 +339,9 @@ fn a_statement_arrives_as_it_was_written() {
     let broken = fed(&node, b"SELECT '\xff';\n");
     assert_eq!(broken.status.code(), Some(1));
     assert!(texts(&broken).1.contains("line 1 is not UTF-8"), "{:?}", texts(&broken));
+    let utf32 = "\u{feff}SELECT 1;\n".chars().flat_map(|it| u32::from(it).to_le_bytes());
+    let said = texts(&fed(&node, &Vec::from_iter(utf32))).1;
+    assert!(["UTF-32", "SCRIPT_ENCODING", "iconv"].iter().all(|it| said.contains(it)), "{said}");
 }
 
 /// A name may hold anything, such as what clears a screen.

@@ -290,12 +290,18 @@ fn exit_of(error: &SqlError) -> Exit {
 /// The lines of a script. Only the LF between them is taken: a CR before it may belong to a text.
 fn whole_lines(script: impl BufRead) -> impl Iterator<Item = Result<String, Failure>> {
     let text = std::io::BufReader::new(TextReader::new(script, encoding_rs::UTF_8));
-    text.split(b'\n').zip(1..).map(|(line, at)| match line {
+    let refuse = |message: String| {
+        let hint = "convert the script to UTF-8, for example with iconv, and write binary values as x'...'";
+        Failure::new(Exit::No, codes::SCRIPT_ENCODING, &message, hint)
+    };
+    text.split(b'\n').zip(1..).map(move |(line, at)| match line {
+        Ok(line) if line.contains(&0) => Err(refuse(format!(
+            "line {at} has a zero byte, as in UTF-32, or in UTF-16 without a byte order mark"
+        ))),
         Ok(line) => Ok(String::from_utf8(line).expect("the reader yields UTF-8")),
         Err(error) => {
             let Some(invalid) = InvalidBytes::of(&error) else { return Err(error.into()) };
-            let hint = "convert the script to UTF-8, for example with iconv, and write binary values as x'...'";
-            Err(Failure::new(Exit::No, codes::SCRIPT_ENCODING, &format!("line {at} {invalid}"), hint))
+            Err(refuse(format!("line {at} {invalid}")))
         }
     })
 }
