@@ -173,6 +173,17 @@ fn is_about_replication(code: &str) -> bool {
     .contains(&code)
 }
 
+/// A closed copy that has failed gives its error both in its details and as a finding.
+fn repeats_failed_copy(status: &ClusterStatus, finding: &Finding, database: &str) -> bool {
+    let has_same_error = |known: &Finding| {
+        known.code == "copy-failed"
+            && known.node == finding.node
+            && finding.what.contains(known.message())
+            && known.databases.iter().any(|name| name == database)
+    };
+    finding.code == State::Failed.as_str() && status.problems.iter().any(has_same_error)
+}
+
 impl FindingsReport {
     /// What the heartbeats tell about a node that sends no report.
     fn from_heartbeats(node: &Neighbour) -> FindingsReport {
@@ -233,7 +244,9 @@ impl FindingsReport {
             }
             for database in databases {
                 let is_explained = is_node_explained || explained.databases.contains(database);
-                if !(is_explained && is_about_replication(&finding.code)) {
+                let is_repeated = (is_explained && is_about_replication(&finding.code))
+                    || repeats_failed_copy(status, &finding, database);
+                if !is_repeated {
                     status.note(finding.clone().in_database(database));
                 }
             }
@@ -288,6 +301,20 @@ mod tests {
         }
         let explained = Explained { databases: ["main".into()].into(), ..Explained::default() };
         assert_eq!(merged(&report, &explained).problems[0].databases, ["shop"]);
+    }
+
+    #[test]
+    fn a_failed_copy_is_listed_once() {
+        let mut report = FindingsReport { has_manager: true, ..FindingsReport::default() };
+        for database in ["main", "shop"] {
+            report.add(database, finding("failed", "this node's copy has failed: no file (CODE)"));
+        }
+        let mut status = ClusterStatus::default();
+        status.note(finding("copy-failed", "no file").at("b").in_database("shop"));
+        status.note(finding("copy-failed", "no file").at("c").in_database("main"));
+        report.merge_into(&mut status, "b", &Explained::default());
+        assert_eq!(status.problems.len(), 3);
+        assert_eq!(status.problems[2].databases, ["main"]);
     }
 
     #[test]
