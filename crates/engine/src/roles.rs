@@ -20,7 +20,7 @@ use super::follow::thread::FollowerThread;
 use super::local_only::stop::finish_before_close;
 use super::options::{DatabaseOptions, Role, Ship};
 use super::relay;
-use super::replica::files::io_failed;
+use super::replica::files::{ensure_number_not_lost, io_failed};
 use super::replica::{Replica, copy_file, explain_corrupt_copy, replace_copy_hint};
 use super::state::corruption::FileCheck;
 use super::state::health::State;
@@ -95,6 +95,7 @@ impl Database {
         let database = Database::lock(options, channels, preset_of(options, election))?
             .ok_or_else(|| readers::data_dir_in_use(options))?;
         let shared = database.shared();
+        ensure_number_not_lost(options).inspect_err(|_| database.close())?;
         copy_file::prepare(options).inspect_err(|_| database.close())?;
         if options.replication.returns_to_readers
             && leader::may_return_to_readers(shared).inspect_err(|_| database.close())?

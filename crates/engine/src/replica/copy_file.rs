@@ -32,7 +32,7 @@ use syncline_store::sqlite::{SqliteStore, is_foreign_file};
 
 use super::files::{
     FIXED, beside, clear_next_copy, copy_failed, copy_path, current_number, directory_id,
-    io_failed, make_current, open_synced, remove_database,
+    io_failed, make_current, open_synced, record_number, remove_database,
 };
 use super::{Location, Replica};
 use crate::options::{DatabaseOptions, WorkingCopy};
@@ -138,6 +138,7 @@ impl Replica {
         let Some(path) = &options.copy_file else {
             return make_current(options, number).map(|()| self);
         };
+        record_number(options)?;
         if let Err(error) = self.install_at(&usable_path(options, path)?) {
             if current_number(options)? != number {
                 self.remove_files();

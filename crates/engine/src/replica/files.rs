@@ -2,6 +2,7 @@
 //!
 //! A copy on disk is `NAME.copy-7.db`, and `NAME.copy` holds the number of the current one. A new copy is built
 //! under the next number. `NAME.building` has that number first, so a leftover can be told from an operator's file.
+//! `NAME.copy` is written before the first build, so a complete copy without it means that the number was lost.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,6 +13,7 @@ use syncline_store::disk::Disk;
 use syncline_store::sqlite::{SqliteStore, Sync};
 
 use crate::options::{DatabaseOptions, WorkingCopy};
+use crate::state::corruption::is_sqlite_corruption;
 pub(crate) use crate::state::file::io_failed;
 use crate::state::file::{IfDamaged, StateFile, TEXT, decimal, disk_full};
 pub(crate) use syncline_store::disk::beside;
@@ -34,19 +36,26 @@ fn number_failed(what: &str, error: io::Error) -> Error {
     Error::storage(codes::COPY_FAILED, format!("{what}: {error}"))
 }
 
+fn build_failed(what: &str, error: io::Error) -> Error {
+    disk_full(what, &error).unwrap_or_else(|| number_failed(what, error))
+}
+
 /// Guessing the number could serve an older copy, and build the next one in the place of the current one.
+fn number_unknown(why: String) -> Error {
+    Error::storage(codes::COPY_FAILED, why).hint(format!(
+        "write the number N of the current NAME.copy-N.db into it, 0 for NAME.db, or {FIXED} for a copy_file; \
+         at a follower, you can also move the data directory away"
+    ))
+}
+
 fn current_file(options: &DatabaseOptions) -> StateFile<'_, u64> {
-    let if_damaged = IfDamaged::Fail(|why| {
-        Error::storage(codes::COPY_FAILED, why)
-            .hint("write the number N of the current NAME.copy-N.db into it, or 0 for NAME.db; at a follower, you can also move the data directory away")
-    });
-    StateFile::of(options, "copy", decimal(), if_damaged).on_io_error(number_failed)
+    StateFile::of(options, "copy", decimal(), IfDamaged::Fail(number_unknown))
+        .on_io_error(number_failed)
 }
 
 /// Without the number, a leftover is set aside like an operator's file.
 fn building_file(options: &DatabaseOptions) -> StateFile<'_, u64> {
-    StateFile::of(options, "building", decimal(), IfDamaged::Ignore)
-        .on_io_error(|what, e| disk_full(what, &e).unwrap_or_else(|| number_failed(what, e)))
+    StateFile::of(options, "building", decimal(), IfDamaged::Ignore).on_io_error(build_failed)
 }
 
 /// Opens or creates a database whose commits are synced.
@@ -69,8 +78,51 @@ pub(crate) fn current_number(options: &DatabaseOptions) -> Result<u64> {
     Ok(current_file(options).load()?.unwrap_or(0))
 }
 
+/// Fails if `NAME.copy` is missing although a copy other than copy 0 was in use. No build may be under way.
+pub(crate) fn ensure_number_not_lost(options: &DatabaseOptions) -> Result<()> {
+    if current_file(options).load()?.is_some() || !has_used_another_copy(options)? {
+        return Ok(());
+    }
+    let path = options.data_file("copy");
+    Err(number_unknown(format!("{} is missing, but this node has a copy", path.display())))
+}
+
+fn has_used_another_copy(options: &DatabaseOptions) -> Result<bool> {
+    let exists = |path: &Path| options.disk.identity(path).map(|id| id.is_some());
+    let has = |suffix: &str| exists(&options.data_file(suffix)).map_err(copy_failed);
+    if has("copy-file")? {
+        return Ok(true);
+    }
+    // Otherwise, a file that is named like a copy is an operator's.
+    if !has("building")? && !has("member")? {
+        return Ok(false);
+    }
+    if highest_copy_found(options).is_some_and(|number| number > 1) {
+        return Ok(true);
+    }
+    // Releases up to 0.5.0 built copy 1 without `NAME.copy`. A copy gets its lineage in the commit that completes it.
+    let first = copy_path(options, 1);
+    if !exists(&first).map_err(copy_failed)? {
+        return Ok(false);
+    }
+    match open_synced(options, &first) {
+        Err(error) if is_sqlite_corruption(&error) => Ok(false),
+        opened => Ok(!opened?.lineage().0.is_empty()),
+    }
+}
+
+/// Writes `NAME.copy` if there is none. Call it before a copy other than copy 0 is created.
+pub(super) fn record_number(options: &DatabaseOptions) -> Result<()> {
+    if current_file(options).load()?.is_some() {
+        return Ok(());
+    }
+    ensure_number_not_lost(options)?;
+    current_file(options).on_io_error(build_failed).save(&0)
+}
+
 /// The number for a new copy, whose files do not exist. A file that no build has left is renamed, never removed.
 pub(crate) fn clear_next_copy(options: &DatabaseOptions) -> Result<u64> {
+    record_number(options)?;
     let number = match current_number(options)? {
         FIXED => 1,
         current => current + 1,
@@ -158,6 +210,9 @@ pub(crate) fn random() -> Result<u64> {
 
 #[cfg(test)]
 mod tests {
+    use syncline_base::change::{Epoch, Tag};
+    use syncline_store::Store;
+
     use super::*;
     use crate::state::file::tests::options;
 
@@ -178,5 +233,35 @@ mod tests {
         current_file(&options).overwrite("\0");
         assert_eq!(clear_next_copy(&options).unwrap_err().code(), codes::COPY_FAILED);
         assert_eq!(options.disk.read(&copy).unwrap().unwrap(), b"rows");
+    }
+
+    fn complete_first_copy(options: &DatabaseOptions) -> PathBuf {
+        let copy = copy_path(options, clear_next_copy(options).unwrap());
+        open_synced(options, &copy).unwrap().begin_epoch(Epoch(0), Tag(7)).unwrap();
+        copy
+    }
+
+    #[test]
+    fn a_missing_number_does_not_cost_the_current_copy() {
+        let options = options();
+        let copy = complete_first_copy(&options);
+        current_file(&options).remove().unwrap();
+        assert_eq!(ensure_number_not_lost(&options).unwrap_err().code(), codes::COPY_FAILED);
+        assert_eq!(clear_next_copy(&options).unwrap_err().code(), codes::COPY_FAILED);
+        assert_eq!(open_synced(&options, &copy).unwrap().lineage().0.len(), 1);
+    }
+
+    #[test]
+    fn an_interrupted_first_build_is_repeated() {
+        let options = options();
+        let copy = complete_first_copy(&options);
+        ensure_number_not_lost(&options).unwrap();
+        assert_eq!(clear_next_copy(&options).unwrap(), 1);
+
+        // What release 0.5.0 leaves.
+        drop(open_synced(&options, &copy).unwrap());
+        current_file(&options).remove().unwrap();
+        ensure_number_not_lost(&options).unwrap();
+        assert_eq!(clear_next_copy(&options).unwrap(), 1);
     }
 }

@@ -197,7 +197,9 @@ impl Folder {
                 paths.push(entry?.path());
             }
             // The anchor goes first, so that what a crash leaves is not taken for the member that it was.
-            paths.sort_by_key(|path| path.extension().is_none_or(|suffix| suffix != "anchor"));
+            // The copy's number goes last, because a copy does not open without it.
+            let is = |path: &PathBuf, kind: &str| path.extension().is_some_and(|it| it == kind);
+            paths.sort_by_key(|path| (!is(path, "anchor"), is(path, "copy")));
             for path in paths.iter().filter(|path| !path.ends_with(RECORD)) {
                 let removed =
                     if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
