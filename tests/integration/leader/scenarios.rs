@@ -284,6 +284,47 @@ fn a_leader_that_has_lost_its_file_copies_its_follower() {
     assert_eq!(equal(&[&a, &b]), [1, 2]);
 }
 
+#[test]
+fn a_node_that_has_lost_the_number_of_its_copy_does_not_start() {
+    let site = Site::new();
+    let a = site.leader("");
+    let mut b = site.follower("b", &a, "");
+    a.insert(1);
+    equal(&[&a, &b]);
+    b.stop();
+    let number = b.folder().join("main.copy");
+    fs::remove_file(&number).unwrap();
+    b.start();
+    assert_ne!(b.wait_ended(), 0);
+    assert!(b.logged().contains("main.copy is missing"), "{}", b.logged());
+    fs::write(number, "1").unwrap();
+    b.restart();
+    assert_eq!(equal(&[&a, &b]), [1]);
+}
+
+#[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn a_former_leader_without_its_member_file_does_not_depose_its_successor() {
+    let site = Site::new();
+    let mut a = site.leader("acknowledge = 'disk'");
+    let b = site.follower("b", &a, "");
+    a.wait_counted(1);
+    b.promote(false).unwrap();
+    b.insert(1);
+    assert_eq!(equal(&[&b, &a]), [1]);
+    a.stop();
+    assert_eq!(b.write(2, "syncline-acknowledge: disk").code, "");
+    fs::remove_file(a.folder().join("main.member")).unwrap();
+    a.start();
+    assert_eq!(a.role(), "follower");
+    wait_until("it says why", || a.logged().contains("member file was missing"));
+
+    a.configure(&format!("follow = ['{}']", b.url()));
+    a.restart();
+    assert_eq!(equal(&[&b, &a]), [1, 2]);
+    assert_eq!(b.role(), "leader");
+}
+
 /// Both copies then stand at the same epoch and version, with different rows.
 #[test]
 #[ignore = "it is slower than its neighbours: ./test --ci"]

@@ -11,8 +11,8 @@
 
 use std::sync::atomic::Ordering;
 
-use syncline_base::change::Version;
-use syncline_base::change::member::MemberId;
+use syncline_base::change::member::{MemberId, epoch_after_recovery, term_of};
+use syncline_base::change::{Epoch, Version};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 use syncline_protocol::acknowledge::Level;
@@ -26,7 +26,12 @@ use crate::replica::files::{
     copy_failed, copy_path, current_number, highest_copy_found, make_current, open_synced, random,
     remove_database,
 };
-use crate::state::Shared;
+use crate::state::backup_view::Host;
+use crate::state::membership::is_member_file_lost;
+use crate::state::{Shared, lock};
+
+const ROLE_LOST: &str = "this node's member file was missing, and another node may have been promoted, so it does \
+     not lead. Add the other nodes to `follow` and restart it; then run `syncline promote` if no node leads";
 
 /// Opens a database in its recorded role. The configured role counts at the first start, and when it is changed to
 /// `leader`, which acts as a promotion. An epoch that a cluster granted is never resumed.
@@ -41,7 +46,7 @@ pub(crate) fn open(database: &Database) -> Result<()> {
         wants_to_lead
     };
     let replica = open_copy(database, leads, wants_to_lead)?;
-    if leads {
+    if shared.own_view().record.leads {
         // An empty leader may be a former one on a new disk. While all its writes wait for followers, it can still
         // step down for the real history without losing an acknowledged write: see `why_deposed`.
         let waits =
@@ -88,6 +93,12 @@ fn adopt_backup(options: &DatabaseOptions) -> Result<()> {
     make_current(options, number)
 }
 
+/// A term that no promotion began has begun with the database, or with a start from a backup.
+fn began_with_promotion(epoch: Epoch) -> bool {
+    let terms_per_recovery = term_of(epoch_after_recovery(Epoch(0)));
+    !term_of(epoch).is_multiple_of(terms_per_recovery)
+}
+
 /// Opens the copy if there is one, and records the role and the id under which this process runs.
 ///
 /// `leads` is the role that it starts in, and `wants_to_lead` the configured one.
@@ -117,6 +128,13 @@ fn open_copy(database: &Database, leads: bool, wants_to_lead: bool) -> Result<Op
         replica = Some(copy);
     }
     let head = shared.position();
+    // Without the record, it may have followed in this term, and its next epoch would outrank the true leader.
+    // `run` and `backup FILE` leave no node running to promote.
+    let has_lost_role = leads
+        && began_with_promotion(head.epoch)
+        && lock(&shared.backup).host == Host::Node
+        && !shared.write_rules.has_shared_log()
+        && is_member_file_lost(options)?;
     let new_id = MemberId(random()?);
     shared.membership.change(options, |state| {
         let file = &mut state.file;
@@ -132,7 +150,11 @@ fn open_copy(database: &Database, leads: bool, wants_to_lead: bool) -> Result<Op
         }
         file.configured_to_lead = wants_to_lead && (leads || file.configured_to_lead);
         file.own_disk = true;
-        file.record.leads = leads;
+        file.record.leads = leads && !has_lost_role;
+        if has_lost_role {
+            tracing::warn!(database = %options.name, "{ROLE_LOST}");
+            state.note = ROLE_LOST.into();
+        }
         Ok(())
     })?;
     Ok(replica)

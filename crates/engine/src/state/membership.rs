@@ -216,6 +216,11 @@ fn anchor(options: &DatabaseOptions) -> io::Result<Option<(u64, Option<SystemTim
     Ok(options.disk.identity(&path)?.map(|id| (id.object, options.disk.created(&path))))
 }
 
+/// Whether the anchor is there without the member file. Call it before this process has written that file.
+pub(crate) fn is_member_file_lost(options: &DatabaseOptions) -> Result<bool> {
+    Ok(anchor(options).map_err(failed)?.is_some() && member_file(options).load()?.is_none())
+}
+
 /// The member file, without opening the database. None if there is none, or its id does not hold in this directory.
 pub(crate) fn stored_member(options: &DatabaseOptions) -> Option<MemberFile> {
     let file = member_file(options).load().ok()??;
