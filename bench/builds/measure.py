@@ -23,6 +23,8 @@ START_SECONDS = 300
 CLOCK_ROUNDS = 7
 # Without valgrind, a workload needs this many times the requests to outlast the clock's resolution.
 CLOCK_SCALE = 10
+# A node's periodic work can double the cost of the run that it falls into, so the cheapest run counts.
+REPEATS = 3
 
 # Each workload, with the number of its runs.
 REQUESTS: dict[str, tuple[shop.Workload, int]] = {
@@ -95,6 +97,15 @@ def node(program: Path, meter: Meter, folder: Path) -> Iterator[tuple[int, int]]
         process.wait()
 
 
+def cost_of(request: shop.Workload, times: int, meter: Meter, pid: int, port: int) -> float:
+    choices = Random(0)
+    before = meter.of_running(pid)
+    with closing(shop.Client(port)) as client:
+        for _ in range(times * meter.scale):
+            request(client, choices)
+    return meter.of_running(pid) - before
+
+
 def measure(program: Path, by_clock: bool) -> dict[str, float]:
     costs = {}
     with tempfile.TemporaryDirectory() as name:
@@ -111,12 +122,7 @@ def measure(program: Path, by_clock: bool) -> dict[str, float]:
             run([program, "import", url(port), "--sqlite", "shop.db"])
             costs["import"] = meter.of_running(pid) - before
             for workload, (request, times) in REQUESTS.items():
-                choices = Random(0)
-                before = meter.of_running(pid)
-                with closing(shop.Client(port)) as client:
-                    for _ in range(times * meter.scale):
-                        request(client, choices)
-                costs[workload] = meter.of_running(pid) - before
+                costs[workload] = min(cost_of(request, times, meter, pid, port) for _ in range(REPEATS))
     return costs
 
 
