@@ -349,5 +349,5 @@ step_static() {
     fi
 }
 
-# As people install the program and depend on the library.
-step_installing() { run_lines installing tests/install/run; }
+# As people install the program and depend on the library. One of its tests includes a whole optimized build.
+step_installing() { time_limit=${SYNCLINE_TIME_LIMIT:-7200} run_lines installing tests/install/run; }
