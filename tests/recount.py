@@ -6,7 +6,7 @@
     recount.py --check VECTORS the golden vectors, recounted: exit 0 if all agree
 
 Written from docs/internals/formats.md alone. The file is opened read-only and read in one transaction.
-Needs Python 3 with SQLite 3.37 or later, and the `xxhash` package.
+Needs Python 3.14 with SQLite 3.37 or later, and the `xxhash` package.
 """
 
 import decimal

@@ -8,16 +8,13 @@ import os
 import random
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 import sqlalchemy as sa
 
 import syncline
 
-T = TypeVar("T")
 
-
-def retrying(transaction: Callable[[], T]) -> T:
+def retrying[T](transaction: Callable[[], T]) -> T:
     attempt = 1
     while True:
         try:

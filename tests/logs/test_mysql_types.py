@@ -121,7 +121,7 @@ def printed(database, columns):
     def value(is_null, text):
         return None if is_null == b"1" else re.sub(rb"\\(.)", lambda match: ESCAPES[match[1]], text)
 
-    return [list(map(value, row[::2], row[1::2])) for row in rows]
+    return [list(map(value, row[::2], row[1::2], strict=True)) for row in rows]
 
 
 def insert_rows(a, first_id):

@@ -3,7 +3,7 @@
 import re
 import threading
 import time
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qsl, unquote, urlsplit
 
@@ -56,7 +56,7 @@ class Handler(BaseHTTPRequestHandler):
 
     def list(self, prefix):
         def entry(key, body, modified):
-            date = datetime.fromtimestamp(modified, timezone.utc).isoformat()
+            date = datetime.fromtimestamp(modified, UTC).isoformat()
             return f"<Contents><Key>{key}</Key><Size>{len(body)}</Size><LastModified>{date}</LastModified></Contents>"
 
         found = [entry(key, *it) for key, it in sorted(self.server.objects.copy().items()) if key.startswith(prefix)]

@@ -185,7 +185,7 @@ class State:
     horizon: int = 0  # the lowest `seen` in `heard`; it never falls
     newest_time: int = 0
 
-    def copy(self) -> "State":
+    def copy(self) -> State:
         return State(
             dict(self.tables),
             self.users,

@@ -74,7 +74,7 @@ class Merged:
     def weight(self) -> Weight:
         return len(self.summary) - self.missed[0], len(self.summary) - self.missed[1]
 
-    def judge(self, it: Transaction) -> "Merged":
+    def judge(self, it: Transaction) -> Merged:
         if it.key is None:
             applies = it.seen in self.places or it.seen_counter == self.counter
             changed = replace(self, counter=self.counter + applies)

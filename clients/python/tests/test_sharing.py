@@ -665,7 +665,7 @@ async def test_racing_tasks_are_told_the_truth(node, db, is_async, seed):
             except asyncio.CancelledError:
                 await call("commit")
             confirmed.update(rows)
-        except (syncline.Error, asyncio.CancelledError):
+        except syncline.Error, asyncio.CancelledError:
             failed.add(number)
             if rng.random() < 0.7:
                 await resolved(client.rollback())

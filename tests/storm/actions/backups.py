@@ -3,7 +3,7 @@
 import shutil
 import subprocess
 import time
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from functools import partial
 
 import checkpoint
@@ -152,7 +152,7 @@ def wrong_clock(world):
         node.restart()
     checkpoint.checkpoint(world)
     earlier = world.ledger.acknowledged_before(DATABASE, time.monotonic())
-    moment = datetime.now(timezone.utc).isoformat()
+    moment = datetime.now(UTC).isoformat()
 
     switch = world.folder / f"{world.leader.name}.clock"
     world.note(f"the clock of {world.leader.name} jumps by {shift} s")

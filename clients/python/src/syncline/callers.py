@@ -12,8 +12,6 @@ The second rule is a guess. A task shows up in the context only after it has use
 that takes over from another running thread looks exactly like a thread that shares the connection.
 """
 
-from __future__ import annotations
-
 import contextlib
 import enum
 import functools
@@ -25,9 +23,7 @@ import weakref
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from types import FrameType, FunctionType, MethodType
-from typing import Any, NamedTuple, TypeVar, cast
-
-Method = TypeVar("Method", bound=Callable[..., Any])
+from typing import Any, NamedTuple, cast
 
 _POOL_MODULES = ("concurrent.futures.thread", "anyio._backends._asyncio")
 
@@ -134,27 +130,11 @@ def current_origin() -> Origin:
 def _caller_of(runner: Any) -> Caller:
     caller = _callers.get(runner)
     if caller is None:
-        waiting = _task_in_wait_for(runner)
-        inherited = _last_call.get() if waiting is None else Origin(_caller_of(waiting), next(_clock))
-        caller = _callers[runner] = Caller(runner, inherited)
+        caller = _callers[runner] = Caller(runner, _last_call.get())
     return caller
 
 
-def _task_in_wait_for(task: Any) -> Any:
-    """The task that has started this one with `wait_for`, which starts no task since Python 3.12.
-
-    The older versions no longer change, so their internals are safe to read.
-    """
-    if sys.version_info >= (3, 12):
-        return None
-    for callback, _ in getattr(task, "_callbacks", None) or ():
-        if getattr(getattr(callback, "func", None), "__name__", None) == "_release_waiter":
-            for wake_up, _ in callback.args[0]._callbacks or ():
-                return getattr(wake_up, "__self__", None)
-    return None
-
-
-def attributed(method: Method) -> Method:
+def attributed[Method: Callable[..., Any]](method: Method) -> Method:
     """Makes a call of the method belong to the caller that looks it up. The class must have `_may_be_shared`."""
     return cast(Method, _AttributedMethod(method))
 
@@ -222,7 +202,7 @@ def _current_runner() -> Any:
 def _current_task() -> Any:
     try:
         return sys.modules["asyncio"].current_task()
-    except (KeyError, AttributeError, RuntimeError):
+    except KeyError, AttributeError, RuntimeError:
         # The program has not imported asyncio, is importing it, or runs no event loop in this thread.
         return None
 

@@ -61,7 +61,7 @@ class Channel:
         while rest:
             try:
                 rest = rest[self._socket.send(rest) :]
-            except (BlockingIOError, ssl.SSLWantWriteError):
+            except BlockingIOError, ssl.SSLWantWriteError:
                 await self._wait(for_writing=True)
             except ssl.SSLWantReadError:
                 await self._wait(for_writing=False)
@@ -73,7 +73,7 @@ class Channel:
             await self._wait(for_writing)
             try:
                 return self._socket.recv(_RECEIVE_BYTES)
-            except (BlockingIOError, ssl.SSLWantReadError):
+            except BlockingIOError, ssl.SSLWantReadError:
                 for_writing = False
             except ssl.SSLWantWriteError:
                 for_writing = True

@@ -1,7 +1,5 @@
 """The DB-API connection."""
 
-from __future__ import annotations
-
 import abc
 import contextlib
 import os

@@ -1,5 +1,6 @@
 """The DB-API cursor."""
 
+# Without this, `inspect.signature` fails on a name that is imported only for type checkers.
 from __future__ import annotations
 
 import functools

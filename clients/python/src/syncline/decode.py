@@ -8,30 +8,28 @@ import binascii
 import json
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol
 
 from .errors import Error, from_json
 
-T_co = TypeVar("T_co", covariant=True)
 
-
-class Parser(Protocol[T_co]):
+class Parser[T](Protocol):
     """Reads one response's body as it arrives."""
 
     def feed(self, chunk: bytes) -> None: ...
 
-    def finish(self) -> T_co: ...
+    def finish(self) -> T: ...
 
 
-class WholeBody(Generic[T_co]):
-    def __init__(self, parse: Callable[[bytes], T_co]) -> None:
+class WholeBody[T]:
+    def __init__(self, parse: Callable[[bytes], T]) -> None:
         self._parse = parse
         self._chunks: list[bytes] = []
 
     def feed(self, chunk: bytes) -> None:
         self._chunks.append(chunk)
 
-    def finish(self) -> T_co:
+    def finish(self) -> T:
         return self._parse(b"".join(self._chunks))
 
 

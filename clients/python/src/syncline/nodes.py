@@ -5,7 +5,6 @@ import json
 import random
 import ssl
 import time
-from typing import TypeVar
 
 from . import decode, silence, tls
 from .channel import Channel, is_silence
@@ -13,8 +12,6 @@ from .errors import Error, OperationalError, from_json, make_error
 from .options import Options
 from .transport import Headers, HttpConnection
 from .waiting import Waiter
-
-T = TypeVar("T")
 
 PIPELINE = "/v3/pipeline"
 CURSOR = "/v3/cursor"
@@ -82,7 +79,7 @@ class Nodes:
             self._headers += f"Syncline-Timeout: {max(1, round(options.timeout * 1000))}ms\r\n"
         self.has_connected = False
 
-    def clone(self) -> "Nodes":
+    def clone(self) -> Nodes:
         """Starts at the same node, with a socket of its own."""
         clone = copy.copy(self)
         clone._http = None
@@ -119,7 +116,7 @@ class Nodes:
         receipt = response_headers.get(b"syncline-receipt")
         return answer, receipt.decode() if receipt else None
 
-    async def request(
+    async def request[T](
         self, method: str, route: str, headers: str, body: bytes, timeout: float, parser: decode.Parser[T]
     ) -> tuple[T, Headers]:
         """Raises NodeFailure, or an Error if the node refused the whole request."""
@@ -175,7 +172,7 @@ class Nodes:
         try:
             details = json.loads(body)["error"]
             error = from_json(details)
-        except (ValueError, LookupError, TypeError):
+        except ValueError, LookupError, TypeError:
             # A proxy has answered.
             if status == 413:
                 return make_error("BODY_TOO_LARGE", "the request is too large for a proxy", "send less at once")

@@ -89,7 +89,7 @@ def _check(name: str, value: Any) -> Any:
 def _seconds(name: str, value: Any) -> float:
     try:
         seconds = float(value)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         seconds = math.nan
     if not 0 <= seconds < math.inf:
         raise ProgrammingError(f"{name} is {value!r}; write a number of seconds")

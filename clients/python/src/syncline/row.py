@@ -1,5 +1,8 @@
 """A row that can be indexed by column name."""
 
+# Without this, `inspect.signature` fails on a name that is imported only for type checkers.
+from __future__ import annotations
+
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
@@ -12,7 +15,7 @@ class Row(Sequence[Any]):
 
     __slots__ = ("_description", "_values")
 
-    def __init__(self, cursor: "BaseCursor", values: tuple[Any, ...], /) -> None:
+    def __init__(self, cursor: BaseCursor, values: tuple[Any, ...], /) -> None:
         self._description = cursor.description or ()
         self._values = values
 

@@ -320,7 +320,7 @@ class Session:
             answer, receipt = await self._nodes.post(
                 request.route, self._headers(request, key, previous), body, timeout
             )
-        except (NodeFailure, Error):
+        except NodeFailure, Error:
             raise
         except BaseException:
             self.abandon()

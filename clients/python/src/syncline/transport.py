@@ -42,7 +42,7 @@ class HttpConnection:
         head = f"{method} {self._path}{route} HTTP/1.1\r\n{self._host}{headers}Content-Length: {len(body)}\r\n\r\n"
         try:
             await self._channel.send(head.encode() + body)
-        except (BrokenPipeError, ConnectionResetError):
+        except BrokenPipeError, ConnectionResetError:
             # A server that refuses a large body answers before it has read all of it.
             self._keeps_alive = False
         self._unread = await self._channel.receive()

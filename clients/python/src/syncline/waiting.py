@@ -8,9 +8,8 @@ import select
 import socket
 import time
 from collections.abc import Coroutine, Sequence
-from typing import Any, Protocol, TypeVar, cast
+from typing import Any, Protocol, cast
 
-T = TypeVar("T")
 Call = Coroutine[Any, Any, None]
 
 
@@ -35,7 +34,7 @@ class BlockingWaiter:
         time.sleep(seconds)
 
 
-def run_blocking(call: Coroutine[Any, Any, T]) -> T:
+def run_blocking[T](call: Coroutine[Any, Any, T]) -> T:
     try:
         call.send(None)
     except StopIteration as end:

@@ -1,7 +1,5 @@
 """Private nodes for these tests."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket

@@ -1,7 +1,5 @@
 """The asyncio connection."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 from typing import Any

@@ -1,5 +1,6 @@
 """The asyncio cursor."""
 
+# Without this, `inspect.signature` fails on a name that is imported only for type checkers.
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterable

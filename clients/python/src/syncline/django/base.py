@@ -1,7 +1,5 @@
 """The connection and its cursor."""
 
-from __future__ import annotations
-
 import datetime
 import decimal
 from collections.abc import Iterable, Mapping

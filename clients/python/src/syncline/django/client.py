@@ -1,7 +1,5 @@
 """`manage.py dbshell`."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.db.backends.base.client import BaseDatabaseClient

@@ -5,8 +5,6 @@ Addresses cannot tell it from the real one, since one database has many. So the 
 empty or has their mark, and they empty only one that has it.
 """
 
-from __future__ import annotations
-
 from contextlib import closing
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Features that Django's SQLite backend takes from the local library, taken from the node."""
 
-from __future__ import annotations
-
 from django.db.backends.sqlite3 import features as sqlite
 from django.utils.functional import cached_property
 

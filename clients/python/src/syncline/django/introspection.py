@@ -1,7 +1,5 @@
 """The tables that `inspectdb` and `flush` see."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.db.backends.sqlite3 import introspection as sqlite

@@ -1,7 +1,5 @@
 """SQL that Django's SQLite backend would get from the local library."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

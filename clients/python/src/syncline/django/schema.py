@@ -1,7 +1,5 @@
 """Migrations. Django rebuilds a table to alter it, and with foreign keys on, dropping the old one cascades."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack, suppress
 from types import TracebackType
 from typing import Any

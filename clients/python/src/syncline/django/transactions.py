@@ -7,8 +7,6 @@ one under a catch-all handler, as around a search index, and the request would r
 So once the transaction is lost, `needs_rollback` reads as false. Django then tries to commit, which raises.
 """
 
-from __future__ import annotations
-
 from types import TracebackType
 
 from django.db import OperationalError

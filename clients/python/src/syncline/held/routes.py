@@ -11,7 +11,7 @@ import dataclasses
 import json
 import math
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import urlencode
 
 from .. import decode, encode, options, statement
@@ -22,7 +22,6 @@ from ..nodes import Failover, NodeFailure, Nodes
 from ..waiting import Waiter
 from .entries import Entry, ListedEntry, ReplayReport, parse_entry, parse_list, parse_report
 
-T = TypeVar("T")
 Statements = str | Iterable[str | tuple[str, Parameters]]
 """A script, or single statements with or without parameters."""
 Progress = Callable[[int, int], object]
@@ -73,7 +72,9 @@ class Routes:
         except _CallbackFailure as failure:
             raise failure.args[0] from None
 
-    async def _call(self, route: str, body: str | None, parser: Callable[[], decode.Parser[T]], wait: float = 0) -> T:
+    async def _call[T](
+        self, route: str, body: str | None, parser: Callable[[], decode.Parser[T]], wait: float = 0
+    ) -> T:
         """A request with a body is a decision."""
         method = "GET" if body is None else "POST"
         timeout = self._options.response_timeout + wait
@@ -146,7 +147,7 @@ def _admin_options(given: options.Options) -> options.Options:
     return dataclasses.replace(given, addresses=addresses)
 
 
-def _json(parse: Callable[[Any], T]) -> Callable[[], decode.Parser[T]]:
+def _json[T](parse: Callable[[Any], T]) -> Callable[[], decode.Parser[T]]:
     return lambda: decode.WholeBody(lambda body: parse(json.loads(body)))
 
 

@@ -23,7 +23,7 @@ class SynclineDialect(SQLiteDialect_pysqlite):
     _pool_shares_connections = True
 
     @classmethod
-    def get_async_dialect_cls(cls, url: URL) -> type["SynclineDialect"]:
+    def get_async_dialect_cls(cls, url: URL) -> type[SynclineDialect]:
         return AsyncHttpsDialect if cls.driver == "https" else AsyncDialect
 
     @classmethod

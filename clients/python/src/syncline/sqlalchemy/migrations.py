@@ -123,6 +123,6 @@ def _alembic_connection() -> object:
         return None
     try:
         return operations.get_bind()
-    except (NameError, AttributeError):
+    except NameError, AttributeError:
         # Alembic raises these outside a migration.
         return None
