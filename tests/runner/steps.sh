@@ -171,8 +171,8 @@ step_mirror() {
 }
 
 step_logs() {
-    if [ "$(uname)" != Linux ] || ! python3 -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then
-        skip "sync --log: its tests need Linux and Python 3.11"
+    if [ "$(uname)" != Linux ] || ! has python3; then
+        skip "sync --log: its tests need Linux and Python"
         return
     fi
     build_program && run_lines logs tests/logs/run $PROGRAM "$@"
@@ -200,8 +200,8 @@ step_newest() {
 # Arguments go to tests/storm/run, and replace the setups of the tier.
 step_storm() {
     local previous
-    if [ "$(uname)" != Linux ] || ! python3 -c 'import sys; sys.exit(sys.version_info < (3, 10))' 2>/dev/null; then
-        skip "the whole-product tester: it needs Linux and Python 3.10"
+    if [ "$(uname)" != Linux ] || ! has python3; then
+        skip "the whole-product tester: it needs Linux and Python"
         return
     fi
     build_program || return
@@ -231,10 +231,10 @@ step_manual() {
 
 # The workload of the production build, at a small size.
 step_training() {
-    if python3 -c 'import sys; sys.exit(sys.version_info < (3, 10))' 2>/dev/null; then
+    if has python3; then
         build_program && run "the training of the production build" python3 -B packaging/pgo/train.py $PROGRAM --scale 0.01
     else
-        skip "the training of the production build: it needs Python 3.10"
+        skip "the training of the production build: it needs Python"
     fi
 }
 
@@ -246,7 +246,7 @@ step_clients() {
     for client in "${clients[@]}"; do
         case $client in
         javascript) place=target/clients/node/installed ;;
-        python) place=target/clients/python/installed-requirements.txt ;;
+        python) place=target/clients/libsql/installed ;;
         rust) place=target/clients/rust/debug/examples/syncline-stock-client ;;
         go) place=target/clients/go/suite ;;
         *) place=target/clients ;;
@@ -255,8 +255,6 @@ step_clients() {
             skip "stock $client clients: not installed: ./test --all --install clients $client"
         elif [ $client = python ] && ! [[ -e target/clients/driver/installed && -e target/clients/django-5.2/installed ]]; then
             skip "stock $client clients: what their pages need is not installed: ./test --install"
-        elif [ $client = javascript ] && ! node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)'; then
-            skip "stock $client clients: they need Node.js 20"
         elif ! has openssl; then
             skip "stock $client clients: openssl, which certifies their nodes, is not installed"
         else

@@ -56,11 +56,12 @@ step_install() {
         tests/mirror/install
     fi
     if has python3; then
-        tests/clients/install python hash driver kubernetes
+        tests/clients/install hash driver kubernetes
         clients/python/tests/django/install 5.2 6.1 ${SYNCLINE_LONG:+wagtail}
         tests/logs/install
         ! will_run applications || tests/applications/install
     fi
+    if has micromamba; then tests/clients/install python; fi
     if [[ $tier =~ all|long ]]; then tests/clients/install rust; fi
     if has go; then tests/clients/install go; fi
     tests/brokers/install
