@@ -52,9 +52,9 @@ static struct {
     long delay_us;
     uint64_t fail_sync_at, fail_write_at; /* 0: never */
     uint64_t fail_times;                  /* 0: for ever */
-    const char *suffix;                   /* NULL: every file */
+    const char *suffix;                   /* nullptr: every file */
     int error;
-    int keeps_unsynced;
+    bool keeps_unsynced;
     const char *stall_file, *hang_file, *full_file;
     uint64_t *counts; /* [0] syncs, [1] writes */
 } shim;
@@ -62,18 +62,18 @@ static struct {
 static uint64_t own_counts[2];
 
 static int (*real_connect)(int, const struct sockaddr *, socklen_t);
-static int (*real_fsync)(int);
-static int (*real_fdatasync)(int);
-static int (*real_msync)(void *, size_t, int);
-static int (*real_sync_file_range)(int, off64_t, off64_t, unsigned);
-static ssize_t (*real_write)(int, const void *, size_t);
-static ssize_t (*real_writev)(int, const struct iovec *, int);
-static ssize_t (*real_pwrite)(int, const void *, size_t, off_t);
-static ssize_t (*real_pwrite64)(int, const void *, size_t, off64_t);
+static typeof(fsync) *real_fsync;
+static typeof(fdatasync) *real_fdatasync;
+static typeof(msync) *real_msync;
+static typeof(sync_file_range) *real_sync_file_range;
+static typeof(write) *real_write;
+static typeof(writev) *real_writev;
+static typeof(pwrite) *real_pwrite;
+static typeof(pwrite64) *real_pwrite64;
 
 static long number(const char *name, long otherwise) {
     const char *text = getenv(name);
-    return text && *text ? strtol(text, NULL, 10) : otherwise;
+    return text && *text ? strtol(text, nullptr, 10) : otherwise;
 }
 
 /* Maps the shared counts; a shim that cannot count must not pretend to. */
@@ -81,7 +81,7 @@ static uint64_t *open_counts(const char *path) {
     int fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0666);
     void *map = MAP_FAILED;
     if (fd >= 0 && ftruncate(fd, sizeof own_counts) == 0)
-        map = mmap(NULL, sizeof own_counts, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+        map = mmap(nullptr, sizeof own_counts, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
     if (map == MAP_FAILED) {
         fprintf(stderr, "sync_shim: %s: %s\n", path, strerror(errno));
         _exit(125);
@@ -90,7 +90,7 @@ static uint64_t *open_counts(const char *path) {
     return map;
 }
 
-__attribute__((constructor)) static void start(void) {
+[[gnu::constructor]] static void start() {
     if (real_write) return;
     real_connect = dlsym(RTLD_NEXT, "connect");
     real_fsync = dlsym(RTLD_NEXT, "fsync");
@@ -107,7 +107,7 @@ __attribute__((constructor)) static void start(void) {
     shim.fail_write_at = (uint64_t)number("SHIM_FAIL_WRITE_AT", 0);
     shim.fail_times = (uint64_t)number("SHIM_FAIL_TIMES", 0);
     shim.suffix = getenv("SHIM_FAIL_SUFFIX");
-    shim.keeps_unsynced = (int)number("SHIM_UNSYNCED", 0);
+    shim.keeps_unsynced = number("SHIM_UNSYNCED", 0) != 0;
     shim.stall_file = getenv("SHIM_STALL_FILE");
     shim.hang_file = getenv("SHIM_HANG_FILE");
     shim.full_file = getenv("SHIM_FULL_FILE");
@@ -116,47 +116,47 @@ __attribute__((constructor)) static void start(void) {
 }
 
 /* A library that is loaded before this one may write from its own constructor. */
-static void started(void) {
+static void started() {
     if (!real_write) start();
 }
 
 /* Whether this descriptor's path ends as SHIM_FAIL_SUFFIX says. A file that was unlinked shows as
  * "PATH (deleted)" and is matched by what stood before. */
-static int path_matches(int fd) {
+static bool path_matches(int fd) {
     char link[64], path[PATH_MAX];
     static const char gone[] = " (deleted)";
-    if (!shim.suffix || !*shim.suffix) return 1;
+    if (!shim.suffix || !*shim.suffix) return true;
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
     ssize_t length = readlink(link, path, sizeof path);
-    if (length < 0) return 0;
+    if (length < 0) return false;
     size_t end = (size_t)length, tail = strlen(shim.suffix);
     if (end >= sizeof gone - 1 && !memcmp(path + end - (sizeof gone - 1), gone, sizeof gone - 1))
         end -= sizeof gone - 1;
     return end >= tail && !memcmp(path + end - tail, shim.suffix, tail);
 }
 
-static int is_regular(int fd) {
+static bool is_regular(int fd) {
     struct stat st;
     return fstat(fd, &st) == 0 && S_ISREG(st.st_mode);
 }
 
 /* Counts one call; whether it is to fail. */
-static int counted_to_failure(int which, uint64_t fail_at) {
+static bool counted_to_failure(int which, uint64_t fail_at) {
     uint64_t nth = __atomic_add_fetch(&shim.counts[which], 1, __ATOMIC_SEQ_CST);
-    if (!fail_at || nth < fail_at) return 0;
-    if (shim.fail_times && nth >= fail_at + shim.fail_times) return 0;
+    if (!fail_at || nth < fail_at) return false;
+    if (shim.fail_times && nth >= fail_at + shim.fail_times) return false;
     errno = shim.error;
-    return 1;
+    return true;
 }
 
-static int exists(const char *path) {
+static bool exists(const char *path) {
     int saved = errno;
-    int found = path && access(path, F_OK) == 0;
+    bool found = path && access(path, F_OK) == 0;
     errno = saved;
     return found;
 }
 
-static int sync_fails(int counts) {
+static bool sync_fails(bool counts) {
     started();
     while (exists(shim.stall_file) || exists(shim.hang_file)) usleep(10000);
     struct timespec left = {shim.delay_us / 1000000, shim.delay_us % 1000000 * 1000};
@@ -167,25 +167,25 @@ static int sync_fails(int counts) {
 
 /* With nothing to fail and nothing to count, a write costs nothing: the figures of a run that only
  * delays syncs stay honest. */
-static int write_fails(int fd) {
+static bool write_fails(int fd) {
     started();
     while (fd > 2 && exists(shim.hang_file) && is_regular(fd)) usleep(10000);
     if (shim.full_file && fd > 2 && is_regular(fd) && path_matches(fd) && access(shim.full_file, F_OK) == 0) {
         errno = ENOSPC;
-        return 1;
+        return true;
     }
-    if (!shim.fail_write_at && shim.counts == own_counts) return 0;
+    if (!shim.fail_write_at && shim.counts == own_counts) return false;
     int saved = errno;
-    int counts = fd > 2 && is_regular(fd) && path_matches(fd);
+    bool counts = fd > 2 && is_regular(fd) && path_matches(fd);
     errno = saved;
     return counts && counted_to_failure(1, shim.fail_write_at);
 }
 
 /* Writes the name of the descriptor's record of unsynced writes; whether it has one. */
-static int unsynced_path(int fd, char path[PATH_MAX]) {
+static bool unsynced_path(int fd, char path[PATH_MAX]) {
     char link[64];
     struct stat st;
-    if (!shim.keeps_unsynced || fstat(fd, &st) || !S_ISREG(st.st_mode) || !st.st_nlink) return 0;
+    if (!shim.keeps_unsynced || fstat(fd, &st) || !S_ISREG(st.st_mode) || !st.st_nlink) return false;
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
     ssize_t length = readlink(link, path, PATH_MAX - sizeof ".unsynced");
     if (length > 0) strcpy(path + length, ".unsynced");
@@ -263,16 +263,16 @@ ssize_t pwrite64(int fd, const void *bytes, size_t length, off64_t offset) {
     return write_fails(fd) ? -1 : real_pwrite64(fd, bytes, length, offset);
 }
 
-static int (*real_clock_gettime)(clockid_t, struct timespec *);
+static typeof(clock_gettime) *real_clock_gettime;
 static long clock_shift;
 
 static const char *clock_file;
 
-__attribute__((constructor)) static void begin_clock(void) {
+[[gnu::constructor]] static void begin_clock() {
     const char *seconds = getenv("SHIM_CLOCK_S");
     clock_shift = seconds ? atol(seconds) : 0;
     clock_file = getenv("SHIM_CLOCK_FILE");
-    *(void **)&real_clock_gettime = dlsym(RTLD_NEXT, "clock_gettime");
+    real_clock_gettime = dlsym(RTLD_NEXT, "clock_gettime");
 }
 
 int clock_gettime(clockid_t clock, struct timespec *now) {
