@@ -1,6 +1,7 @@
 """Judges the ledger by replaying the clients' SQL on plain SQLite. This module never talks to a node."""
 
 import sqlite3
+from contextlib import closing
 
 from ledger import Outcome, Position, Violation
 from tables import difference, markers, new_database, state_of
@@ -70,6 +71,10 @@ class Oracle:
         self._latest_start = 0
         self._highest_fence = 0
         self.advance(position)
+
+    def close(self):
+        self._replay.close()
+        self._subscriber.close()
 
     def advance(self, position):
         """Records that the current state of the replay belongs to `position`."""
@@ -188,11 +193,12 @@ class MergeOracle:
         """A copy must equal the replay of the requests that it contains."""
         counts = markers(state)
         check_allowed(self.ledger, self.database, counts)
-        replay = new_database()
-        for number in sorted(counts):
-            execute(replay, self.ledger.requests[number])
+        with closing(new_database()) as replay:
+            for number in sorted(counts):
+                execute(replay, self.ledger.requests[number])
+            expected = state_of(replay)
         # Operators cause conflicts in `settings` on purpose, and check the result themselves.
-        expect_equal("copy", source, state_of(replay) | {"settings": state["settings"]}, state)
+        expect_equal("copy", source, expected | {"settings": state["settings"]}, state)
 
     def check_merged(self, states):
         """`states` has the contents of each writer, after all have merged everything."""

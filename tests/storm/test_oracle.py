@@ -3,7 +3,7 @@
 import math
 import time
 import unittest
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from unittest import mock
 
 import checkpoint
@@ -32,16 +32,16 @@ def counter(before, after):
 
 
 def state_after(*requests):
-    connection = new_database()
-    for request in requests:
-        connection.executescript(";".join(request.statements))
-    return state_of(connection)
+    with closing(new_database()) as connection:
+        for request in requests:
+            connection.executescript(";".join(request.statements))
+        return state_of(connection)
 
 
 class Case(unittest.TestCase):
     def setUp(self):
         self.ledger = Ledger()
-        self.oracle = Oracle(self.ledger, "db", "1.0.x")
+        self.oracle = self.enterContext(closing(Oracle(self.ledger, "db", "1.0.x")))
 
     def done(self, *statements, **result):
         request = self.ledger.begin("db", "test", statements)
@@ -170,7 +170,7 @@ class OneOrder(Case):
         changes = [insert("requests", id=key, request=self.done().id) for key in (1, 2)]
         with self.violates("feed"):
             self.feed(*changes)
-        self.oracle = Oracle(self.ledger, "db", "1.0.x", mirror=True)
+        self.oracle = self.enterContext(closing(Oracle(self.ledger, "db", "1.0.x", mirror=True)))
         self.feed(*changes)
 
     def test_a_copy_that_differs_from_its_version(self):
