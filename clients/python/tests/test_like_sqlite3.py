@@ -15,6 +15,9 @@ import pytest
 
 import syncline
 
+# sqlite3 deprecates its default adapters and converters, which the driver also has.
+pytestmark = pytest.mark.filterwarnings("ignore:The default .* is deprecated:DeprecationWarning")
+
 SCHEMA = """
     CREATE TABLE parent (id INTEGER PRIMARY KEY, name TEXT UNIQUE, n NOT NULL DEFAULT 0 CHECK (n < 100));
     CREATE TABLE child (parent REFERENCES parent ON DELETE CASCADE);

@@ -8,7 +8,7 @@ import sqlite3
 from contextlib import closing
 
 import support
-from django.db.backends.sqlite3._functions import register
+from django.db.backends.sqlite3._functions import _sqlite_log, register
 
 import syncline
 
@@ -145,12 +145,21 @@ def is_same(ours, theirs):
     return type(ours) is type(theirs) and ours == theirs
 
 
+def log(base, number):
+    """Django prefers SQLite's own function, which gives NULL for a base below 1 before SQLite 3.55."""
+    try:
+        return _sqlite_log(base, number)
+    except ValueError, ZeroDivisionError:
+        return None
+
+
 class Functions(support.TestCase):
     def setUp(self):
         super().setUp()
         self.node = self.enterContext(closing(syncline.connect(support.node.url)))
         self.local = self.enterContext(closing(sqlite3.connect(":memory:")))
         register(self.local)
+        self.local.create_function("LOG", 2, log)
         self.arguments = Arguments(SEED)
 
     def compare(self, cases):
