@@ -5,6 +5,7 @@
 // Where the node asks for tokens there are TOKEN, READ_TOKEN (which may only read), and ONLY: the tests to run.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
+import { setTimeout as sleep } from "node:timers/promises";
 
 export const [client, where, url] = process.argv.slice(2);
 export const otherUrl = process.env.OTHER_URL;
@@ -25,7 +26,7 @@ export async function eventually(call) {
       return await call();
     } catch (error) {
       last = error;
-      await new Promise((done) => setTimeout(done, 100));
+      await sleep(100);
     }
   }
   throw last;

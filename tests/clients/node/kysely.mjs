@@ -1,7 +1,8 @@
 // npm kysely with @libsql/kysely-libsql, which brings an older @libsql/client of its own.
 import assert from "node:assert/strict";
 import { LibsqlDialect } from "@libsql/kysely-libsql";
-import { Kysely, Migrator, sql } from "kysely";
+import { Kysely, sql } from "kysely";
+import { Migrator } from "kysely/migration";
 import { authToken, eventually, otherUrl, prefix, refused, restartNode, run, tokenTests, url } from "./harness.mjs";
 
 const open = (url, options = {}) => new Kysely({ dialect: new LibsqlDialect({ url, authToken, ...options }) });
@@ -81,14 +82,17 @@ await run({
   },
 
   async rollback() {
+    // Kysely gives a SQLite dialect one connection, so a query on `db` would wait for the transaction to end.
+    const other = open(url);
     const call = db.transaction().execute(async (tx) => {
       await tx.insertInto(people).values({ name: "undone" }).execute();
       assert.deepEqual(await named("undone", tx), ["undone"]);
-      assert.deepEqual(await named("undone"), [], "no other client sees it");
+      assert.deepEqual(await named("undone", other), [], "no other client sees it");
       throw new Error("no");
     });
     await assert.rejects(call, /^Error: no$/);
     assert.deepEqual(await named("undone"), []);
+    await other.destroy();
   },
 
   async blobs() {

@@ -1,4 +1,4 @@
-// npm prisma's generated client over @prisma/adapter-libsql.
+// npm prisma's generated client over @prisma/adapter-libsql. Prisma 8 has no such adapter, so package.json pins 7.
 //
 // `prisma generate` has made ./generated of schema.prisma. Prisma Migrate speaks to no libSQL server; as
 // its own guide says, the SQL that it writes is run by other means: here by the adapter.
