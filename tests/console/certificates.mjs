@@ -63,7 +63,7 @@ async function logIn(browser, host) {
   await page.press("Enter");
   await page.until(`document.querySelector("#main")?.hidden === false`);
   await page.click("[data-view=nodes]");
-  const expiry = new Date(new X509Certificate(read("prod/a/node.pem")).validTo).toISOString().slice(0, 10);
+  const expiry = new X509Certificate(read("prod/a/node.pem")).validToDate.toISOString().slice(0, 10);
   await page.until(`document.querySelector("#nodes").innerText.includes("${expiry}, in ")`);
 }
 

@@ -6,6 +6,7 @@ import { spawn } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 
 const OPTIONS = [
   "--headless=new", "--remote-debugging-pipe", "--disable-gpu", "--no-first-run", "--disable-extensions",
@@ -124,7 +125,7 @@ export class Page {
       const value = await this.get(expression).catch((error) => (isEarly(error) ? null : Promise.reject(error)));
       if (value) return value;
       if (Date.now() > end) throw new Error(`waited in vain for ${expression}; the page shows:\n${await this.get("document.body.innerText")}`);
-      await new Promise((next) => setTimeout(next, 50));
+      await sleep(50);
     }
   }
 

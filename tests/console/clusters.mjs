@@ -4,9 +4,8 @@ import assert from "node:assert/strict";
 import { execSync } from "node:child_process";
 import { readdirSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { startCluster, startSingle, traffic, until } from "./nodes.mjs";
-
-const sleep = (ms) => new Promise((next) => setTimeout(next, ms));
 
 async function byRole(nodes) {
   const roles = await Promise.all(nodes.map(async (node) => (await node.status()).role));

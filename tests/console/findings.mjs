@@ -3,16 +3,9 @@
 //   node tests/console/findings.mjs
 
 import assert from "node:assert/strict";
-import { cpSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { findingsOf } from "../../crates/api/src/console/findings.js";
 
-// Node takes a .js file for a module only beside such a package.json.
-const folder = mkdtempSync(join(tmpdir(), "syncline-console-modules-"));
-cpSync(new URL("../../crates/api/src/console", import.meta.url), folder, { recursive: true });
-writeFileSync(join(folder, "package.json"), `{"type": "module"}`);
 globalThis.location = { origin: "http://a" };
-const { findingsOf } = await import(join(folder, "findings.js")).finally(() => rmSync(folder, { recursive: true }));
 
 const finding = (code, what, fields) => ({ code, subject: "", node: "", databases: [], more: 0, grade: "degraded", what, hint: "", ...fields });
 

@@ -4,6 +4,7 @@ import { execFileSync, spawn } from "node:child_process";
 import { copyFileSync, mkdirSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer as createSocket } from "node:net";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 
 const PATIENCE = 60_000;
 
@@ -32,10 +33,10 @@ function isFree(port) {
 export async function until(what, ask) {
   const end = Date.now() + PATIENCE;
   for (;;) {
-    const value = await Promise.resolve().then(ask).catch(() => null);
+    const value = await Promise.try(ask).catch(() => null);
     if (value) return value;
     if (Date.now() > end) throw new Error(`waited in vain until ${what}`);
-    await new Promise((next) => setTimeout(next, 30));
+    await sleep(30);
   }
 }
 
@@ -204,7 +205,7 @@ export function traffic(node) {
     while (goes) {
       await node.run("INSERT INTO visits(place) VALUES (hex(randomblob(4)))").catch(() => {});
       await node.run("SELECT count(*) FROM visits").catch(() => {});
-      await new Promise((next) => setTimeout(next, 40));
+      await sleep(40);
     }
   })();
   return () => {
