@@ -1,7 +1,7 @@
 import time
 import uuid
 
-from django_tasks import task
+from django.tasks import task
 from django_tasks_db.models import DBTaskResult
 
 from .models import Delivery
