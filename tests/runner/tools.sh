@@ -16,7 +16,6 @@ install_compilers() {
 
 install_packages() {
     local missing=()
-    has c++ && has make || missing+=(g++ make)
     has node && has npm || missing+=(nodejs npm)
     python3 -c 'import venv, ensurepip' 2>/dev/null || missing+=(python3 python3-venv)
     has_postgres || missing+=(postgresql)
