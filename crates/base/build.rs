@@ -11,6 +11,9 @@
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
+// The workspace's manifest says why it is a dependency.
+use num_traits as _;
+
 /// What Syncline needs: row images for capture; `sqlite_dbpage` for the check that finds restored files; no lock
 /// at every allocation; `fdatasync`, since a commit overwrites bytes of the log whose place on the disk stays;
 /// and no transfer of raw records between tables (`INSERT INTO a SELECT * FROM b`), which the hook misreports
@@ -36,7 +39,7 @@ const USUAL: &[&str] = &[
     "SQLITE_MAX_VARIABLE_NUMBER=250000",
 ];
 
-/// The options of `libsqlite3-sys` 0.39, to be compared when it is upgraded.
+/// The options of `libsqlite3-sys` 0.41, to be compared when it is upgraded.
 const THEIRS: &[&str] = &[
     "SQLITE_CORE",
     "SQLITE_DEFAULT_FOREIGN_KEYS=1",
@@ -71,7 +74,7 @@ const PATCHES: &[(&str, &str)] = &[
     ("/*\n** Write out a single frame of the WAL\n", include_str!("sqlite/wal_writes.c")),
     ("  w.iSyncPoint = 0;\n", "  w.nBuffered = 0;\n"),
     (
-        "  rc = walWriteToLog(p, aFrame, sizeof(aFrame), iOffset);\n",
+        "  if( iOffset<p->iSyncPoint\n   && iOffset+WAL_FRAME_HDRSIZE+p->szPage>=p->iSyncPoint\n",
         "  if( p->iSyncPoint==0 ) return synclineBufferFrame(p, aFrame, pData, iOffset);\n",
     ),
     (
@@ -255,6 +258,14 @@ static int synclineIndexControl(unixFile*, int, void*);
       }else
 ",
     ),
+    // What a column makes of a value belongs to the stored format, so it stays as in SQLite 3.54: -0.0, -2^63, and the
+    // defaults that a record lacks.
+    (
+        "    if( pMem->u.r==ix && ix<LARGEST_INT64\n",
+        "    bFromText = 1;\n    if( pMem->u.r==0.0 ) pMem->u.r = 0.0;\n",
+    ),
+    ("SQLITE_AFF_BLOB, ppVal, pCtx);\n", "1 ? aff : "),
+    ("op==TK_FLOAT ){\n          assert( pVal && pVal->z", "affinity==SQLITE_AFF_BLOB && "),
     // The memory of a client's statement.
     ("SQLITE_PRIVATE void *sqlite3Malloc(u64 n){\n", include_str!("sqlite/statement_memory.c")),
     (
@@ -279,7 +290,7 @@ static int synclineIndexControl(unixFile*, int, void*);
         "  if( pTab==db->aDb[1].pSchema->pSeqTab ) return 0;\n",
     ),
     (
-        "  sqlite3DeleteTable(db, p);\n  db->mDbFlags |= DBFLAG_SchemaChange;\n",
+        "  sqlite3DeleteTable(db, p);\n  sqliteViewResetAll(db, iDb);\n",
         "  if( p==pDb->pSchema->pSeqTab ) pDb->pSchema->pSeqTab = 0;\n",
     ),
     (

@@ -70,7 +70,7 @@ pub(super) async fn answer(node: &Node, database: &str, call: ApiRequest) -> Api
     Ok(reply::full(
         StatusCode::OK,
         "application/octet-stream",
-        postcard::to_stdvec(&response).expect("it is plain data"),
+        postcard::to_vec(&response).expect("it is plain data"),
     ))
 }
 

@@ -93,6 +93,6 @@ mod tests {
     #[test]
     fn the_released_encodings_stay() {
         let error = WireError::from(&Error::retry("STALE", "m").hint("h"));
-        assert_eq!(postcard::to_stdvec(&error).unwrap(), b"\x05Retry\x05STALE\x01m\x01h");
+        assert_eq!(postcard::to_vec(&error).unwrap(), b"\x05Retry\x05STALE\x01m\x01h");
     }
 }

@@ -204,7 +204,7 @@ pub fn encode_uncompressed(message: &impl Serialize) -> Bytes {
 
 /// Leaves room for the header.
 fn serialize(message: &impl Serialize) -> Vec<u8> {
-    postcard::to_io(message, vec![0; HEADER]).expect("a message is plain data")
+    postcard::serialize_with_flavor(message, vec![0; HEADER]).expect("a message is plain data")
 }
 
 fn with_header(mut frame: Vec<u8>, is_compressed: bool) -> Bytes {

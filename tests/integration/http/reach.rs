@@ -222,7 +222,7 @@ fn post(to: SocketAddr, path: &str, token: &str, body: &[u8]) -> u16 {
 
 /// A phase of a spanning transaction as version 0.2.0 sends it: its number and fields, and a timeout of two seconds.
 fn phase(number_and_fields: impl serde::Serialize) -> Vec<u8> {
-    [postcard::to_stdvec(&number_and_fields).unwrap(), vec![2, 0, 0, 0, 0]].concat()
+    [postcard::to_vec(&number_and_fields).unwrap(), vec![2, 0, 0, 0, 0]].concat()
 }
 
 const NO_STEPS: u8 = 0;

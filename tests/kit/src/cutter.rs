@@ -112,7 +112,7 @@ impl State {
                 0.. => Some(left - 1),
                 _ => None,
             };
-            match self.left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, one_less) {
+            match self.left.try_update(Ordering::SeqCst, Ordering::SeqCst, one_less) {
                 // It has set the count to "as many as come".
                 Ok(0) => return false,
                 Err(0) => {

@@ -9,12 +9,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rustls::ServerConfig;
-use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
-use syncline_base::net::{Validity, pem_problem};
+use syncline_base::net::{Validity, crypto_provider, pem_problem};
 use syncline_base::reloading::{self, Reloading, WatchedFiles};
 use tokio_rustls::TlsAcceptor;
 
@@ -56,7 +55,7 @@ fn load(chain: &Path, key: &Path) -> Result<ServerCertificate> {
     let validity = Validity::of(&certificates);
     let private =
         PrivateKeyDer::from_pem_slice(&read(key)?).map_err(|e| unusable(key, &pem_problem(e)))?;
-    let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let config = ServerConfig::builder_with_provider(Arc::new(crypto_provider()))
         .with_safe_default_protocol_versions()
         .map_err(|e| unusable(chain, &e))?
         .with_no_client_auth()

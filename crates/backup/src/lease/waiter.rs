@@ -128,11 +128,11 @@ impl Waiter<'_> {
             (Err(_), Err(_)) => Some(LeaseState::Unreachable),
             (Ok(_), Err(_)) => {
                 self.failed_announcements += 1;
-                Some(LeaseState::Unreachable)
-                    .filter(|_| self.failed_announcements >= MAX_FAILED_ANNOUNCEMENTS)
+                (self.failed_announcements >= MAX_FAILED_ANNOUNCEMENTS)
+                    .then_some(LeaseState::Unreachable)
             }
-            (Err(_), Ok(())) => Some(LeaseState::Refused)
-                .filter(|_| self.failed_announcements >= MAX_FAILED_ANNOUNCEMENTS),
+            (Err(_), Ok(())) => (self.failed_announcements >= MAX_FAILED_ANNOUNCEMENTS)
+                .then_some(LeaseState::Refused),
         };
         (own, state)
     }

@@ -162,7 +162,7 @@ impl BucketSettings {
 
     fn build(&self, dialect: Dialect) -> Result<Client, StoreError> {
         // The library's HTTP client takes the provider of the process.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = syncline_base::net::crypto_provider().install_default();
         let store: Arc<dyn ObjectStore> = match &self.service {
             Service::S3 { builder, profile_region } => {
                 let mut builder = AmazonS3Builder::clone(builder)

@@ -19,7 +19,7 @@ const MICROS_A_DAY: i128 = 86_400 * MICROS_A_SECOND;
 
 pub(super) fn install(connection: &Connection) -> Result<()> {
     let add = |name: &str, arguments: i32, body: fn(&Context<'_>) -> Result<Option<Value>>| {
-        connection.create_scalar_function(name, arguments, PURE, body)
+        connection.create_scalar_function(name, arguments, PURE, move |call| body(call))
     };
     add("django_date_extract", 2, extract)?;
     add("django_datetime_extract", 4, extract)?;

@@ -17,7 +17,7 @@ const COLUMNS: &CStr = c"CREATE TABLE x (value, start HIDDEN, stop HIDDEN, step 
 const DEFAULT_ARGUMENTS: [i64; 3] = [0, 0xffff_ffff, 1];
 
 pub(super) fn install(connection: &Connection) -> Result<()> {
-    const MODULE: Module<'static, Series> = Module::eponymous_only_module();
+    const MODULE: Module<Series> = Module::eponymous_only_module();
     connection.create_module("generate_series", &MODULE, None)
 }
 
@@ -27,18 +27,21 @@ struct Series {
     base: ffi::sqlite3_vtab,
 }
 
+// SAFETY: only SQLite follows the pointers in `base`, on the thread that has the connection.
+unsafe impl Send for Series {}
+
 // SAFETY: the struct is `repr(C)` and begins with SQLite's own.
-unsafe impl VTab<'_> for Series {
+unsafe impl VTab for Series {
     type Aux = ();
-    type Cursor = SeriesCursor;
+    type Cursor<'a> = SeriesCursor;
 
     fn connect(
         connection: &mut VTabConnection,
         _: Option<&()>,
-        _: &[u8],
-        _: &[u8],
-        _: &[u8],
-        _: &[&[u8]],
+        _: &str,
+        _: &str,
+        _: &str,
+        _: &[&str],
     ) -> Result<(Cow<'static, CStr>, Series)> {
         connection.config(VTabConfig::Innocuous)?;
         Ok((COLUMNS.into(), Series::default()))
@@ -76,7 +79,7 @@ unsafe impl VTab<'_> for Series {
         Ok(true)
     }
 
-    fn open(&mut self) -> Result<SeriesCursor> {
+    fn open(&self) -> Result<SeriesCursor> {
         Ok(SeriesCursor::default())
     }
 }
@@ -92,7 +95,7 @@ struct SeriesCursor {
 
 // SAFETY: the struct is `repr(C)` and begins with SQLite's own.
 unsafe impl VTabCursor for SeriesCursor {
-    fn filter(&mut self, given: c_int, _: Option<&str>, values: &Filters<'_>) -> Result<()> {
+    fn filter(&mut self, given: c_int, _: Option<&CStr>, values: &Filters<'_>) -> Result<()> {
         self.arguments = DEFAULT_ARGUMENTS;
         self.value = None;
         let places = (0..3).filter(|place| given & (1 << place) != 0);

@@ -40,7 +40,7 @@ pub(super) fn install(connection: &Connection) -> Result<()> {
     connection.create_scalar_function("uuid_blob", 1, PURE, |call| {
         Ok(parse(call).map(Uuid::into_bytes))
     })?;
-    connection.create_scalar_function("rand", 0, VARYING, fraction)
+    connection.create_scalar_function("rand", 0, VARYING, |call| fraction(call))
 }
 
 fn generate(call: &Context<'_>, version: i64) -> Result<Uuid> {

@@ -4,7 +4,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rustls::ClientConfig;
-use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -22,7 +21,7 @@ pub fn present_certificate(
         .map_err(|error| format!("{}: {}", cert.display(), pem_problem(error)))?;
     let private_key = PrivateKeyDer::from_pem_file(key)
         .map_err(|error| format!("{} has no private key: {}", key.display(), pem_problem(error)))?;
-    let certified = CertifiedKey::from_der(chain, private_key, &ring::default_provider())
+    let certified = CertifiedKey::from_der(chain, private_key, &super::crypto_provider())
         .map_err(|error| format!("{} with {}: {error}", cert.display(), key.display()))?;
     config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(certified));
     Ok(())

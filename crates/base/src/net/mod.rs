@@ -47,7 +47,7 @@ pub use client_certificate::present_certificate;
 pub use host::host_name;
 pub use peers::Peers;
 pub use redact::redact;
-pub use trust::{Validity, pem_problem};
+pub use trust::{Validity, crypto_provider, pem_problem};
 pub use url::decoded;
 pub use wait::{beside, block_on, spawn, wait};
 pub use wait::{run_blocking, timer};

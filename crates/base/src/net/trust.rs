@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use rustls::crypto::ring;
+use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::{ClientConfig, RootCertStore};
@@ -61,7 +61,7 @@ impl Validity {
     pub fn of(certificates: &[CertificateDer<'_>]) -> Validity {
         let parsed = certificates.iter().filter_map(|der| Certificate::from_der(der).ok());
         let periods = parsed
-            .map(|it| it.tbs_certificate.validity)
+            .map(|it| *it.tbs_certificate().validity())
             .map(|it| it.not_before.to_system_time()..=it.not_after.to_system_time());
         Validity(periods.collect())
     }
@@ -83,8 +83,14 @@ impl Validity {
     }
 }
 
+/// The algorithms of every TLS connection. `ring` also checks signed tokens, so the program needs no second library.
+#[expect(deprecated, reason = "ring has no post-quantum key exchange")]
+pub fn crypto_provider() -> CryptoProvider {
+    ring::default_provider()
+}
+
 pub(super) fn trusting(roots: RootCertStore) -> Result<ClientConfig, String> {
-    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let builder = ClientConfig::builder_with_provider(Arc::new(crypto_provider()))
         .with_safe_default_protocol_versions();
     let builder = builder.map_err(|e| e.to_string())?;
     Ok(builder.with_root_certificates(roots).with_no_client_auth())

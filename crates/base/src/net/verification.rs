@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
@@ -53,7 +53,7 @@ pub(super) fn config_trusting(
     roots: Option<RootCertStore>,
 ) -> Result<ClientConfig, String> {
     assert_eq!(roots.is_none(), check == Verification::Nothing, "a check needs roots");
-    let provider = Arc::new(ring::default_provider());
+    let provider = Arc::new(super::crypto_provider());
     let builder =
         |roots| WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone());
     let inner =

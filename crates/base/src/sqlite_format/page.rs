@@ -158,7 +158,7 @@ impl<'p> TreePage<'p> {
 
     /// In the order of their keys.
     pub fn cells(&self) -> impl ExactSizeIterator<Item = Result<Cell<'p>>> {
-        self.pointers.chunks_exact(2).map(|at| self.cell(u16::from_be_bytes([at[0], at[1]]).into()))
+        self.pointers.as_chunks().0.iter().map(|&at| self.cell(u16::from_be_bytes(at).into()))
     }
 
     #[inline(always)]

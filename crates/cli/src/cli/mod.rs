@@ -69,7 +69,7 @@ pub use topic::{alerts_reference, help_on_topic};
 /// Runs a command to its end.
 pub fn run(command: Command) -> Outcome {
     // For libraries that use the process-wide TLS provider.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = syncline_base::net::crypto_provider().install_default();
     if matches!(command, Command::Diff(_) | Command::Sync(_) | Command::Sites(_)) {
         log::print_warnings();
     }

@@ -8,7 +8,7 @@ use syncline_base::codes;
 use super::records::{CsvLayout, CsvParser, CsvRecord, MAX_FIELDS, TOO_MANY_FIELDS};
 use crate::exit::{Exit, Failure};
 
-const DELIMITERS: [u8; 4] = [b'|', b'\t', b';', b','];
+const DELIMITERS: [u8; 4] = *b"|\t;,";
 /// How many records are parsed for each candidate dialect.
 const TRIED: usize = 100;
 /// The most title lines to look for.

@@ -33,7 +33,7 @@ type Hints = (Option<Bookmark>, Vec<DestinationReport>, (Option<Position>, Strin
 
 fn hints_file(options: &DatabaseOptions) -> StateFile<'_, Hints> {
     let format = Format::<Hints> {
-        encode: |hints| postcard::to_stdvec(hints).expect("hints are plain data"),
+        encode: |hints| postcard::to_vec(hints).expect("hints are plain data"),
         decode: |bytes| {
             let ((bookmark, destinations), rest) = postcard::take_from_bytes(bytes)?;
             Ok((bookmark, destinations, postcard::from_bytes(rest).unwrap_or_default()))

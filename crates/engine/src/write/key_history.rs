@@ -301,7 +301,7 @@ impl KeyHistory {
 
     /// The last version that was read, if no commit since `fork` is missing.
     pub fn end_since(&self, fork: Version) -> Option<Version> {
-        Some(self.end).filter(|_| self.start <= fork)
+        (self.start <= fork).then_some(self.end)
     }
 
     pub fn tag_at(&self, version: Version) -> Tag {

@@ -282,8 +282,8 @@ impl WriterBatch {
     /// Its first and its last transaction; none if it is malformed.
     pub(crate) fn ends(&self) -> Option<[TransactionId; 2]> {
         let is_declared = |operation: &Operation| !matches!(operation, Operation::Row { table, .. } if *table >= self.tables.len());
-        Some([self.transactions.first()?.id, self.transactions.last()?.id])
-            .filter(|_| self.operations().all(is_declared))
+        let ends = [self.transactions.first()?.id, self.transactions.last()?.id];
+        self.operations().all(is_declared).then_some(ends)
     }
 }
 

@@ -61,7 +61,7 @@ impl Rules {
         let columns: BTreeMap<_, _> =
             own.map(|(name, rule)| (name.to_ascii_lowercase(), rule)).collect();
         let groups: BTreeSet<_> = self.together.iter().map(|it| canonical_group(it)).collect();
-        let bytes = postcard::to_extend(&(&self.default, columns, groups), Vec::new());
+        let bytes = postcard::to_vec(&(&self.default, columns, groups));
         xxh3_64(&bytes.expect("rules are plain data"))
     }
 

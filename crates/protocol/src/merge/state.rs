@@ -54,7 +54,7 @@ pub(super) fn create_tables(tables: &mut dyn Tables) -> Result<()> {
 }
 
 pub fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_extend(value, Vec::with_capacity(32)).expect("state is plain data")
+    postcard::serialize_with_flavor(value, Vec::with_capacity(32)).expect("state is plain data")
 }
 
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {

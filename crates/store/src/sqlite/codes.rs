@@ -110,7 +110,7 @@ pub(crate) fn error(code: i32, message: &str) -> Error {
 pub(crate) fn from_rusqlite(error_: rusqlite::Error) -> Error {
     match error_ {
         rusqlite::Error::SqliteFailure(e, message) => {
-            error(e.extended_code, message.as_deref().unwrap_or("SQLite failed"))
+            error(e.extended_code.get(), message.as_deref().unwrap_or("SQLite failed"))
         }
         other => Error::new(Kind::Invalid, codes::SQLITE_ERROR, other.to_string()),
     }

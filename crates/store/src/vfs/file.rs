@@ -156,7 +156,7 @@ impl Space {
         }
         let capacity = self.capacity.load(Ordering::Relaxed);
         let within = |used: u64| used.checked_add(more).filter(|total| *total <= capacity);
-        match self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, within) {
+        match self.used.try_update(Ordering::Relaxed, Ordering::Relaxed, within) {
             Ok(_) => Ok(()),
             Err(_) => Err(DiskFailure::Full),
         }

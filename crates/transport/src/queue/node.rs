@@ -114,7 +114,7 @@ impl NodeQueue {
             operation,
             read_bytes: Some(self.read_size.bytes()),
         };
-        let body = postcard::to_stdvec(&request).expect("a request is plain data");
+        let body = postcard::to_vec(&request).expect("a request is plain data");
         let sent =
             self.client.post(&self.url, self.topic.peers.token(), HeaderMap::new(), body.into());
         let (status, body) = sent.await.map_err(unavailable)?;

@@ -128,8 +128,8 @@ fn run(centre: Centre, Size { sites, cycles, random_bytes }: Size) {
 
 fn large_file(random_bytes: usize, random: &mut Random) -> Vec<u8> {
     let mut file = vec![0; 50_000_000];
-    for chunk in file[..random_bytes].chunks_exact_mut(8) {
-        chunk.copy_from_slice(&random.number().to_le_bytes());
+    for chunk in file[..random_bytes].as_chunks_mut().0 {
+        *chunk = random.number().to_le_bytes();
     }
     file
 }

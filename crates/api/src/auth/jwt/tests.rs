@@ -188,7 +188,7 @@ fn signed(directory: &Path, algorithm: &str, key: &str, claims: &str) -> String 
 
 /// The two numbers of a signature in DER, each in 32 bytes.
 fn fixed(der: &[u8]) -> Vec<u8> {
-    let numbers = <[UintRef<'_>; 2]>::from_der(der).unwrap();
+    let numbers = Vec::<UintRef<'_>>::from_der(der).unwrap();
     let padded = |bytes: &[u8]| [vec![0; 32 - bytes.len()], bytes.to_vec()].concat();
     numbers.iter().flat_map(|number| padded(number.as_bytes())).collect()
 }

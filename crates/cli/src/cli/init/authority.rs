@@ -135,8 +135,8 @@ fn expiry_of_own_certificate(pem: &str, key: &KeyPair) -> Option<SystemTime> {
     let subject = format!("CN={}", authority_name(key));
     let all = CertificateDer::pem_slice_iter(pem.as_bytes()).flatten();
     let mut parsed = all.filter_map(|der| Certificate::from_der(&der).ok());
-    let own = parsed.find(|it| it.tbs_certificate.subject.to_string() == subject)?;
-    Some(own.tbs_certificate.validity.not_after.to_system_time())
+    let own = parsed.find(|it| it.tbs_certificate().subject().to_string() == subject)?;
+    Some(own.tbs_certificate().validity().not_after.to_system_time())
 }
 
 fn failed(why: impl std::fmt::Display) -> Error {

@@ -129,7 +129,7 @@ async fn supervise(config: &Config, arguments: &RunArgs, umask: Mode) -> Result<
     }
     for attempt in 1..=MAX_STARTS {
         let all: Vec<_> = config.databases.iter().map(|it| it.options(config, "", false)).collect();
-        let deadline = Some(deadline).filter(|_| !arguments.wait.is_zero());
+        let deadline = (!arguments.wait.is_zero()).then_some(deadline);
         let leases = unless_stopped!(signals, Leases::take(&all, deadline));
         let ended =
             run_with(&leases, attempt < MAX_STARTS, config, arguments, umask, &mut signals).await;

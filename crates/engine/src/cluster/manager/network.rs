@@ -120,6 +120,7 @@ type RaftResult<T, E = openraft::error::Infallible> =
     Result<T, RPCError<u64, Contact, RaftError<u64, E>>>;
 
 impl VoterLink {
+    #[expect(clippy::result_large_err, reason = "the error is openraft's")]
     async fn call<T: DeserializeOwned, E>(
         &self,
         request: RaftRequest,

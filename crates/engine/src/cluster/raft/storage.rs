@@ -34,6 +34,7 @@ fn failed(error: impl std::error::Error + 'static) -> StorageError<u64> {
     StorageIOError::write(&error).into()
 }
 
+#[expect(clippy::result_large_err, reason = "the error is openraft's")]
 impl RaftStorage {
     pub async fn load(file: RaftFile) -> Stored<RaftStorage> {
         let snapshot = file.transact(|file| read(file, "snapshot")).await.map_err(failed)?;

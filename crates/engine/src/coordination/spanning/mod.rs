@@ -136,6 +136,6 @@ impl Coordinator {
     ) -> Vec<u8> {
         let reply = self.router.run_here(database, session, Arc::new(request)).await;
         let reply = reply.map_err(|error| WireError::from(&error));
-        postcard::to_stdvec(&reply).expect("it is plain data")
+        postcard::to_vec(&reply).expect("it is plain data")
     }
 }

@@ -214,7 +214,7 @@ impl<'a> Plan<'a> {
                 steps.push((&part.database, step));
             }
         }
-        let encoded = postcard::to_stdvec(&steps).expect("it is plain data");
+        let encoded = postcard::to_vec(&steps).expect("it is plain data");
         hex::encode(Sha256::digest(encoded))
     }
 }

@@ -176,7 +176,7 @@ impl Router {
             path: &format!("/v1/databases/{database}/transaction"),
             token: requester.bearer(&options.peers),
             headers: HeaderMap::from_iter([(CONTENT_TYPE, content_type)]),
-            body: postcard::to_stdvec(request).expect("it is plain data").into(),
+            body: postcard::to_vec(request).expect("it is plain data").into(),
             timeout: Timeout::Total(reply_timeout),
             body_mode: BodyMode::Whole,
         };

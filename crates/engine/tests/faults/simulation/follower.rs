@@ -108,7 +108,7 @@ impl SimulatedNode {
         }
         // Each further step may need a request, which can fail.
         self.process.following.applying =
-            Some(peer).filter(|_| !cx.random.percent(cx.network.unreliability));
+            (!cx.random.percent(cx.network.unreliability)).then_some(peer);
     }
 
     fn caught_up(&mut self, source: &NodeView, cx: &mut Context) {

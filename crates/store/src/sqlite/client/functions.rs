@@ -88,7 +88,7 @@ impl Context {
 fn install_changes(connection: &Connection, context: &Context) -> Result<()> {
     let (db, context, of_total) = (Db::of(connection), context.clone(), context.clone());
     let flags = FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_INNOCUOUS;
-    let answer = move |_: &rusqlite::functions::Context<'_>| {
+    let answer = move |_: &mut rusqlite::functions::Context<'_>| {
         let stream = context.stream();
         // Inside a trigger that has changed rows, SQLite's own count applies.
         let changes = match db.total_changes() == stream.changed_before {
@@ -99,7 +99,7 @@ fn install_changes(connection: &Connection, context: &Context) -> Result<()> {
         Ok(changes as i64)
     };
     connection.create_scalar_function("changes", 0, flags, answer).map_err(from_rusqlite)?;
-    let total = move |_: &rusqlite::functions::Context<'_>| {
+    let total = move |_: &mut rusqlite::functions::Context<'_>| {
         let stream = of_total.stream();
         Ok((stream.total_changes + db.total_changes().saturating_sub(stream.changed_before)) as i64)
     };
@@ -109,7 +109,7 @@ fn install_changes(connection: &Connection, context: &Context) -> Result<()> {
 fn install_last_insert_rowid(connection: &Connection, context: &Context) -> Result<()> {
     let (db, context) = (Db::of(connection), context.clone());
     let flags = FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_INNOCUOUS;
-    let answer = move |_: &rusqlite::functions::Context<'_>| match db.last_insert_rowid() {
+    let answer = move |_: &mut rusqlite::functions::Context<'_>| match db.last_insert_rowid() {
         0 if context.stream().lost.last_insert_rowid => Err(lost_counter()),
         rowid => Ok(rowid),
     };

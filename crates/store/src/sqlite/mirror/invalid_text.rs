@@ -29,7 +29,7 @@ pub fn is_exact_in_file(reason: &str) -> bool {
 pub(in crate::sqlite) fn restore(file: &Connection) -> Result<Vec<(String, String)>> {
     let db = Db::of(file);
     let flags = FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_DETERMINISTIC;
-    let is_invalid = |call: &rusqlite::functions::Context<'_>| {
+    let is_invalid = |call: &mut rusqlite::functions::Context<'_>| {
         Ok(call.get_raw(0).as_blob().is_ok_and(|it| str::from_utf8(it).is_err()))
     };
     file.create_scalar_function("syncline_is_invalid", 1, flags, is_invalid)

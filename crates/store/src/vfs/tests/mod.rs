@@ -40,5 +40,5 @@ fn assert_whole(connection: &Connection) {
 /// The extended result code of a statement that fails.
 fn failure(connection: &Connection, sql: &str) -> i32 {
     let error = connection.execute_batch(sql).unwrap_err();
-    error.sqlite_error().expect("SQLite's own error").extended_code
+    error.sqlite_extended_error_code().expect("SQLite's own error")
 }

@@ -137,7 +137,7 @@ fn a_read_only_connection_cannot_write_and_creates_nothing() {
         let flags = OpenFlags::SQLITE_OPEN_READ_ONLY;
         Connection::open_with_flags_and_vfs("/a.db", flags, disk.vfs())
     };
-    let missing = read_only().unwrap_err().sqlite_error().unwrap().extended_code;
+    let missing = read_only().unwrap_err().sqlite_extended_error_code().unwrap();
     assert_eq!(missing, ffi::SQLITE_CANTOPEN);
     let writer = database(&disk);
     let reader = read_only().unwrap();

@@ -159,7 +159,7 @@ const SINGLE_INTEGERS: u64 = 1 << 24;
 
 fn single_real(value: ValueRef<'_>) -> Option<f64> {
     let single = match value {
-        ValueRef::Integer(i) => Some(i as f32).filter(|_| i.unsigned_abs() <= SINGLE_INTEGERS),
+        ValueRef::Integer(i) => (i.unsigned_abs() <= SINGLE_INTEGERS).then_some(i as f32),
         ValueRef::Real(r) if r.is_nan() => Some(f32::NAN),
         ValueRef::Real(r) => {
             let single = r as f32;

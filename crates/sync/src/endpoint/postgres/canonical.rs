@@ -220,8 +220,8 @@ fn clock(out: &mut String, micros: i64) {
 
 /// A `numeric` as decimals are written: without insignificant zeros, and without a sign on zero.
 fn numeric(out: &mut String, bytes: &[u8]) -> Option<()> {
-    let words = bytes.chunks_exact(2).map(|word| i16::from_be_bytes([word[0], word[1]]));
-    let words: Vec<i16> = words.collect();
+    let words: Vec<i16> =
+        bytes.as_chunks().0.iter().map(|&word| i16::from_be_bytes(word)).collect();
     let (head, digits) = words.split_at_checked(4)?;
     match head[2] as u16 {
         0 => {}

@@ -16,7 +16,7 @@ use syncline_base::error::{Error, Result};
 use super::describe::{rows, texts};
 use super::failure::{failed, is_taken};
 use super::index_triggers::IndexTriggers;
-use super::read::{self, Bound, KeyLookup};
+use super::read::{self, KeyLookup, sql_value};
 use crate::endpoint::canon::form::uuid_bytes;
 use crate::endpoint::table::list;
 use crate::endpoint::{Applied, Batch, Key, Plan, PlannedColumn, Row, Type, canon};
@@ -175,7 +175,7 @@ impl<'a> RowWriter<'a> {
     ) -> Result<(), WriteError> {
         if self.affinities.iter().zip(values).all(|(column, value)| column.keeps(value)) {
             let mut statement = transaction.prepare_cached(&self.plain)?;
-            statement.execute(params_from_iter(values.iter().map(Bound)))?;
+            statement.execute(params_from_iter(values.iter().map(sql_value)))?;
             return Ok(());
         }
         self.write_checked(transaction, values, wanted)
@@ -188,7 +188,7 @@ impl<'a> RowWriter<'a> {
         wanted: &[u8],
     ) -> Result<(), WriteError> {
         let mut statement = transaction.prepare_cached(&self.checked)?;
-        let mut written = statement.query(params_from_iter(values.iter().map(Bound)))?;
+        let mut written = statement.query(params_from_iter(values.iter().map(sql_value)))?;
         let mut renderer = read::SqliteRenderer::new(self.plan);
         while let Some(row) = written.next()? {
             let kept = renderer.render_sql(row)?.1;
@@ -230,11 +230,11 @@ fn take_out(
     let sql = format!("SELECT {} FROM {table} WHERE {condition}", list(&names));
     let key = &values[..plan.key];
     let mut select = transaction.prepare_cached(&sql)?;
-    let values = select.query_row(params_from_iter(key.iter().map(Bound)), |row| {
+    let values = select.query_row(params_from_iter(key.iter().map(sql_value)), |row| {
         (0..names.len()).map(|i| row.get_ref(i).map(|v| read::value(v).to_owned())).collect()
     })?;
     let delete = format!("DELETE FROM {table} WHERE {condition}");
-    transaction.prepare_cached(&delete)?.execute(params_from_iter(key.iter().map(Bound)))?;
+    transaction.prepare_cached(&delete)?.execute(params_from_iter(key.iter().map(sql_value)))?;
     Ok(RemovedRow { names, values })
 }
 
@@ -322,7 +322,7 @@ fn delete(
         let Some(row) = lookup.find(key)? else { continue };
         let values = to_store(plan, &row)?;
         applied.deleted +=
-            delete.execute(params_from_iter(values[..plan.key].iter().map(Bound)))? as u64;
+            delete.execute(params_from_iter(values[..plan.key].iter().map(sql_value)))? as u64;
     }
     Ok(())
 }

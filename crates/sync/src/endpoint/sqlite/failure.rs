@@ -12,7 +12,7 @@ pub(super) fn is_taken(error: &rusqlite::Error) -> bool {
         SQLITE_CONSTRAINT_PRIMARYKEY,
         SQLITE_CONSTRAINT_ROWID,
     ];
-    error.sqlite_error().is_some_and(|error| taken.contains(&error.extended_code))
+    error.sqlite_extended_error_code().is_some_and(|code| taken.contains(&code))
 }
 
 /// Classifies an error of SQLite.
@@ -46,10 +46,7 @@ pub(super) fn failed(error: rusqlite::Error) -> Error {
             Error::invalid(codes::ENDPOINT_NOT_FOUND, format!("this is not a SQLite file: {text}"))
                 .hint("name a SQLite file, or a URL: postgres://, mysql://, http://")
         }
-        _ if error
-            .sqlite_error()
-            .is_some_and(|it| it.extended_code == rusqlite::ffi::SQLITE_CORRUPT_VTAB) =>
-        {
+        _ if error.sqlite_extended_error_code() == Some(rusqlite::ffi::SQLITE_CORRUPT_VTAB) => {
             Error::corrupt(
                 codes::ENDPOINT_CORRUPT,
                 format!("an index does not match its table: {text}"),

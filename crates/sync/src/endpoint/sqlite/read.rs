@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use rusqlite::types::{ToSqlOutput, ValueRef as Sql};
+use rusqlite::types::ValueRef as Sql;
 use rusqlite::{
     CachedStatement, Connection, Row as SqlRow, Statement, StatementStatus, params_from_iter,
 };
@@ -27,15 +27,7 @@ use crate::endpoint::{Key, Plan, PlannedColumn, Row, Sink, Type, nth_of};
 /// The most ranges that are read one by one if no index has the key's order, since each costs a scan.
 const MAX_SCANS: usize = 8;
 
-pub(super) struct Bound<'a>(pub &'a Value);
-
-impl rusqlite::ToSql for Bound<'_> {
-    fn to_sql(&self) -> rusqlite::Result<ToSqlOutput<'_>> {
-        Ok(ToSqlOutput::Borrowed(sql_value(self.0)))
-    }
-}
-
-fn sql_value(value: &Value) -> Sql<'_> {
+pub(super) fn sql_value(value: &Value) -> Sql<'_> {
     match value {
         Value::Null => Sql::Null,
         Value::Integer(i) => Sql::Integer(*i),
@@ -135,7 +127,8 @@ fn each(
     mut then: impl FnMut(&[u8], &[u8]) -> Result<()>,
 ) -> Result<()> {
     let mut renderer = SqliteRenderer::new(plan);
-    let mut rows = select.query(params_from_iter(arguments.iter().map(Bound))).map_err(failed)?;
+    let mut rows =
+        select.query(params_from_iter(arguments.iter().map(sql_value))).map_err(failed)?;
     while let Some(row) = rows.next().map_err(failed)? {
         let (key, row) = renderer.render_sql(row)?;
         then(key, row)?;
@@ -288,11 +281,7 @@ impl<'a> KeyLookup<'a> {
             return Ok(());
         }
         let as_text = cells.map(|cell| invalid_text(cell).map_or(sql_value(cell.1), Sql::Text));
-        if !self
-            .select
-            .exists(params_from_iter(as_text.map(ToSqlOutput::Borrowed)))
-            .map_err(failed)?
-        {
+        if !self.select.exists(params_from_iter(as_text)).map_err(failed)? {
             return Ok(());
         }
         let what = format!("{}: the row's key is text that is not UTF-8", self.plan.table);

@@ -288,7 +288,7 @@ fn keys_that_are_one_for_the_other_side_are_named() {
     let (pg, maria) = (postgres::Server::get().unwrap(), mariadb::Server::get().unwrap());
     pg.sql(postgres.rsplit('/').next().unwrap(), made);
     // MySQL has no type for UUIDs.
-    let mariadb = Some(mariadb).filter(|_| !mariadb::is_mysql());
+    let mariadb = (!mariadb::is_mysql()).then_some(mariadb);
     if let Some(url) = &mariadb {
         maria.sql(mariadb::name_in(url), made);
     }

@@ -123,7 +123,7 @@ fn allow_unbound(config: &Config) -> Result<()> {
 
 /// The binding `tls-server-end-point` of RFC 5929.
 fn certificate_hash(der: &[u8]) -> Option<Vec<u8>> {
-    Some(match Certificate::from_der(der).ok()?.signature_algorithm.oid {
+    Some(match Certificate::from_der(der).ok()?.signature_algorithm().oid {
         rfc5912::SHA_1_WITH_RSA_ENCRYPTION
         | rfc5912::SHA_256_WITH_RSA_ENCRYPTION
         | rfc5912::ECDSA_WITH_SHA_256 => Sha256::digest(der).to_vec(),
