@@ -475,9 +475,9 @@ fn a_writer_that_is_stopped_anywhere_is_overtaken() {
         late += there;
         end += 7;
     }
-    // The last messages are the COMMIT and its answer. A conversation in between may have made this count
-    // larger than the next one: it goes back until it has found them.
-    for back in 1..=end {
+    // The last messages are the COMMIT and its answer. Messages of another conversation shift the count, so the search
+    // goes back until it has found them, and begins again if it has missed them.
+    for back in (1..=end).cycle().take(3 * end as usize) {
         if back > 7 && late > 0 {
             break;
         }
