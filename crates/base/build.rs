@@ -282,6 +282,8 @@ static int synclineIndexControl(unixFile*, int, void*);
     ),
     // If the preupdate hook runs out of memory for a zeroblob(), the record is gone.
     ("  if( pOp->p5 & OPFLAG_ISNOOP ) break;\n", "  if( db->mallocFailed ) goto no_mem;\n"),
+    // SQLite undoes a statement that runs out of memory, so FTS5 need not fail the other transactions of its group.
+    (" ){\n    pTab->bTokenizeError = 1;\n", " && rc!=SQLITE_NOMEM"),
     // A journal that may spill grows in small chunks too, instead of allocating all its room at once.
     (" ){\n    p->nChunkSize = nSpill;\n", " && 0"),
     // TEMP objects. Their `sqlite_sequence` can be dropped, and their triggers are disabled with all others.

@@ -84,6 +84,22 @@ fn a_refused_read_ends_the_transaction_that_has_written() {
     }
 }
 
+#[test]
+fn a_refusal_inside_a_full_text_tokenizer_leaves_the_table_usable() {
+    let dir = tempfile::tempdir().unwrap();
+    let writer = limited(options(dir.path()), 8 << 20);
+    let reader = Database::open(reader_options(dir.path(), "b")).unwrap();
+    let mut session = writer.session();
+    ok(&mut session, &["CREATE VIRTUAL TABLE f USING fts5(body)"]);
+    let words = "INSERT INTO f SELECT group_concat(value, ' ') FROM generate_series(1, 200000)";
+    let steps = ["BEGIN", "INSERT INTO f VALUES ('7')", words, "COMMIT"];
+    assert_eq!(run(&mut session, &steps), [REFUSED[0], ROLLED_BACK]);
+    ok(&mut session, &["INSERT INTO f VALUES ('7')"]);
+    assert_eq!(number(&mut session, "SELECT count(*) FROM f WHERE f MATCH '7'"), 1);
+    ok(&mut session, &["INSERT INTO f (f) VALUES ('integrity-check')"]);
+    assert_equal(&writer, &reader);
+}
+
 const SCHEMA: [&str; 5] = [
     "CREATE TABLE t (id INTEGER PRIMARY KEY AUTOINCREMENT, a UNIQUE, b REAL, c AS (length(a)) STORED)",
     "CREATE TABLE w (k PRIMARY KEY, t REFERENCES t ON DELETE CASCADE, v) WITHOUT ROWID",
