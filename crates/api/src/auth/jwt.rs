@@ -11,7 +11,7 @@
 //! | `scopes` | as the file of tokens has them, including a binding to a site |
 //! | `exp` | needed: good until then, in seconds since 1970, and at most for a year (366 days) |
 //! | `nbf` | good from then on, if it is there; a minute of another clock is forgiven |
-//! | `aud` | for whom the token is: one name or a list. Needed where an audience is configured, else not looked at |
+//! | `aud` | for whom the token is: one name or a list. It must name the configured audience; without one, it must be absent |
 //!
 //! One algorithm is configured, and the token's header must name it. A token never chooses how it is checked, which
 //! rules out `none` and the use of a public key as an HMAC secret. Each configured key is tried, so that an old and a
@@ -117,10 +117,20 @@ impl Default for Audience {
 }
 
 impl Audience {
-    fn has(&self, name: &str) -> bool {
-        match self {
-            Audience::One(one) => one == name,
-            Audience::Several(all) => all.iter().any(|one| one == name),
+    /// A token that names audiences is for those only (RFC 7519, 4.1.3), so not for a node that has none.
+    fn check(&self, ours: Option<&String>) -> Result<(), &'static str> {
+        let named = match self {
+            Audience::One(one) => std::slice::from_ref(one),
+            Audience::Several(all) => all.as_slice(),
+        };
+        match ours {
+            Some(ours) if !named.contains(ours) => {
+                Err("this token is for another audience than auth.jwt_audience")
+            }
+            None if !named.is_empty() => {
+                Err("this token names an audience, and auth.jwt_audience is not set")
+            }
+            _ => Ok(()),
         }
     }
 }
@@ -149,7 +159,7 @@ impl Jwt {
         self.keys.observe(observer);
     }
 
-    /// Accepts only tokens that are for `audience`, if there is one.
+    /// Accepts only tokens that are for `audience`. Without one, a token must name none.
     pub fn audience(mut self, audience: Option<String>) -> Jwt {
         self.audience = audience;
         self
@@ -173,9 +183,7 @@ impl Jwt {
         }
         let claims: Claims =
             part(claims).ok_or("this token lacks one of the claims sub, scopes, exp")?;
-        if self.audience.as_ref().is_some_and(|ours| !claims.aud.has(ours)) {
-            return Err("this token is for another audience than auth.jwt_audience");
-        }
+        claims.aud.check(self.audience.as_ref())?;
         claims.holder(now)
     }
 }

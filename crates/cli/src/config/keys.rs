@@ -126,7 +126,7 @@ declare_keys! {
         [TOKENS_FILE] key("auth.tokens_file", Path, None, "Hashed tokens (with `tokens`), as `syncline token create` writes them. Read again when it changes, and at SIGHUP."),
         [JWT_KEY] secret("auth.jwt_key", Text, "The keys that verify signed tokens (with `jwt`): public keys in PEM, or secrets of `HS256` with a line `---` between them."),
         [JWT_ALGORITHM] key("auth.jwt_algorithm", Choice(&["EdDSA", "ES256", "RS256", "HS256"]), Some("EdDSA"), "The one algorithm that is accepted (with `jwt`)."),
-        [JWT_AUDIENCE] key("auth.jwt_audience", Text, None, "Signed tokens must be for this audience (`aud`, with `jwt`). Default: not checked."),
+        [JWT_AUDIENCE] key("auth.jwt_audience", Text, None, "Signed tokens must be for this audience (`aud`, with `jwt`). Default: they must name none."),
         [NODE_TOKEN] secret("auth.node_token", Text, "The token that this node sends to other nodes. It needs the scope `replicate`."),
 
         // `resolved` copies these to each database.

@@ -91,11 +91,11 @@ fn dates_may_have_fractions() {
 }
 
 #[test]
-fn a_token_for_others_does_not_come_in_where_an_audience_is_configured() {
+fn a_token_for_others_does_not_come_in() {
     let jwt = Jwt::new("HS256", SECRET).unwrap().audience(Some("orders".into()));
     let with = |aud: &str| {
         let claims = format!(r#"{{"sub":"w","scopes":"a:read","exp":1700000060{aud}}}"#);
-        assert!(hs256(&claims).is_ok(), "no audience is configured");
+        assert_eq!(hs256(&claims).is_ok(), aud.is_empty(), "no audience is configured: {aud}");
         let token = hashed(r#"{"alg":"HS256"}"#, &claims, SECRET.as_bytes());
         jwt.subject(&token, NOW).is_ok()
     };
