@@ -5,7 +5,7 @@
 #     - job_name: syncline
 #       static_configs: [{targets: ["a.example:8079", "b.example:8079"]}]     # admin_listen
 #       scheme: https                                                          # with TLS
-#       authorization: {credentials_file: /etc/prometheus/syncline-token}      # with tokens: the scope *:read
+#       authorization: {credentials_file: /etc/prometheus/syncline-token}      # with tokens: the scope *:monitor
 groups:
   - name: syncline
     rules:

@@ -184,6 +184,7 @@ fn the_pods_become_ready_ask_for_tokens_and_answer_to_all_their_names() {
         .unwrap();
     let metrics = client("127.0.0.1", &operator.read("prod/metrics.token"));
     metrics.request(ports.address(3), "GET /metrics", "").unwrap();
+    assert!(metrics.execute(listen, "SELECT 1").unwrap_err().contains("AUTH_SCOPE"));
 }
 
 #[test]

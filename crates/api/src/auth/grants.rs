@@ -1,7 +1,7 @@
 //! What a caller may do, and where.
 //!
 //! ```text
-//! ddl ──▶ write ──▶ read          admin ──▶ everything          replicate
+//! ddl ──▶ write ──▶ read          admin ──▶ everything          replicate          feed          monitor
 //! ```
 //!
 //! An arrow reads "includes". Scopes are given for a database by its name, for all names that begin with a prefix, or
@@ -13,7 +13,9 @@
 //! | `read` | SQL that reads |
 //! | `write` | SQL that changes rows |
 //! | `ddl` | SQL that changes the schema |
-//! | `replicate` | other nodes, the change feed, snapshots, `diff` and `sync` |
+//! | `feed` | the change feed and its snapshots |
+//! | `monitor` | metrics and status, but no row |
+//! | `replicate` | other nodes, exports, `diff` and `sync`; it may also read the feed |
 //! | `admin` | operators: everything |
 //!
 //! A part `site(COLUMN=VALUE)` binds the scopes to one site of a gateway's database. The binding is a part of the scopes,
@@ -35,12 +37,14 @@ use crate::names::check_name;
 pub(crate) struct Scopes(u8);
 
 /// Each scope's name, its bit, and the bits of all that it includes.
-const WORDS: [(&str, Scopes, Scopes); 5] = [
+const WORDS: [(&str, Scopes, Scopes); 7] = [
     ("read", Scopes::READ, Scopes(0b00001)),
     ("write", Scopes::WRITE, Scopes(0b00011)),
     ("ddl", Scopes::DDL, Scopes(0b00111)),
     ("replicate", Scopes::REPLICATE, Scopes(0b01000)),
-    ("admin", Scopes::ADMIN, Scopes(0b11111)),
+    ("feed", Scopes::FEED, Scopes::FEED),
+    ("monitor", Scopes::MONITOR, Scopes::MONITOR),
+    ("admin", Scopes::ADMIN, Scopes::ALL),
 ];
 
 impl Scopes {
@@ -50,12 +54,16 @@ impl Scopes {
     pub const WRITE: Scopes = Scopes(0b00010);
     /// SQL that changes the schema.
     pub const DDL: Scopes = Scopes(0b00100);
-    /// Feeds, snapshots, and what nodes ask of each other.
+    /// Whole copies, and what nodes ask of each other.
     pub const REPLICATE: Scopes = Scopes(0b01000);
     /// What operators decide.
     pub const ADMIN: Scopes = Scopes(0b10000);
+    /// The change feed and its snapshots.
+    pub const FEED: Scopes = Scopes(0b10_0000);
+    /// Metrics and status.
+    pub const MONITOR: Scopes = Scopes(0b100_0000);
     /// All of them.
-    pub const ALL: Scopes = Scopes(0b11111);
+    pub const ALL: Scopes = Scopes(0b111_1111);
 
     /// The union of both sets.
     pub const fn or(self, other: Scopes) -> Scopes {
@@ -220,7 +228,7 @@ fn covers(pattern: &str, name: &str) -> bool {
     }
 }
 
-const SCOPES: &str = "the scopes are read, write, ddl, replicate and admin";
+const SCOPES: &str = "the scopes are read, write, ddl, feed, monitor, replicate and admin";
 
 impl fmt::Display for Grants {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

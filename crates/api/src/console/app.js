@@ -56,7 +56,7 @@ function snapshot() {
     refusal: wanted === address.database ? refusal ?? `This node has no copy of ${name}.` : null,
     comparison: compared.error ? { error: compared.error.message, code: compared.error.code } : compared.value,
     may: (scope) => Boolean(database) && status.caller.databases[name].includes(scope),
-    mayWatch: status.caller.everywhere.some((scope) => scope === "read" || scope === "replicate"),
+    mayWatch: status.caller.everywhere.some((scope) => ["read", "replicate", "monitor"].includes(scope)),
     clusterRefresh: CLUSTER_MS_PER_TENANT * (report?.placed.databases ?? status.placed.copies),
   };
   seen.topology = topologyOf(seen);

@@ -81,7 +81,7 @@ function draw(seen) {
   say(by("nodes-title"), seen.name ? `Nodes, with their roles for ${seen.name}` : "Nodes");
   showRows("nodes", nodes.map((node) => row(node, seen)));
   showNotes("nodes-notes", [
-    !seen.mayWatch && "To see the nodes' disks, memory and certificates, you need a token with the scope `*:read`.",
+    !seen.mayWatch && "To see the nodes' disks, memory and certificates, you need a token with the scope `*:monitor` or `*:read`.",
     error && { text: describe(error), level: "bad" },
     ...(value ? nodes.map(noteOn) : []),
   ]);

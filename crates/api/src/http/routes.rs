@@ -229,10 +229,13 @@ const OPERATORS: &[Listener] = &[Listener::Operators];
 const BOTH: &[Listener] = &[Listener::Clients, Listener::Operators];
 const READ: Permission = Permission::On(Scopes::READ);
 const WRITE: Permission = Permission::On(Scopes::WRITE);
-const SEE: Permission = Permission::On(Scopes::READ.or(Scopes::REPLICATE));
+/// The scopes that show how a database or a node is doing.
+const OBSERVING: Scopes = Scopes::READ.or(Scopes::REPLICATE).or(Scopes::MONITOR);
+const SEE: Permission = Permission::On(OBSERVING);
+const FEED: Permission = Permission::On(Scopes::FEED.or(Scopes::REPLICATE));
 const REPLICATE: Permission = Permission::On(Scopes::REPLICATE);
 const ADMIN: Permission = Permission::On(Scopes::ADMIN);
-const WATCH: Permission = Permission::Everywhere(Scopes::READ.or(Scopes::REPLICATE));
+const WATCH: Permission = Permission::Everywhere(OBSERVING);
 
 /// Pipelines need only `read` here, because the engine authorizes their SQL.
 #[rustfmt::skip]
@@ -250,10 +253,10 @@ pub(crate) const ROUTES: &[RouteSpec] = &[
     row(CLIENTS,   Post,    "/{db}?/v1/batch",                        Route::Stateless,    READ),
     row(CLIENTS,   Post,    "/{db}?",                                 Route::Statements,   READ),
     row(CLIENTS,   Upgrade, "/{db}?",                                 Route::Socket,       Permission::Hello),
-    row(CLIENTS,   Get,     "/v1/databases/{db}/position",            Route::Position,     SEE),
+    row(CLIENTS,   Get,     "/v1/databases/{db}/position",            Route::Position,     Permission::On(OBSERVING.or(Scopes::FEED))),
     row(CLIENTS,   Get,     "/v1/databases/{db}/receipts/{item}",     Route::Receipt,      SEE),
-    row(CLIENTS,   Get,     "/v1/databases/{db}/changes",             Route::Changes,      REPLICATE),
-    row(CLIENTS,   Get,     "/v1/databases/{db}/snapshot",            Route::Snapshot,     REPLICATE),
+    row(CLIENTS,   Get,     "/v1/databases/{db}/changes",             Route::Changes,      FEED),
+    row(CLIENTS,   Get,     "/v1/databases/{db}/snapshot",            Route::Snapshot,     FEED),
     row(BOTH,      Get,     "/{db}?/v1/export",                       Route::Export,       REPLICATE),
     row(BOTH,      Post,    "/{db}?/v1/backup",                       Route::Backup,       REPLICATE),
     row(BOTH,      Post,    "/{db}?/v1/restore/upload",               Route::RestoreUpload, ADMIN),

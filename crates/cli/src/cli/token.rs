@@ -32,8 +32,8 @@ pub enum TokenAction {
     Create {
         /// The token's name, as shown in the audit log.
         name: String,
-        /// What it may do, DATABASE:SCOPE[,SCOPE]: read, write, ddl, replicate, admin. * stands for all databases, and
-        /// PREFIX* for those whose names have this prefix. May be given several times.
+        /// What it may do, DATABASE:SCOPE[,SCOPE]: read, write, ddl, feed, monitor, replicate, admin. * stands for all
+        /// databases, and PREFIX* for those whose names have this prefix. May be given several times.
         #[arg(long = "scope", value_name = "SCOPES", required = true, value_parser = grants)]
         scopes: Vec<Grants>,
         /// Binds the token to one site's rows at a gateway. Give it *:write to sync, or *:ddl to sync with --create.

@@ -69,7 +69,7 @@ fn create(arguments: &InitArgs, validity: Validity) -> Result<Report, Failure> {
     let mut changes = Changes::default();
     if arguments.monitoring {
         let metrics_token = token::random()?;
-        shared.tokens += &token_line("prometheus", "*:read", &metrics_token);
+        shared.tokens += &token_line("prometheus", "*:monitor", &metrics_token);
         changes.create_private(kubernetes::METRICS_TOKEN, metrics_token);
     }
     changes.create_public(NODE_LIST, format!("{LIST_HEAD}{}", to_toml(&list)));
