@@ -12,7 +12,7 @@ import sys
 from contextlib import closing, suppress
 from pathlib import Path
 
-from node import PATIENCE, request, reserve_port, wait_until
+from node import PATIENCE, Refused, request, reserve_port, wait_until
 from scene import Skipped
 
 # The application. It runs each line of its input, and answers with the rows.
@@ -206,6 +206,12 @@ def test_only_a_port_that_was_asked_for_opens_and_a_second_run_is_refused(scene)
     ask(process, COUNT)
     assert listening_ports(process) == [port]
     assert "syncline_mirror" in request(port, "/metrics")[0]
+    assert "main" in scene.command("status", f"http://127.0.0.1:{port}")
+    for path, body in ("/v1/export", None), ("/v1/databases/main/query", {"sql": "SELECT * FROM t"}):
+        try:
+            raise AssertionError(f"{path} serves rows without a token: {request(port, path, body)}")
+        except Refused as refusal:
+            assert "AUTH_SCOPE" in str(refusal), refusal
     machine.end(process)
 
 

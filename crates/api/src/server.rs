@@ -205,7 +205,7 @@ impl Server {
         self
     }
 
-    fn into_node(self, stage: watch::Receiver<ServerStage>) -> Result<Node> {
+    fn into_node(self, stage: watch::Receiver<ServerStage>, hides_rows: bool) -> Result<Node> {
         let name = HeaderValue::from_str(&self.node).map_err(|_| {
             Error::invalid(
                 codes::NODE_NAME_INVALID,
@@ -223,7 +223,8 @@ impl Server {
         let as_endpoint =
             |(name, database): (&String, _)| (name.clone(), Arc::new(Gateway::of(database)));
         let guard = RequestGuard::new(&self.advertise, &self.hosts, &self.origins)
-            .accepts_site_tokens(self.gateway.is_some());
+            .accepts_site_tokens(self.gateway.is_some())
+            .hides_rows(hides_rows);
         let placed = Box::new(self.placed.clone());
         let databases = Arc::new(Databases::new(self.databases.values().cloned(), Some(placed)));
         Ok(Node {
@@ -274,7 +275,8 @@ impl Server {
         self.serve_on(Some(listen), admin, shutdown).await
     }
 
-    /// Like [`serve`](Self::serve), for a node that may have no client address.
+    /// Like [`serve`](Self::serve), for a node that may have no client address. If it has only an admin address and no
+    /// logins, callers may only monitor it: nobody has asked it to serve rows.
     pub async fn serve_on(
         mut self,
         listen: Option<TcpListener>,
@@ -288,12 +290,14 @@ impl Server {
         // Every task that answers holds a sender: when all are gone, everything was answered.
         let (answering, mut answered) = mpsc::channel::<Infallible>(1);
         let (drain, peers) = (self.limits.drain, self.peer_listener.take());
+        let hides_rows = listen.is_none() && peers.is_none();
         let listeners =
             [(listen, Listener::Clients), (admin, Listener::Operators), (peers, Listener::Peers)];
         let addresses = listeners.iter().filter_map(|(socket, listener)| {
             Some((*listener, socket.as_ref()?.local_addr().ok()?))
         });
-        let node = Arc::new(Node { addresses: addresses.collect(), ..self.into_node(watched)? });
+        let node = self.into_node(watched, hides_rows)?;
+        let node = Arc::new(Node { addresses: addresses.collect(), ..node });
         super::findings::share_with_cluster(&node);
         for (socket, listener) in listeners {
             let Some(socket) = socket else { continue };

@@ -125,6 +125,10 @@ impl Grants {
     pub(crate) const ALL: Grants =
         Grants { everywhere: Scopes::ALL, databases: Vec::new(), site: None };
 
+    /// Metrics and status, everywhere.
+    pub(crate) const MONITOR: Grants =
+        Grants { everywhere: Scopes::MONITOR, databases: Vec::new(), site: None };
+
     /// Parses `main:read,write;tenant_*:read` or `*:admin`. An error never quotes the input, which may be a misplaced
     /// token.
     pub fn parse(text: &str) -> Result<Grants, &'static str> {

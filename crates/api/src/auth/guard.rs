@@ -68,6 +68,8 @@ pub(crate) struct RequestGuard {
     failures: Failures<IpAddr>,
     audit: Audit,
     accepts_site_tokens: bool,
+    /// Without logins, callers may only monitor.
+    hides_rows: bool,
 }
 
 impl RequestGuard {
@@ -93,6 +95,11 @@ impl RequestGuard {
         self
     }
 
+    pub fn hides_rows(mut self, hides: bool) -> RequestGuard {
+        self.hides_rows = hides;
+        self
+    }
+
     /// Checks the host and origin of a request that arrived at the address `local`. It does not
     /// [`authenticate`](Self::authenticate).
     pub fn check(&self, head: &Parts, local: Option<IpAddr>) -> Result<()> {
@@ -105,6 +112,9 @@ impl RequestGuard {
 
     pub fn authenticate(&self, token: Option<&str>) -> Result<Principal> {
         let holder = match (&self.logins, token) {
+            (Logins::None, _) if self.hides_rows => {
+                return Ok(Principal::onlooker().with_audit(&self.audit));
+            }
             (Logins::None, _) => return Ok(Principal::anyone().with_audit(&self.audit)),
             (_, None) => Err("a token is needed here"),
             (Logins::Tokens(tokens), Some(token)) => tokens.holder(token, SystemClock.now()),

@@ -23,6 +23,8 @@ use super::grants::{Grants, Scopes};
 pub(crate) enum Identity {
     /// An unauthenticated caller.
     Anyone,
+    /// An unauthenticated caller that may only monitor.
+    Onlooker,
     /// The holder of the token with this hash.
     Token([u8; 32]),
     /// The subject of a signed token.
@@ -61,6 +63,11 @@ impl Principal {
         static ANYONE: LazyLock<Principal> =
             LazyLock::new(|| Principal::new("anyone", Identity::Anyone, Grants::ALL));
         ANYONE.clone()
+    }
+
+    /// The caller on a node that has neither authentication nor an address that is meant to serve rows.
+    pub(crate) fn onlooker() -> Principal {
+        Principal::new("anyone", Identity::Onlooker, Grants::MONITOR)
     }
 
     /// An unauthenticated caller without scopes.
@@ -110,7 +117,7 @@ impl Principal {
     /// Bytes that stay the same across this caller's requests.
     pub(crate) fn identity(&self) -> Vec<u8> {
         match &self.account.identity {
-            Identity::Anyone => vec![0],
+            Identity::Anyone | Identity::Onlooker => vec![0],
             Identity::Token(hash) => [&[1], &hash[..]].concat(),
             Identity::Subject(name) => [&[2], name.as_bytes()].concat(),
         }
@@ -180,7 +187,13 @@ impl Principal {
 
     /// Audits a missing scope on a database (`*`: on all of them), and returns its error.
     pub(crate) fn denied(&self, wanted: Scopes, database: Option<&str>) -> Error {
-        let error = out_of_scope(wanted, database);
+        let mut error = out_of_scope(wanted, database);
+        if self.account.identity == Identity::Onlooker {
+            error = error.hint(
+                "without tokens, this address shows only status and metrics; set auth.mode = \"tokens\", or add \
+                 --listen to serve rows to all who can connect",
+            );
+        }
         self.audit.denied(self, database, error.code());
         error
     }

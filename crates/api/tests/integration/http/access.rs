@@ -357,3 +357,25 @@ async fn a_feed_ends_with_its_token() {
     assert!(told.contains("AUTH_REQUIRED") && !told.contains("after"), "{told}");
     rest(&mut wake).await;
 }
+
+/// `run --admin-listen` is for status and metrics, and must not open the application's rows to whoever can connect.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_admin_address_alone_allows_only_monitoring_without_tokens() {
+    let directory = tempfile::tempdir().unwrap();
+    let main = database(DatabaseOptions::writer(directory.path().join("main.db"))).await;
+    let admin = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let to = admin.local_addr().unwrap().to_string();
+    let server = Server::new("a", "").default_database("main").database(main.clone()).unwrap();
+    let (end, ended) = tokio::sync::oneshot::channel::<()>();
+    let serving = tokio::spawn(server.serve_on(None, Some(admin), async { drop(ended.await) }));
+
+    for (_, method, pattern, letters, good) in ACCESS.iter().filter(|row| row.0 == "operators") {
+        let expected = if letters.ends_with('y') { *good } else { 403 };
+        for path in paths(pattern) {
+            assert_eq!(status(&to, method, &path, None).await, expected, "{method} {path}");
+        }
+    }
+    drop(end);
+    serving.await.unwrap().unwrap();
+    tokio::task::spawn_blocking(move || main.close()).await.unwrap();
+}

@@ -34,7 +34,7 @@ pub struct RunArgs {
     /// Opens a client address, for reads and followers.
     #[arg(long, value_name = "ADDR")]
     listen: Option<String>,
-    /// Opens an admin address, for `status` and metrics.
+    /// Opens an admin address, for `status` and metrics. Without --listen or tokens, it serves nothing else.
     #[arg(long, value_name = "ADDR")]
     admin_listen: Option<String>,
     /// Starts the command even if the restored file differs from what the application stored.
