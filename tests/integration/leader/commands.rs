@@ -128,7 +128,7 @@ fn explain_says_what_the_loss_of_the_leaders_disk_costs() {
 #[test]
 fn explain_says_what_a_change_of_policy_changes_and_how_to_make_it() {
     let dir = tempfile::tempdir().unwrap();
-    let cluster = "[node]\nname = 'a'\n[cluster]\nmembers = 'a=http://a:1,b=http://b:1,c=http://c:1'\n[databases.main]\n";
+    let cluster = "[node]\nname = 'a'\n[cluster]\nmembers = 'a=http://localhost:1,b=http://b:1,c=http://c:1'\n[databases.main]\n";
     let [single, quorum, disk] = [
         ("single", String::new()),
         ("quorum", cluster.into()),

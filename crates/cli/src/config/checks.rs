@@ -164,6 +164,7 @@ fn follower(written: &RawConfig, key: &str) -> Error {
 /// Checks the resolved values against each other.
 pub(super) fn relations(config: &Config) -> Vec<Error> {
     let mut found = check_exposed_addresses(config);
+    found.extend(unguarded_proxy(config));
     found.extend(same_address(config));
     found.extend(cluster::check(config));
     found.extend(mirror::check(config));
@@ -189,6 +190,7 @@ pub(super) fn relations(config: &Config) -> Vec<Error> {
 pub(super) fn gateway(config: &Config) -> Vec<Error> {
     let mut found: Vec<Error> =
         check_exposed_address(config, keys::LISTEN, &config.node.listen).into_iter().collect();
+    found.extend(unguarded_proxy(config));
     if config.written.get(keys::TLS_CA).is_some() {
         let what = "tls.ca: a gateway does not check client certificates yet";
         found.push(
@@ -235,6 +237,31 @@ fn check_exposed_address(config: &Config, key: &str, address: &ListenAddress) ->
     Some(Error::invalid(codes::CONFIG_OPEN_DOOR, message).hint(
         "listen on 127.0.0.1; or write auth.mode = \"tokens\" and tls.mode = \"files\"; or, if a proxy or a firewall \
          stands in front, auth.mode = \"none\" and tls.mode = \"external\"",
+    ))
+}
+
+/// Loopback protects nothing if a proxy brings other machines there. Only a proxy can make use of another host name.
+fn unguarded_proxy(config: &Config) -> Option<Error> {
+    let node = &config.node;
+    // `check_exposed_address` judges the other addresses.
+    let is_local = node.listen.is_loopback() && node.peer_listen.is_loopback();
+    if !is_local || config.written.is_explicit(keys::AUTH_MODE) {
+        return None;
+    }
+    let urls = node.hosts.iter().map(|host| format!("http://{host}")).chain(node.advertise.clone());
+    let remote = urls.filter_map(|url| Target::read(&url).ok()).find(|it| !it.is_loopback());
+    let sign = match remote {
+        _ if config.tls == Tls::External => "tls.mode is \"external\"".to_owned(),
+        Some(target) => {
+            format!("this node listens on loopback, but answers to the name {}", target.host)
+        }
+        None => return None,
+    };
+    let message = format!(
+        "{sign}, so a proxy stands in front; without auth.mode, everyone who comes through it has every right"
+    );
+    Some(Error::invalid(codes::CONFIG_OPEN_DOOR, message).hint(
+        "write auth.mode = \"tokens\"; or, if the proxy lets in only those whom you trust, auth.mode = \"none\"",
     ))
 }
 

@@ -122,7 +122,7 @@ declare_keys! {
             when it changes, and at SIGHUP."),
         [TLS_KEY] key("tls.key", Path, None, "Its private key in PEM (with `files`)."),
         [TLS_CA] key("tls.ca", Path, None, "The certificate authorities of other nodes, in PEM. Read again when it changes, and at SIGHUP. Default: the system's."),
-        [AUTH_MODE] key("auth.mode", Choice(&["none", "tokens", "jwt"]), Some("none"), "How clients authenticate: not at all, with a token of `tokens_file`, or with one signed with `jwt_key`."),
+        [AUTH_MODE] key("auth.mode", Choice(&["none", "tokens", "jwt"]), Some("none"), "How clients authenticate: not at all, with a token of `tokens_file`, or with one signed with `jwt_key`. Behind a proxy, you must set it."),
         [TOKENS_FILE] key("auth.tokens_file", Path, None, "Hashed tokens (with `tokens`), as `syncline token create` writes them. Read again when it changes, and at SIGHUP."),
         [JWT_KEY] secret("auth.jwt_key", Text, "The keys that verify signed tokens (with `jwt`): public keys in PEM, or secrets of `HS256` with a line `---` between them."),
         [JWT_ALGORITHM] key("auth.jwt_algorithm", Choice(&["EdDSA", "ES256", "RS256", "HS256"]), Some("EdDSA"), "The one algorithm that is accepted (with `jwt`)."),

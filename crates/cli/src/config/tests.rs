@@ -90,6 +90,8 @@ fn a_reader_is_read_as_written() {
         data_dir = "/data/r1"
         hosts = ["r1.example", "r1"]
         listen = "[::1]:9000"
+        [auth]
+        mode = "none"
         [limits]
         statement = "2s"
         response_rows = 5
@@ -341,6 +343,26 @@ fn an_exposed_address_needs_an_explicit_opt_out() {
 }
 
 #[test]
+fn behind_a_proxy_a_node_or_gateway_needs_a_written_auth_mode() {
+    for proxy in [
+        "[tls]\nmode = 'external'\n",
+        "[node]\nhosts = ['db.example']\n",
+        "[node]\nadvertise = 'https://db.example'\n",
+    ] {
+        assert!(wrong(proxy).contains("CONFIG_OPEN_DOOR"), "{proxy}");
+        let refusal = Config::load_gateway(&sources(proxy)).expect_err(proxy).to_string();
+        assert!(refusal.contains("auth.mode"), "{refusal}");
+        for auth in ["mode = 'none'", "mode = 'tokens'\ntokens_file = 't'"] {
+            let file = format!("{proxy}[auth]\n{auth}");
+            load(&file);
+            assert!(Config::load_gateway(&sources(&file)).is_ok(), "{file}");
+        }
+    }
+    assert!(wrong(&CLUSTER.replace("localhost", "db.example")).contains("CONFIG_OPEN_DOOR"));
+    load("[node]\nhosts = ['localhost']\nadvertise = 'http://127.0.0.1:9000'");
+}
+
+#[test]
 fn every_default_can_be_read_and_every_key_is_explained() {
     for key in keys::KEYS {
         assert!(key.about.ends_with('.') || key.about.ends_with('?'), "{}", key.path);
@@ -365,7 +387,7 @@ fn a_gateway_is_open_to_others_only_behind_tls_and_tokens_or_by_decision() {
     for accepted in [[tls, tokens], [proxy, tokens], [proxy, none]] {
         assert_eq!(open(&accepted.concat()), "", "{accepted:?}");
     }
-    for here in ["", tls, tokens, proxy] {
+    for here in ["", tls, tokens] {
         assert_eq!(problems(here), "", "{here}");
     }
     assert!(problems("[auth]\nmode = 'tokens'").contains("auth.tokens_file is missing"));
@@ -374,13 +396,13 @@ fn a_gateway_is_open_to_others_only_behind_tls_and_tokens_or_by_decision() {
 }
 
 const CLUSTER: &str =
-    "[cluster]\nmembers = { here = 'http://a:1/', b = 'http://b:1', c = 'http://c:1' }\n";
+    "[cluster]\nmembers = { here = 'http://localhost:1/', b = 'http://b:1', c = 'http://c:1' }\n";
 
 #[test]
 fn a_cluster_sets_the_defaults_and_is_shown_as_it_loads() {
     assert!(load(CLUSTER).databases.is_empty(), "it only votes");
     let config = load(&load(&format!("{CLUSTER}[databases.main]")).written.show());
-    assert_eq!(config.cluster.unwrap().members["here"], "http://a:1");
+    assert_eq!(config.cluster.unwrap().members["here"], "http://localhost:1");
     assert!(config.databases[0].managed && config.databases[0].acknowledge == Level::Quorum);
     assert_eq!(config.limits.http.forward_wait, Duration::from_secs(5));
 }
