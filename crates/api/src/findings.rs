@@ -11,7 +11,7 @@ use syncline_engine::{Grade, Verdict};
 use super::http::tls::Tls;
 use super::node::Node;
 
-/// `may_see_all` is false for a caller that must not learn the names of other databases.
+/// `may_see_all` is false for a caller that must not learn the names of other databases, or of tokens.
 pub(super) fn node_verdict(node: &Node, may_see_all: bool) -> Verdict {
     let mut verdict = Verdict::default();
     if let Some(cluster) = node.placed.cluster() {
@@ -21,6 +21,9 @@ pub(super) fn node_verdict(node: &Node, may_see_all: bool) -> Verdict {
     if may_see_all && let Some(placed) = node.placed.get() {
         placed.judge_fleet_backup(&mut verdict);
         placed.judge_dropped(&mut verdict);
+    }
+    if may_see_all && let Some(cluster) = &node.cluster {
+        cluster.judge_tokens(&mut verdict);
     }
     verdict
 }

@@ -230,7 +230,9 @@ impl Server {
         Ok(Node {
             endpoints: self.databases.iter().map(as_endpoint).collect(),
             histories: Histories::of(&self.databases),
-            guard: Arc::new(guard.logins(self.logins, self.audit.clone())),
+            guard: Arc::new(
+                guard.logins(self.logins, self.audit.clone()).placed(self.placed.clone()),
+            ),
             advertise: self.advertise.trim_end_matches('/').to_owned(),
             addresses: Vec::new(),
             started: std::time::Instant::now(),

@@ -90,6 +90,7 @@ pub use cluster::{
     ClusterCommand, ClusterReport, CreateRequest, FillSource, ListQuery, LocalCopies, Placed,
     PlacedHandle, PlacedOptions, RecoveryPlan, StrandedDatabase,
 };
+pub use cluster::{ListedToken, TokenId, TokenList};
 pub use coordination::locks::{Lock, LockOutcome};
 pub use coordination::spanning::{Coordinator, TransactionPart};
 pub use coordination::spanning::{Phase, PhaseRequest, Requester, ensure_awaits};

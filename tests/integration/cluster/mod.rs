@@ -8,4 +8,5 @@ mod members;
 mod operating;
 mod placed;
 mod rotation;
+mod tokens;
 mod verdict;

@@ -20,12 +20,13 @@ use syncline_base::change::{Clock, SystemClock};
 use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
 use syncline_base::net::Address;
+use syncline_engine::{PlacedHandle, TokenId};
 
 use super::audit::{Audit, AuditEvent};
 use super::failures::{Failures, RateLimit, network};
 use super::jwt::Jwt;
 use super::principal::Principal;
-use super::tokens::Tokens;
+use super::tokens::{REVOKED, Tokens, hash_of};
 
 /// How long a running response or WebSocket relies on the last check of its token.
 pub(crate) const REAUTHORIZE_EVERY: Duration = Duration::from_secs(1);
@@ -67,6 +68,8 @@ pub(crate) struct RequestGuard {
     logins: Logins,
     failures: Failures<IpAddr>,
     audit: Audit,
+    /// Knows the node's cluster, if there is one.
+    placed: Arc<PlacedHandle>,
     accepts_site_tokens: bool,
     /// Without logins, callers may only monitor.
     hides_rows: bool,
@@ -86,6 +89,15 @@ impl RequestGuard {
         logins.audit_changes(audit.clone());
         self.logins = logins;
         self.audit = audit;
+        self
+    }
+
+    /// Shares the tokens with the node's cluster. Call it after [`logins`](Self::logins).
+    pub fn placed(mut self, placed: PlacedHandle) -> RequestGuard {
+        if let (Logins::Tokens(tokens), Some(cluster)) = (self.logins.clone(), placed.cluster()) {
+            cluster.share_tokens(move || tokens.list());
+        }
+        self.placed = Arc::new(placed);
         self
     }
 
@@ -117,6 +129,7 @@ impl RequestGuard {
             }
             (Logins::None, _) => return Ok(Principal::anyone().with_audit(&self.audit)),
             (_, None) => Err("a token is needed here"),
+            (Logins::Tokens(_), Some(token)) if self.is_revoked_in_cluster(token) => Err(REVOKED),
             (Logins::Tokens(tokens), Some(token)) => tokens.holder(token, SystemClock.now()),
             (Logins::Signed(jwt), Some(token)) => jwt.subject(token, SystemClock.now()),
         };
@@ -128,6 +141,10 @@ impl RequestGuard {
             (Ok(holder), None) => Ok(holder),
             (Err(why), _) => Err(auth_required(why)),
         }
+    }
+
+    fn is_revoked_in_cluster(&self, token: &str) -> bool {
+        self.placed.cluster().is_some_and(|it| it.is_revoked(TokenId::of(&hash_of(token))))
     }
 
     /// Checks a caller's token again: it may have been revoked, or have other scopes.

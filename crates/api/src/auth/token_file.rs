@@ -1,4 +1,4 @@
-//! The file of tokens, as `syncline token` edits it: one line is put in or taken out, and all others stay as they
+//! The file of tokens, as `syncline token` edits it: one line is put in or replaced, and all others stay as they
 //! are, comments too.
 //!
 //! A lock on the folder serializes edits. The new file is written beside the old one, synced and renamed, so a node
@@ -31,7 +31,7 @@ impl TokenFile {
     /// Adds a token.
     pub fn add(&self, entry: &Entry) -> Result<()> {
         self.edit(|text| {
-            if names(text).any(|(_, name)| name == entry.name) {
+            if names(text).any(|name| name == entry.name) {
                 let what = format!("there is a token {:?} already", entry.name);
                 return Err(Error::new(Kind::Conflict, codes::TOKEN_EXISTS, what)
                     .hint("choose another name, or revoke that one first"));
@@ -41,18 +41,28 @@ impl TokenFile {
         })
     }
 
-    /// Removes every token with this name.
+    /// Replaces every token with this name by a record that it is revoked.
+    pub fn revoke(&self, name: &str) -> Result<()> {
+        self.replace_lines(name, Entry::revocation)
+    }
+
+    /// Removes every token with this name, and leaves no record: for one that nobody has been given.
     pub fn remove(&self, name: &str) -> Result<()> {
+        self.replace_lines(name, |_| String::new())
+    }
+
+    fn replace_lines(&self, name: &str, with: fn(&Entry) -> String) -> Result<()> {
         self.edit(|text| {
-            let gone: Vec<_> =
-                names(text).filter(|(_, n)| *n == name).map(|(line, _)| line).collect();
-            if gone.is_empty() {
+            if !names(text).any(|known| known == name) {
                 let what = format!("there is no token {name:?}");
                 return Err(Error::invalid(codes::TOKEN_UNKNOWN, what)
                     .hint("`syncline token list` shows them"));
             }
-            let lines = text.split_inclusive('\n').enumerate();
-            Ok(lines.filter(|(at, _)| !gone.contains(at)).map(|(_, line)| line).collect())
+            let replaced = |line: &str| match Entry::read(line) {
+                Ok(Some(entry)) if entry.name == name => with(&entry),
+                _ => line.to_owned(),
+            };
+            Ok(text.split_inclusive('\n').map(replaced).collect())
         })
     }
 
@@ -101,10 +111,10 @@ impl TokenFile {
     }
 }
 
-/// The names of a text's tokens, each with its line.
-fn names(text: &str) -> impl Iterator<Item = (usize, &str)> {
+/// The names of a text's tokens.
+fn names(text: &str) -> impl Iterator<Item = &str> {
     let words = text.lines().map(|line| line.split_whitespace().next().unwrap_or("#"));
-    words.enumerate().filter(|(_, word)| !word.starts_with('#'))
+    words.filter(|word| !word.starts_with('#'))
 }
 
 #[cfg(test)]
@@ -146,6 +156,19 @@ mod tests {
             1,
             "nothing is left beside it"
         );
+    }
+
+    #[test]
+    fn a_revoked_token_leaves_a_comment_and_frees_its_name() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = TokenFile::at(&directory.path().join("tokens"));
+        file.add(&entry("a")).unwrap();
+        file.revoke("a").unwrap();
+        let hash = syncline_base::change::hex::text(&hash_of("a"));
+        assert_eq!(file.text().unwrap(), format!("# revoked: a {hash}\n"));
+        let successor = Entry { hash: hash_of("another"), ..entry("a") };
+        file.add(&successor).unwrap();
+        assert_eq!(file.list().unwrap(), [successor]);
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! # NAME  SCOPES  SHA-256 of the token, in hex  [expires=DATE]
 //! web     main:read,write;orders:read  9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08
 //! reader  *:replicate  2c26b46b68ffc68ff99b453c1d30413413422d706483bfa0f98a5e886266e7ae  expires=2027-01-31
+//! # revoked: leaver fcde2b2edba56bf408601fb721fe9b5c338d10ee429ea04fae5511b68fbf8fb9
 //! ```
 //!
 //! The file holds only hashes, so reading it grants no access. A token must be long and random: `syncline token
@@ -11,8 +12,13 @@
 //!
 //! The file is checked every half second and reloaded when it changes, which revokes removed tokens. An unreadable
 //! file is logged, and the previous tokens stay valid.
+//!
+//! A missing line may only mean that the file is old, so `token revoke` leaves a record, which a cluster passes on to
+//! all its nodes. The record is a comment, so that older releases can read the file.
 
+use std::collections::BTreeSet;
 use std::path::Path;
+use std::sync::Arc;
 
 use sha2::{Digest, Sha256};
 use subtle::{ConditionallySelectable, ConstantTimeEq};
@@ -20,9 +26,16 @@ use syncline_base::change::{Timestamp, hex};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 use syncline_base::reloading::{self, Observer, Reloading, WatchedFiles};
+use syncline_engine::{ListedToken, TokenId, TokenList};
 
 use super::grants::Grants;
 use super::principal::{Identity, Principal};
+
+/// Begins the record of a revoked token.
+const REVOKED_PREFIX: &str = "# revoked: ";
+
+/// Why a token that has such a record is refused.
+pub(super) const REVOKED: &str = "this token was revoked";
 
 /// One line of the file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,6 +80,20 @@ impl Entry {
         Ok(Some(Entry { name, grants, hash, expires }))
     }
 
+    /// The line that replaces this one when the token is revoked.
+    pub(super) fn revocation(&self) -> String {
+        format!("{REVOKED_PREFIX}{} {}\n", self.name, hex::text(&self.hash))
+    }
+
+    fn listed(&self) -> ListedToken {
+        ListedToken {
+            id: TokenId::of(&self.hash),
+            name: self.name.clone(),
+            scopes: self.grants.to_string(),
+            expires: self.expires,
+        }
+    }
+
     /// Whether the token has expired at `now`.
     pub fn has_expired(&self, now: Timestamp) -> bool {
         self.expires.is_some_and(|expires| expires <= now)
@@ -81,7 +108,17 @@ impl std::fmt::Display for Entry {
     }
 }
 
-pub struct TokenTable(Vec<(Entry, Principal)>);
+/// The token that a line revokes, if it is such a record.
+fn revoked_in(line: &str) -> Option<TokenId> {
+    let hash = line.trim_start().strip_prefix(REVOKED_PREFIX)?.split_whitespace().nth(1)?;
+    Some(TokenId::of(&hash_in(hash)?))
+}
+
+pub struct TokenTable {
+    /// Without those that the file revokes.
+    entries: Vec<(Entry, Principal)>,
+    list: Arc<TokenList>,
+}
 
 impl TokenTable {
     pub(crate) fn read(text: &str) -> Result<TokenTable> {
@@ -94,21 +131,23 @@ impl TokenTable {
                 (entry, principal)
             }));
         }
-        Ok(TokenTable(entries))
+        let revoked: BTreeSet<_> = text.lines().filter_map(revoked_in).collect();
+        entries.retain(|(entry, _)| !revoked.contains(&TokenId::of(&entry.hash)));
+        let accepted = entries.iter().map(|(entry, _)| entry.listed()).collect();
+        Ok(TokenTable { entries, list: Arc::new(TokenList { accepted, revoked }) })
     }
 
     pub(crate) fn into_entries(self) -> Vec<Entry> {
-        self.0.into_iter().map(|(entry, _)| entry).collect()
+        self.entries.into_iter().map(|(entry, _)| entry).collect()
     }
 
     /// Compares every hash in constant time, so that timing does not reveal the match.
-    fn find(&self, token: &str) -> Option<&(Entry, Principal)> {
-        let shown = hash_of(token);
+    fn find(&self, shown: &[u8; 32]) -> Option<&(Entry, Principal)> {
         let mut found = 0u32;
-        for (at, (entry, _)) in (1u32..).zip(&self.0) {
-            found.conditional_assign(&at, entry.hash.ct_eq(&shown));
+        for (at, (entry, _)) in (1u32..).zip(&self.entries) {
+            found.conditional_assign(&at, entry.hash.ct_eq(shown));
         }
-        self.0.get((found as usize).checked_sub(1)?)
+        self.entries.get((found as usize).checked_sub(1)?)
     }
 }
 
@@ -118,7 +157,7 @@ pub struct Tokens(Reloading<TokenTable>);
 
 impl std::fmt::Debug for Tokens {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Tokens({})", self.0.get().0.len())
+        write!(f, "Tokens({})", self.0.get().entries.len())
     }
 }
 
@@ -145,10 +184,16 @@ impl Tokens {
         self.0.observe(observer);
     }
 
+    /// What the file says, for the other nodes of a cluster.
+    pub(super) fn list(&self) -> Arc<TokenList> {
+        self.0.get().list.clone()
+    }
+
     /// The token's holder, or the reason for refusing it.
     pub(crate) fn holder(&self, token: &str, now: Timestamp) -> Result<Principal, &'static str> {
-        let table = self.0.get();
-        match table.find(token) {
+        let (table, hash) = (self.0.get(), hash_of(token));
+        match table.find(&hash) {
+            None if table.list.revoked.contains(&TokenId::of(&hash)) => Err(REVOKED),
             None => Err("this token is not among those that come in here"),
             Some((entry, _)) if entry.has_expired(now) => Err("this token has expired"),
             Some((_, principal)) => Ok(principal.clone()),
@@ -198,6 +243,15 @@ mod tests {
             assert!(tokens.holder(other, NOW).is_err(), "{other}");
         }
         assert_eq!(format!("{tokens:?}"), "Tokens(1)");
+    }
+
+    #[test]
+    fn a_record_of_revocation_outranks_the_tokens_line() {
+        let line = format!("a main:read {HASH}\n");
+        let record = format!("# revoked: a {HASH}\n");
+        for text in [format!("{line}{record}"), format!("{record}{line}")] {
+            assert_eq!(Tokens::read(&text).unwrap().holder("test", NOW), Err(REVOKED));
+        }
     }
 
     #[test]

@@ -53,7 +53,7 @@ pub enum TokenAction {
         #[arg(long)]
         json: bool,
     },
-    /// Revokes a token.
+    /// Revokes a token. Once one node of a cluster has the changed file, all refuse the token.
     Revoke {
         /// The token's name.
         name: String,
@@ -164,15 +164,15 @@ fn revoke(name: &str, place: &TokenFileArgs) -> Outcome {
     let paths = place.paths()?;
     let mut unknown = Vec::new();
     for path in &paths {
-        match TokenFile::at(path).remove(name) {
+        match TokenFile::at(path).revoke(name) {
             Err(error) if error.code() == codes::TOKEN_UNKNOWN => unknown.push(error),
-            removed => removed?,
+            revoked => revoked?,
         }
     }
     if unknown.len() == paths.len() {
         return Err(unknown.remove(0).into());
     }
-    note(format_args!("{name} is no longer in {}", listed(&paths)));
+    note(format_args!("{name} is revoked in {}", listed(&paths)));
     note_copies(&paths);
     Ok(Exit::Yes)
 }

@@ -52,6 +52,7 @@ impl Cluster {
         self.judge_disk(&mut verdict);
         self.0.placed.judge_fleet_backup(&mut verdict);
         self.0.placed.judge_dropped(&mut verdict);
+        self.judge_tokens(&mut verdict);
         if let Some(judge) = &*lock(&self.0.server_judge) {
             judge(&mut verdict);
         }

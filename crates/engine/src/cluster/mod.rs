@@ -15,6 +15,7 @@
 //! | `drain` | whether the copies of a node have somewhere to go |
 //! | `reset`, `recovery` | what an operator does when most voters are lost; when most copies of a database are |
 //! | `status` | the cluster as this node sees it, with what is wrong and what to do |
+//! | `tokens` | spreads revocations, and compares the nodes' tokens |
 //! | `findings` | what each node finds wrong, and how that enters the status |
 //!
 //! Commits travel as they do between nodes that were joined by hand, through `engine::leader`.
@@ -37,6 +38,7 @@ mod reset;
 mod sleep;
 mod status;
 mod supervisor;
+mod tokens;
 mod verify;
 
 pub use node::{Cluster, ClusterOptions};
@@ -46,3 +48,4 @@ pub use recovery::{RecoveryPlan, StrandedDatabase};
 pub use requests::{ClusterCommand, FillSource};
 pub use status::ClusterReport;
 pub use status::{ClusterDatabase, ClusterMember, ClusterNode, ClusterStatus, PlacedSummary};
+pub use tokens::{ListedToken, TokenId, TokenList};

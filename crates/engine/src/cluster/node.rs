@@ -25,6 +25,7 @@ use super::manager::{FormerCluster, Manager, Seeds};
 use super::placed::{Placed, PlacedOptions};
 use super::raft::RaftFile;
 use super::supervisor::supervise;
+use super::tokens::{ClusterTokens, TokenId, TokenList};
 use crate::database::Database;
 use crate::database::verdict::Verdict;
 use crate::options::DatabaseOptions;
@@ -73,6 +74,7 @@ pub(super) struct ClusterInner {
     pub hosted: Arc<HostedSet>,
     pub placed: Arc<Placed>,
     pub disk: DiskWatch,
+    pub tokens: Arc<ClusterTokens>,
     pub server_judge: Mutex<Option<ServerJudge>>,
     tasks: Mutex<Option<(JoinSet<()>, StopGuard)>>,
     _directory_lock: Box<dyn Send + Sync>,
@@ -105,9 +107,10 @@ impl Cluster {
             file.use_reserve(disk.clone());
             let former =
                 if is_alone { FormerCluster::default() } else { FormerCluster::read(&data_dir)? };
-            Ok((locked, disk, file, id, former))
+            let tokens = Arc::new(ClusterTokens::load(&data_dir)?);
+            Ok((locked, disk, file, id, former, tokens))
         };
-        let (_directory_lock, disk, file, id, former) =
+        let (_directory_lock, disk, file, id, former, tokens) =
             spawn_blocking(open).await.map_err(|_| closing())??;
         let contact = Contact { id, name, url };
         let channels = Channels::new(peers, lease);
@@ -118,6 +121,7 @@ impl Cluster {
             zone: placed.zone.clone(),
             advertise: placed.template.advertise.clone(),
             takes_copies: placed.takes_copies,
+            tokens: None,
             has_backup: placed.template.backup.is_some(),
             plans_restores: placed.plans_restores(),
             is_disk_low: disk.is_low(),
@@ -139,6 +143,9 @@ impl Cluster {
         tasks.spawn(manager.clone().search_former_databases(memory_dir));
         tasks.spawn(supervise(manager.clone(), to_supervise, hosted.has_news.clone()));
         tasks.spawn(manager.presence.clone().nudge_others());
+        if !is_alone {
+            tasks.spawn(tokens.clone().keep_exchanging(manager.clone()));
+        }
         placed.start(&mut tasks);
         let watched = hosted.clone();
         let watch = move |stop| idle::watch(|| watched.all(), &stop);
@@ -149,6 +156,7 @@ impl Cluster {
             hosted,
             placed,
             disk,
+            tokens,
             server_judge: Mutex::default(),
             tasks,
             _directory_lock,
@@ -171,6 +179,21 @@ impl Cluster {
         for database in databases.iter().filter(|it| !it.shared().membership.is_managed()) {
             self.0.hosted.know_unmanaged(database);
         }
+    }
+
+    /// Tells the other nodes what this node's tokens file says. `source` returns the same `Arc` until that changes.
+    pub fn share_tokens(&self, source: impl Fn() -> Arc<TokenList> + Send + 'static) {
+        *lock(&self.0.tokens.source) = Some(Box::new(source));
+    }
+
+    /// Whether this node has heard that any node's file revokes the token.
+    pub fn is_revoked(&self, token: TokenId) -> bool {
+        self.0.tokens.own().revoked.contains(&token)
+    }
+
+    /// Adds the findings about tokens, which name them.
+    pub fn judge_tokens(&self, verdict: &mut Verdict) {
+        self.0.tokens.judge(verdict);
     }
 
     pub fn lease(&self) -> Duration {

@@ -62,6 +62,7 @@ impl Cluster {
             MANAGER => Box::pin(self.0.manager.answer(request)).await,
             NODE => match from_json(request)? {
                 NodeRequest::Inspect => Ok(to_json(&Box::pin(self.details()).await)),
+                NodeRequest::Tokens => Ok(to_json(&*self.0.tokens.own())),
                 NodeRequest::Halves { cuts } => {
                     Ok(to_json(&Box::pin(self.0.placed.own_halves(cuts)).await?))
                 }

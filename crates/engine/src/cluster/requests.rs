@@ -29,6 +29,7 @@ pub enum FillSource {
 #[derive(Serialize, Deserialize)]
 pub(super) enum NodeRequest {
     Inspect,
+    Tokens,
     Promote { database: String, accept_loss: bool },
     PreparedParts,
     LocalOnly { keys: Vec<String>, wait: Duration },
@@ -67,6 +68,7 @@ impl ClusterCommand {
                 NodeRequest::Promote { database, .. } => Some(ClusterCommand::Promote { database }),
                 NodeRequest::Verify { database } => Some(ClusterCommand::Verify { database }),
                 NodeRequest::Inspect
+                | NodeRequest::Tokens
                 | NodeRequest::Usage { .. }
                 | NodeRequest::Versions { .. }
                 | NodeRequest::Memories { .. }

@@ -162,7 +162,7 @@ impl GuardedServer {
             TokenFile::at(&file).add(&entry).unwrap();
         }
         let tokens = Tokens::from_file(&file).unwrap();
-        TokenFile::at(&file).remove("revoked").unwrap();
+        TokenFile::at(&file).revoke("revoked").unwrap();
         tokens.reload().unwrap();
         let known = tokens.clone();
         let mut databases = Vec::new();

@@ -99,6 +99,9 @@ pub struct NodeTraits {
     /// Where it serves clients.
     pub advertise: String,
     pub takes_copies: bool,
+    /// The digest of its list of tokens. Release 0.5.0 has none, and is not asked for that list.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) tokens: Option<u64>,
     /// It backs up the placed databases that it leads.
     pub has_backup: bool,
     pub is_disk_low: bool,
