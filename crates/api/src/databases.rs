@@ -172,7 +172,9 @@ pub(super) async fn create(node: &Node, name: &str, call: ApiRequest) -> ApiResu
     }
     let from = fill_source(&body, &principal)?;
     let request = CreateRequest { copies: body.copies, to: body.to, from };
-    respond(StatusCode::CREATED, &node.placed.started().await?.create(name, request).await?)
+    let entry = node.placed.started().await?.create(name, request).await?;
+    node.guard.outlast_predecessor(name).await;
+    respond(StatusCode::CREATED, &entry)
 }
 
 fn fill_source(body: &CreateBody, principal: &Principal) -> Result<Option<FillSource>> {

@@ -27,6 +27,7 @@ use syncline_engine::{Database, Location};
 use tokio::sync::oneshot;
 use tracing::Instrument;
 
+use super::auth::grants::Scopes;
 use super::auth::guard::bearer;
 use super::auth::principal::Principal;
 use super::authorization::{Authorized, authorize};
@@ -199,6 +200,13 @@ async fn dispatch(node: &Arc<Node>, matched: MatchedRoute<'_>, call: ApiRequest)
             Some(Location::Here(database)) => found = Some(database),
             None => {}
         }
+    }
+    // Only a look-up shows a node that lags, or has just started, that the name has passed to another database.
+    if let Some(name) = matched.database.filter(|name| call.principal.names(name)) {
+        if found.is_none() && matched.permission == Permission::On(Scopes::ADMIN) {
+            Box::pin(node.serves(name)).await?;
+        }
+        authorize(node, &matched, &call.principal)?;
     }
     match matched.route {
         Route::Pipeline => {

@@ -73,7 +73,7 @@ pub use auth::grants::Grants;
 pub use auth::guard::Logins;
 pub use auth::jwt::Jwt;
 pub use auth::token_file::TokenFile;
-pub use auth::tokens::{Entry, Tokens, hash_of};
+pub use auth::tokens::{Entry, Tokens, hash_of, new_token};
 pub use gateway::ServedTables;
 pub use gateway::{Gateway, Opener};
 pub use http::limits::HttpLimits;

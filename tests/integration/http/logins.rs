@@ -79,6 +79,27 @@ fn signed(head: &Json, claims: &Json, secret: &str) -> String {
 }
 
 #[test]
+fn a_signed_token_must_be_younger_than_the_last_tenant_of_its_name() {
+    let dir = tempfile::tempdir().unwrap();
+    let auth = format!("mode = \"jwt\"\njwt_algorithm = \"HS256\"\njwt_key = {SECRET:?}");
+    let node = node(dir.path(), &auth);
+    let now = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
+    let token = |scopes: &str, iat: Option<u64>| {
+        let claims = json!({"sub": "web", "scopes": scopes, "exp": now() + 3600, "iat": iat});
+        signed(&json!({"alg": "HS256"}), &claims, SECRET)
+    };
+    let change =
+        |method| ask(node.admin, method, "/v1/databases/acme", &token("*:admin", None), "").0;
+    let read = |iat| get(node.listen, "/v1/databases/acme/snapshot", &token("acme:feed", iat)).0;
+
+    assert_eq!(change("PUT"), 201);
+    let before = Some(now());
+    assert_eq!([read(before), read(None)], [200, 200]);
+    assert_eq!([change("DELETE"), change("PUT")], [200, 201]);
+    assert_eq!([read(Some(now())), read(before), read(None)], [200, 403, 403]);
+}
+
+#[test]
 fn signed_tokens_come_in_with_their_scopes_and_nothing_else_does() {
     let dir = tempfile::tempdir().unwrap();
     let auth = format!("mode = \"jwt\"\njwt_algorithm = \"HS256\"\njwt_key = {SECRET:?}");

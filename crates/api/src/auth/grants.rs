@@ -212,6 +212,18 @@ impl Grants {
 
     /// The scopes on `database`. Nodes address a placed database as `NAME@ID`, which counts as `NAME`.
     pub(crate) fn on(&self, database: &str) -> Scopes {
+        self.by_wildcard(database).or(self.by_name(database))
+    }
+
+    /// Those that a part with exactly this name gives.
+    pub(crate) fn by_name(&self, database: &str) -> Scopes {
+        let name = name_in(database);
+        let named = self.databases.iter().find(|(it, _)| it == name && !it.ends_with('*'));
+        named.filter(|_| self.site.is_none()).map_or_else(Scopes::default, |(_, scopes)| *scopes)
+    }
+
+    /// Those that `*` and prefixes give.
+    pub(crate) fn by_wildcard(&self, database: &str) -> Scopes {
         if self.site.is_some() {
             return Scopes::default();
         }
@@ -226,10 +238,7 @@ fn parse_site(text: &str) -> Option<Site> {
 }
 
 fn covers(pattern: &str, name: &str) -> bool {
-    match pattern.strip_suffix('*') {
-        Some(prefix) => name.starts_with(prefix),
-        None => name == pattern,
-    }
+    pattern.strip_suffix('*').is_some_and(|prefix| name.starts_with(prefix))
 }
 
 const SCOPES: &str = "the scopes are read, write, ddl, feed, monitor, replicate and admin";

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use hyper::Method;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderMap, HeaderValue, ORIGIN};
 use hyper::http::request::Parts;
-use syncline_base::change::{Clock, SystemClock};
+use syncline_base::change::{Clock, SystemClock, Timestamp};
 use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
 use syncline_base::net::Address;
@@ -68,7 +68,7 @@ pub(crate) struct RequestGuard {
     logins: Logins,
     failures: Failures<IpAddr>,
     audit: Audit,
-    /// Knows the node's cluster, if there is one.
+    /// Knows the node's tenants, and its cluster if there is one.
     placed: Arc<PlacedHandle>,
     accepts_site_tokens: bool,
     /// Without logins, callers may only monitor.
@@ -137,9 +137,20 @@ impl RequestGuard {
             (Ok(holder), _) if holder.site().is_some() && !self.accepts_site_tokens => {
                 Err(auth_required("this token is bound to a site, so only a gateway accepts it"))
             }
-            (Ok(holder), Some(token)) => Ok(holder.with_token(token).with_audit(&self.audit)),
+            (Ok(holder), Some(token)) => {
+                Ok(holder.with_token(token).with_audit(&self.audit).with_placed(&self.placed))
+            }
             (Ok(holder), None) => Ok(holder),
             (Err(why), _) => Err(auth_required(why)),
+        }
+    }
+
+    /// Waits until a token that is issued from now on counts for `database`. A signed one gives only whole seconds.
+    pub async fn outlast_predecessor(&self, database: &str) {
+        let since = self.placed.get().and_then(|placed| placed.tokens_since(database));
+        if let (Logins::Signed(_), Some(since)) = (&self.logins, since) {
+            let wait = Timestamp(since.0.next_multiple_of(1_000_000)).since(SystemClock.now());
+            tokio::time::sleep(wait.min(Duration::from_secs(1))).await;
         }
     }
 

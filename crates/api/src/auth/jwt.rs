@@ -11,6 +11,7 @@
 //! | `scopes` | as the file of tokens has them, including a binding to a site |
 //! | `exp` | needed: good until then, in seconds since 1970, and at most for a year (366 days) |
 //! | `nbf` | good from then on, if it is there; a minute of another clock is forgiven |
+//! | `iat` | when it was issued. Needed only for a scope on a name that an earlier tenant has had |
 //! | `aud` | for whom the token is: one name or a list. It must name the configured audience; without one, it must be absent |
 //!
 //! One algorithm is configured, and the token's header must name it. A token never chooses how it is checked, which
@@ -82,6 +83,7 @@ struct Claims {
     exp: Date,
     #[serde(default)]
     nbf: Date,
+    iat: Option<Date>,
     #[serde(default)]
     aud: Audience,
 }
@@ -203,7 +205,8 @@ impl Claims {
             return Err("this token is not valid yet");
         }
         let grants = Grants::parse(&self.scopes)?;
-        Ok(Principal::new(&self.sub, Identity::Subject(self.sub.clone()), grants))
+        let holder = Principal::new(&self.sub, Identity::Subject(self.sub.clone()), grants);
+        Ok(holder.issued_at(self.iat.map(|date| Timestamp(date.0))))
     }
 }
 

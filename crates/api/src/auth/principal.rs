@@ -3,16 +3,20 @@
 //! Streams, batons and sessions are bound to the identity. Scopes are looked up for each request, so a token that
 //! loses a scope loses it in its open transaction, too.
 //!
+//! A scope on an exact name does not reach a tenant that has taken that name since the token was issued.
+//!
 //! Errors for a missing scope are made only here, so each one is audited.
 
 use std::net::IpAddr;
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, Weak};
 
 use hyper::header::HeaderValue;
 use subtle::ConstantTimeEq;
+use syncline_base::change::Timestamp;
 use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
-use syncline_engine::{Caller, Database, Rights};
+use syncline_engine::{Caller, Database, PlacedHandle, Rights};
+use syncline_protocol::order::placement::name_in;
 use syncline_sync::endpoint::site::Site;
 
 use super::audit::Audit;
@@ -47,6 +51,10 @@ pub struct Principal {
     /// The address that the request came from.
     from: Option<IpAddr>,
     audit: Audit,
+    /// When its token was issued. One that does not say counts as older than every database.
+    issued: Timestamp,
+    /// Weak, because a database's session keeps its caller.
+    placed: Weak<PlacedHandle>,
 }
 
 impl PartialEq for Principal {
@@ -84,6 +92,8 @@ impl Principal {
             authorization: None,
             from: None,
             audit: Audit::default(),
+            issued: Timestamp(0),
+            placed: Weak::new(),
         }
     }
 
@@ -92,6 +102,17 @@ impl Principal {
         self.authorization = HeaderValue::try_from(format!("Bearer {token}")).ok();
         // Keeps the token out of logs.
         self.authorization.iter_mut().for_each(|value| value.set_sensitive(true));
+        self
+    }
+
+    pub(crate) fn issued_at(mut self, issued: Option<Timestamp>) -> Principal {
+        self.issued = issued.unwrap_or(Timestamp(0));
+        self
+    }
+
+    /// Sets who knows which names were used again.
+    pub(crate) fn with_placed(mut self, placed: &Arc<PlacedHandle>) -> Principal {
+        self.placed = Arc::downgrade(placed);
         self
     }
 
@@ -162,7 +183,23 @@ impl Principal {
 
     /// Its scopes on `database`.
     pub(crate) fn on(&self, database: &str) -> Scopes {
-        self.account.grants.on(database)
+        let grants = &self.account.grants;
+        if self.is_for_predecessor(database) {
+            grants.by_wildcard(database)
+        } else {
+            grants.on(database)
+        }
+    }
+
+    /// Whether its token has exactly this name.
+    pub(crate) fn names(&self, database: &str) -> bool {
+        self.account.grants.by_name(database).has(Scopes::ALL)
+    }
+
+    /// Whether its token has this name from a time when another database had it.
+    fn is_for_predecessor(&self, database: &str) -> bool {
+        let since = || self.placed.upgrade()?.get()?.tokens_since(name_in(database));
+        self.names(database) && since().is_some_and(|since| self.issued < since)
     }
 
     /// Whether it has a node's authority over `database`. Where nodes have their own disks, that is `replicate`. Under
@@ -188,7 +225,12 @@ impl Principal {
     /// Audits a missing scope on a database (`*`: on all of them), and returns its error.
     pub(crate) fn denied(&self, wanted: Scopes, database: Option<&str>) -> Error {
         let mut error = out_of_scope(wanted, database);
-        if self.account.identity == Identity::Onlooker {
+        if database.is_some_and(|name| self.is_for_predecessor(name)) {
+            error = error.hint(
+                "the token may be meant for an earlier database of this name; make a new one with `syncline token \
+                 create`, or sign one with the claim `iat`",
+            );
+        } else if self.account.identity == Identity::Onlooker {
             error = error.hint(
                 "without tokens, this address shows only status and metrics; set auth.mode = \"tokens\", or add \
                  --listen to serve rows to all who can connect",

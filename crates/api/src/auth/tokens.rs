@@ -50,6 +50,17 @@ pub struct Entry {
     pub expires: Option<Timestamp>,
 }
 
+/// A token with a prefix that secret scanners can recognize. It ends with the time, which its hash then vouches for.
+pub fn new_token(random: &[u8; 32], now: Timestamp) -> String {
+    format!("slt_{}{:016x}", hex::text(random), now.0)
+}
+
+/// None for a token of an older release, or one that was made by hand.
+fn issued_at(token: &str) -> Option<Timestamp> {
+    let time = token.strip_prefix("slt_")?.get(64..).filter(|time| time.len() == 16)?;
+    u64::from_str_radix(time, 16).ok().map(Timestamp)
+}
+
 /// The hash of a token, as the file has it.
 pub fn hash_of(token: &str) -> [u8; 32] {
     Sha256::digest(token.as_bytes()).into()
@@ -196,7 +207,7 @@ impl Tokens {
             None if table.list.revoked.contains(&TokenId::of(&hash)) => Err(REVOKED),
             None => Err("this token is not among those that come in here"),
             Some((entry, _)) if entry.has_expired(now) => Err("this token has expired"),
-            Some((_, principal)) => Ok(principal.clone()),
+            Some((_, principal)) => Ok(principal.clone().issued_at(issued_at(token))),
         }
     }
 }

@@ -7,8 +7,8 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
-use syncline_api::{Entry, Grants, TokenFile, check_name, hash_of};
-use syncline_base::change::{Clock, SystemClock, Timestamp, hex};
+use syncline_api::{Entry, Grants, TokenFile, check_name, hash_of, new_token};
+use syncline_base::change::{Clock, SystemClock, Timestamp};
 use syncline_base::codes;
 use syncline_base::net::cluster_folder::{ClusterFolder, TOKENS, node_file, unusable};
 use syncline_sync::endpoint::site::Site;
@@ -245,13 +245,13 @@ fn create(entry: Entry, place: &TokenFileArgs) -> Outcome {
     Ok(Exit::Yes)
 }
 
-/// 256 random bits, with a prefix that secret scanners can recognize.
+/// A new token, with 256 random bits.
 pub(super) fn random() -> Result<String, Failure> {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes).map_err(|e| {
         Failure::new(Exit::No, codes::RANDOM, &format!("the system gives no random bytes: {e}"), "")
     })?;
-    Ok(format!("slt_{}", hex::text(&bytes)))
+    Ok(new_token(&bytes, SystemClock.now()))
 }
 
 fn list(place: &TokenFileArgs, json: bool) -> Outcome {

@@ -106,6 +106,36 @@ pub struct Placement {
     /// Its purge has accepted the loss of held entries.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub may_delete_held: bool,
+    /// Tokens that name it, and were issued before this time, were meant for another database of its name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tokens_since: Option<Timestamp>,
+    /// When a purged database was dropped. Release 0.5.0 records no such time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub dropped_at: Option<Timestamp>,
+    /// It was purged before it had served a client.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_abandoned: bool,
+}
+
+/// The `tokens_since` of a database that takes a name, given all that have had it. If it `continues` the last of them, it
+/// keeps that one's tokens. Otherwise only those count that were issued after that one's drop.
+pub fn tokens_since(
+    namesakes: &[Placement],
+    continues: impl Fn(&Placement) -> bool,
+    now: Timestamp,
+) -> Option<Timestamp> {
+    let dropped_at = |placement: &Placement| match placement.existence {
+        Existence::Dropped(at) => Some(at),
+        Existence::Live | Existence::Filling | Existence::Purged => placement.dropped_at,
+    };
+    let earlier = namesakes.iter().filter(|it| it.is_dropped() && !it.is_abandoned);
+    let last = earlier.max_by_key(|it| (it.tokens_since, dropped_at(it)))?;
+    if continues(last) {
+        return last.tokens_since;
+    }
+    // The nodes' clocks may differ, and the time must still rise.
+    let after_last = last.tokens_since.map(|since| Timestamp(since.0 + 1));
+    Some(dropped_at(last).unwrap_or(now)).max(after_last)
 }
 
 /// How much of its backup a lost database gets back.
@@ -132,6 +162,12 @@ impl Placement {
 
     pub fn is_dropped(&self) -> bool {
         matches!(self.existence, Existence::Dropped(_) | Existence::Purged)
+    }
+
+    /// Ends a creation that has not succeeded.
+    pub fn abandon(&mut self) {
+        self.existence = Existence::Purged;
+        self.is_abandoned = true;
     }
 
     /// Whether exactly the placed nodes are the members of `epoch`.
@@ -234,6 +270,30 @@ mod tests {
         let is_dropped = |existence| Placement { existence, ..Placement::default() }.is_dropped();
         assert_eq!([Live, Filling].map(is_dropped), [false; 2]);
         assert_eq!([Dropped(Timestamp(1)), Purged].map(is_dropped), [true; 2]);
+    }
+
+    #[test]
+    fn a_name_that_passes_on_takes_no_tokens_along() {
+        let since = |namesakes: &[Placement], continues: bool| {
+            tokens_since(namesakes, |_| continues, Timestamp(99)).map(|at| at.0)
+        };
+        let first =
+            Placement { existence: Existence::Dropped(Timestamp(10)), ..Placement::default() };
+        let purged = Placement { existence: Existence::Purged, ..Placement::default() };
+        let second = with(&purged, |it| {
+            (it.tokens_since, it.dropped_at) = (Some(Timestamp(10)), Some(Timestamp(20)));
+        });
+        let failed = with(&second, Placement::abandon);
+        assert_eq!(since(std::slice::from_ref(&failed), false), None, "it has had no clients");
+        for (namesakes, new, continued) in [
+            (vec![], None, None),
+            (vec![first.clone(), failed], Some(10), None),
+            (vec![second.clone(), first], Some(20), Some(10)),
+            (vec![purged.clone()], Some(99), None),
+            (vec![second, purged], Some(20), Some(10)),
+        ] {
+            assert_eq!((since(&namesakes, false), since(&namesakes, true)), (new, continued));
+        }
     }
 
     #[test]

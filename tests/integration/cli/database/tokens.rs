@@ -48,3 +48,58 @@ fn a_prefix_lets_a_token_manage_those_names_and_no_others() {
         assert!(exit != 0 && text.contains("AUTH_SCOPE"), "{line}: {text}");
     }
 }
+
+/// A customer leaves, and another one gets the name. The first one's token must not open the second one's rows.
+#[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn a_token_with_an_exact_name_follows_its_tenant_and_not_the_name() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("tokens");
+    let token = |name: &str, scope: &str| {
+        let mut create = command(&["token", "create", name, "--scope", scope, "--file"]);
+        String::from_utf8(create.arg(&file).output().unwrap().stdout).unwrap().trim().to_owned()
+    };
+    let operator = token("operator", "*:admin");
+    let (first, prefix) = (token("first", "acme:admin"), token("prefix", "ac*:read"));
+    let auth = format!("[auth]\nmode = \"tokens\"\ntokens_file = {file:?}\n");
+    let mut node = Node::new(dir.path(), "n0", &auth);
+    let run = |node: &Node, token: &str, line: &str| {
+        let mut command = program(node, line, &[]);
+        command.env("SYNCLINE_TOKEN", token);
+        finish(command)
+    };
+    let start = |node: &mut Node| {
+        node.start();
+        wait_until("it is ready", || run(node, &operator, "health CLIENTS --role writer").0 == 0);
+    };
+    let operate = |node: &Node, line: &str| {
+        let (exit, text) = run(node, &operator, line);
+        assert_eq!(exit, 0, "{line}: {text}");
+    };
+    let read = "shell CLIENTS/acme -c VALUES(1)";
+    let export = dir.path().join("acme.db").display().to_string();
+    start(&mut node);
+
+    operate(&node, "database create ADMIN acme");
+    operate(&node, &format!("export CLIENTS/acme --to {export}"));
+    operate(&node, "database drop ADMIN acme --yes");
+    operate(&node, "database undrop ADMIN acme");
+    assert_eq!(run(&node, &first, read).0, 0, "it is the same tenant");
+    operate(&node, "database drop ADMIN acme --yes");
+    operate(&node, "database purge ADMIN acme --yes");
+    operate(&node, &format!("database create ADMIN acme --from-backup {export}"));
+    assert_eq!(run(&node, &first, read).0, 0, "the tenant is back");
+
+    operate(&node, "database drop ADMIN acme --yes");
+    operate(&node, "database purge ADMIN acme --yes");
+    let second = token("second", "acme:read");
+    node.stop();
+    start(&mut node);
+    operate(&node, "database create ADMIN acme");
+    node.stop();
+    start(&mut node);
+    for line in [read, "database drop ADMIN acme --yes"] {
+        assert_has(&run(&node, &first, line).1, "AUTH_SCOPE");
+    }
+    assert_eq!([&second, &prefix].map(|token| run(&node, token, read).0), [0, 0]);
+}

@@ -11,14 +11,16 @@
 //! A register begins with only the first kind. `/cluster` is written before any other: see `Manager::ensure_settings`.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use serde::{Deserialize, Serialize};
+use syncline_base::change::Timestamp;
 use syncline_protocol::order::grant::EpochRecord;
-use syncline_protocol::order::placement::{Existence, Placement, is_key};
+use syncline_protocol::order::placement::{Existence, Placement, is_key, keys_of};
 
 use crate::cluster::change_log::ChangeLog;
 use crate::cluster::raft::Register;
+use crate::state::lock;
 
 pub(crate) const SETTINGS_KEY: &str = "/cluster";
 
@@ -50,6 +52,17 @@ impl PlacedRecord {
     }
 }
 
+/// The latest `tokens_since` of each name that has one; clones share them. Scopes are also checked while the directory is
+/// locked, so these have a lock of their own. They are as current as any record that has been looked up.
+#[derive(Clone, Default)]
+pub(crate) struct ReusedNames(Arc<Mutex<HashMap<String, Timestamp>>>);
+
+impl ReusedNames {
+    pub fn tokens_since(&self, name: &str) -> Option<Timestamp> {
+        lock(&self.0).get(name).copied()
+    }
+}
+
 #[derive(Default)]
 pub(crate) struct Directory {
     /// The revision of the register's changes that this reflects.
@@ -58,6 +71,7 @@ pub(crate) struct Directory {
     pub placed: BTreeMap<String, PlacedRecord>,
     /// The keys of those that are not dropped, by name.
     live: HashMap<String, String>,
+    pub reused_names: ReusedNames,
     /// Those of `placed`.
     pub changes: ChangeLog,
     /// With its revision.
@@ -112,7 +126,19 @@ impl Directory {
         } else if self.live.get(&placement.name) == Some(key) {
             self.live.remove(&placement.name);
         }
+        let name = placement.name.clone();
         self.placed.insert(key.clone(), PlacedRecord { revision, record: Arc::new(record) });
         self.changes.note(key);
+        self.note_reuse(name);
+    }
+
+    fn note_reuse(&self, name: String) {
+        let namesakes = self.placed.range(keys_of(&name)).map(|(_, it)| it.placement());
+        let since = namesakes.filter(|it| !it.is_abandoned).filter_map(|it| it.tokens_since).max();
+        let mut reused = lock(&self.reused_names.0);
+        match since {
+            Some(since) => reused.insert(name, since),
+            None => reused.remove(&name),
+        };
     }
 }

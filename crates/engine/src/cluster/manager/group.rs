@@ -35,7 +35,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::census::{Introduction, Seeds, Waiting};
-use super::directory::Directory;
+use super::directory::{Directory, ReusedNames};
 use super::memory::FormerCluster;
 use super::network::{
     GroupChange, MANAGER, ManagerRequest, RaftRequest, call_json, from_json, to_json,
@@ -52,6 +52,7 @@ pub(crate) struct Manager {
     pub channels: Channels,
     pub presence: Presence,
     pub register: watch::Receiver<Register>,
+    pub reused_names: ReusedNames,
     /// What this node waits for before it is a voter.
     pub waiting_for: watch::Sender<Option<Waiting>>,
     pub(super) seeds: Seeds,
@@ -128,6 +129,7 @@ impl Manager {
         // The metrics are empty until the voter has handled a first request.
         raft.is_initialized().await.map_err(failed)?;
         let presence = Presence::new(contact.clone(), channels.clone(), run);
+        let directory = Directory::default();
         Ok(Manager {
             contact,
             channels,
@@ -139,7 +141,8 @@ impl Manager {
             former: former.into(),
             callers: Mutex::default(),
             changing_voters: Mutex::default(),
-            directory: Default::default(),
+            reused_names: directory.reused_names.clone(),
+            directory: directory.into(),
             was_reached: AtomicBool::default(),
         })
     }

@@ -56,16 +56,16 @@ impl Placed {
         let now = self.options.template.clock.now();
         let drop = |record: &mut EpochRecord| {
             let placement = record.placement.as_mut().ok_or_else(|| unknown_database(name))?;
-            placement.existence = match placement.existence {
+            match placement.existence {
                 Existence::Live => {
                     placement.kept_until = Some(now + self.options.keep_dropped);
                     placement.is_backed_up = false;
-                    Existence::Dropped(now)
+                    placement.existence = Existence::Dropped(now);
                 }
                 // Half of another database's rows are not worth bringing back.
-                Existence::Filling => Existence::Purged,
-                dropped => dropped,
-            };
+                Existence::Filling => placement.abandon(),
+                Existence::Dropped(_) | Existence::Purged => {}
+            }
             placement.is_drop_pending = true;
             Ok(())
         };
@@ -288,6 +288,7 @@ impl Placed {
                 Existence::Purged => return Err(nothing_to_undrop(name)),
                 Existence::Dropped(_) => placement.existence = Existence::Live,
             }
+            placement.tokens_since = self.tokens_since_undrop(placement);
             placement.is_drop_pending = false;
             placement.kept_until = None;
             placement.serial += 1;

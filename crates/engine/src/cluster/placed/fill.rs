@@ -42,9 +42,13 @@ impl Placed {
         source: FillSource,
     ) -> Result<()> {
         let filled = self.ask_leader_to_fill(key, source).await;
-        let next = if filled.is_ok() { Existence::Live } else { Existence::Purged };
+        let is_filled = filled.is_ok();
         let conclude = |placement: &mut Placement| {
-            placement.existence = next;
+            if is_filled {
+                placement.existence = Existence::Live;
+            } else {
+                placement.abandon();
+            }
             Ok(())
         };
         self.change_placement(key, conclude).await.map_err(|error| outcome_unknown(key, error))?;

@@ -30,6 +30,7 @@
 //! | `operations`, `dropping`, `fill` | create, move and prefer; drop and undrop; starting from other rows |
 //! | `mover`, `adopt` | carries out `manager::plan`; rebuilds the register from copies |
 //! | `purging` | how long a dropped database is kept, and deleting it |
+//! | `reuse` | which tokens count when a name is used again |
 //! | `local_only` | whether an operation would give up writes that exist only at one node |
 //! | `settings` | which settings must be the same at all nodes |
 //! | `evidence` | whether this node can tell that a database or an epoch does not exist |
@@ -67,6 +68,7 @@ mod purging;
 mod recorded;
 mod restore_plan;
 mod restoring;
+mod reuse;
 mod room;
 mod settings;
 mod tender;

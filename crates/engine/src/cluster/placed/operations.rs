@@ -339,6 +339,9 @@ impl Placed {
             intended_copies: (request.copies.is_some() || !request.to.is_empty()).then_some(copies),
             is_backed_up: false,
             may_delete_held: false,
+            tokens_since: self.tokens_since_creation(name, request.from.as_ref()),
+            dropped_at: None,
+            is_abandoned: false,
         };
         let key = placement.key();
         let mut record = EpochRecord { placement: Some(placement), ..EpochRecord::default() };
@@ -383,7 +386,7 @@ impl Placed {
             // Without an epoch it has acknowledged nothing, so it can vanish.
             let purge = |record: &mut EpochRecord| {
                 if let (None, Some(placement)) = (&record.complete, &mut record.placement) {
-                    placement.existence = Existence::Purged;
+                    placement.abandon();
                 }
                 Ok(())
             };

@@ -178,6 +178,9 @@ impl Placed {
 /// What remains of a record after a purge. None unless the database is dropped.
 fn tombstone(record: &EpochRecord) -> Option<EpochRecord> {
     let mut placement = record.placement.clone().filter(Placement::is_dropped)?;
+    if let Existence::Dropped(at) = placement.existence {
+        placement.dropped_at = Some(at);
+    }
     placement.existence = Existence::Purged;
     placement.kept_until = None;
     // The last epoch says who may still serve it.

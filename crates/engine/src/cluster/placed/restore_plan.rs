@@ -145,7 +145,7 @@ impl PlacedOptions {
         for (key, record) in &mut records {
             let placement = record.placement.as_mut().expect("it is placed");
             if placement.existence == Existence::Filling {
-                placement.existence = Existence::Purged;
+                placement.abandon();
             }
             placement.is_drop_pending = false;
             placement.serial += 1;
