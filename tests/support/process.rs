@@ -103,10 +103,11 @@ impl Node {
         }
     }
 
-    /// Waits until it serves (none), or has ended by itself (its exit code).
+    /// Waits until it serves or lacks only its first follower (none), or has ended by itself (its exit code).
     pub fn ready_or_ended(&mut self) -> Option<i32> {
         retry("the node is ready", || match request(self.listen, "GET", "/ready", "") {
             Ok((200, _)) => Ok(None),
+            Ok((503, why)) if why.contains("waits for its first follower") => Ok(None),
             _ => self.ended().map(Some).ok_or_else(|| self.logged()),
         })
     }

@@ -52,7 +52,9 @@ impl Files {
     /// The same at an address that other nodes know already.
     pub fn start_at(self, settings: &Settings, address: SocketAddr) -> Result<Member> {
         let mut node = Node::spawn_at(address, settings, self.dir.path(), Some(&self.config))?;
-        let (child, ready) = (&mut node.process.0, get(node.address, "/ready"));
+        // A new leader is not ready before its follower has started.
+        let (child, ready) =
+            (&mut node.process.0, get(node.address, "/v1/databases/main/position"));
         wait_until("a node to be ready", LONG, || match child.try_wait()? {
             Some(_) => Ok(true),
             None => exchange(node.address, ready.as_bytes()).map(|_| true),

@@ -123,24 +123,51 @@ fn a_first_leader_on_a_new_disk_follows_its_successor() {
     assert_eq!(a.role(), "follower");
 }
 
+/// Neither a restart, nor `degrade`, nor the commit of a format switch may make the empty copy count.
 #[test]
-#[ignore = "it is slower than its neighbours: ./test --ci"]
-fn a_first_leader_that_acknowledged_nothing_on_a_new_disk_follows_and_holds_it() {
+fn a_leader_on_a_new_disk_answers_nothing_from_its_empty_copy() {
     let site = Site::new();
-    let [mut a, b, c] = site.three();
+    let mut a = site.leader("on_timeout = 'degrade'\nformat_upgrade = 'now'");
+    let mut b = site.follower("b", &a, "");
+    a.wait_counted(1);
     a.insert(1);
+    b.kill();
     a.wipe();
-    b.promote(false).unwrap();
-    equal(&[&b, &c]);
-    b.signal(libc::SIGSTOP);
-    c.signal(libc::SIGSTOP);
-    a.restart();
-    assert_eq!(a.send(&[TABLE, "INSERT INTO t VALUES (7, 7)"], SOON).code, "OUTCOME_UNKNOWN");
-    b.signal(libc::SIGCONT);
-    c.signal(libc::SIGCONT);
-    assert_eq!(equal(&[&a, &b, &c]), [1]);
-    assert!(a.role() == "follower" && a.status()["held"] != 0, "{}", a.status());
-    a.insert(2);
+    let briefly = "syncline-timeout: 20ms";
+    for _ in 0..2 {
+        a.restart();
+        assert!(!is_ready(&a, ""));
+        for sql in ["SELECT count(*) FROM sqlite_schema", TABLE, "INSERT INTO t VALUES (7, 7)"] {
+            assert_eq!(a.send(&[sql], briefly).code, "NOT_READY", "{sql}");
+        }
+        let (exit, said) =
+            exit_and_text(&["export", &a.url(), site.path("out.db").to_str().unwrap()]);
+        assert!(exit != 0 && said.contains("first follower"), "{said}");
+    }
+
+    b.start();
+    wait_until("it has the rows", || {
+        let code = a.send(&["SELECT * FROM t"], briefly).code;
+        assert!(matches!(code.as_str(), "" | "NOT_READY"), "{code}");
+        code.is_empty()
+    });
+    assert_eq!(equal(&[&a, &b]), [1]);
+    assert!(a.role() == "follower" && a.status()["held"] == 0, "{}", a.status());
+}
+
+#[test]
+fn a_new_leader_serves_the_clients_that_have_waited_for_its_first_follower() {
+    let site = Site::new();
+    let a = site.start("a", "preset = 'leader'");
+    std::thread::scope(|scope| {
+        let clients = [TABLE, "SELECT 1"].map(|sql| {
+            let a = &a;
+            scope.spawn(move || a.send(&[sql], "").code)
+        });
+        let _b = site.follower("b", &a, "");
+        assert_eq!(clients.map(|client| client.join().unwrap()), ["", ""]);
+    });
+    assert!(is_ready(&a, ""));
 }
 
 #[test]

@@ -109,7 +109,7 @@ impl Worker {
             self.follow(database);
             return FOLLOWER_PAUSE;
         }
-        // A mirror's first load is no failure of its backup.
+        // Waiting for a mirror's first load, or for a first follower, is no failure of the backup.
         if database.shared().ensure_source_is_loaded().is_err() {
             return FIRST_RETRY;
         }

@@ -15,6 +15,7 @@ use syncline_store::disk_watch::disk_stalled;
 use super::Database;
 use super::preset::{AckWait, Demand};
 use crate::options::OnTimeout;
+use crate::state::blank::no_first_follower;
 use crate::state::leadership::Leadership;
 use crate::state::membership::MemberState;
 use crate::state::tail::Tail;
@@ -82,15 +83,13 @@ impl Database {
             _ if self.options().replication.queue.is_some() && membership.state().is_draining => {
                 return Err(closing());
             }
-            Level::Memory | Level::Disk => {
-                membership.wrote_nothing_alone.store(false, Ordering::Relaxed);
-                return Ok(());
-            }
+            Level::Memory | Level::Disk => return Ok(()),
             _ if !has_followers() => ("followers", "write memory or disk"),
             Level::Quorum if !self.preset().election.has_quorum() => {
                 ("cluster manager", "write followers(N) or all")
             }
             _ if membership.state().is_draining => return Err(closing()),
+            _ if self.shared().awaits_first_follower() => return Err(no_first_follower()),
             _ => return Ok(()),
         };
         let message =
@@ -290,7 +289,6 @@ impl Database {
         };
         if led.degraded_at.is_none() {
             led.degraded_at = Some(receipt.version);
-            membership.wrote_nothing_alone.store(false, Ordering::Relaxed);
             tracing::warn!(database = %self.options().name, "too few followers confirm: acknowledging at disk until they are back");
             membership.announce(&state);
         }

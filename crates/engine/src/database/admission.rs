@@ -30,6 +30,18 @@ impl Database {
         }
     }
 
+    /// Gives the first follower of an empty leader the time that a write would have waited for it.
+    pub(super) async fn wait_for_first_follower(&self, within: Option<Duration>) {
+        let shared = self.shared();
+        if shared.awaits_first_follower() {
+            let within = within.unwrap_or(self.options().limits.busy_timeout);
+            Box::pin(
+                self.wait_for(within, |state| (!shared.has_no_witness(state)).then_some(true)),
+            )
+            .await;
+        }
+    }
+
     /// Waits until this node either leads, or knows that another one is to.
     pub async fn admit(&self, within: Option<Duration>) -> Result<Admission> {
         if let Some(started) = self.preset().order.wait_until_started(self.shared()) {

@@ -352,6 +352,7 @@ impl Session {
         let is_repeatable = self.open.is_none();
         // An open transaction goes on where its snapshot is, which nothing makes newer.
         if self.open.is_none() {
+            self.database.wait_for_first_follower(options.timeout).await;
             if asked.writer || asked.linearizable || may_write {
                 self.admission = Some(self.database.admit(options.timeout).await?);
                 if self.database.role() != Role::Writer {

@@ -42,6 +42,10 @@ impl Database {
 
     fn judge_copy(&self, verdict: &mut Verdict) {
         let shared = self.shared();
+        if let Err(error) = shared.ensure_not_blank() {
+            let finding = Finding::new(State::Loading.as_str(), error.message(), error.hint_text());
+            verdict.insert(finding.graded(Grade::Unavailable));
+        }
         let Health { state, note, cause } = shared.reported_health();
         let has_copy = shared.serving.file().is_ok();
         let grade = match state {

@@ -22,12 +22,12 @@ use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 use syncline_protocol::acknowledge::confirmations::{Confirmed, is_confirmation, needed};
 use syncline_protocol::acknowledge::{Level, roster};
-use syncline_protocol::order::succession::{Succession, judge};
+use syncline_protocol::order::succession::{Succession, deposed_by, judge};
 use syncline_store::Source;
 use syncline_transport::message::{Beat, FollowerSupport};
 use syncline_transport::readers::Report;
 
-use super::transitions::{depose, ensure_not_managed, try_lock_role, why_deposed};
+use super::transitions::{depose, ensure_not_managed, try_lock_role};
 use super::upstream::dispute;
 use crate::database::Database;
 use crate::state::leadership::LedEpoch;
@@ -78,7 +78,7 @@ pub(super) async fn handle_confirmation(
     }
 
     // The view may show a later term, or commits that this leader has lost. In a cluster the manager acts on that.
-    if !shared.membership.is_managed() && why_deposed(shared, &me, follower).is_some() {
+    if !shared.membership.is_managed() && deposed_by(&me, follower).is_some() {
         let witness = follower.clone();
         let step_down = move |database: &Database| {
             let _role = try_lock_role(database)?;

@@ -9,13 +9,10 @@
 //! - The copy is synced before its position is stated.
 //! - The recorded role outranks the configured one, so a deposed leader does not lead again by restarting.
 
-use std::sync::atomic::Ordering;
-
 use syncline_base::change::member::{MemberId, epoch_after_recovery, term_of};
 use syncline_base::change::{Epoch, Version};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
-use syncline_protocol::acknowledge::Level;
 
 use super::promote::{not_on_disk, promote};
 use super::transitions::{check_before_leading, follow, lead};
@@ -47,12 +44,6 @@ pub(crate) fn open(database: &Database) -> Result<()> {
     };
     let replica = open_copy(database, leads, wants_to_lead)?;
     if shared.own_view().record.leads {
-        // An empty leader may be a former one on a new disk. While all its writes wait for followers, it can still
-        // step down for the real history without losing an acknowledged write: see `why_deposed`.
-        let waits =
-            shared.membership.policy(options) > Level::Disk && !shared.write_rules.has_shared_log();
-        let is_blank = waits && shared.own_view().is_empty();
-        shared.membership.wrote_nothing_alone.store(is_blank, Ordering::Relaxed);
         // Another node may have been promoted while this one was down.
         check_before_leading(database)?;
     }

@@ -79,7 +79,7 @@ impl Database {
                 Ok(encode(&self.unless_stalled(sealed).await??))
             }
             PeerRequest::Fetch { view, beat, wait, .. } => {
-                shared.ensure_source_is_loaded()?;
+                shared.ensure_mirror_is_loaded()?;
                 if wait {
                     self.wait_for_news(&view, beat, carrier).await;
                 }

@@ -28,7 +28,7 @@ use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 use syncline_base::net::run_blocking;
 use syncline_protocol::order::promotion;
-use syncline_protocol::order::succession::{Deposed, deposed_by, looks_wiped};
+use syncline_protocol::order::succession::{Deposed, deposed_by};
 use syncline_store::sqlite::Sync;
 use syncline_transport::message::PeerRequest;
 
@@ -189,23 +189,14 @@ pub(super) fn check_before_leading(database: &Database) -> Result<()> {
 pub(crate) fn is_deposed(shared: &Shared) -> bool {
     let others = ask(shared, &known_urls(shared, None), &PeerRequest::Hello, HELLO_TIMEOUT);
     let me = shared.own_view();
-    others.iter().any(|other| why_deposed(shared, &me, other).is_some())
-}
-
-/// Why `witness` shows that this leader must stop leading. `me` must be read after that view has arrived.
-pub(super) fn why_deposed(shared: &Shared, me: &NodeView, witness: &NodeView) -> Option<Deposed> {
-    let wrote_nothing_alone = shared.membership.wrote_nothing_alone.load(Ordering::Relaxed);
-    if wrote_nothing_alone && looks_wiped(me, witness) {
-        return Some(Deposed::LostCommits);
-    }
-    deposed_by(me, witness)
+    others.iter().any(|other| deposed_by(&me, other).is_some())
 }
 
 /// Makes a leader follow, if the view of `witness` shows that it must.
 pub(super) fn depose(database: &Database, witness: &NodeView) -> Result<()> {
     // Judge here: the caller may have looked before it had the role lock.
     let me = database.shared().own_view();
-    match why_deposed(database.shared(), &me, witness) {
+    match deposed_by(&me, witness) {
         Some(why) if me.record.leads => step_down_deposed(database, why, Some(witness)),
         _ => Ok(()),
     }

@@ -124,7 +124,7 @@ pub(crate) fn failure_code(shared: &Shared) -> Option<&'static str> {
 pub(super) fn judge(shared: &Shared, verdict: &mut Verdict) {
     let Some(state) = MirrorState::if_leading(shared) else { return };
     let every = shared.options.replication.mirror.as_ref().map_or(Duration::ZERO, |it| it.every);
-    let has_copy = shared.ensure_source_is_loaded().is_ok();
+    let has_copy = shared.ensure_mirror_is_loaded().is_ok();
     let lag = state.freshness.age(shared.now());
     let view = lock(&state.view);
 

@@ -160,8 +160,6 @@ pub struct Membership {
     own_disk: AtomicBool,
     /// A copy of what `state` says, for reads, which must not wait for that lock.
     relies_on_followers: AtomicBool,
-    /// This process began to lead with an empty copy, and every write since has had to wait for followers.
-    pub(crate) wrote_nothing_alone: AtomicBool,
     /// The disk of the data directory. Commits go to [`Shared::disk`](super::Shared::disk).
     pub(crate) disk: DiskWatch,
     stall_after: Duration,
@@ -257,7 +255,6 @@ impl Membership {
         Ok(Membership {
             own_disk: AtomicBool::new(own_disk),
             relies_on_followers: AtomicBool::default(),
-            wrote_nothing_alone: AtomicBool::default(),
             disk,
             stall_after,
             state: Mutex::new(MemberState { file, ..MemberState::default() }),

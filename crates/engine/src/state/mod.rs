@@ -8,6 +8,7 @@
 //! | `file` | how a small state file is loaded and saved |
 //! | `serving` | which file serves reads |
 //! | `membership`, `leadership` | this node among nodes with disks of their own; its epoch while it leads |
+//! | `blank` | whether an empty copy may only be what a lost disk has left |
 //! | `refusals` | the nodes that refuse this leader's history |
 //! | `freshness` | how old the copy may be |
 //! | `tail`, `registry` | a leader's newest commits; the readers for which it keeps its log |
@@ -21,6 +22,7 @@
 
 pub(super) mod addresses;
 pub(super) mod backup_view;
+pub(super) mod blank;
 pub(super) mod brief;
 pub(super) mod commit_kind;
 pub(super) mod commit_times;
@@ -379,8 +381,14 @@ impl Shared {
         self.damage.record_recount(difference);
     }
 
-    /// Fails with `NOT_READY` at a mirror that has yet to load its source. Its empty copy is no state of the application.
+    /// Fails with `NOT_READY` if this copy is empty only because its rows have yet to arrive.
     pub fn ensure_source_is_loaded(&self) -> Result<(), Error> {
+        self.ensure_mirror_is_loaded()?;
+        self.ensure_not_blank()
+    }
+
+    /// Fails with `NOT_READY` at a mirror that has yet to load its source. Its empty copy is no state of the application.
+    pub(crate) fn ensure_mirror_is_loaded(&self) -> Result<(), Error> {
         if self.write_rules.has_source() && self.position().version == Version(0) {
             let message = match self.role() {
                 Role::Writer => "the mirror has not loaded its source yet",

@@ -44,7 +44,8 @@ impl FormatSwitch {
             }
             return;
         }
-        if shared.state() != State::Ok || shared.disk().is_low() {
+        // A commit would make a wiped leader look like another database.
+        if shared.state() != State::Ok || shared.disk().is_low() || shared.awaits_first_follower() {
             return;
         }
         match switch(leader) {

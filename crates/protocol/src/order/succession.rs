@@ -92,18 +92,6 @@ pub fn deposed_by(leader: &NodeView, other: &NodeView) -> Option<Deposed> {
     is_superseded.then_some(Deposed::Superseded)
 }
 
-/// Whether `leader` has begun a database that never had followers, while `other` has a different, replicated one.
-///
-/// On a new disk, clients may write before any former follower reaches the leader. If none of those writes was
-/// acknowledged, which the caller must check, the leader's copy counts as empty.
-pub fn looks_wiped(leader: &NodeView, other: &NodeView) -> bool {
-    let is_unrelated = leader.lineage.0.first() != other.lineage.0.first();
-    let roster = &leader.record.roster;
-    let never_had_followers = roster.followers.is_empty() && roster.serial <= 1;
-    let was_replicated = other.term() > 0 || !other.record.roster.followers.is_empty();
-    is_unrelated && never_had_followers && was_replicated && !other.is_empty()
-}
-
 /// Like [`judge`], but a wiped leader returns to the database that it once led, whatever it has written since.
 /// `rejoins` is the first epoch of that database.
 pub fn judge_rejoining(
@@ -122,9 +110,7 @@ pub fn judge_rejoining(
 mod tests {
     use super::Succession::*;
     use super::*;
-    use crate::tests::{
-        TERM_0, TERM_1, TERM_2, Terms, node, promising, restarted, retagged, roster, storing, with,
-    };
+    use crate::tests::{TERM_0, TERM_1, TERM_2, Terms, node, promising, restarted, retagged, with};
     use syncline_base::change::Version;
 
     /// Started from a backup that ended at version 5.
@@ -214,20 +200,6 @@ mod tests {
         ] {
             assert_eq!(deposed_by(&leader(version), &other), expected, "{version}, {other:?}");
         }
-    }
-
-    #[test]
-    fn a_leader_looks_wiped_if_it_never_had_followers_and_meets_another_replicated_database() {
-        let fresh = with(&leader(2), |it| it.record.roster.serial = 1);
-        let replicated = |node: NodeView| storing(&node, &roster(0, &[2]));
-        let other = replicated(stranger(5));
-        assert!(looks_wiped(&fresh, &other));
-        assert!(looks_wiped(&fresh, &node(2, &[(1, 1)], 5)), "a promotion shows replication");
-        assert!(!looks_wiped(&fresh, &stranger(5)));
-        assert!(!looks_wiped(&fresh, &replicated(stranger(0))));
-        assert!(!looks_wiped(&fresh, &replicated(node(2, TERM_0, 5))));
-        assert!(!looks_wiped(&replicated(leader(2)), &other));
-        assert!(!looks_wiped(&with(&fresh, |it| it.record.roster.serial = 2), &other));
     }
 
     #[test]

@@ -46,6 +46,15 @@ impl Drop for PendingReply<'_> {
 }
 
 impl Session {
+    async fn admit_write(&mut self, options: &RequestOptions) -> Result<()> {
+        self.admission = None;
+        if options.acknowledge.or(self.stream.acknowledge).is_none_or(|level| level > Level::Disk) {
+            self.database.wait_for_first_follower(options.timeout).await;
+        }
+        self.admission = Some(self.database.admit(options.timeout).await?);
+        Ok(())
+    }
+
     /// A program that `only_reads` goes back to the read pool if the writer refuses it.
     pub(super) async fn write(
         &mut self,
@@ -55,8 +64,7 @@ impl Session {
     ) -> Result<Routed> {
         let is_repeatable = self.open.is_none();
         if is_repeatable {
-            self.admission = None;
-            self.admission = Some(self.database.admit(options.timeout).await?);
+            self.admit_write(options).await?;
         }
         let Ok(queue) = self.database.write_queue() else {
             return if is_repeatable {
