@@ -6,6 +6,8 @@
 //! | `GET /v1/cluster` | voters, leaders, epochs, how far each copy is, and what is wrong |
 //! | `POST …/copies/NODE/verify` | verifies that node's copy of the database |
 //! | `POST /v1/cluster` | one change: `{"action": "add" \| "remove" \| "promote" \| "set" \| "prefer" \| "drain" \| …, …}` |
+//!
+//! The action `set` also serves a leader that is in no cluster.
 
 use std::sync::Arc;
 
@@ -26,7 +28,7 @@ use super::auth::principal::Principal;
 use super::authorization::Authorized;
 use super::hrana::switch_to_socket;
 use super::http::connection::ServerStage;
-use super::http::handler::{ApiRequest, panicked};
+use super::http::handler::{ApiRequest, on_database, panicked};
 use super::http::params::query;
 use super::http::reply::{self, ApiResult};
 use super::http::routes::MatchedRoute;
@@ -190,8 +192,17 @@ pub(super) async fn verify(node: &Node, database: &str, at: &str) -> ApiResult {
 }
 
 pub(super) async fn change(node: &Node, call: ApiRequest) -> ApiResult {
+    let change = read_options(node, call).await?;
+    if let Some(ClusterChange::Set { database, acknowledge }) = &change
+        && let Some(database) = node.databases.configured().get(database)
+        && !database.shared().membership.is_managed()
+    {
+        let level = acknowledge.as_deref().map(str::parse).transpose()?;
+        let level = on_database(database, move |database| database.set_level(level)).await?;
+        return Ok(reply::json(StatusCode::OK, &json!({"acknowledge": level.to_string()})));
+    }
     let (cluster, mut answer) = (cluster_of(node)?, json!({}));
-    match read_options(node, call).await? {
+    match change {
         Some(ClusterChange::Add { node, url }) => cluster.add(&node, &url).await?,
         Some(ClusterChange::Remove { node, accept_loss }) => {
             cluster.remove(&node, accept_loss).await?

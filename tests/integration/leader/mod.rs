@@ -6,6 +6,7 @@ mod corruption;
 mod first_copy;
 mod health;
 mod held;
+mod level;
 mod older_releases;
 mod operators;
 mod proxy;

@@ -3,7 +3,10 @@
 use std::time::{Duration, Instant};
 
 use syncline_api::client::{Client, DatabaseStatus, NodeStatus};
-use syncline_base::codes;
+use syncline_base::finding::Finding;
+use syncline_base::{codes, quoting};
+use syncline_protocol::acknowledge::Level;
+use syncline_protocol::acknowledge::confirmations::needed_of;
 
 use super::arguments::{DatabaseArgs, PromoteArgs, ResolveArgs, RestoreSide};
 use super::exit::{Exit, Failure, Outcome};
@@ -16,6 +19,9 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// So long a promoted destination may take to reach its queue.
 const QUEUE_WAIT: Duration = Duration::from_secs(5);
+
+/// So long the followers may take to turn to a promoted leader.
+const FOLLOWER_WAIT: Duration = Duration::from_secs(5);
 
 /// How long a command that has succeeded waits for a status that only selects its hint.
 const HINT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -107,12 +113,15 @@ pub(crate) async fn promote(arguments: &PromoteArgs) -> Outcome {
     }
     if let Some(before) = status.database(&database).filter(|db| db.replication.is_some()) {
         promote_follower(&client, &status.node, before, arguments.accept_loss).await?;
+        let lacks_followers = report_missing_followers(&client, &database).await?;
         if before.replication.as_ref().is_some_and(|it| it.ship == "queue") {
             return check_queue(&client, &database).await;
         }
-        note(
-            "  hint: the role survives restarts, and the old leader follows by itself; no configuration needs a change",
-        );
+        if !lacks_followers {
+            note(
+                "  hint: the role survives restarts, and the old leader follows by itself; no configuration needs a change",
+            );
+        }
         return Ok(Exit::Yes);
     }
     let (position, caveats) = client.promote_with_caveats(&database, arguments.accept_loss).await?;
@@ -172,6 +181,43 @@ async fn promote_follower(
         );
     }
     Ok(())
+}
+
+/// Says what writes need, if too few followers turn to the new leader. Returns whether that is so.
+async fn report_missing_followers(client: &Client, database: &str) -> Result<bool, Failure> {
+    let began = Instant::now();
+    loop {
+        let status = tokio::time::timeout(HINT_TIMEOUT, client.status()).await;
+        let Ok(Ok(status)) = status else { return Ok(false) };
+        let Some(leader) = status.database(database) else { return Ok(false) };
+        let finding = leader.health.findings.iter().find(|it| it.code == Finding::NO_QUORUM);
+        let (Some(finding), Some(replication)) = (finding, &leader.replication) else {
+            return Ok(false);
+        };
+        let listed = replication.followers.len();
+        let confirming = replication.followers.iter().filter(|it| it.confirmed.is_some()).count();
+        let has_too_few = leader.acknowledge.parse().is_ok_and(|it| needed_of(it, listed) > listed);
+        let is_final = has_too_few && confirming == listed;
+        if !is_final && began.elapsed() < FOLLOWER_WAIT {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+            continue;
+        }
+
+        let (level, risk) = match confirming {
+            0 => (Level::Disk, "new writes are then on this node's disk alone"),
+            count => (Level::Followers(count as u32), "new writes are then on fewer disks"),
+        };
+        let lower = quoting::command(
+            "syncline cluster set URL --database {} --acknowledge {}",
+            &[&database, &level],
+        );
+        print_line(format_args!("no write succeeds yet: {}", printable(&finding.what)))?;
+        note(format_args!(
+            "  hint: start the old leader, which follows by itself, or another follower. To write without them, run `{lower}` \
+             with this node's admin address; {risk}"
+        ));
+        return Ok(true);
+    }
 }
 
 /// The other destinations get a promoted one's commits only through the queue, which may have died with the leader.

@@ -1,6 +1,8 @@
 //! What is wrong between a leader and its followers. A leader is well only if enough followers have said lately that
 //! they can acknowledge a write.
 
+use syncline_protocol::acknowledge::{Level, confirmations};
+
 use crate::database::Database;
 use crate::database::verdict::{
     Finding, Grade, Verdict, judge_disk, judge_orphans, judge_writes, refused_history,
@@ -36,6 +38,7 @@ impl Database {
         let may_degrade = self.options().replication.on_timeout == OnTimeout::Degrade;
         let start_them = "start the followers, and check their disks and their links to this node";
         judge_lowered_level(state, led, verdict);
+        judge_set_level(self.options().acknowledge, state, able, verdict);
         if state.leadership.has_ended() {
             verdict.add(
                 Finding::NO_QUORUM,
@@ -79,6 +82,20 @@ impl Database {
                 }
             }
         }
+    }
+}
+
+/// A level that was lowered for an outage must not be forgotten once the followers are back.
+fn judge_set_level(configured: Level, state: &MemberState, able: usize, verdict: &mut Verdict) {
+    let Some(set) = &state.file.set_level else { return };
+    let wanted = confirmations::needed(configured, &state.file.record.roster);
+    if state.needed() < wanted && wanted <= able {
+        verdict.add(
+            "level-overridden",
+            Grade::Degraded,
+            format!("writes are acknowledged at {set}, although there are enough followers for {configured}"),
+            "run `syncline cluster set URL --acknowledge configured`, or write the lower level into the configuration",
+        );
     }
 }
 

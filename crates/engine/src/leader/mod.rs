@@ -32,6 +32,7 @@
 //! | `introductions` | learning which addresses in a queue are those of nodes |
 //! | `open`, `transitions` | starting in the recorded role; stepping down, being sealed |
 //! | `promote`, `election` | becoming the leader on an operator's command; whose acks count then |
+//! | `level` | changing the acknowledge level on an operator's command |
 //! | `health`, `status` | what is wrong between leader and followers; what a node reports of them |
 //! | `threads` | looking for a later promotion, confirming through a chain, pushing |
 //!
@@ -44,6 +45,7 @@ mod election;
 mod first_copy;
 pub(super) mod health;
 pub(super) mod introductions;
+mod level;
 mod open;
 pub(super) mod own_disk_leader;
 pub(super) mod promote;

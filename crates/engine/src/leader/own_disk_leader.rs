@@ -153,6 +153,15 @@ impl OwnDiskLeader {
         Ok(())
     }
 
+    /// Ends the open epoch, and begins the next one of its term. A failure stops the node.
+    pub(super) fn begin_next_epoch(&mut self) -> Result<()> {
+        self.ensure_leader()?;
+        self.epoch_state = EpochState::InDoubt;
+        // The tail would go on stating the old epoch as this node's position.
+        self.shared().membership.state().tail = Tail::default();
+        self.begin_epoch(None).inspect_err(|error| self.shared().storage_failed(error))
+    }
+
     fn begin_epoch(&mut self, promotion: Option<(Promotion, Roster)>) -> Result<()> {
         assert_eq!(self.epoch_state, EpochState::InDoubt, "an open epoch is not replaced");
         // The epoch must survive a crash, whatever the level of the last group: its number is never used again.

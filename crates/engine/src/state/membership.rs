@@ -61,6 +61,9 @@ pub(crate) struct MemberFile {
     /// At a leader: the followers that have not heard that its level was lowered. Promoting one would vouch for too much.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unaware: Vec<MemberId>,
+    /// The level that an operator has set at this leader, outside a cluster. It is dropped when another node leads.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub set_level: Option<String>,
 }
 
 /// One member at one position. Another directory may answer at its address later.
@@ -354,8 +357,14 @@ impl Membership {
         self.disk.make_room_for_metadata();
         let mut state = self.state();
         let before = state.file.clone();
-        let changed = change(&mut state)
-            .and_then(|result| write(options, &mut state.file, &mut saved).map(|()| result));
+        let changed = change(&mut state).and_then(|result| {
+            let file = &mut state.file;
+            let Roster { leader, granted, .. } = &file.record.roster;
+            if leader.id != file.id || granted.is_some() || !file.own_disk {
+                file.set_level = None;
+            }
+            write(options, file, &mut saved).map(|()| result)
+        });
         if changed.is_err() {
             state.file = before;
         }
@@ -378,10 +387,16 @@ impl Membership {
 
     /// The database's acknowledge level.
     pub(crate) fn level(&self, options: &DatabaseOptions) -> Level {
-        if !self.is_managed() && !options.replication.inherit_acknowledge {
+        if !self.has_own_disk() {
             return options.acknowledge;
         }
-        self.state().recorded_level().unwrap_or(options.acknowledge)
+        let state = self.state();
+        let level = match &state.file.set_level {
+            Some(set) if !self.is_managed() => set.parse().ok(),
+            None if !self.is_managed() && !options.replication.inherit_acknowledge => None,
+            _ => state.recorded_level(),
+        };
+        level.unwrap_or(options.acknowledge)
     }
 
     /// The level of writes that ask for none. It is lower in an epoch that was granted as a degraded one.

@@ -62,7 +62,7 @@ pub enum ClusterAction {
         #[arg(long)]
         accept_loss: bool,
     },
-    /// Changes a database's acknowledge level, or where leaders should be, while the cluster runs.
+    /// Changes a database's acknowledge level, or where leaders should be, without a restart. Outside a cluster: a leader's level.
     Set(set::SetArgs),
     /// Moves all databases that were created at run time off a node, and places no new ones there.
     Drain(drain::DrainArgs),

@@ -5,8 +5,8 @@ use serde_json::json;
 use syncline_api::client::Client;
 use syncline_protocol::acknowledge::Level;
 
-use super::{TIMEOUT, database_in, fetch};
-use crate::cli::admin::named;
+use super::{TIMEOUT, cluster_at, database_in};
+use crate::cli::admin::{connect_within, named};
 use crate::cli::arguments::DatabaseArgs;
 use crate::cli::exit::{Exit, Failure, Outcome};
 use crate::cli::output::{note, print_line};
@@ -40,13 +40,21 @@ pub(crate) async fn run(arguments: &SetArgs) -> Outcome {
 
 async fn acknowledge(client: &Client, arguments: &SetArgs, level: &str) -> Result<(), Failure> {
     let level = if level == "configured" { None } else { Some(level.parse::<Level>()?) };
-    let cluster = fetch(client, &arguments.target).await?;
-    let database = database_in(&cluster, client, &arguments.target)?;
+    let cluster = cluster_at(client, &arguments.target).await?.filter(|cluster| {
+        let named = named(client, &arguments.target);
+        !cluster.unmanaged.iter().any(|name| named == Some(name))
+    });
+    let database = match &cluster {
+        Some(cluster) => database_in(cluster, client, &arguments.target)?,
+        None => connect_within(&arguments.target, TIMEOUT).await?.1,
+    };
     let written = level.map(|level| level.to_string());
     let change = json!({"action": "set", "database": database, "acknowledge": written});
-    client.change_cluster(change).await?;
+    let answer = client.change_cluster(change).await?;
+    // Outside a cluster, the leader answers with the level that is in force.
+    let in_force = answer["acknowledge"].as_str().and_then(|level| level.parse::<Level>().ok());
 
-    match level {
+    match level.or(in_force) {
         _ if arguments.json => print_line(
             json!({"type": "acknowledge", "database": database, "acknowledge": written}),
         )?,
@@ -58,7 +66,11 @@ async fn acknowledge(client: &Client, arguments: &SetArgs, level: &str) -> Resul
             "{database} returns to the level in its leader's configuration"
         ))?,
     }
-    if level.is_some_and(|level| level <= Level::Disk) {
+    if cluster.is_none() && level.is_some() {
+        note(
+            "  hint: this overrides the configuration, also after a restart, until you set `configured` or another node leads",
+        );
+    } else if level.is_some_and(|level| level <= Level::Disk) {
         note(
             "  hint: at this level there is no automatic failover, because only the leader has every write",
         );
