@@ -91,6 +91,7 @@ impl Finding {
     pub const PREPARED: &str = "prepared";
     pub const RESTORED_BEHIND: &str = "restored-behind";
     pub const RESTORE_MISMATCH: &str = "restore-mismatch";
+    pub const SETTINGS_DIFFER: &str = "settings-differ";
 }
 
 #[doc(hidden)]

@@ -153,6 +153,17 @@ pub struct FetchResponse {
     /// Whether the leader of the view's roster acknowledges alone when its followers are away.
     #[serde(deserialize_with = "if_sent")]
     pub may_degrade: Option<bool>,
+    /// Those of the leader, if the source knows them.
+    #[serde(deserialize_with = "if_sent")]
+    pub settings: Option<LeaderSettings>,
+}
+
+/// The settings of a database that decide what a leader's writes do. Followers store them as JSON.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeaderSettings {
+    pub foreign_keys: bool,
+    pub has_concurrent_transactions: bool,
+    pub max_size: Option<u64>,
 }
 
 impl FetchResponse {

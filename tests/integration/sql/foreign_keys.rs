@@ -2,6 +2,7 @@
 
 use super::answer;
 use crate::support::peers::{Peer, Site};
+use crate::support::sickness::wait_finding;
 
 const ORPHAN: &str = "INSERT INTO child VALUES (99)";
 
@@ -26,6 +27,25 @@ fn sessions_begin_as_the_database_says_also_after_a_failover() {
     leader.sql("DELETE FROM t");
     assert_eq!(answer(&leader, "SELECT count(*) FROM child"), "4");
     leader.kill();
+    b.promote(false).unwrap();
+    assert_off_until_asked(&b);
+}
+
+#[test]
+fn a_follower_without_the_setting_does_not_cascade_before_or_after_its_promotion() {
+    let site = Site::new();
+    let mut leader = site.leader("foreign_keys = false");
+    let mut b = site.follower("b", &leader, "");
+    let c = site.follower("c", &leader, "foreign_keys = true");
+    leader.wait_counted(2);
+    leader.sql("CREATE TABLE child (parent REFERENCES t ON DELETE CASCADE)");
+    for node in [&b, &c] {
+        wait_finding(node, "settings-differ");
+        assert_eq!(node.send(&[ORPHAN], "").code, "", "the leader's value counts");
+    }
+
+    leader.kill();
+    b.restart();
     b.promote(false).unwrap();
     assert_off_until_asked(&b);
 }

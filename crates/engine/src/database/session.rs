@@ -114,7 +114,7 @@ impl Database {
     pub fn session(&self) -> Session {
         Session {
             database: self.clone(),
-            stream: Stream::new(self.options().foreign_keys),
+            stream: Stream::new(self.shared().foreign_keys()),
             open: None,
             admission: None,
             may_block: false,

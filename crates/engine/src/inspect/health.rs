@@ -8,6 +8,7 @@ use crate::database::verdict::{
     without_hint,
 };
 use crate::leader::health::{judge_dispute, judge_source};
+use crate::leader::settings::judge_settings;
 use crate::state::health::{Health, State};
 use crate::state::lock;
 
@@ -25,6 +26,7 @@ impl Database {
             judge_dispute(&state, &mut verdict);
             self.preset().election.judge(&state, &mut verdict);
             judge_source(&state, &mut verdict);
+            judge_settings(self.options(), &state, &mut verdict);
         }
         self.preset().order.judge_source(self.shared(), &mut verdict);
         self.judge_queue(&mut verdict);

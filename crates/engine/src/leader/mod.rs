@@ -32,7 +32,7 @@
 //! | `introductions` | learning which addresses in a queue are those of nodes |
 //! | `open`, `transitions` | starting in the recorded role; stepping down, being sealed |
 //! | `promote`, `election` | becoming the leader on an operator's command; whose acks count then |
-//! | `level` | changing the acknowledge level on an operator's command |
+//! | `level`, `settings` | changing the acknowledge level on an operator's command; a leader's settings at its followers |
 //! | `health`, `status` | what is wrong between leader and followers; what a node reports of them |
 //! | `threads` | looking for a later promotion, confirming through a chain, pushing |
 //!
@@ -51,6 +51,7 @@ pub(super) mod own_disk_leader;
 pub(super) mod promote;
 mod remote_source;
 mod serve;
+pub(super) mod settings;
 pub(super) mod status;
 mod threads;
 pub(super) mod transitions;

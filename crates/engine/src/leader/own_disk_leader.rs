@@ -98,6 +98,10 @@ pub(crate) fn open_roster(shared: &Shared, inherited: Option<Roster>) -> Result<
             }
             record.roster.is_synchronous = needed(level, &record.roster) > 0;
         }
+        // Or a former leader's value would return when this key is taken out of the configuration.
+        if shared.options.explicit_foreign_keys || shared.membership.is_managed() {
+            state.file.leader_settings = None;
+        }
         record.leads = true;
         // A copy that is later found behind this version was restored.
         record.vouched = shared.durable();

@@ -192,6 +192,7 @@ impl Database {
             stale,
             is_read_only: Some(self.is_leader_read_only(state)),
             may_degrade: Some(state.file.leader_may_degrade),
+            settings: super::settings::of_leader(shared, state),
             verified: self.verified(),
             ..FetchResponse::default()
         }

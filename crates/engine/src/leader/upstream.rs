@@ -375,6 +375,7 @@ impl Upstream for PeerUpstream {
             state.file.record.vouched = vouched;
             state.file.rejoins = None;
             drop(state);
+            super::settings::learn(shared, response.settings)?;
             // The leader takes the roster in the next fetch as stored, so it is synced first.
             if roster::is_due(&me, &theirs.roster) {
                 shared.membership.change(&shared.options, |state| {

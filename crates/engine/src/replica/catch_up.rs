@@ -135,7 +135,7 @@ impl Replica {
         }
         let options = &self.shared.options;
         for parent in self.store.take_dropped_parents().map_err(HealError::Copy)? {
-            if options.foreign_keys && !options.explicit_foreign_keys {
+            if self.shared.foreign_keys() && !options.explicit_foreign_keys {
                 self.shared.orphans.watch_children_of(&parent, options);
             }
         }

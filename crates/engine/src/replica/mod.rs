@@ -227,7 +227,7 @@ impl Replica {
         }
         self.store.serve_clients()?;
         self.settings.foreign_keys = true;
-        self.set_stream(Settings::initial(self.shared.options.foreign_keys))
+        self.set_stream(Settings::initial(self.shared.foreign_keys()))
     }
 
     /// Gives the connection the settings of the stream whose transaction comes next.

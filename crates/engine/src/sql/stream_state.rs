@@ -57,6 +57,10 @@ impl StreamState {
         stream.read = self.read.as_deref().map(str::parse).transpose()?;
         stream.acknowledge = self.acknowledge.as_deref().map(str::parse).transpose()?;
         stream.settings = self.settings;
+        // The sender's default is not the client's choice, and must not decide what the leader's writes do.
+        if !self.has_set_foreign_keys {
+            stream.settings.foreign_keys = stream.defaults.foreign_keys;
+        }
         stream.statement_settings = self.statement_settings;
         stream.fence.clone_from(&self.lock);
         stream.defer_next = self.defer_foreign_keys;

@@ -22,6 +22,7 @@ use syncline_store::disk::{Disk, NativeDisk};
 use syncline_store::disk_watch::DiskWatch;
 use syncline_transport::channel::Channels;
 use syncline_transport::link::Link;
+use syncline_transport::message::LeaderSettings;
 use syncline_transport::snapshot::TransferServer;
 use syncline_transport::snapshot::pages::PageServer;
 use syncline_transport::tunnel::Tunnel;
@@ -64,6 +65,15 @@ pub(crate) struct MemberFile {
     /// The level that an operator has set at this leader, outside a cluster. It is dropped when another node leads.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub set_level: Option<String>,
+    /// Those of the last leader that this node has followed, unless it was a member of a cluster then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader_settings: Option<LeaderSettings>,
+}
+
+impl MemberFile {
+    fn leader_ignores_foreign_keys(&self) -> bool {
+        self.leader_settings.is_some_and(|settings| !settings.foreign_keys)
+    }
 }
 
 /// One member at one position. Another directory may answer at its address later.
@@ -163,6 +173,8 @@ pub struct Membership {
     own_disk: AtomicBool,
     /// A copy of what `state` says, for reads, which must not wait for that lock.
     relies_on_followers: AtomicBool,
+    /// Likewise, for new sessions.
+    leader_ignores_foreign_keys: AtomicBool,
     /// The disk of the data directory. Commits go to [`Shared::disk`](super::Shared::disk).
     pub(crate) disk: DiskWatch,
     stall_after: Duration,
@@ -258,6 +270,7 @@ impl Membership {
         Ok(Membership {
             own_disk: AtomicBool::new(own_disk),
             relies_on_followers: AtomicBool::default(),
+            leader_ignores_foreign_keys: file.leader_ignores_foreign_keys().into(),
             disk,
             stall_after,
             state: Mutex::new(MemberState { file, ..MemberState::default() }),
@@ -319,6 +332,11 @@ impl Membership {
         self.link.channels.is_some()
     }
 
+    /// Whether the leader that this node follows, or has succeeded, has turned foreign keys off.
+    pub(super) fn leader_ignores_foreign_keys(&self) -> bool {
+        !self.is_managed() && self.leader_ignores_foreign_keys.load(Ordering::Relaxed)
+    }
+
     /// Whether this node leads, and only its followers can tell that it still does.
     pub(crate) fn relies_on_followers(&self) -> bool {
         self.relies_on_followers.load(Ordering::Relaxed)
@@ -369,6 +387,8 @@ impl Membership {
             state.file = before;
         }
         self.own_disk.fetch_or(state.file.own_disk, Ordering::Relaxed);
+        self.leader_ignores_foreign_keys
+            .store(state.file.leader_ignores_foreign_keys(), Ordering::Relaxed);
         self.announce(&state);
         drop(state);
         self.wake_held_fetches();

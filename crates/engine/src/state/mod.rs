@@ -226,6 +226,14 @@ impl Shared {
         BusyLimits { default, max: default.max(self.options.limits.total_transaction) }
     }
 
+    /// Whether a new session enforces foreign keys. A follower that does not set this keeps its leader's value, also
+    /// once it is promoted.
+    pub(crate) fn foreign_keys(&self) -> bool {
+        self.options.foreign_keys
+            && (self.options.explicit_foreign_keys
+                || !self.membership.leader_ignores_foreign_keys())
+    }
+
     pub(crate) fn role(&self) -> Role {
         *lock(&self.role)
     }

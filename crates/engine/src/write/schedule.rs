@@ -310,7 +310,7 @@ impl Scheduler {
     }
 
     fn after_alone(&mut self) {
-        let defaults = Settings::initial(self.leader.shared().options.foreign_keys);
+        let defaults = Settings::initial(self.leader.shared().foreign_keys());
         if let Err(error) = self.leader.replica().set_stream(defaults) {
             self.leader.shared().storage_failed(&error);
         }
