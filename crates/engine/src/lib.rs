@@ -50,7 +50,7 @@
 //! | task | runs at | does | starts in |
 //! | --- | --- | --- | --- |
 //! | the supervisor, and a candidacy for each database | a cluster's node, once | holds elections | `cluster/node.rs`, `cluster/supervisor.rs` |
-//! | the voter, and a heartbeat to each node | a cluster's node, once | keeps the manager | `cluster/node.rs`, `cluster/manager/presence.rs` |
+//! | the voter, the record of its settings, and a heartbeat to each node | a cluster's node, once | keeps the manager | `cluster/node.rs`, `cluster/manager/presence.rs` |
 //! | the tender, the mover, and the adoption of copies | a cluster's node, once | opens, closes and moves placed copies | `cluster/placed/mod.rs` |
 //! | a watch for each sleeping follower | a cluster's node | wakes it | `cluster/sleep.rs` |
 //! | recovery | a server, once | finishes prepared transactions | `coordination/spanning/recover.rs` |

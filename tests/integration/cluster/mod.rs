@@ -8,5 +8,6 @@ mod members;
 mod operating;
 mod placed;
 mod rotation;
+mod settings;
 mod tokens;
 mod verdict;

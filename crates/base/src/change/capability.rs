@@ -28,16 +28,19 @@ use crate::error::Error;
 pub enum Capability {
     /// Everything that release 0.5.0 does.
     Baseline,
+    /// A node of a cluster records its settings in the register.
+    Settings,
 }
 
 impl Capability {
-    pub const ALL: [Capability; 1] = [Capability::Baseline];
+    pub const ALL: [Capability; 2] = [Capability::Baseline, Capability::Settings];
 
     /// The bits are sent and stored. Never change or reuse one.
     const fn mask(self) -> u64 {
         match self {
             // Release 0.5.0 asks for each of the bits 0 to 9 on its own.
             Capability::Baseline => (1 << 10) - 1,
+            Capability::Settings => 1 << 12,
         }
     }
 

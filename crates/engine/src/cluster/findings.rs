@@ -130,7 +130,7 @@ impl ClusterStatus {
             }
             let what = format!("the nodes differ in {key}: {}", values.join("; "));
             let hint = "set the same value in every node's configuration, and restart the changed nodes one at a time";
-            self.note(Finding::new("settings-differ", what, hint).about(key));
+            self.note(Finding::new(Finding::SETTINGS_DIFFER, what, hint).about(key));
         }
     }
 }

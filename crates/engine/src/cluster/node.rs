@@ -129,6 +129,7 @@ impl Cluster {
             capabilities: Capabilities::OWN,
         });
 
+        let settings = Arc::new(placed.leader_settings());
         let (opened, to_supervise) = mpsc::unbounded_channel();
         let hosted = Arc::new(HostedSet::new(manager.clone(), opened));
         let (voter, set) = (manager.clone(), hosted.clone());
@@ -141,7 +142,8 @@ impl Cluster {
         let voter_dir = memory_dir.clone();
         tasks.spawn(async move { voter.keep_membership(&voter_disk, &voter_dir).await });
         tasks.spawn(manager.clone().search_former_databases(memory_dir));
-        tasks.spawn(supervise(manager.clone(), to_supervise, hosted.has_news.clone()));
+        tasks.spawn(manager.clone().record_settings(settings.clone()));
+        tasks.spawn(supervise(manager.clone(), settings, to_supervise, hosted.has_news.clone()));
         tasks.spawn(manager.presence.clone().nudge_others());
         if !is_alone {
             tasks.spawn(tokens.clone().keep_exchanging(manager.clone()));

@@ -173,7 +173,7 @@ impl Cluster {
         }
     }
 
-    /// Refuses a promotion that a preferred member would undo at once.
+    /// Refuses a promotion that another member would undo at once: a preferred one, or one with the majority's settings.
     fn ensure_not_taken_back(&self, database: &str, candidate: &str) -> Result<()> {
         let (_, mut record) = self.0.manager.record(database)?;
         let Some(last) = &mut record.complete else { return Ok(()) };
@@ -184,11 +184,14 @@ impl Cluster {
         // The placement follows the promotion, and does not undo it.
         record.placement = None;
         let nodes = self.0.manager.presence.nodes();
-        let Some(better) =
-            ElectionInput { database, record: &record, nodes: &nodes }.better_leader()
-        else {
-            return Ok(());
-        };
+        let input = ElectionInput { database, record: &record, nodes: &nodes };
+        if let Some(key) = input.node(candidate).and_then(|node| input.barring_key(node)) {
+            let message = format!("{candidate} differs from most nodes in {key}");
+            return Err(Error::invalid(codes::CONFIG_CONFLICT, message).hint(
+                "correct its configuration and restart it, or first change the other nodes; `syncline cluster status` shows the values",
+            ));
+        }
+        let Some(better) = input.better_leader() else { return Ok(()) };
         let message = format!(
             "{} is preferred, and would take {} back",
             better.contact.name,

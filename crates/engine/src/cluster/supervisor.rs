@@ -18,9 +18,11 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use super::candidacy::Candidacy;
 use super::hosted::Hosted;
 use super::manager::Manager;
+use super::manager::agreement::outvoted;
+use super::manager::directory::{NodeSettings, Settings};
 use super::manager::duty::{ElectionAction, ElectionInput};
 use super::manager::presence::Watched;
-use super::manager::report::{Activity, CopyReport, Neighbour};
+use super::manager::report::{Activity, CopyReport, Neighbour, Outvoted};
 use crate::state::leadership::{FOLLOWER_SILENCE, latest_shared};
 
 const TURNS_PER_LEASE: u32 = 10;
@@ -57,6 +59,10 @@ struct Supervisor {
     reported: BTreeMap<String, Instant>,
     /// The members of all complete epochs.
     members: Vec<Contact>,
+    own_settings: Arc<Settings>,
+    /// Those from which `outvoted` was counted.
+    node_settings: NodeSettings,
+    outvoted: Outvoted,
     candidacies: Arc<Semaphore>,
     has_news: Arc<Notify>,
     saving: Option<JoinHandle<()>>,
@@ -67,6 +73,7 @@ struct Supervisor {
 /// Runs as long as the node, with each database that arrives on `opened`.
 pub(super) async fn supervise(
     manager: Arc<Manager>,
+    own_settings: Arc<Settings>,
     mut opened: mpsc::UnboundedReceiver<Arc<Hosted>>,
     has_news: Arc<Notify>,
 ) {
@@ -78,6 +85,9 @@ pub(super) async fn supervise(
         nodes: Vec::new(),
         reported: BTreeMap::new(),
         members: Vec::new(),
+        own_settings,
+        node_settings: NodeSettings::new(),
+        outvoted: Outvoted::new(),
         candidacies,
         has_news,
         saving: None,
@@ -152,6 +162,11 @@ impl Supervisor {
         if has_new_records {
             self.read_records(all);
         }
+        let node_settings = self.manager.node_settings(&self.own_settings);
+        if node_settings != self.node_settings {
+            self.outvoted = outvoted(&node_settings);
+            self.node_settings = node_settings;
+        }
         let presence = &self.manager.presence;
         let prefer = self.manager.directory().settings().prefer;
         presence.watch(&Watched {
@@ -159,6 +174,7 @@ impl Supervisor {
             learners: self.manager.learners(),
             members: self.members.clone(),
             prefer,
+            outvoted: self.outvoted.clone(),
         });
         // An idle node need not compare the reports of its closed copies.
         if all.is_empty() {

@@ -7,8 +7,9 @@
 //! | `/name/NAME` | the key that has the name. It is swapped together with a record that takes the name, so only one does |
 //! | `/restore` | the plan of a restore, which `placed::restoring` reads |
 //! | `/cluster` | [`ClusterSettings`] |
+//! | `/settings/NODE` | the [`Settings`] with which that node has last started |
 //!
-//! A register begins with only the first kind. `/cluster` is written before any other: see `Manager::ensure_settings`.
+//! A register begins with only the first and the last kind. `/cluster` is written before any other: see `Manager::ensure_settings`.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
@@ -23,6 +24,13 @@ use crate::cluster::raft::Register;
 use crate::state::lock;
 
 pub(crate) const SETTINGS_KEY: &str = "/cluster";
+pub(super) const NODE_SETTINGS_PREFIX: &str = "/settings/";
+
+/// Values by their keys in the configuration.
+pub(crate) type Settings = BTreeMap<String, String>;
+
+/// By node.
+pub(crate) type NodeSettings = BTreeMap<String, Arc<Settings>>;
 
 pub(crate) fn name_key(name: &str) -> String {
     format!("/name/{name}")
@@ -76,6 +84,8 @@ pub(crate) struct Directory {
     pub changes: ChangeLog,
     /// With its revision.
     pub settings: Option<(u64, ClusterSettings)>,
+    /// Also those of removed nodes.
+    pub node_settings: NodeSettings,
 }
 
 impl Directory {
@@ -113,6 +123,11 @@ impl Directory {
         let Some((revision, text)) = register.get(key) else { return };
         if key == SETTINGS_KEY {
             self.settings = serde_json::from_str(text).ok().map(|settings| (revision, settings));
+        }
+        if let Some(node) = key.strip_prefix(NODE_SETTINGS_PREFIX)
+            && let Ok(settings) = serde_json::from_str(text)
+        {
+            self.node_settings.insert(node.into(), Arc::new(settings));
         }
         if !is_key(key) || self.placed.get(key).is_some_and(|known| known.revision == revision) {
             return;

@@ -8,11 +8,13 @@
 //! | the leader is shutting down, or was removed | the first member in line |
 //! | the leader is short of space, and enough members are not | the first of those in line |
 //! | the leader's copy is damaged, and a sound member has caught up | that member |
+//! | a majority agrees on other settings than the leader's, and a member with those has caught up | that member |
 //! | a member that is preferred to the leader has caught up | that member |
 //! | the leader was not confirmed for a lease | the members in line, half a lease apart |
 //!
 //! The line is ordered by what an operator prefers, then by the placement, and then by a hash of database and node name,
-//! which spreads the leaders over the nodes. Damaged copies come last.
+//! which spreads the leaders over the nodes. Damaged copies come last. A member whose settings are outvoted is not in
+//! line, unless that holds for all that answer.
 //!
 //! A database of the configuration has every node with a copy as a member. A placed one moves to its placement:
 //!
@@ -39,6 +41,7 @@ use syncline_protocol::order::grant::{EpochRecord, Grant, Mandate};
 use syncline_protocol::order::placement::{Existence, Placement};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
+use super::agreement::{LIMITS, section_of};
 use super::report::{Activity, CopyReport, Neighbour};
 
 /// What one node knows about one database.
@@ -103,6 +106,7 @@ struct Priority {
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
     is_damaged: bool,
+    is_outvoted: bool,
     is_moving_away: bool,
     preference: usize,
     placement: usize,
@@ -313,10 +317,32 @@ impl<'a> ElectionInput<'a> {
         (replaces_member || usable <= last.needed) && !self.is_led(last)
     }
 
+    /// A setting of this database in which a majority agrees on another value than that of `node`.
+    fn outvoted_key<'n>(&self, node: &'n Neighbour) -> Option<&'n String> {
+        let keys = node.outvoted_in.as_ref().filter(|keys| !keys.is_empty())?;
+        let section = section_of(self.database);
+        keys.iter().find(|key| key.starts_with(&section) || key.starts_with(LIMITS))
+    }
+
+    /// The setting for which `node` leaves the lead to another member, if there is one.
+    ///
+    /// The first epoch has to begin where the data or the backup is, so the next one corrects that choice.
+    pub(crate) fn barring_key<'n>(&self, node: &'n Neighbour) -> Option<&'n String> {
+        let key = self.outvoted_key(node)?;
+        let members = &self.record.complete.as_ref()?.members;
+        let usable = members.iter().filter(|member| self.is_usable(member));
+        let mut nodes = usable.filter_map(|member| self.node(&member.name));
+        nodes.any(|other| other.belongs() && self.outvoted_key(other).is_none()).then_some(key)
+    }
+
     /// None for a node that will not stand, which is below every priority.
     fn priority(&self, node: &Neighbour) -> Option<Priority> {
         let copy = self.copy_at(node)?;
-        if !node.belongs() || node.is_leaving || copy.activity.is_out() {
+        if !node.belongs()
+            || node.is_leaving
+            || copy.activity.is_out()
+            || self.barring_key(node).is_some()
+        {
             return None;
         }
         let first_rank = match &self.record.complete {
@@ -338,6 +364,7 @@ impl<'a> ElectionInput<'a> {
         let placement = self.record.placement.as_ref().map_or(Some(0), |it| place_in(&it.nodes));
         Rank {
             is_damaged: self.copy_at(node).is_some_and(|copy| copy.is_damaged),
+            is_outvoted: self.outvoted_key(node).is_some(),
             is_moving_away: placement.is_none(),
             preference: preference.unwrap_or(usize::MAX),
             placement: placement.unwrap_or(usize::MAX),
@@ -484,6 +511,10 @@ impl<'a> ElectionInput<'a> {
         if self.awaited_for_first_epoch().is_some() {
             return None;
         }
+        // The line depends on the settings.
+        if self.connected().any(Neighbour::has_unrecorded_settings) {
+            return None;
+        }
         if self.priority(self.this_node()).is_none() || self.place_in_line() > 0 {
             return None;
         }
@@ -536,6 +567,9 @@ impl<'a> ElectionInput<'a> {
         delays: Delays,
     ) -> Option<ElectionAction> {
         assert_ne!(own.activity, Activity::Leader);
+        if self.barring_key(self.this_node()).is_some() {
+            return None;
+        }
 
         // The register names this node, which has restarted or stopped leading. An epoch is never resumed.
         if last.leader.id == own.id {

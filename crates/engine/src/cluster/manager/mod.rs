@@ -28,10 +28,12 @@
 //! | `formation`, `census` | forms the group once, or joins it; which nodes count for that |
 //! | `memory`, `missing` | the nodes and databases that outlast a reset; the databases that are not found again |
 //! | `presence`, `report` | one heartbeat between two nodes, whatever the number of databases |
+//! | `agreement` | each node's settings, and in which of them a majority differs |
 //! | `duty` | pure: when a node becomes a candidate, and with which members |
 //! | `plan` | pure: where placed databases should be, and which nodes should vote |
 //! | `network` | the messages, as JSON over `transport::channel` |
 
+pub(super) mod agreement;
 mod census;
 pub(super) mod directory;
 #[doc(hidden)]

@@ -30,7 +30,9 @@ use tokio::task::{AbortHandle, JoinSet};
 
 use super::census::Introduction;
 use super::network::{MANAGER, ManagerRequest, call_json};
-use super::report::{CopyReport, CopyReports, Neighbour, NodeTraits, supported_capabilities};
+use super::report::{
+    CopyReport, CopyReports, Neighbour, NodeTraits, Outvoted, supported_capabilities,
+};
 use crate::cluster::change_log::ChangeLog;
 
 pub(in crate::cluster) const OF_ANOTHER_CLUSTER: &str = "the node there belongs to another cluster";
@@ -52,6 +54,7 @@ pub(crate) struct Watched {
     pub members: Vec<Contact>,
     /// The nodes that should lead all databases.
     pub prefer: Vec<String>,
+    pub outvoted: Outvoted,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -192,13 +195,14 @@ impl Presence {
     }
 
     /// Sends heartbeats to exactly these nodes from now on.
-    pub(crate) fn watch(&self, Watched { voters, learners, members, prefer }: &Watched) {
+    pub(crate) fn watch(&self, Watched { voters, learners, members, prefer, outvoted }: &Watched) {
         let mut state = self.state();
         let PresenceState { own, others, tasks, .. } = &mut *state;
         let preference = |name: &String| prefer.iter().position(|preferred| preferred == name);
         own.is_voter = voters.iter().any(|voter| voter.id == own.contact.id);
         own.is_learner = learners.iter().any(|learner| learner.id == own.contact.id);
         own.preference = preference(&own.contact.name);
+        own.outvoted_in = outvoted.get(&own.contact.name).cloned();
 
         // The voters come last, so that their contacts replace those of an older epoch.
         let mut wanted = BTreeMap::new();
@@ -225,6 +229,7 @@ impl Presence {
             watched.node.is_voter = voters.contains(contact);
             watched.node.is_learner = learners.contains(contact);
             watched.node.preference = preference(name);
+            watched.node.outvoted_in = outvoted.get(name).cloned();
             if watched.task.is_none() {
                 let beats = self.clone().send_heartbeats(contact.clone(), watched.nudged.clone());
                 watched.task = Some(tasks.spawn(beats));
@@ -249,6 +254,7 @@ impl Presence {
                     is_learner: node.is_learner,
                     traits: node.traits.clone(),
                     preference: node.preference,
+                    outvoted_in: node.outvoted_in.clone(),
                     ..Neighbour::default()
                 });
             }

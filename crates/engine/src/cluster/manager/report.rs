@@ -1,10 +1,11 @@
 //! What the nodes of a cluster tell each other in their heartbeats. None of it changes with a write.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
-use syncline_base::change::capability::{Capabilities, release_too_old};
+use syncline_base::change::capability::{Capabilities, Capability, release_too_old};
 use syncline_base::change::member::{Contact, MemberId};
 use syncline_base::change::{Epoch, Version};
 use syncline_base::error::Result;
@@ -126,6 +127,9 @@ pub(super) fn supported_capabilities(
 /// clones share their entries.
 pub type CopyReports = RedBlackTreeMapSync<String, CopyReport>;
 
+/// By node: the keys of the configuration in which a majority agrees on another value than its own.
+pub(crate) type Outvoted = BTreeMap<String, Arc<BTreeSet<String>>>;
+
 /// A node as this one sees it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Neighbour {
@@ -137,6 +141,8 @@ pub struct Neighbour {
     pub traits: Option<NodeTraits>,
     /// Its place among the nodes that an operator wants to lead all databases.
     pub preference: Option<usize>,
+    /// The settings in which a majority agrees on another value than its own. None until it has recorded them.
+    pub outvoted_in: Option<Arc<BTreeSet<String>>>,
     /// It has answered within the last lease. Otherwise the fields below are empty.
     pub answers: bool,
     /// Another directory answers under this voter's name, and has yet to join.
@@ -151,6 +157,15 @@ pub struct Neighbour {
 impl Neighbour {
     pub(crate) fn plans_restores(&self) -> bool {
         self.traits.as_ref().is_some_and(|it| it.plans_restores)
+    }
+
+    /// Whether its settings are about to be recorded. Release 0.5.0 records none.
+    pub(crate) fn has_unrecorded_settings(&self) -> bool {
+        let announced =
+            (self.contact.name.as_str(), self.traits.as_ref().map(|it| it.capabilities));
+        self.belongs()
+            && self.outvoted_in.is_none()
+            && Capability::Settings.check([announced]).is_ok()
     }
 
     /// False before it has joined, and after it was removed.
