@@ -218,3 +218,25 @@ fn an_added_node_gets_the_settings_that_must_agree() {
     assert_eq!(config(&operator, "d")["cluster"]["replace_after"].as_str(), Some("1h"));
     operator.succeeds("cmp prod/a/backup.key $(find prod/d/backup.key -perm 600) && syncline config check -c prod/d");
 }
+
+#[test]
+fn an_added_node_gets_the_clusters_databases_but_no_nodes_own() {
+    let operator = initialized("");
+    let added = "foreign_keys = false\ncopy_file = 'mine.db'\n[databases.shop]\nmax_size = '1GiB'\n\
+        backup = { to = 'shop', key_file = 'shop.key' }\n[databases.own]\npreset = 'readers'\n[limits]\nstatement = '1m'";
+    // The first node only votes.
+    operator.succeeds(r"sed -i '/^.databases.main/,$d' prod/a/syncline.toml");
+    operator.succeeds(&format!("echo \"{added}\" >> prod/b/syncline.toml"));
+    operator.succeeds("printf '%064d' 7 > prod/b/shop.key");
+    operator.succeeds("syncline init --add --node d=https://db4.example:8080 --out prod");
+
+    let mut expected = config(&operator, "b");
+    expected["databases"].as_table_mut().unwrap().remove("own");
+    expected["databases"]["main"].as_table_mut().unwrap().remove("copy_file");
+    for section in ["databases", "limits"] {
+        assert_eq!(config(&operator, "d").get(section), Some(&expected[section]));
+    }
+    operator.succeeds(
+        "cmp prod/b/shop.key $(find prod/d/shop.key -perm 600) && syncline config check -c prod/d",
+    );
+}

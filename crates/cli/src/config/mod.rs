@@ -31,7 +31,7 @@ use std::fmt;
 use syncline_base::error::Error;
 
 pub use raw::Sources;
-pub(crate) use raw::{Flag, RawConfig};
+pub(crate) use raw::{Flag, RawConfig, is_managed_preset};
 pub use resolved::Config;
 pub use sections::{Auth, Database};
 pub(crate) use sections::{ListenAddress, Tls};

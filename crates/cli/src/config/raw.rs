@@ -127,6 +127,11 @@ pub struct RawConfig {
     unanchored: BTreeMap<String, String>,
 }
 
+/// Whether a cluster chooses the leader of a database whose `preset` is written so.
+pub(crate) fn is_managed_preset(preset: Option<&str>) -> bool {
+    matches!(preset, None | Some("leader" | "quorum" | "writers"))
+}
+
 impl RawConfig {
     /// Merges the sources; what is wrong with them goes to `problems`.
     pub(crate) fn merge(sources: &Sources<'_>, problems: &mut Vec<Error>) -> RawConfig {
@@ -187,11 +192,7 @@ impl RawConfig {
 
     /// Whether the cluster chooses this database's leader.
     pub(super) fn is_managed(&self, database: &str) -> bool {
-        self.has_cluster()
-            && matches!(
-                self.text(&keys::PRESET.replace('*', database)),
-                None | Some("leader" | "quorum" | "writers")
-            )
+        self.has_cluster() && is_managed_preset(self.text(&keys::PRESET.replace('*', database)))
     }
 
     /// The text at a key, if it is one.

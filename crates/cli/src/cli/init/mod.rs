@@ -100,8 +100,11 @@ fn add(arguments: &InitArgs, validity: Validity) -> Result<Report> {
     // The list keeps the nodes that have left the cluster, whose folders may be gone.
     let listed = &folder.list.nodes;
     let has_folder = |name: &&NodeName| folder.path.join(name.as_str()).exists();
-    let first =
-        listed.keys().find(has_folder).or(listed.keys().next()).expect("an open folder has a node");
+    let mut sources = Vec::from_iter(listed.keys().filter(has_folder));
+    if sources.is_empty() {
+        sources.extend(listed.keys().next());
+    }
+    let first = *sources.first().expect("an open folder has a node");
     let urls = Vec::from_iter(listed.values().map(|node| node.url.as_str())).join(", ");
     let shared = SharedFiles {
         authority: Authority::load(&folder)?,
@@ -110,13 +113,13 @@ fn add(arguments: &InitArgs, validity: Validity) -> Result<Report> {
     };
 
     let mut changes = Changes::default();
-    let inherited = Inherited::read(&folder, first)?;
+    let inherited = Inherited::read(&folder, &sources)?;
     let membership = Membership::Joins(&urls, &inherited);
     let mut added = NodeList::default();
     for node in &nodes {
         shared.create_node(&mut changes, node, &list, membership, validity)?;
-        if let Some((path, key)) = &inherited.key_file {
-            changes.create_private(node_file(&node.name, path), key);
+        for (path, bytes) in &inherited.files {
+            changes.create_private(node_file(&node.name, path), bytes);
         }
         added.nodes.insert(node.name.clone(), list.nodes[&node.name].clone());
     }
@@ -183,7 +186,13 @@ impl SharedFiles {
         let hosts = certified_hosts(list, &node.name);
         let certificate = self.authority.certify(&node.name, &key, hosts, validity)?;
         let file = |name| node_file(&node.name, name);
-        changes.create_public(file(CONFIG), node_config::render(node, list, membership));
+        let config = node_config::render(node, list, membership);
+        match membership {
+            Membership::Joins(_, inherited) if inherited.has_secret => {
+                changes.create_private(file(CONFIG), config)
+            }
+            _ => changes.create_public(file(CONFIG), config),
+        }
         changes.create_public(file(CA_CERTIFICATE), &self.authority.pem);
         changes.create_public(file(NODE_CERTIFICATE), certificate);
         changes.create_private(file(NODE_KEY), key.serialize_pem());

@@ -41,15 +41,15 @@ pub(crate) fn render(node: &NewNode, list: &NodeList, membership: Membership<'_>
     }
 
     let cluster = cluster_section(list, membership);
-    let inherited = match membership {
-        Membership::Joins(_, inherited) => inherited.sections.as_str(),
-        Membership::Single | Membership::Founder => "",
-    };
-    let preset = match membership {
+    let main = |preset: &str| format!("[databases.main]\ndefault = true\n{preset}\n");
+    let databases = match membership {
         Membership::Single => {
-            "preset = \"readers\"                   # one writer, which syncs each write"
+            main("preset = \"readers\"                   # one writer, which syncs each write")
         }
-        _ => "preset = \"quorum\"                    # a write is done when most copies have it",
+        Membership::Founder => main(
+            "preset = \"quorum\"                    # a write is done when most copies have it",
+        ),
+        Membership::Joins(_, inherited) => inherited.sections.clone(),
     };
     format!(
         r#"# Node {name}. Copy this folder to its machine, and run `syncline serve` in it.
@@ -73,10 +73,7 @@ mode = "tokens"
 tokens_file = "{TOKENS}"               # hashes; the same on every node
 node_token_file = "{NODE_TOKEN}"       # what this node sends to the others
 
-{cluster}[databases.main]
-default = true
-{preset}
-{inherited}"#
+{cluster}{databases}"#
     )
 }
 

@@ -49,9 +49,12 @@ impl Report {
             );
         } else if arguments.add {
             if !self.copied.is_empty() {
-                text += &format!("Copied from the first node: {}.\n", self.copied.join(", "));
+                text += &format!(
+                    "Copied from an existing node's folder: {}.\n",
+                    self.copied.join(", ")
+                );
             }
-            text += "First copy any other settings that you have added to the running nodes, such as [databases.NAME].\n";
+            text += "First copy any settings that you have changed only on the running nodes.\n";
         } else {
             let folder = arguments.out.display();
             text += &format!("Keep {folder} private: its {CA_KEY} signs certificates.\n");
