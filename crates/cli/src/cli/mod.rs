@@ -60,6 +60,9 @@ mod verify;
 mod wait;
 mod watch;
 
+use rustix::fs::Mode;
+use rustix::process::umask;
+
 pub use command::{Cli, Command};
 pub use exit::{Failure, Outcome};
 pub use reference::reference;
@@ -73,11 +76,17 @@ pub fn run(command: Command) -> Outcome {
     if matches!(command, Command::Diff(_) | Command::Sync(_) | Command::Sites(_)) {
         log::print_warnings();
     }
+    // Nearly every file that a command creates has rows, so only this user may read it.
+    let callers_umask = umask(Mode::RWXG | Mode::RWXO);
+    // `init` gives each file its own mode, and `lock` creates none but starts the caller's program.
+    if matches!(command, Command::Init(_) | Command::Lock(_)) {
+        umask(callers_umask);
+    }
     match command {
         Command::Demo(arguments) => demo::run(&arguments),
         Command::Init(arguments) => init::run(&arguments),
         Command::Serve(arguments) => serve::run(&arguments),
-        Command::Run(arguments) => run::run(&arguments),
+        Command::Run(arguments) => run::run(&arguments, callers_umask),
         Command::Shell(arguments) => shell::run(&arguments),
         Command::Status(arguments) => status::run(&arguments),
         Command::Health(arguments) => status::health(&arguments),

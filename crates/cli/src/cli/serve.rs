@@ -53,8 +53,6 @@ pub(crate) fn run(arguments: &ServeArgs) -> Outcome {
 }
 
 fn start(arguments: &ServeArgs) -> Outcome {
-    // The files hold the data, so only the node's user may read them.
-    rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
     let config = configure::load_to_start(arguments.config.as_deref(), flags(arguments))?;
     configure::log_source(arguments.config.as_deref(), &config);
     configure::check_backups(&config).map_err(Failure::at_start)?;

@@ -2,7 +2,6 @@
 
 use std::path::{Path, PathBuf};
 
-use rustix::fs::Mode;
 use serde_json::json;
 use syncline_backup::Place;
 use syncline_base::codes;
@@ -37,8 +36,6 @@ pub(super) fn run(arguments: &BackupArgs) -> Outcome {
     configure::check_backups(&config)?;
     let to = arguments.to.as_ref().expect("it is required without a subcommand");
     let place = Place::parse(to)?.to_string();
-    // The data directory holds a copy of the rows.
-    rustix::process::umask(Mode::RWXG | Mode::RWXO);
     let options = config.databases[0].options(&config, "", false);
     let (version, inexact) = with_progress(arguments.json, |progress| {
         back_up_file(options, arguments.keep_for, arguments.keep_source, progress)

@@ -56,10 +56,11 @@ const INEXACT_POLL: Duration = Duration::from_secs(1);
 /// What SQLite gives a new database, before the umask.
 const NEW_FILE_MODE: Mode = Mode::from_bits_truncate(0o644);
 
-pub(crate) fn run(arguments: &RunArgs) -> Outcome {
+/// `umask` is the caller's, which the command and its new files get.
+pub(crate) fn run(arguments: &RunArgs, umask: Mode) -> Outcome {
     let format = arguments.log_format();
     log::begin(format);
-    match start(arguments) {
+    match start(arguments, umask) {
         Ok(code) => {
             log::ended(format, Ok(Exit::Yes))?;
             std::process::exit(code)
@@ -68,23 +69,21 @@ pub(crate) fn run(arguments: &RunArgs) -> Outcome {
     }
 }
 
-fn start(arguments: &RunArgs) -> Result<i32, Failure> {
+fn start(arguments: &RunArgs, umask: Mode) -> Result<i32, Failure> {
     let config = arguments.load()?;
     for warning in configure::shared_backups(&config) {
         tracing::warn!("{warning}");
     }
     child::disable_huge_pages();
     // The file's folder gets the caller's umask.
-    let umask = rustix::process::umask(Mode::empty());
-    rustix::process::umask(umask);
+    let private = rustix::process::umask(umask);
     for folder in
         arguments::sources(&config).map(|source| directory_of(&link_target(source)).to_owned())
     {
         // Taking the lock reports a failure.
         let _ = std::fs::create_dir_all(folder);
     }
-    // Syncline's own files are private. The command and its new files get the caller's umask.
-    rustix::process::umask(Mode::RWXG | Mode::RWXO);
+    rustix::process::umask(private);
     // SAFETY: no database has been opened yet.
     unsafe { container::choose_temporary_directory(&config) };
     syncline_base::background::expect_databases(config.databases.len());
