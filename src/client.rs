@@ -23,7 +23,8 @@ impl Client {
         syncline_api::client::Client::new(endpoint, timeout).map(Client)
     }
 
-    /// Sends `token` with each request.
+    /// Sends `token` with each request. To another machine that takes `https://`, or `SYNCLINE__TLS__MODE=external` in
+    /// the environment.
     pub fn with_token(self, token: Option<String>) -> Client {
         Client(self.0.with_token(token))
     }

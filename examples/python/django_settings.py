@@ -3,7 +3,7 @@
 DATABASES = {
     "default": {
         "ENGINE": "syncline.django",
-        "NAME": "http://a:8080/main,http://b:8080/main,http://c:8080/main",
+        "NAME": "https://a:8080/main,https://b:8080/main,https://c:8080/main",
         "CONN_MAX_AGE": 60,
         "OPTIONS": {"read": "writer", "transaction_mode": "IMMEDIATE"},
         "TEST": {"NAME": "http://localhost:8080/test_main"},

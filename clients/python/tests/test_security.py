@@ -56,6 +56,24 @@ def test_a_token_may_do_what_its_scope_allows(guarded):
     assert error_of(f"{guarded.url}?token={guarded.tokens['ddl']}&ca={guarded.ca}", None, create) is None
 
 
+def test_a_token_goes_over_a_plain_link_only_with_consent(monkeypatch):
+    """No statement runs, so nothing connects."""
+    monkeypatch.delenv("SYNCLINE__TLS__MODE", raising=False)
+    for url in ("http://db.example", "http://10.0.0.1:1", "https://a,http://b", "http://localhost,b"):
+        with pytest.raises(syncline.ProgrammingError, match="unencrypted"):
+            syncline.connect(url, "secret")
+        syncline.connect(url).close()
+        syncline.connect(f"{url}?token=secret").close()
+    for url in ("http://LocalHost", "http://127.0.0.2:1", "http://[::1]:1", "https://db.example"):
+        syncline.connect(url, "secret").close()
+    engine = sa.create_engine("syncline://:secret@db.example:1")
+    arguments, options = engine.dialect.create_connect_args(engine.url)
+    syncline.connect(*arguments, **options).close()
+
+    monkeypatch.setenv("SYNCLINE__TLS__MODE", "external")
+    syncline.connect("http://db.example", "secret").close()
+
+
 def test_the_certificate_and_its_name_are_checked(guarded):
     assert "certificate verify failed" in str(error_of(guarded.url, guarded.tokens["ddl"]))
     by_other_name = guarded.url.replace("127.0.0.1", "localhost")

@@ -16,6 +16,8 @@ use syncline_base::change::member::{Contact, MemberId, NodeView, Promise};
 use syncline_base::change::{Chain, Epoch, Version};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
+use syncline_base::net::http::{NOT_HTTP, TRY_HTTPS};
+use syncline_base::net::plain_link;
 use syncline_store::frames::may_compress_well;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -256,8 +258,21 @@ pub fn decode<T: DeserializeOwned>(frame: &[u8], most: usize) -> Result<T> {
 }
 
 pub(crate) fn unreachable(url: &str, why: impl Display) -> Error {
-    Error::unavailable(codes::PEER_UNREACHABLE, format!("{url} cannot be reached: {why}"))
-        .hint("check that the node runs at this address; if the leader is gone, `syncline promote` a follower")
+    let message = format!("{url} cannot be reached: {why}");
+    // In the first cases the other node may well be leading, so a promotion would be bad advice.
+    let hint = if message.contains(plain_link::REFUSED) {
+        plain_link::HINT
+    } else if message.contains("invalid peer certificate") {
+        "set tls.ca to the CA that signed that node's certificate, such as the ca.pem of `syncline init`; also check \
+         the certificate's names and dates"
+    } else if message.contains(NOT_HTTP) {
+        TRY_HTTPS
+    } else if message.contains("InvalidContentType") {
+        "the node may not use TLS: try http://"
+    } else {
+        "check that the node runs at this address; if the leader is gone, `syncline promote` a follower"
+    };
+    Error::unavailable(codes::PEER_UNREACHABLE, message).hint(hint)
 }
 
 pub fn refused(url: &str, why: impl Display) -> Error {
@@ -268,6 +283,19 @@ pub fn refused(url: &str, why: impl Display) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_tls_problem_is_no_reason_to_promote() {
+        for (why, word) in [
+            ("invalid peer certificate: UnknownIssuer", "tls.ca"),
+            (plain_link::REFUSED, "tls.mode"),
+            (NOT_HTTP, "https://"),
+            ("received corrupt message of type InvalidContentType", "http://"),
+        ] {
+            let error = unreachable("a", why);
+            assert!(error.hint_text().contains(word) && !error.hint_text().contains("promote"));
+        }
+    }
 
     #[test]
     fn followers_before_release_0_5_are_recognized() {

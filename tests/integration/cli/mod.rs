@@ -15,6 +15,7 @@ mod import_writers;
 mod new_paths;
 mod nodes;
 mod output;
+mod plain_links;
 mod private_files;
 mod redaction;
 mod scripts;

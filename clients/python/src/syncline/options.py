@@ -1,6 +1,8 @@
 """Parses a connection's URL and options."""
 
+import ipaddress
 import math
+import os
 import re
 from dataclasses import dataclass
 from typing import Any
@@ -51,7 +53,31 @@ def parse(url: str, arguments: dict[str, Any]) -> Options:
         if value is not None:
             given[name] = value
     checked = {name: _check(name, value) for name, value in given.items()}
-    return Options(_parse_addresses(nodes), **checked)
+    options = Options(_parse_addresses(nodes), **checked)
+    # A token that is written into a plain URL may go where that URL says.
+    if options.token and arguments.get("token") is not None:
+        _refuse_plain_links(options.addresses)
+    return options
+
+
+def _refuse_plain_links(addresses: tuple[Address, ...]) -> None:
+    """Follows the program's rule: no token goes to another machine without TLS, unless the user has said so."""
+    if os.environ.get("SYNCLINE__TLS__MODE") == "external":
+        return
+    for address in addresses:
+        if not address.uses_tls and not _is_this_machine(address.host):
+            raise ProgrammingError(
+                f"the token would be sent to {address.authority} unencrypted; use https://, or set "
+                "SYNCLINE__TLS__MODE=external if a tunnel or a private network protects this link"
+            )
+
+
+def _is_this_machine(host: str) -> bool:
+    try:
+        address = ipaddress.ip_address(host)
+    except ValueError:
+        return host == "localhost"
+    return address.is_loopback or address.is_unspecified
 
 
 def header_value(name: str, value: object) -> str:

@@ -7,6 +7,7 @@ use serde::Deserialize;
 use syncline_base::codes;
 use syncline_base::net::http::{NOT_HTTP, TRY_HTTPS};
 use syncline_base::net::http_client::Lost;
+use syncline_base::net::plain_link;
 
 /// A node's error response.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -129,6 +130,7 @@ fn transport_hint(why: &str) -> &'static str {
             "if the certificate comes from a private CA, set SSL_CERT_FILE=ca.pem. For nodes set up by \
              `syncline init`, set SYNCLINE_DIR to its folder"
         }
+        () if says(&[plain_link::REFUSED]) => plain_link::HINT,
         () if says(&[NOT_HTTP]) => TRY_HTTPS,
         () if says(&["InvalidContentType", "corrupt message"]) => {
             "the node may not use TLS: try http://"

@@ -106,7 +106,7 @@ impl Target {
 pub enum Lost {
     /// No connection could be made; nothing was sent.
     Unreachable(String),
-    /// The TLS handshake failed; nothing was sent.
+    /// The TLS handshake failed, or the link is not safe for a token; nothing was sent.
     Untrusted(String),
     /// The connection broke or timed out; the request may have been sent.
     Broken(String),

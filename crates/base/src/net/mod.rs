@@ -14,6 +14,7 @@
 //!
 //! `http_client` is the pool with which nodes and the command line send requests, and `aws` signs those to AWS.
 //! `forward` passes a client's request to another node. It chooses the error codes itself, so that all routes agree.
+//! `plain_link` says where a credential may go without TLS.
 
 mod address;
 pub mod aws;
@@ -28,6 +29,7 @@ pub mod http_client;
 #[cfg(feature = "mysql")]
 pub mod mysql;
 mod peers;
+pub mod plain_link;
 #[cfg(feature = "postgres")]
 pub mod postgres;
 pub mod proxy;

@@ -9,16 +9,21 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use rustls::ClientConfig;
 
+use super::plain_link::PlainLinks;
 use super::trust::{Authorities, Validity};
 use crate::codes;
 use crate::error::{Error, Result};
 use crate::reloading::{self, Reloading, SecretFile, WatchedFiles};
 
 /// A node's own token and the certificate authorities that it trusts; clones share them.
-#[derive(Clone, Default)]
-pub struct Peers(Arc<PeersState>);
+///
+/// No token goes to another machine over `http://`, unless the environment has `SYNCLINE__TLS__MODE=external`.
+#[derive(Clone)]
+pub struct Peers {
+    state: Arc<PeersState>,
+    plain_links: PlainLinks,
+}
 
-#[derive(Default)]
 struct PeersState {
     first_token: Option<String>,
     /// Set once the token's file has been read again.
@@ -26,6 +31,12 @@ struct PeersState {
     ca: Option<PathBuf>,
     /// Loaded on first use, because loading the system's certificates is slow.
     authorities: OnceLock<Reloading<Result<Authorities, String>>>,
+}
+
+impl Default for Peers {
+    fn default() -> Peers {
+        Peers::new(None, None)
+    }
 }
 
 impl fmt::Debug for Peers {
@@ -52,14 +63,26 @@ impl Peers {
             let parse = |text: &str| intern_token(text).map(Some);
             renewed_token = renewed_token.watching_secret("this node's token", file, parse);
         }
-        Peers(Arc::new(PeersState { first_token, renewed_token, ca, authorities: OnceLock::new() }))
+        let state = PeersState { first_token, renewed_token, ca, authorities: OnceLock::new() };
+        Peers { state: Arc::new(state), plain_links: PlainLinks::from_environment() }
+    }
+
+    /// Replaces what the environment says about plain links.
+    #[doc(hidden)]
+    pub fn with_plain_links(self, plain_links: PlainLinks) -> Peers {
+        Peers { plain_links, ..self }
+    }
+
+    #[doc(hidden)]
+    pub fn plain_links(&self) -> PlainLinks {
+        self.plain_links
     }
 
     /// The node's own token, as it is now.
     #[doc(hidden)]
     pub fn token(&self) -> Option<&str> {
-        let renewed = *self.0.renewed_token.get();
-        renewed.or(self.0.first_token.as_deref())
+        let renewed = *self.state.renewed_token.get();
+        renewed.or(self.state.first_token.as_deref())
     }
 
     /// The TLS configuration for a new connection to another node.
@@ -74,13 +97,13 @@ impl Peers {
     /// When the certificates of the file `ca` are valid. The first call may read the file.
     #[doc(hidden)]
     pub fn ca_validity(&self) -> Option<Validity> {
-        self.0.ca.as_ref()?;
+        self.state.ca.as_ref()?;
         Some(self.authorities().as_ref().as_ref().ok()?.validity.clone())
     }
 
     fn authorities(&self) -> Arc<Result<Authorities, String>> {
         let load = || {
-            let ca = self.0.ca.clone();
+            let ca = self.state.ca.clone();
             // This variable replaces the system's certificates.
             let file = ca.clone().or_else(|| std::env::var_os("SSL_CERT_FILE").map(PathBuf::from));
             let files = WatchedFiles::new(file.into_iter().collect());
@@ -88,7 +111,7 @@ impl Peers {
             let read = move || reload_authorities(ca.as_deref()).map(Ok);
             first.watching("the list of trusted CA certificates", files, read)
         };
-        self.0.authorities.get_or_init(load).get()
+        self.state.authorities.get_or_init(load).get()
     }
 }
 

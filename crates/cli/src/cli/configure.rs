@@ -14,6 +14,7 @@ use super::config_file::{load_by, locate};
 use super::exit::{Exit, Failure, Outcome};
 use super::new_path;
 use super::output::{note, print, print_line};
+use super::plain_links;
 use crate::config::{Config, Database, Flag, keys};
 pub(super) use syncline_base::net::host_name;
 
@@ -26,6 +27,7 @@ pub(crate) fn run(arguments: &ConfigArgs) -> Outcome {
                 note("note: checking the defaults and the environment; -c names a file");
             }
             let config = load_to_start(file.as_deref(), Vec::new())?;
+            plain_links::check(&config)?;
             let unchecked = check_backups_if_readable(&config).map_err(Failure::at_start)?;
             print_line(format_args!("ok: {}", summary(&config)))?;
             for warning in unchecked.into_iter().chain(warnings(&config)) {

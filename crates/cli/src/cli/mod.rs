@@ -38,6 +38,7 @@ mod log;
 mod mirror;
 mod new_path;
 mod output;
+mod plain_links;
 mod proxy;
 mod queues;
 mod reference;

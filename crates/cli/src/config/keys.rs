@@ -117,7 +117,7 @@ declare_keys! {
         [.origins] key("node.origins", List, Some(""), "Origins whose web pages may use this node, such as `https://app.example`."),
 
         // `resolved` reads these by name, because the two modes decide which of them apply.
-        [TLS_MODE] key("tls.mode", Choice(&["off", "files", "external"]), Some("off"), "`external`: a proxy in front terminates TLS. `files`: this process does, at `listen` and `admin_listen`."),
+        [TLS_MODE] key("tls.mode", Choice(&["off", "files", "external"]), Some("off"), "`external`: a proxy in front terminates TLS, or the network is protected, so tokens may go to `http://` addresses. `files`: this process does, at `listen` and `admin_listen`."),
         [TLS_CERT] key("tls.cert", Path, None, "The certificate chain in PEM (with `files`). Read again \
             when it changes, and at SIGHUP."),
         [TLS_KEY] key("tls.key", Path, None, "Its private key in PEM (with `files`)."),

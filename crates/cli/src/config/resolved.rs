@@ -7,6 +7,7 @@ use syncline_api::Jwt;
 use syncline_base::error::Error;
 use syncline_base::net::Peers;
 use syncline_base::net::http::Target;
+use syncline_base::net::plain_link::PlainLinks;
 use syncline_engine::{ClusterOptions, DatabaseOptions, PlacedOptions, Replication, Role, Ship};
 
 use super::raw::{Origin, Raw, RawConfig};
@@ -293,6 +294,8 @@ pub(super) fn resolve(written: RawConfig, problems: &mut Vec<Error>) -> Config {
     let token = written.text(keys::NODE_TOKEN).filter(|token| !token.is_empty());
     let token_file = written.secret_file(keys::NODE_TOKEN);
     let peers = Peers::with_token_file(token.map(String::from), token_file, read.get(keys::TLS_CA));
+    let plain_links = if tls == Tls::External { PlainLinks::Allowed } else { PlainLinks::Refused };
+    let peers = peers.with_plain_links(plain_links);
     let http = keys::http_limits(&mut read);
     let mut limits = Limits { engine: keys::engine_limits(&mut read, &http), http };
     limits.http.explicit_stream_idle = written.is_explicit(keys::IDLE_STREAM);

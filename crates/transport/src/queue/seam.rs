@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use syncline_base::change::Timestamp;
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
-use syncline_base::net::Peers;
+use syncline_base::net::{Peers, plain_link};
 
 /// About how many bytes one read returns at most.
 pub const READ_BYTES: usize = 2 << 20;
@@ -159,6 +159,8 @@ pub(super) fn unavailable(why: impl fmt::Display) -> Error {
     // These are the names of TLS alerts, which the brokers' libraries pass on as text.
     let next_step = if message.contains("UnknownIssuer") {
         "name the CA that signed the broker's certificate with ?ca=FILE in `queue`"
+    } else if message.contains(plain_link::REFUSED) {
+        plain_link::HINT
     } else if message.contains("CertificateRequired") || message.contains("UnknownCA") {
         "name a certificate that the broker trusts with ?cert=FILE&key=FILE in `queue`"
     } else {

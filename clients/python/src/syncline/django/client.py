@@ -25,6 +25,9 @@ class DatabaseClient(BaseDatabaseClient):
         environment = {}
         if parsed.token:
             environment["SYNCLINE_TOKEN"] = parsed.token
+            # `parse` has refused a plain link to which the user has not agreed.
+            if not node.uses_tls:
+                environment["SYNCLINE__TLS__MODE"] = "external"
         if parsed.ca:
             environment["SSL_CERT_FILE"] = parsed.ca
         return [cls.executable_name, "shell", url, *parameters], environment or None

@@ -52,11 +52,9 @@ class SynclineDialect(SQLiteDialect_pysqlite):
             nodes += f":{url.port}"
         if "nodes" in query:
             nodes += f",{query.pop('nodes')}"
-        arguments: dict[str, Any] = {
-            "token": url.password,
-            "check_same_thread": False,
-            "factory": self._connection_class,
-        }
+        if url.password:
+            query["token"] = url.password
+        arguments: dict[str, Any] = {"check_same_thread": False, "factory": self._connection_class}
         if "detect_types" in query:
             arguments["detect_types"] = int(query.pop("detect_types"))
         if "isolation_level" in query:

@@ -39,6 +39,7 @@ use hyper_util::rt::TokioExecutor;
 
 use crate::net::Peers;
 use crate::net::http::{Connector, root_cause};
+use crate::net::plain_link::PlainLinks;
 
 pub use crate::net::http::Lost;
 pub use response::{HttpResponse, Timeout};
@@ -84,6 +85,7 @@ pub struct HttpClient {
     pool: legacy::Client<Connector, Full<Bytes>>,
     /// The bytes that its connections have sent and received.
     pub bytes: Arc<AtomicU64>,
+    plain_links: PlainLinks,
 }
 
 impl HttpClient {
@@ -94,10 +96,11 @@ impl HttpClient {
 
     /// Without `connect`, only the request's timeout limits connecting.
     pub fn with_timeouts(peers: Peers, connect: Option<Duration>, pool_idle: Duration) -> Self {
+        let plain_links = peers.plain_links();
         let connector = Connector::new(peers, connect);
         let bytes = connector.bytes();
         let mut pool = legacy::Client::builder(TokioExecutor::new());
-        HttpClient { pool: pool.pool_idle_timeout(pool_idle).build(connector), bytes }
+        HttpClient { pool: pool.pool_idle_timeout(pool_idle).build(connector), bytes, plain_links }
     }
 
     /// Posts bytes, and reads the whole response. `headers` replace the defaults.
@@ -130,6 +133,7 @@ impl HttpClient {
         request: Request<Bytes>,
         timeout: Timeout,
     ) -> Result<HttpResponse, Lost> {
+        self.plain_links.check_request(request.uri(), request.headers())?;
         let started = Instant::now();
         let response = timeout.run(started, self.pool.request(request.map(Full::new))).await?;
         Ok(HttpResponse::new(response.map_err(classify)?, timeout, started))
@@ -174,6 +178,19 @@ mod tests {
         assert!(matches!(get(format!("http://{free}")).await, Err(Lost::Unreachable(_))));
         assert!(matches!(get(format!("https://{}", other())).await, Err(Lost::Untrusted(_))));
         assert!(matches!(get(format!("http://{}", other())).await, Err(Lost::Broken(_))));
+    }
+
+    /// The label is too long for a host name, so even a broken rule would send nothing.
+    #[tokio::test]
+    async fn no_request_or_websocket_takes_a_token_over_a_plain_link() {
+        let url = format!("http://{}.invalid", "x".repeat(64));
+        let peers = Peers::new(Some("secret".into()), None).with_plain_links(PlainLinks::Refused);
+        let refused = Some(Lost::Untrusted(crate::net::plain_link::REFUSED.into()));
+        let client = HttpClient::new(peers.clone());
+        let posted = client.post(&url, peers.token(), HeaderMap::new(), Bytes::new()).await;
+        assert_eq!(posted.err(), refused);
+        let opened = websocket::connect(&url, "/", &peers, 100, Duration::from_secs(2)).await;
+        assert_eq!(opened.err(), refused);
     }
 
     #[test]

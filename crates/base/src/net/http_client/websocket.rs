@@ -49,6 +49,7 @@ pub async fn connect_with(
     silence: Duration,
 ) -> Result<PeerSocket, Lost> {
     let (plain, _) = super::request(Method::GET, address, None, Bytes::new())?.into_parts();
+    peers.plain_links().check_request(&plain.uri, &headers)?;
     let mut upgrade =
         address.replacen("http", "ws", 1).into_client_request().map_err(handshake_failed)?;
     upgrade.headers_mut().extend(headers);

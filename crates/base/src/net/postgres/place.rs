@@ -108,7 +108,10 @@ impl PostgresPlace {
         if has_second_host || config.get_hosts().iter().any(is_split) {
             return Err(invalid_url("an @ in a user's name or password is written %40"));
         }
-        let (ssl, check) = encryption(parameters.mode, config.get_hosts().iter().all(is_here))?;
+        // With `hostaddr`, the host is only a name.
+        let is_local = config.get_hosts().iter().all(is_here)
+            && config.get_hostaddrs().iter().all(|address| address.is_loopback());
+        let (ssl, check) = encryption(parameters.mode, is_local)?;
         config.ssl_mode(ssl);
         if config.get_application_name().is_none() {
             config.application_name("syncline");
@@ -340,6 +343,7 @@ mod tests {
             ("postgres://u@localhost/x?sslmode=require", SslMode::Require, Verification::Nothing),
             ("postgres://u@[::1]/x?sslmode=verify-full", SslMode::Require, Verification::Name),
             ("postgres://u@localhost,db.example/x", SslMode::Require, Verification::Name),
+            ("postgres://u@localhost/x?hostaddr=10.0.0.1", SslMode::Require, Verification::Name),
             ("postgresql://u@%2Frun%2Fpostgresql/x", SslMode::Disable, Verification::Nothing),
         ] {
             let place = read(url).unwrap();

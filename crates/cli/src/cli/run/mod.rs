@@ -35,7 +35,7 @@ use tokio::task::spawn_blocking;
 use super::exit::{Exit, Failure, Outcome};
 use super::security::ServerSecurity;
 use super::shutdown::{blocking, finish_timeout};
-use super::{configure, container, log, supervisor};
+use super::{configure, container, log, plain_links, supervisor};
 use crate::config::Config;
 pub(crate) use arguments::RunArgs;
 use child::{Child, SignalInbox};
@@ -70,7 +70,7 @@ pub(crate) fn run(arguments: &RunArgs, umask: Mode) -> Outcome {
 }
 
 fn start(arguments: &RunArgs, umask: Mode) -> Result<i32, Failure> {
-    let config = arguments.load()?;
+    let mut config = arguments.load()?;
     for warning in configure::shared_backups(&config) {
         tracing::warn!("{warning}");
     }
@@ -84,6 +84,7 @@ fn start(arguments: &RunArgs, umask: Mode) -> Result<i32, Failure> {
         let _ = std::fs::create_dir_all(folder);
     }
     rustix::process::umask(private);
+    plain_links::apply(&mut config)?;
     // SAFETY: no database has been opened yet.
     unsafe { container::choose_temporary_directory(&config) };
     syncline_base::background::expect_databases(config.databases.len());

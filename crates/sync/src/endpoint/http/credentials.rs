@@ -7,6 +7,7 @@ use std::path::PathBuf;
 
 use syncline_base::error::Result;
 use syncline_base::net::cluster_folder::{ADMIN_TOKEN, CA_CERTIFICATE, ClusterFolder};
+use syncline_base::net::plain_link::PlainLinks;
 use syncline_base::net::{Address, Peers};
 use syncline_base::reloading::SecretFile;
 
@@ -41,6 +42,9 @@ impl Credentials {
         {
             token_file = Some(SecretFile::at(folder.path.join(ADMIN_TOKEN)));
             login.token = Some(folder.read(ADMIN_TOKEN)?.trim().to_owned());
+        }
+        if login.token.is_some() {
+            urls.iter().try_for_each(|url| PlainLinks::from_environment().check(url))?;
         }
         Ok(Credentials { login, token_file, folder })
     }

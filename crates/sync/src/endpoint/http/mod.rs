@@ -12,7 +12,7 @@
 //! session is reopened, unless it held a snapshot. A call resumes after a broken connection.
 //!
 //! The token comes from the environment (`SYNCLINE_TOKEN`, or a file named by `SYNCLINE_TOKEN_FILE`), never from
-//! the URL, and is not sent in the clear to another machine.
+//! the URL, and obeys the rule for [plain links](syncline_base::net::plain_link).
 //!
 //! Left out: several calls at a time, sending rows while others are still read, and gateways below a path.
 

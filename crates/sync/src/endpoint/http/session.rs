@@ -10,6 +10,7 @@ use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
 use syncline_base::net::Address;
 use syncline_base::net::http::{Line, Target};
+use syncline_base::net::plain_link::PlainLinks;
 use syncline_base::net::proxy::{self, Proxy};
 
 use super::failure::{lost_error, missing, parsed};
@@ -247,12 +248,7 @@ fn authorization(
         return Err(Error::new(Kind::Forbidden, codes::ENDPOINT_LOGIN, what)
             .hint("write https://, or reach the gateway without --proxy"));
     }
-    if !target.is_secure && !target.is_loopback() {
-        let what = "the token would be sent over the network unencrypted";
-        return Err(Error::new(Kind::Forbidden, codes::ENDPOINT_LOGIN, what).hint(
-            "write https://, or reach the gateway through a tunnel that ends on this machine",
-        ));
-    }
+    PlainLinks::from_environment().check(&target.origin())?;
     let mut value = HeaderValue::try_from(format!("Bearer {token}")).map_err(|_| {
         Error::invalid(codes::ENDPOINT_LOGIN, "the token contains invalid characters")
             .hint("SYNCLINE_TOKEN is the token alone, without quotes or lines")

@@ -10,9 +10,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use async_nats::jetstream::stream::Stream;
-use async_nats::{Client, ConnectOptions, Event, jetstream};
+use async_nats::{Client, ConnectOptions, Event, ServerAddr, jetstream};
 use bytes::Bytes;
 use syncline_base::error::Result;
+use syncline_base::net::plain_link::PlainLinks;
 use tokio::sync::watch;
 
 use super::address::{BrokerAddress, invalid, is_plain};
@@ -35,7 +36,7 @@ impl Nats {
     pub fn parse(url: &str) -> Result<Nats> {
         let known = ["tls", "ca", "cert", "key", "credentials", "domain", "sync_interval"];
         let address = BrokerAddress::parse(url, &known)?;
-        if address.hosts.iter().any(|host| host.parse::<async_nats::ServerAddr>().is_err()) {
+        if address.hosts.iter().any(|host| host.parse::<ServerAddr>().is_err()) {
             return Err(invalid("a host is not HOST:PORT"));
         }
         if address.parameter("domain").is_some_and(|it| it.is_empty() || !it.chars().all(is_plain))
@@ -73,8 +74,23 @@ impl Nats {
         }
         if let Some(tls) = self.0.tls().map_err(unavailable)? {
             options = options.require_tls(true).tls_client_config(tls);
+        } else if self.credentials_need_tls(topic.peers.plain_links()) {
+            // A server that asks for TLS gets it without `?tls=true`, so this cannot be refused beforehand.
+            return options.require_tls(true).connect(&self.0.hosts).await.map_err(|error| {
+                unavailable(format!("{error} (`credentials` requires TLS, unless you add tls=false)"))
+            });
         }
         options.connect(&self.0.hosts).await.map_err(unavailable)
+    }
+
+    /// A login that is written into the URL may go where that URL says. One in a file follows the rule for plain links.
+    fn credentials_need_tls(&self, plain_links: PlainLinks) -> bool {
+        let may_reach = |host: &String| {
+            host.parse::<ServerAddr>().is_ok_and(|server| plain_links.may_reach(server.host()))
+        };
+        self.0.parameter("credentials").is_some()
+            && self.0.parameter("tls") != Some("false")
+            && !self.0.hosts.iter().all(may_reach)
     }
 
     fn api_prefix(&self) -> String {
@@ -197,5 +213,25 @@ impl Queue for NatsQueue {
     /// Servers that are joined as leaf nodes each create the stream, and pass all messages on to each other.
     fn identity(&self) -> Option<NonZeroU64> {
         NonZeroU64::new(self.stream.cached_info().created.unix_timestamp_nanos() as u64)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn credentials_from_a_file_reach_another_machine_only_with_tls() {
+        for (url, needs_tls) in [
+            ("nats://broker:4222?credentials=f", true),
+            ("nats://127.0.0.1:4222,broker:4222?credentials=f", true),
+            ("nats://127.0.0.1:4222,[::1]:4222?credentials=f", false),
+            ("nats://broker:4222?credentials=f&tls=false", false),
+            ("nats://user:password@broker:4222", false),
+        ] {
+            let nats = Nats::parse(url).unwrap();
+            assert_eq!(nats.credentials_need_tls(PlainLinks::Refused), needs_tls, "{url}");
+            assert!(!nats.credentials_need_tls(PlainLinks::Allowed), "{url}");
+        }
     }
 }

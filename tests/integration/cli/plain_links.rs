@@ -1,0 +1,29 @@
+//! No command or node sends a token to another machine over `http://`, unless the user has said so.
+
+use crate::support::init::Operator;
+
+#[test]
+fn every_command_refuses_before_it_connects() {
+    let operator = Operator::new();
+    // The label is too long for a host name, so even a broken rule would send nothing.
+    let url = format!("http://{}.invalid:8080", "x".repeat(64));
+    for command in [
+        "shell URL -c 'SELECT 1'",
+        "status URL",
+        "cluster status URL",
+        "lock URL job -- true",
+        "export URL --to a.db",
+        "backup URL --to backup",
+        "diff URL URL/other",
+        "forward URL nats://127.0.0.1:1",
+    ] {
+        let line = format!("SYNCLINE_TOKEN=secret syncline {}", command.replace("URL", &url));
+        operator.is_refused(&line, "unencrypted");
+    }
+    let node = "SYNCLINE__AUTH__NODE_TOKEN=secret syncline";
+    operator.is_refused(&format!("{node} serve --follow {url}"), "unencrypted");
+
+    let check = format!("SYNCLINE__DATABASES__MAIN__FOLLOW={url} {node} config check");
+    operator.is_refused(&check, "unencrypted");
+    operator.succeeds(&format!("SYNCLINE__TLS__MODE=external SYNCLINE__AUTH__MODE=none {check}"));
+}
