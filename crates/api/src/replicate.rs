@@ -14,11 +14,10 @@ use super::http::reply::{self, ApiResult};
 use super::node::Node;
 
 pub(super) async fn answer(node: &Node, database: &Database, call: ApiRequest) -> ApiResult {
-    // Under `readers`, the scope `replicate` must not be able to stop the writer. These messages could: they seal it,
+    // Under `readers`, the scope `replicate` alone must not be able to stop the writer. These messages could: they seal it,
     // and a copy of its pages has the key with which readers prove their reports.
-    let name = &database.options().name;
-    if !database.shared().membership.has_own_disk() && !call.principal.on(name).has(Scopes::ADMIN) {
-        return Err(call.principal.denied(Scopes::ADMIN, Some(name)));
+    if !call.principal.is_node_of(database) {
+        return Err(call.principal.denied(Scopes::ADMIN, Some(&database.options().name)));
     }
     let body = read(&node.limits, &call.head.headers, call.body, LARGEST_REQUEST).await?;
     let response = database.answer_peer(&body.bytes, Carrier::Link).await?;

@@ -77,7 +77,7 @@ impl Link {
             refused(url, message_of(&body.freeze()).unwrap_or_else(|| response.status.to_string()));
         Err(match response.status.as_u16() {
             401 | 403 => {
-                error.hint("set auth.node_token here: it needs the scope replicate, or admin at a node of the preset readers")
+                error.hint("set auth.node_token here: it needs the scope replicate, and under the preset readers it must be that node's own token or have admin")
             }
             404 if error.message().contains(syncline_base::net::http::WRONG_PORT) => {
                 error.hint("correct the port in `follow` or --follow")

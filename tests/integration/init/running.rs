@@ -138,6 +138,29 @@ fn the_printed_commands_start_the_nodes() {
     operator.waits_for(status, "main");
 }
 
+/// The replica is started as in the README. It must not need the operator's token.
+#[test]
+fn a_replica_follows_a_single_node_with_the_folder_alone() {
+    let ports = Ports::reserve(4);
+    let [node, listen, admin] = [1, 2, 3].map(|index| ports.address(index));
+    let mut operator = Operator::new();
+    operator.succeeds(&format!("syncline init --node a=https://{node} --out prod"));
+    operator.serve("syncline serve -c prod/a");
+    operator.follow("export SYNCLINE_DIR=prod");
+    operator.waits_for(&format!("syncline health https://{node} --role writer"), "ok");
+    let rows = "CREATE TABLE users (name); INSERT INTO users VALUES ('Ada')";
+    operator.succeeds(&format!("syncline shell https://{node} -c \"{rows}\""));
+
+    operator.succeeds("rm prod/admin.token");
+    operator.serve(&format!(
+        "syncline serve --follow https://{node} --data-dir b --listen {listen} --admin-listen {admin}"
+    ));
+    operator.waits_for(&format!("syncline shell http://{listen} -c 'SELECT * FROM users'"), "Ada");
+    // The replica does not lend its token to its clients.
+    let (exit, said) = operator.run(&format!("syncline shell http://{listen} -c 'DELETE FROM users'"));
+    assert!(exit != 0 && said.contains("AUTH_REQUIRED"), "{said}");
+}
+
 #[test]
 fn only_the_paths_in_the_file_start_from_its_folder() {
     let operator = Operator::new();

@@ -42,6 +42,7 @@ mod plain_links;
 mod proxy;
 mod queues;
 mod reference;
+mod replica_login;
 mod run;
 mod runtime;
 mod security;

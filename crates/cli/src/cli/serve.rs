@@ -29,7 +29,7 @@ use super::arguments::ServeArgs;
 use super::exit::{Exit, Failure, Outcome};
 use super::security::{ServerSecurity, Signals, scheme};
 use super::shutdown::{close_databases, fatal, finish_timeout, last_line};
-use super::{configure, container, log, plain_links, supervisor};
+use super::{configure, container, log, plain_links, replica_login, supervisor};
 use crate::config::{Config, Flag, ListenAddress, keys};
 
 /// How long a node keeps answering after a fatal error, so that clients receive the reason. Also the drain timeout of
@@ -56,6 +56,7 @@ fn start(arguments: &ServeArgs) -> Outcome {
     let mut config = configure::load_to_start(arguments.config.as_deref(), flags(arguments))?;
     configure::log_source(arguments.config.as_deref(), &config);
     configure::check_backups(&config).map_err(Failure::at_start)?;
+    replica_login::take_from_folder(&mut config)?;
     plain_links::apply(&mut config)?;
     // SAFETY: no database has been opened yet.
     unsafe { container::choose_temporary_directory(&config) };
