@@ -2,6 +2,9 @@
 //!
 //! All keys are ECDSA P-256, because Chromium refuses Ed25519. Certificates have the key identifiers and key usages
 //! that OpenSSL's strict mode, the default of Python 3.13, asks for.
+//!
+//! Left out: name constraints. Every node and client would need a new `ca.pem` before `init --add` could name another
+//! host. So the authority belongs in no browser and in no system's store.
 
 use std::time::{Duration, SystemTime};
 
@@ -96,7 +99,7 @@ pub(crate) fn read_key(folder: &ClusterFolder, file: &std::path::Path) -> Result
         .map_err(|_| unusable(&folder.path.join(file), "it is not a supported private key in PEM"))
 }
 
-/// The name follows from the key, so that a browser can trust the authorities of several clusters.
+/// The name follows from the key, so that a client can trust the authorities of several clusters.
 fn authority_name(key: &KeyPair) -> String {
     format!("Syncline authority {}", hex::text(&Sha256::digest(key.public_key_raw())[..6]))
 }
