@@ -26,5 +26,8 @@ fn every_file_that_a_command_creates_is_private() {
     assert_eq!(operator.succeeds("find out -mindepth 1 -perm /077"), "");
 
     // The caller's own program keeps its umask.
-    assert_eq!(operator.succeeds(&format!("syncline lock http://{listen} job -- sh -c umask")), "0000\n");
+    assert_eq!(
+        operator.succeeds(&format!("syncline lock http://{listen} job -- sh -c umask")),
+        "0000\n"
+    );
 }

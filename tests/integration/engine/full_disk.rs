@@ -12,7 +12,7 @@ use crate::support::brokers::TestBroker;
 use crate::support::client::run_on;
 use crate::support::peers::{Peer, Site, TABLE};
 use crate::support::process::{Node, execute};
-use crate::support::sickness::{SmallDisk, wait_finding};
+use crate::support::sickness::{SmallDisk, health, wait_finding};
 use crate::support::voters::{QUORUM, Voters};
 use crate::support::{retry, wait_until};
 
@@ -247,6 +247,32 @@ fn a_backing_file_on_another_disk_has_its_own_reserve() {
     start(&mut node);
     node.sql(TABLE);
     Scene { nodes: vec![&mut node], disks: &disks, application: None }.play();
+}
+
+/// The node gives back its WAL, so that a few bytes are free again. It used to call that `ok`.
+#[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn an_idle_node_on_a_full_disk_is_not_well_until_space_is_freed() {
+    let site = Site::new();
+    let mut node = site.node("a", "");
+    let Some(disks) = mount(&[node.folder()]) else { return };
+    start(&mut node);
+    node.sql(TABLE);
+    node.sql(&insert(10, "randomblob(100000)"));
+    for _ in 0..2 {
+        node.sql("UPDATE t SET v = randomblob(100000) WHERE id <= 3");
+    }
+    disks[0].fill();
+    // Whatever the WAL has given back, one more mebibyte is no recovery.
+    let filler = fs::File::options().write(true).open(node.folder().join("filler")).unwrap();
+    filler.set_len(filler.metadata().unwrap().len() - (1 << 20)).unwrap();
+    drop(filler);
+    wait_until("the WAL shrinks", || longest_wal(node.folder()) <= 256 << 10);
+    wait_finding(&node, "disk-tight");
+    assert_eq!(health(&node)["grade"], "degraded");
+
+    disks[0].free();
+    wait_until("the node is well", || health(&node)["grade"] == "ok");
 }
 
 /// The disk is not low, because small writes still fit. But a delete needs more than is free.

@@ -157,7 +157,8 @@ fn a_replica_follows_a_single_node_with_the_folder_alone() {
     ));
     operator.waits_for(&format!("syncline shell http://{listen} -c 'SELECT * FROM users'"), "Ada");
     // The replica does not lend its token to its clients.
-    let (exit, said) = operator.run(&format!("syncline shell http://{listen} -c 'DELETE FROM users'"));
+    let (exit, said) =
+        operator.run(&format!("syncline shell http://{listen} -c 'DELETE FROM users'"));
     assert!(exit != 0 && said.contains("AUTH_REQUIRED"), "{said}");
 }
 

@@ -47,7 +47,8 @@ export const TITLES = {
   displaced: "The backup has commits of a replaced run",
   "rows-vanished": "The application's file has lost most rows", "wal-grows": "The application's WAL grows",
   "source-differs": "The application's file differs from its copy", "disk-stalled": "The disk has stalled",
-  "disk-low": "The disk is full", "certificate-expired": "The certificate has expired",
+  "disk-tight": "The disk is nearly full", "disk-low": "The disk is full",
+  "certificate-expired": "The certificate has expired",
 };
 
 export const GRADES = { ok: "good", degraded: "warn", "read-only": "bad", unavailable: "bad" };

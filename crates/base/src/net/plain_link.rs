@@ -22,7 +22,8 @@ use crate::codes;
 use crate::error::{Error, Kind, Result};
 
 /// It names the setting, because some callers show no hint.
-pub const REFUSED: &str = "the token would be sent to another machine unencrypted, and tls.mode is not \"external\"";
+pub const REFUSED: &str =
+    "the token would be sent to another machine unencrypted, and tls.mode is not \"external\"";
 pub const HINT: &str = "use TLS, as in https://; if a tunnel or a private network protects this link, set \
     tls.mode = \"external\", or for a command SYNCLINE__TLS__MODE=external";
 

@@ -35,7 +35,8 @@ pub(super) fn refusal(name: &str, query: &str) -> String {
 /// Whether the host is localhost or a loopback address.
 pub(super) fn is_here(host: &str) -> bool {
     let bare = host.trim_matches(['[', ']']);
-    host.eq_ignore_ascii_case("localhost") || bare.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+    host.eq_ignore_ascii_case("localhost")
+        || bare.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 
 #[cfg(test)]

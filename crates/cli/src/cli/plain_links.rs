@@ -49,7 +49,8 @@ fn check_addresses(config: &Config) -> Result<()> {
     if config.peers.token().is_none() {
         return Ok(());
     }
-    let checked = addresses(config).iter().try_for_each(|url| config.peers.plain_links().check(url));
+    let checked =
+        addresses(config).iter().try_for_each(|url| config.peers.plain_links().check(url));
     checked.map_err(|it| Error::invalid(codes::CONFIG_CONFLICT, it.message()).hint(it.hint_text()))
 }
 

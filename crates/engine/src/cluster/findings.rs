@@ -44,6 +44,7 @@ impl Cluster {
     /// Judges the data directory, whether or not a database is open.
     pub fn judge_disk(&self, verdict: &mut Verdict) {
         verdict.add_disk(self.0.disk.is_stalled(), self.0.disk.is_low(), Grade::Degraded);
+        verdict.add_tight_disk(&self.0.disk);
     }
 
     /// Opens no copy, and wakes none.

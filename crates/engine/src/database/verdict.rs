@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use syncline_base::error::Error;
 pub use syncline_base::finding::{Finding, Grade};
+use syncline_store::disk_watch::DiskWatch;
 
 use crate::options::Role;
 use crate::state::health::{Health, State};
@@ -93,6 +94,18 @@ impl Verdict {
         }
     }
 
+    /// A node on a full disk gives back its WAL and its log, which ends `disk-low`. That little room is no recovery.
+    pub(crate) fn add_tight_disk(&mut self, disk: &DiskWatch) {
+        if disk.is_tight() && !disk.is_low() {
+            let what = "this node's disk is nearly full, so large writes can fail";
+            self.include([Finding::new(
+                "disk-tight",
+                what,
+                "enlarge the disk or free space on it",
+            )]);
+        }
+    }
+
     pub(crate) fn add_stuck_transaction(&mut self) {
         let what = "writes wait for the decision of a transaction over several databases";
         let hint = "bring the deciding database back, or use `syncline end transaction`";
@@ -131,6 +144,8 @@ pub(crate) fn judge_disk(shared: &Shared, state: &MemberState, verdict: &mut Ver
     verdict.add_disk(membership.is_stalled(state), is_low, grade);
     // The data directory may lie on another disk than the backing database.
     verdict.add_disk(false, !is_low && membership.disk.is_low(), Grade::Degraded);
+    verdict.add_tight_disk(shared.disk());
+    verdict.add_tight_disk(&membership.disk);
 }
 
 /// Adds nothing if a worse finding already says why no write works.

@@ -77,7 +77,9 @@ impl Nats {
         } else if self.credentials_need_tls(topic.peers.plain_links()) {
             // A server that asks for TLS gets it without `?tls=true`, so this cannot be refused beforehand.
             return options.require_tls(true).connect(&self.0.hosts).await.map_err(|error| {
-                unavailable(format!("{error} (`credentials` requires TLS, unless you add tls=false)"))
+                unavailable(format!(
+                    "{error} (`credentials` requires TLS, unless you add tls=false)"
+                ))
             });
         }
         options.connect(&self.0.hosts).await.map_err(unavailable)
