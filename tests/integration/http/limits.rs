@@ -54,6 +54,44 @@ fn connect(address: SocketAddr) -> TcpStream {
     stream
 }
 
+/// Read transactions used to take the last files. The node then could not read one of its own, and stopped.
+#[test]
+#[cfg(target_os = "linux")]
+fn read_transactions_leave_the_node_its_own_files() {
+    let (node, _dir) = node(&[]);
+    execute(node.listen, "CREATE TABLE t (a)", &[]).unwrap();
+    let limit = libc::rlimit { rlim_cur: 128, rlim_max: 128 };
+    let pid = node.pid() as libc::pid_t;
+    // SAFETY: the process is our child, and `limit` is a valid rlimit for the call to read.
+    assert_eq!(unsafe { libc::prlimit(pid, libc::RLIMIT_NOFILE, &limit, std::ptr::null_mut()) }, 0);
+    let send = |baton: &serde_json::Value, sql: &str| {
+        let body = json!({"baton": baton, "requests": [{"type": "execute", "stmt": {"sql": sql}}]});
+        let (_, answer) = request(node.listen, "POST", "/v2/pipeline", &body.to_string()).unwrap();
+        let answer: serde_json::Value = serde_json::from_str(&answer).unwrap();
+        (answer["baton"].clone(), answer["results"][0]["error"]["code"].as_str().map(String::from))
+    };
+
+    // All begin before the first one opens a file.
+    let mut open = Vec::new();
+    for _ in 0..70 {
+        match send(&json!(null), "BEGIN") {
+            (baton, None) => open.push(baton),
+            (_, Some(code)) => assert_eq!(code, "TRANSACTION_BUSY"),
+        }
+    }
+    assert!(open.len() >= 10, "only {} transactions fit", open.len());
+    for baton in &mut open {
+        let (next, error) = send(baton, "SELECT * FROM t");
+        assert_eq!(error, None);
+        *baton = next;
+    }
+    serves(&node);
+    execute(node.listen, "INSERT INTO t VALUES (1)", &[]).unwrap();
+
+    assert_eq!(send(&open[0], "COMMIT").1, None);
+    assert_eq!(send(&json!(null), "BEGIN").1, None);
+}
+
 /// A connection whose system keeps next to nothing that is not read.
 async fn narrow(address: SocketAddr) -> TcpStream {
     let socket = tokio::net::TcpSocket::new_v4().unwrap();

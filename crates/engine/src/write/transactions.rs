@@ -25,6 +25,7 @@ use super::group::saw_failed_write;
 use super::intake::Intake;
 use super::job::{JobEnd, ReturnedTransaction, WriteJob};
 use super::run::WriteTransaction;
+use crate::read::slots::has_spare_files;
 use crate::sql::journal::Journal;
 use crate::state::contention::PROMPT;
 use crate::state::{Shared, lock};
@@ -309,7 +310,10 @@ impl Transactions {
     pub fn return_to_readers(&mut self, id: u64, store: &mut SqliteStore) {
         let is_returned = |open: &&OpenTransaction| matches!(open.end, Some(JobEnd::Returned(_)));
         let is_current = self.journal(id).is_some_and(|journal| journal.seen.is_current(store));
-        if !is_current || self.open.values().filter(is_returned).count() >= MAX_SNAPSHOTS {
+        if !is_current
+            || self.open.values().filter(is_returned).count() >= MAX_SNAPSHOTS
+            || !has_spare_files()
+        {
             return;
         }
         let Ok((generation, mut reader)) = self.shared.serving.open(ReadConnection::open) else {
