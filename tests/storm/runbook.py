@@ -102,9 +102,11 @@ def follow(world):
     if world.setup.has("placed backup"):
         with suppress(Failed):
             dismiss_restores(world)
+    # A cluster's own failovers undo no acknowledged write, so its verdict must become good without a discard.
+    needs_nobody = world.setup.has("quorum !writers !previous") and not world.has_accepted_loss
     for database in world.databases:
         statuses = world.statuses(database)
-        for node in world.servers:
+        for node in [] if needs_nobody else world.servers:
             with suppress(Failed):
                 if ("placed" in world.setup and node not in statuses) or node.status(database)["held"]:
                     discard_held(world, node, database)

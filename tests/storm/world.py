@@ -38,6 +38,7 @@ class World:
         self.backups = folder / "backups"
         self.bucket = Bucket(folder) if "bucket" in setup else None
         self.has_rival = False  # whether a node outside production has written to the backup in this step
+        self.has_accepted_loss = False  # whether an operator has ever given up on acknowledged writes
         self.secrets = folder / "secrets"
         self.databases = [DATABASE, "beta"] if "spanning" in setup else [DATABASE]
         self.ledger = Ledger()
@@ -128,6 +129,7 @@ class World:
     def command(self, name, *arguments, allow=(0,)):
         """Runs the program, and raises `Failed` unless its exit code is in `allow`."""
         line = [*name.split(), *map(str, arguments)]
+        self.has_accepted_loss |= name == "cluster reset" or "--accept-loss" in line
         try:
             result = subprocess.run(
                 [self.program, *line],

@@ -20,10 +20,9 @@ pub const QUORUM: &str = "[databases.main]\npreset = \"quorum\"\n";
 /// For a test in which no node fails. A busy machine does not miss this lease, so no leader changes by itself.
 pub const STEADY_LEASE: &str = "lease = '5s'\n";
 
-/// Whether the cluster has nothing left to do by itself. A leader that fails during a write holds that write for an
-/// operator afterwards, which is a problem that no wait would end.
+/// Whether the cluster has nothing left to do, and nothing for an operator either.
 pub fn has_recovered(status: &ClusterStatus) -> bool {
-    status.problems.iter().all(|problem| problem.what.contains("writes were undone, and are held"))
+    status.problems.is_empty()
 }
 
 /// Node `i` is called `n{i}`.

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use syncline_base::change::capability::{Capabilities, release_too_old};
-use syncline_base::change::member::{Contact, MemberId, NodeView, Promise};
+use syncline_base::change::member::{Contact, Lossless, MemberId, NodeView, Promise};
 use syncline_base::change::{Chain, Epoch, Version};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
@@ -158,6 +158,9 @@ pub struct FetchResponse {
     /// Those of the leader, if the source knows them.
     #[serde(deserialize_with = "if_sent")]
     pub settings: Option<LeaderSettings>,
+    /// Lets a copy of a cluster's database tell which of its undone commits were never acknowledged.
+    #[serde(deserialize_with = "if_sent")]
+    pub lossless: Option<Lossless>,
 }
 
 /// The settings of a database that decide what a leader's writes do. Followers store them as JSON.

@@ -51,6 +51,8 @@ fn after_a_power_cut_everywhere_the_cluster_comes_back_and_retried_writes_happen
     let mut acknowledged = acknowledged.into_inner().unwrap();
     acknowledged.sort_unstable();
     voters.all().for_each(|i| voters.wait_rows(i, &acknowledged));
+    // What the failovers have undone was never acknowledged, so no finding is left.
+    voters.healthy();
 }
 
 #[test]

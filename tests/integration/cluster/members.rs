@@ -116,6 +116,10 @@ fn with_more_than_w_disks_gone_the_database_stops_and_asks() {
 
     voters.start(leader);
     voters.wait_rows(leader, &[2]);
+    // The write had waited for the quorum, and later epochs lose nothing more. Still, it was acknowledged.
+    voters.operate(follower, "promote URL");
+    voters.insert(follower, 3);
+    voters.wait_rows(leader, &[2, 3]);
     voters.group.wait_status(leader, "the lost write is held", |status| status["held"] == 1);
 }
 
@@ -175,7 +179,11 @@ fn a_member_that_is_started_without_its_cluster_cannot_make_it_forget() {
     voters.kill(leader);
     fs::write(file, clustered).unwrap();
     voters.start(leader);
-    voters.healthy();
+    voters.wait(
+        leader,
+        "only the held write is left",
+        |status| matches!(&status.problems[..], [problem] if problem.what.contains("are held: 1")),
+    );
     voters.all().for_each(|i| voters.wait_rows(i, &[1, 2]));
     voters.group.wait_status(leader, "its own write is held", |status| status["held"] == 1);
 }

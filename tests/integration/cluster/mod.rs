@@ -4,6 +4,7 @@ mod advice;
 mod audit;
 mod forming;
 mod health;
+mod held;
 mod members;
 mod operating;
 mod placed;

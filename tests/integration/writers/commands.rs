@@ -115,7 +115,7 @@ fn a_bulk_replay_reports_what_remains_and_a_single_one_warns() {
     );
     assert_has(&held(&writers, 0, &format!("replay {rename}")), &["applied again", "warning: "]);
     writers.wait_equal();
-    assert_eq!(held(&writers, 0, "replay --all"), "nothing is held\n");
+    assert_eq!(held(&writers, 0, "replay --all"), "no held transaction needs a decision\n");
 }
 
 #[test]

@@ -48,6 +48,8 @@ const SAME: u8 = 5;
 const VACUUM: &str = "syncline_vacuum";
 /// The same for gathering the query planner's statistics.
 const ANALYZE: &str = "syncline_analyze";
+/// The note with which a cluster's leader vouches that the commit is acknowledged only once no failover can undo it.
+const AWAITS_QUORUM: &str = "syncline_quorum";
 
 const CREATE: u8 = 0;
 const DROP: u8 = 1;
@@ -202,6 +204,11 @@ impl Change<'_> {
     }
 
     #[doc(hidden)]
+    pub fn awaits_quorum(&self) -> bool {
+        matches!(self, Change::Sequence { table, before: None, after: None } if table == AWAITS_QUORUM)
+    }
+
+    #[doc(hidden)]
     pub fn note(&self) -> Option<RowNote> {
         let Change::Sequence { table, before: None, after: None } = self else { return None };
         [RowNote::Ignores, RowNote::Fired].into_iter().find(|note| note.name() == table)
@@ -336,6 +343,10 @@ impl BodyWriter {
 
     pub fn analyze(&mut self) {
         self.sequence(ANALYZE, None, None);
+    }
+
+    pub fn awaits_quorum(&mut self) {
+        self.sequence(AWAITS_QUORUM, None, None);
     }
 
     pub fn vacuum(&mut self) {

@@ -61,6 +61,15 @@ pub struct Promotion {
     pub tag: Tag,
 }
 
+/// A stretch of a cluster's epochs in which no loss was accepted. Each has all writes that the earlier ones acknowledged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lossless {
+    /// The term of the first epoch.
+    pub since: u64,
+    /// The last epoch, which is complete.
+    pub through: Promotion,
+}
+
 /// A sealed node's word to a candidate: it follows and confirms nothing older than this promotion.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Promise {

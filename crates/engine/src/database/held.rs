@@ -16,7 +16,7 @@ use crate::write::replay::{Recheck, check_sent};
 /// Lines of detail that are shown of one held thing.
 pub(crate) const DETAIL: usize = 1000;
 
-/// Ends the reason of a commit that needs a row which a discarded or resolved commit had inserted. That commit is gone, so
+/// In the reason of a commit that needs a row which a discarded or resolved commit had inserted. That commit is gone, so
 /// nothing else could tell.
 pub(crate) const ORPHAN_NOTE: &str = "; it builds on a commit that was discarded or resolved";
 
@@ -27,7 +27,8 @@ pub struct Held {
     pub id: i64,
     /// When it was held.
     pub at: Timestamp,
-    /// Why: begins with `undone`, `fenced`, `poison` or `conflict`.
+    /// Why: begins with `undone`, `fenced`, `poison` or `conflict`. A commit that needs no decision has
+    /// `; never acknowledged` in it.
     pub reason: String,
     /// The position it had.
     pub position: Position,
@@ -39,8 +40,8 @@ pub struct Held {
 
 impl Database {
     /// Blocks on storage.
-    pub(crate) fn held_commits(&self) -> Result<Vec<Held>> {
-        self.map_held_commits(|held, bodies| describe(held, bodies, 0))
+    pub(crate) fn count_pending_commits(&self) -> Result<usize> {
+        Ok(self.held_headers()?.iter().filter(|(_, held)| held.is_pending()).count())
     }
 
     /// `each` gets every commit with its bodies, under the id that users see. Blocks on storage.
@@ -151,6 +152,9 @@ pub(crate) fn describe(held: &HeldCommit, bodies: &[Vec<u8>], most: usize) -> Re
     for body in bodies {
         let mut decoder = Decoder(body);
         while let Some(change) = reader.next(&mut decoder)? {
+            if change.awaits_quorum() {
+                continue;
+            }
             changes += 1;
             if detail.len() < most {
                 if let Change::Row(row) = &change {

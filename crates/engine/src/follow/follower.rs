@@ -151,6 +151,9 @@ impl Follower {
             Err(HealError::Source(error)) if error.code() == codes::CLOSING => self.is_due = true,
             Ok(age) => {
                 shared.was_fresh(age);
+                if let Some(replica) = &mut self.replica {
+                    replica.review_held();
+                }
                 shared.set_health(State::Ok, "");
                 self.trim();
                 self.refresh_statistics();

@@ -35,7 +35,8 @@ pub(super) struct UndoneRun {
 impl UndoneRun {
     /// Blocks on storage.
     pub fn load(database: &Database, consent: Consent) -> Result<UndoneRun> {
-        let (entries, history) = database.examine_undone(None, |_| true)?;
+        // The client of an unacknowledged commit may have repeated its write.
+        let (entries, history) = database.examine_undone(None, |entry| entry.is_pending)?;
         Ok(UndoneRun {
             consent,
             pending: entries.into(),

@@ -1,5 +1,5 @@
 //! Held entries: acknowledged writes that the database does not have, kept until somebody *decides* them by a replay, a
-//! resolution or a discard.
+//! resolution or a discard. An undone commit that was never acknowledged is listed too, but expires without a decision.
 //!
 //! All entries are read as one transaction's rows. So they share the groups, the comparison with the current rows, the
 //! hazards and who may accept them, the scripts, and the bulk replay. Their origin, which the id tells, only decides where

@@ -30,6 +30,7 @@ pub(super) struct UndoneEntry {
     pub chain: Chain,
     /// Its steps change the layouts under which the other entries were read.
     pub has_steps: bool,
+    pub is_pending: bool,
     held: Held,
     header: Header,
     /// The last version of the present history that it has seen.
@@ -60,6 +61,7 @@ impl UndoneEntry {
             listed: Listed { id: held.id, builds_on: Vec::new(), group: held.id },
             chain: held.commit.chain(),
             has_steps: has_steps(&batch) || is_too_large(bodies),
+            is_pending: held.is_pending(),
             held: describe(held, bodies, 0)?,
             header: *held.commit.header(),
             fork: Version::default(),
@@ -97,7 +99,7 @@ impl UndoneEntry {
     }
 
     fn is_orphan(&self) -> bool {
-        self.held.reason.ends_with(ORPHAN_NOTE)
+        self.held.reason.contains(ORPHAN_NOTE)
     }
 
     /// Fails if this node knows of a hazard that forbids the replay. Otherwise, returns what the leader must still check.

@@ -169,7 +169,7 @@ impl Database {
                 .filter(|_| shared.merge_state().is_some())
                 .map(|it| it.user_total()),
             tables,
-            held: self.with_reader(|r| r.held_count()).unwrap_or(0)
+            held: self.with_reader(|r| r.pending_held_count()).unwrap_or(0)
                 + counters.held.load(Ordering::Relaxed)
                 + rejected,
             healed: [0, 1, 2, 3].map(|rung| counters.healed[rung].load(Ordering::Relaxed)),

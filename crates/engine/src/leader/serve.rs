@@ -193,6 +193,7 @@ impl Database {
             is_read_only: Some(self.is_leader_read_only(state)),
             may_degrade: Some(state.file.leader_may_degrade),
             settings: super::settings::of_leader(shared, state),
+            lossless: state.lossless,
             verified: self.verified(),
             ..FetchResponse::default()
         }

@@ -283,6 +283,12 @@ impl Database {
         }
         state.cluster.complete = Some(granted.clone());
         state.cluster.misses_leader = false;
+        state.hear_lossless(granted.lossless());
+        // A new beat ends the followers' open fetches, so that they hear of it, too.
+        if granted.leader.id == state.file.id && state.leadership.leads() {
+            state.next_beat();
+            membership.wake_held_fetches();
+        }
         let promise = state.file.record.promises.last();
         let is_sealed_for_it = promise.is_some_and(|promise| promise.promotion.term >= term);
         drop(state);
@@ -374,6 +380,7 @@ impl Upstream for PeerUpstream {
             let mut state = shared.membership.state();
             state.file.record.vouched = vouched;
             state.file.rejoins = None;
+            state.hear_lossless(response.lossless);
             drop(state);
             super::settings::learn(shared, response.settings)?;
             // The leader takes the roster in the next fetch as stored, so it is synced first.

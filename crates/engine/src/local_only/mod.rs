@@ -186,8 +186,8 @@ impl Database {
 
     /// Transactions that lost in a merge do not count, because every writer holds them.
     async fn held_writes(&self) -> Option<LocalOnly> {
-        match self.blocking(Database::held_headers).await {
-            Ok(held) => LocalOnly::held(held.len()),
+        match self.blocking(Database::count_pending_commits).await {
+            Ok(count) => LocalOnly::held(count),
             // This node has no copy yet.
             Err(error) if error.code() == codes::NOT_READY => None,
             Err(error) => Some(LocalOnly {

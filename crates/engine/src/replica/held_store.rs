@@ -48,8 +48,10 @@ pub(crate) fn load_count(shared: &Shared) -> Result<()> {
     existing(&shared.options)?.map_or(Ok(()), |store| publish_count(shared, &store).map(drop))
 }
 
-fn publish_count(shared: &Shared, store: &SqliteStore) -> Result<u64> {
-    store.held_count().inspect(|count| shared.counters.held.store(*count, Ordering::Relaxed))
+pub(super) fn publish_count(shared: &Shared, store: &SqliteStore) -> Result<u64> {
+    store
+        .pending_held_count()
+        .inspect(|count| shared.counters.held.store(*count, Ordering::Relaxed))
 }
 
 /// The entries of the held store, without the offset in their ids.

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `catch_up` | brings a replica into step with any [`Source`]: apply, rewind, or rebuild beside the live copy |
 //! | `held_store` | keeps undone commits that the copy itself cannot keep |
+//! | `held_review` | finds the undone commits that were never acknowledged, and expires them |
 //! | `copy_file` | keeps the copy under a fixed name, for other programs to read |
 //! | `refill` | builds a leader's copy anew, from a mirror's source |
 //! | `space` | what a copy does on a full disk |
@@ -14,6 +15,7 @@
 pub(super) mod catch_up;
 pub(super) mod copy_file;
 pub(super) mod files;
+mod held_review;
 pub(super) mod held_store;
 mod log_view;
 pub(super) mod refill;
@@ -63,6 +65,7 @@ pub struct Replica {
     /// A client deferred its foreign keys. SQLite then prepares statements that it cannot undo alone, and would
     /// reuse them afterwards: one that broke a key would fail and leave its rows.
     pub(crate) deferred_keys: bool,
+    last_review: Option<held_review::Review>,
 }
 
 fn replaced() -> Error {
@@ -99,7 +102,15 @@ impl Replica {
     pub(crate) fn new(shared: &Arc<Shared>, mut store: SqliteStore, location: Location) -> Replica {
         store.release_held_when_applied();
         let (shared, settings) = (shared.clone(), Settings::default());
-        Replica { store, shared, location, files: [None; 2], settings, deferred_keys: false }
+        Replica {
+            store,
+            shared,
+            location,
+            files: [None; 2],
+            settings,
+            deferred_keys: false,
+            last_review: None,
+        }
     }
 
     /// Opens the copy with this number in the data directory, or else a new one in memory.
@@ -189,9 +200,12 @@ impl Replica {
         Ok(())
     }
 
-    /// Announces how many commits this copy holds. Call it after that number may have changed.
+    /// Announces how many pending commits this copy holds. Call it after that number may have changed.
     pub(crate) fn publish_held(&self) -> Result<()> {
-        self.shared.counters.held_in_copy.store(self.store.held_count()?, Ordering::Relaxed);
+        self.shared
+            .counters
+            .held_in_copy
+            .store(self.store.pending_held_count()?, Ordering::Relaxed);
         Ok(())
     }
 

@@ -95,6 +95,8 @@ pub(crate) struct Stream {
     pub receipt: Option<Position>,
     /// Among many writers: the renames and rebuilds of its request, which are answered once they are confirmed.
     pub barriers: Vec<Position>,
+    /// A commit of its request says that it awaits the quorum, so no lower level may acknowledge the request.
+    pub owes_quorum: bool,
     /// Set by `syncline_read('…')`.
     pub read: Option<ReadOptions>,
     /// Set by `syncline_acknowledge('…')`.

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use serde::{Deserialize, Serialize};
 use syncline_base::background::StopGuard;
-use syncline_base::change::member::{MemberId, NodeRecord, NodeView, Roster};
+use syncline_base::change::member::{Lossless, MemberId, NodeRecord, NodeView, Roster};
 use syncline_base::change::{LineageEntry, Position};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
@@ -118,9 +118,15 @@ pub(crate) struct MemberState {
     /// What an operator should know.
     pub note: String,
     pub cluster: ClusterView,
+    /// The latest that this node has heard of, from its cluster's manager or from its source.
+    pub lossless: Option<Lossless>,
 }
 
 impl MemberState {
+    pub fn hear_lossless(&mut self, heard: Option<Lossless>) {
+        self.lossless = self.lossless.into_iter().chain(heard).max_by_key(|it| it.through.term);
+    }
+
     /// Whether this node leads, and waiting for its followers has a point.
     pub fn can_confirm(&self) -> bool {
         self.leadership.leads() && !self.leadership.is_cut_off()
@@ -417,6 +423,18 @@ impl Membership {
             _ => state.recorded_level(),
         };
         level.unwrap_or(options.acknowledge)
+    }
+
+    /// Whether a write is acknowledged only once no failover of a cluster can undo it. It waits for the strictest of the
+    /// `asked` levels, or else for the database's.
+    pub(crate) fn awaits_quorum(&self, asked: impl IntoIterator<Item = Level>) -> bool {
+        if !self.is_managed() {
+            return false;
+        }
+        let state = self.state();
+        let roster = &state.file.record.roster;
+        let asked = asked.into_iter().map(|level| needed(level, roster)).max();
+        roster.granted.is_some_and(|granted| granted > 0 && asked.unwrap_or(granted) >= granted)
     }
 
     /// The level of writes that ask for none. It is lower in an epoch that was granted as a degraded one.

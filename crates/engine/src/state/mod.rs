@@ -158,9 +158,9 @@ pub(crate) struct Counters {
     pub healed: [AtomicU64; 4],
     pub healed_when: [AtomicU64; 4],
     pub mismatches: AtomicU64,
-    /// Commits in the held store.
+    /// Pending commits in the held store.
     pub held: AtomicU64,
-    /// Commits that the copy itself holds, for callers that must not wait for storage.
+    /// Those that the copy itself holds, for callers that must not wait for storage.
     pub held_in_copy: AtomicU64,
     /// Bytes of the write-ahead log that wait for a checkpoint.
     pub wal_bytes: AtomicU64,
@@ -368,7 +368,7 @@ impl Shared {
             .hint("nothing was written; start all nodes, and `syncline cluster status` names a missing one")
     }
 
-    /// How many undone commits this node holds.
+    /// How many undone commits wait for an operator at this node.
     pub(crate) fn undone_count(&self) -> u64 {
         let Counters { held, held_in_copy, .. } = &self.counters;
         held.load(Ordering::Relaxed) + held_in_copy.load(Ordering::Relaxed)

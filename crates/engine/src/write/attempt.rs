@@ -59,6 +59,7 @@ pub(super) fn run(
     let suspended = job.journal.as_deref_mut().filter(|_| transaction.is_none());
     let request = job.options.request.as_ref();
     let mut runner = Runner::new(leader, &mut stream, &mut transaction, mode, level, request);
+    runner.asked = job.options.asked;
     runner.time_limit = job.time_limit;
     runner.may_wait = std::mem::take(&mut job.may_wait);
     runner.has_waited = matches!(job.commit_wait, CommitWait::Until(_));

@@ -105,6 +105,22 @@ fn reads_suspect_data(kind: CommitKind) -> bool {
     }
 }
 
+/// Whether nobody relies on such a commit before it has reached the database's level.
+fn awaits_database_level(kind: CommitKind) -> bool {
+    match kind {
+        CommitKind::Replay
+        | CommitKind::Restore
+        | CommitKind::LockExpiry
+        | CommitKind::FormatSwitch => true,
+        // The client chooses the level, so `run` decides.
+        CommitKind::Client | CommitKind::Vacuum | CommitKind::Lock | CommitKind::Spanning => false,
+        // Another program has committed these changes, and was told so.
+        CommitKind::Adopt | CommitKind::MirrorRound => false,
+        // These follow the log or the stream.
+        CommitKind::Repair | CommitKind::Merge | CommitKind::MergeDecision => false,
+    }
+}
+
 /// An admitted commit that is being written.
 pub(crate) struct Draft<'a> {
     pub store: &'a mut SqliteStore,
@@ -167,6 +183,8 @@ impl Draft<'_> {
         let (value, at) = self.store.end_plain_writes().and(written)?;
         let Some(at) = at else { return Ok((value, false)) };
         let is_barrier = self.store.unit().is_barrier;
+        self.store.unit().awaits_quorum |=
+            awaits_database_level(self.kind) && self.shared.membership.awaits_quorum(None);
         self.store.commit_unit(at, None)?;
         Ok((value, is_barrier))
     }

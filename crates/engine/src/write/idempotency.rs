@@ -156,6 +156,8 @@ pub(crate) fn answered_before(leader: &mut dyn Leader, job: &WriteJob) -> Option
         let receipt = leader.position_at(version)?;
         let mut stream = job.stream.clone();
         stream.receipt = receipt.or(stream.receipt);
+        // The first attempt may have asked for more than this one.
+        stream.owes_quorum = leader.shared().membership.awaits_quorum(None);
         let outcome = Outcome { steps, receipt, share: Share::default() };
         Ok(JobResult { outcome, stream, transaction: TransactionAfter::None })
     });

@@ -35,11 +35,20 @@ pub(crate) struct SystemWrite {
     pub work: Box<SystemWork>,
 }
 
+/// The levels that a client has asked for, apart from its stream's, which a program can change.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct AskedLevels {
+    /// When its transaction began.
+    pub at_begin: Option<Level>,
+    pub by_header: Option<Level>,
+}
+
 /// What a program runs under.
 pub(crate) struct JobOptions {
     /// Runs in place of the program.
     pub system: Option<SystemWrite>,
     pub level: Level,
+    pub asked: AskedLevels,
     pub request: Option<IdempotentRequest>,
     /// If it has not begun by then, it is refused.
     pub deadline: Instant,

@@ -23,7 +23,7 @@ use syncline_store::sqlite::{
 
 use super::commit::admit;
 use super::idempotency::{IdempotentRequest, StoredAnswers};
-use super::job::SystemWrite;
+use super::job::{AskedLevels, SystemWrite};
 use super::leader::Leader;
 use super::locks;
 use super::unacknowledged::Waiver;
@@ -95,6 +95,7 @@ pub(crate) struct Runner<'a> {
     kind: CommitKind,
     pub mode: RunMode,
     pub level: Level,
+    pub asked: AskedLevels,
     pub request: Option<&'a IdempotentRequest>,
     /// The position of the last commit made.
     pub receipt: Option<Position>,
@@ -155,6 +156,7 @@ impl<'a> Runner<'a> {
             kind: CommitKind::Client,
             mode,
             level,
+            asked: AskedLevels::default(),
             request,
             receipt: None,
             units: 0,
@@ -423,12 +425,15 @@ impl<'a> Runner<'a> {
         self.leader.store().ensure_room_for_vacuum()?;
         self.leader.store().ensure_intact()?;
 
+        let awaits_quorum = self.awaits_quorum();
         let ((), commit) = self.leader.commit_as(CommitKind::Vacuum, self.level, |draft| {
+            draft.store.unit().awaits_quorum = awaits_quorum;
             draft.store.ask_copies_to_vacuum();
             Ok(())
         })?;
         self.receipt = Some(commit.waive(Waiver::SessionWaits));
         self.stream.receipt = self.receipt;
+        self.stream.owes_quorum |= awaits_quorum;
         self.stream.audit.schema = true;
         self.leader.vacuum()?;
         Ok(StatementResult::default())
@@ -601,6 +606,8 @@ impl<'a> Runner<'a> {
         let response = self.request.map(|_| self.answers.ending_with(last));
         let request = self.request.map(|request| &request.id).zip(response.as_deref());
         let is_barrier = self.leader.store().unit().is_barrier;
+        let awaits_quorum = self.awaits_quorum();
+        self.leader.store().unit().awaits_quorum = awaits_quorum;
         let position = self.leader.store().commit_unit(at, request)?;
         self.units += 1;
         // A program that defers keys by PRAGMA runs alone, and COMMIT ends that by itself: in a group
@@ -617,8 +624,16 @@ impl<'a> Runner<'a> {
             self.receipt = position;
             self.stream.receipt = position;
             self.stream.barriers.extend(position.filter(|_| is_barrier));
+            self.stream.owes_quorum |= awaits_quorum;
         }
         Ok(())
+    }
+
+    /// Whether the levels that the client has asked for so far make it wait for a cluster's quorum.
+    fn awaits_quorum(&self) -> bool {
+        let AskedLevels { at_begin, by_header } = self.asked;
+        let asked = at_begin.into_iter().chain(by_header.or(self.stream.acknowledge));
+        self.leader.shared().membership.awaits_quorum(asked)
     }
 
     fn check_not_overtaken(&mut self) -> Result<(), GroupAbort> {

@@ -382,6 +382,7 @@ impl Writer {
         }
         if now >= self.renewed + leader.shared().options.lease / 3 {
             self.renewed = now;
+            leader.replica().review_held();
             if let Err(error) = leader.renew_and_check() {
                 tracing::warn!(%error, "could not renew the lease");
             } else if let Err(error) = locks::sweep(leader) {

@@ -14,9 +14,10 @@
 
 use serde::{Deserialize, Serialize};
 use syncline_base::change::member::{
-    Contact, ListedFollower, MemberId, NodeView, Promise, Promotion, Roster, rank,
+    Contact, ListedFollower, Lossless, MemberId, NodeView, Promise, Promotion, Roster, rank,
 };
 
+use super::lossless;
 use super::placement::Placement;
 use super::promotion::highest_term;
 use super::remarks::Remarks;
@@ -33,6 +34,9 @@ pub struct Grant {
     pub needed: usize,
     /// The database's level. In a degraded epoch it asks for more than `needed`.
     pub acknowledge: String,
+    /// This epoch has every write that w followers have confirmed from that term on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lossless_since: Option<u64>,
 }
 
 /// All that the manager knows about one database.
@@ -102,6 +106,11 @@ impl Grant {
         Promise { promotion: self.promotion, candidate: self.leader.clone() }
     }
 
+    /// Ask only a complete epoch.
+    pub fn lossless(&self) -> Option<Lossless> {
+        Some(Lossless { since: self.lossless_since?, through: self.promotion })
+    }
+
     pub fn roster(&self) -> Roster {
         Roster {
             followers: self
@@ -149,6 +158,7 @@ pub fn propose(
     let views: Vec<_> = ballots.iter().map(|ballot| ballot.view.clone()).collect();
     let recorded = record.complete.iter().chain(&record.trying).map(|grant| grant.promotion.term);
     wanted.promotion.term = recorded.chain(views.iter().map(highest_term)).max().unwrap_or(0) + 1;
+    wanted.lossless_since = Some(lossless::since(record, wanted.promotion.term, mandate));
     let proposed = EpochRecord { trying: Some(wanted), ..record.clone() };
     furthest(&proposed, &views, mandate)?;
     if answer < needed {
@@ -258,6 +268,7 @@ mod tests {
             members: members.iter().copied().map(contact).collect(),
             needed: 1,
             acknowledge: "quorum".into(),
+            lossless_since: Some(1),
         }
     }
 

@@ -7,7 +7,8 @@
 //! | `clock` | many writers each count their own history, and a shared log orders their transactions: see `merge` |
 //!
 //! `fence` decides what a later epoch means for the writer and the commits of an earlier one. Among nodes with
-//! disks of their own, `promotion` decides who may lead, and `succession` whose history a node follows.
+//! disks of their own, `promotion` decides who may lead, and `succession` whose history a node follows. `lossless`
+//! decides whether a commit that a cluster has undone can have been acknowledged.
 //!
 //! Left out: ordering the writes of other programs. A node detects those in its backing database, and
 //! `syncline sync` copies a database that others write to.
@@ -16,6 +17,8 @@ pub mod fence;
 #[doc(hidden)]
 pub mod grant;
 pub mod leader;
+#[doc(hidden)]
+pub mod lossless;
 #[doc(hidden)]
 pub mod placement;
 #[doc(hidden)]

@@ -83,14 +83,10 @@ fn a_copy_that_has_moved_away_is_kept_while_it_holds_something() {
     let voters = Voters::configured(&[BRIEF; 4]).with_faults().started_empty();
     voters.create(0, "shop", &[0, 1, 2]);
     voters.cut(|from, to| from == 0 || to == 0);
-    let alone = ["Syncline-Timeout: 200ms"];
-    let unknown = run_on(
-        voters.group.nodes[0].listen,
-        "shop",
-        "INSERT INTO t (rowid, n) VALUES (100, 1)",
-        &alone,
-    )
-    .unwrap_err();
+    let alone = |sql, header| run_on(voters.group.nodes[0].listen, "shop", sql, &[header]);
+    alone("INSERT INTO t (rowid, n) VALUES (100, 1)", "Syncline-Acknowledge: disk").unwrap();
+    // This one is never acknowledged, so it neither counts nor keeps the copy.
+    let unknown = alone("INSERT INTO t VALUES (3)", "Syncline-Timeout: 200ms").unwrap_err();
     assert!(unknown.contains("UNKNOWN"), "{unknown}");
     voters.write_to(1, "shop", "INSERT INTO t VALUES (2)");
     voters.cut(|_, _| false);
@@ -105,7 +101,7 @@ fn a_copy_that_has_moved_away_is_kept_while_it_holds_something() {
     retry("it moves", || voters.manage(1, "POST", "shop/move", json!({"to": ["n1", "n2", "n3"]})));
     voters.wait_problem(1, "has 1 held entries");
     let held = voters.operate(0, "held list URL --database shop --json");
-    let id = &serde_json::from_str::<Json>(&held).unwrap()["id"];
+    let id = &serde_json::from_str::<Json>(held.lines().next().unwrap()).unwrap()["id"];
     voters.operate(0, &format!("held replay URL {id} --database shop"));
     wait_until("the copy is deleted", || folders_of(&voters.group.nodes[0], "shop").is_empty());
     assert_eq!(voters.rows_of(0, "shop").len(), 2);

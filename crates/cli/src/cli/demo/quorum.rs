@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use syncline_api::client::Rows;
 use syncline_base::change::Value;
-use syncline_engine::{ClusterStatus, Finding};
+use syncline_engine::ClusterStatus;
 
 use super::flights;
 use super::leader::{failed, step};
@@ -159,8 +159,7 @@ impl QuorumDemo {
         loop {
             let cluster = self.nodes.all[self.entry].admin.cluster().await?;
             let copies = cluster.databases.first().map_or(&[][..], |database| &database.members);
-            // A leader that is killed during a write may hold that write, which it had not acknowledged.
-            if cluster.problems.iter().all(|problem| problem.code == Finding::HELD)
+            if cluster.problems.is_empty()
                 && !copies.is_empty()
                 && copies.iter().all(|copy| copy.version == copies[0].version)
             {

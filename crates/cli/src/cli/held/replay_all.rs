@@ -109,7 +109,7 @@ fn summary(report: &ReplayReport) -> String {
     let ReplayReport { dry_run, replayed, decided_elsewhere, remaining } = report;
     let total = replayed.len() + decided_elsewhere.len() + remaining.len();
     if total == 0 {
-        return "nothing is held".into();
+        return "no held transaction needs a decision".into();
     }
     let verb = if *dry_run { "would replay" } else { "replayed" };
     let total = counted(total, "held transaction");

@@ -553,7 +553,8 @@ impl<'a> ElectionInput<'a> {
         }
 
         // The members and w are fixed within an epoch, so each change takes a new one.
-        let wanted = Grant { promotion: last.promotion, ..self.wanted(policy) };
+        let Grant { promotion, lossless_since, .. } = *last;
+        let wanted = Grant { promotion, lossless_since, ..self.wanted(policy) };
         if wanted != *last {
             return Some(ElectionAction::Stand(Mandate::Planned, delays.prompt()));
         }

@@ -309,6 +309,10 @@ impl LocalCopy {
         assert!(matches!(self.phase, Phase::Closing));
         self.closed = closure.report;
         self.held = closure.held;
+        // The entries that have kept it may have turned out to be unacknowledged.
+        if self.held == 0 {
+            self.review_retention();
+        }
         self.backup.closed(closure.backup, closure.report.term);
         if closure.is_finished {
             self.phase = Phase::closed(Files::Finished);

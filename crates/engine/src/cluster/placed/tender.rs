@@ -369,7 +369,7 @@ impl Placed {
         let is_finished = is_finished && !hosted.has_unfinished_duties();
         // A closed copy must go on saying that it holds something.
         let known = self.with_copy(key, |copy| copy.held);
-        let held = hosted.database.held_commits().map_or(known, |held| held.len());
+        let held = hosted.database.count_pending_commits().unwrap_or(known);
         let is_finished = (held == noted || folder.held_file().save(&held).is_ok()) && is_finished;
         self.hosted.close(&hosted);
         if let Some(record) = &backup {
@@ -400,7 +400,7 @@ impl Placed {
 
     /// Returns whether it has deleted the copy's folder.
     fn retire(&self, key: &str, folder: &Folder, term: u64) -> Result<bool> {
-        let held = self.open_copy(key).database.held_commits()?.len();
+        let held = self.open_copy(key).database.count_pending_commits()?;
         if held > 0 {
             let message = format!("its copy is no longer needed, but has {held} held entries");
             let obstacle = Error::diverged(codes::COPY_KEPT, message).hint(

@@ -20,8 +20,8 @@ use crate::state::commit_kind::CommitKind;
 use crate::state::task::{Presence, closing};
 use crate::write::idempotency::IdempotentRequest;
 use crate::write::job::{
-    Continues, JobEnd, JobOptions, JobReply, JobResult, ReturnedTransaction, TransactionAfter,
-    WriteJob,
+    AskedLevels, Continues, JobEnd, JobOptions, JobReply, JobResult, ReturnedTransaction,
+    TransactionAfter, WriteJob,
 };
 use crate::write::leader::outcome_unknown;
 use crate::write::transactions::transaction_gone;
@@ -108,8 +108,9 @@ impl Session {
         }
         let may_repeat_barrier = has_barrier && request.is_some();
         let (deadline, lock_deadline) = self.deadlines(options);
-        let options =
-            JobOptions { system: self.system.take(), level, request, deadline, lock_deadline };
+        let asked = AskedLevels { at_begin: self.began_at, by_header };
+        let system = self.system.take();
+        let options = JobOptions { system, level, asked, request, deadline, lock_deadline };
         let stream = self.stream.clone();
         let (mut job, answer) = WriteJob::new(program, stream, options, continues);
         let stays_open =
@@ -239,6 +240,10 @@ impl Session {
             (Some(first), Some(last)) => Some(self.database.stricter(first, last)),
             (first, last) => first.or(last),
         };
+        // A later statement or a retry cannot lower the level that a commit has recorded.
+        let membership = &self.database.shared().membership;
+        let owes_quorum = std::mem::take(&mut self.stream.owes_quorum);
+        let asked = asked.filter(|level| !owes_quorum || membership.awaits_quorum([*level]));
         if receipt.version > self.database.shared().durable()
             && asked.unwrap_or_else(|| self.database.policy()) > Level::Disk
         {

@@ -132,7 +132,7 @@ impl SqliteStore {
                     self.apply_row(reader.table(row.table), &row, &before, &after, version)?;
                 }
                 Change::Schema(step) => self.apply_logged_step(step)?,
-                note if note.note().is_some() => {}
+                note if note.note().is_some() || note.awaits_quorum() => {}
                 note if note.is_analyze() => self.request_statistics(),
                 note if note.is_vacuum() => self.is_vacuum_due = true,
                 Change::Sequence { table, after, .. } => {

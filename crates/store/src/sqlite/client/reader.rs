@@ -119,6 +119,10 @@ impl ReadConnection {
         held::count(self.db)
     }
 
+    pub fn pending_held_count(&self) -> Result<u64> {
+        held::count_pending(self.db)
+    }
+
     /// How many bytes the log keeps, and when its oldest commits were made.
     pub fn log_extent(&self) -> Result<(u64, Option<Timestamp>)> {
         log::extent(self.db)

@@ -1,4 +1,5 @@
-//! Held commits: those that were undone or not applied. They stay until an operator replays or discards them.
+//! Held commits: those that were undone or not applied. They are *pending* until an operator replays or discards them,
+//! or until they turn out never to have been acknowledged. Those expire.
 
 use syncline_base::change::{BodyReader, Change, Commit, Decoder, Timestamp, ValueRef};
 use syncline_base::codes;
@@ -8,6 +9,9 @@ use super::state::int;
 use crate::Parts;
 use crate::sqlite::SqliteStore;
 use crate::sqlite::raw::Db;
+
+/// In the reason of a commit that is not pending.
+const UNACKNOWLEDGED: &str = "; never acknowledged";
 
 /// A held commit.
 #[derive(Debug, Clone)]
@@ -20,6 +24,13 @@ pub struct HeldCommit {
     pub reason: String,
     /// The commit.
     pub commit: Commit,
+}
+
+impl HeldCommit {
+    /// Whether it waits for an operator, because a client may have been told that it has succeeded.
+    pub fn is_pending(&self) -> bool {
+        !self.reason.contains(UNACKNOWLEDGED)
+    }
 }
 
 /// Whether a commit holds no client's write. It opens an epoch, or it is a round of merging, which ends with the
@@ -77,6 +88,11 @@ pub(crate) fn count(db: Db) -> Result<u64> {
     Ok(db.query_i64("SELECT count(*) FROM main._syncline_held", &[])?.unwrap_or(0) as u64)
 }
 
+pub(crate) fn count_pending(db: Db) -> Result<u64> {
+    let sql = "SELECT count(*) FROM main._syncline_held WHERE NOT instr(reason, ?1)";
+    Ok(db.query_i64(sql, &[ValueRef::Text(UNACKNOWLEDGED)])?.unwrap_or(0) as u64)
+}
+
 pub(crate) fn bodies(db: Db, held: &HeldCommit) -> Result<Vec<Vec<u8>>> {
     if held.commit.parts() == 0 {
         return Ok(vec![held.commit.body().to_vec()]);
@@ -94,6 +110,11 @@ impl SqliteStore {
     /// The number of held commits.
     pub fn held_count(&self) -> Result<u64> {
         count(self.db)
+    }
+
+    /// The number of those that are [pending](HeldCommit::is_pending).
+    pub fn pending_held_count(&self) -> Result<u64> {
+        count_pending(self.db)
     }
 
     /// The held commit with this id.
@@ -149,6 +170,29 @@ impl SqliteStore {
             ids.join(", ")
         );
         self.db.execute(&sql, &[ValueRef::Text(note)])
+    }
+
+    /// Records that these held commits were never acknowledged.
+    pub fn mark_unacknowledged(&mut self, ids: &[i64]) -> Result<()> {
+        self.amend_held(ids, UNACKNOWLEDGED)
+    }
+
+    /// Deletes the unacknowledged commits that were held up to `cutoff`. Returns when the oldest other one was held.
+    pub fn expire_held(&mut self, cutoff: Timestamp) -> Result<Option<Timestamp>> {
+        const OLDEST: &str =
+            "SELECT at FROM main._syncline_held WHERE instr(reason, ?1) ORDER BY at LIMIT 1";
+        const DUE: &str = "FROM main._syncline_held WHERE instr(reason, ?1) AND at <= ?2";
+        let arguments = [ValueRef::Text(UNACKNOWLEDGED), int(cutoff.0)];
+        let oldest = || -> Result<_> {
+            Ok(self.db.query_i64(OLDEST, &arguments[..1])?.map(|at| Timestamp(at as u64)))
+        };
+        if oldest()?.is_some_and(|at| at <= cutoff) {
+            let parts =
+                format!("DELETE FROM main._syncline_held_part WHERE held IN (SELECT id {DUE})");
+            self.db.execute(&parts, &arguments)?;
+            self.db.execute(&format!("DELETE {DUE}"), &arguments)?;
+        }
+        oldest()
     }
 
     /// Deletes a held commit.

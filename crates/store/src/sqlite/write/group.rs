@@ -62,6 +62,8 @@ pub struct OpenUnit {
     pub(crate) counted: BTreeSet<Arc<[String]>>,
     /// Among many writers, its client must wait until it is confirmed.
     pub is_barrier: bool,
+    /// In a cluster, nobody is told of its commit before the quorum has it. The commit gets a note of that.
+    pub awaits_quorum: bool,
     /// The unit switches the format, which its commit's header says.
     pub(crate) requires_format_2: bool,
     /// The AUTOINCREMENT counters of the tables that merging has dropped.
@@ -198,6 +200,7 @@ impl SqliteStore {
             counted: BTreeSet::new(),
             schema_changed: false,
             is_barrier: false,
+            awaits_quorum: false,
             requires_format_2: false,
             dropped_counters: BTreeMap::new(),
             dropped_parents: Vec::new(),
@@ -364,6 +367,10 @@ impl SqliteStore {
         }
         self.capture.flush_digests(&mut self.ledger);
         let data_pages = self.data_pages()?;
+        if self.unit().awaits_quorum && !self.capture.spool.is_empty() {
+            self.capture.spool.tail.awaits_quorum();
+            self.capture.spool.entry_ended()?;
+        }
         // Seal before the release, so that a failure can still undo the unit.
         let commit = match self.capture.spool.is_empty() {
             true => None,
