@@ -592,6 +592,9 @@ codes! {
     IDEMPOTENCY_KEY_AMBIGUOUS, area: Transactions, retry: No,
         "one Idempotency-Key came with several requests that may write, or with a whole connection",
         "put the statements into one batch, or send each with its own key";
+    IDEMPOTENCY_KEY_EXPIRED, area: Transactions, retry: No,
+        "this Idempotency-Key has expired, so an earlier attempt may have been committed",
+        "check whether the write has happened, and otherwise send it with a new key";
     IDEMPOTENCY_KEY_INVALID, area: Transactions, retry: No,
         "the Idempotency-Key is malformed",
         "write a name for the client and the number of its write: Idempotency-Key: checkout-7, 42";

@@ -13,6 +13,11 @@
 //! Expiry depends only on that commit and the stored responses, so every copy expires the same ones without a write of
 //! its own. Without such writes, responses stay.
 //!
+//! A retry with an expired key must not run again either. So each client has a record of the numbers that have expired:
+//! one [`ExpiredRange`], which grows as long as the client counts in small steps. A record is stored like a response,
+//! under a name that no client has, so it is copied and backed up with them. Its time is its turn in a queue of its own,
+//! behind all responses, and it does not count towards their size.
+//!
 //! Left out: restoring responses that an undone commit had expired. Such a copy lacks a few of the oldest.
 
 use syncline_base::change::{RequestId, Timestamp, Version};
@@ -42,6 +47,49 @@ pub struct StoredResponse<'a> {
 impl StoredResponse<'_> {
     /// The bytes counted against [`MOST`].
     pub(crate) fn size(&self) -> u64 {
-        EACH + self.response.len() as u64
+        if self.at.0 >= FIRST_TURN { 0 } else { EACH + self.response.len() as u64 }
+    }
+}
+
+/// Begins the client name of a record, whose sequence and version are 0. An `Idempotency-Key` has no leading space.
+pub(crate) const RECORD_PREFIX: &str = " expired ";
+/// The turns of records count from here, which is later than any time.
+pub(crate) const FIRST_TURN: u64 = 1 << 62;
+/// A record is dropped after so many turns of others. One that changes in the second half of those gets a new turn.
+pub(crate) const RECORD_TURNS: u64 = if cfg!(test) { 8 } else { 100_000 };
+/// A counter leaves gaps for failed writes and for other databases. Numbers that lie further apart are not counted.
+pub(crate) const MAX_GAP: u64 = 1 << 16;
+
+/// The first and last of a client's expired numbers. They are compared as they are stored, with a sign.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct ExpiredRange {
+    pub low: i64,
+    pub high: i64,
+}
+
+impl ExpiredRange {
+    /// The range of the numbers that expire together, if there are any.
+    pub fn of(numbers: impl Iterator<Item = i64> + Clone) -> Option<ExpiredRange> {
+        let (low, high) = (numbers.clone().min()?, numbers.max()?);
+        Some(ExpiredRange { low: if high.abs_diff(low) <= MAX_GAP { low } else { high }, high })
+    }
+
+    /// Includes the `earlier` range, unless the client has jumped.
+    pub fn after(self, earlier: ExpiredRange) -> ExpiredRange {
+        let is_near = self.low <= earlier.high.saturating_add_unsigned(MAX_GAP)
+            && earlier.low <= self.high.saturating_add_unsigned(MAX_GAP);
+        if !is_near {
+            return self;
+        }
+        ExpiredRange { low: self.low.min(earlier.low), high: self.high.max(earlier.high) }
+    }
+
+    pub fn encode(self) -> Vec<u8> {
+        [self.low.to_be_bytes(), self.high.to_be_bytes()].concat()
+    }
+
+    pub fn decode(bytes: &[u8]) -> Option<ExpiredRange> {
+        let ([low, high], []) = bytes.as_chunks::<8>() else { return None };
+        Some(ExpiredRange { low: i64::from_be_bytes(*low), high: i64::from_be_bytes(*high) })
     }
 }

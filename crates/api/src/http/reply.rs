@@ -138,7 +138,9 @@ pub(crate) fn status(error: &Error) -> StatusCode {
         codes::BODY_TIMEOUT => StatusCode::REQUEST_TIMEOUT,
         codes::COMPACTED => StatusCode::GONE,
         codes::BODY_TOO_LARGE => StatusCode::PAYLOAD_TOO_LARGE,
-        codes::IDEMPOTENCY_KEY_REUSED => StatusCode::UNPROCESSABLE_ENTITY,
+        codes::IDEMPOTENCY_KEY_REUSED | codes::IDEMPOTENCY_KEY_EXPIRED => {
+            StatusCode::UNPROCESSABLE_ENTITY
+        }
         codes::CONTENT_TYPE_REFUSED => StatusCode::UNSUPPORTED_MEDIA_TYPE,
         codes::HOST_REFUSED | codes::NOT_WRITER | codes::DATABASE_ELSEWHERE => {
             StatusCode::MISDIRECTED_REQUEST

@@ -3,14 +3,14 @@
 //!
 //! Two clients can choose the same key, so the answer is stored with a fingerprint of the caller and the program. The
 //! same key with another fingerprint gets `IDEMPOTENCY_KEY_REUSED`. A stored answer without a fingerprint matches any
-//! request with its key.
+//! request with its key. A key whose answer has expired gets `IDEMPOTENCY_KEY_EXPIRED`.
 
 use sha2::{Digest, Sha256};
 use syncline_base::buffers::Share;
-use syncline_base::change::{Decoder, Encoder, RequestId};
+use syncline_base::change::{Decoder, Encoder, RequestId, Version};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
-use syncline_store::sqlite::{Arguments, ResultColumn, StatementResult};
+use syncline_store::sqlite::{Arguments, ResultColumn, SqliteStore, StatementResult};
 
 use super::job::{JobEnd, JobResult, TransactionAfter, WriteJob};
 use super::leader::Leader;
@@ -144,10 +144,10 @@ fn encode(encoder: &mut Encoder, result: &StatementResult) {
     }
 }
 
-/// The stored answer, if the job is a retry. A request within an open transaction is none.
+/// The stored answer or a refusal, if the job is a retry. A request within an open transaction is none.
 pub(crate) fn answered_before(leader: &mut dyn Leader, job: &WriteJob) -> Option<JobEnd> {
     let request = job.options.request.as_ref().filter(|_| job.transaction.is_none())?;
-    let (version, response) = match leader.store().answered(&request.id) {
+    let (version, response) = match stored_answer(leader.store(), &request.id) {
         Ok(found) => found?,
         Err(error) => return Some(JobEnd::Refused(error)),
     };
@@ -162,6 +162,18 @@ pub(crate) fn answered_before(leader: &mut dyn Leader, job: &WriteJob) -> Option
         Ok(JobResult { outcome, stream, transaction: TransactionAfter::None })
     });
     Some(ran.map_or_else(JobEnd::Refused, JobEnd::Ran))
+}
+
+/// None if the key is new. Fails if its answer has expired.
+fn stored_answer(store: &mut SqliteStore, id: &RequestId) -> Result<Option<(Version, Vec<u8>)>> {
+    let found = store.answered(id)?;
+    if found.is_none() && store.has_expired(id)? {
+        let message =
+            "this Idempotency-Key has expired, so an earlier attempt may have been committed";
+        return Err(Error::invalid(codes::IDEMPOTENCY_KEY_EXPIRED, message)
+            .hint("check whether the write has happened, and otherwise send it with a new key"));
+    }
+    Ok(found)
 }
 
 /// The answers in `kept`, if they are `request`'s own.

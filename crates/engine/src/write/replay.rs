@@ -113,12 +113,15 @@ impl<'a> Rehearsal<'a> {
     }
 }
 
-/// Fails if the commit was resolved instead.
+/// Fails if the commit was resolved instead, or was decided too long ago to tell how.
 fn was_replayed(store: &mut SqliteStore, held: &Outline) -> Result<bool> {
     for key in held.keys.iter().rev() {
         if let Some((_, response)) = store.answered(key)? {
             let is_resolved = matches!(Decision::decode(&response), Some(Decision::Resolution(_)));
             return if is_resolved { Err(decided_before()) } else { Ok(true) };
+        }
+        if store.has_expired(key)? {
+            return Err(decided_before());
         }
     }
     Ok(false)

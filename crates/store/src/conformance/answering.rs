@@ -3,20 +3,24 @@
 use syncline_base::change::RequestId;
 
 use super::*;
-use crate::answers::{KEEP, MOST, STEP, StoredResponse};
+use crate::answers::{FIRST_TURN, KEEP, MAX_GAP, MOST, RECORD_TURNS, STEP, StoredResponse};
 
 on_every_place! {
     answers_come_along_when_a_copy_is_filled,
     answers_go_with_their_commit,
     old_answers_are_forgotten_by_the_next,
     answers_beyond_the_size_are_forgotten,
+    expired_numbers_are_known_where_they_rise,
+    only_the_last_clients_keep_their_records,
 }
 
 /// The sequences that are answered, with the versions of their commits.
 fn answered(source: &mut dyn Source) -> Vec<(u64, u64)> {
     let mut all = Vec::new();
     let mut each = |answer: StoredResponse<'_>| {
-        all.push((answer.id.sequence, answer.version.0));
+        if answer.at.0 < FIRST_TURN {
+            all.push((answer.id.sequence, answer.version.0));
+        }
         Ok(())
     };
     source.answers(Version(u64::MAX >> 1), &mut each).unwrap();
@@ -35,11 +39,15 @@ fn followed(place: &Place) -> (Author, AnyStore) {
 impl Author {
     /// A client's write, the `sequence`th, made at `at`.
     fn answer(&mut self, sequence: u64, at: u64, response: &[u8]) {
+        self.answer_to("c", sequence, at, response);
+    }
+
+    fn answer_to(&mut self, client: &str, sequence: u64, at: u64, response: &[u8]) {
         self.store.begin().unwrap();
         self.store.begin_unit(false).unwrap();
-        let insert = Statement::new(format!("INSERT INTO t VALUES ({sequence})"), []);
+        let insert = Statement::new("INSERT INTO t VALUES (NULL)", []);
         assert!(self.store.run(&insert, Budget::ample()).is_ok());
-        let id = RequestId { client: "c".into(), sequence };
+        let id = RequestId { client: client.into(), sequence };
         self.store.commit_unit(Timestamp(at), Some((&id, response))).unwrap();
         self.store.commit().unwrap();
     }
@@ -107,4 +115,55 @@ fn answers_beyond_the_size_are_forgotten(place: &Place) {
     author.next_epoch(2);
     author.answer(5, 5, &large);
     assert_eq!(answered(&mut author.store), [(2, 3), (3, 4), (5, 5)], "it counts what is there");
+}
+
+/// The author, and a new copy of the store that has followed it.
+fn with_filled(place: &Place, mut author: Author, copy: &mut AnyStore) -> [SqliteStore; 2] {
+    author.bring(copy, 1);
+    let mut filled = place.open_sqlite("filled");
+    filled.fill(place.source("copy").as_mut()).unwrap();
+    [author.store, filled]
+}
+
+fn has_expired(store: &mut SqliteStore, client: &str, sequence: u64) -> bool {
+    store.has_expired(&RequestId { client: client.into(), sequence }).unwrap()
+}
+
+fn expired_numbers_are_known_where_they_rise(place: &Place) {
+    let (mut author, mut copy) = followed(place);
+    let far = 3 * MAX_GAP;
+    let clients = [
+        ("counts", [5, 7, 6, 20, 21]),
+        ("draws", [far, u64::MAX, 2 * far, 9, 4 * far]),
+        ("has two counters", [1, 1001, 2, 1002, 3]),
+    ];
+    // The first two keys expire together, then each alone, and the last one stays.
+    for (round, day) in [0, 0, 2, 4, 6].into_iter().enumerate() {
+        for (client, numbers) in clients {
+            author.answer_to(client, numbers[round], day * KEEP + 1, b"done");
+        }
+    }
+    for mut store in with_filled(place, author, &mut copy) {
+        let mut expired = |client, numbers: &[u64]| {
+            Vec::from_iter(numbers.iter().copied().filter(|n| has_expired(&mut store, client, *n)))
+        };
+        assert_eq!(expired("counts", &[4, 5, 6, 7, 20, 22]), [5, 6, 7, 20]);
+        assert_eq!(expired("draws", &[8, 9, 10, far - 1, far + 1]), [9]);
+        assert_eq!(expired("has two counters", &[1, 2, 4, 1002, 1003]), [1, 2, 1002]);
+        assert_eq!(expired("another", &[0, 5]), [0; 0]);
+    }
+}
+
+fn only_the_last_clients_keep_their_records(place: &Place) {
+    let (mut author, mut copy) = followed(place);
+    let last = 2 * RECORD_TURNS;
+    for n in 0..=last {
+        author.answer_to(&format!("once {n}"), 1, 2 * n * KEEP, b"done");
+        author.answer_to("always", n, 2 * n * KEEP, b"done");
+    }
+    for mut store in with_filled(place, author, &mut copy) {
+        assert!(has_expired(&mut store, "always", 0));
+        let known = (0..last).filter(|n| has_expired(&mut store, &format!("once {n}"), 1));
+        assert_eq!(Vec::from_iter(known), Vec::from_iter(last - RECORD_TURNS - 1..last));
+    }
 }

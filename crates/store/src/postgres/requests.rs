@@ -11,7 +11,9 @@ use super::connect::{Purpose, StoreSession};
 use super::failure;
 use super::parameter::{bytes, int, text};
 use super::state::BoundStatement;
-use crate::answers::{EACH, KEEP, MOST, STEP, StoredResponse};
+use crate::answers::{
+    EACH, FIRST_TURN, KEEP, MAX_GAP, MOST, RECORD_PREFIX, RECORD_TURNS, STEP, StoredResponse,
+};
 
 /// Computes the total size if it is missing, as in databases of older versions.
 pub(crate) fn count(session: &mut StoreSession) -> Result<()> {
@@ -56,11 +58,12 @@ pub(crate) fn forget(id: &RequestId) -> [BoundStatement; 2] {
     [grow(id, 0), (sql, vec![text(&id.client), int(id.sequence)])]
 }
 
-/// Evicts responses that are too old or over the size limit, as of this commit.
+/// Evicts responses that are too old or over the size limit, as of this commit, and adds their numbers to their
+/// clients' records. `fresh` and `recorded` do what [`ExpiredRange`](crate::answers::ExpiredRange) does.
 pub(crate) fn forget_old(version: Version, at: Timestamp) -> BoundStatement {
     let sql = "WITH oldest AS ( \
                    SELECT client, sequence, at, $2::bigint + length(response) AS size FROM _syncline_request \
-                   WHERE version <> $1 ORDER BY at, client, sequence LIMIT $3), \
+                   WHERE version <> $1 AND at < $6 ORDER BY at, client, sequence LIMIT $3), \
                added AS ( \
                    SELECT *, coalesce(sum(size) OVER (ORDER BY at, client, sequence \
                        ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING), 0) AS before FROM oldest), \
@@ -69,11 +72,37 @@ pub(crate) fn forget_old(version: Version, at: Timestamp) -> BoundStatement {
                    WHERE request.client = added.client AND request.sequence = added.sequence \
                        AND (added.at < $4 OR added.before + $5::bigint < \
                            (SELECT value FROM _syncline_setting WHERE name = '_syncline_request')) \
-                   RETURNING added.size) \
+                   RETURNING added.client, added.sequence, added.size), \
+               fresh AS ( \
+                   SELECT $9::text || client AS client, max(sequence) AS high, \
+                       CASE WHEN max(sequence)::numeric - min(sequence) <= $8::bigint \
+                           THEN min(sequence) ELSE max(sequence) END AS low \
+                   FROM gone GROUP BY gone.client), \
+               earlier AS ( \
+                   SELECT client, at, \
+                       ('x' || encode(substr(response, 1, 8), 'hex'))::bit(64)::bigint AS low, \
+                       ('x' || encode(substr(response, 9, 8), 'hex'))::bit(64)::bigint AS high \
+                   FROM _syncline_request \
+                   WHERE client = ANY (ARRAY(SELECT client FROM fresh)) AND sequence = 0 AND at + 0 >= $6), \
+               next AS (SELECT greatest(max(at), $6) + 1 AS turn FROM _syncline_request), \
+               recorded AS ( \
+                   INSERT INTO _syncline_request (client, sequence, version, at, response) \
+                   SELECT client, 0, 0, \
+                       CASE WHEN earlier.at > turn - $7::bigint / 2 THEN earlier.at ELSE turn END, \
+                       CASE WHEN fresh.low <= earlier.high::numeric + $8 AND earlier.low <= fresh.high::numeric + $8 \
+                           THEN int8send(least(fresh.low, earlier.low)) || int8send(greatest(fresh.high, earlier.high)) \
+                           ELSE int8send(fresh.low) || int8send(fresh.high) END \
+                   FROM fresh LEFT JOIN earlier USING (client), next \
+                   ON CONFLICT (client, sequence) DO UPDATE SET version = 0, at = excluded.at, response = excluded.response), \
+               dropped AS ( \
+                   DELETE FROM _syncline_request \
+                   WHERE EXISTS (SELECT 1 FROM gone) AND at >= $6 AND at < (SELECT turn FROM next) - $7 \
+                       AND client NOT IN (SELECT client FROM fresh)) \
                UPDATE _syncline_setting SET value = value - (SELECT sum(size) FROM gone) \
                WHERE name = '_syncline_request' AND EXISTS (SELECT 1 FROM gone)";
     let before = at.0.saturating_sub(KEEP);
-    (sql, [version.0, EACH, STEP, before, MOST].map(int).into())
+    let numbers = [version.0, EACH, STEP, before, MOST, FIRST_TURN, RECORD_TURNS, MAX_GAP];
+    (sql, numbers.map(int).into_iter().chain([text(RECORD_PREFIX)]).collect())
 }
 
 /// Yields the answers of commits up to `end`, on a connection of their own.

@@ -157,7 +157,8 @@ fn run_members(
 /// None if the member has failed, and must be undone.
 fn run_member(runner: &mut Runner<'_>, member: &JointMember) -> Result<Option<Vec<StepOutcome>>> {
     if let Some((id, _)) = &member.key
-        && runner.leader.store().answered(id)?.is_some()
+        && (runner.leader.store().answered(id)?.is_some()
+            || runner.leader.store().has_expired(id)?)
     {
         return Ok(None);
     }

@@ -2,17 +2,25 @@
 //! started again, or another node has taken over, with a copy that was filled from the backing database: the rows
 //! were there, the answers were not, and the write had its effect twice.
 
-use syncline_base::change::{Position, RequestId};
+use std::sync::Arc;
+use std::time::Duration;
+
+use syncline_base::change::{Clock, Position, RequestId, SystemClock, Timestamp};
+use syncline_base::error::Result;
 use syncline_engine::{Database, DatabaseOptions, RequestOptions, WorkingCopy};
 
 use crate::support::engine::*;
 
 /// Writes a row, as the client's write of that number; gives the receipt.
 fn write(writer: &Database, sequence: u64) -> Option<Position> {
+    try_write(writer, sequence).unwrap()
+}
+
+fn try_write(writer: &Database, sequence: u64) -> Result<Option<Position>> {
     let request = Some(RequestId { client: "shop".into(), sequence });
     let once = RequestOptions { request, ..RequestOptions::default() };
     let insert = program(&["INSERT INTO t (v) VALUES (1)"]);
-    try_run(&mut writer.session(), insert, &once).unwrap().receipt
+    try_run(&mut writer.session(), insert, &once).map(|outcome| outcome.receipt)
 }
 
 #[test]
@@ -53,5 +61,37 @@ fn a_retry_at_a_promoted_reader_has_no_second_effect() {
         write(&reader, 2);
         assert_eq!(count(&mut reader.session(), "t"), 2);
         reader.close();
+    }
+}
+
+struct Ahead(Duration);
+
+impl Clock for Ahead {
+    fn now(&self) -> Timestamp {
+        Timestamp(SystemClock.now().0 + self.0.as_micros() as u64)
+    }
+}
+
+#[test]
+fn a_retry_whose_key_has_expired_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let open = |days: u64| {
+        let clock = Arc::new(Ahead(Duration::from_hours(24 * days)));
+        Database::open(DatabaseOptions { clock, ..options(dir.path()) }).unwrap()
+    };
+    let writer = open(0);
+    ok(&mut writer.session(), &["CREATE TABLE t (id INTEGER PRIMARY KEY, v)"]);
+    for sequence in 1..=3 {
+        write(&writer, sequence);
+    }
+    writer.close();
+    for (days, sequence) in [(2, 4), (400, 5)] {
+        let writer = open(days);
+        write(&writer, sequence);
+        for old in 1..sequence {
+            assert_eq!(try_write(&writer, old).unwrap_err().code(), "IDEMPOTENCY_KEY_EXPIRED");
+        }
+        assert_eq!(count(&mut writer.session(), "t") as u64, sequence);
+        writer.close();
     }
 }

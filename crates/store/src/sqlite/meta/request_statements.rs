@@ -15,7 +15,10 @@ const GROW: &str = "UPDATE main._syncline_state SET version = version + ?3 - coa
 /// It has no LIMIT, because SQLite prepares a statement again whenever its limit is bound.
 const OLDEST: &str = "SELECT client, sequence, at, ?2 + length(response), \
     (SELECT version FROM main._syncline_state WHERE name = '_syncline_request') \
-    FROM main._syncline_request WHERE version <> ?1 ORDER BY at, client, sequence";
+    FROM main._syncline_request WHERE version <> ?1 AND at < ?3 ORDER BY at, client, sequence";
+const RECORD: &str = "SELECT at, response FROM main._syncline_request WHERE client = ?1 AND sequence = 0 AND at >= ?2";
+const LATEST: &str = "SELECT max(at) FROM main._syncline_request";
+const DROP_RECORDS: &str = "DELETE FROM main._syncline_request WHERE at >= ?1 AND at < ?2";
 
 /// Prepared at the first write with a key.
 pub(crate) struct RequestStatements {
@@ -24,6 +27,9 @@ pub(crate) struct RequestStatements {
     pub delete: RawStatement,
     pub grow: RawStatement,
     pub oldest: RawStatement,
+    pub record: RawStatement,
+    pub latest: RawStatement,
+    pub drop_records: RawStatement,
 }
 
 impl RequestStatements {
@@ -34,6 +40,9 @@ impl RequestStatements {
             delete: db.prepare(DELETE)?,
             grow: db.prepare(GROW)?,
             oldest: db.prepare(OLDEST)?,
+            record: db.prepare(RECORD)?,
+            latest: db.prepare(LATEST)?,
+            drop_records: db.prepare(DROP_RECORDS)?,
         })
     }
 }

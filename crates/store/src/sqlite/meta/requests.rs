@@ -3,12 +3,16 @@
 //! Their total size is kept in `_syncline_state`, whose page every commit writes anyway. It uses the column `version`,
 //! because a value in `rows` would mark the entry as a table.
 
+use std::collections::BTreeSet;
+
 use syncline_base::change::{RequestId, Timestamp, ValueRef, Version};
 use syncline_base::error::Result;
 
 use super::request_statements::RequestStatements;
 use super::state::int;
-use crate::answers::{EACH, KEEP, MOST, STEP, StoredResponse};
+use crate::answers::{
+    EACH, ExpiredRange, FIRST_TURN, KEEP, MOST, RECORD_PREFIX, RECORD_TURNS, STEP, StoredResponse,
+};
 use crate::sqlite::SqliteStore;
 use crate::sqlite::raw::{Db, RawStatement};
 
@@ -17,11 +21,46 @@ impl RequestStatements {
     fn grow(&mut self, id: &RequestId, by: u64) -> Result<()> {
         self.grow.execute(&[ValueRef::Text(&id.client), int(id.sequence), int(by), int(EACH)])
     }
+
+    /// The turn and the range in the record of `client`.
+    fn record_of(&mut self, client: &str) -> Result<Option<(u64, ExpiredRange)>> {
+        let mut found = None;
+        let name = format!("{RECORD_PREFIX}{client}");
+        self.record.rows(&[ValueRef::Text(&name), int(FIRST_TURN)], |row| {
+            found = ExpiredRange::decode(row.blob(1)?).map(|range| (row.u64(0), range));
+            Ok(())
+        })?;
+        Ok(found)
+    }
+
+    /// Adds the numbers that are `gone` to their clients' records, and drops the oldest records.
+    fn record_expired(&mut self, gone: &[RequestId]) -> Result<()> {
+        let mut next_turn = 0;
+        self.latest.rows(&[], |row| {
+            next_turn = row.u64(0).max(FIRST_TURN) + 1;
+            Ok(())
+        })?;
+        for client in BTreeSet::from_iter(gone.iter().map(|id| &id.client)) {
+            let numbers = gone.iter().filter(|id| id.client == *client);
+            let range = ExpiredRange::of(numbers.map(|id| id.sequence as i64));
+            let (mut turn, mut range) = (next_turn, range.expect("the client has a number"));
+            if let Some((earlier_turn, earlier)) = self.record_of(client)? {
+                range = range.after(earlier);
+                if earlier_turn > next_turn - RECORD_TURNS / 2 {
+                    turn = earlier_turn;
+                }
+            }
+            let (name, range) = (format!("{RECORD_PREFIX}{client}"), range.encode());
+            let row = [ValueRef::Text(&name), int(0), int(0), int(turn), ValueRef::Blob(&range)];
+            self.insert.execute(&row)?;
+        }
+        self.drop_records.execute(&[int(FIRST_TURN), int(next_turn - RECORD_TURNS)])
+    }
 }
 
 /// Runs `oldest` up to the first response that stays. The caller must reset it.
 fn expired(oldest: &mut RawStatement, version: Version, at: Timestamp) -> Result<Vec<RequestId>> {
-    oldest.bind_all(&[int(version.0), int(EACH)])?;
+    oldest.bind_all(&[int(version.0), int(EACH), int(FIRST_TURN)])?;
     let mut gone = Vec::new();
     let mut bytes = 0;
     while (gone.len() as u64) < STEP && oldest.step()? {
@@ -69,6 +108,20 @@ impl SqliteStore {
         Ok(found)
     }
 
+    /// Whether a write with this id, which is not [answered](Self::answered), may have had a response that has expired.
+    pub fn has_expired(&mut self, id: &RequestId) -> Result<bool> {
+        let record = self.request_statements()?.record_of(&id.client)?;
+        let Some((_, ExpiredRange { low, high })) = record else { return Ok(false) };
+        let number = id.sequence as i64;
+        if number <= low || number >= high {
+            return Ok(number == low || number == high);
+        }
+        // A client that has used a lower number since does not count upwards, and may be filling a gap.
+        let lower =
+            "SELECT 1 FROM main._syncline_request WHERE client = ?1 AND sequence < ?2 LIMIT 1";
+        Ok(self.db.query_i64(lower, &[ValueRef::Text(&id.client), int(id.sequence)])?.is_none())
+    }
+
     /// Stores a response and expires the oldest ones.
     pub(crate) fn store_request(
         &mut self,
@@ -107,6 +160,11 @@ impl SqliteStore {
         let oldest = &mut self.request_statements()?.oldest;
         let gone = expired(oldest, version, at);
         oldest.reset();
-        gone?.iter().try_for_each(|id| self.delete_response(id))
+        let gone = gone?;
+        if gone.is_empty() {
+            return Ok(());
+        }
+        gone.iter().try_for_each(|id| self.delete_response(id))?;
+        self.request_statements()?.record_expired(&gone)
     }
 }
