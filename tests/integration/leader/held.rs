@@ -205,6 +205,25 @@ fn force_shows_the_newer_value_before_it_overwrites_it() {
     assert_eq!(it.held(0, "list"), "nothing is held\n");
 }
 
+/// The script has the total, and was printed while that was still right.
+#[test]
+fn an_unedited_script_does_not_set_a_counter_back() {
+    let it = Failover::after(&["UPDATE users SET credit = credit - 3", "DELETE FROM users"], &[]);
+    let script = it.held(0, "show 1 --sql");
+    it.new.sql("UPDATE users SET credit = credit - 2");
+    it.assert_refused(&it.resolution(1, &script), "finds no row");
+
+    // Other columns may change.
+    it.new.sql("UPDATE users SET credit = 10, name = 'renamed'");
+    it.held(0, &it.resolution(1, &script));
+    it.new.sql("UPDATE users SET name = 'old'");
+    equal(&[&it.old, &it.new]);
+    let delete = it.held(0, "show 2 --sql").replace("PRAGMA syncline_unreviewed;", "");
+    it.new.sql("UPDATE users SET credit = credit + 100");
+    it.assert_refused(&it.resolution(2, &delete), "finds no row");
+    assert_eq!(it.text("SELECT name || credit FROM users"), "old107");
+}
+
 #[test]
 fn a_replay_does_not_take_a_parent_away_from_newer_rows() {
     let replace = format!("BEGIN; DELETE FROM users; {BOB}; COMMIT");

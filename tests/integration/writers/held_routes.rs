@@ -147,6 +147,22 @@ fn a_script_for_another_row_or_a_missing_one_runs_only_after_an_edit() {
     assert_eq!(ids(node), [gone, own_row]);
 }
 
+#[test]
+fn an_unedited_script_does_not_overwrite_another_writers_value() {
+    let writers = Writers::start();
+    let late =
+        format!("BEGIN; {SECOND}; UPDATE customers SET name = name || ' b' WHERE id = 1; COMMIT");
+    let early = "UPDATE customers SET name = 'a' WHERE id = 1";
+    writers.race(B, &[(A, FIRST), (A, early), (B, &late)]);
+    let id = ids(&writers[A])[0];
+    let sql =
+        get(&writers[A], &format!("/{id}/sql"))["sql"].as_str().unwrap().replace("'Z'", "'w'");
+    let answer = post(&writers[A], &format!("/{id}/resolve"), json!({"sql": sql}));
+    assert_eq!(code(&answer), "REPLAY_CONFLICT", "{sql}");
+    assert_eq!(ids(&writers[A]), [id]);
+    assert_eq!(writers.text(A, "SELECT name FROM customers WHERE id = 1"), "a");
+}
+
 /// The script would close the second entry without its row.
 #[test]
 fn a_script_that_was_printed_for_another_entry_is_refused() {

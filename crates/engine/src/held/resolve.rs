@@ -15,7 +15,7 @@ use syncline_protocol::merge::key_use::{KeyUse, Layouts, key_hash};
 use syncline_protocol::merge::message::{Operation, WriterBatch};
 use syncline_protocol::merge::replay::Planner;
 use syncline_protocol::merge::state::{self, REJECTED, Rejected};
-use syncline_store::sqlite::text::{Begin, Control, StatementKind};
+use syncline_store::sqlite::text::{Begin, Control, StatementKind, begins_with};
 use syncline_store::sqlite::{SqliteStore, Statement};
 
 use super::list::ensure_only_rows;
@@ -36,6 +36,9 @@ use crate::writers::merging::collect::{Submitter, read_body, rules, stamp_unit};
 /// Set to OFF before the first statement, it keeps triggers and foreign key actions from running.
 pub(super) const TRIGGERS_PRAGMA: &str = "syncline_triggers";
 
+/// Set to ON before the first statement, it makes an UPDATE or DELETE fail that finds no row.
+pub(super) const MUST_MATCH_PRAGMA: &str = "syncline_must_match";
+
 /// Marks a script that must not run as it was printed. The operator deletes that line.
 pub(super) const UNREVIEWED_PRAGMA: &str = "syncline_unreviewed";
 
@@ -43,6 +46,7 @@ pub(super) struct ResolutionScript {
     /// Each with its number in the request, from 1.
     statements: Vec<(usize, Statement)>,
     fires_triggers: bool,
+    must_match: bool,
 }
 
 /// The session and the options with which an operator's statements run.
@@ -92,7 +96,8 @@ impl Database {
 
 impl ResolutionScript {
     pub fn of(statements: Vec<Statement>) -> Result<ResolutionScript> {
-        let mut script = ResolutionScript { statements: Vec::new(), fires_triggers: true };
+        let mut script =
+            ResolutionScript { statements: Vec::new(), fires_triggers: true, must_match: false };
         let mut has_begun = false;
         let mut has_ended = false;
         for (number, statement) in (1..).zip(statements) {
@@ -116,10 +121,10 @@ impl ResolutionScript {
                 StatementKind::Control(Control::Commit) => has_ended = true,
                 StatementKind::Pragma { name, value: Some(value) }
                     if is_at_start
-                        && name == TRIGGERS_PRAGMA
-                        && matches!(value.as_str(), "on" | "off") =>
+                        && matches!(value.as_str(), "on" | "off")
+                        && let Some(flag) = script.flag(&name) =>
                 {
-                    script.fires_triggers = value == "on";
+                    *flag = value == "on";
                 }
                 _ => {
                     return Err(invalid(format!("statement {number} does not read or write rows")));
@@ -130,6 +135,14 @@ impl ResolutionScript {
             return Err(invalid("BEGIN has no COMMIT, so the statements may be incomplete".into()));
         }
         Ok(script)
+    }
+
+    fn flag(&mut self, pragma: &str) -> Option<&mut bool> {
+        match pragma {
+            TRIGGERS_PRAGMA => Some(&mut self.fires_triggers),
+            MUST_MATCH_PRAGMA => Some(&mut self.must_match),
+            _ => None,
+        }
     }
 
     fn replace_rejected(&self, runner: &mut Runner<'_>, id: i64) -> Result<()> {
@@ -190,11 +203,20 @@ impl ResolutionScript {
 
     fn run(&self, runner: &mut Runner<'_>) -> Result<()> {
         for (number, statement) in &self.statements {
-            if let Err(error) = runner.statement(statement).and_then(|ran| ran) {
+            let result = runner.statement(statement).and_then(|ran| ran).map_err(|error| {
                 let hint = format!(
                     "statement {number} failed, so nothing was changed and the entry is still held"
                 );
-                return Err(if error.hint_text().is_empty() { error.hint(hint) } else { error });
+                if error.hint_text().is_empty() { error.hint(hint) } else { error }
+            })?;
+            if self.must_match
+                && result.affected == 0
+                && begins_with(&statement.sql, &["UPDATE", "DELETE"])
+            {
+                return Err(conflict(&format!("statement {number} finds no row with these values")).hint(
+                    "nothing was changed; compare it with the current row in `syncline held show`. Then correct its \
+                     values and its WHERE clause, or delete it. For a counter, add the difference to the current value",
+                ));
             }
         }
         Ok(())

@@ -2,6 +2,9 @@
 //!
 //! An entry stores rows, not the client's SQL, and does not say which rows a trigger or a cascade wrote. So there is one
 //! statement for each row, and the script turns triggers and cascades off wherever they could write a row twice.
+//!
+//! An update has totals, not differences, and may run long after it was printed. So it selects its row by the values that it
+//! replaces, too, and fails if they have changed. The same goes for a delete.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -16,7 +19,7 @@ use syncline_protocol::merge::replay::Superseded;
 
 use super::hazards::ReplayPreview;
 use super::list::{EntryChanges, is_undone};
-use super::resolve::{TRIGGERS_PRAGMA, UNREVIEWED_PRAGMA};
+use super::resolve::{MUST_MATCH_PRAGMA, TRIGGERS_PRAGMA, UNREVIEWED_PRAGMA};
 use super::rows::HeldRow;
 use crate::database::Database;
 use crate::database::held::value_in_words;
@@ -24,6 +27,13 @@ use crate::writers::merging::collect::rules;
 
 /// In a script's first line, between the entry's id and its origin.
 const WRITTEN_AT: &str = ", written at ";
+
+/// What an update or a delete does to a row that has changed since its writer saw it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum IfChanged {
+    Fail,
+    Overwrite,
+}
 
 pub(super) struct EntryStatements {
     pub sql: String,
@@ -46,7 +56,7 @@ impl Database {
         }
         let kept: BTreeSet<_> =
             superseded.iter().filter_map(|it| keep_current(&mut batch, it)).collect();
-        let statements = self.statements_of(&batch)?;
+        let statements = self.statements_of(&batch, IfChanged::Fail)?;
 
         let mut script = comment(&format!("{id}{WRITTEN_AT}{origin}: {reason}"));
         script.extend(hazards.iter().map(|it| comment(&format!("in a replay: {}", it.reason))));
@@ -61,16 +71,28 @@ impl Database {
     }
 
     /// Blocks on storage.
-    pub(super) fn statements_of(&self, batch: &WriterBatch) -> Result<EntryStatements> {
+    pub(super) fn statements_of(
+        &self,
+        batch: &WriterBatch,
+        if_changed: IfChanged,
+    ) -> Result<EntryStatements> {
         let mut sql = String::new();
+        let mut selects_rows = false;
         let mut has_side_effects = false;
         let mut remarks = Remarks::default();
         self.each_row_of(batch, |row| {
             has_side_effects |= row.has_triggers || may_cascade(row);
             sql.extend(remarks.about(row).iter().map(|note| comment(note)));
-            sql.extend(statement(row).map(|statement| statement + ";\n"));
+            if let Some(statement) = statement(row, if_changed) {
+                selects_rows |= row.old.is_some();
+                sql += &format!("{statement};\n");
+            }
             Ok(())
         })?;
+        if selects_rows && if_changed == IfChanged::Fail {
+            let why = "An UPDATE or DELETE fails unless it finds its row, with the values that its writer saw.";
+            sql = format!("-- {why}\nPRAGMA {MUST_MATCH_PRAGMA} = ON;\n{sql}");
+        }
         if has_side_effects {
             let why =
                 "The statements include the rows that triggers and foreign key actions wrote.";
@@ -197,14 +219,15 @@ fn differences(layout: &Layout, row: &HeldRow<'_>) -> Vec<String> {
 }
 
 /// None for an update that changed nothing.
-fn statement(row: &HeldRow<'_>) -> Option<String> {
+fn statement(row: &HeldRow<'_>, if_changed: IfChanged) -> Option<String> {
     let table = quoted(&row.header.name);
+    let condition = |old| condition(row, old, if_changed);
     match (row.old, row.new) {
         (None, new) => Some(format!("INSERT INTO {table} {}", insertion(row, new?))),
-        (Some(old), None) => Some(format!("DELETE FROM {table} WHERE {}", condition(row, old))),
+        (Some(old), None) => Some(format!("DELETE FROM {table} WHERE {}", condition(old))),
         (Some(old), Some(new)) => {
             let assignments = assignments(row, old, new).join(", ");
-            let sql = format!("UPDATE {table} SET {assignments} WHERE {}", condition(row, old));
+            let sql = format!("UPDATE {table} SET {assignments} WHERE {}", condition(old));
             (!assignments.is_empty()).then_some(sql)
         }
     }
@@ -295,17 +318,32 @@ fn sum(name: &str, seen: &Value, written: &Value) -> String {
 }
 
 /// Selects the row by its key, or by all of its values if the writer's table had another key.
-fn condition(row: &HeldRow<'_>, old: &[Value]) -> String {
+fn condition(row: &HeldRow<'_>, old: &[Value], if_changed: IfChanged) -> String {
     let key = row.key();
     let mut columns = columns(row);
     if !key.is_empty() && key.iter().all(|column| row.header.place_of(column).is_some()) {
         columns.retain(|(_, column)| key.contains(column));
+        if if_changed == IfChanged::Fail {
+            columns.extend(lost_columns(row, old).into_iter().filter(|(_, it)| !key.contains(it)));
+        }
     }
     let equal = |(place, column): (usize, &str)| match &old[place] {
         Value::Null => format!("{} IS NULL", name(column)),
         value => format!("{} = {}", name(column), constant(value)),
     };
     columns.into_iter().map(equal).collect::<Vec<_>>().join(" AND ")
+}
+
+/// The columns whose current values the write would destroy. A sum or an expression keeps its part in the result.
+fn lost_columns<'a>(row: &HeldRow<'a>, old: &[Value]) -> Vec<(usize, &'a str)> {
+    let Some(new) = row.new else {
+        let exists =
+            |column: &str| row.layout.iter().flat_map(|it| &it.columns).any(|it| it == column);
+        return columns(row).into_iter().filter(|(_, column)| exists(column)).collect();
+    };
+    let mut columns = assigned_columns(row, old, new);
+    columns.retain(|(_, it)| matches!(row.header.rule(it), Rule::LastWriter | Rule::Versions));
+    columns
 }
 
 /// Text stays readable, and has no character that an editor or a terminal would change.

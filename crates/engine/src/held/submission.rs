@@ -14,6 +14,7 @@ use syncline_protocol::merge::state;
 use syncline_store::sqlite::{Arguments, Statement};
 
 use super::resolve::ResolutionScript;
+use super::sql::IfChanged;
 use crate::database::Database;
 use crate::database::session::{RequestOptions, Session};
 use crate::options::Role;
@@ -157,7 +158,8 @@ impl Database {
         };
         if !changed.is_empty() && changed.iter().all(finds_its_row) {
             changes.ensure_resolvable()?;
-            let steps = Program::sequence(&self.statements_of(&changes.batch)?.sql).steps;
+            let statements = self.statements_of(&changes.batch, IfChanged::Overwrite)?;
+            let steps = Program::sequence(&statements.sql).steps;
             submission.statements = Some(steps.into_iter().map(|step| step.statement).collect());
         }
         Ok((submission, entry.key_hazards(&history).union(&changed).cloned().collect()))
