@@ -57,7 +57,7 @@ fn only_undone_writes_that_a_client_may_rely_on_wait_for_an_operator() {
     voters.start(old);
     assert_eq!(reasons(&voters, old), [unacknowledged]);
     voters.kill(old);
-    voters.environment.push(("SYNCLINE_DATABASES__MAIN__LOG__KEEP_FOR", "100ms".into()));
+    voters.environment.push(("SYNCLINE__DATABASES__MAIN__LOG__KEEP_FOR", "100ms".into()));
     voters.start(old);
     wait_until("it has expired", || reasons(&voters, old).is_empty());
 }

@@ -239,9 +239,9 @@ fn a_replay_checks_the_foreign_keys_that_its_own_steps_add() {
     let migration = "BEGIN; CREATE TABLE notes (id INTEGER PRIMARY KEY, user REFERENCES users); \
                      INSERT INTO notes VALUES (1, 2); COMMIT";
     let it = Failover::after(&[ANN, migration], &[]);
-    it.assert_refused("replay 2", "refers to nothing");
+    it.assert_refused("replay 2", "may refer to a row that 1 inserts");
     it.new.sql(BOB);
-    it.assert_refused("replay --all", "another row of users");
+    it.assert_refused("replay --all --force", "another row of users");
     assert_eq!(it.text("SELECT count(*) FROM sqlite_schema WHERE name = 'notes'"), "0");
 }
 
@@ -288,7 +288,8 @@ fn a_full_text_index_is_not_replayed_over_other_rows() {
                  INSERT INTO search (search) VALUES ('rebuild'); COMMIT";
     let undone = ["INSERT INTO orders VALUES ('a', 'apple')", index];
     let it = Failover::after(&undone, &["INSERT INTO orders VALUES ('z', 'pear')"]);
-    it.held(0, "replay 1");
+    it.assert_refused("replay 1", "may get another rowid");
+    it.held(0, "replay 1 --force");
     it.assert_refused("replay 2", "indexes a table that may have changed");
     Failover::after(&undone, &[BOB]).held(0, "replay --all");
 }

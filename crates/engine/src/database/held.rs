@@ -20,6 +20,9 @@ pub(crate) const DETAIL: usize = 1000;
 /// nothing else could tell.
 pub(crate) const ORPHAN_NOTE: &str = "; it builds on a commit that was discarded or resolved";
 
+/// The same for a commit that only has the value of such a row's key.
+pub(crate) const MENTION_NOTE: &str = "; it may refer to a row that was discarded or resolved";
+
 /// One held commit.
 #[derive(Debug, Clone)]
 pub struct Held {
@@ -104,17 +107,17 @@ impl Database {
         })
     }
 
-    /// Adds [`ORPHAN_NOTE`] to the reasons of these commits. Blocks on storage.
-    pub(crate) fn mark_orphans(&self, ids: Vec<i64>) -> Result<()> {
+    /// Adds `note` to the reasons of these commits. Blocks on storage.
+    pub(crate) fn amend_reasons(&self, ids: Vec<i64>, note: &'static str) -> Result<()> {
         let (in_store, in_copy): (Vec<_>, Vec<_>) =
             ids.into_iter().partition(|id| *id > HELD_STORE_IDS);
         if !in_store.is_empty() {
-            held_store::amend(self.shared(), &in_store, ORPHAN_NOTE)?;
+            held_store::amend(self.shared(), &in_store, note)?;
         }
         if in_copy.is_empty() {
             return Ok(());
         }
-        self.with_replica(move |replica| replica.store.amend_held(&in_copy, ORPHAN_NOTE))
+        self.with_replica(move |replica| replica.store.amend_held(&in_copy, note))
     }
 
     pub(crate) fn held_one(&self, id: i64) -> Result<(HeldCommit, Vec<Vec<u8>>)> {

@@ -109,7 +109,7 @@ pub struct BulkReplay {
 }
 
 impl Database {
-    /// `is_forced` accepts only the entries whose rows are too old to be identified.
+    /// `is_forced` accepts only the entries whose rows cannot be identified.
     pub async fn prepare_bulk_replay(
         &self,
         values: SuppliedValues,

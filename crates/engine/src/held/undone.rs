@@ -3,6 +3,9 @@
 //! A commit *builds on* the earlier commit of its undone history that inserted a row which it uses. While that one is held,
 //! its rows show this. When it is discarded or resolved, its dependents get a note in their reasons. What the present
 //! history has done to a key is for `write::key_history` to tell.
+//!
+//! A commit that merely *mentions* such a row, by a value without a foreign key, needs force in the same cases. But it is
+//! neither grouped nor discarded with that row's commit, because the value may be a coincidence.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -19,8 +22,9 @@ use syncline_store::sqlite::{HeldCommit, RowLookup, SqliteStore};
 use super::list::{ListedEntry, is_too_large, tables_of, undone_changes};
 use super::rows::each_row;
 use crate::database::Database;
-use crate::database::held::{Held, ORPHAN_NOTE, describe, unknown};
+use crate::database::held::{Held, MENTION_NOTE, ORPHAN_NOTE, describe, unknown};
 use crate::write::key_history::{KeyHistory, UsedKey, used_keys};
+use crate::write::key_values::{KeyChanges, KeyValue, Mention, ValueHistory};
 use crate::write::outline::{Decision, decision_key};
 use crate::write::replay::{Recheck, hazard_refusal};
 
@@ -44,6 +48,12 @@ pub(super) struct UndoneEntry {
     frees: BTreeSet<u64>,
     /// By id.
     causes: BTreeMap<i64, Cause>,
+    mentions: BTreeSet<Mention>,
+    key_values: Vec<KeyValue>,
+    /// Like `causes`, for the rows that it mentions.
+    mentioned: BTreeMap<i64, Cause>,
+    /// The tables in which a replay may renumber a row of this commit that it or a later one mentions.
+    mentioned_rowids: BTreeSet<String>,
 }
 
 /// A held commit that has inserted rows which a later one uses.
@@ -73,6 +83,10 @@ impl UndoneEntry {
             takes: keys.takes,
             frees: keys.frees,
             causes: BTreeMap::new(),
+            mentions: Mention::all_in(&batch, has_steps(&batch), layouts)?,
+            key_values: KeyChanges::of(&batch, layouts)?.gives,
+            mentioned: BTreeMap::new(),
+            mentioned_rowids: BTreeSet::new(),
         })
     }
 
@@ -87,7 +101,7 @@ impl UndoneEntry {
             let message = format!("the transaction builds on {id}, which is still held");
             hazards.insert(Hazard::new(HazardKind::BuildsOnHeld, message));
         }
-        if self.is_orphan() {
+        if self.held.reason.contains(ORPHAN_NOTE) {
             let message = "the transaction builds on a commit that was discarded or resolved";
             hazards.insert(Hazard::new(HazardKind::BuildsOnDecided, message.into()));
         }
@@ -95,11 +109,39 @@ impl UndoneEntry {
             let message = "the transaction is too large for its rows to be identified";
             hazards.insert(Hazard::new(HazardKind::Unverified, message.into()));
         }
+        let may_refer = |message| Hazard::new(HazardKind::MayRefer, message);
+        hazards.extend(self.doubts_about_values(history).into_iter().map(may_refer));
         hazards
     }
 
-    fn is_orphan(&self) -> bool {
-        self.held.reason.contains(ORPHAN_NOTE)
+    /// Why a value without a foreign key may reach another row than its writer meant.
+    fn doubts_about_values(&self, history: &KeyHistory) -> BTreeSet<String> {
+        let mut rows = BTreeSet::new();
+        for (id, cause) in &self.mentioned {
+            if !history.has_replayed(cause.chain) && !self.causes.contains_key(id) {
+                rows.insert(format!("a row that {id} inserts, which is still held"));
+            }
+        }
+        if self.held.reason.contains(MENTION_NOTE) {
+            rows.insert("a row that was discarded or resolved".into());
+        }
+        for table in self.mentions.iter().flat_map(|it| history.values.reused_in(*it, self.fork)) {
+            rows.insert(format!("another row of {table} than its writer saw"));
+        }
+        let mut doubts: BTreeSet<_> = rows
+            .iter()
+            .map(|row| format!("a value of the transaction may refer to {row}"))
+            .collect();
+        for table in &self.mentioned_rowids {
+            if history.values.has_numbered(table, self.fork)
+                || history.end_since(self.fork).is_none()
+            {
+                doubts.insert(format!(
+                    "a row of {table} may get another rowid, while a held value may refer to its former one"
+                ));
+            }
+        }
+        doubts
     }
 
     /// Fails if this node knows of a hazard that forbids the replay. Otherwise, returns what the leader must still check.
@@ -152,6 +194,8 @@ struct Branch {
     givers: HashMap<u64, usize>,
     freers: HashMap<u64, usize>,
     alterers: HashMap<String, usize>,
+    /// By the key's value, and then by its hash.
+    key_values: HashMap<u64, HashMap<u64, (usize, KeyValue)>>,
 }
 
 /// Puts the entries in the order in which they were written, and finds what each builds on.
@@ -174,7 +218,8 @@ fn arrange(entries: &mut [UndoneEntry], standing: &Standing) {
 
 impl Branch {
     /// `entry` follows the `earlier` ones in the list.
-    fn add(&mut self, entry: &mut UndoneEntry, earlier: &[UndoneEntry]) {
+    fn add(&mut self, entry: &mut UndoneEntry, earlier: &mut [UndoneEntry]) {
+        self.add_mentions(entry, earlier);
         let mut needed = BTreeSet::new();
         for key in &entry.uses {
             let Some(giver) = self.givers.get(&key.hash) else { continue };
@@ -194,6 +239,26 @@ impl Branch {
         self.givers.extend(entry.gives.iter().map(|key| (*key, index)));
         self.freers.extend(entry.frees.iter().map(|key| (*key, index)));
         self.alterers.extend(entry.alters.iter().map(|table| (table.clone(), index)));
+    }
+
+    fn add_mentions(&mut self, entry: &mut UndoneEntry, earlier: &mut [UndoneEntry]) {
+        for key in std::mem::take(&mut entry.key_values) {
+            self.key_values.entry(key.value).or_default().insert(key.hash, (earlier.len(), key));
+        }
+        for mention in &entry.mentions {
+            let keys = self.key_values.get(&mention.value).into_iter().flat_map(HashMap::values);
+            for (giver, key) in keys.filter(|(_, key)| mention.may_name(key)) {
+                let renumbered = key.is_renumbered().then(|| key.layout.name.clone());
+                let Some(giver) = earlier.get_mut(*giver) else {
+                    // The row is the entry's own.
+                    entry.mentioned_rowids.extend(renumbered);
+                    continue;
+                };
+                giver.mentioned_rowids.extend(renumbered);
+                let cause = Cause { chain: giver.chain, keys: Vec::new() };
+                entry.mentioned.entry(giver.listed.id).or_insert(cause).keys.push(key.hash);
+            }
+        }
     }
 }
 
@@ -254,7 +319,10 @@ impl Database {
             entries.retain(&wanted);
             let keys = entries.iter().flat_map(|entry| &entry.uses);
             let tables = lookup.table_names();
-            let history = KeyHistory::watching(keys, &tables, &mut |table| lookup.layout(table))?;
+            let layouts: &mut Layouts<'_> = &mut |table| lookup.layout(table);
+            let mut history = KeyHistory::watching(keys, &tables, layouts)?;
+            let mentions = entries.iter().flat_map(|entry| &entry.mentions);
+            history.values = ValueHistory::watching(mentions, &tables, layouts)?;
             Ok((entries, history))
         };
         let (entries, mut history) = match copy {
@@ -322,20 +390,39 @@ impl Database {
         let decision = response.as_deref().and_then(Decision::decode);
         if !matches!(decision, Some(Decision::Replay(_))) {
             let is_back = |key: &u64| decision.as_ref().is_some_and(|it| it.repeats(*key));
-            let mut orphans = self.all_undone()?;
-            orphans.retain(|entry| {
-                let cause = entry.causes.get(&id);
-                cause.is_some_and(|it| !it.keys.iter().all(is_back)) && !entry.is_orphan()
-            });
-            self.mark_orphans(orphans.iter().map(|entry| entry.listed.id).collect())?;
+            self.mark_users(&self.all_undone()?, |cause, key| cause == id && !is_back(&key))?;
         }
         self.discard_held_commit(id)
     }
 
+    /// Adds a note to the entries that use or mention a key which `is_lost` with an entry. Blocks on storage.
+    fn mark_users(
+        &self,
+        entries: &[UndoneEntry],
+        is_lost: impl Fn(i64, u64) -> bool,
+    ) -> Result<()> {
+        let lacks = |causes: &BTreeMap<i64, Cause>| {
+            causes.iter().any(|(id, cause)| cause.keys.iter().any(|key| is_lost(*id, *key)))
+        };
+        let (mut orphans, mut mentioning) = (Vec::new(), Vec::new());
+        for entry in entries.iter().filter(|entry| !entry.held.reason.contains(ORPHAN_NOTE)) {
+            if lacks(&entry.causes) {
+                orphans.push(entry.listed.id);
+            } else if lacks(&entry.mentioned) && !entry.held.reason.contains(MENTION_NOTE) {
+                mentioning.push(entry.listed.id);
+            }
+        }
+        self.amend_reasons(orphans, ORPHAN_NOTE)?;
+        self.amend_reasons(mentioning, MENTION_NOTE)
+    }
+
     /// Returns the dependents. Blocks on storage.
     pub(super) fn discard_undone_with_dependents(&self, id: i64) -> Result<Vec<i64>> {
-        let listed: Vec<_> = self.all_undone()?.into_iter().map(|entry| entry.listed).collect();
+        let entries = self.all_undone()?;
+        let listed: Vec<_> = entries.iter().map(|entry| entry.listed.clone()).collect();
         let dependents = backlog::dependents(&listed, id);
+        let discarded: HashSet<_> = dependents.iter().chain([&id]).collect();
+        self.mark_users(&entries, |cause, _| discarded.contains(&cause))?;
         // Last first, so that an interruption leaves no entry without its cause.
         for entry in dependents.iter().rev().chain([&id]) {
             self.discard_held_commit(*entry)?;

@@ -11,7 +11,7 @@
 //!
 //! The log also shows newer rows that refer to a key which the commit gives up, and changes that have left a row as it was.
 //!
-//! Left out: references that no foreign key declares.
+//! References that no foreign key declares are for `key_values`.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -28,6 +28,7 @@ use syncline_protocol::merge::message::{
 };
 use syncline_store::Source;
 
+use super::key_values::{KeyChanges, ValueHistory};
 use super::outline::Outline;
 
 /// The rows of a larger commit are not decoded, because they would need several times its size in memory.
@@ -174,6 +175,8 @@ pub(crate) struct KeyHistory {
     rebuilders: HashMap<String, Origin>,
     /// The undone commits that were replayed.
     replayed: HashSet<Chain>,
+    /// Set it before the log is read.
+    pub values: ValueHistory,
     lineage: Lineage,
     /// Every commit after `start`, up to `end`, has been read.
     start: Version,
@@ -212,7 +215,8 @@ impl KeyHistory {
         let head = standing.position.version;
         (self.lineage, self.start, self.end) = (standing.lineage, after, after);
         let mut bytes = 0;
-        while self.end < head && bytes <= max_bytes && !self.givers.is_empty() {
+        let is_watching = !self.givers.is_empty() || !self.values.layouts.is_empty();
+        while self.end < head && bytes <= max_bytes && is_watching {
             let commits = log.after(self.end, BATCH_BYTES)?;
             if commits.is_empty() {
                 break;
@@ -257,6 +261,13 @@ impl KeyHistory {
         let renamed = outline.renames.iter().flat_map(|(old, new)| [old, new]);
         for table in outline.dropped.iter().chain(renamed) {
             self.rebuilders.insert(table.clone(), origin);
+        }
+
+        if outline.link().is_none() && !self.values.layouts.is_empty() {
+            let all = &self.values.layouts;
+            let layouts: &mut Layouts<'_> = &mut |table| Ok(all.get(table).cloned());
+            let changes = KeyChanges::of(&read_changes(body, layouts, |_| true)?, layouts)?;
+            self.values.add(version, changes);
         }
 
         let known = &self.layouts;

@@ -10,7 +10,8 @@
 //! their short statements the way to the writer's thread, and `lone_commit` does so for a lone client's commits.
 //! `commit_wait` delays a commit for transactions with earlier keys.
 //! `job` is what travels that way, and `idempotency` answers retries. Between groups run tasks: `replay` and `repair` have those that
-//! write rows, and `recounter` checks the stored rows in the background. `outline` and `key_history` read the log for `replay`.
+//! write rows, and `recounter` checks the stored rows in the background. `outline`, `key_history` and `key_values` read
+//! the log for `replay`.
 //! `locks` and `prepared` are the tables behind locks and spanning transactions. `format` switches a database to format 2.
 //! `former_mirror` makes a mirror's copy an ordinary database.
 
@@ -25,6 +26,7 @@ pub(super) mod idempotency;
 pub(super) mod intake;
 pub(super) mod job;
 pub(super) mod key_history;
+pub(super) mod key_values;
 pub(super) mod leader;
 pub(super) mod locks;
 mod lone_commit;

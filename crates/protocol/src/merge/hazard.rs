@@ -14,6 +14,8 @@ pub enum HazardKind {
     LacksValue,
     /// Nothing tells whether a key still means what the writer saw.
     Unverified,
+    /// A value without a foreign key equals a key that does not name the row which the writer saw.
+    MayRefer,
     /// The transaction's other writes account for a change to a row that somebody else has changed, too.
     Miscounts,
     Overwrites,
@@ -53,6 +55,10 @@ impl HazardKind {
                 "unverified",
                 "if your application never reuses a key for another row, add --force",
             ),
+            Self::MayRefer => (
+                "other_row",
+                "check `syncline held show URL ID`; if no column refers to that row, add --force. Otherwise resolve the entries with the right key, or discard them",
+            ),
             Self::Overwrites => ("overwrites", ALONE),
             Self::DeletesChanged => ("deletes", ALONE),
             Self::Revives => ("revives", ALONE),
@@ -76,7 +82,7 @@ impl HazardKind {
             Self::BuildsOnHeld | Self::BuildsOnDecided | Self::OtherRow | Self::Rewritten => {
                 consent.is_single && consent.is_forced
             }
-            Self::Unverified => consent.is_forced,
+            Self::Unverified | Self::MayRefer => consent.is_forced,
             Self::Overwrites
             | Self::DeletesChanged
             | Self::Revives

@@ -84,7 +84,7 @@ pub struct HeldReplayArgs {
     #[arg(long, value_name = "TABLE.COLUMN=VALUE", value_parser = assignment)]
     pub set: Vec<(String, String)>,
     /// Replays one entry even if it may reach a row or a value that its writer never saw, and first prints those values.
-    /// With --all, adds only the entries that are too old for that check.
+    /// With --all, adds only the entries for which that check is in doubt.
     #[arg(long)]
     pub force: bool,
     /// Prints one JSON object per line.

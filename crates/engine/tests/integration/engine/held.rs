@@ -276,3 +276,72 @@ fn a_drop_of_unknown_origin_is_refused() {
     assert_eq!(block_on(world.writer.replay(body.0.0)).unwrap_err().code(), "REPLAY_CONFLICT");
     world.close();
 }
+
+const SHOP: [&str; 4] = [
+    "CREATE TABLE users (id INTEGER PRIMARY KEY, name TEXT)",
+    "CREATE TABLE tags (name TEXT PRIMARY KEY)",
+    "CREATE TABLE notes (id TEXT PRIMARY KEY NOT NULL, about)",
+    "INSERT INTO users VALUES (10, 'old')",
+];
+const ANN: &str = "INSERT INTO users (name) VALUES ('ann')";
+const BOB: &str = "INSERT INTO users (name) VALUES ('bob')";
+
+/// No foreign key says that a note is about a user.
+#[test]
+fn a_value_that_equals_a_reused_key_is_replayed_only_by_force() {
+    let (about_ann, about_old) =
+        ("INSERT INTO notes VALUES ('a', 11)", "INSERT INTO notes VALUES ('o', '10')");
+    let unrelated = "INSERT INTO notes VALUES ('u', 12)";
+    let world = Undone::new(&SHOP, &[ANN, about_ann, about_old, unrelated]);
+    for sql in ["DELETE FROM users", "INSERT INTO users VALUES (10, 'eve')", BOB, BOB] {
+        world.run(sql);
+    }
+    let ids: Vec<_> = world.writer.held_list().unwrap().iter().map(|held| held.id).collect();
+    let [Err(_), Err(ann), Err(old), Ok(())] = &world.replay_each()[..] else { panic!() };
+    assert!(ann.contains("which is still held") && old.contains("another row of users"));
+
+    world.writer.held_discard(ids[0]).unwrap();
+    assert!(world.replay_each()[0].as_ref().unwrap_err().contains("discarded"));
+    block_on(world.writer.held_replay_forced(ids[1])).unwrap();
+    assert_eq!(count(&mut world.writer.session(), "notes"), 2);
+    world.close();
+}
+
+#[test]
+fn a_value_that_equals_the_key_of_a_replayed_row_needs_no_force() {
+    let world = Undone::new(&SHOP, &[ANN, "INSERT INTO notes VALUES ('a', 11), ('o', 10)"]);
+    world.run("INSERT OR REPLACE INTO users VALUES (10, 'renamed')");
+    assert_eq!(world.replay_each(), [Ok(()), Ok(())]);
+    world.close();
+}
+
+/// When the insert is discarded, the foreign key does not exist yet.
+#[test]
+fn a_migration_does_not_reach_the_former_owner_of_a_discarded_rows_key() {
+    let undone = [
+        "DELETE FROM users",
+        "INSERT INTO users VALUES (10, 'ann')",
+        "CREATE TABLE payments (id TEXT PRIMARY KEY NOT NULL, user REFERENCES users)",
+        "INSERT INTO payments VALUES ('ann', 10)",
+    ];
+    let world = Undone::new(&SHOP, &undone);
+    let held = world.writer.held_list().unwrap();
+    world.writer.held_discard(held[0].id).unwrap();
+    block_on(world.writer.discard_with_dependents(held[1].id)).unwrap();
+    let [Ok(()), Err(refusal)] = &world.replay_each()[..] else { panic!() };
+    assert!(refusal.contains("may refer to a row that was discarded"), "{refusal}");
+    world.close();
+}
+
+#[test]
+fn a_row_is_not_renumbered_under_a_value_that_has_its_rowid() {
+    let undone =
+        ["INSERT INTO tags VALUES ('red')", "INSERT INTO notes SELECT 'n', rowid FROM tags"];
+    for (newer, fits) in [(BOB, true), ("INSERT INTO tags VALUES ('blue')", false)] {
+        let world = Undone::new(&SHOP, &undone);
+        world.run(newer);
+        let replayed = world.replay_each();
+        assert!(replayed.iter().all(|it| it.is_ok() == fits), "after {newer}: {replayed:?}");
+        world.close();
+    }
+}
