@@ -43,6 +43,11 @@ impl Archive {
         Ok(Archive { objects: place.open()?, key, place: place.clone() })
     }
 
+    /// The database of which it has a snapshot or a segment. Needs no key.
+    pub fn database(&self) -> Result<Option<DatabaseId>> {
+        self.contents().map(|contents| contents.database)
+    }
+
     pub(super) fn contents(&self) -> Result<Contents> {
         let mut names = self.objects.list("")?;
         // A store may repeat a name on the next page of its listing.

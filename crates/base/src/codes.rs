@@ -218,7 +218,7 @@ codes! {
         "the location holds no backup that can be restored",
         "check the backup location; with `[backup]`, each database is in a subfolder with its name";
     BACKUP_FOREIGN, area: Backups, retry: No,
-        "the location holds the backup of another database",
+        "the location holds the backup of another database, or of one that would start empty",
         "if you meant to restore that backup, export any new rows, and start all nodes with empty data \
          directories and backup.restore = \"if-empty\"; otherwise choose an empty backup location, \
          one for each writer under the preset `writers`";

@@ -122,7 +122,7 @@ impl Database {
             backup::start(self, options)?;
         }
         if self.options().replication.writers.is_some() {
-            return writers::start(self);
+            return writers::start(self).map(|()| backup::guard_empty_writer(self));
         }
         self.options()
             .replication

@@ -70,7 +70,10 @@ fn a_store_that_stalls_holds_up_no_write_and_no_shutdown_and_is_not_claimed() {
         silent.local_addr().unwrap()
     );
     let site = Site::new();
-    let mut node = site.node("a", &format!("backup = {{ to = '{place}', every = '50ms' }}"));
+    // A node without a copy would wait for the store.
+    let mut node = site.start("a", "");
+    node.stop();
+    node.configure(&format!("backup = {{ to = '{place}', every = '50ms' }}"));
     node.start_with(&login());
     node.wait_ready();
     let _request = silent.accept().unwrap();

@@ -264,6 +264,34 @@ fn a_surviving_database_does_not_go_back_and_the_mismatch_is_reported() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn tenants_do_not_start_empty_beside_their_backup() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut node, place) = node_with_tenant(dir.path());
+    node.stop();
+    let without_restore = if_empty(&place).replace("if-empty", "never");
+
+    // Only the tenants have this backup.
+    let own = format!("backup.to = {:?}\n{without_restore}", dir.path().join("own"));
+    let mut single = Node::new(dir.path(), "single", &own);
+    single.start();
+    assert_eq!(single.wait_ended(), 4);
+    assert!(single.logged().contains("its backup has acme"), "{}", single.logged());
+
+    let mut voters = Voters::configured(&[without_restore.as_str(); 3]);
+    voters.all().for_each(|i| voters.start(i));
+    let created = || voters.cli(0, "database create URL acme");
+    wait_until("it is refused", || created().1.contains("--from-backup"));
+    voters.all().for_each(|i| voters.kill(i));
+    for i in voters.all() {
+        let file = voters.group.nodes[i].folder().join("syncline.toml");
+        fs::write(&file, fs::read_to_string(&file).unwrap().replace("never", "if-empty")).unwrap();
+        voters.start(i);
+    }
+    assert_eq!(sql(&voters.group.nodes[0], "acme", "SELECT n FROM t"), [100]);
+}
+
+#[test]
 fn other_nodes_do_not_harm_the_list() {
     let dir = tempfile::tempdir().unwrap();
     let (_production, place) = node_with_tenant(dir.path());
@@ -406,8 +434,10 @@ fn missing_databases_leave_the_list_one_by_one() {
         voters.cli(1, "cluster recover URL").1.matches("no copy was found").count() == 2
     });
 
-    voters.create(1, "again", &[]);
-    voters.write_to(1, "again", "INSERT INTO t VALUES (2)");
+    voters.assert_refused(1, "database create URL again", "BACKUP_FOREIGN");
+    let backup = backup_of(&place, "again");
+    voters.operate(1, &format!("database create URL again --from-backup {}", backup.display()));
+    voters.write_to(1, "again", "UPDATE t SET n = 2");
     wait_restorable(&place, "again=2 lost=1");
     voters.operate(1, "cluster recover URL --forget-missing --yes");
     wait_restorable(&place, "again=2");

@@ -4,6 +4,7 @@ mod branches;
 mod buckets;
 mod clocks;
 mod damage;
+mod empty_start;
 mod files;
 mod fleet;
 mod into;

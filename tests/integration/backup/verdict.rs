@@ -94,7 +94,7 @@ fn a_backup_without_a_restore_point_is_a_finding_despite_a_long_interval() {
 
     let site = Site::new();
     let s3 = S3::start();
-    s3.intercept(|_| Some(Answer::Hang));
+    s3.intercept(|it| (it.method == "PUT").then_some(Answer::Hang));
     let mut node = site.node("a", &hourly_backup(s3.location("shop").as_ref()));
     node.start_with(&login());
     node.wait_ready();

@@ -54,9 +54,8 @@ impl Pair {
         let site = Site::new();
         let mut broker = TestBroker::start("node").unwrap();
         let (blocked, source) = (site.path("backup"), site.path("app.db"));
-        fs::write(&blocked, "no folder").unwrap();
         let mut common = format!("queue = '{}'\nflush_every = '1h'\n", broker.url);
-        let mut own = format!("preset = '{preset}'\nbackup = {{ to = {blocked:?} }}\n");
+        let mut own = format!("preset = '{preset}'\n");
         let application = (preset == "mirror").then(|| Connection::open(&source).unwrap());
         if let Some(application) = &application {
             application.execute_batch(&format!("PRAGMA journal_mode = WAL; {TABLE}")).unwrap();
@@ -72,6 +71,11 @@ impl Pair {
         let mut leader = site.node("a", &(own + &common));
         leader.reconfigure("busy_timeout = '30s'", "busy_timeout = '2s'\ndrain = '1s'");
         give_held(leader.folder(), "main");
+        // Only a node that has its database starts beside a location that fails.
+        leader.restart();
+        leader.stop();
+        fs::write(&blocked, "no folder").unwrap();
+        leader.configure(&format!("backup = {{ to = {blocked:?} }}"));
         leader.restart();
         if application.is_none() {
             retry(TABLE, || execute(leader.listen, TABLE, &[]));

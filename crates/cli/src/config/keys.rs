@@ -270,7 +270,7 @@ declare_keys! {
         [BACKUP_EVERY] key("databases.*.backup.every", Duration, Some("1s"), "How far the backup may be behind. Each interval with a commit costs one request."),
         [BACKUP_KEEP_FOR] key("databases.*.backup.keep_for", Duration, Some("7d"), "The retention period: how far back in time you can restore."),
         [BACKUP_KEY_FILE] key("databases.*.backup.key_file", Path, None, "Encrypts the backup with the key in this file, of 32 bytes or more. It cannot be restored without that key."),
-        [BACKUP_RESTORE] key("databases.*.backup.restore", Choice(&["never", "if-empty"]), Some("never"), "Whether a database of which no copy exists starts from the backup."),
+        [BACKUP_RESTORE] key("databases.*.backup.restore", Choice(&["never", "if-empty"]), Some("never"), "Whether a database of which no copy exists starts from the backup. With `never`, it refuses to start beside one."),
         [BACKUP_RESTORE_FROM] key("databases.*.backup.restore_from", Text, None, "A backup that is only read, for a drill or a clone. \
             A database of which no copy exists starts from it, even without `restore`. `key_file` decrypts it. `to` is then \
             optional, and must be another location."),

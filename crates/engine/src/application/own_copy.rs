@@ -1,10 +1,9 @@
 //! Gives the node the newest copy. Another machine may have continued the backup since this one last ran.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use syncline_backup::origin::DatabaseId;
-use syncline_backup::{Archive, Branch, BranchId, Survey};
+use syncline_backup::{Branch, BranchId, Survey};
 use syncline_base::change::member::epoch_after_recovery;
 use syncline_base::change::{Epoch, Lineage, Tag, Version};
 use syncline_base::codes;
@@ -12,7 +11,7 @@ use syncline_base::error::{Error, Kind, Result};
 use syncline_store::Store;
 use syncline_store::sqlite::SqliteStore;
 
-use crate::backup::{has_copy, recover_at_start};
+use crate::backup::{has_copy, look_in_time, recover_at_start};
 use crate::database::Database;
 use crate::mirror::forget_source;
 use crate::options::DatabaseOptions;
@@ -22,10 +21,6 @@ use crate::replica::files::{
 };
 use crate::state::lock;
 use crate::state::membership::member_file;
-use crate::state::task::no_thread;
-
-/// How long a hanging backup may delay an application that can start without it.
-const SURVEY_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) enum ChosenCopy {
     /// Neither the node nor the backup has one.
@@ -88,7 +83,12 @@ fn judge(database: &Database, path: &Path, has_file: bool) -> Result<Option<Chos
         return Ok(None);
     }
     let Some(archive) = options.own_archive()? else { return Ok(kept) };
-    let survey = if has_file { survey_in_time(archive) } else { Survey::unless_empty(archive) };
+    // An application that has its file can start without the backup.
+    let survey = if has_file {
+        look_in_time(archive, Survey::unless_empty)
+    } else {
+        Survey::unless_empty(archive)
+    };
     let survey = match survey {
         Ok(Some(survey)) if !survey.branches.is_empty() => survey,
         Ok(_) => return Ok(kept),
@@ -141,16 +141,6 @@ fn has_lost_lease(own: &Branch, standing: &Branch, survey: &Survey) -> bool {
 fn outrank(copy: &mut SqliteStore, survey: &Survey) -> Result<()> {
     let epoch = epoch_after_recovery(survey.highest_epoch());
     copy.begin_epoch(Epoch(epoch.0 - 1), Tag(random()?)).map(drop)
-}
-
-fn survey_in_time(archive: Archive) -> Result<Option<Survey>> {
-    let message = format!("{} does not answer", archive.place);
-    let (reply, answer) = std::sync::mpsc::channel();
-    let thread = std::thread::Builder::new().name("syncline-survey".into());
-    thread.spawn(move || drop(reply.send(Survey::unless_empty(archive)))).map_err(no_thread)?;
-    answer
-        .recv_timeout(SURVEY_TIMEOUT)
-        .map_err(|_| Error::unavailable(codes::BACKUP_UNAVAILABLE, message))?
 }
 
 /// Whether the copy has every commit of a standing branch.

@@ -10,10 +10,12 @@
 //! | `shutdown` | completes the backup before the database closes |
 //! | `record` | whether a placed copy may close, and what is remembered of its backup then |
 //! | `recover` | starts a database from its backup if no copy exists |
+//! | `empty_start` | keeps it from starting empty beside a backup |
 //! | `plan` | the versions to which several databases are restored together |
 //! | `other_writers` | finds a backup's running writer; closes a former leader's branch |
 //! | `revert` | commits the difference of a restore |
 
+mod empty_start;
 mod inspect;
 mod other_writers;
 mod outside_change;
@@ -26,6 +28,7 @@ mod source;
 pub(super) mod status;
 mod thread;
 
+pub(super) use empty_start::{guard_empty_writer, look_in_time, with_unseen_hint};
 pub(super) use other_writers::{ensure_list_is_abandoned, ensure_not_in_use};
 pub(super) use recover::{has_copy, recover_as_candidate, recover_at_start};
 pub(super) use source::{remove_leftovers, scratch_folder};

@@ -29,12 +29,14 @@ use syncline_store::Store;
 use syncline_store::sqlite::SqliteStore;
 use syncline_transport::message::PeerRequest;
 
+use super::empty_start::{ensure_candidate_may_start, ensure_leader_may_start};
 use super::other_writers::{backup_in_use, has_written, running_writer};
 use super::plan::RestorePlan;
 use crate::database::Database;
 use crate::leader::transitions::{HELLO_TIMEOUT, ask};
 use crate::mirror::forget_source;
 use crate::options::{DatabaseOptions, RestoreSource, Role};
+use crate::readers::is_missing;
 use crate::replica::Replica;
 use crate::replica::files::{
     copy_failed, copy_path, current_copy, highest_copy_found, make_current, random, remove_database,
@@ -52,8 +54,8 @@ impl DatabaseOptions {
 }
 
 pub(crate) fn has_copy(options: &DatabaseOptions) -> Result<bool> {
-    Ok(options.disk.identity(&copy_path(options, 0)).map_err(copy_failed)?.is_some()
-        || current_copy(options)?.is_some()
+    Ok(!is_missing(options, &copy_path(options, 0))?
+        || current_copy(options)?.is_some_and(|(number, _)| number != 0)
         || highest_copy_found(options).is_some())
 }
 
@@ -61,10 +63,11 @@ pub(crate) fn has_copy(options: &DatabaseOptions) -> Result<bool> {
 pub(crate) fn recover_at_start(database: &Database) -> Result<()> {
     let shared = database.shared();
     let options = database.options();
-    if !options.starts_from_backup() {
+    let restores = options.starts_from_backup();
+    if !restores && options.backup.is_none() {
         return Ok(());
     }
-    if options.backing.file().is_none() || options.replication.writers.is_some() {
+    if restores && (options.backing.file().is_none() || options.replication.writers.is_some()) {
         let message = "backup.restore = \"if-empty\" or backup.restore_from needs one leader with a SQLite file";
         return Err(Error::invalid(codes::CONFIG_CONFLICT, message).hint(
             "remove that key; `syncline restore --into` fills an empty database under every preset",
@@ -72,15 +75,19 @@ pub(crate) fn recover_at_start(database: &Database) -> Result<()> {
     }
     let file = shared.membership.state().file.clone();
     let leads = if file.own_disk { file.record.leads } else { options.role == Role::Writer };
-    let path = copy_path(options, 0);
-    if shared.membership.is_managed()
-        || !leads
-        || has_copy(options)?
-        || !are_others_empty(database)?
-    {
+    if shared.membership.is_managed() || !leads || has_copy(options)? {
+        return Ok(());
+    }
+    if !restores {
+        // A node that has the database deposes this one before it leads.
+        return ensure_leader_may_start(options)
+            .or_else(|refusal| if are_others_empty(database)? { Err(refusal) } else { Ok(()) });
+    }
+    if !are_others_empty(database)? {
         return Ok(());
     }
 
+    let path = copy_path(options, 0);
     // The backing file may lie on another file system than the data directory.
     let folder = path.parent().filter(|it| *it != options.data_dir && it.is_dir());
     let scratch =
@@ -123,7 +130,7 @@ pub(crate) fn recover_as_candidate(
     point: Option<RestorePoint>,
 ) -> Result<bool> {
     if !database.options().starts_from_backup() && point.is_none() {
-        return Ok(false);
+        return ensure_candidate_may_start(database).map(|()| false);
     }
     let scratch = Scratch::below(&database.scratch_folder()?)?;
     let built = scratch.file("recovered.db");

@@ -78,7 +78,7 @@ pub(super) fn check_files(
 }
 
 /// An empty file counts as missing, because `sqlite3` creates one when you look for the database.
-pub(super) fn is_missing(options: &DatabaseOptions, path: &Path) -> Result<bool> {
+pub(crate) fn is_missing(options: &DatabaseOptions, path: &Path) -> Result<bool> {
     match options.disk.len(path).map_err(io_failed("the backing file cannot be reached"))? {
         None => Ok(true),
         Some(0) => mark::log_is_empty(options.disk.as_ref(), &wal_of(path)),

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use syncline_backup::lease::LeaseHealth;
 use syncline_backup::origin::BackupReport;
 use syncline_base::change::{Position, Timestamp, Version};
-use syncline_base::error::Result;
+use syncline_base::error::{Error, Result};
 use tokio::sync::oneshot;
 
 use super::file::{IfDamaged, StateFile, json};
@@ -68,6 +68,8 @@ pub(crate) struct BackupView {
     pub is_finishing: bool,
     /// The backup's writer that was running when this node wanted to restore it.
     pub running_writer: Option<String>,
+    /// Why this database must not begin without rows: its location holds an earlier backup, or may hold one.
+    pub empty_start_refusal: Option<Error>,
     /// The last check of the backup that an operator has run at this node.
     pub last_verification: Option<BackupCheck>,
     /// What was missing when an operator last listed the backup at this node.

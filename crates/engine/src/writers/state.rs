@@ -15,7 +15,7 @@ use syncline_protocol::merge::progress::{self, WriterProgress};
 use tokio::sync::{Notify, watch};
 
 use super::streams::StreamCheck;
-use crate::state::lock;
+use crate::state::{Shared, lock};
 
 const MOST_AHEAD: Duration = Duration::from_micros(progress::MOST_AHEAD);
 /// After a barrier was held, the other writers leave its tables alone for so long at most.
@@ -131,6 +131,18 @@ impl MergeState {
     /// By how much this node's clock is at least ahead of the queue's.
     pub fn ahead(&self, wall: Timestamp) -> Duration {
         self.queue_time().map_or(Duration::ZERO, |time| wall.since(time))
+    }
+
+    /// Fails while this writer is empty beside a backup, and no other writer has brought it rows.
+    pub fn ensure_may_begin(&self, shared: &Shared) -> Result<()> {
+        if lock(&self.view).summary.count > 0 {
+            return Ok(());
+        }
+        let view = lock(&shared.backup);
+        // A location that did not answer at the start may have turned out to be empty.
+        let is_stored = view.configured.as_ref().is_some_and(|it| it.report.stored.is_some());
+        let refusal = view.empty_start_refusal.as_ref().filter(|_| !is_stored);
+        refusal.map_or(Ok(()), |refusal| Err(refusal.duplicate()))
     }
 
     pub fn ensure_may_write(&self, wall: Timestamp) -> Result<()> {

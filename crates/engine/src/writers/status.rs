@@ -13,7 +13,7 @@ use syncline_protocol::merge::progress::WriterProgress;
 use super::merging::collect::rules;
 use super::state::MergeView;
 use crate::database::Database;
-use crate::database::verdict::{Grade, Verdict};
+use crate::database::verdict::{Grade, Verdict, without_hint};
 use crate::options::Role;
 use crate::state::lock;
 
@@ -194,6 +194,9 @@ impl Database {
         else {
             return;
         };
+        if let Err(refusal) = merge_state.ensure_may_begin(shared) {
+            verdict.add("writers", Grade::ReadOnly, without_hint(&refusal), refusal.hint_text());
+        }
         if let Some(problem) = status.problem {
             let may_write = merge_state.ensure_may_write(shared.now()).is_ok();
             let grade = if may_write { Grade::Degraded } else { Grade::ReadOnly };

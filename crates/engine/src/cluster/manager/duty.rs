@@ -98,6 +98,8 @@ struct Priority {
     first_rank: Option<(Epoch, Version)>,
     /// Any other first leader would start the database empty.
     starts_from_backup: bool,
+    /// Any other first leader would not look for an earlier backup.
+    knows_backup: bool,
     rank: Reverse<Rank>,
     hash: u64,
 }
@@ -354,7 +356,9 @@ impl<'a> ElectionInput<'a> {
         let seed = xxh3_64(self.database.as_bytes());
         let hash = xxh3_64_with_seed(node.contact.name.as_bytes(), seed);
         let starts_from_backup = self.record.complete.is_none() && copy.starts_from_backup;
-        Some(Priority { first_rank, starts_from_backup, rank: Reverse(self.rank(node)), hash })
+        let knows_backup = self.record.complete.is_none() && copy.has_backup;
+        let rank = Reverse(self.rank(node));
+        Some(Priority { first_rank, starts_from_backup, knows_backup, rank, hash })
     }
 
     fn rank(&self, node: &Neighbour) -> Rank {

@@ -63,7 +63,7 @@ pub(in crate::cluster) async fn on_thread<T: Send + 'static>(
     result.await.map_err(|_| closing())?
 }
 
-fn some_of(names: &[impl AsRef<str>]) -> String {
+pub(super) fn some_of(names: &[impl AsRef<str>]) -> String {
     let named: Vec<&str> = names.iter().take(MAX_NAMED).map(AsRef::as_ref).collect();
     match names.len() - named.len() {
         0 => named.join(", "),

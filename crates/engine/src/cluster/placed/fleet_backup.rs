@@ -1,5 +1,6 @@
 //! What a node knows about the backup of all databases together. `backup_list` keeps it current.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
@@ -14,6 +15,8 @@ pub(super) struct FleetBackup {
     /// With its revision in the register, or 0 at a single node.
     pub plan: Option<(u64, Arc<RestorePlan>)>,
     pub has_mismatches: bool,
+    /// The folders of the databases that only the backup has. None until a creation has looked.
+    pub unrestored: Option<BTreeSet<String>>,
     /// Only at the node that keeps the list.
     pub keeper: Option<Keeper>,
 }
@@ -34,6 +37,7 @@ impl FleetBackup {
         Ok(FleetBackup {
             plan: plan.map(|plan| (0, Arc::new(plan))),
             has_mismatches: mismatch_file(data_dir).exists(),
+            unrestored: None,
             keeper: None,
         })
     }

@@ -41,6 +41,7 @@
 //! | `backup_lag`, `halves` | record a backup that is behind; record the transactions of which a database lacks its part |
 //! | `backup_list`, `fleet_backup` | keeps the list of databases in the backup; the state of that |
 //! | `restore_plan`, `restoring` | what to restore from it; doing so |
+//! | `unrestored` | keeps a database that only the backup has from starting empty |
 //!
 //! Left out: presets other than one leader with followers, and reads of the last copy while there is no leader.
 
@@ -72,6 +73,7 @@ mod reuse;
 mod room;
 mod settings;
 mod tender;
+mod unrestored;
 mod usage;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -317,7 +317,7 @@ impl Placed {
         }
         self.ensure_below_limit()?;
         if !matches!(request.from, Some(FillSource::Backup { .. })) {
-            self.ensure_no_backup_awaits(name)?;
+            self.ensure_no_backup_awaits(name).await?;
         }
 
         let id = PlacedId(random()?);

@@ -182,10 +182,16 @@ impl PlacedOptions {
         // A replica often shares its leader's [backup].
         let is_replica =
             !self.configured.is_empty() && self.configured.iter().all(|it| it.role != Role::Writer);
-        if !self.plans_restores() || is_replica {
+        if is_replica || (!self.plans_restores() && self.template.backup.is_none()) {
             return Ok(());
         }
         let present = self.present_alone()?;
+        if !self.template.starts_from_backup() && present.keys.is_empty() {
+            self.ensure_none_is_backed_up()?;
+        }
+        if !self.plans_restores() {
+            return Ok(());
+        }
         let stored = RestorePlan::read(data_dir)?;
         // Until the first database is back, the backups may go on, and a new plan does no harm.
         if stored.iter().flat_map(|it| it.points.keys()).any(|key| present.keys.contains(key)) {

@@ -22,7 +22,7 @@ use syncline_protocol::order::grant::EpochRecord;
 use syncline_protocol::order::placement::{Existence, RestorePoint, is_key, name_in};
 
 use super::Placed;
-use super::backup_list::{UNLISTED_HINT, on_thread};
+use super::backup_list::on_thread;
 use super::restore_plan::Present;
 use crate::backup::ensure_not_in_use;
 use crate::backup::plan::RestorePlan;
@@ -89,17 +89,6 @@ impl Placed {
         let nodes = self.manager.presence.nodes();
         let answers = |name: &str| nodes.iter().any(|it| it.contact.name == name && it.answers);
         self.manager.nodes().iter().all(|node| answers(&node.name))
-    }
-
-    /// An application that creates its tenants on demand must not get an empty one in place of an unlisted backup.
-    pub(super) fn ensure_no_backup_awaits(&self, name: &str) -> Result<()> {
-        let Some((_, plan)) = self.restore_plan() else { return Ok(()) };
-        let Some(folder) = plan.unlisted.iter().find(|it| name_in_folder(it) == Some(name)) else {
-            return Ok(());
-        };
-        let message =
-            format!("the backup has a database {name:?} that was not restored, in {folder}");
-        Err(Error::invalid(codes::BACKUP_UNLISTED, message).hint(UNLISTED_HINT))
     }
 
     pub(super) fn present(&self) -> Present {

@@ -183,6 +183,7 @@ pub(crate) fn stamp_unit(shared: &Shared, store: &mut SqliteStore) -> Result<Tim
         )
         .hint("write it in several transactions"));
     }
+    merge_state.ensure_may_begin(shared)?;
     merge_state.ensure_may_write(wall)?;
     merge_state.ensure_not_paused(store.written_tables().map(|shape| shape.name.as_str()))?;
     merge_state.wake.notify_one();

@@ -1,0 +1,130 @@
+//! A node with an empty disk does not start empty beside its backup, and the way out that it names works.
+
+use std::fs;
+
+use super::damage::{backed_up, failed_start};
+use super::{backup_to, succeed, wait_backed_up};
+use crate::support::peers::{Site, TABLE};
+use crate::support::sickness::health;
+use crate::support::voters::Voters;
+use crate::support::wait_until;
+
+#[test]
+fn a_leader_refuses_until_it_is_told_to_restore() {
+    let site = Site::new();
+    let place = site.path("place");
+    backed_up(&site, &place).stop();
+    let host = site.start("host", "");
+    for preset in ["readers", "leader", "relay"] {
+        let settings = format!("preset = '{preset}'\nqueue = '{}'\n", host.url());
+        let said = failed_start(&site, preset, &(settings + &backup_to(&place)));
+        assert!(said.contains("BACKUP_FOREIGN") && said.contains("if-empty"), "{said}");
+    }
+
+    // `sqlite3` leaves such a file when you look for the database.
+    let mut node = site.node("new", &backup_to(&place));
+    fs::write(node.folder().join("main.db"), "").unwrap();
+    node.start();
+    assert_eq!(node.wait_ended(), 4);
+    node.reconfigure("every =", "restore = 'if-empty', every =");
+    node.restart();
+    assert_eq!(node.ids(), [1, 2, 3]);
+}
+
+#[test]
+fn a_location_that_cannot_be_listed_is_not_taken_for_empty() {
+    let site = Site::new();
+    fs::write(site.path("place"), "no folder").unwrap();
+    let said = failed_start(&site, "a", &backup_to(&site.path("place")));
+    assert!(said.contains("BACKUP_UNAVAILABLE"), "{said}");
+}
+
+#[test]
+fn a_node_that_gets_its_rows_from_a_peer_starts() {
+    let site = Site::new();
+    let settings = format!("acknowledge = 'disk'\n{}", backup_to(&site.path("place")));
+    let mut leader = site.leader(&settings);
+    leader.insert(1);
+    wait_backed_up(&leader);
+    let follower = site.follower("b", &leader, &settings);
+    wait_until("it has the row", || follower.ids() == [1]);
+
+    leader.kill();
+    let _ = fs::remove_dir_all(leader.folder().join("main.scratch"));
+    leader.wipe();
+    leader.configure(&format!("role = 'leader'\nfollow = ['{}']", follower.url()));
+    follower.promote(true).unwrap();
+    leader.restart();
+    assert_eq!(leader.ids(), [1]);
+}
+
+#[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn one_of_many_writers_takes_no_write_until_it_has_rows() {
+    let site = Site::new();
+    let place = site.path("place");
+    let [host, new_host] = ["host", "new-host"].map(|name| site.start(name, ""));
+    let writer =
+        |queue: String| format!("preset = 'writers'\nqueue = '{queue}'\n{}", backup_to(&place));
+    let first = site.start("a", &writer(host.url()));
+    first.sql(TABLE);
+    first.insert(1);
+    wait_backed_up(&first);
+
+    let with_stream = site.start("b", &writer(host.url()));
+    wait_until("it takes writes", || with_stream.write(2, "").code.is_empty());
+
+    let mut blank = site.start("c", &writer(new_host.url()));
+    assert_eq!(blank.send(&[TABLE], "").code, "BACKUP_FOREIGN");
+    blank.restart();
+    assert_eq!(blank.send(&[TABLE], "").code, "BACKUP_FOREIGN");
+    assert!(health(&blank).to_string().contains("--into URL"), "{}", health(&blank));
+    blank.reconfigure(&backup_to(&place), &backup_to(&site.path("new-place")));
+    blank.restart();
+    succeed(&format!("restore {} --into http://{} --yes", place.display(), blank.admin));
+    assert!(blank.ids().contains(&1));
+}
+
+#[cfg(feature = "postgres")]
+#[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn a_writer_over_a_server_refuses_only_if_that_is_empty_too() {
+    let Some(server) = crate::support::postgres::Server::get() else { return };
+    let site = Site::new();
+    let place = site.path("place");
+    let over = |url: &str| format!("backing = '{url}'\n{}", backup_to(&place));
+    let url = server.database();
+    let mut node = site.start("a", &over(&url));
+    wait_backed_up(&node);
+    node.stop();
+    // The backup is this empty database's own.
+    let mut node = site.start("b", &over(&url));
+    node.sql("CREATE TABLE t (id INTEGER PRIMARY KEY)");
+    wait_backed_up(&node);
+    node.stop();
+    site.start("c", &over(&url)).stop();
+
+    let said = failed_start(&site, "d", &over(&server.database()));
+    assert!(said.contains("--into URL") && !said.contains("if-empty"), "{said}");
+}
+
+#[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn a_cluster_waits_even_if_only_one_member_knows_the_backup() {
+    let site = Site::new();
+    let mut old = site.start("old", &backup_to(&site.path("place")));
+    old.sql("CREATE TABLE t (n INTEGER PRIMARY KEY)");
+    old.sql("INSERT INTO t VALUES (1)");
+    old.stop();
+    let section = format!("[databases.main]\n{}", backup_to(&site.path("place")));
+    let mut voters = Voters::steady(&["[databases.main]", "[databases.main]", &section]);
+    voters.all().for_each(|i| voters.start(i));
+    voters.wait_problem(0, "would start empty");
+
+    voters.kill(2);
+    let file = voters.group.nodes[2].folder().join("syncline.toml");
+    let settings = fs::read_to_string(&file).unwrap();
+    fs::write(file, settings.replace("every = '50ms' }", "restore = 'if-empty' }")).unwrap();
+    voters.start(2);
+    voters.wait_rows(0, &[1]);
+}
