@@ -27,9 +27,10 @@ use syncline_base::net::aws::{Credentials, profile_region, variable};
 use syncline_base::net::{Address, decoded};
 use tokio::sync::Mutex;
 
-/// The deadline is for silence, which includes the upload of one part. A whole download may take any time.
-const TIMEOUTS: [(ClientConfigKey, &str); 2] =
-    [(ClientConfigKey::ReadTimeout, "2m"), (ClientConfigKey::Timeout, "30d")];
+use super::silence::SILENCE_LIMIT;
+
+/// An upload or a download may take any time. Only [`SILENCE_LIMIT`] ends it.
+const REQUEST_TIMEOUT: &str = "30d";
 
 /// Well above the 1,024 bytes of an object's key, and below what the HTTP client takes.
 const MAX_URL_BYTES: usize = 8 << 10;
@@ -199,10 +200,11 @@ fn retries() -> RetryConfig {
 
 fn s3(url: &str, bucket: &str, parameters: &str) -> Result<Service> {
     let parameter = |name: &str| parameters.rsplit('&').find_map(|it| it.strip_prefix(name));
-    let mut builder = AmazonS3Builder::from_env().with_bucket_name(bucket).with_retry(retries());
-    for (key, value) in TIMEOUTS {
-        builder = builder.with_config(AmazonS3ConfigKey::Client(key), value);
-    }
+    let mut builder = AmazonS3Builder::from_env()
+        .with_bucket_name(bucket)
+        .with_retry(retries())
+        .with_config(AmazonS3ConfigKey::Client(ClientConfigKey::Timeout), REQUEST_TIMEOUT)
+        .with_http_connector(SILENCE_LIMIT);
 
     if let Some(region) = parameter("region=") {
         builder = builder.with_region(region);
@@ -262,11 +264,11 @@ fn s3_endpoint(url: &str, parameter: Option<&str>) -> Result<Option<String>> {
 }
 
 fn google(bucket: &str) -> Service {
-    let mut builder =
-        GoogleCloudStorageBuilder::from_env().with_bucket_name(bucket).with_retry(retries());
-    for (key, value) in TIMEOUTS {
-        builder = builder.with_config(GoogleConfigKey::Client(key), value);
-    }
+    let builder = GoogleCloudStorageBuilder::from_env()
+        .with_bucket_name(bucket)
+        .with_retry(retries())
+        .with_config(GoogleConfigKey::Client(ClientConfigKey::Timeout), REQUEST_TIMEOUT)
+        .with_http_connector(SILENCE_LIMIT);
     Service::Google(Box::new(builder))
 }
 
@@ -276,11 +278,11 @@ fn azure(url: &str, container: &str) -> Result<Service> {
             check_endpoint(url, name, &endpoint)?;
         }
     }
-    let mut builder =
-        MicrosoftAzureBuilder::from_env().with_container_name(container).with_retry(retries());
-    for (key, value) in TIMEOUTS {
-        builder = builder.with_config(AzureConfigKey::Client(key), value);
-    }
+    let builder = MicrosoftAzureBuilder::from_env()
+        .with_container_name(container)
+        .with_retry(retries())
+        .with_config(AzureConfigKey::Client(ClientConfigKey::Timeout), REQUEST_TIMEOUT)
+        .with_http_connector(SILENCE_LIMIT);
     Ok(Service::Azure(Box::new(builder)))
 }
 

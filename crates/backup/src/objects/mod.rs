@@ -10,6 +10,8 @@ mod folder;
 #[cfg(feature = "cloud")]
 mod repeat;
 mod seam;
+#[cfg(feature = "cloud")]
+mod silence;
 
 use std::fmt;
 use std::path::{Component, Path, PathBuf};

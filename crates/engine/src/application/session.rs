@@ -28,8 +28,6 @@ const WAL_ROOM: u64 = 8 << 20;
 /// The lease must still be released within the 10 seconds of `docker stop`.
 const MAINTENANCE_TIMEOUT: Duration = Duration::from_secs(3);
 const FIRST_SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(10);
-/// For an upload that has not failed. Each of its requests has a much shorter limit.
-const LAST_UPLOAD_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// Locks the data directory, and gives the node the newest copy. No thread runs yet. Only `run` has a `launch`.
 pub(super) fn prepare(
@@ -241,7 +239,7 @@ impl Database {
     /// up on an upload that makes no progress within `patience`.
     pub fn wait_for_last_commits(&self, patience: Duration) {
         if self.log_reading(self.finish_source()).is_ok()
-            && self.wait_for_backup(patience, LAST_UPLOAD_TIMEOUT)
+            && self.wait_for_backup(patience, Duration::MAX)
         {
             self.wait_for_maintenance();
         }
