@@ -234,7 +234,7 @@ def fail_over(scene, is_planned):
     if not is_planned:
         old.kill()
 
-    scene.command("export", standby.url, "--to", new_source)
+    scene.command("export", standby.url, "--to", new_source, exits=0 if is_planned else 5)
     app = scene.connect(new_source)
     assert app.value("PRAGMA journal_mode") == "wal"
     scene.command("promote", standby.admin_url, *([] if is_planned else ["--accept-loss"]))

@@ -12,16 +12,21 @@ use syncline_backup::export::{Note, packed_file};
 use syncline_backup::origin::BackupCall;
 use syncline_backup::revert::{RevertRequest, UploadPiece};
 use syncline_backup::{Scratch, scratch_failed};
-use syncline_base::error::Result;
+use syncline_base::change::Version;
+use syncline_base::codes;
+use syncline_base::error::{Error, Result};
 use syncline_base::net::run_blocking;
-use syncline_engine::{Database, Role};
+use syncline_engine::{Database, ListQuery, Role};
 use syncline_transport::message::{decode, encode};
 use tokio::sync::{mpsc, watch};
 
+use super::auth::grants::Scopes;
+use super::auth::principal::Principal;
 use super::forward::WriterRequest;
 use super::http::body::read;
 use super::http::connection::ServerStage;
 use super::http::handler::{ApiRequest, client_gone, on_database};
+use super::http::params::{flag, query};
 use super::http::reply::{self, ApiResult, Response};
 use super::node::Node;
 
@@ -32,17 +37,34 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 const NOTE_EVERY: Duration = Duration::from_millis(500);
 
 /// `GET /v1/export`, in the format of [`syncline_backup::export`].
-pub(super) fn export(node: &Node, database: &Database) -> ApiResult {
-    let permit = node.snapshot_permit()?;
+pub(super) async fn export(
+    node: &Node,
+    database: &Database,
+    is_named: bool,
+    call: &ApiRequest,
+) -> ApiResult {
+    if flag(&call.head.uri, "unambiguous")? && !is_named {
+        ensure_no_tenants(node, database, &call.principal).await?;
+    }
     database.shared().serving.file()?;
     database.shared().ensure_source_is_loaded()?;
+    if let Some(version) = query(&call.head.uri, "version") {
+        let invalid = |_| Error::invalid(codes::QUERY_INVALID, "version is a whole number");
+        let version = Version(version.parse().map_err(invalid)?);
+        // The file states its version, so the caller sees if the wait was in vain.
+        let mut positions = database.watch();
+        let reached = positions.wait_for(|position| position.version >= version);
+        let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, reached).await;
+    }
+    let stale = (database.role() == Role::Reader).then(|| database.stale());
+    let permit = node.snapshot_permit()?;
     let (sender, chunks) = mpsc::channel(QUEUED_CHUNKS);
     let (copied, progress) = watch::channel((0, 0));
     let database = database.clone();
     tokio::task::spawn_blocking(move || {
         let _permit = permit;
         // The client notices an error in the middle of the file by the file's checksum.
-        if let Err(error) = send_file(&database, copied, &sender) {
+        if let Err(error) = send_file(&database, stale, copied, &sender) {
             let _ = sender.blocking_send(Note::Failed((&error).into()).encode().into());
         }
     });
@@ -66,15 +88,32 @@ pub(super) fn export(node: &Node, database: &Database) -> ApiResult {
     Ok(response)
 }
 
+/// An export of the default database must not pass for one of the whole node.
+async fn ensure_no_tenants(node: &Node, default: &Database, principal: &Principal) -> Result<()> {
+    let may_see = |name: &str| principal.on(name).has(Scopes::ALL);
+    // A single node may still be recording its copies.
+    let _ = node.placed.confirm_list(may_see).await;
+    let first = ListQuery { prefix: "", after: "", limit: 1, is_dropped: false, may_see: &may_see };
+    if node.placed.get().is_none_or(|placed| placed.list(&first).is_empty()) {
+        return Ok(());
+    }
+    let name = &default.options().name;
+    let message = format!("the node has tenants, which an export of {name} would leave out");
+    Err(Error::invalid(codes::DATABASE_MISSING, message).hint(format!(
+        "add --database with {name} or a name from `syncline database list`; a [backup] section saves all"
+    )))
+}
+
 fn send_file(
     database: &Database,
+    stale: Option<Duration>,
     copied: watch::Sender<(u64, u64)>,
     sender: &mpsc::Sender<Bytes>,
 ) -> Result<()> {
     let scratch = Scratch::below(&database.scratch_folder()?)?;
     let path = scratch.file("export.db");
     database.copy_to(&path, &mut |rows, of| copied.send((rows, of)).map_err(|_| client_gone()))?;
-    let mut content = packed_file(&path).map_err(scratch_failed)?;
+    let mut content = packed_file(&path, stale).map_err(scratch_failed)?;
     loop {
         let mut chunk = Vec::new();
         if (&mut content).take(CHUNK_BYTES).read_to_end(&mut chunk).map_err(scratch_failed)? == 0 {

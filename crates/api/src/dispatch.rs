@@ -252,7 +252,7 @@ async fn dispatch_cold(
         Route::Receipt => health::receipt(database()?, item).await,
         Route::Changes => feed::changes(node, database()?, &call).await,
         Route::Snapshot => feed::snapshot(node, database()?, &call).await,
-        Route::Export => backup::export(node, database()?),
+        Route::Export => backup::export(node, database()?, matched.database.is_some(), &call).await,
         Route::Backup => backup::read_log(node, database()?, call).await,
         Route::RestoreUpload => backup::upload(node, database()?, call).await,
         Route::Restore => backup::restore(node, database()?, call).await,

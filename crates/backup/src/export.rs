@@ -6,6 +6,7 @@
 use std::fs::File;
 use std::io::{self, Cursor, Read, Write};
 use std::path::Path;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use syncline_base::codes;
@@ -31,6 +32,9 @@ pub enum Note {
     /// The file follows.
     Sending {
         bytes: u64,
+        /// At a replica: how old its copy may have been when the request arrived.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        stale_ms: Option<u64>,
     },
     Failed(WireError),
 }
@@ -43,18 +47,23 @@ impl Note {
 }
 
 /// The end of the response: the last note, and the file.
-pub fn packed_file(path: &Path) -> io::Result<impl Read> {
+pub fn packed_file(path: &Path, stale: Option<Duration>) -> io::Result<impl Read> {
     let file = File::open(path)?;
-    let note = Note::Sending { bytes: file.metadata()?.len() }.encode();
+    let stale_ms = stale.and_then(|it| it.as_millis().try_into().ok());
+    let note = Note::Sending { bytes: file.metadata()?.len(), stale_ms }.encode();
     Ok(Cursor::new(note).chain(compress(file, LEVEL)?))
 }
 
-/// Writes the file of a response to `path`.
-pub(super) fn receive(mut response: impl Read, path: &Path, progress: Progress<'_>) -> Result<()> {
-    let bytes = loop {
+/// Writes the file of a response to `path`. Returns the age that a replica has stated.
+pub(super) fn receive(
+    mut response: impl Read,
+    path: &Path,
+    progress: Progress<'_>,
+) -> Result<Option<Duration>> {
+    let (bytes, stale_ms) = loop {
         match read_note(&mut response).map_err(broke_off)? {
             Note::Copying { rows, of } => progress("rows copied at the node", rows, of)?,
-            Note::Sending { bytes } => break bytes,
+            Note::Sending { bytes, stale_ms } => break (bytes, stale_ms),
             Note::Failed(error) => return Err(error.into_error()),
         }
     };
@@ -63,7 +72,7 @@ pub(super) fn receive(mut response: impl Read, path: &Path, progress: Progress<'
     if written != bytes {
         return Err(broke_off(io::ErrorKind::UnexpectedEof.into()));
     }
-    Ok(())
+    Ok(stale_ms.map(Duration::from_millis))
 }
 
 /// Writes `content` to a new file, and returns its length. `read_failed` keeps its errors apart from the file's.

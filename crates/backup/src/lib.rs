@@ -29,6 +29,7 @@
 //! | `lease`, `emptiness` | how one `run` waits for another, or replaces it; whether a location without a backup is the right one |
 //! | `incomplete` | what a process says if it stops before its backup is complete |
 //! | `origin`, `remote`, `export` | what a backup asks of a node; the same over HTTP; a database file as a response |
+//! | `current_copy` | whether an export has all acknowledged writes, and no others |
 //! | `shipper`, `maintenance` | stores new commits; takes snapshots, merges and expires |
 //! | `restore`, `verify`, `revert` | builds a moment; checks all of them; brings a running database back to one |
 //! | `fleet` | the backups of several databases together |
@@ -43,6 +44,7 @@ mod archive;
 mod catalog;
 mod cipher;
 mod claims;
+mod current_copy;
 mod emptiness;
 pub mod export;
 pub mod fleet;

@@ -100,6 +100,19 @@ impl RemoteNode {
         self.send_once(&Method::GET, &path, &Bytes::new(), silence).is_ok()
     }
 
+    /// Returns the age that a replica has stated for its copy.
+    pub(super) fn download(
+        &self,
+        path: &str,
+        file: &Path,
+        progress: Progress<'_>,
+    ) -> Result<Option<Duration>> {
+        let stale = export::receive(self.send(&Method::GET, path, &Bytes::new())?, file, progress)?;
+        // The copy has crossed a network and two disks since the node counted it.
+        syncline_store::sqlite::SqliteStore::open_scratch(file)?.prove()?;
+        Ok(stale)
+    }
+
     fn call<T: DeserializeOwned>(&self, call: &BackupCall) -> Result<T> {
         let body = self.send(&Method::POST, "/v1/backup", &encode(call))?;
         let mut bytes = Vec::new();
@@ -141,9 +154,7 @@ impl Origin for RemoteNode {
     }
 
     fn snapshot(&self, file: &Path, progress: Progress<'_>) -> Result<()> {
-        export::receive(self.send(&Method::GET, "/v1/export", &Bytes::new())?, file, progress)?;
-        // The copy has crossed a network and two disks since the node counted it.
-        syncline_store::sqlite::SqliteStore::open_scratch(file)?.prove().map(drop)
+        self.download("/v1/export", file, progress).map(drop)
     }
 
     fn leader(&self) -> Result<LeaderInfo> {

@@ -223,7 +223,7 @@ codes! {
          directories and backup.restore = \"if-empty\"; otherwise choose an empty backup location, \
          one for each writer under the preset `writers`";
     BACKUP_INCOMPLETE, area: Backups, retry: No,
-        "a process has stopped or a database was dropped, and its backup may lack acknowledged commits",
+        "an export, or the backup of a process that has stopped or of a dropped database, may lack acknowledged commits",
         "keep the database's files, fix the cause, and start this process again";
     BACKUP_INTERRUPTED, area: Backups, retry: Yes,
         "a snapshot was given up, because the leader changed or the backup stopped",

@@ -6,6 +6,7 @@ use serde_json::{Value as Json, json};
 use super::{contents, exported, refused, succeed};
 use crate::support::peers::Site;
 use crate::support::trio::insist;
+use crate::support::wait_until;
 
 #[test]
 fn an_export_is_a_plain_file_with_every_rowid_and_without_deleted_rows() {
@@ -65,4 +66,25 @@ fn a_dropped_table_comes_back_from_an_export_and_from_a_nodes_own_file() {
         succeed(&line);
         assert_eq!(exported(&node), expected, "{line}");
     }
+}
+
+#[test]
+#[ignore = "it waits for a leader that is gone: ./test --ci"]
+fn an_export_from_a_replica_succeeds_only_if_its_leader_vouches_for_it() {
+    let site = Site::new();
+    let mut leader = site.leader("acknowledge = 'disk'");
+    let mut follower = site.node("b", &format!("follow = ['{}']", leader.url()));
+    follower.reconfigure("forward_wait = '30s'", "forward_wait = '500ms'");
+    follower.restart();
+    leader.insert(1);
+    assert_eq!(exported(&follower), exported(&leader));
+
+    follower.kill();
+    leader.insert(2);
+    leader.kill();
+    follower.start();
+    wait_until("it has its copy", || follower.position().is_ok());
+    let file = site.path("old.db");
+    refused(&format!("export {} --to {}", follower.url(), file.display()), 5, "BACKUP_INCOMPLETE");
+    assert!(file.exists(), "a repair needs it");
 }

@@ -46,6 +46,8 @@ impl Walkthrough {
                 let follower = self.ports.address(2);
                 self.operator.waits_for(&format!("syncline diff app.db http://{follower}"), "");
                 self.operator.kill_first();
+            } else if line.starts_with("syncline export") && section.contains("exits with 5") {
+                assert_eq!(self.operator.run(&line).0, 5, "{line}");
             } else if line.contains("SELECT") {
                 let (_, below) = section.split_once(&line).unwrap();
                 self.operator.waits_for(&line, below.split(['$', '`']).next().unwrap().trim());

@@ -32,9 +32,19 @@ def nightly_job(world):
 
 
 def export_for_application(world, node):
-    for file in node.folder.glob("application.db*"):
-        file.unlink()
-    world.insist("export", node.url(DATABASE), "--to", node.folder / "application.db")
+    for old in node.folder.glob("application.db*"):
+        old.unlink()
+    file = node.folder / "application.db"
+
+    def export():
+        try:
+            world.command("export", node.url(DATABASE), "--to", file)
+        except Failed:
+            # A follower that is cut off writes the file too.
+            if not file.exists():
+                raise
+
+    eventually("`export` writes the file", export)
 
 
 def start_application(world, node):

@@ -13,7 +13,7 @@ use syncline_base::progress::Reading;
 use syncline_engine::{ClusterReport, DatabaseEntry};
 use syncline_protocol::heal::recount::OWN_COPY_CHANGED;
 
-use super::admin::{TIMEOUT, connect};
+use super::admin::{TIMEOUT, connect, named};
 use super::arguments::VerifyArgs;
 use super::comparison::{Progress, counted, number};
 use super::database::ensure_not_doubted;
@@ -33,6 +33,11 @@ async fn verify_one(arguments: &VerifyArgs) -> Outcome {
         _ => "report",
     };
     let (client, database, status) = connect(&arguments.target).await?;
+    if named(&client, &arguments.target).is_none() && status.placed.copies > 0 {
+        let message = format!("the node has tenants, which a check of {database} would leave out");
+        let hint = "add --all, or --database with a name from `syncline database list`";
+        return Err(Failure::new(Exit::Usage, codes::DATABASE_MISSING, &message, hint));
+    }
     let mirror = status.database(&database).and_then(|db| db.mirror.as_ref());
     let mut progress = Progress::new(arguments.json);
     let answer = tokio::select! {

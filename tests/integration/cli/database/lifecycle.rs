@@ -88,7 +88,11 @@ fn a_database_starts_as_a_copy_or_from_a_backup() {
 fn the_other_commands_reach_a_placed_database_only_by_its_name() {
     let Single { node, dir } = &Single::start("");
     expect(0, node, "database create ADMIN acme", &[]);
-    assert_has(&expect(0, node, "verify ADMIN", &[]), "main: every row agrees");
+    assert_has(&expect(2, node, "verify ADMIN", &[]), "--all");
+    assert_has(&expect(0, node, "verify ADMIN/main", &[]), "main: every row agrees");
+    let file = node.folder().join("main-export.db").display().to_string();
+    assert_has(&expect(2, node, "export ADMIN --to", &[&file]), "DATABASE_MISSING");
+    expect(0, node, "export ADMIN/main --to", &[&file]);
     assert_has(&expect(0, node, "verify ADMIN --database acme", &[]), "acme: every row agrees");
     assert_has(&expect(0, node, "held list ADMIN/acme", &[]), "nothing is held");
     assert_has(&expect(2, node, "verify ADMIN/other", &[]), "DATABASE_UNKNOWN");
