@@ -292,6 +292,34 @@ fn tenants_do_not_start_empty_beside_their_backup() {
 }
 
 #[test]
+fn tenants_without_a_backup_beside_a_database_with_one_are_a_finding() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut node = Node::new(dir.path(), "a", &super::backup_to(&dir.path().join("main")));
+    node.start();
+    node.wait_ready();
+    assert_eq!(findings(&node), "[]");
+    create(&node, "acme").unwrap();
+    refused(&format!("status http://{}", node.admin), 1, "the tenants are not");
+}
+
+#[test]
+fn the_list_of_databases_marks_the_failing_backup_of_an_idle_tenant() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut node, place) = node_with_tenant(dir.path());
+    node.stop();
+    block(&backup_of(&place, "acme"));
+    node.start();
+    node.wait_ready();
+    sql(&node, "acme", "SELECT n FROM t");
+    let list = format!("database list http://{}", node.admin);
+    wait_until("it is marked", || matches!(run(&list), (1, said) if said.contains("backup fails")));
+    node.kill();
+    node.start();
+    node.wait_ready();
+    wait_until("it stays marked", || matches!(run(&list), (1, said) if said.contains("backup")));
+}
+
+#[test]
 fn other_nodes_do_not_harm_the_list() {
     let dir = tempfile::tempdir().unwrap();
     let (_production, place) = node_with_tenant(dir.path());

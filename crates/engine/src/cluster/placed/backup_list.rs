@@ -348,6 +348,13 @@ impl Placed {
             );
             add(Finding::RESTORE_MISMATCH, what.into(), &hint);
         }
+        if self.options.template.backup.is_none()
+            && let Some(saved) = self.options.configured.iter().find(|it| it.backup.is_some())
+            && self.manager.directory().live_count() > 0
+        {
+            let what = format!("{} is backed up, but the tenants are not", saved.name);
+            add("no-backup", what, "add a [backup] section with `to`, and restart this node");
+        }
         // One node speaks for the cluster.
         if !self.is_alone && !self.is_keeper() {
             return;

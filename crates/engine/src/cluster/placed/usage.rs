@@ -1,4 +1,4 @@
-//! The size, write rate and backup age in the list of databases.
+//! The size, the write rate and the state of the backup in the list of databases.
 //!
 //! They change too often for the heartbeats, so the node that lists asks the leaders. No copy opens for it.
 
@@ -12,11 +12,13 @@ use syncline_base::change::Timestamp;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use super::copy::LocalCopy;
 use super::{DatabaseEntry, Placed, PlacedHandle};
 use crate::cluster::node::Cluster;
 use crate::cluster::requests::NodeRequest;
 use crate::database::Database;
 use crate::database::lookup::Databases;
+use crate::database::verdict::Verdict;
 use crate::options::PLACED_FOLDER;
 use crate::state::lock;
 
@@ -29,6 +31,8 @@ pub(in crate::cluster) struct Usage {
     size: u64,
     writes_per_minute: u64,
     backup_age_ms: Option<u64>,
+    #[serde(default)]
+    backup_problem: Option<String>,
 }
 
 type UsageByKey = BTreeMap<String, Usage>;
@@ -44,7 +48,14 @@ impl Usage {
             .with_reader(|reader| Ok((reader.file_extent()?.0, reader.commits_since(since)?)))
             .ok()?;
         let backup = database.backup_status().filter(|backup| backup.is_up());
-        Some(Usage { size, writes_per_minute, backup_age_ms: backup.map(|backup| backup.age_ms) })
+        let mut verdict = Verdict::default();
+        database.judge_backup(&mut verdict);
+        Some(Usage {
+            size,
+            writes_per_minute,
+            backup_age_ms: backup.map(|backup| backup.age_ms),
+            backup_problem: verdict.findings.into_iter().next().map(|finding| finding.what),
+        })
     }
 }
 
@@ -61,8 +72,15 @@ async fn measure(
 impl Placed {
     /// Blocks on storage.
     fn usage_of(&self, key: &str) -> Option<Usage> {
+        let record = lock(&self.copies).get(key).and_then(LocalCopy::backup_record);
+        let backup_problem = record.and_then(|it| it.finding).map(|finding| finding.what);
         if let Some(hosted) = self.hosted.get(key) {
-            return Usage::of(&hosted.database);
+            // A copy that has just reopened has no result of its own yet.
+            let usage = Usage::of(&hosted.database)?;
+            return Some(Usage {
+                backup_problem: backup_problem.or(usage.backup_problem),
+                ..usage
+            });
         }
         let backup_age = lock(&self.copies).get(key)?.backup_age();
         let folder = self.options.template.data_dir.join(PLACED_FOLDER).join(key);
@@ -75,6 +93,7 @@ impl Placed {
             size,
             writes_per_minute: 0,
             backup_age_ms: backup_age.map(|age| age.as_millis() as u64),
+            backup_problem,
         })
     }
 }
@@ -131,6 +150,7 @@ impl PlacedHandle {
                 entry.size = Some(usage.size);
                 entry.writes_per_minute = Some(usage.writes_per_minute);
                 entry.backup_age_ms = usage.backup_age_ms;
+                entry.problem = entry.problem.take().or_else(|| usage.backup_problem.clone());
             }
         }
     }
