@@ -166,7 +166,7 @@ pub(super) async fn read_log(node: &Node, database: &Database, call: ApiRequest)
         BackupCall::Leader => Ok(encode(&database.leader_info()?)),
         BackupCall::EnsureStillLeads => database.ensure_still_leads().map(|()| encode(&())),
         BackupCall::Heartbeat(heartbeat) => {
-            Ok(encode(&database.record_backup_heartbeat(&heartbeat)))
+            Ok(encode(&database.record_backup_heartbeat(&heartbeat)?))
         }
         BackupCall::CatchUp => {
             run_blocking(database.catch_up_for_backup(CATCH_UP_TIMEOUT)).map(|()| encode(&()))

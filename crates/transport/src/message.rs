@@ -161,6 +161,9 @@ pub struct FetchResponse {
     /// Lets a copy of a cluster's database tell which of its undone commits were never acknowledged.
     #[serde(deserialize_with = "if_sent")]
     pub lossless: Option<Lossless>,
+    /// The locations of the `backup --follow` processes that the leader has registered.
+    #[serde(deserialize_with = "if_sent")]
+    pub followed_backups: Option<Vec<String>>,
 }
 
 /// The settings of a database that decide what a leader's writes do. Followers store them as JSON.
@@ -172,6 +175,11 @@ pub struct LeaderSettings {
 }
 
 impl FetchResponse {
+    /// The source's registered backups, if they differ from the `known` ones.
+    pub fn other_followed_backups(&self, known: &[String]) -> Option<&[String]> {
+        self.followed_backups.as_deref().filter(|theirs| *theirs != known)
+    }
+
     /// Refuses the source at `url` if it is too old. A source announces no capabilities, but from release 0.5.0 on it
     /// always sends `may_degrade`.
     pub fn ensure_supported(&self, url: &str) -> Result<()> {

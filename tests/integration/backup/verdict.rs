@@ -46,11 +46,13 @@ fn a_second_backup_does_not_hide_a_failing_one() {
 fn a_dead_follow_is_reported_until_it_stops_cleanly() {
     let site = Site::new();
     let place = site.path("place");
-    let node = site.start("a", "log.reader_expiry = '1ms'");
+    let mut node = site.start("a", "log.reader_expiry = '1ms'");
     let follow = Follow::start(&node, &place, "1h");
     // Without a heartbeat, it would have expired.
     wait_backed_up(&node);
+    wait_until("it is registered", || is_registered(&node));
     drop(follow);
+    node.restart();
     wait_problem(&node, "has been silent");
     refused(&status(&node), 1, "backup --follow");
     assert_eq!(gauge(&node, "up"), 0.0);
@@ -58,6 +60,25 @@ fn a_dead_follow_is_reported_until_it_stops_cleanly() {
     assert_eq!(Follow::start(&node, &place, "1h").terminate().0, 0);
     wait_until("it is forgotten", || node.status()["backup"].is_null());
     assert_eq!(run(&status(&node)).0, 0);
+    node.restart();
+    assert!(node.status()["backup"].is_null());
+}
+
+fn is_registered(node: &Peer) -> bool {
+    let record = std::fs::read_to_string(node.folder().join("main.member"));
+    record.is_ok_and(|it| it.contains("followed_backups"))
+}
+
+#[test]
+fn the_next_leader_expects_a_follow_that_has_died() {
+    let site = Site::new();
+    let leader = site.leader("acknowledge = 'disk'");
+    let follower = site.follower("b", &leader, "");
+    let follow = Follow::start(&leader, &site.path("place"), "1h");
+    wait_until("the follower knows of it", || is_registered(&follower));
+    drop(follow);
+    follower.promote(false).unwrap();
+    assert_eq!(gauge(&follower, "up"), 0.0);
 }
 
 #[test]

@@ -3,8 +3,9 @@
 //! A good verdict means that every backup can restore all writes that were acknowledged longer ago than its age. At a
 //! mirror, those are the application's commits. The exception is the [`GRACE_PERIOD`].
 //!
-//! Left out: the leader knows of a `backup --follow` only in memory. After a restart or a failover, it does not miss
-//! one that has died.
+//! A `backup --follow` is registered in the member file until it stops cleanly, so a later leader misses one that has died.
+//!
+//! Left out: passing that on through a queue or a backing database.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -13,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use syncline_backup::lease::LeaseHealth;
 use syncline_backup::origin::{BackupReport, Heartbeat, leader_damaged};
 use syncline_base::codes;
+use syncline_base::error::Result;
 
 use crate::database::Database;
 use crate::database::verdict::{Finding, Grade, Verdict};
@@ -98,8 +100,8 @@ impl Database {
         backup.record(report, mark);
     }
 
-    /// Returns whether the process should store now, instead of waiting for its interval.
-    pub fn record_backup_heartbeat(&self, heartbeat: &Heartbeat) -> bool {
+    /// Returns whether the process should store now, instead of waiting for its interval. Blocks on storage.
+    pub fn record_backup_heartbeat(&self, heartbeat: &Heartbeat) -> Result<bool> {
         let place = shorten(&heartbeat.place);
         let mut view = lock(&self.shared().backup);
         let is_shutting_down = view.led_during_shutdown.is_some();
@@ -112,7 +114,20 @@ impl Database {
         if heartbeat.is_last && backup.report.stored.is_none() {
             view.external.remove(&place);
         }
-        should_store
+        let running = view.external.iter().filter(|(_, backup)| backup.sends_heartbeats);
+        let running: Vec<String> = running.map(|(place, _)| place.clone()).collect();
+        drop(view);
+
+        let membership = &self.shared().membership;
+        if membership.state().file.followed_backups != running {
+            membership.change(self.options(), |state| {
+                state.file.followed_backups = running;
+                // An idle follower's fetch is answered only for news.
+                state.next_beat();
+                Ok(())
+            })?;
+        }
+        Ok(should_store)
     }
 
     /// Whether this node leads, and its configured backup lacks commits.

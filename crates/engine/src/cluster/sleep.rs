@@ -120,7 +120,9 @@ async fn confirm_until_news(shared: &Shared) {
         let Ok(response) = fetched else { return };
 
         // Another leader, new commits and a new roster all need storage. A new beat does not.
+        let followed_backups = shared.membership.state().file.followed_backups.clone();
         if response.route != [leader.id]
+            || response.other_followed_backups(&followed_backups).is_some()
             || response.view.position != me.position
             || roster::is_due(&me, &response.view.record.roster)
         {

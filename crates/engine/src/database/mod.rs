@@ -283,6 +283,8 @@ impl Database {
         if is_promoted {
             lock(&self.shared().backup).begin_leading(self.shared().now());
         }
+        let followed = self.shared().membership.state().file.followed_backups.clone();
+        lock(&self.shared().backup).expect_heartbeats(&followed, self.shared().now());
         self.shared().set_role(Role::Writer);
         if is_promoted {
             lock(&self.shared().backup).wake_thread();

@@ -128,6 +128,15 @@ impl BackupView {
         }
     }
 
+    /// Expects heartbeats from the processes that an earlier leadership has registered.
+    pub fn expect_heartbeats(&mut self, places: &[String], now: Timestamp) {
+        for place in places {
+            if !self.external.contains_key(place) {
+                self.heard_from(place, now).sends_heartbeats = true;
+            }
+        }
+    }
+
     /// The entry of a process that has just called.
     pub fn heard_from(&mut self, place: &str, now: Timestamp) -> &mut TrackedBackup {
         if self.external.len() >= MAX_EXTERNAL_BACKUPS && !self.external.contains_key(place) {

@@ -68,6 +68,10 @@ pub(crate) struct MemberFile {
     /// Those of the last leader that this node has followed, unless it was a member of a cluster then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader_settings: Option<LeaderSettings>,
+    /// The locations of the `backup --follow` processes that have not stopped cleanly. Followers copy it from their
+    /// source, so that any later leader misses one that has died.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub followed_backups: Vec<String>,
 }
 
 impl MemberFile {
