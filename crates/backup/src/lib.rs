@@ -32,6 +32,7 @@
 //! | `current_copy` | whether an export has all acknowledged writes, and no others |
 //! | `shipper`, `maintenance` | stores new commits; takes snapshots, merges and expires |
 //! | `restore`, `verify`, `revert` | builds a moment; checks all of them; brings a running database back to one |
+//! | `scan` | finds damaged objects by their checksums |
 //! | `fleet` | the backups of several databases together |
 //! | `later` | the commits that such a restore undoes |
 //!
@@ -64,6 +65,7 @@ mod remote;
 pub mod restore;
 mod retention;
 pub mod revert;
+mod scan;
 mod scratch;
 mod segment;
 mod shipper;
@@ -84,6 +86,7 @@ pub use notes::Begun;
 pub use objects::Place;
 pub use remote::RemoteNode;
 pub use retention::Shortening;
+pub use scan::DamagedObject;
 pub use scratch::{Scratch, scratch_failed};
 pub use shipper::Shipper;
 pub use standing::{Branch, BranchState, LeftOut};

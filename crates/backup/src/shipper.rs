@@ -107,6 +107,12 @@ impl Shipper {
         self.listed_at.filter(|_| !self.maintenance.is_running())
     }
 
+    /// Makes the next step list the location, and store again what it has lost.
+    pub fn list_again(&mut self) {
+        self.session = None;
+        self.listed_at = None;
+    }
+
     /// Stores all that is acknowledged now, and maintains the location.
     pub fn once(job: BackupJob, progress: Progress<'_>) -> Result<Tip> {
         let mut shipper = Shipper::continuous(job.clone());

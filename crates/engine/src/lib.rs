@@ -44,7 +44,7 @@
 //! | `forward`, `reports` | a node of a relay | publishes the log; reads or sends reports | `relay/threads.rs` |
 //! | `collect`, `publish`, `merge` | one of many writers | fills, sends and reads the shared log | `writers/mod.rs` |
 //! | `mirror` | a mirror | watches the application's file, and starts rounds | `mirror/thread.rs` |
-//! | `backup`, `snapshot` | a leader with a backup | stores new commits; takes snapshots, merges and expires | `backup/thread.rs`, `syncline_backup` |
+//! | `backup`, `snapshot`, `scan` | a leader with a backup | stores new commits; takes snapshots, merges and expires; looks for damage | `backup/thread.rs`, `syncline_backup`, `backup/scan.rs` |
 //! | `idle` | a cluster's node, once | lets idle databases sleep | `cluster/node.rs` |
 //!
 //! | task | runs at | does | starts in |

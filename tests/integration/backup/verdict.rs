@@ -123,3 +123,22 @@ fn a_backup_without_a_restore_point_is_a_finding_despite_a_long_interval() {
         node.status()["health"].to_string().contains("has no known restore point")
     });
 }
+
+#[test]
+fn a_damaged_object_is_a_finding_until_it_is_moved_away() {
+    let site = Site::new();
+    let place = site.path("place");
+    let node = site.start("a", &format!("heal.full_every = '100ms'\n{}", backup_to(&place)));
+    node.sql(TABLE);
+    wait_backed_up(&node);
+    let snapshot = super::retention::objects(&place, "snapshots").remove(0);
+    let mut bytes = std::fs::read(&snapshot).unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    std::fs::write(&snapshot, bytes).unwrap();
+    wait_problem(&node, "BACKUP_DAMAGED");
+    assert_eq!(gauge(&node, "up"), 0.0);
+
+    std::fs::remove_file(snapshot).unwrap();
+    wait_until("all is well", || run(&status(&node)).0 == 0);
+    wait_until("it restores", || run(&format!("backup verify {}", place.display())).0 == 0);
+}

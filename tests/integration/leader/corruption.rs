@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 
 use crate::support::corruption::{add_orphan_page, misspell, overwrite_root};
 use crate::support::group::Group;
-use crate::support::process::{Node, request};
+use crate::support::peers::Site;
+use crate::support::process::{Node, execute, request};
 use crate::support::program::exit_and_text;
 use crate::support::wait_until;
 
@@ -234,4 +235,30 @@ fn a_leader_goes_on_when_its_statistics_meet_corruption() {
     wait_until("the statistics fail", || group.nodes[0].logged().contains("could not refresh"));
     group.wait_status(0, "it reports the damage", |status| status["state"] == "source-damaged");
     group.write(0, "CREATE TABLE other (n)");
+}
+
+#[test]
+fn the_periodic_recount_finds_a_damaged_index() {
+    let mut group = single_node(|_| "heal.full_every = '100ms'".into());
+    fill(&group);
+    restart_damaged(&mut group, |path| misspell(path, "words", "hello"));
+    wait_until("it is found", || state(&group) == "source-damaged");
+}
+
+#[test]
+fn a_follower_rebuilds_a_damaged_index_by_itself() {
+    let site = Site::new();
+    let leader = site.start("a", "preset = 'leader'\nacknowledge = 'disk'");
+    let mut follower = site.follower("b", &leader, "heal.full_every = '100ms'");
+    for sql in SCHEMA {
+        leader.sql(sql);
+    }
+    let finds_row = |node: &Node| {
+        execute(node.listen, LOOK_UP, &[]).is_ok_and(|found| found["rows"][0][0]["value"] == "7")
+    };
+    wait_until("it has the row", || finds_row(&follower));
+    follower.stop();
+    misspell(&copy_of(&follower), "words", "hello");
+    follower.start();
+    wait_until("it is rebuilt", || finds_row(&follower));
 }

@@ -7,6 +7,7 @@
 //! | `thread` | runs a configured backup |
 //! | `status` | what each backup has reported, and how old it is |
 //! | `inspect` | lists and checks the configured backup for the console |
+//! | `scan` | reads its objects now and then |
 //! | `shutdown` | completes the backup before the database closes |
 //! | `record` | whether a placed copy may close, and what is remembered of its backup then |
 //! | `recover` | starts a database from its backup if no copy exists |
@@ -23,6 +24,7 @@ pub(super) mod plan;
 pub(super) mod record;
 mod recover;
 mod revert;
+mod scan;
 pub(super) mod shutdown;
 mod source;
 pub(super) mod status;

@@ -208,7 +208,10 @@ impl Database {
         };
         let view = lock(&shared.backup);
         if let Some(backup) = &view.configured {
-            visit(Runner::ThisNode, backup, status_of(backup));
+            let mut status = status_of(backup);
+            let damaged = view.last_scan.as_ref().and_then(|scan| scan.damaged.as_ref());
+            status.problem = status.problem.or_else(|| damaged.map(|it| it.problem.clone()));
+            visit(Runner::ThisNode, backup, status);
         }
         for backup in view.external.values() {
             // A process that has died is never forgotten, since the verdict would turn good by itself.

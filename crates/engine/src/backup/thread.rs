@@ -16,6 +16,7 @@ use syncline_base::error::{Error, Result};
 use syncline_base::pacing::Pace;
 
 use super::other_writers::ClaimCloser;
+use super::scan::Scanner;
 use super::status::Runner;
 use crate::database::{Database, DatabaseInner};
 use crate::options::{BackupOptions, Role};
@@ -58,6 +59,7 @@ pub(crate) fn start(database: &Database, options: &BackupOptions) -> Result<()> 
     let mut worker = Worker {
         job,
         shipper: None,
+        scanner: Scanner::default(),
         every: options.every,
         backoff: Backoff::new(FIRST_RETRY, LONGEST_RETRY),
         is_finishing: false,
@@ -86,6 +88,7 @@ struct Worker {
     job: BackupJob,
     /// None while this node does not lead.
     shipper: Option<Shipper>,
+    scanner: Scanner,
     every: Duration,
     backoff: Backoff,
     is_finishing: bool,
@@ -121,11 +124,18 @@ impl Worker {
         let stepped = shipper.step(&mut |_, _, _| ensure_running(stop));
 
         let report = shipper.report();
-        let checked_at = shipper.checked_at();
+        let mut checked_at = shipper.checked_at();
+        let (advice, displaced) = (shipper.retention_advice(), shipper.displaced_commits());
         database.record_backup_report(Runner::ThisNode, &report);
+        if stepped.is_ok() && report.stored.is_some() && self.scanner.step(database.shared()) {
+            self.shipper().list_again();
+            checked_at = None;
+        }
+        // A placed copy stays open until its scan has ended, too.
+        let checked_at = checked_at.filter(|_| !self.scanner.is_running());
         if let Some(tracked) = &mut lock(&database.shared().backup).configured {
-            tracked.advice = shipper.retention_advice();
-            tracked.displaced = shipper.displaced_commits();
+            tracked.advice = advice;
+            tracked.displaced = displaced;
             tracked.checked_at = checked_at;
         }
         let name = &database.options().name;
@@ -163,6 +173,7 @@ impl Worker {
     fn follow(&mut self, database: &Database) {
         if self.shipper.take().is_some() {
             self.claim_closer = Some(ClaimCloser::default());
+            self.scanner = Scanner::default();
         }
         if let Some(closer) = &mut self.claim_closer {
             closer.step(database, &self.job.archive);

@@ -75,7 +75,7 @@ fn has_duties(database: &Database) -> bool {
 /// A copy that differs is woken and stays awake, so that its own checks deal with it.
 pub(super) fn recount(database: &Database, stop: &StopSignal) {
     let shared = database.shared();
-    let difference = match shared.serving.recount(stop) {
+    let difference = match shared.recount_and_check(stop) {
         Ok(report) if report.equal => {
             shared.counters.verified.store(report.position.version.0, Ordering::Relaxed);
             return shared.counters.verified_when.store(shared.now().0, Ordering::Relaxed);

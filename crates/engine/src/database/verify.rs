@@ -4,6 +4,7 @@
 //! that every copy follows; `repair` writes back what the history says. The exception is a cluster with a sound
 //! copy: that one takes the lead, and the damaged file is set aside.
 
+use syncline_base::background::StopSignal;
 use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
 use syncline_protocol::heal::recount::VerifyReport;
@@ -29,7 +30,7 @@ impl Database {
     /// Checks the pages and indexes, which no digest covers.
     pub(crate) fn check_file(&self) -> Result<FileCheck> {
         let shared = self.shared();
-        match shared.find_corruption() {
+        match shared.find_corruption(&StopSignal::default()) {
             // The connections that are already open can still count the rows of a file that was replaced.
             Err(error) if error.code() == codes::RESTORED && !shared.damage.has_earlier() => {
                 let unchecked =

@@ -250,7 +250,12 @@ impl Follower {
             replica.rows_match_digest().map_err(HealError::Copy)?,
             replica.store.position().version,
         );
-        self.conclude_recount(is_equal, version)
+        self.conclude_recount(is_equal, version)?;
+        // The indexes take much longer than the rows, and polls must not wait for them.
+        if is_equal && self.shared.is_file_check_due() {
+            self.recount_beside().map_err(HealError::Copy)?;
+        }
+        Ok(())
     }
 
     /// Writes may be waiting for this follower's confirmations, so it goes on polling.
@@ -258,7 +263,8 @@ impl Follower {
         if self.recount.is_none() {
             let (shared, (sender, result)) = (self.shared.clone(), channel());
             let work = move |stop| {
-                let _ = sender.send(shared.background_pace().run(|| shared.serving.recount(&stop)));
+                let _ =
+                    sender.send(shared.background_pace().run(|| shared.recount_and_check(&stop)));
                 shared.membership.interrupt.notify_waiters();
             };
             self.recount =

@@ -6,13 +6,15 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::thread::Thread;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use serde::{Deserialize, Serialize};
+use syncline_backup::DamagedObject;
 use syncline_backup::lease::LeaseHealth;
 use syncline_backup::origin::BackupReport;
 use syncline_base::change::{Position, Timestamp, Version};
 use syncline_base::error::{Error, Result};
+use syncline_base::net::Address;
 use tokio::sync::oneshot;
 
 use super::file::{IfDamaged, StateFile, json};
@@ -74,6 +76,7 @@ pub(crate) struct BackupView {
     pub last_verification: Option<BackupCheck>,
     /// What was missing when an operator last listed the backup at this node.
     pub listed_damage: Option<String>,
+    pub last_scan: Option<ScanRecord>,
 }
 
 /// What replaying a whole backup has shown. It is kept in `NAME.backup-check`, so that a restart does not hide damage.
@@ -103,11 +106,30 @@ impl BackupCheck {
     }
 }
 
+/// The leader's last reading of all objects. It is kept in `NAME.backup-scan`, so that a restart or the opening of an
+/// idle database neither repeats nor postpones it.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct ScanRecord {
+    pub location: String,
+    pub ended: SystemTime,
+    pub took: Duration,
+    pub damaged: Option<DamagedObject>,
+}
+
+impl ScanRecord {
+    /// The next scan replaces a damaged record.
+    pub fn file(options: &DatabaseOptions) -> StateFile<'_, ScanRecord> {
+        StateFile::of(options, "backup-scan", json(), IfDamaged::Ignore)
+    }
+}
+
 impl BackupView {
     pub fn load(options: &DatabaseOptions) -> Result<BackupView> {
         let Some(backup) = &options.backup else { return Ok(BackupView::default()) };
         let check = BackupCheck::file(options).load()?.filter(|it| it.location == backup.to);
-        Ok(BackupView { last_verification: check, ..BackupView::default() })
+        let location = Address::new(&backup.to).recorded();
+        let last_scan = ScanRecord::file(options).load()?.filter(|it| it.location == location);
+        Ok(BackupView { last_verification: check, last_scan, ..BackupView::default() })
     }
 
     /// Makes the configured backup store now.

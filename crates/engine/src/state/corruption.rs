@@ -1,16 +1,20 @@
-//! Checks the served file for corruption, for `verify` or after a statement's error, and records it as known damage.
+//! Checks the served file for corruption, for `verify`, a periodic recount or a statement's error, and records it as known damage.
 //!
 //! An error alone proves nothing: a client can provoke it, for example with a full-text index that does not fit its
 //! content table. Damage moves the leadership and rebuilds a copy, so only faults of pages and indexes count.
 
 use std::collections::BTreeSet;
+use std::time::Instant;
 
+use syncline_base::background::StopSignal;
 use syncline_base::change::{ValueRef, quoted};
 use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
+use syncline_protocol::heal::recount::VerifyReport;
+use syncline_protocol::heal::schedule::check_pause;
 use syncline_store::sqlite::ReadConnection;
 
-use super::Shared;
+use super::{Shared, lock};
 
 /// How `integrity_check` begins the findings that no SQL can cause. The others concern constraints and virtual tables.
 const FILE_FAULTS: [&str; 3] = [PAGE_FAULT, "wrong # of entries in index ", "row "];
@@ -38,17 +42,42 @@ impl Shared {
             return;
         }
         let Ok(_checking) = self.damage.checking.try_lock() else { return };
-        if let Err(error) = self.find_corruption() {
+        if let Err(error) = self.find_corruption(&StopSignal::default()) {
             tracing::warn!(database = %self.options.name, %error, "could not check the file");
         }
     }
 
+    /// A periodic recount. If the rows agree, it also checks the pages and indexes when that is due.
+    pub(crate) fn recount_and_check(&self, stop: &StopSignal) -> Result<VerifyReport> {
+        let report = self.serving.recount(stop)?;
+        if !report.equal || !self.is_file_check_due() {
+            return Ok(report);
+        }
+        let began = Instant::now();
+        let checked = self.find_corruption(stop);
+        let pause = check_pause(self.options.full_every, began.elapsed());
+        *lock(&self.damage.last_check) = Some((Instant::now(), pause));
+        match checked {
+            Ok(FileCheck { corruption: Some(error), .. }) => return Err(error),
+            Err(error) if !stop.is_set() => {
+                tracing::warn!(database = %self.options.name, %error, "could not check the file");
+            }
+            _ => {}
+        }
+        Ok(report)
+    }
+
+    pub(crate) fn is_file_check_due(&self) -> bool {
+        let is_due = lock(&self.damage.last_check).is_none_or(|(at, pause)| at.elapsed() >= pause);
+        is_due && self.is_on_disk() && !self.damage.has_earlier()
+    }
+
     /// Reads every page and index, and records the corruption, if there is any. Blocks on storage.
-    pub(crate) fn find_corruption(&self) -> Result<FileCheck> {
+    pub(crate) fn find_corruption(&self, stop: &StopSignal) -> Result<FileCheck> {
         let generation = || self.serving.file().ok().map(|file| file.generation);
         let checked = generation();
         let mut unchecked = Vec::new();
-        let fault = match self.file_fault(&mut unchecked) {
+        let fault = match self.file_fault(&mut unchecked, stop) {
             Err(error) if is_sqlite_corruption(&error) => Some(error.message().into()),
             fault => fault?,
         };
@@ -65,8 +94,9 @@ impl Shared {
     /// The first fault in the pages or indexes. If one table needs a collation, function or tokenizer that this node
     /// lacks, SQLite refuses the whole check. The pages and each table are then checked separately, and
     /// last the remaining indexes of the refused tables.
-    fn file_fault(&self, unchecked: &mut Vec<String>) -> Result<Option<String>> {
-        let (_, reader) = self.serving.open(ReadConnection::open)?;
+    fn file_fault(&self, unchecked: &mut Vec<String>, stop: &StopSignal) -> Result<Option<String>> {
+        let (_, mut reader) = self.serving.open(ReadConnection::open)?;
+        reader.pace_until(stop.clone())?;
         let counts = |finding: &str| {
             if !is_file_fault(finding) && FULL_TEXT_FAULTS.iter().any(|it| finding.starts_with(it))
             {
@@ -80,7 +110,8 @@ impl Shared {
             Err(error) if error.kind() == Kind::Invalid => {}
             fault => return fault,
         }
-        let (_, lenient) = self.serving.open(ReadConnection::open_for_page_check)?;
+        let (_, mut lenient) = self.serving.open(ReadConnection::open_for_page_check)?;
+        lenient.pace_until(stop.clone())?;
         let checked = first_fault(&lenient, "PRAGMA main.quick_check", is_page_fault);
         let part = "the allocation of the file's pages";
         if let Some(fault) = unless_refused(checked, part, unchecked)?.flatten() {

@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | the rows do not match the digest | a recount that agrees, or a new copy |
 //! | the schema has drifted | a schema check that agrees, or a new copy |
-//! | the schema had drifted before this opening, or `verify` or a statement met corrupt data | `verify`, or a new copy |
+//! | the schema had drifted before this opening, or a check or a statement met corrupt data | `verify`, or a new copy |
 //!
 //! No background check can end the last. A store takes the indexes, triggers and views that it finds at opening as
 //! committed, and a recount does not read the log.
@@ -12,7 +12,7 @@
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 use syncline_base::error::Error;
@@ -66,6 +66,8 @@ pub(crate) struct Damage {
     is_save_queued: AtomicBool,
     /// Held while a statement's report of corruption is checked.
     pub(super) checking: Mutex<()>,
+    /// When the last periodic check of the pages and indexes ended, and the pause until the next.
+    pub(super) last_check: Mutex<Option<(Instant, Duration)>>,
 }
 
 impl Damage {
@@ -80,6 +82,7 @@ impl Damage {
             saved: Mutex::new(saved),
             is_save_queued: AtomicBool::new(false),
             checking: Mutex::default(),
+            last_check: Mutex::default(),
         })
     }
 

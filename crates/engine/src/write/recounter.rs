@@ -110,7 +110,10 @@ impl Recounter {
         if !self.is_ok() {
             return Ok(());
         }
-        let report = self.shared.serving.recount(stop)?;
+        let report = match occasion {
+            Occasion::AfterWrite => self.shared.serving.recount(stop)?,
+            Occasion::Periodic => self.shared.recount_and_check(stop)?,
+        };
         let last_report = match self.backing {
             Some(recount) if report.equal => recount(self, occasion, stop)?,
             _ => Some(report.clone()),

@@ -23,6 +23,11 @@ pub fn recount_pause(every: Duration, took: Duration) -> Duration {
     SOON.max(took * SMALL_PART).min(every.max(took * LARGEST_PART))
 }
 
+/// The pause after a check of a file's indexes, or of a backup's objects, that `took` so long.
+pub fn check_pause(every: Duration, took: Duration) -> Duration {
+    every.max(took * SMALL_PART)
+}
+
 /// The timer of a reader's full check.
 pub struct FullCheckTimer {
     every: Duration,
