@@ -457,6 +457,20 @@ fn a_sqlite_file_comes_in_whole_whichever_process_is_killed() {
     assert_eq!(count(&node, "parent"), 2);
 }
 
+#[test]
+fn a_file_that_sync_has_made_is_imported_without_the_state_of_sync() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = node(dir.path());
+    let [old, made] = ["old.db", "made.db"].map(|name| file(dir.path(), name, ""));
+    let rows = "CREATE TABLE t (id INTEGER PRIMARY KEY); INSERT INTO t VALUES (1), (2)";
+    Connection::open(&old).unwrap().execute_batch(rows).unwrap();
+    let synced = command(&["sync", &old, &made, "--create"]).output().unwrap();
+    assert!(synced.status.success(), "{}", said(&synced));
+    assert!(Connection::open(&made).unwrap().table_exists(None, "_syncline_sync").unwrap());
+    imported(&node, &["--sqlite", &made]);
+    assert_eq!(count(&node, "t"), 2);
+}
+
 /// Asked of a reader, an import goes on to the writer: its settings and its place, too.
 #[test]
 fn a_reader_sends_an_import_to_its_writer() {

@@ -132,6 +132,8 @@ impl SqliteFile {
         let is_of_a_node = entries.iter().any(|entry| entry.name == "_syncline_state");
         let is_ours = |table: &str| table.starts_with("_syncline_") || is_system_table(table);
         entries.retain(|entry| !(is_of_a_node && is_ours(&entry.table)));
+        // `sync` keeps its state in the file that it writes.
+        entries.retain(|entry| entry.table != "_syncline_sync");
         for entry in entries.iter_mut().filter(|entry| entry.kind == "table") {
             if let Some(original) = mirrored_original(&connection, &entry.name)? {
                 entry.sql = original;
