@@ -4,6 +4,7 @@ import shutil
 import sqlite3
 from contextlib import closing
 
+from node import wait_until
 from test_run import COUNT, INSERT, Machine, ask, execute, stored_rows
 
 
@@ -75,6 +76,25 @@ def test_reserved_names_are_inexact_and_a_plain_table_keeps_its_defaults(scene):
         assert f"_syncline_{name}: left out" in machine.log, machine.log
     output = machine.run("INSERT INTO p (x) VALUES (1)", "SELECT * FROM p", flags=["--allow-inexact"])
     assert output == "[]\n[(1, -5, 'word', '2')]\n", output
+
+
+def test_a_file_that_sync_has_made_comes_back_with_the_state_of_sync(scene):
+    machine = Machine(scene)
+    execute(scene.source, "CREATE TABLE t (n INTEGER PRIMARY KEY); INSERT INTO t VALUES (0)")
+    scene.command("sync", scene.source, machine.file, "--create")
+    state = "SELECT * FROM _syncline_sync ORDER BY name"
+    assert machine.run(state) != "[]\n"
+    machine.assert_no_warning()
+    process = machine.start()
+    ask(process, "INSERT INTO _syncline_sync VALUES ('kept', 'old'), ('gone', '')")
+    ask(process, INSERT)
+    wait_until("the row is stored", lambda: stored_rows(scene) == [0, 1])
+    ask(process, "UPDATE _syncline_sync SET value = 'new' WHERE name = 'kept'")
+    ask(process, "DELETE FROM _syncline_sync WHERE name = 'gone'")
+    questions = state, "SELECT name, sql FROM sqlite_master", "PRAGMA integrity_check"
+    before = machine.end(process, "\n".join(questions))
+    machine.wipe()
+    assert machine.run(*questions) == before
 
 
 def test_counters_keep_their_order(scene):

@@ -16,6 +16,7 @@ use syncline_base::sqlite_format::sql::{stored_columns, terminated};
 use super::connection;
 use super::mirror::notes::{IS_OMISSION, MirrorForm, Note, NoteKind, came_from_mirror};
 use super::mirror::plan::{EXCLUDED, PLAIN_TABLE};
+use super::mirror::sync_state;
 use super::raw::Db;
 use super::schema::is_internal;
 
@@ -265,6 +266,8 @@ fn missing(db: Db) -> Result<Vec<Original>> {
             "table" if original.reason.starts_with(PLAIN_TABLE) => {
                 present_columns(db, &original)? == original_columns(&original, NOT_GENERATED)?
             }
+            // Its rows are notes.
+            "table" if original.sql == sync_state::DEFINITION => false,
             // The copy may have a table of its own under this name.
             "table" if is_internal(&original.name) => original.reason != EXCLUDED,
             "table" | "view" => !has_owner,

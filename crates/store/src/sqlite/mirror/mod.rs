@@ -5,7 +5,7 @@
 //! | [`plan`] | the schema that copies get for the source's, and what it leaves out |
 //! | [`migrate`], [`alteration`] | the steps from the copy's schema to that one |
 //! | [`rows`] | puts and deletes rows by key |
-//! | [`notes`], [`catalogue`] | what the copies record about the source besides rows and schema |
+//! | [`notes`], [`catalogue`], [`sync_state`] | what the copies record about the source besides rows and schema |
 //! | [`original`], [`ending`] | makes a copy the application's file again, or an ordinary database |
 //! | [`unit`](mod@unit) | the transaction around it all: a commit, or a fill |
 //!
@@ -21,4 +21,5 @@ pub(super) mod notes;
 pub(super) mod original;
 pub(super) mod plan;
 pub(super) mod rows;
+pub(super) mod sync_state;
 mod unit;

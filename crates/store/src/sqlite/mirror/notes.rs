@@ -3,6 +3,8 @@
 //! Notes are rows of `syncline_mirror_schema`, so they travel in commits and the digest covers them. Their `type` is a
 //! [`NoteKind`] instead of a kind of object, and their value is in `reason`. Release 0.3.0 ignores rows with an empty `sql`.
 
+use std::collections::HashSet;
+
 use syncline_base::change::layout::MIRROR_SCHEMA_TABLE;
 use syncline_base::change::{Value, ValueRef};
 use syncline_base::error::Result;
@@ -37,10 +39,12 @@ pub(crate) enum NoteKind {
     Values,
     /// An index whose entries differ from the source's.
     Reindex,
+    /// A row of the table in which `sync` keeps its state.
+    Sync,
 }
 
 impl NoteKind {
-    pub const ALL: [NoteKind; 9] = [
+    pub const ALL: [NoteKind; 10] = [
         Self::Form,
         Self::File,
         Self::Order,
@@ -50,6 +54,7 @@ impl NoteKind {
         Self::Bytes,
         Self::Values,
         Self::Reindex,
+        Self::Sync,
     ];
 
     fn as_str(self) -> &'static str {
@@ -63,6 +68,7 @@ impl NoteKind {
             Self::Bytes => "bytes",
             Self::Values => "values",
             Self::Reindex => "reindex",
+            Self::Sync => "sync",
         }
     }
 
@@ -163,8 +169,9 @@ pub(crate) fn came_from_mirror(db: Db) -> Result<bool> {
 impl SqliteStore {
     /// Replaces all notes of one kind in the open unit. Unchanged notes are not written.
     pub(crate) fn set_notes(&mut self, kind: NoteKind, notes: &[Note]) -> Result<()> {
+        let names: HashSet<&str> = notes.iter().map(|note| note.name.as_str()).collect();
         for old in kind.read(self.db)? {
-            if notes.iter().all(|note| note.name != old.name) {
+            if !names.contains(old.name.as_str()) {
                 let key = [kind.as_str(), &old.name].map(ValueRef::Text);
                 self.delete_mirrored(MIRROR_SCHEMA_TABLE, &key)?;
             }

@@ -4,8 +4,8 @@ use syncline_base::change::ValueRef;
 use syncline_base::error::Result;
 use syncline_base::sqlite_format::sql::without_stored_clauses;
 
-use super::catalogue;
 use super::notes::{AUTO_VACUUM, MODE, Note, NoteKind, PAGE_SIZE};
+use super::{catalogue, sync_state};
 use crate::sqlite::raw::Db;
 
 pub(crate) struct OriginalFile {
@@ -15,6 +15,7 @@ pub(crate) struct OriginalFile {
     statistics: Vec<Note>,
     generated: Vec<Note>,
     bytes: Vec<Note>,
+    sync_state: Vec<Note>,
 }
 
 impl OriginalFile {
@@ -26,6 +27,7 @@ impl OriginalFile {
             statistics: NoteKind::Statistics.read(copy)?,
             generated: NoteKind::Generated.read(copy)?,
             bytes: NoteKind::Bytes.read(copy)?,
+            sync_state: NoteKind::Sync.read(copy)?,
         })
     }
 
@@ -54,6 +56,7 @@ impl OriginalFile {
         // Release 0.3.0 recorded nothing, and a former mirror has deleted its notes.
         let Some(order) = &self.order else { return Ok(()) };
         file.execute_batch("PRAGMA writable_schema = ON; BEGIN")?;
+        sync_state::write(file, &self.sync_state)?;
         catalogue::write_statistics(file, &self.statistics)?;
         catalogue::write_order(file, order)?;
         if let Some(order) = &self.sequences {

@@ -24,6 +24,7 @@ use syncline_base::sqlite_format::sql::{tokens, without_stored_clauses};
 
 use super::catalogue::{SourceSchema, read_schema};
 use super::notes::{MirrorForm, Note, NoteKind};
+use super::sync_state;
 use crate::sqlite::client::authorizer::Authorizer;
 use crate::sqlite::connection::in_memory;
 use crate::sqlite::raw::Db;
@@ -48,6 +49,11 @@ impl Omission {
     /// Whether the operator has asked for it.
     pub fn is_excluded(&self) -> bool {
         self.reason == EXCLUDED
+    }
+
+    /// Whether an export would differ from the source in a way that nobody has asked for.
+    pub fn is_inexact(&self) -> bool {
+        !self.is_excluded() && self.object.sql != sync_state::DEFINITION
     }
 }
 

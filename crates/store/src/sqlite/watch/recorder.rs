@@ -11,9 +11,9 @@ use super::failure::RoundError;
 use super::page_set::PageSet;
 use super::walk::Trees;
 use crate::sqlite::mirror::catalogue::{read_sequence_order, read_statistics};
-use crate::sqlite::mirror::invalid_text;
 use crate::sqlite::mirror::notes::{AUTO_VACUUM, MODE, Note, NoteKind, PAGE_SIZE};
 use crate::sqlite::mirror::plan::Plan;
+use crate::sqlite::mirror::{invalid_text, sync_state};
 use crate::sqlite::schema::sequences::Sequences;
 use crate::sqlite::{Db, SqliteStore};
 
@@ -23,32 +23,34 @@ pub(super) struct Recorder {
     file: Option<[u32; 3]>,
     values: Option<Vec<Note>>,
     sequence_names: Option<Vec<String>>,
-    /// Any change of the statistics writes one of these pages, or changes the schema.
-    statistics_pages: Vec<u32>,
+    /// Any change of the statistics or of the state of `sync` writes one of these pages, or changes the schema.
+    noted_pages: Vec<u32>,
 }
 
 impl Recorder {
-    /// `written` are the pages that may have changed; none means all.
-    pub fn record_statistics(
+    /// Records the tables whose rows travel as notes. `written` are the pages that may have changed; none means all.
+    pub fn record_noted_tables(
         &mut self,
         source: Db,
         plan: &Plan,
         written: Option<&PageSet>,
         copy: &mut SqliteStore,
     ) -> Result<(), RoundError> {
-        if written.is_some_and(|it| !self.statistics_pages.iter().any(|page| it.contains(*page))) {
+        if written.is_some_and(|it| !self.noted_pages.iter().any(|page| it.contains(*page))) {
             return Ok(());
         }
-        let notes = read_statistics(source, |table| plan.excludes(table))?;
-        self.statistics_pages.clear();
-        for note in &notes {
+        let statistics = read_statistics(source, |table| plan.excludes(table))?;
+        let state = sync_state::read(source, plan)?;
+        let tables = statistics.iter().map(|note| note.name.as_str());
+        self.noted_pages.clear();
+        for table in tables.chain(state.is_some().then_some(sync_state::TABLE)) {
             // It still describes `main`. The prefix avoids an application's table of that name.
             let sql = "SELECT pageno FROM temp.dbstat WHERE name = ?1";
-            let name = [ValueRef::Text(&note.name)];
-            self.statistics_pages
-                .extend(source.query_all(sql, &name, |row| Ok(row.i64(0) as u32))?);
+            let name = [ValueRef::Text(table)];
+            self.noted_pages.extend(source.query_all(sql, &name, |row| Ok(row.i64(0) as u32))?);
         }
-        copy.set_notes(NoteKind::Statistics, &notes).map_err(RoundError::of_copy)
+        copy.set_notes(NoteKind::Statistics, &statistics).map_err(RoundError::of_copy)?;
+        copy.set_notes(NoteKind::Sync, &state.unwrap_or_default()).map_err(RoundError::of_copy)
     }
 
     /// SQLite updates a counter in place, so the order changes only with the names.

@@ -146,7 +146,7 @@ impl Baseline {
         }
 
         let known_pages = written.as_ref().filter(|_| !self.is_plan_new);
-        self.recorder.record_statistics(snapshot.db, &self.plan, known_pages, copy)?;
+        self.recorder.record_noted_tables(snapshot.db, &self.plan, known_pages, copy)?;
 
         let dropped_roots = std::mem::take(&mut self.dropped_roots);
         let mut walk =

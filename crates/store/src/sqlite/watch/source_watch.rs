@@ -460,7 +460,7 @@ impl SourceWatch {
     /// The name of each object that is not mirrored exactly, with the reason.
     pub fn inexact_objects(&self) -> Vec<(String, String)> {
         let Some(baseline) = &self.baseline else { return Vec::new() };
-        let omitted = baseline.plan.omissions.iter().filter(|it| !it.is_excluded());
+        let omitted = baseline.plan.omissions.iter().filter(|it| it.is_inexact());
         let mut inexact: Vec<_> =
             omitted.map(|it| (it.object.name.clone(), it.reason.clone())).collect();
         inexact.extend(baseline.recorder.inexact_tables());
