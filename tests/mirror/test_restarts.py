@@ -97,6 +97,16 @@ def test_a_file_that_sync_has_made_comes_back_with_the_state_of_sync(scene):
     assert machine.run(*questions) == before
 
 
+def test_a_negative_zero_in_an_integer_column_comes_back_as_zero(scene):
+    """SQLite 3.55 stores it as this edit of the schema leaves it."""
+    machine = Machine(scene)
+    as_integer = "UPDATE sqlite_master SET sql = 'CREATE TABLE t (n INTEGER)'"
+    execute(machine.file, f"CREATE TABLE t (n); INSERT INTO t VALUES (-0.0); PRAGMA writable_schema = ON; {as_integer}")
+    assert machine.run("SELECT n FROM t") == "[(-0.0,)]\n"
+    machine.wipe()
+    assert machine.run("SELECT n FROM t") == "[(0,)]\n"
+
+
 def test_counters_keep_their_order(scene):
     machine = Machine(scene)
     tables = [f"CREATE TABLE {name} (id INTEGER PRIMARY KEY AUTOINCREMENT)" for name in "abc"]

@@ -168,6 +168,10 @@ impl RowDecoder {
         let is_numeric =
             matches!(self.columns[place].affinity, Affinity::Integer | Affinity::Numeric);
         match value {
+            // SQLite 3.55 keeps a bound -0.0, which earlier versions store as 0. That is no reason to refuse a restore.
+            ValueRef::Real(real) if is_numeric && real == 0.0 && real.is_sign_negative() => {
+                Mirrored::Exact(ValueRef::Integer(0))
+            }
             ValueRef::Real(real)
                 if is_numeric && real.fract() == 0.0 && real.abs() < i64::MAX as f64 =>
             {
