@@ -253,7 +253,7 @@ declare_keys! {
         [MIRROR_EXCLUDE] key("databases.*.mirror.exclude", List, Some(""), "The tables to leave out."),
         [MIRROR_EVERY] key("databases.*.mirror.every", Duration, Some("10ms"), "The minimum time between two \
             reads of the file. The application's transactions between them become one commit."),
-        [MIRROR_LINGER] key("databases.*.mirror.linger", Duration, Some("1s"), "How long the file stays open after the application has closed it. Each reopening reads the whole file, so raise it if the application connects for each request."),
+        [MIRROR_LINGER] key("databases.*.mirror.linger", Duration, Some("1s"), "How long the file stays open after the application has closed it. Each reopening reads the whole file, so raise it if the application connects for each request. `run` decides by itself, unless this exceeds a second."),
         [MIRROR_MAX_DELETE] key("databases.*.mirror.max_delete", Text, Some("20%"), "If a file that was emptied, or whose history is uncertain, lacks more than this share of all rows, or this number of rows, the mirror waits for `syncline resolve`."),
         [.check_every] key("databases.*.heal.check_every", Duration, Some("40s"), "HEAL: how often a reader polls the backing database when nothing wakes it."),
         [.full_every] key("databases.*.heal.full_every", Duration, Some("5m"), "HEAL: how often a copy checks \

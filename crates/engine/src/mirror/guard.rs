@@ -69,7 +69,7 @@ pub(super) struct PendingRound<'a> {
     pub report: &'a RoundReport,
     pub copy: &'a mut SqliteStore,
     pub keeps_source: bool,
-    pub source: &'a SourceWatch,
+    pub source: &'a mut SourceWatch,
 }
 
 impl Guard {

@@ -17,6 +17,7 @@
 //! | --- | --- |
 //! | `thread` | when a round or a recount runs, and what follows a failure |
 //! | `round` | one commit, or a fill under a new epoch |
+//! | `linger` | whether the mirror stays connected to the file between rounds |
 //! | `form` | when the copies may hold STORED columns as plain ones |
 //! | `guard`, `provenance` | which files need an operator's decision; what is remembered for that |
 //! | `deposed` | reports writes to the file of a former mirror |
@@ -28,6 +29,7 @@
 mod deposed;
 mod form;
 mod guard;
+mod linger;
 mod operations;
 mod preset;
 mod provenance;

@@ -28,6 +28,8 @@ pub(super) struct Round {
     pub options: RoundOptions,
     /// An operator has decided that the file is right.
     pub keeps_source: bool,
+    /// The application's close should not find the mirror's connection while the copy syncs its disk.
+    pub disconnects: bool,
 }
 
 /// A round that is durable.
@@ -108,6 +110,8 @@ impl Round {
         store: &mut SqliteStore,
         watch: &mut SourceWatch,
     ) -> Result<RoundReport, RoundError> {
+        // An earlier try may have disconnected.
+        watch.open()?;
         let report = watch.round(store, self.options)?;
         lock(&MirrorState::of(shared).guard).check(PendingRound {
             shared,
@@ -117,6 +121,9 @@ impl Round {
             keeps_source: self.keeps_source,
             source: watch,
         })?;
+        if self.disconnects {
+            watch.disconnect();
+        }
         Ok(report)
     }
 

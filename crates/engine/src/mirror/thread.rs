@@ -15,10 +15,11 @@ use syncline_base::error::{Error, Result};
 use syncline_base::{codes, test_hooks};
 use syncline_store::Source;
 use syncline_store::sqlite::watch::journal::turn_wal_on;
-use syncline_store::sqlite::watch::{RoundOptions, SourceStamp, SourceWatch, WalMark};
+use syncline_store::sqlite::watch::{RoundOptions, ScanCause, SourceStamp, SourceWatch, WalMark};
 
 use super::form;
 use super::guard::trusts_command;
+use super::linger::Linger;
 use super::provenance::wal_mark_file;
 use super::round::{Round, RoundSummary, wait_for_backup};
 use super::state::{Command, MirrorState, Request, options_of};
@@ -38,12 +39,6 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 /// A node that stops or hands over waits so long for its last round.
 const LAST_ROUND: Duration = Duration::from_secs(2);
-
-/// An application that replaces its file while the mirror lingers gets the old WAL. So under `run`, the mirror lingers
-/// only for so many times as long as reading the file again takes, within these bounds.
-const LINGER_SCANS: u32 = 10;
-const SHORTEST_LINGER: Duration = Duration::from_millis(50);
-const LONGEST_LINGER: Duration = Duration::from_secs(1);
 
 /// Saving the mark of the WAL syncs a file, so not every round does it.
 const SAVE_MARK_EVERY: Duration = Duration::from_millis(200);
@@ -111,8 +106,7 @@ struct Mirror<'a> {
     recount: Option<RunningRecount>,
     failure: Option<Failure>,
     backoff: Backoff,
-    /// How long the last round took that read the whole file.
-    scan_time: Duration,
+    linger: Linger,
     /// When the command of `run` was first seen running.
     command_began: Option<Instant>,
     /// The end of the WAL in the last round.
@@ -124,7 +118,10 @@ impl<'a> Mirror<'a> {
     fn new(shared: &'a Shared, queue: WriteQueue, stop: StopSignal) -> Mirror<'a> {
         let state = MirrorState::of(shared);
         let options = options_of(shared);
-        let watch = SourceWatch::new(&options.source, &options.exclude, state.progress.clone());
+        let mut watch = SourceWatch::new(&options.source, &options.exclude, state.progress.clone());
+        if lock(&shared.backup).host.is_run() {
+            watch.follow_closes();
+        }
         Mirror {
             shared,
             state,
@@ -138,7 +135,7 @@ impl<'a> Mirror<'a> {
             recount: None,
             failure: None,
             backoff: Backoff::new(2 * LONGEST_TICK, LONGEST_PAUSE),
-            scan_time: Duration::ZERO,
+            linger: Linger::new(options.linger, Instant::now()),
             command_began: None,
             wal_mark: None,
             saved_mark: None,
@@ -207,6 +204,11 @@ impl<'a> Mirror<'a> {
             let openers = lock(&self.watch).openers();
             lock(&self.state.view).openers = Some(openers);
         }
+        if self.linger_time().is_none() {
+            lock(&self.watch).let_go();
+        } else if self.host().is_run() && lock(&self.watch).has_lingered(Duration::ZERO) {
+            self.linger.note_close();
+        }
         Ok(())
     }
 
@@ -227,7 +229,8 @@ impl<'a> Mirror<'a> {
         };
         let is_awaited = self.requests.iter().any(|it| it.command != Command::Recount);
         let is_round_due = now >= self.round_due || is_awaited || self.stop.is_set();
-        let is_leaving = lock(&self.watch).has_lingered(self.linger());
+        let linger = self.linger_time().unwrap_or_default();
+        let is_leaving = lock(&self.watch).has_lingered(linger);
 
         if options.fills || options.recounts || (has_news && (is_round_due || is_leaving)) {
             let round = self.run_round(options)?;
@@ -253,15 +256,13 @@ impl<'a> Mirror<'a> {
         Ok(())
     }
 
-    fn linger(&self) -> Duration {
-        let host = lock(&self.shared.backup).host;
-        match host {
-            Host::Command if self.options.linger <= LONGEST_LINGER => {
-                (self.scan_time * LINGER_SCANS).max(SHORTEST_LINGER).min(self.options.linger)
-            }
-            Host::Node | Host::Command => self.options.linger,
-            Host::StartingCommand | Host::SingleBackup => Duration::MAX,
-        }
+    fn host(&self) -> Host {
+        lock(&self.shared.backup).host
+    }
+
+    /// None if the mirror is connected only during rounds.
+    fn linger_time(&self) -> Option<Duration> {
+        self.linger.time(self.host(), Instant::now())
     }
 
     fn may_try(&self, now: Instant) -> bool {
@@ -280,6 +281,8 @@ impl<'a> Mirror<'a> {
     }
 
     fn run_round(&mut self, options: RoundOptions) -> Result<RoundSummary> {
+        let is_command_running = self.host() == Host::Command;
+        lock(&self.watch).trusts_index = is_command_running;
         let opened = lock(&self.watch).open();
         let tail = match opened {
             Err(error) if error.code() == codes::SOURCE_NOT_WAL && trusts_command(self.shared) => {
@@ -290,7 +293,11 @@ impl<'a> Mirror<'a> {
             opened => opened?,
         };
         lock(&self.state.view).is_open = true;
-        let round = Round { options, keeps_source: self.is_asked(Command::KeepSource) };
+        let round = Round {
+            options,
+            keeps_source: self.is_asked(Command::KeepSource),
+            disconnects: self.linger_time().is_none(),
+        };
 
         let watch = self.watch.clone();
         let (reply, answer) = channel();
@@ -321,9 +328,8 @@ impl<'a> Mirror<'a> {
         self.state.freshness.observe(round.began.elapsed(), self.shared.now());
         self.backoff.reset();
         self.wal_mark.clone_from(&round.wal);
-        if round.scan.is_some() {
-            self.scan_time = round.began.elapsed();
-        }
+        let scan_time = (round.scan == Some(ScanCause::Reopen)).then_some(round.held_snapshot);
+        self.linger.note_round(scan_time, Instant::now());
         // Otherwise a commit could wait for both intervals.
         if self.shared.options.backup.as_ref().is_some_and(|it| it.every <= self.options.every) {
             lock(&self.shared.backup).wake_thread();
@@ -393,7 +399,7 @@ impl<'a> Mirror<'a> {
         lock(&self.watch).close();
         let source = lock(&self.watch).opened_as;
         let is_new = self.failure.as_ref().is_none_or(|known| known.error.code() != error.code());
-        let fails_start = lock(&self.shared.backup).host == Host::StartingCommand;
+        let fails_start = self.host() == Host::StartingCommand;
         if is_new && !fails_start && error.code() != codes::CLOSING {
             tracing::warn!(database = %self.shared.options.name, "{error}");
         }
@@ -408,7 +414,7 @@ impl<'a> Mirror<'a> {
             .saved_mark
             .as_ref()
             .is_none_or(|(saved, at)| saved != mark && at.elapsed() >= SAVE_MARK_EVERY);
-        if is_due && lock(&self.shared.backup).host.is_run() {
+        if is_due && self.host().is_run() {
             // An older mark only detects fewer losses.
             let _ = wal_mark_file(&self.shared.options).save(mark);
             self.saved_mark = Some((mark.clone(), Instant::now()));
@@ -416,7 +422,7 @@ impl<'a> Mirror<'a> {
     }
 
     fn watch_for_tables(&mut self) {
-        if lock(&self.shared.backup).host != Host::Command {
+        if self.host() != Host::Command {
             return;
         }
         let is_overdue =

@@ -6,7 +6,7 @@
 //!
 //! # Invariants
 //!
-//! - The command starts only after every file is accepted, and its mirror has opened it.
+//! - The command starts only after every file is accepted, and its mirror has opened it once.
 //! - No failure of a mirror or a backup ends the command. Only another `run` that has taken a lease does.
 //! - The exit code is 0 only if the backups have every commit of the command.
 //! - Standard input and output belong to the command.

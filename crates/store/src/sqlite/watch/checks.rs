@@ -23,7 +23,7 @@ use crate::disk::{beside, network_file_system};
 const LOCK_GRACE: Duration = Duration::from_millis(250);
 const LOCK_POLL: Duration = Duration::from_millis(25);
 
-type Inode = (u64, u64);
+pub(super) type Inode = (u64, u64);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct FileStamp {
@@ -31,7 +31,7 @@ pub(super) struct FileStamp {
     pub bytes: u64,
     pub modified: (i64, i64),
     /// Unlike `modified`, no program can set it back.
-    changed: (i64, i64),
+    pub changed: (i64, i64),
 }
 
 impl FileStamp {
@@ -83,6 +83,8 @@ pub(super) struct Claim {
     /// Without links.
     pub path: PathBuf,
     pub inode: Inode,
+    /// Another process uses `-shm` without locks, so connecting needs a [pin](super::pin).
+    pub needs_pin: bool,
 }
 
 impl Drop for Claim {
@@ -93,7 +95,8 @@ impl Drop for Claim {
 
 impl Claim {
     /// Fails unless SQLite can open the file without harm. `former_wal` is the WAL of a file that was replaced.
-    pub fn take(path: &Path, former_wal: Option<&File>) -> Result<Claim> {
+    /// `trusts_index` says that a `-shm` in use is not left over from before a power loss.
+    pub fn take(path: &Path, former_wal: Option<&File>, trusts_index: bool) -> Result<Claim> {
         let metadata = match fs::metadata(path) {
             Ok(metadata) if !metadata.is_file() => return Err(not_sqlite(path)),
             Ok(metadata) if metadata.len() == 0 => return Err(missing(path, "is empty")),
@@ -112,14 +115,14 @@ impl Claim {
             ));
         }
 
-        let claim = Claim::register(path, FileStamp::of(&metadata).inode)?;
+        let mut claim = Claim::register(path, FileStamp::of(&metadata).inode)?;
         // No connection has the file yet, so closing this descriptor drops no lock.
         let file = File::open(path).map_err(|error| unreadable(path, error))?;
         check_header(path, &file)?;
         if let Some(former_wal) = former_wal {
             claim.check_wal(&file, former_wal)?;
         }
-        claim.check_locks(&file, former_wal)?;
+        claim.check_locks(&file, former_wal, trusts_index)?;
         Ok(claim)
     }
 
@@ -133,11 +136,16 @@ impl Claim {
             );
         }
         claimed.push(inode);
-        Ok(Claim { path, inode })
+        Ok(Claim { path, inode, needs_pin: false })
     }
 
     /// SQLite resets `-shm` if it finds no lock on it, which would harm an application that has lost its locks.
-    fn check_locks(&self, file: &File, former_wal: Option<&File>) -> Result<()> {
+    fn check_locks(
+        &mut self,
+        file: &File,
+        former_wal: Option<&File>,
+        trusts_index: bool,
+    ) -> Result<()> {
         let index = beside(&self.path, "-shm");
         if sqlite_descriptor(&index).is_some() {
             // The application is this process. SQLite shares its `-shm` with a new connection, and resets nothing.
@@ -146,8 +154,13 @@ impl Claim {
         let deadline = Instant::now() + LOCK_GRACE;
         while self.is_open_without_locks(file, former_wal) {
             if Instant::now() >= deadline {
-                let process = File::open(&index).ok().as_ref().and_then(process_that_maps);
-                return Err(unlocked(&self.path, process));
+                let index = File::open(&index).ok();
+                let is_in_use = |index: &File| matches!(is_sole_opener(index), Ok(false));
+                self.needs_pin = trusts_index && index.as_ref().is_some_and(is_in_use);
+                if self.needs_pin {
+                    return Ok(());
+                }
+                return Err(unlocked(&self.path, index.as_ref().and_then(process_that_maps)));
             }
             std::thread::sleep(LOCK_POLL);
         }

@@ -17,6 +17,7 @@
 //! | [`file`](mod@file), [`checks`] | opens and closes the file without harming its owner |
 //! | [`journal`] | turns WAL mode on, before a mirror starts |
 //! | [`openers`] | finds out whether another process has the file open |
+//! | [`pin`], [`removal`] | connects again without resetting `-shm`; reopens without a scan |
 //! | [`origin`], [`evidence`] | which version a file came from; what has happened to it outside SQLite |
 //! | [`wal`], [`page_set`] | reads the WAL's frame headers, without a lock |
 //! | [`snapshot`], [`decoder`] | reads pages; makes rows of records |
@@ -46,8 +47,10 @@ mod openers;
 mod origin;
 mod page_map;
 mod page_set;
+mod pin;
 mod recorder;
 mod recount;
+mod removal;
 mod round;
 mod schema_pages;
 mod snapshot;

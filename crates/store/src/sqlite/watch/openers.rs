@@ -11,7 +11,7 @@
 //!
 //! Left out: processes under another kernel, such as the host of a virtual machine with a shared folder.
 
-use std::fs::{self, File};
+use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind};
 use std::mem::ManuallyDrop;
 use std::os::fd::{AsRawFd, FromRawFd, RawFd};
@@ -129,13 +129,18 @@ pub(super) fn is_locked_exclusively(file: &File, byte: i32) -> bool {
     would_conflict(file, byte, libc::F_RDLCK as libc::c_short)
 }
 
-fn would_conflict(file: &File, byte: i32, lock_type: libc::c_short) -> bool {
+pub(super) fn byte_lock(byte: i32, lock_type: libc::c_short) -> libc::flock {
     // SAFETY: all zeros are a valid `flock`.
     let mut lock: libc::flock = unsafe { std::mem::zeroed() };
     lock.l_type = lock_type;
     lock.l_whence = libc::SEEK_SET as libc::c_short;
     lock.l_start = byte.into();
     lock.l_len = 1;
+    lock
+}
+
+fn would_conflict(file: &File, byte: i32, lock_type: libc::c_short) -> bool {
+    let mut lock = byte_lock(byte, lock_type);
     // SAFETY: the descriptor is open, and F_GETLK only writes to `lock`.
     let code = unsafe { libc::fcntl(file.as_raw_fd(), libc::F_GETLK, &raw mut lock) };
     code != 0 || lock.l_type != libc::F_UNLCK as libc::c_short
@@ -160,8 +165,16 @@ pub(super) fn process_that_maps(index: &File) -> Option<u32> {
 ///
 /// All connections to a database share this descriptor. Use it only while one of them is open.
 pub(super) fn sqlite_descriptor(index: &Path) -> Option<ManuallyDrop<File>> {
-    let wanted = fs::metadata(index).ok()?;
-    open_descriptors().into_iter().find_map(|descriptor| {
+    find_descriptor(&fs::metadata(index).ok()?, None)
+}
+
+/// The same, while the mirror has opened the file too.
+pub(super) fn other_descriptor(index: &File) -> Option<ManuallyDrop<File>> {
+    find_descriptor(&index.metadata().ok()?, Some(index.as_raw_fd()))
+}
+
+fn find_descriptor(wanted: &Metadata, except: Option<RawFd>) -> Option<ManuallyDrop<File>> {
+    open_descriptors().into_iter().filter(|it| Some(*it) != except).find_map(|descriptor| {
         // SAFETY: the file is never closed. A descriptor of another file, or a closed one, is only passed to `fstat`.
         let file = ManuallyDrop::new(unsafe { File::from_raw_fd(descriptor) });
         let found = file.metadata().ok()?;

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! has_news ─► open ─► round ─► (the copy commits) ─► confirm ─► has_lingered ─► close_unless_in_use
+//!                                                       └─► let_go
 //! ```
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -18,13 +19,14 @@ use syncline_base::sqlite_format::{FileCounters, FileHeader};
 use super::checks::SourceStamp;
 use super::evidence::Evidence;
 use super::failure::{RoundError, damaged_source, explain};
-use super::file::{Closed, Condition, SourceFile};
+use super::file::{Closed, Condition, LastPages, SourceFile};
 use super::index::SourceIndex;
 use super::index_checks::IndexChecks;
 use super::large_values::LargeUpdates;
 use super::openers::Openers;
 use super::page_set::PageSet;
 use super::recount::{self, Mismatch};
+use super::removal::RemovalWatch;
 use super::round::{Baseline, RoundOptions, RowLoss, encoding_of};
 use super::schema_pages::SchemaPages;
 use super::snapshot::{Progress, SourceConnection, interrupted};
@@ -102,6 +104,11 @@ pub struct SourceWatch {
     pub opened_as: SourceStamp,
     /// How the file was closed last.
     closed: Closed,
+    /// Of the closed file. Together they can spare the next round a scan.
+    last_pages: Option<LastPages>,
+    removal: Option<RemovalWatch>,
+    /// Set once the file has been open since the machine started, so that a `-shm` in use is valid even without locks.
+    pub trusts_index: bool,
     /// A round takes it, and only its confirmation gives it back.
     baseline: Option<Box<Baseline>>,
     /// Set while the file may have changed in ways that no WAL has shown.
@@ -132,6 +139,9 @@ impl SourceWatch {
             file: None,
             opened_as: SourceStamp::at(path),
             closed: Closed::Unknown,
+            last_pages: None,
+            removal: None,
+            trusts_index: false,
             baseline: None,
             doubt: Some(ScanCause::Start),
             evidence: None,
@@ -141,6 +151,11 @@ impl SourceWatch {
             form: MirrorForm::Originals,
             encoding: Encoding::Utf8,
         }
+    }
+
+    /// Prepares for [`let_go`](Self::let_go): a file that nobody has written since its close is reopened without a scan.
+    pub fn follow_closes(&mut self) {
+        self.removal = RemovalWatch::new();
     }
 
     /// The copy's form, unless the next round may find another file than the one that the copy equals.
@@ -175,48 +190,101 @@ impl SourceWatch {
         is_unsettled || has_commits
     }
 
-    fn is_as_closed(&self) -> bool {
-        matches!(self.closed, Closed::Complete(stamp) if stamp == SourceStamp::at(&self.path))
+    fn is_as_closed(&mut self) -> bool {
+        let now = SourceStamp::at(&self.path);
+        if let Closed::Complete(stamp) = self.closed {
+            return stamp == now;
+        }
+        let lacks_nothing = self.last_pages.as_ref().is_some_and(|last| {
+            last.pages.is_empty() && now.file.is_some_and(|file| file.inode == last.file)
+        });
+        lacks_nothing && now.wal.is_none() && self.is_unchanged_since_removal()
+    }
+
+    fn is_unchanged_since_removal(&mut self) -> bool {
+        self.removal.as_mut().is_some_and(RemovalWatch::is_file_unchanged)
     }
 
     /// Opens the file unless it is open. Returns its WAL, which another thread should poll during a long round.
     pub fn open(&mut self) -> Result<Weak<Mutex<WalTail>>> {
-        if let Some(file) = &self.file {
+        if let Some(removal) = &mut self.removal {
+            removal.read_events();
+        }
+        if let Some(file) = &mut self.file
+            && file.reconnect()
+        {
             return Ok(Arc::downgrade(&file.tail));
         }
+        self.close();
         self.opened_as = SourceStamp::at(&self.path);
         let was_used = !self.is_as_closed();
         let former_wal = match &self.closed {
             Closed::Replaced(wal) => Some(wal),
             _ => None,
         };
-        let opened = SourceFile::open(&self.path, former_wal, self.progress.clone());
-        let (file, evidence) = opened.map_err(|error| explain(&self.path, error))?;
-        self.evidence = Some(evidence.including(self.evidence.take()));
-        let file = self.file.insert(file);
+        let opened =
+            SourceFile::open(&self.path, former_wal, self.trusts_index, self.progress.clone());
+        let (mut file, evidence) = opened.map_err(|error| explain(&self.path, error))?;
+        if !self.continue_last_wal(&file) {
+            self.evidence = Some(evidence.including(self.evidence.take()));
+            self.doubt.get_or_insert(ScanCause::Reopen);
+        }
+        if let Some(removal) = &mut self.removal {
+            removal.watch(&file.claim.path);
+        }
         if was_used {
             file.used_at = Some(Instant::now());
         }
         self.closed = Closed::Unknown;
-        self.doubt.get_or_insert(ScanCause::Reopen);
-        Ok(Arc::downgrade(&file.tail))
+        Ok(Arc::downgrade(&self.file.insert(file).tail))
+    }
+
+    /// Returns whether the removed WAL and the present one show all changes, as if the file had stayed open.
+    fn continue_last_wal(&mut self, file: &SourceFile) -> bool {
+        let Some(last) = self.last_pages.take().filter(|last| last.file == file.claim.inode) else {
+            return false;
+        };
+        // After a failed round, the file must be judged again.
+        if self.baseline.is_none() {
+            return false;
+        }
+        // The frames come first. If no checkpoint has run by their end, none of them was overwritten.
+        file.tail().continue_from(last.pages);
+        self.is_unchanged_since_removal()
     }
 
     /// It also ends a recount.
     pub fn close(&mut self) {
         if let Some(file) = self.file.take() {
-            self.closed = file.close();
+            (self.closed, self.last_pages) = file.close();
         }
     }
 
     /// Keeps the file open if a process has just opened it. Once that process lost its locks, the mirror could not
     /// return.
     pub fn close_unless_in_use(&mut self) {
-        let Some(file) = &mut self.file else { return };
+        let Some(file) = self.file.as_mut().filter(|file| file.is_connected()) else {
+            return self.close();
+        };
         match file.lock_for_close() {
             Openers::Others => file.used_at = Some(Instant::now()),
             Openers::OnlyUs | Openers::Unknown => self.close(),
         }
+    }
+
+    /// Leaves the WAL to the application's own close, if the application has the file open. The next round reconnects.
+    pub fn disconnect(&mut self) {
+        if let Some(file) = &mut self.file {
+            file.disconnect();
+        }
+    }
+
+    /// Disconnects, or else closes the file as its last opener. A recount keeps its connection.
+    pub fn let_go(&mut self) {
+        if self.has_lingered(Duration::ZERO) {
+            self.close_unless_in_use();
+        }
+        self.disconnect();
     }
 
     /// Who has the source open now. An application can reopen a closed file without waking the mirror.
@@ -225,10 +293,10 @@ impl SourceWatch {
     }
 
     /// Fails unless the open file passes `integrity_check`, as far as that works without the application's functions.
-    pub fn check_integrity(&self) -> Result<()> {
-        let file = self.file.as_ref().expect("the file is open");
+    pub fn check_integrity(&mut self) -> Result<()> {
+        let file = self.file.as_mut().expect("the file is open");
         let findings =
-            file.connection.integrity_findings().map_err(|error| explain(&self.path, error))?;
+            file.connection().integrity_findings().map_err(|error| explain(&self.path, error))?;
         findings.map_or(Ok(()), |why| Err(damaged_source(&self.path, &why)))
     }
 
@@ -260,7 +328,7 @@ impl SourceWatch {
         let mut file = self.file.take().expect("the file is open");
         // After a panic, too, the file must be closed by `close`, which saves the commits that a recovery would lose.
         let round = catch_unwind(AssertUnwindSafe(|| self.round_in(&mut file, copy, options)));
-        let ended = file.connection.end();
+        let ended = file.connection().end();
         self.file = Some(file);
         let round = round.unwrap_or_else(|panic| resume_unwind(panic));
         match ended.map_err(RoundError::Source).and(round) {
@@ -305,11 +373,11 @@ impl SourceWatch {
         }
 
         let mut baseline =
-            self.baseline_for(&mut file.connection, header, written.as_ref(), former)?;
-        let copied = baseline.copy_rows(&mut file.connection, written, copy);
+            self.baseline_for(file.connection(), header, written.as_ref(), former)?;
+        let copied = baseline.copy_rows(file.connection(), written, copy);
         copied.map_err(|error| self.learn_from(error, &baseline, has_map))?;
         baseline.recorder.record_file(&self.path, &header, copy).map_err(RoundError::of_copy)?;
-        self.indexes.run_due(&mut file.connection, copy)?;
+        self.indexes.run_due(file.connection(), copy)?;
         self.end_snapshot(file, &baseline, copy, options)?;
         let held_snapshot = began.elapsed();
         baseline.complete(copy).map_err(|error| self.learn_from(error, &baseline, has_map))?;
@@ -385,7 +453,7 @@ impl SourceWatch {
             );
         }
         if !options.recounts {
-            return file.connection.end();
+            return file.connection().end();
         }
         let mut tables = Vec::new();
         for tree in baseline.trees.values() {

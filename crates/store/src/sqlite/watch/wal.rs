@@ -14,7 +14,7 @@ use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 
 use syncline_base::sqlite_format::u32_at;
@@ -23,6 +23,10 @@ use syncline_base::sqlite_format::wal::{FRAME_HEADER_BYTES, WAL_HEADER_BYTES, an
 use super::page_set::PageSet;
 
 const INDEX_HEADER_BYTES: usize = 48;
+
+/// SQLite locks these bytes of `-shm`, but never reads or writes them. Only a reset clears them.
+const SEAL_OFFSET: u64 = 120;
+const SEAL: [u8; 8] = *b"syncline";
 
 /// How often the header is read while a writer is changing it.
 const HEADER_TRIES: usize = 100;
@@ -43,6 +47,10 @@ pub(super) struct IndexHeader {
 }
 
 impl IndexHeader {
+    pub fn is_empty(&self) -> bool {
+        self.frames == 0
+    }
+
     fn frame_bytes(&self) -> u64 {
         u64::from(self.page_size) + FRAME_HEADER_BYTES as u64
     }
@@ -192,6 +200,50 @@ impl WalTail {
     pub(super) fn backlog_bytes(&self) -> u64 {
         let Some(header) = self.read_to else { return 0 };
         u64::from(header.frames.saturating_sub(header.backfilled)) * header.frame_bytes()
+    }
+
+    /// Whether the database file has every commit now.
+    pub(super) fn is_checkpointed(&self) -> bool {
+        self.header().is_some_and(|header| header.backfilled == header.frames)
+    }
+
+    /// A process that finds no lock on `-shm` resets it, and with it the count of commits. The seal reveals that.
+    pub(super) fn seal(&self) -> io::Result<()> {
+        self.index.write_all_at(&SEAL, SEAL_OFFSET)
+    }
+
+    pub(super) fn is_sealed(&self) -> bool {
+        let mut bytes = [0; SEAL.len()];
+        self.index.read_exact_at(&mut bytes, SEAL_OFFSET).is_ok() && bytes == SEAL
+    }
+
+    /// False if the WAL may have commits that `-shm` lacks, as a process with `locking_mode = EXCLUSIVE` writes them.
+    pub(super) fn ends_as_indexed(&self) -> bool {
+        let Some(header) = self.header() else { return false };
+        match header.frames.checked_sub(1) {
+            Some(last) => {
+                self.frame(&header, 0).and(self.frame(&header, last)).is_some()
+                    && self.frame(&header, header.frames).is_none()
+            }
+            None => self.wal.metadata().is_ok_and(|wal| wal.len() == 0),
+        }
+    }
+
+    /// The pages that no snapshot has seen, if a close has checkpointed and removed this WAL.
+    pub(super) fn last_pages(&mut self) -> Option<PageSet> {
+        let is_removed = |file: &File| file.metadata().is_ok_and(|it| it.nlink() == 0);
+        if !(is_removed(&self.wal) && is_removed(&self.index) && self.is_checkpointed()) {
+            return None;
+        }
+        self.poll();
+        self.pages.take()
+    }
+
+    /// Adds all frames to the last pages of the WAL before. That misses nothing unless a checkpoint has run since.
+    pub(super) fn continue_from(&mut self, last_pages: PageSet) {
+        self.read_to = self.header().map(|header| IndexHeader { frames: 0, ..header });
+        self.pages = Some(last_pages);
+        self.poll();
     }
 
     /// Whether a committed frame lacks the salt or the checksum that SQLite's recovery requires. Reads the whole WAL.
