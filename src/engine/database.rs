@@ -81,12 +81,16 @@ impl Database {
         self.0.watch()
     }
 
-    /// The commits after `position`: about `bytes` of them at most, but at least one if there is one. Blocks on storage.
+    /// The acknowledged commits after `position`: about `bytes` of them at most, but at least one if there is one. Blocks
+    /// on storage, and for up to `limits.busy_timeout` on a commit that is not acknowledged yet.
     ///
     /// Fails with `BEHIND` if this copy has not reached `position`, with `DIVERGED` if that belongs to another history,
     /// and with `COMPACTED` if the log no longer reaches back to it.
     pub fn changes_after(&self, position: Position, bytes: usize) -> Result<Vec<Commit>> {
-        Ok(self.0.changes_after(position, bytes)?.into_iter().map(Commit).collect())
+        // `watch` does not notify again when a commit that it has announced is acknowledged.
+        let within = self.0.options().limits.busy_timeout;
+        let _ = syncline_base::net::run_blocking(self.0.wait_until_stable(self.position(), within));
+        Ok(self.0.acknowledged_changes_after(position, bytes)?.into_iter().map(Commit).collect())
     }
 
     /// Passes the body of a commit to `each`, in several parts if it is large. Blocks on storage.

@@ -1,5 +1,6 @@
 """One read of each level of freshness. Each function records its answer in the ledger, or raises `Failed`."""
 
+import random
 import time
 from contextlib import closing
 
@@ -11,12 +12,15 @@ COUNTERS = "SELECT * FROM counters"
 
 def open_session(node, database, level):
     session = SocketSession if "websocket" in node.world.setup else HttpSession
-    return closing(session(node.client, database, {"Syncline-Read": level, "Syncline-Timeout": "1s"}))
+    headers = {"Syncline-Timeout": "1s"} | ({"Syncline-Read": level} if level else {})
+    return closing(session(node.client, database, headers))
 
 
 def linearizable(node, database):
     began = time.monotonic()
-    with open_session(node, database, "linearizable") as session:
+    # A cluster's default must pass the same check, unless a node runs the last release.
+    is_default = node.world.setup.has("quorum !previous") and random.random() < 0.7
+    with open_session(node, database, None if is_default else "linearizable") as session:
         rows = session.execute(COUNTERS, last=True)
     node.world.ledger.unchecked_reads.append(Read(database, node.name, began, time.monotonic(), rows))
 

@@ -135,7 +135,7 @@ impl Group {
     /// The first column of a query on the node's own copy.
     #[track_caller]
     pub fn numbers(&self, i: usize, sql: &str) -> Vec<u64> {
-        retry(sql, || run(self.nodes[i].listen, sql, &[])).numbers()
+        retry(sql, || run(self.nodes[i].listen, sql, &["Syncline-Read: any"])).numbers()
     }
 
     /// Waits until all nodes have the same position and digests, and returns them.

@@ -117,3 +117,19 @@ def test_a_follower_gives_results_beyond_the_limit_of_a_forwarded_answer(cluster
     with pytest.raises(syncline.DataError, match="outside the transaction"):
         reader.execute(large)
     reader.rollback()
+
+
+def test_the_receipt_of_an_own_write_does_not_weaken_the_default_read(cluster, connect):
+    leader, *followers = cluster
+    db = connect(leader.url, isolation_level=None, timeout=0.2)
+    db.execute("CREATE TABLE t (n)")
+    for follower in followers:
+        follower.kill()
+    with contextlib.closing(syncline.connect(leader.url, isolation_level=None, acknowledge="disk")) as other:
+        other.execute("INSERT INTO t VALUES (1)")
+    db._session._seen_receipt = None
+    with pytest.raises(syncline.OperationalError) as refusal:
+        db.execute("SELECT count(*) FROM t")
+    assert refusal.value.code == "LEADER_UNCONFIRMED"
+    db.read = "any"
+    assert db.execute("SELECT count(*) FROM t").fetchone() == (1,)

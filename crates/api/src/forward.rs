@@ -20,7 +20,9 @@ use syncline_engine::{Database, Role};
 use tokio::time::Instant;
 
 use super::auth::principal::Principal;
-use super::http::headers::{ACKNOWLEDGE, FORWARDED, IDEMPOTENCY_KEY, LOCK, READ, TIMEOUT, VALUES};
+use super::http::headers::{
+    ACKNOWLEDGE, FORWARDED, IDEMPOTENCY_KEY, LOCK, READ, READ_DEFAULT, TIMEOUT, VALUES,
+};
 use super::http::reply::{self, ApiResult, Response};
 use super::metrics;
 use super::trace::{TRACEPARENT, TRACESTATE};
@@ -39,9 +41,10 @@ const WRITER_SILENCE: Duration = Duration::from_secs(10);
 const MOST_HOPS: usize = 4;
 
 /// The headers that go with a request.
-static PASSED_ON: [HeaderName; 10] = [
+static PASSED_ON: [HeaderName; 11] = [
     LOCK,
     READ,
+    READ_DEFAULT,
     ACKNOWLEDGE,
     TIMEOUT,
     VALUES,

@@ -10,8 +10,8 @@ use syncline_base::change::{Timestamp, Value, quoted};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 use syncline_engine::{
-    Database, DatabaseOptions, Finding, OnRestore, Program, RequestOptions, Statement, Step,
-    StepOutcome,
+    Database, DatabaseOptions, Finding, OnRestore, Program, ReadOptions, RequestOptions, Statement,
+    Step, StepOutcome,
 };
 use syncline_protocol::acknowledge::Level;
 use syncline_transport::queue::node::{QueueOperation, QueueResponse, READ_BYTES};
@@ -179,14 +179,8 @@ impl TopicTable<'_> {
 
     /// The rows of the first step.
     async fn run(&self, steps: Vec<Step>) -> Result<Vec<Vec<Value>>> {
-        match self
-            .host
-            .session()
-            .run(Program { steps }, &RequestOptions::default())
-            .await?
-            .steps
-            .swap_remove(0)
-        {
+        let options = RequestOptions { read: ReadOptions::any(), ..RequestOptions::default() };
+        match self.host.session().run(Program { steps }, &options).await?.steps.swap_remove(0) {
             StepOutcome::Done(result) => Ok(result.rows),
             StepOutcome::Failed(error) => Err(error),
             StepOutcome::Skipped => unreachable!("it has no condition"),

@@ -316,8 +316,8 @@ codes! {
         "the transaction changes too much at once; under many writers the limit is 64 MiB",
         "write it in several transactions";
     COMMIT_UNDONE, area: Transactions, retry: Yes,
-        "the commit that the feed was sending was undone",
-        "request the changes after the last commit that you received completely";
+        "a commit that a read or the feed was showing was undone",
+        "repeat the read, or request the changes after the last commit that you received completely";
     COMPACTED, area: Requests, retry: Yes,
         "the log no longer has the requested commits",
         "take a snapshot and follow from its position";
@@ -692,8 +692,8 @@ codes! {
         "a leader keeps its copy in a SQLite file on its own disk",
         "set working_copy = \"disk\" and leave backing out, or promote another follower";
     LEADER_UNCONFIRMED, area: Replication, retry: Yes,
-        "this node cannot confirm that it is still the leader",
-        "try again, or read with `Syncline-Read: writer`; `syncline status` shows the followers";
+        "no leader with enough followers confirms that this node's data is current",
+        "try again, or read this node's copy, however old, with `Syncline-Read: any`; `syncline status` shows the followers";
     LEVEL_PENDING, area: Replication, retry: Unknown,
         "the level is recorded, but no epoch has begun with it yet",
         "`syncline cluster status` says what the database waits for";
@@ -863,7 +863,7 @@ codes! {
         "a column in --columns or --version-column is not on both sides",
         "name a column that both have, and that is not generated";
     NO_SUCH_TABLE, area: Sync, retry: No,
-        "neither side has this table",
+        "there is no table of this name",
         "name one of the tables that the message lists";
     OPEN_FAILED, area: Machine, retry: Unknown,
         "a database could not be opened",
@@ -960,7 +960,7 @@ codes! {
         "only nodes report; a reader of another database must be pointed at its own writer";
     READ_OPTION_INVALID, area: Transactions, retry: No,
         "Syncline-Read has an unknown option",
-        "write any, writer, linearizable, after=RECEIPT or max-stale=2s";
+        "write any, latest, writer, linearizable, after=RECEIPT or max-stale=2s";
     REAL_INFINITE, area: Requests, retry: No,
         "a column holds an infinite number, which the protocol cannot represent",
         "ask for it as text, Inf or -Inf: CAST(x AS TEXT)";

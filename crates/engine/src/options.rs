@@ -343,6 +343,9 @@ pub struct DatabaseOptions {
     /// Whether you have chosen `foreign_keys` yourself. If not, a DROP TABLE outside a transaction changes rows of
     /// other tables only after the session has run `PRAGMA foreign_keys = ON`.
     pub explicit_foreign_keys: bool,
+    /// Whether reads that ask for nothing are `latest` ones. Only for a member of a cluster.
+    #[doc(hidden)]
+    pub reads_latest: bool,
     /// Under `memory`: how long a commit may wait for its sync.
     pub flush_every: Duration,
     /// How often a reader polls the backing database when nothing wakes it.
@@ -420,6 +423,7 @@ impl DatabaseOptions {
             transactions: TransactionMode::Serial,
             foreign_keys: true,
             explicit_foreign_keys: false,
+            reads_latest: false,
             flush_every: Duration::from_millis(100),
             check_every: Duration::from_secs(40),
             full_every: Duration::from_secs(300),

@@ -12,8 +12,8 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use syncline_base::change::capability::{Capabilities, release_too_old};
-use syncline_base::change::member::{Contact, Lossless, MemberId, NodeView, Promise};
-use syncline_base::change::{Chain, Epoch, Version};
+use syncline_base::change::member::{Acknowledged, Contact, Lossless, MemberId, NodeView, Promise};
+use syncline_base::change::{Chain, Epoch, Position, Version};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 use syncline_base::net::http::{NOT_HTTP, TRY_HTTPS};
@@ -42,7 +42,7 @@ pub const IDLE_FETCH: Duration = Duration::from_secs(60);
 /// A leader's beat. Its number starts anew in each epoch.
 pub type Beat = (Epoch, u64);
 
-/// What a follower says that it supports. It ends the request.
+/// What a follower says that it supports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FollowerSupport {
     #[serde(deserialize_with = "if_sent")]
@@ -91,6 +91,9 @@ pub enum PeerRequest {
         #[serde(deserialize_with = "if_sent")]
         is_able: Option<bool>,
         support: FollowerSupport,
+        /// Whether the follower delays any `Seal` for half a second after it received that beat.
+        #[serde(deserialize_with = "if_sent")]
+        promises: Option<bool>,
     },
     /// [`Beat`]. Only confirms: for a follower that gets its commits from another follower, or is busy with one.
     Confirm {
@@ -117,6 +120,17 @@ pub enum PeerRequest {
         /// Its signature with the sender's token.
         proof: Bytes,
     },
+    /// [`AcknowledgedResponse`], held until the follower's position is acknowledged, for about a heartbeat at most.
+    Acknowledged(Position),
+}
+
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct AcknowledgedResponse {
+    pub acknowledged: Acknowledged,
+    /// A cluster's leader vouches that this has every write that was acknowledged before the request.
+    pub is_latest: bool,
+    /// Followers are still applying commits, so asking again has a point.
+    pub are_followers_at_work: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -164,6 +178,9 @@ pub struct FetchResponse {
     /// The locations of the `backup --follow` processes that the leader has registered.
     #[serde(deserialize_with = "if_sent")]
     pub followed_backups: Option<Vec<String>>,
+    /// None from a source that does not answer [`PeerRequest::Acknowledged`] either.
+    #[serde(deserialize_with = "if_sent")]
+    pub acknowledged: Option<Acknowledged>,
 }
 
 /// The settings of a database that decide what a leader's writes do. Followers store them as JSON.
@@ -331,7 +348,7 @@ mod tests {
         let read = decode(&encode(&old), 1000).unwrap();
         assert!(matches!(
             read,
-            PeerRequest::Fetch { wait: true, is_able: None, support, .. } if !support.is_supported()
+            PeerRequest::Fetch { wait: true, is_able: None, support, promises: None, .. } if !support.is_supported()
         ));
 
         let view = NodeView::default();
@@ -341,6 +358,7 @@ mod tests {
             wait: true,
             is_able: Some(false),
             support: FollowerSupport::OWN,
+            promises: Some(true),
         });
         assert!(matches!(decode(&new, 1000).unwrap(), Released::Fetch { wait: true, .. }));
         assert!(matches!(

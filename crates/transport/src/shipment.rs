@@ -15,8 +15,10 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use syncline_base::change::member::Contact;
+use syncline_base::change::member::{Acknowledged, Contact};
 use syncline_base::change::{Commit, Lineage, Position, Timestamp, Version};
+
+use super::added_field::if_sent;
 
 /// Where a forwarder's source stood.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -30,9 +32,18 @@ pub struct SourceHead {
 }
 
 #[derive(Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "nearly every shipment is the large variant")]
 pub enum Shipment {
     /// The commits after `from`, up to `to`. Without frames it is a heartbeat, which also reveals a lost tail.
-    Commits { head: SourceHead, from: Position, to: Position, frames: Bytes },
+    Commits {
+        head: SourceHead,
+        from: Position,
+        to: Position,
+        frames: Bytes,
+        /// None from a backing database, whose commits all are.
+        #[serde(deserialize_with = "if_sent")]
+        acknowledged: Option<Acknowledged>,
+    },
     /// A part of the commit at `of`. That commit follows its parts, alone in its message.
     Part { of: Position, index: u32, body: Bytes },
 }

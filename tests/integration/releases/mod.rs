@@ -5,6 +5,7 @@
 
 mod backups;
 mod deployment;
+mod feed;
 mod fleet;
 mod gateways;
 mod guard;

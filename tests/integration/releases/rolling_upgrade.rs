@@ -68,6 +68,30 @@ fn under_writers() {
     upgrade("writers");
 }
 
+/// Followers of the last release promise nothing, so the leader asks them.
+#[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn a_new_leader_among_old_followers_reads_only_what_they_confirm() {
+    let mut deployment = Deployment::new("quorum", [(); 3].map(|()| Ports::reserve(3)));
+    deployment.create();
+    upgrade_node(&mut deployment.nodes[B]);
+    crate::support::retry("it leads", || super::operate("promote", &deployment.nodes[B], &[]));
+    deployment.write_everywhere(0);
+    let count = "SELECT count(*) FROM items";
+    assert_eq!(query(&deployment, B, count), "3");
+
+    [A, C].into_iter().for_each(|node| deployment.nodes[node].kill());
+    if previous_version().is_none() {
+        thread::sleep(std::time::Duration::from_millis(500));
+    }
+    let alone = crate::support::client::run(
+        deployment.nodes[B].listen,
+        count,
+        &["Syncline-Timeout: 100ms"],
+    );
+    assert!(alone.unwrap_err().contains("LEADER_UNCONFIRMED"));
+}
+
 /// The second import goes through an upgraded follower.
 #[test]
 fn an_import_reaches_an_old_leader() {

@@ -100,6 +100,7 @@ class BaseConnection(abc.ABC):
     @read.setter
     def read(self, level: str | None) -> None:
         self._session.read = _optional_header("read", level)
+        self._session.has_chosen_read = bool(level)
 
     @property
     def acknowledge(self) -> str | None:
@@ -313,7 +314,7 @@ def connect(
         url: `http://HOST:PORT/DATABASE` or `https://…`, with commas between several nodes.
         token: The bearer token, if the nodes ask for one.
         ca: A PEM file with the certificates to trust, in place of the system's.
-        read: `any`, `writer`, `linearizable` or `max-stale=2s`.
+        read: `any`, `latest`, `writer`, `linearizable` or `max-stale=2s`.
         acknowledge: `memory`, `disk`, `followers(N)`, `quorum` or `all`. The default is the database's.
         foreign_keys: Whether foreign keys are enforced. The default is the database's.
         timeout: Seconds that the node waits for a busy database or for followers. The default is the node's.

@@ -86,6 +86,7 @@ class Session:
         """Whether the running call was cancelled, and must send no further request."""
         self.transaction = Transaction.NONE
         self.read = options.read
+        self.has_chosen_read = bool(options.read)
         self.acknowledge = options.acknowledge
         self.settings: dict[str, int] = {}
         """The PRAGMAs that every new session is given."""
@@ -389,6 +390,9 @@ class Session:
                 read = f"{read},after={receipt}" if read else f"after={receipt}"
         if read:
             headers += f"Syncline-Read: {read}\r\n"
+            # What the user has not asked for must not weaken a cluster's default.
+            if not self.has_chosen_read and request.after is None:
+                headers += "Syncline-Read-Default: keep\r\n"
         if self.acknowledge:
             headers += f"Syncline-Acknowledge: {self.acknowledge}\r\n"
         if key is not None:

@@ -20,8 +20,8 @@ use syncline_base::change::{Value, ValueRef};
 use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
 use syncline_engine::{
-    Database, Outcome, Program, RequestOptions, ResultColumn, Rights, Row, Session, Sink,
-    Statement, Step, StepOutcome,
+    Database, Outcome, Program, ReadOptions, RequestOptions, ResultColumn, Rights, Row, Session,
+    Sink, Statement, Step, StepOutcome,
 };
 
 use super::read_options;
@@ -36,6 +36,8 @@ const MAX_ROWS: usize = 1000;
 /// Bytes of a response's rows.
 const MAX_BYTES: usize = 1 << 20;
 const MAX_VALUE_BYTES: usize = 4 << 10;
+/// How long a member of a cluster may take to confirm that its copy is current.
+const LATEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Deserialize, Default)]
 #[serde(deny_unknown_fields)]
@@ -53,17 +55,25 @@ pub(crate) async fn query(node: &Node, database: &Database, call: ApiRequest) ->
     let mut session = database.session();
     session.set_rights(Rights::Read);
     // With a first read the snapshot is taken: the response can name its position.
-    run(&mut session, &["BEGIN TRANSACTION READONLY", "SELECT 1"], None).await?;
-    run(&mut session, &[&sql], Some(found.clone())).await?;
+    let begin = ["BEGIN TRANSACTION READONLY", "SELECT 1"];
+    let usual = RequestOptions { timeout: Some(LATEST_TIMEOUT), ..RequestOptions::default() };
+    let any = RequestOptions { read: ReadOptions::any(), ..RequestOptions::default() };
+    // An operator needs this route most when the cluster has no leader.
+    let may_be_old = run(&mut session, &begin, &usual, None).await.is_err();
+    if may_be_old {
+        run(&mut session, &begin, &any, None).await?;
+    }
+    run(&mut session, &[&sql], &any, Some(found.clone())).await?;
     if session.is_autocommit() {
         return Err(reads_only());
     }
-    let last = run(&mut session, &["SELECT syncline_position()", "ROLLBACK"], None).await?;
+    let last = run(&mut session, &["SELECT syncline_position()", "ROLLBACK"], &any, None).await?;
     let position = match &last.steps[..] {
         [StepOutcome::Done(result), ..] => text(result.rows.first()),
         _ => Json::Null,
     };
-    let answer = lock(&found).answer(position, began.elapsed())?;
+    let mut answer = lock(&found).answer(position, began.elapsed())?;
+    answer["may_be_old"] = may_be_old.into();
     Ok(reply::json(StatusCode::OK, &answer))
 }
 
@@ -71,12 +81,13 @@ pub(crate) async fn query(node: &Node, database: &Database, call: ApiRequest) ->
 async fn run(
     session: &mut Session,
     sql: &[&str],
+    options: &RequestOptions,
     found: Option<Arc<Mutex<QueryResult>>>,
 ) -> Result<Outcome> {
     let step = |sql: &&str| Step { statement: Statement::new(*sql, []), condition: None };
     let program = Program { steps: sql.iter().map(step).collect() };
     let sink = found.map(|found| Box::new(QuerySink(found)) as Box<dyn Sink>);
-    let ran = session.run_into(program, &RequestOptions::default(), sink).await;
+    let ran = session.run_into(program, options, sink).await;
     ran.map_err(reword_write_error)
 }
 

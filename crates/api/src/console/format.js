@@ -43,6 +43,9 @@ export function sentence(text) {
   return withFullStop(beginsWithWord ? text[0].toUpperCase() + text.slice(1) : text);
 }
 
+/** A sentence to append where a member of a cluster could not confirm that a query's rows are current. */
+export const staleness = ({ may_be_old }) => (may_be_old ? " No leader confirms this node's data, so it may be old." : "");
+
 /** A value of a query or of the change feed: its class for the style sheet, and its text. */
 export function shownValue(value) {
   if (value === null) return ["null", "NULL"];

@@ -3,7 +3,7 @@
 import { describe, tell } from "./actions.js";
 import { query } from "./api.js";
 import { button, by, el, enable, isEnabled, list, say, show } from "./dom.js";
-import { count, number, span, versionOf } from "./format.js";
+import { count, number, span, staleness, versionOf } from "./format.js";
 import { drawGrid } from "./grid.js";
 
 const HISTORY_KEY = "syncline-sql";
@@ -35,7 +35,7 @@ function showResult(result) {
   drawGrid(by("query-result"), result);
   show(by("query-box"), columns.length);
   const version = position ? ` at version ${number(versionOf(position))}` : "";
-  return `${count(rows.length, "row")}${version}, in ${span(took_ms)}.${more ? " There are more: raise the limit, or narrow the query." : ""}`;
+  return `${count(rows.length, "row")}${version}, in ${span(took_ms)}.${more ? " There are more: raise the limit, or narrow the query." : ""}${staleness(result)}`;
 }
 
 /** Each row of EXPLAIN QUERY PLAN has its id, its parent's id, a cost, and a text. */

@@ -5,7 +5,7 @@
 import { describe, tell } from "./actions.js";
 import { ask, of, query } from "./api.js";
 import { button, by, el, enable, heading, isEnabled, say, show, showRows } from "./dom.js";
-import { count, number } from "./format.js";
+import { count, number, staleness } from "./format.js";
 import { columnTitle, drawGrid } from "./grid.js";
 import { sizeOf } from "./tables.js";
 
@@ -69,7 +69,8 @@ async function turn(changes) {
     // A page of large values may end early.
     state.next = result.more ? first + result.rows.length : null;
     enable(by("rows-next"), result.more);
-    say(by("rows-page"), result.rows.length ? `Rows ${number(first + 1)} to ${number(first + result.rows.length)}` : "No rows");
+    const shown = result.rows.length ? `Rows ${number(first + 1)} to ${number(first + result.rows.length)}` : "No rows";
+    say(by("rows-page"), result.may_be_old ? `${shown}.${staleness(result)}` : shown);
     tell("rows-error");
   } catch (error) {
     if (open === state) fail(error);

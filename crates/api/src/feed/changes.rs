@@ -35,6 +35,10 @@ pub(crate) async fn changes(node: &Arc<Node>, database: &Database, call: &ApiReq
     let resumes_after: Option<Position> =
         query(&head.uri, "after").as_deref().or(last_event).map(str::parse).transpose()?;
     let after = resumes_after.unwrap_or_else(|| database.position());
+    // A subscriber would keep this position, so it must be one that stays.
+    if resumes_after.is_none() {
+        database.wait_until_stable(after, database.options().limits.busy_timeout).await?;
+    }
     match subscribe(node, database, call, after).await {
         Ok(response) => Ok(response),
         Err(refusal) => Box::pin(resume_elsewhere(node, database, head, after, refusal)).await,
@@ -51,17 +55,23 @@ async fn subscribe(
     let head = &call.head;
     let moved = database.watch();
     database.wait_for_position(after).await?;
-    let until = if flag(&head.uri, "follow")? { None } else { Some(database.position().version) };
+    let mut until = None;
+    if !flag(&head.uri, "follow")? {
+        let end = database.position();
+        let _ = database.wait_until_stable(end, CHECK_EVERY).await;
+        until = Some(end.version);
+    }
     let accept = head.headers.get(ACCEPT).and_then(|accept| accept.to_str().ok());
     let events = accept.is_some_and(|accept| accept.contains("text/event-stream"));
     let form = if events { FeedFormat::Events } else { FeedFormat::Lines };
     let (schema, known_tables) = FeedSchema::at(&node.feeds, database, after).await?;
     let tables = TableFilter::of(&head.uri);
+    let headers = tables.check_against(&known_tables)?;
     let feed = Subscription {
         node: node.clone(),
         database: database.clone(),
         form,
-        changes: ChangeEncoder::new(schema, tables.clone()),
+        changes: ChangeEncoder::new(schema, tables),
         at: after,
         progress: None,
         until,
@@ -83,7 +93,7 @@ async fn subscribe(
         let (at, broken) = *sent.borrow();
         form.error_line(error, at, broken)
     });
-    tables.report_unknown(&known_tables, response.headers_mut());
+    response.headers_mut().extend(headers);
     Ok(response)
 }
 
@@ -186,14 +196,23 @@ impl Subscription {
         }
     }
 
-    /// False if a heartbeat is due first.
+    /// Waits for an acknowledged commit. False if a heartbeat is due first.
     async fn wait_for_commit(&mut self) -> Result<bool> {
         let heartbeat = Instant::now() + HEARTBEAT;
         while Instant::now() < heartbeat {
-            let check = heartbeat.min(Instant::now() + CHECK_EVERY);
-            if let Ok(moved) = timeout_at(check, self.moved.changed()).await {
-                moved.expect("this subscription's database holds the sender");
-                return Ok(true);
+            let head = *self.moved.borrow_and_update();
+            if head.chain == self.at.chain {
+                let check = heartbeat.min(Instant::now() + CHECK_EVERY);
+                if timeout_at(check, self.moved.changed()).await.is_ok() {
+                    continue;
+                }
+            } else {
+                let is_stable = self.database.wait_until_stable(head, CHECK_EVERY).await.is_ok();
+                let has_more = self.database.acknowledged_version() > self.at.version;
+                // If the history has lost this subscriber's position, the next read says so.
+                if is_stable || has_more || !self.database.has(self.at) {
+                    return Ok(true);
+                }
             }
             ensure_serves(&self.node, &self.database).await?;
         }
@@ -205,8 +224,6 @@ impl Subscription {
         let node = self.node.clone();
         node.feeds
             .take(move || {
-                // A commit that this read misses wakes the next wait.
-                self.moved.mark_unchanged();
                 let read = self.read();
                 Ok((self, read))
             })
@@ -215,7 +232,7 @@ impl Subscription {
 
     /// The next chunk, which may be empty; `None` if no commit follows. Blocks on storage.
     fn read(&mut self) -> Result<Option<Bytes>> {
-        let mut commits = self.database.changes_after(self.at, CHUNK_BYTES)?;
+        let mut commits = self.database.acknowledged_changes_after(self.at, CHUNK_BYTES)?;
         commits.retain(|commit| self.until.is_none_or(|until| commit.version() <= until));
         if commits.is_empty() {
             return if self.progress.is_some() { Err(undone()) } else { Ok(None) };

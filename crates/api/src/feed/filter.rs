@@ -6,6 +6,9 @@ use hyper::Uri;
 use hyper::header::{HeaderMap, HeaderValue};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use syncline_base::change::layout::is_system_table;
+use syncline_base::codes;
+use syncline_base::error::{Error, Result};
+use syncline_base::spelling::is_near_miss;
 
 use crate::http::params::query;
 
@@ -33,18 +36,29 @@ impl TableFilter {
         self.0.contains(&table.to_ascii_lowercase())
     }
 
-    /// Lists the requested tables that are not among the `known` ones in a header of the response. They are not refused,
-    /// because a consumer may subscribe before its table is created.
-    pub fn report_unknown(&self, known: &[String], headers: &mut HeaderMap) {
-        let known: BTreeSet<String> = known.iter().map(|name| name.to_ascii_lowercase()).collect();
+    /// A header that lists the requested tables which are not among the `known` ones. A consumer may subscribe before its
+    /// table is created, so a name is refused only if it looks like a slip for a table that would be left out.
+    pub fn check_against(&self, known: &[String]) -> Result<HeaderMap> {
+        let is_known = |name: &str| known.iter().any(|table| table.eq_ignore_ascii_case(name));
         let requested = self.0.iter().map(String::as_str);
         // Syncline creates its own tables at their first use, so they always count as known.
         let unknown: Vec<&str> =
-            requested.filter(|name| !known.contains(*name) && !is_system_table(name)).collect();
+            requested.filter(|name| !is_known(name) && !is_system_table(name)).collect();
+        for name in &unknown {
+            let is_meant = |table: &&String| !self.wants(table) && is_near_miss(name, table);
+            if let Some(table) = known.iter().find(is_meant) {
+                let what = format!("there is no table {name}, but there is {table}");
+                return Err(Error::invalid(codes::NO_SUCH_TABLE, what).hint(
+                    "correct `tables`; if that table has yet to be created, name both tables",
+                ));
+            }
+        }
+        let mut headers = HeaderMap::new();
         if !unknown.is_empty() {
             let list = utf8_percent_encode(&unknown.join(","), ESCAPED_IN_HEADER).to_string();
             let list = HeaderValue::try_from(list).expect("the list is escaped");
             headers.insert("syncline-unknown-tables", list);
         }
+        Ok(headers)
     }
 }

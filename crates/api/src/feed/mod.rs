@@ -1,4 +1,4 @@
-//! The change feed and the snapshot: every commit as JSON, from any position on.
+//! The change feed and the snapshot: every acknowledged commit as JSON, from any position on.
 //!
 //! ```text
 //! GET /v1/databases/{db}/changes?after=POSITION&follow=true&tables=a,b

@@ -38,10 +38,11 @@ pub(crate) async fn snapshot(
     database.shared().ensure_source_is_loaded()?;
     let permit = node.snapshot_permit()?;
     let (sender, mut chunks) = mpsc::channel(QUEUED_CHUNKS);
-    let requested = TableFilter::of(&call.head.uri);
+    let tables = TableFilter::of(&call.head.uri);
     let known_tables =
-        if requested.wants_all() { Vec::new() } else { table_names(database.clone()).await? };
-    let (database, tables) = (database.clone(), requested.clone());
+        if tables.wants_all() { Vec::new() } else { table_names(database.clone()).await? };
+    let headers = tables.check_against(&known_tables)?;
+    let database = database.clone();
     let sent = tokio::spawn(blocking(move || {
         let _turn = permit;
         send(&database, &tables, &sender)
@@ -56,7 +57,7 @@ pub(crate) async fn snapshot(
     let rest = stream::poll_fn(move |context| chunks.poll_recv(context));
     let all = stream::iter([first]).chain(rest);
     let mut response = reply::stream("application/jsonl", body(all, node.stage.clone()));
-    requested.report_unknown(&known_tables, response.headers_mut());
+    response.headers_mut().extend(headers);
     Ok(response)
 }
 

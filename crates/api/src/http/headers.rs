@@ -1,7 +1,7 @@
 //! Syncline's request and response headers.
 //!
 //! ```text
-//! Syncline-Read: any | writer | linearizable | after=RECEIPT | max-stale=2s     (several with `,`)
+//! Syncline-Read: any | latest | writer | linearizable | after=RECEIPT | max-stale=2s     (several with `,`)
 //! Syncline-Acknowledge: LEVEL     Syncline-Timeout: 5s     Idempotency-Key: CLIENT, SEQUENCE
 //! ```
 //!
@@ -18,6 +18,8 @@ use syncline_base::error::{Error, Result};
 use syncline_engine::{Fence, RequestOptions, duration};
 
 pub(crate) const READ: HeaderName = HeaderName::from_static("syncline-read");
+/// `keep`: the options of [`READ`] add to the database's default. For a driver that sends receipts by itself.
+pub(crate) const READ_DEFAULT: HeaderName = HeaderName::from_static("syncline-read-default");
 /// Raised or lowered acknowledgement.
 pub(crate) const ACKNOWLEDGE: HeaderName = HeaderName::from_static("syncline-acknowledge");
 /// `NAME=TOKEN`: writes happen only while that token holds the lock.
@@ -50,6 +52,13 @@ pub(crate) fn options(headers: &HeaderMap) -> Result<RequestOptions> {
     let mut options = RequestOptions::default();
     if let Some(text) = text(headers, &READ)? {
         options.read = text.parse()?;
+    }
+    match text(headers, &READ_DEFAULT)?.map(str::trim) {
+        None => {}
+        Some("keep") => _ = options.read.latest.take_if(|is_latest| !*is_latest),
+        Some(_) => {
+            return Err(Error::invalid(codes::HEADER_INVALID, "Syncline-Read-Default is keep"));
+        }
     }
     if let Some(level) = text(headers, &ACKNOWLEDGE)? {
         options.acknowledge = Some(level.trim().parse()?);
@@ -134,7 +143,12 @@ mod tests {
     #[test]
     fn nothing_asked_is_the_default() {
         assert_eq!(parse(&[]).unwrap(), RequestOptions::default());
-        assert_eq!(parse(&[("syncline-read", "any")]).unwrap(), RequestOptions::default());
+        let latest = |headers: &[_]| parse(headers).unwrap().read.latest;
+        assert_eq!(latest(&[]), None);
+        assert_eq!(latest(&[("syncline-read", "any")]), Some(false));
+        assert_eq!(latest(&[("syncline-read", "max-stale=1s")]), Some(false));
+        assert_eq!(latest(&[("syncline-read", "max-stale=1s, latest")]), Some(true));
+        assert_eq!(latest(&[("syncline-read", "writer"), ("syncline-read-default", "keep")]), None);
     }
 
     #[test]

@@ -124,6 +124,27 @@ pub struct NodeView {
     pub is_durable: bool,
 }
 
+/// How far a history is acknowledged. The epoch and its tag name the history, as a chain hash would.
+///
+/// The default names none.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Acknowledged {
+    pub epoch: Epoch,
+    pub tag: Tag,
+    pub version: Version,
+}
+
+impl Acknowledged {
+    /// The last acknowledged version of a copy at `head`. None if its lineage lacks this epoch.
+    pub fn end_in(self, lineage: &Lineage, head: Version) -> Option<Version> {
+        let place =
+            lineage.0.iter().rposition(|it| (it.epoch, it.tag) == (self.epoch, self.tag))?;
+        let next = lineage.0.get(place + 1);
+        let end_of_epoch = next.map_or(head, |next| Version(next.first.0.saturating_sub(1)));
+        Some(self.version.min(end_of_epoch).min(head))
+    }
+}
+
 impl Roster {
     /// Orders rosters.
     pub fn stamp(&self) -> (Epoch, u64) {
@@ -172,5 +193,26 @@ impl NodeView {
 
     pub fn is_empty(&self) -> bool {
         self.position.version == Version(0) && self.position.digest == Digest(0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::change::LineageEntry;
+
+    #[test]
+    fn an_acknowledged_position_counts_only_as_far_as_a_copy_has_its_history() {
+        let entry =
+            |epoch, first| LineageEntry { epoch: Epoch(epoch), tag: Tag(7), first: Version(first) };
+        let lineage = Lineage(vec![entry(1, 1), entry(3, 11)]);
+        let end = |epoch, tag, version| {
+            let acknowledged =
+                Acknowledged { epoch: Epoch(epoch), tag: Tag(tag), version: Version(version) };
+            acknowledged.end_in(&lineage, Version(20)).map(|end| end.0)
+        };
+        assert_eq!([end(3, 7, 15), end(3, 7, 25)], [Some(15), Some(20)]);
+        assert_eq!([end(1, 7, 5), end(1, 7, 15)], [Some(5), Some(10)]);
+        assert_eq!([end(2, 7, 15), end(3, 8, 15)], [None, None]);
     }
 }

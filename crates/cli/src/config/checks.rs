@@ -176,6 +176,7 @@ pub(super) fn relations(config: &Config) -> Vec<Error> {
         found.extend(unsupported_acknowledge(database));
         found.extend(forwarding_writer(database));
         found.extend(writers_without_foreign_keys(database));
+        found.extend(latest_outside_cluster(config, database));
         found.extend(reader_without_backing(config, database));
         found.extend(timers(database));
         found.extend(peers(database));
@@ -391,6 +392,15 @@ fn writers_without_foreign_keys(database: &Database) -> Option<Error> {
         let what =
             format!("databases.{}: many writers check foreign keys at every commit", database.name);
         conflict(what, "leave foreign_keys out")
+    })
+}
+
+fn latest_outside_cluster(config: &Config, database: &Database) -> Option<Error> {
+    let is_chosen = config.written.is_explicit(&keys::READ.replace('*', &database.name));
+    (is_chosen && database.read.as_deref() == Some("latest") && !database.managed).then(|| {
+        let what =
+            format!("databases.{}.read: only a member of a cluster has latest", database.name);
+        conflict(what, "leave read out, and send `Syncline-Read: linearizable` where you need it")
     })
 }
 

@@ -184,6 +184,7 @@ declare_keys! {
         [.acknowledge] key("template.acknowledge", Acknowledge, Some("quorum"), "The acknowledge level of a \
             database that is created at run time. With one copy it is at most `disk`."),
         [.transactions] key("template.transactions", Choice(&["serial", "concurrent"]), Some("serial"), "Like the key of the same name in `[databases.NAME]`."),
+        [.read] key("template.read", Choice(&["latest", "any"]), Some("latest"), "Like the key of the same name in `[databases.NAME]`."),
         [.foreign_keys TEMPLATE_FOREIGN_KEYS] key("template.foreign_keys", Bool, Some("true"), "Like the key of the same name in `[databases.NAME]`."),
         [.read_connections] key("template.read_connections", Count, Some("4"), "Like the key of the same name in `[databases.NAME]`."),
         [.max_size] key("template.max_size", Size, None, "Like the key of the same name in `[databases.NAME]`. It applies to each database separately."),
@@ -230,6 +231,9 @@ declare_keys! {
         [MERGE] key("databases.*.merge", Choice(&["refuse", "last-writer", "versions", "rule"]), Some("refuse"), "MERGE: how conflicting writes are resolved."),
         [.transactions] key("databases.*.transactions", Choice(&["serial", "concurrent"]), Some("serial"),
             "Whether interactive write transactions run one at a time, or side by side as after `BEGIN CONCURRENT`. Concurrent ones may need a retry."),
+        [.read READ] key("databases.*.read", Choice(&["latest", "any"]), None,
+            "What a read sees that [asks for nothing](../develop/consistency.md#choose-how-fresh-a-read-must-be). \
+            The default is `latest` under the preset `quorum`, and otherwise `any`. Only a member of a cluster can have `latest`."),
         [.foreign_keys FOREIGN_KEYS] key("databases.*.foreign_keys", Bool, Some("true"),
             "Whether a new session enforces foreign keys, until its own `PRAGMA foreign_keys`. SQLite's default is `false`. \
             If you write `true` yourself, [`DROP TABLE` may cascade](sql.md#dropping-or-rebuilding-a-table) outside a transaction. The same on every node."),

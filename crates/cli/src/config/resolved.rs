@@ -64,6 +64,7 @@ impl Config {
             acknowledge: template.acknowledge,
             transactions: template.transactions,
             foreign_keys: template.foreign_keys,
+            reads_latest: template.read == "latest",
             explicit_foreign_keys: self.written.is_explicit(keys::TEMPLATE_FOREIGN_KEYS),
             readers: template.read_connections,
             log_keep_for: template.keep_for,
@@ -159,6 +160,7 @@ impl Database {
             format_upgrade: self.format_upgrade,
             transactions: self.transactions,
             foreign_keys: self.foreign_keys,
+            reads_latest: self.read.as_deref() == Some("latest"),
             explicit_foreign_keys: config
                 .written
                 .is_explicit(&keys::FOREIGN_KEYS.replace('*', &self.name)),
@@ -260,6 +262,7 @@ fn fill_leader_defaults(written: &mut RawConfig, name: &str, host: &str) {
     }
     if written.text(&path(keys::PRESET)) == Some("quorum") {
         written.set_default(path(keys::ACKNOWLEDGE), "quorum".into());
+        written.set_default(path(keys::READ), "latest".into());
     }
     if written.text(&path(keys::PRESET)) == Some("relay") {
         written.set_default(path(keys::SHIP), "queue".into());

@@ -68,6 +68,8 @@ pub struct Template {
     pub transactions: engine::TransactionMode,
     /// Whether a new session enforces foreign keys.
     pub foreign_keys: bool,
+    /// `latest` or `any`.
+    pub read: String,
     /// Read connections.
     pub read_connections: usize,
     /// After so long without a request, its copies close.
@@ -251,6 +253,8 @@ pub struct Database {
     pub transactions: engine::TransactionMode,
     /// Whether a new session enforces foreign keys.
     pub foreign_keys: bool,
+    /// `latest` or `any`, which is also the default.
+    pub read: Option<String>,
     /// `[backup]`, if it names a place.
     pub backup: Option<engine::BackupOptions>,
     /// `backup.restore_from`, with its key file.

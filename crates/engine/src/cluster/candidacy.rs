@@ -47,6 +47,7 @@ use crate::replica::files::random;
 use crate::state::health::State;
 use crate::state::lock;
 use crate::state::membership::MemberState;
+use crate::state::read_promise::PROMISE;
 use crate::write::leader::Leader;
 
 /// Writes wait while a candidate catches up, so one that lacks more commits than this lets others go first.
@@ -213,6 +214,7 @@ impl Attempt<'_> {
         let lease = self.manager.channels.lease;
         // A leader that has failed may never answer.
         let within = if self.mandate == Mandate::Failover { 2 * lease } else { SEAL_TIMEOUT };
+        let (within, lease) = (within + PROMISE, lease + PROMISE);
         let request = PeerRequest::Seal(self.granted.promise());
         let mut leader_urls = Vec::new();
         let mut follower_urls = Vec::new();
@@ -223,6 +225,7 @@ impl Attempt<'_> {
 
         // A leader is sealed first, so that the followers, this node among them, can still confirm its last writes.
         let leaders = ask(shared, &leader_urls, &request, within);
+        leaders.iter().for_each(|leader| shared.hear_of_leader(leader));
         let mut sealed = vec![seal(self.database, &self.granted.promise())?];
         sealed.extend(leaders);
 
@@ -294,7 +297,7 @@ impl Attempt<'_> {
             // Sealing again shows which followers are still there, and reaches those that were away in step 3.
             let urls = self.able_follower_urls();
             let request = PeerRequest::Seal(granted.promise());
-            let answer = ask(database.shared(), &urls, &request, lease).len();
+            let answer = ask(database.shared(), &urls, &request, lease + PROMISE).len();
             if answer < needed || manager.revision(name) > self.revision {
                 return Err(refusal(ElectionBlocker::TooFewFollowers { answer, needed }));
             }

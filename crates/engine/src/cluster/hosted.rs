@@ -22,6 +22,7 @@ use crate::leader::{step_down, try_lock_role};
 use crate::options::{DatabaseOptions, OnTimeout, Role};
 use crate::state::health::State;
 use crate::state::lock;
+use crate::state::read_promise::PROMISE;
 use crate::state::task::closing;
 
 /// Why a placed copy is open.
@@ -51,6 +52,8 @@ pub(super) struct HostedSet {
     by_key: Mutex<BTreeMap<String, Arc<Hosted>>>,
     /// Databases that no manager leads, by name.
     unmanaged: Mutex<BTreeMap<String, Database>>,
+    /// The end of the promises that an earlier process, or a copy that is closed now, may have given.
+    promised_until: Mutex<Instant>,
     /// To the supervisor.
     opened: mpsc::UnboundedSender<Arc<Hosted>>,
     /// Makes the supervisor take a turn now.
@@ -63,6 +66,7 @@ impl HostedSet {
             manager,
             by_key: Mutex::default(),
             unmanaged: Mutex::default(),
+            promised_until: Mutex::new(Instant::now() + PROMISE),
             opened,
             has_news: Arc::default(),
         }
@@ -75,6 +79,11 @@ impl HostedSet {
         options.replication.own_disk = true;
         let database =
             Database::open_among(options, Some(self.manager.channels.clone()), &ByManager)?;
+        let mut state = database.shared().membership.state();
+        if state.file.record.roster.lists(state.file.id) {
+            state.read_promise.assume(*lock(&self.promised_until));
+        }
+        drop(state);
         let hosted = Arc::new(Hosted::new(database, &self.manager, demand));
         lock(&self.by_key).insert(hosted.key.clone(), hosted.clone());
         if self.opened.send(hosted.clone()).is_err() {
@@ -91,6 +100,14 @@ impl HostedSet {
         *lock(&hosted.is_closed) = true;
         lock(&hosted.in_step_at).take();
         lock(&self.by_key).remove(&hosted.key);
+        // It promises no more, and leaves what it has promised to the next copy that opens.
+        let mut state = hosted.database.shared().membership.state();
+        state.read_promise.seal_began();
+        if let Some(end) = state.read_promise.end() {
+            let mut until = lock(&self.promised_until);
+            *until = end.max(*until);
+        }
+        drop(state);
         hosted.database.close();
     }
 

@@ -91,7 +91,7 @@ async fn watch_leader(
 
 /// Fetches from the leader, and returns when a fetch fails or brings something that needs the follower's thread.
 async fn confirm_until_news(shared: &Shared) {
-    let mut beat = Beat::default();
+    let (mut beat, mut promises) = (Beat::default(), None);
     loop {
         // Read both anew each time: this node may have been sealed for another candidate.
         let me;
@@ -113,11 +113,13 @@ async fn confirm_until_news(shared: &Shared) {
             wait: true,
             is_able: Some(shared.is_able()),
             support: FollowerSupport::OWN,
+            promises,
         };
         let timeout = IDLE_FETCH + 10 * HEARTBEAT;
         let fetched =
             shared.membership.link.call::<FetchResponse>(&leader.url, &request, timeout).await;
         let Ok(response) = fetched else { return };
+        shared.hear_of_leader(&response.view);
 
         // Another leader, new commits and a new roster all need storage. A new beat does not.
         let followed_backups = shared.membership.state().file.followed_backups.clone();
@@ -131,6 +133,8 @@ async fn confirm_until_news(shared: &Shared) {
         // The answer has aged on its way, but not while the leader held the request.
         let in_transit = sent.elapsed().saturating_sub(response.held.unwrap_or(Duration::MAX));
         shared.was_fresh(response.stale.saturating_add(in_transit));
+        shared.hear_acknowledged(response.acknowledged);
         beat = response.beat;
+        promises = Some(shared.promise(&response));
     }
 }

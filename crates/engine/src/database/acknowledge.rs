@@ -400,7 +400,7 @@ impl Database {
 }
 
 /// Whether enough followers for `level` have said lately that they are applying what they get.
-fn are_followers_at_work(state: &MemberState, level: Level) -> bool {
+pub(super) fn are_followers_at_work(state: &MemberState, level: Level) -> bool {
     let Leadership::Leading(led) = &state.leadership else { return false };
     let roster = &state.file.record.roster;
     led.able(roster).filter(|contact| contact.reports_ability).count() >= needed(level, roster)

@@ -127,7 +127,7 @@ impl Database {
                 codes::TRANSACTION_UNDECIDED,
                 "a transaction over several databases has yet to be finished here",
             )
-            .hint("try again; `syncline status` shows which database has to decide it")
+            .hint("try again, or read with `Syncline-Read: any`; `syncline status` shows which database has to decide it")
         };
         while prepared_since() == Some(part) {
             if Instant::now() >= deadline {

@@ -6,9 +6,11 @@ use std::time::Duration;
 use syncline_base::change::{Commit, Object, Position};
 use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
+use syncline_base::net::run_blocking;
 use syncline_protocol::acknowledge::receipt::{ReceiptFacts, ReceiptState};
 use syncline_protocol::heal::restore::is_in_history;
 use syncline_protocol::order::fence::is_superseded;
+use syncline_store::sqlite::in_snapshot;
 use syncline_store::{SnapshotItem as Item, Source};
 
 use super::Database;
@@ -110,7 +112,7 @@ impl Database {
         here.epoch < receipt.epoch && self.shared().membership.has_own_disk()
     }
 
-    fn is_superseded(&self, receipt: Position) -> bool {
+    pub(super) fn is_superseded(&self, receipt: Position) -> bool {
         self.preset().election.is_history_final(self.shared())
             && is_superseded(&lock(&self.shared().lineage), receipt)
     }
@@ -217,6 +219,19 @@ impl Database {
         }
     }
 
+    /// The same without the commits that are not known to be acknowledged.
+    pub fn acknowledged_changes_after(
+        &self,
+        position: Position,
+        bytes: usize,
+    ) -> Result<Vec<Commit>> {
+        // Read first. What is acknowledged by now is never undone, so the log has the same commits a moment later.
+        let acknowledged = self.acknowledged_version();
+        let mut commits = self.changes_after(position, bytes)?;
+        commits.retain(|commit| commit.version() <= acknowledged);
+        Ok(commits)
+    }
+
     /// The schema's objects, and the position at which they were read. Blocks on storage.
     pub fn schema(&self) -> Result<(Position, Vec<Object>)> {
         self.with_reader(|reader| reader.schema())
@@ -241,20 +256,22 @@ impl Database {
     }
 
     /// Streams one consistent snapshot: schema first, then rows; returns the position to follow from.
-    /// Blocks on storage.
+    /// Blocks on storage, and until that position is acknowledged.
     pub fn snapshot(
         &self,
         each: &mut dyn FnMut(SnapshotItem<'_>) -> Result<()>,
     ) -> Result<Position> {
+        let mut each_item = |item: Item<'_>| match item {
+            Item::Object(object) => each(SnapshotItem::Object(object)),
+            Item::Row { table, rowid, values } => each(SnapshotItem::Row { table, rowid, values }),
+            Item::Sequence(..) | Item::Setting(..) => Ok(()),
+        };
+        let within = self.options().limits.busy_timeout;
         self.with_reader(|reader| {
-            let standing = reader.snapshot(&mut |item| match item {
-                Item::Object(object) => each(SnapshotItem::Object(object)),
-                Item::Row { table, rowid, values } => {
-                    each(SnapshotItem::Row { table, rowid, values })
-                }
-                Item::Sequence(..) | Item::Setting(..) => Ok(()),
-            })?;
-            Ok(standing.position)
+            in_snapshot(reader.db, || {
+                run_blocking(self.wait_until_stable(reader.position()?, within))?;
+                Ok(reader.snapshot(&mut each_item)?.position)
+            })
         })
     }
 }

@@ -5,6 +5,7 @@
 //! | `session` | a client's stream: sends each program to the read pool or to the writer |
 //! | `admission`, `acknowledge` | waits for a change of role; waits for followers |
 //! | `commit` | gives an operator's command both of those waits |
+//! | `latest` | the acknowledged position, and the reads that go by it |
 //! | `preset` | the traits through which the presets differ |
 //! | `history` | receipts, the change feed, snapshots |
 //! | `held`, `verify` | held commits; recounting and mending the copy |
@@ -17,6 +18,7 @@ mod commit;
 mod comparing;
 pub(super) mod held;
 pub(super) mod history;
+mod latest;
 pub(super) mod lookup;
 pub(super) mod metrics_snapshot;
 pub(super) mod preset;
@@ -116,6 +118,7 @@ pub struct DatabaseInner {
     preset: Preset,
     readers: ReadPool,
     admitted: admission::Admission,
+    questions: latest::Questions,
     /// Locked after the role and before the threads.
     pub(crate) asleep: Mutex<Option<Resume>>,
     pub(crate) writer: Mutex<Option<WriterRole>>,
@@ -153,6 +156,7 @@ impl Database {
             preset,
             asleep: Mutex::default(),
             admitted: Arc::default(),
+            questions: Default::default(),
             writer: Mutex::default(),
             follower: Mutex::default(),
             directory_lock: Mutex::new(Some(guard)),

@@ -11,6 +11,7 @@
 //! has run, and the server above forwards it. A transaction that is open here never moves: if this node stops being the
 //! writer, the transaction is [lost](crate::sql::lost).
 
+mod read;
 mod write;
 
 use std::sync::{Arc, Mutex};
@@ -25,9 +26,7 @@ use syncline_store::sqlite::{Description, LostCounters, Statement};
 
 use super::Database;
 use super::admission::Admission;
-use super::preset::Demand;
 use crate::options::{Role, TransactionMode};
-use crate::read::pool::ReadResult;
 use crate::read::row_stream::Sink;
 use crate::read::transaction::ReadTransaction;
 use crate::sql::fence::Fence;
@@ -38,7 +37,6 @@ use crate::sql::read_options::ReadOptions;
 use crate::sql::rights::{Caller, Rights};
 use crate::sql::stream::Stream;
 use crate::sql::stream_state::StreamState;
-use crate::state::task::Presence;
 use crate::write::job::SystemWrite;
 use crate::write::transactions::transaction_gone;
 
@@ -341,104 +339,6 @@ impl Session {
         }
     }
 
-    async fn read(
-        &mut self,
-        program: ClassifiedProgram,
-        options: &RequestOptions,
-        sink: Option<Box<dyn Sink>>,
-    ) -> Result<Routed> {
-        let asked = self.read_options(options);
-        let may_write = self.stream.rights > Rights::Read && program.may_write_later();
-        let is_repeatable = self.open.is_none();
-        // An open transaction goes on where its snapshot is, which nothing makes newer.
-        if self.open.is_none() {
-            self.database.wait_for_first_follower(options.timeout).await;
-            if asked.writer || asked.linearizable || may_write {
-                self.admission = Some(self.database.admit(options.timeout).await?);
-                if self.database.role() != Role::Writer {
-                    return Err(self.not_writer());
-                }
-            }
-            self.prepare_read(&asked, options).await?;
-            self.database.shared().ensure_source_is_loaded()?;
-            if self.confirms_reads {
-                Box::pin(self.database.wait_for_prepared_part(options.timeout)).await?;
-            }
-        }
-        // Rows of a linearizable read must not leave before followers have confirmed them.
-        let is_strict = asked.linearizable || (self.confirms_reads && has_end(&program));
-        let unconfirmed =
-            (is_strict && self.database.policy() > Level::Disk).then(|| self.database.position());
-        let sink = sink.filter(|_| unconfirmed.is_none());
-        let transaction = self.take_reading();
-        let (program, read) = self.read_somewhere(program, transaction, sink).await?;
-        self.open = read.transaction.map(|t| SessionTransaction::Reading(Mutex::new(t)));
-        match read.ran {
-            Some((outcome, stream)) => {
-                self.stream = stream;
-                if let Some(before) = unconfirmed {
-                    // Naming the level keeps a degraded leader from waiving it.
-                    let demand =
-                        Demand { level: Some(self.database.policy()), timeout: options.timeout };
-                    let confirmed =
-                        Box::pin(self.database.acknowledge_answer(before, demand)).await;
-                    confirmed.map_err(|error| self.unless_stepping_down(error, is_repeatable))?;
-                }
-                Ok(Routed::Done(outcome))
-            }
-            None => Ok(Routed::Elsewhere(program)),
-        }
-    }
-
-    async fn read_somewhere(
-        &self,
-        program: ClassifiedProgram,
-        mut transaction: Option<Box<ReadTransaction>>,
-        sink: Option<Box<dyn Sink>>,
-    ) -> Result<(ClassifiedProgram, ReadResult)> {
-        let readers = self.database.readers();
-        if self.may_block && sink.is_none() {
-            let read = readers.run_here(&program, self.stream.clone(), transaction)?;
-            return Ok((program, read));
-        }
-        let few = sink.is_some();
-        if let Some(read) = readers.run_briefly(&program, &self.stream, &mut transaction, few) {
-            return Ok((program, read?));
-        }
-        let (_waiting, caller) = Presence::new();
-        readers.run(program, self.stream.clone(), transaction, sink, caller)?.get().await
-    }
-
-    /// Options of the request, then those that the stream was given by `syncline_read('…')`.
-    fn read_options(&self, options: &RequestOptions) -> ReadOptions {
-        match &self.stream.read {
-            Some(asked) if options.read == ReadOptions::default() => asked.clone(),
-            _ => options.read.clone(),
-        }
-    }
-
-    async fn prepare_read(&self, asked: &ReadOptions, options: &RequestOptions) -> Result<()> {
-        if let Some(receipt) = asked.after {
-            let within = options.timeout.unwrap_or(self.database.options().limits.busy_timeout);
-            self.database.reached(receipt, within).await?;
-        }
-        if let Some(limit) = asked.max_stale {
-            self.database.ensure_fresh(limit, options.timeout).await?;
-        }
-        if asked.linearizable {
-            let within = options.timeout.unwrap_or(self.database.options().limits.busy_timeout);
-            let order = self.database.preset().order;
-            if let Some(caught_up) = order.catch_up_with_source(self.database.shared(), within) {
-                caught_up.await?;
-            }
-            Box::pin(self.database.wait_for_prepared_part(options.timeout)).await?;
-            if self.database.policy() <= Level::Disk {
-                Box::pin(self.database.confirm_for_read(self.database.write_queue()?)).await?;
-            }
-        }
-        Ok(())
-    }
-
     /// Sends a program that has had no effect on to the next leader, if it failed because this node steps down.
     fn unless_stepping_down(&self, error: Error, is_repeatable: bool) -> Error {
         let is_repeatable = is_repeatable
@@ -491,6 +391,9 @@ impl Session {
                 self.open = Some(SessionTransaction::Lost(transaction_gone));
                 Err(transaction_gone())
             });
+        }
+        if self.open.is_none() {
+            self.learn_latest_schema().await;
         }
         let transaction = self.take_reading();
         let answer = self.database.readers().describe(sql, transaction)?;
@@ -558,10 +461,6 @@ impl Session {
     pub fn receipt(&self) -> Option<Position> {
         self.stream.receipt
     }
-}
-
-fn has_end(program: &ClassifiedProgram) -> bool {
-    program.has_control(|control| matches!(control, Control::Commit | Control::Rollback))
 }
 
 fn writer_demoted() -> Error {

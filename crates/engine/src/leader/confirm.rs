@@ -50,6 +50,8 @@ pub(super) struct Echo {
     pub beat: Beat,
     /// Whether it can apply commits. None if it does not say.
     pub is_able: Option<bool>,
+    /// Whether it has answered that beat with a promise.
+    pub promises: bool,
 }
 
 /// Handles the view in a `Fetch` or `Confirm`. A node that does not lead ignores it.
@@ -180,6 +182,10 @@ fn count_confirmation(
     let (beat_epoch, echoed) = echo.beat;
     let beat = if beat_epoch == me.position.epoch { echoed } else { 0 };
     led.confirmations.record(current, follower, beat);
+    // After a restart, a member assumes a promise only if its stored roster lists it.
+    if echo.promises && follower.record.roster.lists(follower.contact.id) {
+        led.note_promise(follower.contact.id, beat);
+    }
 
     // A later leader would have sealed one of the followers that a write needs. So this copy was current when the
     // last beat began that enough of them have echoed.

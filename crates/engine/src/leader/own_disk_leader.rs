@@ -108,6 +108,7 @@ pub(crate) fn open_roster(shared: &Shared, inherited: Option<Roster>) -> Result<
         state.leadership.begin(me.position.epoch, degraded_at);
         // What this node knew as a follower no longer holds.
         state.source = None;
+        state.acknowledged.get_or_insert_default();
         state.disputed = None;
         state.note = String::new();
         Ok(())

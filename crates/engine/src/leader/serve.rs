@@ -55,7 +55,9 @@ impl Database {
         | PeerRequest::Confirm { view, beat, is_able, support } = &request
         {
             register(shared, view, *support)?;
-            handle_confirmation(self, view, Echo { beat: *beat, is_able: *is_able }).await?;
+            let promises = matches!(request, PeerRequest::Fetch { promises: Some(true), .. });
+            let echo = Echo { beat: *beat, is_able: *is_able, promises };
+            handle_confirmation(self, view, echo).await?;
         }
         // A promotion must not count on a node that cannot record a promise.
         let is_for_promotion =
@@ -85,20 +87,24 @@ impl Database {
                 }
                 // The follower subtracts this from the round trip, to learn how old the answer is.
                 let held = Some(received.elapsed());
+                let acknowledged = Some(self.acknowledged());
                 // A channel is shared by all databases, so one large answer must not hold it up.
                 if let Some(fetched) = self.response_from_memory(&view)
                     && (carrier == Carrier::Link || fetched.frames.len() <= CHANNEL_BATCH_BYTES)
                 {
-                    return Ok(encode(&FetchResponse { held, ..fetched }));
+                    return Ok(encode(&FetchResponse { held, acknowledged, ..fetched }));
                 }
                 self.blocking(move |node| {
                     let fetched = node.response_from_log(&view, carrier)?;
-                    Ok(encode(&FetchResponse { held, ..fetched }))
+                    Ok(encode(&FetchResponse { held, acknowledged, ..fetched }))
                 })
                 .await
             }
             PeerRequest::Confirm { view, .. } => {
                 Ok(encode(&self.fetch_response(&shared.membership.state(), &view).beat))
+            }
+            PeerRequest::Acknowledged(theirs) => {
+                Ok(encode(&self.answer_question(theirs, carrier).await))
             }
             PeerRequest::Log(epoch, request) => {
                 self.blocking(move |node| node.read_log(epoch, &request)).await

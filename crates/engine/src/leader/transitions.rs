@@ -13,11 +13,12 @@
 //! - The writer's thread has ended before the follower's thread gets the copy.
 //! - A node records that it no longer leads before it follows, so a restart does not make it lead again.
 //! - A sealed node states its position only after its writer has ended and its promise is synced.
+//! - A member is sealed only after its [promises](crate::state::read_promise) to the old leader have ended.
 //! - A leader that has lost commits draws a new member id, so that no promotion takes its copy for complete.
 
 use std::sync::MutexGuard;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use syncline_base::change::Version;
@@ -42,6 +43,7 @@ use crate::replica::Replica;
 use crate::replica::files::{make_current, random};
 use crate::state::backup_view::Host;
 use crate::state::health::State;
+use crate::state::membership::MemberState;
 use crate::state::registry::Registry;
 use crate::state::task::closing;
 use crate::state::{Shared, lock};
@@ -336,6 +338,26 @@ pub(crate) fn seal(database: &Database, promise: &Promise) -> Result<NodeView> {
     if sealed_record(&me, promise)? == me.record {
         return Ok(me);
     }
+    shared.membership.state().read_promise.seal_began();
+    wait_until_promises_end(database);
+    let sealed = seal_now(database, promise);
+    shared.membership.state().read_promise.seal_ended();
+    sealed
+}
+
+/// The old leader may be reading on the strength of this member's promise.
+fn wait_until_promises_end(database: &Database) {
+    let time_left = |state: &MemberState| {
+        state.read_promise.end().and_then(|end| end.checked_duration_since(Instant::now()))
+    };
+    loop {
+        let Some(left) = time_left(&database.shared().membership.state()) else { return };
+        run_blocking(database.wait_for(left, |state| time_left(state).is_none().then_some(true)));
+    }
+}
+
+fn seal_now(database: &Database, promise: &Promise) -> Result<NodeView> {
+    let shared = database.shared();
     if shared.membership.is_managed() {
         // Clients' writes wait until the candidate says where it takes them.
         lock(&shared.source.writer_url).take();

@@ -66,12 +66,13 @@ pub(super) fn known_urls(shared: &Shared, first: impl IntoIterator<Item = String
 impl PeerUpstream {
     /// Sends one fetch, which also confirms this node's position. Returns this node's view after the answer, too.
     fn fetch(&self, url: &str, wait: bool) -> Result<(NodeView, RemoteSource)> {
-        let mut me = self.shared.own_view();
-        // A destination of a queue must not join the followers that writes and promotions wait for.
-        me.is_durable &= self.shared.options.replication.ship != Ship::Queue;
         // A beat is echoed only to the node that sent it.
         let last = self.source.as_ref().filter(|last| last.url == url);
         let beat = last.map(|last| last.response.beat).unwrap_or_default();
+        let promises = last.map(|last| self.shared.promise(&last.response));
+        let mut me = self.shared.own_view();
+        // A destination of a queue must not join the followers that writes and promotions wait for.
+        me.is_durable &= self.shared.options.replication.ship != Ship::Queue;
         let sent = Instant::now();
         self.shared.membership.state().fetched = Some(sent);
         let request = PeerRequest::Fetch {
@@ -80,9 +81,11 @@ impl PeerUpstream {
             wait,
             is_able: Some(self.shared.is_able()),
             support: FollowerSupport::OWN,
+            promises,
         };
         let response: FetchResponse = call(&self.shared, url, &request)?;
         response.ensure_supported(url)?;
+        self.shared.hear_of_leader(&response.view);
         let source = RemoteSource::new(&self.shared, url, response, me.position.version, sent);
         // Read again, for this node may have been sealed meanwhile.
         Ok((self.shared.own_view(), source))
@@ -143,6 +146,8 @@ impl PeerUpstream {
             state.disputed = None;
             state.note = String::new();
         }
+        drop(state);
+        self.shared.hear_acknowledged(source.response.acknowledged);
         Ok(source)
     }
 
@@ -373,6 +378,8 @@ impl Upstream for PeerUpstream {
         let shared = &self.shared;
         let me = shared.own_view();
         let theirs = &response.view.record;
+        // Again, because this copy may only now have entered that epoch.
+        shared.hear_acknowledged(response.acknowledged);
         // The source's record speaks of this copy only when both have the same history.
         if me.lineage == response.view.lineage {
             // This rise need not be synced: a lower value on disk can only miss a restore, never invent one.

@@ -44,8 +44,10 @@ impl ReadHandle {
         if !position::is_mentioned_in(sql) {
             return reader.query(sql, arguments, each);
         }
-        let ran = position::begin_snapshot(reader).and_then(|_| reader.query(sql, arguments, each));
-        position::end_snapshot(reader).and(ran)
+        position::pin_snapshot(reader)?;
+        let ran = reader.query(sql, arguments, each);
+        reader.unpin_snapshot();
+        ran
     }
 
     /// The first row, as `read` takes it; none if there is none.

@@ -22,7 +22,7 @@ use syncline_store::sqlite::text::StatementKind;
 use syncline_store::sqlite::{Description, IsAbandoned, ReadConnection, ResultQuota};
 
 use super::position;
-use super::row_stream::{RowStream, Sink};
+use super::row_stream::{Outlet, RowStream};
 use super::run::ReadRun;
 use super::slots::{MAX_SLOTS, OpenTransactions, Slot, Slots};
 use super::transaction::{OpenRead, ReadTransaction};
@@ -264,14 +264,14 @@ impl ReadPool {
         program: ClassifiedProgram,
         stream: Stream,
         transaction: Option<Box<ReadTransaction>>,
-        sink: Option<Box<dyn Sink>>,
+        outlet: Option<Outlet>,
         caller: Presence,
     ) -> Result<TaskResult<(ClassifiedProgram, ReadResult)>> {
         self.submit(move |readers| {
-            let has_left_sink = sink.as_ref().and_then(|sink| sink.watch_client());
+            let has_left_sink = outlet.as_ref().and_then(|outlet| outlet.sink.watch_client());
             let is_abandoned =
                 move || caller.is_gone() || has_left_sink.as_ref().is_some_and(|it| it());
-            let row_stream = sink.map(|sink| RowStream::new(sink, readers.clone()));
+            let row_stream = outlet.map(|outlet| RowStream::new(outlet, readers.clone()));
             let allowance =
                 Allowance { is_abandoned: Some(Box::new(is_abandoned)), ..readers.allowance() };
             let read = readers.read(&program, stream, transaction, allowance, row_stream)?;

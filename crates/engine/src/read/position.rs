@@ -1,7 +1,7 @@
 //! Makes `syncline_position()` agree with the rows that its statement reads outside a transaction.
 //!
 //! The position that the node publishes can change between a look at it and the statement's snapshot. So a statement that
-//! calls the function gets a transaction of its own, and the position is read there. Other statements skip that work.
+//! calls the function gets a pinned snapshot, and the position is read there. Other statements skip that work.
 
 use syncline_base::change::Position;
 use syncline_base::error::Result;
@@ -16,16 +16,14 @@ pub(super) fn is_mentioned_in(sql: &str) -> bool {
     })
 }
 
-/// Opens a snapshot, and makes the function return its position. Call [`end_snapshot`] even after an error.
-pub(super) fn begin_snapshot(reader: &ReadConnection) -> Result<Position> {
-    if reader.db.is_autocommit() {
-        reader.db.execute_batch("BEGIN")?;
-    }
-    let position = reader.position()?;
+/// Pins a snapshot, and makes the function return its position.
+pub(super) fn pin_snapshot(reader: &mut ReadConnection) -> Result<Position> {
+    let position = reader.pin_snapshot()?;
     reader.context.stream().position = position;
     Ok(position)
 }
 
+/// Ends a transaction's snapshot.
 pub(super) fn end_snapshot(reader: &ReadConnection) -> Result<()> {
     if reader.db.is_autocommit() { Ok(()) } else { reader.db.execute_batch("ROLLBACK") }
 }

@@ -19,8 +19,11 @@
 
 use std::time::{Duration, Instant};
 
+use futures_util::future::BoxFuture;
+use syncline_base::change::Position;
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
+use syncline_base::net::{run_blocking, wait};
 use syncline_store::sqlite::Row;
 
 use super::pool::{ReadPool, SpareThread};
@@ -31,6 +34,8 @@ use crate::state::task::closing;
 const SLOWEST_LINK: f64 = 125_000.0;
 /// How soon a wait notices that the database is being closed.
 const CLOSE_CHECK: Duration = Duration::from_millis(200);
+/// A thread that waits longer than this for an acknowledgement leaves its turn to another.
+const BRIEF_WAIT: Duration = Duration::from_millis(50);
 
 /// Takes what the steps of a program give, while it runs. It is called on a thread that may block.
 pub trait Sink: Send {
@@ -54,9 +59,19 @@ pub trait Sink: Send {
     }
 }
 
+/// Waits for a position, and returns true if it is acknowledged, or false if it was undone.
+type Acknowledgement = Box<dyn Fn(Position) -> BoxFuture<'static, Result<bool>> + Send>;
+
+/// Where rows go, and when those of a `latest` read may go there.
+pub(crate) struct Outlet {
+    pub sink: Box<dyn Sink>,
+    pub acknowledgement: Acknowledgement,
+}
+
 /// The way from a read thread to a sink.
 pub(crate) struct RowStream {
     sink: Box<dyn Sink>,
+    acknowledgement: Acknowledgement,
     readers: ReadPool,
     spare: Option<SpareThread>,
     began: Instant,
@@ -68,9 +83,18 @@ pub(crate) struct RowStream {
 
 impl RowStream {
     /// For one program on one of the `readers`' threads.
-    pub fn new(sink: Box<dyn Sink>, readers: ReadPool) -> RowStream {
+    pub fn new(Outlet { sink, acknowledgement }: Outlet, readers: ReadPool) -> RowStream {
         let (began, waited) = (Instant::now(), Duration::ZERO);
-        RowStream { sink, readers, spare: None, began, waited, broken: false }
+        RowStream { sink, acknowledgement, readers, spare: None, began, waited, broken: false }
+    }
+
+    /// False if `position` was undone.
+    pub fn wait_until_acknowledged(&mut self, position: Position) -> Result<bool> {
+        let mut acknowledged = (self.acknowledgement)(position);
+        wait(BRIEF_WAIT, &mut acknowledged).unwrap_or_else(|| {
+            self.start_spare_thread()?;
+            run_blocking(acknowledged)
+        })
     }
 
     /// Sends a row, and returns the deadline for the next one, for which the statement has the time `statement`.

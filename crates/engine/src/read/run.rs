@@ -5,6 +5,7 @@
 
 use std::time::{Duration, Instant};
 
+use syncline_base::change::Position;
 use syncline_base::error::{Error, Kind, Result};
 use syncline_store::sqlite::text::{Begin, Control, StatementKind};
 use syncline_store::sqlite::{
@@ -108,8 +109,10 @@ impl ReadRun<'_> {
             }
             return Ok(answer);
         }
+        if self.open.as_ref().is_some_and(|open| open.snapshot.is_none()) {
+            self.begin_snapshot()?;
+        }
         if let Some(open) = &mut self.open {
-            open.take_snapshot(self.reader)?;
             if self.shared.write_rules.tracks_reads() {
                 let read = self.reader.client.tables_read(&statement.sql)?;
                 open.tables
@@ -134,12 +137,44 @@ impl ReadRun<'_> {
                 return self.run_and_record(index, statement);
             }
             open.journal.give_up();
-        } else if position::is_mentioned_in(&statement.sql) {
-            let ran = position::begin_snapshot(self.reader)
-                .and_then(|_| self.run(index, statement, None));
-            return position::end_snapshot(self.reader).and(ran);
+        } else if self.stream.snapshots.is_some() || position::is_mentioned_in(&statement.sql) {
+            self.pin_snapshot()?;
+            let ran = self.run(index, statement, None);
+            self.reader.unpin_snapshot();
+            return ran;
         }
         self.run(index, statement, None)
+    }
+
+    /// Gives the open transaction its snapshot.
+    fn begin_snapshot(&mut self) -> Result<()> {
+        let position = self.pin_snapshot()?;
+        let begun = self.reader.db.execute_batch("BEGIN");
+        self.reader.unpin_snapshot();
+        begun?;
+        self.open.as_mut().expect("a transaction is open").snapshot = Some(position);
+        Ok(())
+    }
+
+    /// No row of a `latest` read may leave before its snapshot is acknowledged. The session waits for that after the
+    /// program, unless rows leave while it runs.
+    fn pin_snapshot(&mut self) -> Result<Position> {
+        loop {
+            let position = position::pin_snapshot(self.reader)?;
+            let stays = match (&mut self.stream.snapshots, &mut self.row_stream) {
+                (None, _) => Ok(true),
+                (Some(snapshots), None) => {
+                    snapshots.push(position);
+                    Ok(true)
+                }
+                (Some(_), Some(row_stream)) => row_stream.wait_until_acknowledged(position),
+            };
+            if matches!(stays, Ok(true)) {
+                return Ok(position);
+            }
+            self.reader.unpin_snapshot();
+            stays?;
+        }
     }
 
     /// `hasher` gets the rows that go to the row stream.

@@ -8,7 +8,6 @@ use syncline_store::Source;
 use syncline_store::sqlite::text::Control;
 use syncline_store::sqlite::{ReadConnection, check_name};
 
-use super::position;
 use super::slots::Slot;
 use crate::sql::journal::{Counters, Entry, Journal};
 use crate::sql::program::no_savepoint;
@@ -77,14 +76,6 @@ pub(crate) struct OpenRead {
 }
 
 impl OpenRead {
-    /// To be called before each read: the first one takes the snapshot.
-    pub(super) fn take_snapshot(&mut self, reader: &ReadConnection) -> Result<()> {
-        if self.snapshot.is_none() {
-            self.snapshot = Some(position::begin_snapshot(reader)?);
-        }
-        Ok(())
-    }
-
     /// Carries out SAVEPOINT, RELEASE or ROLLBACK TO.
     pub(super) fn change_savepoints(&mut self, control: &Control) -> Result<()> {
         let find = |name: &str| {

@@ -18,6 +18,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use syncline_base::change::member::Acknowledged;
 use syncline_base::change::{Lineage, Position, Version};
 use syncline_base::error::Result;
 use syncline_store::frames;
@@ -69,6 +70,8 @@ pub(crate) struct Consumer {
     pub source_version: Version,
     /// The leader's address in the last message that was not of an older history.
     pub named_leader: Option<String>,
+    /// What the last message has said to be acknowledged, until the caller takes it.
+    pub acknowledged: Option<Option<Acknowledged>>,
     rereads: u64,
 }
 
@@ -86,6 +89,7 @@ impl Consumer {
             bookmark: None,
             source_version: Version(0),
             named_leader: None,
+            acknowledged: None,
             rereads: 0,
         }
     }
@@ -159,7 +163,8 @@ impl Consumer {
                     break;
                 }
                 Ok(Shipment::Part { of, index, body }) => self.accept_part(of, index, &body)?,
-                Ok(Shipment::Commits { head, from, to, frames }) => {
+                Ok(Shipment::Commits { head, from, to, frames, acknowledged }) => {
+                    self.acknowledged = Some(acknowledged);
                     bytes += self.accept_commits(head, from, to, &frames, message.bookmark)?;
                 }
                 // If it had commits, the next message shows a gap.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use syncline_base::change::member::Acknowledged;
 use syncline_base::change::{Chain, Commit, Position};
 use syncline_base::error::Result;
 use syncline_base::net::run_blocking;
@@ -46,6 +47,8 @@ pub struct LogForwarder {
     /// The last message had all commits that the log had then.
     is_at_head: bool,
     resent_at: Option<Instant>,
+    /// What the origin last said to be acknowledged. Each message carries it.
+    acknowledged: Option<Acknowledged>,
 }
 
 impl LogForwarder {
@@ -68,6 +71,7 @@ impl LogForwarder {
             unfinished: None,
             is_at_head: false,
             resent_at: None,
+            acknowledged: None,
         }
     }
 
@@ -90,12 +94,16 @@ impl LogForwarder {
             }
             Some(_) => {}
         }
-        let LogSlice { head, commits } = self.origin.read(self.published.unwrap_or_default())?;
+        let LogSlice { head, commits, acknowledged } =
+            self.origin.read(self.published.unwrap_or_default())?;
+        // The destinations' change feeds wait for this news.
+        let has_news = std::mem::replace(&mut self.acknowledged, acknowledged) != acknowledged;
         // Where the log does not go on, a heartbeat from its head tells the destinations to heal.
         let (mut from, commits) =
             self.published.zip(commits).unwrap_or((head.position, Vec::new()));
         if commits.is_empty() {
-            if self.published == Some(from)
+            if !has_news
+                && self.published == Some(from)
                 && published_at.is_some_and(|at| at.elapsed() < heartbeat)
             {
                 self.published_at = published_at;
@@ -137,8 +145,9 @@ impl LogForwarder {
     ) -> Result<Position> {
         let to = commits.last().map_or(from, Commit::position);
         let frames = frames::write(commits).into();
+        let (head, acknowledged) = (head.clone(), self.acknowledged);
         let bytes =
-            encode_for_queue(&Shipment::Commits { head: head.clone(), from, to, frames }, 0);
+            encode_for_queue(&Shipment::Commits { head, from, to, frames, acknowledged }, 0);
         self.publish_message(UnfinishedMessage { from, to, bytes })?;
         Ok(to)
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
-use syncline_base::change::member::{Contact, NodeView};
+use syncline_base::change::member::{Acknowledged, Contact, NodeView};
 use syncline_base::change::{Clock, Commit, Position, SystemClock, Timestamp, Version};
 use syncline_base::error::Result;
 use syncline_base::net::run_blocking;
@@ -24,6 +24,7 @@ pub struct LogSlice {
     pub(crate) head: SourceHead,
     /// None if the log does not go on from the position that was asked for.
     pub(crate) commits: Option<Vec<Commit>>,
+    pub(crate) acknowledged: Option<Acknowledged>,
 }
 
 impl LogSlice {
@@ -56,7 +57,7 @@ impl LogSlice {
             leader,
             at: now,
         };
-        Ok(LogSlice { head, commits })
+        Ok(LogSlice { head, commits, acknowledged: None })
     }
 }
 
@@ -122,6 +123,7 @@ impl LogOrigin for NodeOrigin {
             wait: true,
             is_able: None,
             support: FollowerSupport::FORWARDER,
+            promises: None,
         };
         let response: FetchResponse = self.call(&request)?;
         response.ensure_supported(&self.url)?;
@@ -141,7 +143,7 @@ impl LogOrigin for NodeOrigin {
             at: Timestamp(SystemClock.now().0.saturating_sub(staleness)),
         };
         self.last = Some((response.view, response.beat));
-        Ok(LogSlice { head, commits })
+        Ok(LogSlice { head, commits, acknowledged: response.acknowledged })
     }
 
     fn part(&mut self, version: Version, index: u32) -> Result<Vec<u8>> {

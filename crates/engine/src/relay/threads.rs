@@ -206,6 +206,7 @@ impl LogOrigin for OwnLog {
         let mut slice = database
             .with_reader(|log| in_snapshot(log.db, || LogSlice::read(log, after, complete_at)))?;
         slice.head.leader = Some(shared.own_view().contact);
+        slice.acknowledged = Some(database.acknowledged());
         Ok(slice)
     }
 

@@ -114,6 +114,7 @@ impl QueueUpstream {
                 polled = consumer.poll(me.position, me.lineage) => Ok(polled),
             }
         })?;
+        consumer.acknowledged.into_iter().for_each(|heard| shared.hear_acknowledged(heard));
         let unread = polled.is_ok().then(|| consumer.reader.unread());
         // An error drops the delivery. Its commits may have been read long ago, and SQS would not give them again.
         if polled.is_ok() && !consumer.delivery.has_commits() && consumer.is_forwarder_silent() {
@@ -200,6 +201,12 @@ impl Upstream for QueueUpstream {
         let position = shared.position();
         if self.fallback.is_none() {
             lock(&shared.queue).bookmark = self.consumer.bookmark;
+            // Again, because this copy may only now have entered that epoch.
+            self.consumer
+                .acknowledged
+                .take()
+                .into_iter()
+                .for_each(|it| shared.hear_acknowledged(it));
             shared.source.version.fetch_max(self.consumer.source_version.0, Ordering::Relaxed);
             return Ok(age_of(self.consumer.delivery.complete_at, shared.now()));
         }

@@ -11,6 +11,8 @@ use syncline_base::{codes, quantity};
 /// What a read asks for beyond "whatever is here".
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct ReadOptions {
+    /// See every acknowledged write, and nothing that a failover can undo. `None` leaves that to the database.
+    pub latest: Option<bool>,
     /// Run on the writer.
     pub writer: bool,
     /// See everything acknowledged before the read began.
@@ -21,10 +23,22 @@ pub struct ReadOptions {
     pub max_stale: Option<Duration>,
 }
 
+impl ReadOptions {
+    /// This node's copy, however old.
+    #[doc(hidden)]
+    pub fn any() -> ReadOptions {
+        ReadOptions { latest: Some(false), ..ReadOptions::default() }
+    }
+}
+
 impl fmt::Display for ReadOptions {
     /// Writes what [`FromStr`] reads.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if *self == ReadOptions::any() {
+            return f.write_str("any");
+        }
         let asked = [
+            (self.latest == Some(true)).then(|| "latest".to_owned()),
             self.writer.then(|| "writer".to_owned()),
             self.linearizable.then(|| "linearizable".to_owned()),
             self.after.map(|receipt| format!("after={receipt}")),
@@ -37,12 +51,15 @@ impl fmt::Display for ReadOptions {
 impl FromStr for ReadOptions {
     type Err = Error;
 
-    /// Reads `any`, `writer`, `linearizable`, `after=RECEIPT`, `max-stale=2s`, several with `,`.
+    /// Reads `any`, `latest`, `writer`, `linearizable`, `after=RECEIPT`, `max-stale=2s`, several with `,`. Each replaces
+    /// the database's default.
     fn from_str(text: &str) -> Result<ReadOptions> {
         let mut options = ReadOptions::default();
         for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
+            options.latest.get_or_insert(false);
             match part.split_once('=').map_or((part, None), |(name, value)| (name, Some(value))) {
                 ("any", None) => {}
+                ("latest", None) => options.latest = Some(true),
                 ("writer", None) => options.writer = true,
                 ("linearizable", None) => options.linearizable = true,
                 ("after", Some(receipt)) => options.after = Some(receipt.parse()?),
@@ -52,7 +69,9 @@ impl FromStr for ReadOptions {
                         codes::READ_OPTION_INVALID,
                         format!("Syncline-Read does not know {part:?}"),
                     )
-                    .hint("write any, writer, linearizable, after=RECEIPT or max-stale=2s"));
+                    .hint(
+                        "write any, latest, writer, linearizable, after=RECEIPT or max-stale=2s",
+                    ));
                 }
             }
         }

@@ -97,6 +97,8 @@ pub(crate) struct Stream {
     pub barriers: Vec<Position>,
     /// A commit of its request says that it awaits the quorum, so no lower level may acknowledge the request.
     pub owes_quorum: bool,
+    /// Set during a `latest` read: the snapshots that must be acknowledged before its answer leaves.
+    pub snapshots: Option<Vec<Position>>,
     /// Set by `syncline_read('…')`.
     pub read: Option<ReadOptions>,
     /// Set by `syncline_acknowledge('…')`.

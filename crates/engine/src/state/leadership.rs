@@ -20,6 +20,8 @@ use syncline_base::change::member::{MemberId, Roster};
 use syncline_base::change::{Epoch, Version};
 use syncline_protocol::acknowledge::confirmations::Confirmations;
 
+use super::read_promise::{RELIED_ON, Uptime};
+
 /// Followers call twice a second, also while they apply a large commit.
 pub(crate) const FOLLOWER_SILENCE: Duration = Duration::from_secs(3);
 
@@ -45,7 +47,13 @@ pub(crate) struct LedEpoch {
     /// Set while writes at the database's level do not wait for followers: the write that timed out.
     pub degraded_at: Option<Version>,
     pub followers: BTreeMap<MemberId, FollowerContact>,
-    beats: VecDeque<(u64, Instant)>,
+    beats: VecDeque<BeatStart>,
+}
+
+struct BeatStart {
+    beat: u64,
+    began: Instant,
+    uptime: Uptime,
 }
 
 /// When the leader has last observed something about a follower.
@@ -58,6 +66,8 @@ pub(crate) struct FollowerContact {
     pub reports_ability: bool,
     /// It was not sealed for a later epoch.
     pub loyal_at: Option<Instant>,
+    /// It has promised that it will not be before this.
+    promised_until: Uptime,
 }
 
 impl Leadership {
@@ -138,24 +148,42 @@ impl Leadership {
 }
 
 impl LedEpoch {
-    pub fn note_beat(&mut self, beat: u64, now: Instant) {
-        assert!(self.beats.back().is_none_or(|(last, _)| *last < beat), "beats rise");
+    pub fn note_beat(&mut self, beat: u64, now: Instant, uptime: Uptime) {
+        assert!(self.beats.back().is_none_or(|last| last.beat < beat), "beats rise");
         if self.last_beat().is_some_and(|last| now < last + BEATS_APART) {
             return;
         }
         if self.beats.len() == BEATS_KEPT {
             self.beats.pop_front();
         }
-        self.beats.push_back((beat, now));
+        self.beats.push_back(BeatStart { beat, began: now, uptime });
     }
 
     pub fn last_beat(&self) -> Option<Instant> {
-        self.beats.back().map(|(_, began)| *began)
+        self.beats.back().map(|last| last.began)
     }
 
     /// A moment that is no later than the start of this beat.
     pub fn beat_began(&self, beat: u64) -> Option<Instant> {
-        self.beats.iter().rfind(|(known, _)| *known <= beat).map(|(_, began)| *began)
+        self.start_of(beat).map(|start| start.began)
+    }
+
+    fn start_of(&self, beat: u64) -> Option<&BeatStart> {
+        self.beats.iter().rfind(|start| start.beat <= beat)
+    }
+
+    /// Records a promise that came with the echo of `beat`. It counts from the start of the beat, however late it arrives.
+    pub fn note_promise(&mut self, follower: MemberId, beat: u64) {
+        let Some(until) = self.start_of(beat).map(|it| Uptime(it.uptime.0 + RELIED_ON)) else {
+            return;
+        };
+        let contact = self.followers.entry(follower).or_default();
+        contact.promised_until = contact.promised_until.max(until);
+    }
+
+    /// How many promises of followers that count still hold at that time.
+    pub fn promises_at(&self, roster: &Roster, time: Uptime) -> usize {
+        self.counting(roster).filter(|contact| time < contact.promised_until).count()
     }
 
     fn counting<'a>(&'a self, roster: &'a Roster) -> impl Iterator<Item = &'a FollowerContact> {
@@ -191,6 +219,8 @@ pub(crate) fn latest_shared(
 
 #[cfg(test)]
 mod tests {
+    use syncline_base::change::member::{Contact, ListedFollower};
+
     use super::*;
 
     #[test]
@@ -213,12 +243,24 @@ mod tests {
         let start = Instant::now();
         let at = |ms| start + Duration::from_millis(ms);
         for (beat, ms) in [(5, 0), (6, 10), (7, 100)] {
-            led.note_beat(beat, at(ms));
+            led.note_beat(beat, at(ms), Uptime(Duration::from_millis(ms)));
         }
         assert_eq!(
             [4, 5, 6, 7].map(|beat| led.beat_began(beat)),
             [None, Some(at(0)), Some(at(0)), Some(at(100))]
         );
+
+        let listed = |id| ListedFollower {
+            contact: Contact { id: MemberId(id), ..Contact::default() },
+            counts: true,
+        };
+        let roster = Roster { followers: vec![listed(1), listed(2)], ..Roster::default() };
+        for (follower, beat) in [(1, 6), (2, 7), (2, 5), (3, 7), (1, 4)] {
+            led.note_promise(MemberId(follower), beat);
+        }
+        let after = |ms| Uptime(RELIED_ON + Duration::from_millis(ms));
+        assert_eq!(led.promises_at(&roster, Uptime::default()), 2, "the third is no member");
+        assert_eq!([0, 99, 100].map(|ms| led.promises_at(&roster, after(ms))), [1, 1, 0]);
         assert_eq!(latest_shared([at(3), at(1), at(2)].into_iter(), 2), Some(at(2)));
         assert_eq!(latest_shared([at(3)].into_iter(), 2), None);
     }

@@ -11,7 +11,9 @@ use std::time::{Duration, Instant, SystemTime};
 
 use serde::{Deserialize, Serialize};
 use syncline_base::background::StopGuard;
-use syncline_base::change::member::{Lossless, MemberId, NodeRecord, NodeView, Roster};
+use syncline_base::change::member::{
+    Acknowledged, Lossless, MemberId, NodeRecord, NodeView, Roster, term_of,
+};
 use syncline_base::change::{LineageEntry, Position};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
@@ -29,10 +31,11 @@ use syncline_transport::tunnel::Tunnel;
 use tokio::sync::{Notify, watch};
 
 use super::file::{IfDamaged, StateFile, json};
-use super::leadership::Leadership;
+use super::leadership::{Leadership, LedEpoch};
+use super::read_promise::{ReadPromise, Uptime};
 use super::refusals::Refusals;
 use super::tail::Tail;
-use crate::options::DatabaseOptions;
+use crate::options::{DatabaseOptions, Ship};
 
 /// A disk that takes more leases than this for a small sync has stalled.
 pub(crate) const STALL_LEASES: u32 = 10;
@@ -102,6 +105,10 @@ pub(crate) struct MemberState {
     /// The last epoch that it led, for clients that had not looked at its last confirmations when it stepped down.
     pub retired: Option<(Confirmations, Roster)>,
     pub beat: u64,
+    pub read_promise: ReadPromise,
+    /// What its sources have said to be acknowledged. None if its source does not say: that of the previous release,
+    /// or a queue until its first message.
+    pub acknowledged: Option<Acknowledged>,
     /// When this follower last sent a fetch.
     pub fetched: Option<Instant>,
     /// What that source has said about the leader.
@@ -136,11 +143,17 @@ impl MemberState {
         self.leadership.leads() && !self.leadership.is_cut_off()
     }
 
+    /// The epoch of a cluster that this node leads, from its completion until the node records that it steps down.
+    pub fn complete_epoch(&self) -> Option<&LedEpoch> {
+        let term = self.cluster.complete.as_ref()?.promotion.term;
+        self.leadership.epoch().filter(|led| self.file.record.leads && term_of(led.epoch) == term)
+    }
+
     /// Begins a beat, which followers echo to show that they still follow this leader.
     pub fn next_beat(&mut self) -> u64 {
         self.beat += 1;
         if let Some(led) = self.leadership.epoch_mut() {
-            led.note_beat(self.beat, Instant::now());
+            led.note_beat(self.beat, Instant::now(), Uptime::now());
         }
         self.beat
     }
@@ -152,7 +165,7 @@ impl MemberState {
         roster.granted.unwrap_or_else(by_level)
     }
 
-    fn recorded_level(&self) -> Option<Level> {
+    pub fn recorded_level(&self) -> Option<Level> {
         self.file.record.roster.acknowledge.parse().ok()
     }
 }
@@ -277,13 +290,14 @@ impl Membership {
         if own_disk {
             disk.watch_for_stalls(stall_after);
         }
+        let acknowledged = (options.replication.ship != Ship::Queue).then(Acknowledged::default);
         Ok(Membership {
             own_disk: AtomicBool::new(own_disk),
             relies_on_followers: AtomicBool::default(),
             leader_ignores_foreign_keys: file.leader_ignores_foreign_keys().into(),
             disk,
             stall_after,
-            state: Mutex::new(MemberState { file, ..MemberState::default() }),
+            state: Mutex::new(MemberState { file, acknowledged, ..MemberState::default() }),
             saved: Mutex::new(saved),
             acks: watch::Sender::default(),
             news: watch::Sender::default(),

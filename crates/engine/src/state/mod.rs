@@ -9,6 +9,7 @@
 //! | `serving` | which file serves reads |
 //! | `membership`, `leadership` | this node among nodes with disks of their own; its epoch while it leads |
 //! | `blank` | whether an empty copy may only be what a lost disk has left |
+//! | `read_promise` | what a member of a cluster has promised its leader |
 //! | `refusals` | the nodes that refuse this leader's history |
 //! | `freshness` | how old the copy may be |
 //! | `tail`, `registry` | a leader's newest commits; the readers for which it keeps its log |
@@ -41,6 +42,7 @@ mod meters;
 mod mutex;
 pub(crate) mod orphans;
 pub(super) mod queue_view;
+pub(super) mod read_promise;
 mod refusals;
 pub(super) mod registry;
 pub(super) mod serving;
@@ -54,12 +56,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
-use syncline_base::change::member::{Contact, NodeView};
+use syncline_base::change::member::{Acknowledged, Contact, NodeView};
 use syncline_base::change::{Epoch, Lineage, Position, Standing, Tag, Timestamp, Version};
 use syncline_base::codes;
 use syncline_base::error::Error;
 use syncline_base::pacing::Pace;
 use syncline_store::disk_watch::DiskWatch;
+use syncline_transport::message::FetchResponse;
 use syncline_transport::readers::{Report, report_signature};
 use tokio::sync::watch;
 
@@ -304,6 +307,31 @@ impl Shared {
 
     pub(crate) fn own_view(&self) -> NodeView {
         self.view(&self.membership.state())
+    }
+
+    /// Keeps what a source has said to be acknowledged, if this copy has entered that epoch and knows no more.
+    pub(crate) fn hear_acknowledged(&self, heard: Option<Acknowledged>) {
+        let mut state = self.membership.state();
+        let lineage = lock(&self.lineage);
+        let end = |it: Acknowledged| it.end_in(&lineage, Version(u64::MAX));
+        let known = state.acknowledged.unwrap_or_default();
+        let best = heard.map(|heard| if end(heard) > end(known) { heard } else { known });
+        if std::mem::replace(&mut state.acknowledged, best) != best {
+            self.membership.wake_waiting_clients();
+        }
+    }
+
+    /// Whether the echo of the `leader`'s beat carries a promise. Call it before reading the view to send.
+    pub(crate) fn promise(&self, leader: &FetchResponse) -> bool {
+        let is_asked = self.membership.is_managed() && leader.acknowledged.is_some();
+        is_asked && self.membership.state().read_promise.answer(leader.beat, Instant::now())
+    }
+
+    /// Lets a waiting `Seal` go on if `node` has stepped down.
+    pub(crate) fn hear_of_leader(&self, node: &NodeView) {
+        if self.membership.state().read_promise.hear(node) {
+            self.membership.wake_waiting_clients();
+        }
     }
 
     pub fn epoch_tag(&self) -> Tag {

@@ -81,6 +81,15 @@ impl Confirmations {
         counted.map(|listed| listed.contact.name.as_str())
     }
 
+    /// The last version, up to `limit`, that `count` of the followers that count have confirmed.
+    pub fn shared_version(&self, roster: &Roster, count: usize, limit: Version) -> Option<Version> {
+        let is_shared = |version: &Version| {
+            self.names(roster, Confirmed { version: *version, beat: 0 }).count() >= count
+        };
+        let confirmed = self.0.values().map(|confirmed| confirmed.version.min(limit));
+        confirmed.chain([limit]).filter(is_shared).max()
+    }
+
     pub fn satisfy(&self, level: Level, roster: &Roster, wanted: Confirmed) -> bool {
         self.names(roster, wanted).count() >= needed(level, roster)
     }
@@ -179,5 +188,9 @@ mod tests {
         assert_eq!(names(at(6, 3)), ["n2"]);
         let satisfy = |count| confirmations.satisfy(Level::Followers(count), &roster, at(5, 3));
         assert_eq!([1, 2, 3].map(satisfy), [true, true, false]);
+        let shared = |count, limit| confirmations.shared_version(&roster, count, Version(limit));
+        let expected = [Some(8), Some(6), Some(5), None].map(|it| it.map(Version));
+        assert_eq!([0, 1, 2, 3].map(|count| shared(count, 8)), expected);
+        assert_eq!(shared(1, 4), Some(Version(4)));
     }
 }

@@ -83,6 +83,7 @@ class DatabaseWrapper(LostTransactions, sqlite.DatabaseWrapper):
         # Django needs foreign keys, but turning them on explicitly would let DROP TABLE cascade.
         session = connection._session
         session.requires_foreign_keys = True
+        session.has_chosen_read = bool(self.settings_dict["OPTIONS"].get("read"))
         if not self.open_schema_editors and not session.has_explicit_foreign_keys:
             session.settings.pop("foreign_keys", None)
         try:

@@ -223,7 +223,12 @@ async fn an_unknown_table_is_reported() {
     node.commit("INSERT INTO orders VALUES (1)").await;
 
     let resumed = format!("changes?after={begin}&tables=odrers");
-    for path in ["changes?tables=orders,odrers", "snapshot?tables=orders,odrers", &resumed] {
+    for path in ["changes?tables=odrers", "snapshot?tables=order", &resumed] {
+        let answer = node.get(path, "").await;
+        assert_eq!(answer.status, 400, "{path}");
+        assert_eq!(lines(&answer)[0]["error"]["code"], "NO_SUCH_TABLE", "{path}");
+    }
+    for path in ["changes?tables=orders,odrers", "snapshot?tables=orders,odrers"] {
         let answer = node.get(path, "").await;
         assert_eq!(answer.status, 200, "{path}");
         assert_eq!(answer.header("syncline-unknown-tables"), Some("odrers"), "{path}");

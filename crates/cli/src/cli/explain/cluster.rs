@@ -25,6 +25,7 @@ pub(crate) fn explain(db: &Database) -> Explanation {
 
 fn promises(db: &Database) -> Vec<String> {
     let (waits, degrades) = (db.acknowledge > Level::Disk, db.on_timeout == OnTimeout::Degrade);
+    let reads_latest = db.read.as_deref() == Some("latest");
     let promises = [
         (
             db.acknowledge > Level::Memory,
@@ -45,8 +46,12 @@ fn promises(db: &Database) -> Vec<String> {
             "Any node takes writes and reads. A request with an Idempotency-Key may be repeated at any node, also after a failover.",
         ),
         (
-            true,
-            "`Syncline-Read: linearizable` sees every acknowledged write. Other reads may show old commits, or ones not yet acknowledged.",
+            reads_latest,
+            "A read at any member sees every acknowledged write, and nothing that a failover can undo. Without a leader, only `Syncline-Read: any` is answered.",
+        ),
+        (
+            !reads_latest,
+            "`Syncline-Read: latest` sees every acknowledged write. Other reads may show old commits, or ones not yet acknowledged.",
         ),
         (
             true,

@@ -25,7 +25,7 @@ use crate::sqlite::connection::{
 };
 use crate::sqlite::meta::held::{self, HeldCommit};
 use crate::sqlite::meta::{log, state};
-use crate::sqlite::raw::Db;
+use crate::sqlite::raw::{Db, RawStatement};
 use crate::sqlite::{recount, schema, source};
 
 /// Replaces the message of a failed open: clients must not learn the file's path.
@@ -38,6 +38,8 @@ fn hide_path(error: Error) -> Error {
 pub struct ReadConnection {
     pub client: StatementRunner,
     pub db: Db,
+    /// The statement of [`pin_snapshot`](Self::pin_snapshot), from its first use on.
+    pin: Option<RawStatement>,
     connection: Connection,
     pub deadline: Box<Deadline>,
     pub context: Context,
@@ -52,7 +54,7 @@ impl ReadConnection {
         db.execute_batch("PRAGMA query_only = ON")?;
         set_length_limit(db, VALUE_LIMIT);
         let deadline = Deadline::install(db);
-        Ok(ReadConnection { client, db, connection, deadline, context })
+        Ok(ReadConnection { client, db, pin: None, connection, deadline, context })
     }
 
     /// Lets `quick_check` run on a file with unknown collations or tokenizers. The connection is unfit for queries.
@@ -222,5 +224,23 @@ impl ReadConnection {
     /// The position that the next statement, or the open transaction, sees.
     pub fn position(&self) -> Result<Position> {
         Ok(state::position(self.db)?.position)
+    }
+
+    /// The same, and the following statements see that snapshot until [`unpin_snapshot`](Self::unpin_snapshot).
+    ///
+    /// It leaves a prepared statement running, which is much cheaper than a transaction.
+    pub fn pin_snapshot(&mut self) -> Result<Position> {
+        let statement = match self.pin.take() {
+            Some(statement) => statement,
+            None => self.db.prepare(state::READ_POSITION)?,
+        };
+        let position = state::step_to_position(self.pin.insert(statement));
+        position.inspect_err(|_| self.unpin_snapshot())
+    }
+
+    pub fn unpin_snapshot(&mut self) {
+        if let Some(statement) = &mut self.pin {
+            statement.reset();
+        }
     }
 }

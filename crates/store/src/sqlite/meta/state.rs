@@ -162,7 +162,16 @@ pub(crate) fn read_position(row: &RawStatement) -> Result<PositionRow> {
 
 pub(crate) fn position(db: Db) -> Result<PositionRow> {
     let found = db.query_row(READ_POSITION, &[], read_position)?;
-    found.ok_or_else(|| Error::corrupt(codes::STATE_CORRUPT, "the database has lost its position"))
+    found.ok_or_else(position_lost)
+}
+
+/// Runs [`READ_POSITION`] up to its row, and leaves the statement there.
+pub(crate) fn step_to_position(statement: &mut RawStatement) -> Result<Position> {
+    if statement.step()? { Ok(read_position(statement)?.position) } else { Err(position_lost()) }
+}
+
+fn position_lost() -> Error {
+    Error::corrupt(codes::STATE_CORRUPT, "the database has lost its position")
 }
 
 pub(crate) fn lineage(db: Db) -> Result<Lineage> {
