@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 
 use serde_json::Value as Json;
 
-use super::client::run;
+use super::client::run_on;
 use super::process::{Node, request};
 use super::retry;
 
@@ -128,14 +128,15 @@ impl Group {
     #[track_caller]
     pub fn write(&self, i: usize, sql: &str) {
         retry("a write is acknowledged", || {
-            run(self.nodes[i].listen, sql, &[&idempotency_key(sql)])
+            run_on(self.nodes[i].listen, "main", sql, &[&idempotency_key(sql)])
         });
     }
 
     /// The first column of a query on the node's own copy.
     #[track_caller]
     pub fn numbers(&self, i: usize, sql: &str) -> Vec<u64> {
-        retry(sql, || run(self.nodes[i].listen, sql, &["Syncline-Read: any"])).numbers()
+        let read = || run_on(self.nodes[i].listen, "main", sql, &["Syncline-Read: any"]);
+        retry(sql, read).numbers()
     }
 
     /// Waits until all nodes have the same position and digests, and returns them.

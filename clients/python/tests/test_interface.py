@@ -4,8 +4,10 @@ import concurrent.futures
 import os
 import pickle
 import sqlite3
+import subprocess
 
 import pytest
+from nodes import PROGRAM
 
 import syncline
 
@@ -191,3 +193,14 @@ def test_a_database_that_is_named_once_counts_for_every_node(own_node, node, con
     with pytest.raises(syncline.OperationalError) as raised:
         connect(f"{own_node.url}/missing,127.0.0.1:{node.port}").execute("SELECT 1")
     assert raised.value.code == "DATABASE_UNKNOWN"
+
+
+def test_a_url_without_a_name_still_works_beside_tenants(own_node):
+    own_node.configure(own_node.database("main")).start()
+    create = [PROGRAM, "database", "create", f"http://127.0.0.1:{own_node.admin_port}", "acme", "--yes"]
+    subprocess.run(create, check=True, capture_output=True)
+    with pytest.raises(OSError, match="400"):
+        own_node.post("/v1/execute", '{"stmt": {"sql": "SELECT 1"}}')
+    db = syncline.connect(own_node.url)
+    assert db.execute("SELECT 1").fetchall() == [(1,)]
+    db.close()

@@ -101,10 +101,8 @@ impl Authorized<'_> {
 
     /// The database in which the request runs SQL, if it does.
     fn sql_database(&self) -> Option<&str> {
-        use Route::{Cursor, Pipeline, Stateless, Statements};
         let default = || Some(self.node.default.as_ref()?.options().name.as_str());
-        let runs_sql = matches!(self.matched.route, Pipeline | Cursor | Stateless | Statements);
-        self.matched.database.or_else(default).filter(|_| runs_sql)
+        self.matched.database.or_else(default).filter(|_| self.matched.route.runs_sql())
     }
 
     /// A write that had begun goes on without its handler. A lock that was granted just then expires by itself.

@@ -109,6 +109,7 @@ pub(super) async fn list(node: &Node, call: &ApiRequest) -> ApiResult {
         &json!({
             "databases": databases, "next": next, "clients": node.advertise,
             "confirmed": doubt.is_none(), "doubt": doubt, "administered": administered,
+            "default_is_provisional": node.is_default_provisional(),
         }),
     ))
 }
@@ -172,8 +173,14 @@ pub(super) async fn create(node: &Node, name: &str, call: ApiRequest) -> ApiResu
     }
     let from = fill_source(&body, &principal)?;
     let request = CreateRequest { copies: body.copies, to: body.to, from };
+    let is_first = node.is_default_provisional();
     let entry = node.placed.started().await?.create(name, request).await?;
     node.guard.outlast_predecessor(name).await;
+    if is_first {
+        tracing::warn!(
+            "{name} is the first placed database: from now on, SQL must name its database in the URL"
+        );
+    }
     respond(StatusCode::CREATED, &entry)
 }
 

@@ -27,7 +27,7 @@ use super::forward::Forwarder;
 use super::gateway::Gateway;
 use super::hrana::Streams;
 use super::http::connection::{Connections, ServerStage};
-use super::http::headers::{FORWARDED, RELAYED};
+use super::http::headers::{FORWARDED, RELAYED, is_own_client};
 use super::http::limits::HttpLimits;
 use super::http::routes::{Listener, Route, ServedBy};
 use super::http::tls::Tls;
@@ -50,6 +50,8 @@ pub(super) struct Node {
     pub placed: PlacedHandle,
     /// The database that is served at the root path.
     pub default: Option<Database>,
+    /// Nobody has chosen `default`: it is the configuration's only database.
+    pub is_default_implied: bool,
     /// Its databases are being opened: there are none yet.
     pub opening: bool,
     pub limits: HttpLimits,
@@ -100,7 +102,12 @@ impl Node {
         route: Route,
         headers: &HeaderMap,
     ) -> Result<Option<Location>> {
-        let Some(name) = name else { return Ok(self.default.clone().map(Location::Here)) };
+        let Some(name) = name else {
+            if route.runs_sql() {
+                self.ensure_default_is_meant(headers)?;
+            }
+            return Ok(self.default.clone().map(Location::Here));
+        };
         let wanted = match route {
             // Only nodes name a database by its key, and only on these two routes.
             Route::Replicate if is_key(name) => WantedCopy::ForPeer,
@@ -121,6 +128,30 @@ impl Node {
             }
             location => Ok(location),
         }
+    }
+
+    fn has_placed_databases(&self) -> bool {
+        self.placed.get().is_some_and(|placed| placed.has_databases())
+    }
+
+    /// Whether SQL that names no database is served now, but will be refused once a placed database exists.
+    pub fn is_default_provisional(&self) -> bool {
+        self.is_default_implied && !self.has_placed_databases()
+    }
+
+    /// Checks SQL that names no database. Stock clients resolve `v2/pipeline` against `http://host/acme` as a relative
+    /// link, which drops the name, so all tenants would share the default database.
+    fn ensure_default_is_meant(&self, headers: &HeaderMap) -> Result<()> {
+        let Some(default) = &self.default else { return Ok(()) };
+        if !self.is_default_implied || is_own_client(headers) || !self.has_placed_databases() {
+            return Ok(());
+        }
+        let name = &default.options().name;
+        let message = "the request names no database, and this node has several";
+        Err(Error::invalid(codes::DATABASE_MISSING, message).hint(format!(
+            "end the URL with the database's name and a slash, as in /{name}/, because many clients drop a name \
+             that has no slash; to send all such requests to {name}, configure default = true for it"
+        )))
     }
 
     /// The error for a look-up that found nothing. It lists only databases that the caller may use.
@@ -151,9 +182,17 @@ impl Node {
 
     /// Like [`configured_database`](Self::configured_database), but checks the scope first, so that the caller cannot
     /// learn which other databases exist.
-    pub fn database_for_sql(&self, name: Option<&str>, principal: &Principal) -> Result<&Database> {
+    pub fn database_for_sql(
+        &self,
+        name: Option<&str>,
+        principal: &Principal,
+        headers: &HeaderMap,
+    ) -> Result<&Database> {
         let default = self.default.as_ref().map(|database| database.options().name.as_str());
         name.or(default).map(|name| principal.rights(name)).transpose()?;
+        if name.is_none() {
+            self.ensure_default_is_meant(headers)?;
+        }
         self.configured_database(name, principal)
     }
 

@@ -48,6 +48,7 @@ pub struct Server {
     data_dir: Option<std::path::PathBuf>,
     databases: HashMap<String, Database>,
     default: Option<String>,
+    is_default_implied: bool,
     limits: HttpLimits,
     hosts: Vec<String>,
     origins: Vec<String>,
@@ -73,6 +74,7 @@ impl Server {
             data_dir: None,
             databases: HashMap::new(),
             default: None,
+            is_default_implied: false,
             limits: HttpLimits::default(),
             hosts: Vec::new(),
             origins: Vec::new(),
@@ -117,6 +119,12 @@ impl Server {
     /// Serves the database `name` at the root too.
     pub fn default_database(mut self, name: impl Into<String>) -> Self {
         self.default = Some(name.into());
+        self
+    }
+
+    /// Says whether the default database is one that nobody has chosen. Then SQL must name it while placed databases exist.
+    pub fn default_is_implied(mut self, is_implied: bool) -> Self {
+        self.is_default_implied = is_implied;
         self
     }
 
@@ -246,6 +254,7 @@ impl Server {
             placed_endpoints: Default::default(),
             databases,
             default,
+            is_default_implied: self.is_default_implied,
             opening: self.opening,
             connections: Connections::new(budget.sockets()),
             budget,

@@ -410,8 +410,8 @@ codes! {
         "a prepared transaction depends on the database, so it is not dropped",
         "try again; if it lasts, see `syncline end transaction`";
     DATABASE_MISSING, area: Commands, retry: No,
-        "the node has several databases, and the command names none",
-        "add --database";
+        "the node has several databases, and the command or request names none",
+        "add --database, or end the URL with /NAME/, including the slash";
     DATABASE_NAME_INVALID, area: Tenants, retry: No,
         "the name is malformed, or is a path of the API",
         "choose another name";

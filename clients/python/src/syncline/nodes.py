@@ -71,7 +71,8 @@ class Nodes:
         self._is_waiting = False
         self._is_interrupted = False
         self._tls = tls.context_for(options)
-        self._headers = "Content-Type: application/json\r\nSyncline-Values: plain\r\n"
+        # A node with tenants knows by the User-Agent that this client has not dropped a database's name from its URL.
+        self._headers = "User-Agent: syncline-python\r\nContent-Type: application/json\r\nSyncline-Values: plain\r\n"
         if options.token:
             self._headers += f"Authorization: Bearer {options.token}\r\n"
         # The header also limits the wait for followers, so the session sends a timeout of 0 as a PRAGMA instead.

@@ -24,6 +24,8 @@ struct Page {
     clients: String,
     confirmed: bool,
     doubt: Option<String>,
+    #[serde(default)]
+    default_is_provisional: bool,
 }
 
 /// Whether a list has all databases.
@@ -84,6 +86,14 @@ impl Client {
                 None => return Ok((DatabaseList { databases, clients: page.clients }, evidence)),
             }
         }
+    }
+
+    /// Whether creating `name` would make the node refuse SQL that names no database.
+    #[doc(hidden)]
+    pub async fn would_end_default(&self, name: &str) -> Result<bool> {
+        let page: Page =
+            self.get(&format!("/v1/databases?prefix={}&limit=1", encode(name))).await?;
+        Ok(page.default_is_provisional)
     }
 
     /// The database of this name.

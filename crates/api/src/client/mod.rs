@@ -30,6 +30,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
+use hyper::header::{HeaderValue, USER_AGENT};
 use hyper::{Method, StatusCode};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use serde::Deserialize;
@@ -38,6 +39,7 @@ use serde_json::Value as Json;
 use syncline_base::net::http_client::{self, HttpClient, HttpResponse, Lost, Timeout};
 use syncline_base::net::{Address, Peers};
 
+use crate::http::headers::OWN_AGENT;
 use crate::is_admin_only;
 
 pub use admin::{DatabaseStatus, HeldItem, HostedQueue, NodeStatus, PlacedCopies, VerifyAnswer};
@@ -242,8 +244,9 @@ impl Client {
         body: String,
         timeout: Duration,
     ) -> std::result::Result<HttpResponse, Lost> {
-        let request =
+        let mut request =
             http_client::request(method.clone(), &escape(url), self.token(), body.into())?;
+        request.headers_mut().insert(USER_AGENT, HeaderValue::from_static(OWN_AGENT));
         self.http.send_following_redirects(request, Timeout::Total(timeout)).await
     }
 }

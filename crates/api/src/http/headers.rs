@@ -11,7 +11,7 @@
 use std::fmt::Write;
 use std::time::Duration;
 
-use hyper::header::{HeaderMap, HeaderName, HeaderValue};
+use hyper::header::{HeaderMap, HeaderName, HeaderValue, USER_AGENT};
 use syncline_base::change::{Position, RequestId};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
@@ -47,6 +47,13 @@ pub(crate) const RELAYED: HeaderName = HeaderName::from_static("syncline-relayed
 pub(crate) const OWN_LOG: HeaderName = HeaderName::from_static("syncline-own-log");
 /// With a relayed request: the address at which its client must go on with a stream, if it must be told one.
 pub(crate) const RELAYED_BASE: HeaderName = HeaderName::from_static("syncline-relayed-base");
+
+/// How the `User-Agent` of Syncline's own commands and drivers begins.
+pub(crate) const OWN_AGENT: &str = "syncline";
+
+pub(crate) fn is_own_client(headers: &HeaderMap) -> bool {
+    headers.get(USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(OWN_AGENT.as_bytes()))
+}
 
 pub(crate) fn options(headers: &HeaderMap) -> Result<RequestOptions> {
     let mut options = RequestOptions::default();

@@ -162,6 +162,11 @@ impl Route {
         }
     }
 
+    /// Whether it takes a client's SQL over HTTP.
+    pub fn runs_sql(self) -> bool {
+        matches!(self, Route::Pipeline | Route::Cursor | Route::Stateless | Route::Statements)
+    }
+
     /// Which copy answers if the path names a placed database.
     pub fn served_by(self) -> ServedBy {
         use Route::*;

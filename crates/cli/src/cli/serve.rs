@@ -352,7 +352,9 @@ async fn serve(
     for (database, configured) in databases.iter().zip(&config.databases) {
         server = server.database(database.clone())?;
         if configured.default {
-            server = server.default_database(&configured.name);
+            let is_written =
+                config.written.is_explicit(&keys::DEFAULT.replace('*', &configured.name));
+            server = server.default_database(&configured.name).default_is_implied(!is_written);
         }
         let role = database
             .replication_status()

@@ -208,7 +208,7 @@ declare_keys! {
         [.writer] key("databases.*.writer", Url, None, "Where a reader forwards writes. Default: the \
             address that the current writer advertises, read from the backing database."),
         [.default DEFAULT] key("databases.*.default", Bool, None, "Whether clients reach this database \
-            without `/NAME` in the URL. Default: true if it is the only database."),
+            without `/NAME` in the URL. Default: true if it is the only database; once tenants exist, only for Syncline's own commands and drivers."),
         [ORDER] key("databases.*.order", Choice(&["leader", "manager", "raft", "clock", "source"]), Some("leader"), "ORDER: what decides the order of writes."),
         [.acknowledge ACKNOWLEDGE] key("databases.*.acknowledge", Acknowledge, Some("disk"), "ACKNOWLEDGE: when a write is \
             reported as successful: `memory`, `disk`, `{ followers = N }`, `all` or `quorum`. Under \

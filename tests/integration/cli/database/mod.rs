@@ -6,6 +6,7 @@ mod naming;
 mod run;
 mod run_faults;
 mod tokens;
+mod unnamed;
 mod verify;
 
 use std::process::Command;

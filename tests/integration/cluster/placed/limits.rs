@@ -56,7 +56,7 @@ fn beyond_keep_open_the_databases_asked_for_longest_ago_close() {
 
 #[test]
 #[ignore = "it is slower than its neighbours: ./test --ci"]
-fn they_change_neither_the_default_database_nor_readiness_nor_the_number_of_series() {
+fn they_change_neither_readiness_nor_the_number_of_series() {
     let mut voters =
         Voters::configured(&[&format!("{QUORUM}{BRIEF}")[..]; 3]).started().with_table();
     let (clients, operators) = (voters.group.nodes[0].listen, voters.group.nodes[0].admin);

@@ -347,7 +347,9 @@ impl EventLoop {
         let principal = self.node.guard.login(self.token.as_deref(), self.connection.peer)?;
         let database = match &self.placed {
             Some(copy) => principal.rights(&copy.options().name).map(|_| copy.clone())?,
-            None => self.node.database_for_sql(self.name.as_deref(), &principal)?.clone(),
+            None => {
+                self.node.database_for_sql(self.name.as_deref(), &principal, &self.headers)?.clone()
+            }
         };
         self.node.connections.assign(&self.connection, Account::of(&database.options().name));
         let mut headers = self.headers.clone();

@@ -85,7 +85,7 @@ pub(crate) async fn answer(node: &Arc<Node>, name: Option<&str>, call: ApiReques
     match placed_name {
         _ if asks_later => {}
         Some(name) => location = Some(placed::locate(node, name, &principal, &head.headers).await?),
-        None => drop(node.database_for_sql(name, &principal)?),
+        None => drop(node.database_for_sql(name, &principal, &head.headers)?),
     }
     let agreed = negotiate(&head.headers)?;
     let (response, upgrade) = switch(&mut head, agreed)?;

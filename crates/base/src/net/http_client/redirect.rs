@@ -1,7 +1,7 @@
 //! Follows redirects, for a command line that reaches its node through a proxy. Nodes follow none.
 
 use bytes::Bytes;
-use hyper::header::{AUTHORIZATION, LOCATION};
+use hyper::header::{AUTHORIZATION, LOCATION, USER_AGENT};
 use hyper::{Method, Request, StatusCode};
 
 use super::{HttpClient, HttpResponse, Lost, Timeout, request};
@@ -38,6 +38,9 @@ fn redirected(sent: &Request<Bytes>, status: StatusCode, to: &str) -> Option<Req
     let mut next = request(method, &url, None, body).ok()?;
     if let Some(token) = sent.headers().get(AUTHORIZATION).filter(|_| url.starts_with(&origin)) {
         next.headers_mut().insert(AUTHORIZATION, token.clone());
+    }
+    if let Some(agent) = sent.headers().get(USER_AGENT) {
+        next.headers_mut().insert(USER_AGENT, agent.clone());
     }
     Some(next)
 }

@@ -88,6 +88,9 @@ pub struct CreateArgs {
     /// The point in time to restore: an RFC 3339 time, or an age such as 5m. Default: the newest.
     #[arg(long, value_name = "TIME", value_parser = time, requires = "from_backup", conflicts_with = "from")]
     pub at: Option<Timestamp>,
+    /// Creates the first database without asking, although clients must then name their database.
+    #[arg(long)]
+    pub yes: bool,
 }
 
 #[derive(Debug, Args)]

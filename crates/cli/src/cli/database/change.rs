@@ -1,5 +1,6 @@
 //! `database create`, `move`, `drop`, `undrop` and `purge`.
 
+use std::io::IsTerminal;
 use std::time::Duration;
 
 use syncline_api::client::{Client, NewDatabase};
@@ -15,6 +16,9 @@ use crate::cli::{admin, confirm};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
+const NAME_NEEDED: &str = "once a database has been created, the nodes refuse SQL whose URL names no database, except from \
+    Syncline's own commands and drivers. End your applications' URLs with /NAME/, or configure default = true";
+
 pub(crate) async fn create(arguments: &CreateArgs) -> Outcome {
     let copies_rows = arguments.from.is_some() || arguments.from_backup.is_some();
     let timeout = if copies_rows { admin::TIMEOUT } else { TIMEOUT };
@@ -26,7 +30,19 @@ pub(crate) async fn create(arguments: &CreateArgs) -> Outcome {
         from_backup: arguments.from_backup.clone(),
         at: arguments.at.map(|at| at.to_string()),
     };
+    let ends_default = client.would_end_default(&name).await?;
+    let asks = ends_default && !arguments.yes && std::io::stdin().is_terminal();
+    if asks {
+        note(format_args!("warning: {NAME_NEEDED}"));
+        if !confirm::ask(&format!("Create {name}?"), codes::NOT_CONFIRMED, "nothing was created")? {
+            note("nothing was created");
+            return Ok(Exit::No);
+        }
+    }
     let entry = client.create_database(&name, &new).await?;
+    if ends_default && !asks {
+        note(format_args!("warning: {NAME_NEEDED}"));
+    }
     report(&entry, arguments.target.json, &format!("created {name} {}", place(&entry)))
 }
 

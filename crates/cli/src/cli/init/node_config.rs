@@ -41,7 +41,7 @@ pub(crate) fn render(node: &NewNode, list: &NodeList, membership: Membership<'_>
     }
 
     let cluster = cluster_section(list, membership);
-    let main = |preset: &str| format!("[databases.main]\ndefault = true\n{preset}\n");
+    let main = |preset: &str| format!("[databases.main]\n{preset}\n");
     let databases = match membership {
         Membership::Single => {
             main("preset = \"readers\"                   # one writer, which syncs each write")

@@ -38,6 +38,12 @@ impl Placed {
         }
     }
 
+    /// Whether this node knows of a database that is not dropped. A single node that starts has only its copies to go by.
+    pub fn has_databases(&self) -> bool {
+        let recorded = self.manager.directory().live_count();
+        recorded > 0 || self.has_unrecorded_copies()
+    }
+
     fn has_unrecorded_copies(&self) -> bool {
         let directory = self.manager.directory();
         lock(&self.copies).keys().any(|key| !directory.placed.contains_key(key))
