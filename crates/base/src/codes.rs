@@ -193,7 +193,7 @@ codes! {
          = session)";
     BACKING_READ_ONLY, area: Backing, retry: Yes,
         "PostgreSQL takes no writes: it is a standby, or read only",
-        "name the primary in the URL; several hosts may be given with target_session_attrs=read-write";
+        "name the primary in the URL, or list all servers without target_session_attrs";
     BACKING_REFUSED, area: Backing, retry: No,
         "PostgreSQL refuses the login, a right or the schema",
         "check the URL and its password, the user's rights and the schema in the backing database";

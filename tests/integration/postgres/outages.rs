@@ -422,16 +422,16 @@ fn caught_up(standby: &Server, url: &str, rows: i64) {
 /// Otherwise the silent server could be a slow primary, and the next one a standby that lags.
 #[test]
 #[ignore = "it is slower than its neighbours: ./test --ci"]
-fn a_silent_server_is_skipped_only_if_the_url_asks_for_the_primary() {
+fn a_silent_server_is_not_skipped_if_the_url_accepts_a_standby() {
     let Some(server) = Server::get() else { return };
     let (url, dir) = (server.database(), tempfile::tempdir().unwrap());
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let hosts = format!("{},{}", silent.local_addr().unwrap(), server.address());
     let both = url.replace(&server.address().to_string(), &hosts);
-    let error = Database::open(writer_options(&both, dir.path(), "a")).err().unwrap();
+    let any = format!("{both}?target_session_attrs=any");
+    let error = Database::open(writer_options(&any, dir.path(), "a")).err().unwrap();
     assert_eq!(error.code(), "BACKING_UNAVAILABLE");
-    let writable = format!("{both}?target_session_attrs=read-write");
-    let a = Database::open(writer_options(&writable, dir.path(), "a")).unwrap();
+    let a = Database::open(writer_options(&both, dir.path(), "a")).unwrap();
     ok(&mut a.session(), &["CREATE TABLE t (id INTEGER PRIMARY KEY)", "INSERT INTO t VALUES (1)"]);
     assert_eq!(server.sql(name_in(&url), "SELECT id FROM t"), "1\n");
     a.close();
@@ -445,12 +445,12 @@ fn of_several_servers_the_primary_is_found() {
     let (url, dir) = (primary.database(), tempfile::tempdir().unwrap());
     let standby = primary.standby();
     let hosts = format!("{},{}", standby.address(), primary.address());
-    let any = url.replace(&primary.address().to_string(), &hosts);
+    let both = url.replace(&primary.address().to_string(), &hosts);
+    let any = format!("{both}?target_session_attrs=any");
     let error = Database::open(writer_options(&any, dir.path(), "a")).err().unwrap();
     assert_eq!(error.code(), "BACKING_READ_ONLY");
-    assert!(error.hint_text().contains("target_session_attrs=read-write"), "{error}");
-    let writable = format!("{any}?target_session_attrs=read-write");
-    let a = Database::open(writer_options(&writable, dir.path(), "a")).unwrap();
+    assert!(error.hint_text().contains("target_session_attrs"), "{error}");
+    let a = Database::open(writer_options(&both, dir.path(), "a")).unwrap();
     ok(&mut a.session(), &["CREATE TABLE t (id INTEGER PRIMARY KEY)"]);
     caught_up(&standby, &url, 0);
     primary.order("crash");

@@ -76,8 +76,11 @@ pub(crate) fn error(cause: tokio_postgres::Error) -> Error {
 }
 
 pub(crate) fn read_only() -> Error {
-    Error::unavailable(codes::BACKING_READ_ONLY, "PostgreSQL takes no writes: it is a standby, or read only")
-        .hint("name the primary in the URL; several hosts may be given with target_session_attrs=read-write")
+    Error::unavailable(
+        codes::BACKING_READ_ONLY,
+        "PostgreSQL takes no writes: it is a standby, or read only",
+    )
+    .hint("name the primary in the URL, or list all servers without target_session_attrs")
 }
 
 /// The error behind a pooler in transaction mode.

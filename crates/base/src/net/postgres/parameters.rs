@@ -43,6 +43,11 @@ impl<'u> UrlParameters<'u> {
         Ok(read)
     }
 
+    /// Whether the URL says which kind of server it wants.
+    pub fn chooses_server(&self) -> bool {
+        self.for_driver.iter().any(|parameter| parameter.starts_with("target_session_attrs="))
+    }
+
     /// Returns false if the parameter is refused.
     fn take(&mut self, name: &str, value: &'u str) -> Result<bool, &'static str> {
         let path = || url::decoded(value).map(|path| Some(PathBuf::from(path)));

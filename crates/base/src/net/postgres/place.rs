@@ -26,7 +26,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use tokio_postgres::Config;
-use tokio_postgres::config::{Host, SslMode};
+use tokio_postgres::config::{Host, SslMode, TargetSessionAttrs};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::parameters::UrlParameters;
@@ -113,6 +113,10 @@ impl PostgresPlace {
             && config.get_hostaddrs().iter().all(|address| address.is_loopback());
         let (ssl, check) = encryption(parameters.mode, is_local)?;
         config.ssl_mode(ssl);
+        // Libpq would take the first server that answers, and that may be a standby with outdated rows.
+        if config.get_hosts().len() > 1 && !parameters.chooses_server() {
+            config.target_session_attrs(TargetSessionAttrs::ReadWrite);
+        }
         if config.get_application_name().is_none() {
             config.application_name("syncline");
         }
@@ -351,6 +355,19 @@ mod tests {
         }
         let place = read("postgres://h.example/x?sslrootcert=%2Fetc%2Fa%20b.pem").unwrap();
         assert_eq!(place.roots, Some(PathBuf::from("/etc/a b.pem")));
+    }
+
+    #[test]
+    fn several_hosts_mean_the_primary_unless_the_url_says_otherwise() {
+        for (url, wanted) in [
+            ("postgres://a/d", TargetSessionAttrs::Any),
+            ("postgres://a,b/d", TargetSessionAttrs::ReadWrite),
+            ("postgres://a/d?host=b", TargetSessionAttrs::ReadWrite),
+            ("postgres://a,b/d?target_session_attrs=any", TargetSessionAttrs::Any),
+            ("postgres://a,b/d?target_session_attrs=standby", TargetSessionAttrs::ReadOnly),
+        ] {
+            assert_eq!(read(url).unwrap().config.get_target_session_attrs(), wanted, "{url}");
+        }
     }
 
     #[test]

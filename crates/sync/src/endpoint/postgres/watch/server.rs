@@ -197,5 +197,5 @@ pub(super) fn unavailable(problems: &[String]) -> Error {
 
 pub(super) fn other_server() -> Error {
     lost("two connections reached different servers")
-        .hint("name only the primary in the URL, or add target_session_attrs=read-write")
+        .hint("name only the primary in the URL, or use target_session_attrs=read-write")
 }
