@@ -155,7 +155,8 @@ def test_other_drops_are_not_refused(engine, db):
         connection.exec_driver_sql("BEGIN")
         Operations(MigrationContext.configure(connection)).drop_table("tree")
         connection.exec_driver_sql("DROP TABLE parent")
-    assert db.execute("SELECT * FROM child").fetchall() == []
+    assert db.execute("SELECT name FROM sqlite_master WHERE name IN ('tree', 'parent')").fetchall() == []
+    assert db.execute("SELECT * FROM child").fetchall() == [(1,)]
 
 
 def test_the_url_names_further_nodes_and_options(own_node, proxy):

@@ -453,8 +453,8 @@ codes! {
         "the drop is recorded, but nodes that do not answer may still serve the database",
         "they stop when they reach the cluster; the name is free then, or once they are removed";
     DROP_REFUSED, area: Sql, retry: No,
-        "a DROP TABLE of a table that a rebuild has renamed, or outside a transaction under `writers`, would delete or change rows of another table, and foreign keys are on only by default",
-        "to keep those rows, rebuild the table in one transaction without renaming it first, or configure `foreign_keys = false`; to cascade, run `PRAGMA foreign_keys = ON` in the same session first";
+        "a DROP TABLE would delete or change rows of another table, and foreign keys are on only by default",
+        "to keep those rows, rebuild the table with all its rows in one transaction, without renaming it first, or configure `foreign_keys = false`; to cascade, run `PRAGMA foreign_keys = ON` in the same session first";
     DURATION_INVALID, area: Commands, retry: No,
         "the text is not a duration",
         "write a number and a unit: 500ms, 2s, 5m, 1h or 7d";

@@ -340,8 +340,8 @@ pub struct DatabaseOptions {
     pub transactions: TransactionMode,
     /// Whether a new session enforces foreign keys.
     pub foreign_keys: bool,
-    /// Whether you have chosen `foreign_keys` yourself. If not, a DROP TABLE outside a transaction changes rows of
-    /// other tables only after the session has run `PRAGMA foreign_keys = ON`.
+    /// Whether you have chosen `foreign_keys` yourself. If not, a DROP TABLE changes rows of other
+    /// tables only after the session has run `PRAGMA foreign_keys = ON`.
     pub explicit_foreign_keys: bool,
     /// Whether reads that ask for nothing are `latest` ones. Only for a member of a cluster.
     #[doc(hidden)]

@@ -1,4 +1,4 @@
-//! DROP TABLE of a table that others refer to: a rebuild keeps the child rows, and no commit leaves an orphan.
+//! DROP TABLE of a table that others refer to: a rebuild keeps the child rows, and actions run only on request.
 
 use rusqlite::Connection;
 use syncline_base::change::Value;
@@ -42,12 +42,25 @@ fn rebuild(kept: &str) -> String {
     )
 }
 
+fn by_default(schema: &str, test: impl FnMut(&mut Session)) {
+    in_both_modes(false, schema, test);
+}
+
+/// As with `foreign_keys = true`, so that a drop may run its actions.
+fn with_explicit_keys(schema: &str, test: impl FnMut(&mut Session)) {
+    in_both_modes(true, schema, test);
+}
+
 /// Runs `test` in both transaction modes, and checks that a reader gets the same rows.
-fn with_schema(schema: &str, mut test: impl FnMut(&mut Session)) {
+fn in_both_modes(explicit_foreign_keys: bool, schema: &str, mut test: impl FnMut(&mut Session)) {
     for transactions in [TransactionMode::Serial, TransactionMode::Concurrent] {
         let dir = tempfile::tempdir().unwrap();
-        let writer =
-            Database::open(DatabaseOptions { transactions, ..options(dir.path()) }).unwrap();
+        let writer = Database::open(DatabaseOptions {
+            transactions,
+            explicit_foreign_keys,
+            ..options(dir.path())
+        })
+        .unwrap();
         let reader = Database::open(reader_options(dir.path(), "b")).unwrap();
         script(&mut writer.session(), schema);
         test(&mut writer.session());
@@ -138,7 +151,7 @@ fn children_that_stay_without_a_parent_are_a_finding_also_after_a_restart_or_a_f
 #[test]
 fn a_lone_drop_leaves_the_children_and_the_foreign_keys_on() {
     for action in ACTIONS {
-        with_schema(&blog(action), |session| {
+        by_default(&blog(action), |session| {
             let batch = "DROP TABLE IF EXISTS main.[USERS]; CREATE TABLE users (id INTEGER PRIMARY KEY); \
                 INSERT INTO users VALUES (1), (2); INSERT INTO posts VALUES (4, 3)";
             assert_eq!(run(session, &split(batch)), VIOLATION);
@@ -152,10 +165,68 @@ fn a_lone_drop_leaves_the_children_and_the_foreign_keys_on() {
     }
 }
 
+#[test]
+fn a_rebuild_that_commits_after_its_drop_keeps_the_children() {
+    let create = "CREATE TABLE users (id INTEGER PRIMARY KEY, name TEXT)";
+    for action in ACTIONS {
+        by_default(&blog(action), |session| {
+            for rebuild in [
+                rebuild("1").replace("; ALTER", "; COMMIT; BEGIN; ALTER"),
+                format!(
+                    "DROP TABLE Users; {create}; COMMIT; BEGIN; INSERT INTO users (id) VALUES (1), (2)"
+                ),
+            ] {
+                script(session, &format!("BEGIN; {rebuild}; COMMIT"));
+                assert_eq!(count(session, "posts JOIN users ON users.id = author"), 3, "{rebuild}");
+                assert_eq!(run(session, &["INSERT INTO posts VALUES (4, 3)"]), VIOLATION);
+            }
+        });
+    }
+}
+
+/// The rest of the rows may be meant to follow, or to go with their children.
+#[test]
+fn a_rebuild_that_leaves_out_a_parent_is_refused() {
+    by_default(&blog("CASCADE"), |session| {
+        script(session, &format!("BEGIN; {}", rebuild("id = 1")));
+        assert_eq!(run(session, &["COMMIT"]), ["DROP_REFUSED"]);
+        script(session, "INSERT INTO users VALUES (2, 'bob'); COMMIT");
+        assert_eq!(count(session, "posts"), 3);
+    });
+}
+
+#[test]
+fn a_drop_is_refused_after_a_rename_in_an_earlier_transaction() {
+    by_default(&blog("CASCADE"), |session| {
+        script(
+            session,
+            "BEGIN; ALTER TABLE users RENAME TO old; CREATE TABLE users AS SELECT * FROM old; COMMIT",
+        );
+        assert_eq!(
+            run(session, &split("BEGIN; DROP TABLE old; COMMIT; ROLLBACK")),
+            ["DROP_REFUSED"]
+        );
+        assert_eq!(count(session, "posts"), 3);
+    });
+}
+
+#[test]
+fn children_that_stay_hide_no_orphan_that_the_client_has_written() {
+    let (drop, insert) = (rebuild("0"), "INSERT INTO posts VALUES (4, 9)");
+    for action in ["CASCADE", "NO ACTION"] {
+        by_default(&blog(&format!("{action} {DEFERRED}")), |session| {
+            for writes in [format!("{insert}; {drop}"), format!("{drop}; {insert}")] {
+                script(session, &format!("BEGIN; {writes}"));
+                assert_eq!(run(session, &["COMMIT", "ROLLBACK"]), VIOLATION, "{writes}");
+            }
+        });
+    }
+}
+
 /// pandas creates the new table without any key.
 #[test]
 fn a_replacement_without_the_parent_key_deletes_no_children() {
-    with_schema(&blog("CASCADE"), |session| {
+    with_explicit_keys(&blog("CASCADE"), |session| {
         script(session, "BEGIN; DROP TABLE users; CREATE TABLE users (other)");
         assert_eq!(run(session, &["COMMIT"]), VIOLATION);
         script(
@@ -171,7 +242,7 @@ fn a_replacement_without_the_parent_key_deletes_no_children() {
 
 #[test]
 fn a_rebuild_that_renames_the_old_table_first_is_refused() {
-    with_schema(&blog("CASCADE"), |session| {
+    by_default(&blog("CASCADE"), |session| {
         script(
             session,
             "BEGIN; ALTER TABLE users RENAME TO old; CREATE TABLE users (id INTEGER PRIMARY KEY); \
@@ -181,13 +252,13 @@ fn a_rebuild_that_renames_the_old_table_first_is_refused() {
         assert_eq!(count(session, "posts"), 3);
         // Without a replacement, this is no rebuild.
         script(session, "ROLLBACK; BEGIN; ALTER TABLE users RENAME TO old; DROP TABLE old; COMMIT");
-        assert_eq!(count(session, "posts"), 0);
+        assert_eq!(count(session, "posts"), 3);
     });
 }
 
 #[test]
 fn a_rebuild_that_renames_the_old_table_twice_is_refused() {
-    with_schema(&blog("CASCADE"), |session| {
+    by_default(&blog("CASCADE"), |session| {
         script(
             session,
             "BEGIN; ALTER TABLE users RENAME TO Old; ALTER TABLE OLD RENAME TO older; \
@@ -199,7 +270,7 @@ fn a_rebuild_that_renames_the_old_table_twice_is_refused() {
 
 #[test]
 fn a_drop_after_a_rename_is_refused_whichever_names_exist_at_the_commit() {
-    with_schema(&blog("CASCADE"), |session| {
+    by_default(&blog("CASCADE"), |session| {
         for last in
             ["ALTER TABLE users RENAME TO people", "CREATE TABLE old (id INTEGER PRIMARY KEY)"]
         {
@@ -216,7 +287,7 @@ fn a_drop_after_a_rename_is_refused_whichever_names_exist_at_the_commit() {
 #[test]
 fn an_update_of_a_parent_key_is_not_taken_for_a_delete() {
     let (update, rebuild) = ("UPDATE users SET id = 9 WHERE id = 2", rebuild("true"));
-    with_schema(&blog(&format!("CASCADE {DEFERRED}")), |session| {
+    with_explicit_keys(&blog(&format!("CASCADE {DEFERRED}")), |session| {
         for writes in [format!("{update}; {rebuild}"), format!("{rebuild}; {update}")] {
             script(session, &format!("BEGIN; {writes}"));
             assert_eq!(run(session, &["COMMIT", "ROLLBACK"]), VIOLATION, "{writes}");
@@ -228,7 +299,7 @@ fn an_update_of_a_parent_key_is_not_taken_for_a_delete() {
 fn a_view_can_replace_a_parent_once_no_row_refers_to_it() {
     let tags = "CREATE TABLE tags (id INTEGER PRIMARY KEY); CREATE TABLE uses (tag REFERENCES tags ON DELETE CASCADE); \
         INSERT INTO tags VALUES (1); INSERT INTO uses VALUES (1)";
-    with_schema(&format!("{}; {tags}", blog("CASCADE")), |session| {
+    by_default(&format!("{}; {tags}", blog("CASCADE")), |session| {
         let replace = "DROP TABLE tags; DROP TABLE users; CREATE VIEW Users AS SELECT 1 AS id";
         script(session, &format!("BEGIN; {replace}"));
         assert_eq!(run(session, &["COMMIT", "ROLLBACK"]), VIOLATION);
@@ -243,7 +314,7 @@ fn an_orphan_that_the_client_has_written_fails_the_commit() {
     let drop = rebuild("id = 1");
     let insert = "INSERT INTO posts VALUES (4, 9)";
     for action in &ACTIONS[..3] {
-        with_schema(&blog(&format!("{action} {DEFERRED}")), |session| {
+        with_explicit_keys(&blog(&format!("{action} {DEFERRED}")), |session| {
             for writes in [
                 format!("{insert}; {drop}"),
                 format!("{drop}; {insert}"),
@@ -256,7 +327,7 @@ fn an_orphan_that_the_client_has_written_fails_the_commit() {
             }
         });
     }
-    with_schema(&blog("CASCADE"), |session| {
+    with_explicit_keys(&blog("CASCADE"), |session| {
         script(session, &format!("BEGIN; {drop}; REPLACE INTO posts VALUES (4, 9), (3, 1)"));
         assert_eq!(run(session, &["COMMIT", "ROLLBACK"]), VIOLATION);
     });
@@ -264,7 +335,7 @@ fn an_orphan_that_the_client_has_written_fails_the_commit() {
 
 #[test]
 fn valid_and_corrected_writes_do_not_prevent_the_actions() {
-    with_schema(&blog(&format!("CASCADE {DEFERRED}")), |session| {
+    with_explicit_keys(&blog(&format!("CASCADE {DEFERRED}")), |session| {
         script(session, &format!("BEGIN; INSERT INTO posts VALUES (4, 2); {}", rebuild("id = 1")));
         script(session, "SAVEPOINT s; INSERT INTO posts VALUES (5, 2); ROLLBACK TO s");
         script(session, "INSERT INTO posts VALUES (5, 1), (6, 9)");
@@ -277,7 +348,7 @@ fn valid_and_corrected_writes_do_not_prevent_the_actions() {
 #[test]
 fn a_failed_commit_undoes_the_actions_and_can_be_repeated() {
     let likes = "CREATE TABLE likes (post REFERENCES posts); INSERT INTO likes VALUES (1)";
-    with_schema(&format!("{}; {likes}", blog("CASCADE")), |session| {
+    with_explicit_keys(&format!("{}; {likes}", blog("CASCADE")), |session| {
         script(session, &format!("BEGIN; {}", rebuild("0")));
         for _ in 0..2 {
             assert_eq!(run(session, &["COMMIT"]), VIOLATION);
@@ -293,7 +364,7 @@ fn a_failed_commit_undoes_the_actions_and_can_be_repeated() {
 fn the_actions_follow_savepoints_and_renames() {
     let orphan = "PRAGMA foreign_keys = OFF; INSERT INTO posts VALUES (4, 9); \
         CREATE TABLE unrelated (x REFERENCES nowhere); INSERT INTO unrelated VALUES (1)";
-    with_schema(&format!("{}; {orphan}", blog("CASCADE")), |session| {
+    with_explicit_keys(&format!("{}; {orphan}", blog("CASCADE")), |session| {
         script(session, "BEGIN; SAVEPOINT s; DROP TABLE users; ROLLBACK TO s; COMMIT");
         script(session, "BEGIN; DROP TABLE IF EXISTS temp.users; COMMIT");
         assert_eq!(count(session, "posts"), 4);
@@ -313,7 +384,7 @@ fn the_actions_follow_savepoints_and_renames() {
 #[test]
 fn a_drop_neither_hides_a_deferred_violation_nor_keeps_one_that_is_gone() {
     let likes = format!("CREATE TABLE likes (post REFERENCES posts {DEFERRED})");
-    with_schema(&format!("{}; {likes}", blog(&format!("CASCADE {DEFERRED}"))), |session| {
+    with_explicit_keys(&format!("{}; {likes}", blog(&format!("CASCADE {DEFERRED}"))), |session| {
         for violation in [
             "INSERT INTO posts VALUES (4, 9)",
             // The second insert brings SQLite's counter back to zero.
@@ -331,7 +402,7 @@ fn triggers_run_at_commit_even_if_they_use_the_dropped_table() {
     let triggers = "CREATE TABLE log (id INTEGER PRIMARY KEY AUTOINCREMENT); CREATE VIRTUAL TABLE words USING fts4; \
         CREATE TRIGGER logs AFTER DELETE ON posts BEGIN UPDATE users SET name = '' WHERE id = old.author;\
         INSERT INTO log VALUES (NULL);INSERT INTO words VALUES ('gone');END";
-    with_schema(&format!("{}; {triggers}", blog("CASCADE")), |session| {
+    with_explicit_keys(&format!("{}; {triggers}", blog("CASCADE")), |session| {
         for raise in ["IGNORE", "ABORT, 'no'", "FAIL, 'no'", "ROLLBACK, 'no'"] {
             let guard = format!(
                 "CREATE TRIGGER guard BEFORE DELETE ON posts WHEN old.id = 3 BEGIN SELECT RAISE({raise});END"
@@ -353,7 +424,7 @@ fn triggers_run_at_commit_even_if_they_use_the_dropped_table() {
 fn both_parents_of_a_table_can_be_dropped() {
     let likes = "CREATE TABLE likes (fan REFERENCES users ON DELETE SET NULL, post REFERENCES posts ON DELETE CASCADE); \
         INSERT INTO likes VALUES (1, 1), (2, NULL)";
-    with_schema(&format!("{}; {likes}", blog("RESTRICT")), |session| {
+    with_explicit_keys(&format!("{}; {likes}", blog("RESTRICT")), |session| {
         script(session, "BEGIN; DROP TABLE users; DROP TABLE posts; COMMIT");
         assert_eq!(select(session, "SELECT fan FROM likes"), [Value::Null]);
     });
@@ -366,7 +437,8 @@ fn many_writers_keep_the_children_with_and_without_a_transaction() {
     writers[A].sql(&blog("CASCADE"));
     writers[A].sql(&rebuild("1"));
     assert!(writers.refusal(A, &rebuild("id = 1")).contains("DROP_REFUSED"));
-    writers[A].sql(&format!("BEGIN; {}; COMMIT", rebuild("id = 1")));
+    assert!(writers.refusal(A, "BEGIN; DROP TABLE users; COMMIT").contains("DROP_REFUSED"));
+    writers[A].sql(&format!("PRAGMA foreign_keys = ON; BEGIN; {}; COMMIT", rebuild("id = 1")));
     writers.wait_merged();
     assert_eq!(writers.text(B, "SELECT * FROM posts"), "1 1, 2 1");
 }
@@ -381,7 +453,7 @@ fn affinity_and_collation_decide_as_in_foreign_key_check() {
         "k TEXT COLLATE RTRIM PRIMARY KEY",
         "k TEXT, PRIMARY KEY (k COLLATE NOCASE)",
     ];
-    with_schema("SELECT 1", |session| {
+    with_explicit_keys("SELECT 1", |session| {
         for parent in PARENTS {
             for child in ["INT", "REAL", "TEXT COLLATE NOCASE", ""] {
                 let change = format!(
@@ -488,7 +560,7 @@ fn compare_with_sqlite(session: &mut Session, random: &mut Random) -> bool {
 #[ignore = "it is slower than its neighbours: ./test --ci"]
 fn random_rebuilds_and_drops_equal_plain_sqlite() {
     let mut random = Random::fresh();
-    with_schema("SELECT 1", |session| {
+    with_explicit_keys("SELECT 1", |session| {
         let rounds = sized(60, 600, 6_000);
         let commits = (0..rounds).filter(|_| compare_with_sqlite(session, &mut random)).count();
         assert!(0 < commits && commits < rounds, "{commits} of {rounds} have committed");

@@ -236,7 +236,7 @@ declare_keys! {
             The default is `latest` under the preset `quorum`, and otherwise `any`. Only a member of a cluster can have `latest`."),
         [.foreign_keys FOREIGN_KEYS] key("databases.*.foreign_keys", Bool, Some("true"),
             "Whether a new session enforces foreign keys, until its own `PRAGMA foreign_keys`. SQLite's default is `false`. \
-            If you write `true` yourself, [`DROP TABLE` may cascade](sql.md#dropping-or-rebuilding-a-table) outside a transaction. The same on every node."),
+            If you write `true` yourself, [`DROP TABLE` may cascade](sql.md#dropping-or-rebuilding-a-table). The same on every node."),
         [.flush_every] key("databases.*.flush_every", Duration, Some("100ms"), "Under `memory`: how long a commit may wait for its sync."),
         [.on_restore] key("databases.*.on_restore", Choice(&["stop", "adopt"]), Some("stop"), "What to do when the backing \
             database was restored to an older state: stop writing until you run `syncline resolve`, or \

@@ -83,7 +83,7 @@ pub(crate) struct Stream {
     pub audit: AuditEvents,
     /// `PRAGMA defer_foreign_keys` counts for the transaction that begins, or writes, next.
     pub defer_next: bool,
-    /// The client has set `PRAGMA foreign_keys`, so DROP TABLE may cascade outside a transaction.
+    /// The client has set `PRAGMA foreign_keys`, so DROP TABLE may cascade.
     pub has_set_foreign_keys: bool,
     pub last_insert_rowid: i64,
     /// Rows of its last INSERT, UPDATE or DELETE.

@@ -1,4 +1,4 @@
-//! Watches the children of tables that were dropped outside a transaction, and reports those that stay without a parent.
+//! Watches the children that DROP TABLE has left as they were, and reports those that stay without a parent.
 //!
 //! `NAME.dropped-parents` keeps the names of those tables across a restart. A follower notes the drops that it applies,
 //! and reads the children if it is promoted.

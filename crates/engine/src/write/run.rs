@@ -77,8 +77,6 @@ pub(crate) struct WriteTransaction {
     pub time_limit: Duration,
     /// Other transactions may have committed since it generated a key or read the clock.
     pub can_be_overtaken: bool,
-    /// Syncline has opened it around a table rebuild. The client has asked for no transaction.
-    is_implicit: bool,
 }
 
 impl WriteTransaction {
@@ -234,10 +232,7 @@ impl<'a> Runner<'a> {
             return Ok(false);
         }
         match self.control(&Control::Begin(Begin::Immediate)) {
-            Ok(_) => {
-                self.open_transaction().is_implicit = true;
-                Ok(true)
-            }
+            Ok(_) => Ok(true),
             // The first statement meets the same refusal.
             Err(Stop::Step(_)) => Ok(false),
             Err(Stop::Group(abort)) => Err(abort),
@@ -849,13 +844,15 @@ impl<'a> Runner<'a> {
         if self.leader.store().dropped_parents().is_empty() {
             return Ok(());
         }
-        let is_accidental =
-            self.open_transaction().is_implicit || self.leader.store().has_rebuilt_after_rename();
-        let may_cascade = !is_accidental || self.has_explicit_foreign_keys();
+        let may_cascade = self.has_explicit_foreign_keys();
         let time = self.leader.shared().options.limits.schema_statement.min(self.time_limit);
         let budget = Budget { began: Instant::now(), time: Some(time), room: &mut self.room };
         self.leader.replica().deferred_keys = true;
-        self.leader.store().finish_drops(may_cascade, budget)
+        for parent in self.leader.store().finish_drops(may_cascade, budget)? {
+            let shared = self.leader.shared();
+            shared.orphans.watch_children_of(&parent, &shared.options);
+        }
+        Ok(())
     }
 
     fn commit_transaction(&mut self) -> Stepped {

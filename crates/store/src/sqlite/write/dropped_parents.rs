@@ -6,8 +6,12 @@
 //! ```text
 //! DROP TABLE   runs with foreign keys off, and the unit remembers the table's name
 //! …            other statements run with foreign keys on
-//! COMMIT       ON DELETE actions run for the child rows that have no parent now; then no orphan may be left
+//! COMMIT       decides about the child rows that have no parent now
 //! ```
+//!
+//! If the client has turned foreign keys on itself, their ON DELETE actions run, and no orphan may be left. Otherwise it
+//! may expect SQLite's default, so no child row changes. While the parent is missing or empty, a later transaction may
+//! finish the rebuild, and the children stay as after a [lone drop](super::lone_drop). Any other orphan fails the COMMIT.
 //!
 //! SQLite enforces foreign keys by counting violations, and has not counted the orphans of such a drop. Repairing one
 //! of them still decrements the counter, which can hide a different violation. So COMMIT checks all foreign keys from
@@ -57,7 +61,8 @@ impl SqliteStore {
             }));
         }
         let Some(name) = dropped_table(sql) else { return Ok(None) };
-        let was_replaced = self.is_former_name_in_use(&name);
+        let was_replaced =
+            self.is_former_name_in_use(&name) || self.has_replacement(&name, &self.renamed_parents);
         let changed = self.changed_tables();
         let mut shapes = self.schema.shapes.values();
         let Some(shape) = shapes.find(|shape| shape.name.eq_ignore_ascii_case(&name)) else {
@@ -77,8 +82,8 @@ impl SqliteStore {
                 continue;
             }
             let query = OrphanQuery::new(self.db, key, self.dropped_parent(&key.parent_name))?;
-            follows_violation |=
-                query.action(self.db)?.is_some() && self.has_orphans(&query, budget)?;
+            let may_be_excused = parent.name == shape.name || query.action(self.db)?.is_some();
+            follows_violation |= may_be_excused && self.has_orphans(&query, budget)?;
         }
         self.enforce_keys(false)?;
         let parent = DroppedParent::of(shape, self.capture.mark());
@@ -100,13 +105,6 @@ impl SqliteStore {
 
     fn dropped_parent(&self, name: &str) -> Option<&DroppedParent> {
         self.dropped_parents().iter().rfind(|parent| parent.name.eq_ignore_ascii_case(name))
-    }
-
-    /// Whether a rebuild has renamed the old table before dropping it. The children's foreign keys have followed the
-    /// rename, so they do not refer to the replacement.
-    pub fn has_rebuilt_after_rename(&self) -> bool {
-        let mut parents = self.dropped_parents().iter();
-        parents.any(|parent| parent.was_replaced || self.is_former_name_in_use(&parent.name))
     }
 
     /// Whether another table has a name that `table` had earlier in the transaction.
@@ -138,21 +136,28 @@ impl SqliteStore {
     }
 
     /// Runs the deferred actions and checks. After [`StatementFailure::Statement`], the transaction is as it was before.
+    ///
+    /// Returns the dropped tables whose children are left without a parent.
     pub fn finish_drops(
         &mut self,
         may_cascade: bool,
         mut budget: Budget<'_>,
-    ) -> Result<(), StatementFailure> {
+    ) -> Result<BTreeSet<String>, StatementFailure> {
         use StatementFailure::Unit;
+        let mut awaited = BTreeSet::new();
+        if !may_cascade {
+            awaited = self.awaited_parents(&budget).map_err(StatementFailure::Statement)?;
+        }
         let was_deferring = self.db.query_i64("PRAGMA defer_foreign_keys", &[]).map_err(Unit)?;
         let changes = self.context.stream().changes;
         let before = self.begin_nested().map_err(Unit)?;
-        let finished = self
-            .run_actions(may_cascade, &mut budget)
-            .and_then(|()| self.check_changed_tables(&budget).map_err(StatementFailure::Statement));
+        let finished = self.run_actions(may_cascade, &awaited, &mut budget).and_then(|()| {
+            self.check_changed_tables(&awaited, &budget).map_err(StatementFailure::Statement)
+        });
         self.context.stream().changes = changes;
         if self.db.is_autocommit() {
-            return finished.map_err(|failure| StatementFailure::Transaction(failure.into_error()));
+            finished.map_err(|failure| StatementFailure::Transaction(failure.into_error()))?;
+            return Ok(awaited);
         }
         // This PRAGMA also resets the counter of violations. A rollback to the savepoint restores the counter.
         let mut reset = Ok(());
@@ -160,15 +165,51 @@ impl SqliteStore {
             reset = self.db.execute_batch("PRAGMA defer_foreign_keys = OFF");
         }
         self.end_nested(&before, finished.is_ok()).and(reset).map_err(Unit)?;
-        finished
+        finished.map(|()| awaited)
+    }
+
+    /// The dropped tables, in lower case, whose orphans stay because a later transaction may bring their parents back.
+    fn awaited_parents(&mut self, budget: &Budget<'_>) -> Result<BTreeSet<String>> {
+        let mut awaited = BTreeSet::new();
+        for key in &foreign_keys(self.db, &self.schema)? {
+            let Some(parent) = self.dropped_parent(&key.parent_name).cloned() else { continue };
+            if !self.may_await(key, &parent)?
+                || !self.has_orphans(&OrphanQuery::new(self.db, key, Some(&parent))?, budget)?
+            {
+                continue;
+            }
+            self.deadline.set(budget.time.map(|time| budget.began + time));
+            let is_written = may_have_written_orphan(self.db, &mut self.capture, key, &parent);
+            self.deadline.set(None);
+            if is_written? {
+                return Err(orphans_remain(key));
+            }
+            awaited.insert(parent.name.to_ascii_lowercase());
+        }
+        Ok(awaited)
+    }
+
+    /// Whether the parent of `key` is missing or empty, and a rebuild could still fill its place.
+    fn may_await(&self, key: &ForeignKey<'_>, parent: &DroppedParent) -> Result<bool> {
+        // If a rebuild has renamed the old table, the children's keys have followed it, and miss the replacement.
+        let was_renamed = parent.was_replaced || self.is_former_name_in_use(&parent.name);
+        // The merges of many writers cannot allow orphans.
+        if was_renamed || self.writer_share.is_some() || self.has_unusable_parent(key) {
+            return Ok(false);
+        }
+        let Some(replacement) = key.parent else { return Ok(true) };
+        let any_row = format!("SELECT 1 FROM main.{} LIMIT 1", quoted(&replacement.name));
+        Ok(self.db.query_i64(&any_row, &[])?.is_none())
     }
 
     fn run_actions(
         &mut self,
         may_cascade: bool,
+        awaited: &BTreeSet<String>,
         budget: &mut Budget<'_>,
     ) -> Result<(), StatementFailure> {
-        let actions = self.due_actions(may_cascade, budget).map_err(StatementFailure::Statement)?;
+        let actions =
+            self.due_actions(may_cascade, awaited, budget).map_err(StatementFailure::Statement)?;
         if actions.is_empty() {
             return Ok(());
         }
@@ -184,8 +225,14 @@ impl SqliteStore {
     }
 
     /// The statements that apply the ON DELETE actions to the orphans of the dropped tables.
-    fn due_actions(&mut self, may_cascade: bool, budget: &Budget<'_>) -> Result<Vec<String>> {
+    fn due_actions(
+        &mut self,
+        may_cascade: bool,
+        awaited: &BTreeSet<String>,
+        budget: &Budget<'_>,
+    ) -> Result<Vec<String>> {
         let mut keys = foreign_keys(self.db, &self.schema)?;
+        keys.retain(|key| !awaited.contains(&key.parent_name.to_ascii_lowercase()));
         // Rows that are deleted need no update, which might violate a constraint.
         keys.sort_by_key(|key| key.on_delete != "CASCADE");
         let mut actions = Vec::new();
@@ -245,11 +292,16 @@ impl SqliteStore {
         self.capture_schema(false, None)
     }
 
-    fn check_changed_tables(&mut self, budget: &Budget<'_>) -> Result<()> {
+    fn check_changed_tables(
+        &mut self,
+        awaited: &BTreeSet<String>,
+        budget: &Budget<'_>,
+    ) -> Result<()> {
         let changed = self.changed_tables();
         let is_changed = |table: &str| changed.iter().any(|name| name.eq_ignore_ascii_case(table));
         for key in &foreign_keys(self.db, &self.schema)? {
-            if !is_changed(&key.child.name) && !is_changed(&key.parent_name) {
+            let is_awaited = awaited.contains(&key.parent_name.to_ascii_lowercase());
+            if is_awaited || (!is_changed(&key.child.name) && !is_changed(&key.parent_name)) {
                 continue;
             }
             let query = OrphanQuery::new(self.db, key, self.dropped_parent(&key.parent_name))?;
@@ -278,7 +330,7 @@ fn orphans_remain(key: &ForeignKey<'_>) -> Error {
 pub(super) fn drop_refused(parent: &str, child: &str) -> Error {
     let message = format!("dropping {parent} would delete or change rows of {child}");
     Error::invalid(codes::DROP_REFUSED, message).hint(
-        "to keep those rows, rebuild the table in one transaction without renaming it first, or configure foreign_keys = false; \
+        "to keep those rows, rebuild the table with all its rows in one transaction, without renaming it first, or configure foreign_keys = false; \
          to apply the ON DELETE actions, run PRAGMA foreign_keys = ON in the same session first",
     )
 }

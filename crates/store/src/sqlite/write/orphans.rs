@@ -20,7 +20,7 @@ pub struct DroppedParent {
     pub(super) before_change: CaptureMark,
     /// A table that the transaction had changed by then already had orphans, which the client may have written.
     pub(super) follows_violation: bool,
-    /// The transaction had renamed the table, and given its former name to another table.
+    /// The table had been renamed, and its former name given to another table.
     pub(super) was_replaced: bool,
 }
 
