@@ -1049,6 +1049,9 @@ codes! {
     SCRIPT_INVALID, area: Tenants, retry: No,
         "the script cannot be read, is empty, or cannot run as one transaction",
         "correct it where the message says";
+    SCRIPT_UNFINISHED, area: Tenants, retry: No,
+        "the script has no --name, and only some of the databases have run the previous one, so it may be a correction",
+        "if it is, add --amend and the previous script's --name; otherwise give it a --name of its own";
     SECRET_FILE, area: Security, retry: No,
         "a secret's file cannot be used; a running node keeps the previous secret",
         "correct the file: it is read again by itself";
@@ -1362,8 +1365,8 @@ codes! {
         "another row has this unique value already",
         "change or delete that row first";
     VALUE_UNSUPPORTED, area: Backing, retry: No,
-        "PostgreSQL cannot hold a value, a default or a key of this table",
-        "change the value that the message names";
+        "PostgreSQL cannot hold a value, a default or a key of this table, or a node cannot compute a default",
+        "change or supply the value that the message names";
     VERSION_TOO_OLD, area: Requests, retry: No,
         "the agreed version of the protocol lacks this request",
         "offer a later one in Sec-WebSocket-Protocol";

@@ -137,6 +137,27 @@ fn a_corrected_script_runs_nowhere_until_it_is_amended() {
 }
 
 #[test]
+fn a_corrected_script_without_a_name_does_not_run_again() {
+    let Single { node, .. } = &Single::start("");
+    let names = create_tenants(node, 2);
+    sql(node, "tenant_00", "CREATE TABLE plans (x)");
+    let first = expect(1, node, RUN, &[&format!("{INCREMENT}; CREATE TABLE plans (x)"), "--json"]);
+    let first = objects(&first)[2]["name"].as_str().unwrap().to_owned();
+    let corrected = format!("{INCREMENT}; CREATE TABLE IF NOT EXISTS plans (x)");
+    assert_has(&expect(4, node, RUN, &[&corrected]), &format!("--name {first} --amend"));
+    assert_eq!(counters(node, &names), "01");
+
+    expect(0, node, RUN, &[&corrected, "--name", &first, "--amend"]);
+    assert_eq!(counters(node, &names), "11");
+    // Once it is finished, a new text needs no name. Neither does one that only a new tenant lacks.
+    expect(0, node, RUN, &[INCREMENT]);
+    assert_eq!(counters(node, &names), "22");
+    expect(0, node, "database create ADMIN tenant_new", &[]);
+    sql(node, "tenant_new", "CREATE TABLE counter (n)");
+    assert_has(&expect(0, node, RUN, &[INCREMENT]), "1 applied, 2 had it already");
+}
+
+#[test]
 fn a_dropped_database_does_not_miss_a_script_silently() {
     let Single { node, .. } = &Single::start("");
     let names = create_tenants(node, 2);

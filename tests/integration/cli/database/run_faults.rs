@@ -93,7 +93,8 @@ fn a_run_that_is_killed_halfway_resumes() {
     let names = create_tenants(node, 8);
     let proxy = Proxy::to(node.listen);
     let mut run = start(node, &proxy.url, &[]);
-    proxy.pass(3);
+    // A run first reads the records of each database.
+    proxy.pass(names.len() + 3);
     let _unheard = proxy.next();
     run.kill().unwrap();
     run.wait().unwrap();
@@ -110,7 +111,7 @@ fn ctrl_c_finishes_what_runs_and_reports() {
     let names = create_tenants(node, 4);
     let proxy = Proxy::to(node.listen);
     let mut run = start(node, &proxy.url, &[]);
-    proxy.pass(1);
+    proxy.pass(names.len() + 1);
     let running = proxy.next();
     // SAFETY: the process is our child and was not waited for, so the id is still its own.
     unsafe { libc::kill(run.id() as libc::pid_t, libc::SIGINT) };
@@ -127,12 +128,12 @@ fn a_lost_answer_is_retried_or_reported_as_unknown() {
     let names = create_tenants(node, 3);
     let proxy = Proxy::to(node.listen);
     let run = start(node, &format!("{},http://{}", proxy.url, node.listen), &[]);
+    proxy.pass(names.len());
     drop(proxy.next());
     assert_has(&expect_end(0, run), "3 applied");
     assert_eq!(counters(node, &names), "111");
 
     let run = start(node, &proxy.url, &["--name", "again", "--retry-for", "0s"]);
-    // A named script first reads the record of each database.
     proxy.pass(names.len() + 1);
     drop(proxy.next());
     let report = expect_end(3, run);
@@ -151,7 +152,7 @@ fn a_run_goes_on_through_a_failover() {
     let proxy = Proxy::to(cluster.group.nodes[2].listen);
     let clients = format!("{},http://{}", proxy.url, cluster.group.nodes[1].listen);
     let run = start(&cluster.group.nodes[0], &clients, &["--retry-for", "90s"]);
-    proxy.pass(2);
+    proxy.pass(names.len() + 2);
     let unheard = proxy.next();
     cluster.kill(2);
     drop(unheard);

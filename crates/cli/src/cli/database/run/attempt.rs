@@ -25,7 +25,9 @@ const RECORD: &str = "INSERT INTO applied_scripts (name, hash, applied_at) \
 /// Violates NOT NULL if a row refers to a missing one.
 const CHECK_FOREIGN_KEYS: &str =
     "INSERT INTO applied_scripts (name) SELECT NULL FROM pragma_foreign_key_check LIMIT 1";
-const READ: &str = "SELECT hash FROM applied_scripts WHERE name = ?1";
+/// The script's own record, and the newest others.
+const READ: &str = "SELECT name, hash, applied_at FROM applied_scripts \
+    ORDER BY name = ?1 DESC, applied_at DESC LIMIT 20";
 const AMEND: &str = "UPDATE applied_scripts SET hash = ?2 WHERE name = ?1";
 
 /// What a database has done with the script.
@@ -36,6 +38,13 @@ pub(crate) enum State {
     /// It ran an earlier text, which the operator has declared equivalent.
     Amended,
     Pending,
+}
+
+/// A row of `applied_scripts`.
+pub(crate) struct Record {
+    pub name: String,
+    hash: String,
+    pub applied_at: String,
 }
 
 /// An error as the report shows it. Databases with equal errors form a group.
@@ -110,7 +119,7 @@ impl Attempt<'_> {
             return Err(self.step_failed(failed));
         }
         // The record that was in the way may not be acknowledged yet. Only a linearizable read shows that it stays.
-        match self.look(client).await? {
+        match self.state(&self.read_records(client).await?)? {
             State::Pending => Err(Setback { cause: Cause::Database, ..sql_failed(failed.error) }),
             State::Amended => self.amend(client).await,
             state => Ok(state),
@@ -128,8 +137,7 @@ impl Attempt<'_> {
         Err(Setback { is_in_doubt: false, ..setback })
     }
 
-    /// Reads the record, and changes nothing.
-    pub async fn look(&self, client: &Client) -> Result<State, Setback> {
+    pub async fn read_records(&self, client: &Client) -> Result<Vec<Record>, Setback> {
         let name = [Value::Text(self.script.name.clone())];
         let rows = match client.read_linearizable(READ, &name).await {
             Ok(Ok(answer)) => answer.rows,
@@ -137,9 +145,21 @@ impl Attempt<'_> {
             Ok(Err(error)) => return Err(Setback { is_in_doubt: false, ..sql_failed(error) }),
             Err(failure) => return Err(Setback { is_in_doubt: false, ..request_failed(&failure) }),
         };
-        match rows.first().and_then(|row| row.first()) {
+        let record = |row: &Vec<Value>| {
+            let text = |column| match row.get(column) {
+                Some(Value::Text(text)) => text.clone(),
+                _ => String::new(),
+            };
+            Record { name: text(0), hash: text(1), applied_at: text(2) }
+        };
+        Ok(rows.iter().map(record).collect())
+    }
+
+    /// What a database with these records has done with the script.
+    pub fn state(&self, records: &[Record]) -> Result<State, Setback> {
+        match records.iter().find(|record| record.name == self.script.name) {
             None => Ok(State::Pending),
-            Some(Value::Text(hash)) if *hash == self.script.hash => Ok(State::AppliedBefore),
+            Some(record) if record.hash == self.script.hash => Ok(State::AppliedBefore),
             Some(_) if self.amendment.is_some() => Ok(State::Amended),
             Some(_) => Err(refused(
                 codes::SCRIPT_CHANGED,

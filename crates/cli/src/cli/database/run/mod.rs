@@ -6,6 +6,7 @@
 //! | [`syntax`] | checks it for a dry run |
 //! | [`selection`] | chooses the databases |
 //! | [`attempt`] | runs it once on one database, together with its record there |
+//! | [`history`] | notices the correction of an unfinished script |
 //! | [`runner`] | retries, and changes the address |
 //! | [`report`] | shows progress, and groups the failures |
 //!
@@ -14,6 +15,7 @@
 //! Left out: one transaction over all databases, an order among scripts, and undoing one.
 
 mod attempt;
+mod history;
 mod report;
 mod runner;
 mod script;
@@ -61,11 +63,12 @@ pub(crate) async fn run(arguments: &RunArgs) -> Outcome {
         addresses.push(Endpoint::parse(&list.clients)?.base);
     }
     let runner = Runner::new(client, addresses, &script, arguments, stop_on_signals()?);
-    let mut report = Report::new(&script, names.len(), dropped, arguments);
+    let selected = names.len();
+    let mut report = Report::new(&script, selected, dropped, arguments);
 
-    // A changed text must not run anywhere, or one name would stand for two scripts. So all records are read first.
-    let could_split = script.is_named() && !arguments.amend && names.len() > 1;
-    if could_split || arguments.dry_run {
+    // A changed text must not run anywhere. With a name, that name would stand for two scripts; without one, some
+    // databases would run both texts. So all records are read first.
+    if (selected > 1 && !arguments.amend) || arguments.dry_run {
         let mut looks = pin!(runner.run_all(std::mem::take(&mut names), Pass::Look));
         while let Some((name, result)) = looks.next().await {
             if matches!(result, RunResult::Known(State::Pending)) {
@@ -76,6 +79,11 @@ pub(crate) async fn run(arguments: &RunArgs) -> Outcome {
             }
         }
         names.sort();
+    }
+    // If the reading was interrupted, nothing runs anyway.
+    if arguments.name.is_none() && !runner.is_stopped() {
+        let checked = runner.take_history().ensure_previous_is_finished(&script, selected);
+        checked.inspect_err(|_| report.clear_progress())?;
     }
 
     if report.has_other_text() {

@@ -137,6 +137,10 @@ impl<'a> Report<'a> {
             .status(&format!("checking {total}: {} need the script", number(pending as u64)));
     }
 
+    pub fn clear_progress(&mut self) {
+        self.progress.clear();
+    }
+
     fn progress_line(&self) -> String {
         let done: usize = self.counts.labelled().iter().map(|(count, _)| count).sum();
         let each = self.progress.began().elapsed().as_secs_f64() / done as f64;
@@ -185,18 +189,12 @@ impl<'a> Report<'a> {
     }
 
     fn hint(&self, exit: Exit) -> Option<&'static str> {
-        let Counts { applied, skipped, failed, .. } = self.counts;
-        let is_named = self.script.is_named();
         match exit {
             _ if self.arguments.dry_run || self.has_other_text => None,
-            Exit::Yes if skipped == self.total && !is_named => {
+            Exit::Yes if self.counts.skipped == self.total && !self.script.is_named() => {
                 Some("to run the same text once more, give it a new --name")
             }
             Exit::Yes => None,
-            _ if failed > 0 && applied + skipped > 0 && !is_named => Some(
-                "the same command tries the rest again. A changed text is a new script, and would also run where \
-                 this one has: narrow it with --match",
-            ),
             _ => Some(
                 "the same command tries the rest again, and skips the databases that have the script",
             ),

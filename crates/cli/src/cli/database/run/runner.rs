@@ -1,6 +1,6 @@
 //! Repeats attempts on a database until its outcome is known, or the time is up.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -10,6 +10,7 @@ use syncline_api::client::{Client, Endpoint};
 use syncline_base::backoff::Backoff;
 
 use super::attempt::{Attempt, Cause, RunError, Setback, State};
+use super::history::History;
 use super::script::Script;
 use crate::cli::database::arguments::RunArgs;
 
@@ -28,7 +29,7 @@ pub(crate) enum RunResult {
 /// What is done with each database.
 #[derive(Clone, Copy)]
 pub(crate) enum Pass {
-    /// Only reads the script's record.
+    /// Only reads the records.
     Look,
     Apply,
 }
@@ -38,7 +39,10 @@ pub(crate) struct Runner<'a> {
     /// Client addresses, of which `current` is in use.
     addresses: Vec<String>,
     current: Cell<usize>,
+    script: &'a Script,
     attempt: Attempt<'a>,
+    /// What [`Pass::Look`] has read.
+    history: RefCell<History>,
     arguments: &'a RunArgs,
     /// Set by a signal, or when no address answers.
     stop: Arc<AtomicBool>,
@@ -54,7 +58,21 @@ impl<'a> Runner<'a> {
     ) -> Runner<'a> {
         assert!(!addresses.is_empty());
         let attempt = Attempt::new(script, arguments.amend);
-        Runner { client, addresses, current: Cell::new(0), attempt, arguments, stop }
+        let history = RefCell::default();
+        Runner {
+            client,
+            addresses,
+            current: Cell::new(0),
+            script,
+            attempt,
+            history,
+            arguments,
+            stop,
+        }
+    }
+
+    pub fn take_history(&self) -> History {
+        self.history.take()
     }
 
     /// Yields each database with its result, as it finishes.
@@ -109,7 +127,7 @@ impl<'a> Runner<'a> {
         let base = self.addresses[used].clone();
         let client = self.client.at(Endpoint { base, database: Some(database.to_owned()) });
         let result = match pass {
-            Pass::Look => match self.attempt.look(&client).await {
+            Pass::Look => match self.look(&client).await {
                 // A database that refuses linearizable reads may still take the script.
                 Err(Setback { cause: Cause::Request, .. }) if !self.arguments.dry_run => {
                     Ok(State::Pending)
@@ -127,7 +145,14 @@ impl<'a> Runner<'a> {
         result
     }
 
-    fn is_stopped(&self) -> bool {
+    async fn look(&self, client: &Client) -> Result<State, Setback> {
+        let records = self.attempt.read_records(client).await?;
+        let state = self.attempt.state(&records);
+        self.history.borrow_mut().add(self.script, records);
+        state
+    }
+
+    pub fn is_stopped(&self) -> bool {
         self.stop.load(Ordering::Relaxed)
     }
 }
