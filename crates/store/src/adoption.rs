@@ -34,7 +34,7 @@ pub struct Adoptable {
     pub rows: u64,
     /// Its columns.
     pub columns: Vec<AdoptedColumn>,
-    /// What remains on the server only: defaults, CHECKs, foreign keys, triggers.
+    /// What remains on the server only: CHECKs, foreign keys, triggers, and the defaults that nodes cannot compute.
     pub not_carried_over: Vec<String>,
 }
 

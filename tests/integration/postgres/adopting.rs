@@ -154,8 +154,6 @@ fn tables_that_were_there_are_replicated_and_given_back() {
     assert_eq!(dump(server, &url), before, "a plan changes nothing");
     let text = exits(0, &["adopt", &url, "--yes"]);
     for words in [
-        "default of price",
-        "identity of id",
         "foreign key places_goods_fkey",
         "unique index places_total",
     ] {
@@ -215,6 +213,54 @@ fn tables_that_were_there_are_replicated_and_given_back() {
          INSERT INTO places VALUES (1, 2, 1, 3), (2147483647, -32768, 2, 0.1), (-7, 0, NULL, 100000000000000000000)",
     );
     assert_eq!(dump(server, &url), before, "apart from the rows, nothing is another");
+}
+
+/// `fixed` has the row that PostgreSQL itself makes of its defaults.
+const DEFAULTS: &str = r#"
+CREATE DOMAIN country AS varchar(2) DEFAULT 'NO';
+CREATE TABLE fixed (id bigserial PRIMARY KEY, credit bigint DEFAULT -5, small smallint NOT NULL DEFAULT 2 * 3,
+    state text DEFAULT 'it''s', code char(3) DEFAULT 'a', price numeric(6,2) DEFAULT 1.005, weight real DEFAULT 0.1,
+    far double precision DEFAULT 'Infinity', paid boolean DEFAULT true, raw bytea DEFAULT '\x00ff',
+    about jsonb DEFAULT '{"b":1,"a":[]}', since timestamptz DEFAULT '2024-05-31 14:30+02', home country,
+    nowhere country DEFAULT NULL, plain text);
+INSERT INTO fixed DEFAULT VALUES;
+CREATE TABLE varying (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), at timestamptz NOT NULL DEFAULT now(),
+    seen timestamp(0) DEFAULT (now() AT TIME ZONE 'UTC'), word text DEFAULT gen_random_uuid()::text);
+CREATE SEQUENCE tens INCREMENT 10;
+CREATE TABLE others (id bigint PRIMARY KEY DEFAULT nextval('tens'), number serial, who text DEFAULT current_user,
+    day date DEFAULT 'now'::text::date, broken smallint DEFAULT 100000, exact numeric DEFAULT 0.1234567890123456789);
+"#;
+
+/// An INSERT that omitted a column stored NULL in it.
+#[test]
+fn a_default_is_applied_or_its_column_is_required() {
+    let Some(server) = Server::get() else { return };
+    let (url, dir) = (server.database(), tempfile::tempdir().unwrap());
+    let sql = |sql: &str| server.sql(name_in(&url), sql);
+    sql(DEFAULTS);
+    sql("SELECT setval('fixed_id_seq', 41)");
+    let plan = exits(0, &["adopt", &url, "--yes"]);
+    assert_eq!(plan.matches("default of").count(), 6, "{plan}");
+    let a = Database::open(writer_options(&url, dir.path())).unwrap();
+    let b = Database::open(reader_options(&url, dir.path())).unwrap();
+    let mut session = a.session();
+    ok(&mut session, &["INSERT INTO fixed DEFAULT VALUES", "INSERT INTO varying DEFAULT VALUES"]);
+    assert_eq!(sql("SELECT max(id), count(DISTINCT (to_jsonb(f) - 'id')::text) FROM fixed f"), "42|1\n");
+    let is_recent = "at > now() - interval '1 min' AND seen AT TIME ZONE 'UTC' BETWEEN at - interval '1 s' AND at";
+    assert_eq!(sql(&format!("SELECT {is_recent}, word::uuid <> id FROM varying")), "t|t\n");
+
+    let columns = ["id", "number", "who", "day", "broken", "exact"];
+    for omitted in columns {
+        let given: Vec<_> = columns.into_iter().filter(|column| *column != omitted).collect();
+        let values: Vec<_> = given.iter().map(|it| if *it == "day" { "NULL" } else { "1" }).collect();
+        let insert = format!("INSERT OR IGNORE INTO others ({}) VALUES ({})", given.join(", "), values.join(", "));
+        assert_eq!(run(&mut session, &[&insert]), ["VALUE_UNSUPPORTED"], "{omitted}");
+    }
+    ok(&mut session, &["INSERT OR REPLACE INTO others VALUES (1, 1, NULL, NULL, NULL, NULL)"]);
+    assert_equal(&a, &b);
+    assert!(a.verify(VerifyMode::Report).unwrap().equal);
+    a.close();
+    b.close();
 }
 
 /// `sync` leaves a table of its own in a database that it wrote to. `adopt` took that for a backing database, and

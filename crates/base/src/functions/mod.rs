@@ -29,7 +29,12 @@ mod uuid;
 use rusqlite::types::{Value, ValueRef};
 use rusqlite::{Connection, Result};
 
-use self::call::PURE;
+use self::call::{PURE, VARYING, failure, text};
+
+/// Stands for a default of an adopted table that only its server can compute. Its argument names the column.
+pub const NO_DEFAULT: &str = "syncline_no_default";
+/// How that function's error begins.
+pub const NO_DEFAULT_MESSAGE: &str = "only PostgreSQL can compute the default of ";
 
 pub fn install(connection: &Connection) -> Result<()> {
     for &(name, arguments, body) in
@@ -40,6 +45,10 @@ pub fn install(connection: &Connection) -> Result<()> {
             if has_null { Ok(Value::Null) } else { body(call) }
         })?;
     }
+    // If it were deterministic, SQLite might call it ahead of time, also for a row that needs no default.
+    connection.create_scalar_function(NO_DEFAULT, 1, VARYING, |call| -> Result<Value> {
+        Err(failure(format!("{NO_DEFAULT_MESSAGE}{}", text(call, 0))))
+    })?;
     numbers::install_aggregates(connection)?;
     uuid::install(connection)?;
     django::install(connection)?;

@@ -124,7 +124,7 @@ fn not_carried_over(plan: &Adoption) -> String {
         return text;
     }
     format!(
-        "\nnot carried over:\n{text}Nodes do not apply these defaults, and generate only bigint keys. \
+        "\nnot carried over:\n{text}An INSERT must give a value to each column whose default is listed. \
          PostgreSQL still enforces its\nconstraints: a write that it refuses fails with \
          BACKING_DIFFERS. Changes made by a trigger count\nas external writes, which `syncline verify` \
          detects.\n"

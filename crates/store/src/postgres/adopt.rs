@@ -10,13 +10,14 @@
 //!
 //! Left out: adopting what is left out later. Release, and adopt again.
 
-use syncline_base::change::{DatabaseDigest, Position};
+use syncline_base::change::{DatabaseDigest, KeyKind, Position};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 use syncline_base::net::postgres::PostgresPlace;
 
 use super::connect::{Purpose, StoreSession};
 use super::parameter::{Parameter, bytes};
+use super::sequences::numbered_columns;
 use super::state;
 use super::survey::{self, adopted_already, count_exactly};
 use super::tables::{self, StoredTable};
@@ -58,12 +59,29 @@ fn adopt_inside(
     for (sql, parameters) in state::write_objects(catalogue.objects()) {
         session.execute(sql, parameters)?;
     }
+    take_over_counters(session, catalogue)?;
     let digests = state::digest_columns(digest.tables());
     session.execute(state::WRITE_DIGESTS, digests.into())?;
     let position = Position { digest: digest.total(), ..Position::default() };
     let total: Vec<Parameter> = vec![bytes(&position.digest.to_bytes())];
     session.execute("UPDATE _syncline_position SET digest = $1", total)?;
     Ok(position)
+}
+
+/// Lets AUTOINCREMENT continue where each sequence stands, so that the number of a deleted row is not given out again.
+fn take_over_counters(session: &mut StoreSession, catalogue: &Catalogue) -> Result<()> {
+    let schema = session.current_schema()?;
+    for numbered in numbered_columns(session)? {
+        let shape = catalogue.shape(&numbered.table);
+        if numbered.is_like_autoincrement()
+            && shape.is_some_and(|it| matches!(it.key, KeyKind::Alias(_)))
+        {
+            let last = numbered.last_number(session, &schema)?;
+            let (sql, parameters) = state::write_sequence(&numbered.table, Some(last));
+            session.execute(sql, parameters)?;
+        }
+    }
+    Ok(())
 }
 
 /// Finds a table whose primary key Syncline did not name.

@@ -12,12 +12,9 @@
 //!
 //! All of it is read in one transaction that reads only; the rows too, one at a time.
 //!
-//! Left out: defaults, CHECKs, foreign keys. PostgreSQL goes on enforcing what it enforces, and refuses a commit that
-//! breaks it; the nodes do not apply its defaults.
+//! Left out: CHECKs and foreign keys. PostgreSQL goes on enforcing them, and refuses a commit that breaks one.
 
-use syncline_base::change::{
-    Object, ObjectKind, RowHasher, TableDigest, ValueRef, decimal, quoted,
-};
+use syncline_base::change::{Object, ObjectKind, RowHasher, TableDigest, ValueRef, quoted};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 use syncline_base::net::postgres::PostgresPlace;
@@ -26,11 +23,13 @@ use tokio_postgres::Row;
 use tokio_postgres::binary_copy::BinaryCopyOutRow;
 
 use super::connect::StoreSession;
+use super::defaults::ColumnDefault;
 use super::parameter::int;
+use super::sequences::{NumberedColumn, numbered_columns};
 use super::source::{in_snapshot, read_value, wire_types};
 use super::state;
 use super::tables::{COLUMN_TYPE, StoredTable};
-use super::types::ColumnType;
+use super::types::{ColumnType, is_exact_decimal};
 use crate::adoption::{Adoptable, AdoptedColumn, Adoption, LeftOut};
 use crate::sqlite::Catalogue;
 
@@ -73,12 +72,8 @@ const KEYS: &str = "SELECT i.indisprimary, ARRAY(SELECT a.attname::text \
     ORDER BY NOT i.indisprimary, i.indexrelid";
 
 /// Features that only the server enforces.
-const NOT_CARRIED_OVER: &str = "SELECT 'default of ' || a.attname FROM pg_attrdef d \
-    JOIN pg_attribute a ON a.attrelid = d.adrelid AND a.attnum = d.adnum WHERE d.adrelid = $1::bigint::oid \
-    UNION ALL SELECT 'domain ' || t.typname || ' of ' || a.attname FROM pg_attribute a \
+const NOT_CARRIED_OVER: &str = "SELECT 'domain ' || t.typname || ' of ' || a.attname FROM pg_attribute a \
     JOIN pg_type t ON t.oid = a.atttypid WHERE a.attrelid = $1::bigint::oid AND t.typtype = 'd' \
-    UNION ALL SELECT 'identity of ' || attname FROM pg_attribute \
-    WHERE attrelid = $1::bigint::oid AND attidentity <> '' \
     UNION ALL SELECT CASE contype WHEN 'c' THEN 'CHECK ' WHEN 'f' THEN 'foreign key ' ELSE 'exclusion ' END \
     || conname FROM pg_constraint WHERE conrelid = $1::bigint::oid AND contype IN ('c', 'f', 'x') \
     UNION ALL SELECT 'trigger ' || tgname FROM pg_trigger \
@@ -97,10 +92,11 @@ pub(crate) fn survey(place: &PostgresPlace, exclude: &[String]) -> Result<Adopti
         let mut adoption = Adoption { tables: Vec::new(), left_out: Vec::new() };
         let found = session.query(TABLES, &[])?;
         refuse_misspelled(exclude, &schema, &found)?;
+        let numbered = numbered_columns(session)?;
         for row in &found {
             let (name, excluded): (String, bool) = (row.get(1), exclude.contains(&row.get(1)));
             let twin = has_twin(&name, &found, exclude);
-            match table(session, &schema, row, twin, excluded)? {
+            match table(session, &schema, row, &numbered, twin, excluded)? {
                 Ok(adoptable) if !excluded => adoption.tables.push(adoptable),
                 table => {
                     adoption.left_out.push(LeftOut { table: name, reason: table.err(), excluded });
@@ -145,6 +141,7 @@ fn table(
     session: &mut StoreSession,
     schema: &str,
     row: &Row,
+    numbered: &[NumberedColumn],
     twin: bool,
     excluded: bool,
 ) -> Result<Result<Adoptable, String>> {
@@ -155,7 +152,8 @@ fn table(
     if twin {
         return Ok(Err("its name differs from another only in case, which SQLite ignores".into()));
     }
-    let columns = match columns(session, oid)? {
+    let counter = numbered.iter().find(|it| it.table == name && it.is_like_autoincrement());
+    let columns = match columns(session, oid, counter)? {
         Ok(columns) => columns,
         Err(reason) => return Ok(Err(reason)),
     };
@@ -175,16 +173,27 @@ fn table(
             Err(reason) => return Ok(Err(reason)),
         },
     };
-    let not_carried_over = session.query(NOT_CARRIED_OVER, &[int(oid as u64)])?;
-    let not_carried_over = not_carried_over.iter().map(|row| row.get(0)).collect();
-    let columns = columns.into_iter().map(|(column, _)| column).collect();
+    let unsupported = columns.iter().filter(|it| it.default == ColumnDefault::Unsupported);
+    let mut not_carried_over: Vec<String> =
+        unsupported.map(|it| format!("default of {}", it.column.name)).collect();
+    let features = session.query(NOT_CARRIED_OVER, &[int(oid as u64)])?;
+    not_carried_over.extend(features.iter().map(|row| row.get::<_, String>(0)));
+    let columns = columns.into_iter().map(|it| it.column).collect();
     Ok(Ok(Adoptable { object, rows, columns, not_carried_over }))
 }
 
-/// Columns, and whether each is NOT NULL; or why one cannot be adopted.
-type SurveyedColumns = Vec<(AdoptedColumn, bool)>;
+struct SurveyedColumn {
+    column: AdoptedColumn,
+    is_not_null: bool,
+    default: ColumnDefault,
+}
 
-fn columns(session: &mut StoreSession, oid: i64) -> Result<Result<SurveyedColumns, String>> {
+/// The columns, or why one cannot be adopted. `counter` is the one that AUTOINCREMENT could number.
+fn columns(
+    session: &mut StoreSession,
+    oid: i64,
+    counter: Option<&NumberedColumn>,
+) -> Result<Result<Vec<SurveyedColumn>, String>> {
     let mut columns = Vec::new();
     let sql = format!("SELECT a.attname::text, {COLUMN_TYPE}, {COLUMNS}");
     for row in session.query(&sql, &[int(oid as u64)])? {
@@ -197,7 +206,14 @@ fn columns(session: &mut StoreSession, oid: i64) -> Result<Result<SurveyedColumn
                 format!("column {name:?} is {kind}: SQLite does not give that back exactly");
             return Ok(Err(reason));
         };
-        columns.push((AdoptedColumn { name, kind, declared }, row.get(2)));
+        let column_type = ColumnType::of(&declared).expect("a declaration leads back to its type");
+        let is_counted = counter.is_some_and(|it| it.column == name);
+        let default = match column_type {
+            ColumnType::Integer if is_counted => ColumnDefault::Autoincrement,
+            _ => ColumnDefault::read(session, oid, &name, (column_type, &kind))?,
+        };
+        let column = AdoptedColumn { name, kind, declared };
+        columns.push(SurveyedColumn { column, is_not_null: row.get(2), default });
     }
     Ok(Ok(columns))
 }
@@ -208,23 +224,28 @@ fn keys(session: &mut StoreSession, oid: i64) -> Result<Vec<(bool, Vec<String>)>
     Ok(rows.iter().map(|row| (row.get(0), row.get(1))).collect())
 }
 
-/// The table's text for SQLite. A `bigint` that is the whole key numbers itself there.
-fn create_table(name: &str, columns: &SurveyedColumns, keys: &[(bool, Vec<String>)]) -> String {
+/// The table's text for SQLite. A `bigint` that is the whole key numbers itself there, unless it has another default.
+fn create_table(name: &str, columns: &[SurveyedColumn], keys: &[(bool, Vec<String>)]) -> String {
     let own = keys.iter().find(|(is_own, _)| *is_own).map(|(_, key)| key);
     let mut parts = Vec::new();
-    for (column, required) in columns {
+    for SurveyedColumn { column, is_not_null, default } in columns {
         let is_key = own.is_some_and(|key| *key == [column.name.as_str()]);
-        let declared = match is_key && column.declared == "BIGINT" {
+        // SQLite ignores the default of an INTEGER PRIMARY KEY.
+        let may_number = matches!(default, ColumnDefault::Null | ColumnDefault::Autoincrement);
+        let declared = match is_key && may_number && column.declared == "BIGINT" {
             true => "INTEGER",
             false => &column.declared,
         };
-        let required = if *required { " NOT NULL" } else { "" };
-        parts.push(format!("{} {declared}{required}", quoted(&column.name)));
+        let required = if *is_not_null { " NOT NULL" } else { "" };
+        let default = default.clause(name, &column.name);
+        parts.push(format!("{} {declared}{required}{default}", quoted(&column.name)));
     }
+    let counts = columns.iter().any(|it| it.default == ColumnDefault::Autoincrement);
     for (is_own, key) in keys {
         let names: Vec<String> = key.iter().map(|column| quoted(column)).collect();
         let word = if *is_own { "PRIMARY KEY" } else { "UNIQUE" };
-        parts.push(format!("{word} ({})", names.join(", ")));
+        let counter = if *is_own && counts { " AUTOINCREMENT" } else { "" };
+        parts.push(format!("{word} ({}{counter})", names.join(", ")));
     }
     format!("CREATE TABLE {} ({})", quoted(name), parts.join(", "))
 }
@@ -307,16 +328,7 @@ fn is_number(text: &str) -> bool {
 
 /// Whether a `numeric` is the number that SQLite makes of it.
 fn is_whole(row: &BinaryCopyOutRow, place: usize) -> bool {
-    let text: &str = row.try_get(place).unwrap_or_default();
-    significant(text) == significant(&decimal::text(decimal::read(text)))
-}
-
-/// A decimal without the insignificant zeros.
-fn significant(text: &str) -> &str {
-    match text.contains('.') {
-        true => text.trim_end_matches('0').trim_end_matches('.'),
-        false => text,
-    }
+    is_exact_decimal(row.try_get(place).unwrap_or_default())
 }
 
 /// The tables of a plan, as a session would read them.
@@ -372,13 +384,11 @@ mod tests {
 
     #[test]
     fn a_number_with_more_digits_than_a_real_is_seen() {
-        let exact =
-            |text: &str| significant(text) == significant(&decimal::text(decimal::read(text)));
         for text in ["0", "-12", "1.50", "0.10", "7.000", "9223372036854775807", "0.1", "-0.5"] {
-            assert!(exact(text), "{text}");
+            assert!(is_exact_decimal(text), "{text}");
         }
         for text in ["0.1234567890123456789", "9223372036854775809", "12345678901.1234567"] {
-            assert!(!exact(text), "{text}");
+            assert!(!is_exact_decimal(text), "{text}");
         }
     }
 }

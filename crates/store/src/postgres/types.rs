@@ -341,6 +341,19 @@ fn json_depth(text: &str) -> usize {
     deepest
 }
 
+/// Whether a `numeric`, as PostgreSQL prints it, is the number that SQLite makes of it.
+pub(super) fn is_exact_decimal(text: &str) -> bool {
+    significant(text) == significant(&decimal::text(decimal::read(text)))
+}
+
+/// A decimal without the insignificant zeros.
+fn significant(text: &str) -> &str {
+    match text.contains('.') {
+        true => text.trim_end_matches('0').trim_end_matches('.'),
+        false => text,
+    }
+}
+
 fn refuses_number(value: ValueRef<'_>, size: Option<(u32, u32)>) -> Option<&'static str> {
     if matches!(value, ValueRef::Real(real) if !real.is_finite()) {
         return Some("cannot hold infinity");

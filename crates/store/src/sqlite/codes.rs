@@ -5,6 +5,7 @@ use std::path::Path;
 use rusqlite::ffi;
 use syncline_base::codes;
 use syncline_base::error::{Error, Kind};
+use syncline_base::functions::NO_DEFAULT_MESSAGE;
 use syncline_base::functions::memory::MemoryLimit;
 
 /// The message with which a function reports [`lost_counter`] through SQLite.
@@ -85,6 +86,10 @@ pub(crate) fn error(code: i32, message: &str) -> Error {
     }
     if code == ffi::SQLITE_ERROR && message == LOST_COUNTER {
         return lost_counter();
+    }
+    if code == ffi::SQLITE_ERROR && message.starts_with(NO_DEFAULT_MESSAGE) {
+        return Error::invalid(codes::VALUE_UNSUPPORTED, message)
+            .hint("give that column a value in the INSERT");
     }
     let error = match code & 0xff {
         // See `wal_index.c`.
