@@ -71,6 +71,8 @@ pub struct Traces {
     pub keys: Vec<(String, String)>,
     /// Views, triggers and indexes that exist only in the nodes' copies and would be lost.
     pub texts: Vec<String>,
+    /// Tables with the sequences that are advanced past their rows.
+    pub sequences: Vec<(String, String)>,
     /// Commits that are held, and would be forgotten.
     pub held: u64,
     /// The writer that holds the epoch, if any.

@@ -286,8 +286,9 @@ pub trait ServerPlace: fmt::Debug + fmt::Display + Send + Sync {
     /// What releasing it would remove; `NOT_ADOPTED` if there is nothing.
     fn traces(&self) -> Result<Traces>;
 
-    /// Removes Syncline's traces in one transaction. Fails with `HOLDER_ALIVE` while a writer holds the lease.
-    fn release(&self, now: Timestamp) -> Result<Traces>;
+    /// Removes Syncline's traces in one transaction. Fails with `HOLDER_ALIVE` while a writer holds the lease, and
+    /// with `LOSS_POSSIBLE` if writes are held, unless `accept_loss`.
+    fn release(&self, now: Timestamp, accept_loss: bool) -> Result<Traces>;
 
     /// Fails if the server would do more than this body of a commit says, for example by a trigger.
     fn ensure_no_side_effects(

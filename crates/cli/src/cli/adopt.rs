@@ -46,7 +46,7 @@ pub(crate) fn release(arguments: &ReleaseArgs) -> Outcome {
     let traces = place.traces().map_err(no)?;
     print(&if arguments.json { traces_line(&traces) } else { traces_text(&traces) })?;
     confirm(arguments.yes, "remove this")?;
-    place.release(SystemClock.now())?;
+    place.release(SystemClock.now(), arguments.accept_loss)?;
     match arguments.json {
         true => print_line(json!({"type": "released"}))?,
         false => print_line(format_args!(
@@ -161,19 +161,28 @@ fn traces_text(traces: &Traces) -> String {
         text += &format!("goes:  {texts}: they exist only in the nodes' copies\n");
     }
     if traces.held > 0 {
-        text += &format!("goes:  {} held commits (`syncline held list`)\n", traces.held);
+        text += &format!(
+            "goes:  {} held commits (`syncline held list`), only with --accept-loss\n",
+            traces.held
+        );
     }
     for (table, key) in &traces.keys {
         text += &format!("stays: the key {key} of {table}, by another name\n");
+    }
+    for (table, sequence) in &traces.sequences {
+        text += &format!("stays: the sequence {sequence}, advanced past the rows of {table}\n");
     }
     text + "stays: every other table, with every row\n"
 }
 
 fn traces_line(traces: &Traces) -> String {
     let keys = traces.keys.iter().map(|(table, key)| json!({"table": table, "key": key}));
+    let sequences =
+        traces.sequences.iter().map(|(table, name)| json!({"table": table, "sequence": name}));
     let line = json!({
         "type": "traces", "tables": traces.tables, "keyless": traces.keyless,
         "renamed_keys": keys.collect::<Vec<Json>>(), "only_in_copies": traces.texts,
+        "advanced_sequences": sequences.collect::<Vec<Json>>(),
         "held": traces.held, "holder": traces.holder.as_ref().map(|holder| &holder.node),
     });
     format!("{line}\n")

@@ -318,6 +318,9 @@ pub struct ReleaseArgs {
     /// Carries out the plan. Without it, the plan is only printed.
     #[arg(long)]
     pub yes: bool,
+    /// Also deletes held writes.
+    #[arg(long, conflicts_with = "slot")]
+    pub accept_loss: bool,
     /// Prints one JSON object per line.
     #[arg(long)]
     pub json: bool,

@@ -2,7 +2,8 @@
 //!
 //! | trace | then |
 //! | --- | --- |
-//! | `_syncline_*` | dropped, with the log and whatever is held |
+//! | `_syncline_*` | dropped, with the log; held writes only if the operator accepts their loss |
+//! | the sequences of adopted tables, which nodes did not call | advanced past the rows |
 //! | the column `_syncline_rowid` of a table without a usable key | dropped; the table has no primary key |
 //! | names of unique keys, `_syncline_key_7` | another name, `TABLE_key_7`; the keys stay, deferrable as they were |
 //!
@@ -17,6 +18,7 @@ use syncline_base::error::{Error, Kind, Result};
 use syncline_base::net::postgres::PostgresPlace;
 
 use super::connect::{Purpose, StoreSession};
+use super::sequences::{NumberedColumn, numbered_columns};
 use super::source::in_snapshot;
 use super::state;
 use super::types::ROWID;
@@ -37,6 +39,10 @@ fn read(session: &mut StoreSession, place: &PostgresPlace) -> Result<Traces> {
         keyless: names(session, KEYLESS)?,
         keys: keys(session)?,
         texts: names(session, TEXTS)?,
+        sequences: replicated_numbered_columns(session)?
+            .into_iter()
+            .map(|it| (it.table, it.sequence))
+            .collect(),
         held: state::number(&held[0], 0),
         holder: state::standing(session)?.holder,
     })
@@ -69,16 +75,23 @@ fn keys(session: &mut StoreSession) -> Result<Vec<(String, String)>> {
     Ok(session.query(KEYS, &[])?.iter().map(|row| (row.get(0), row.get(1))).collect())
 }
 
+fn replicated_numbered_columns(session: &mut StoreSession) -> Result<Vec<NumberedColumn>> {
+    let tables = names(session, "SELECT name FROM _syncline_schema WHERE kind = 'table'")?;
+    let mut columns = numbered_columns(session)?;
+    columns.retain(|column| tables.contains(&column.table));
+    Ok(columns)
+}
+
 fn not_adopted(place: &PostgresPlace) -> Error {
     Error::invalid(codes::NOT_ADOPTED, format!("{place} has none of Syncline's tables"))
         .hint("check the user's search_path: Syncline looks only in its first schema")
 }
 
 /// Removes every trace, in one transaction.
-pub(crate) fn release(place: &PostgresPlace, now: Timestamp) -> Result<Traces> {
+pub(crate) fn release(place: &PostgresPlace, now: Timestamp, accept_loss: bool) -> Result<Traces> {
     let mut session = StoreSession::open(place, Purpose::Write)?;
     session.begin("")?;
-    let done = release_inside(&mut session, place, now)
+    let done = release_inside(&mut session, place, now, accept_loss)
         .and_then(|traces| session.commit().map(|()| traces));
     done.inspect_err(|_| session.rollback())
 }
@@ -87,6 +100,7 @@ fn release_inside(
     session: &mut StoreSession,
     place: &PostgresPlace,
     now: Timestamp,
+    accept_loss: bool,
 ) -> Result<Traces> {
     session.allow_pauses()?;
     if !state::exists(session)? {
@@ -97,7 +111,15 @@ fn release_inside(
     if let Some(holder) = traces.alive(now) {
         return Err(alive(holder));
     }
-    let schema = quoted(&session.current_schema()?);
+    if traces.held > 0 && !accept_loss {
+        return Err(holds_writes(traces.held));
+    }
+    let schema = session.current_schema()?;
+    // A rollback does not undo this, but a sequence that is ahead harms nothing.
+    for column in replicated_numbered_columns(session)? {
+        column.advance_sequence(session, &schema)?;
+    }
+    let schema = quoted(&schema);
     for table in &traces.keyless {
         let (table, column) = (quoted(table), quoted(ROWID));
         session.batch(&format!("ALTER TABLE {schema}.{table} DROP COLUMN {column}"))?;
@@ -122,6 +144,12 @@ fn released_key(table: &str, key: &str) -> String {
         end -= 1;
     }
     format!("{}{tail}", &table[..end])
+}
+
+fn holds_writes(count: u64) -> Error {
+    Error::diverged(codes::LOSS_POSSIBLE, format!("releasing would delete held writes: {count}")).hint(
+        "nothing was changed; start a writer, and replay or discard what `syncline held list` shows; --accept-loss deletes them",
+    )
 }
 
 fn alive(holder: &Holder) -> Error {

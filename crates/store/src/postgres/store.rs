@@ -234,8 +234,8 @@ impl ServerPlace for PostgresPlace {
         release::traces(self)
     }
 
-    fn release(&self, now: Timestamp) -> Result<Traces> {
-        release::release(self, now)
+    fn release(&self, now: Timestamp, accept_loss: bool) -> Result<Traces> {
+        release::release(self, now, accept_loss)
     }
 
     fn ensure_no_side_effects(&self, parts: NextPart<'_>) -> Result<()> {

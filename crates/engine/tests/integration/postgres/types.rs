@@ -150,7 +150,7 @@ fn what_was_there_and_what_is_written_comes_back_to_the_letter() {
     assert!(!again.verify(VerifyMode::Report).unwrap().equal, "what was another JSON is another");
     again.close();
     b.close();
-    place(&url).release(syncline_base::change::Timestamp(0)).unwrap();
+    place(&url).release(syncline_base::change::Timestamp(0), false).unwrap();
     let as_made = "uuid, date, timestamp with time zone, timestamp(3) without time zone, \
                    time without time zone, real, jsonb, short_code\n";
     assert_eq!(types(server, &url, "orders"), as_made);
