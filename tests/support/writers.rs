@@ -158,8 +158,9 @@ impl Writers {
     pub fn wait_merged(&self) {
         (0..self.all.len()).for_each(|writer| self.wait_confirmed(writer));
         let content = |writer: usize| {
+            // After a stream has lost its tail, writers may differ in the conflicts that expire.
             let tables = self.text(writer, "SELECT name FROM syncline_tables ORDER BY 1")
-                + ", syncline_version, syncline_discarded";
+                + ", (SELECT * FROM syncline_version WHERE key >= 0), syncline_discarded";
             let rows: Vec<_> = tables
                 .split(", ")
                 .map(|table| self.text(writer, &format!("SELECT * FROM {table} ORDER BY 1, 2")))

@@ -62,6 +62,28 @@ fn each_conflict_ends_as_the_table_of_outcomes_says() {
 }
 
 #[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn a_conflict_without_a_chosen_rule_is_listed_everywhere_and_is_no_finding() {
+    let writers = Writers::start_with(|rules| _ = rules.columns.remove("customers.stock"));
+    let sales = [3, 2].map(|n| format!("UPDATE customers SET stock = stock - {n} WHERE id = 1"));
+    writers.race(A, &[(A, &sales[0]), (B, &sales[1])]);
+    writers.wait_equal();
+    let [conflict] = &writers[C].conflicts().unwrap()[..] else { panic!("one is listed") };
+    let values: Vec<_> = conflict.versions.iter().map(|it| it.value.clone()).collect();
+    assert_eq!(values, [8, 7].map(Value::Integer));
+    for writer in [A, B, C] {
+        assert_eq!(writers[writer].conflict(conflict.id).unwrap(), *conflict);
+        let status = writers[writer].status();
+        assert_eq!((status.conflicts, status.expiring_conflicts), (0, 1));
+        assert!(status.health.findings.is_empty(), "{:?}", status.health);
+    }
+    finish(writers[C].resolve_conflict(conflict.id, Resolution::Value(Value::Integer(5)))).unwrap();
+    writers.wait_merged();
+    assert_eq!(writers.text(A, "SELECT stock FROM customers"), "5, 10");
+    assert!(writers[A].conflicts().unwrap().is_empty());
+}
+
+#[test]
 fn values_that_differ_only_after_a_nul_meet_under_nocase() {
     let writers = Writers::start();
     let inserts = ["610062", "610063"]

@@ -131,6 +131,7 @@ fn database_json(status: &Status) -> Value {
         "tables": tables,
         "held": status.held,
         "conflicts": status.conflicts,
+        "expiring_conflicts": status.expiring_conflicts,
         "replication": status.replication,
         "queue": status.queue,
         "writers": status.writers,

@@ -108,6 +108,8 @@ pub struct DatabaseStatus {
     pub tables: BTreeMap<String, TableStatus>,
     /// The number of held commits.
     pub held: u64,
+    /// Among many writers: the conflicts of columns for which no rule was chosen.
+    pub expiring_conflicts: u64,
     /// What HEAL did, by rung.
     pub healed: BTreeMap<String, u64>,
     /// Digest mismatches since start.

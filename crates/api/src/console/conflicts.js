@@ -10,10 +10,11 @@ const MAX_CHARACTERS = 200;
 const REFRESH = 6000;
 
 const open = new Cached();
-const keyOf = ({ name, conflicts }) => `${name} ${conflicts}`;
+const listed = ({ conflicts, expiring_conflicts = 0 }) => conflicts + expiring_conflicts;
+const keyOf = (database) => `${database.name} ${listed(database)}`;
 
 export async function loadConflicts(database) {
-  if (database.conflicts) await open.refresh(keyOf(database), REFRESH, () => ask(of(database.name, "conflicts")));
+  if (listed(database)) await open.refresh(keyOf(database), REFRESH, () => ask(of(database.name, "conflicts")));
 }
 
 /** Texts are quoted, because "1" is not 1. */
@@ -48,12 +49,14 @@ function item(database, conflict, mayDecide) {
 }
 
 export function showConflicts(database, mayDecide) {
-  const { name, conflicts, writers_digest } = database;
+  const { name, writers_digest, expiring_conflicts } = database;
+  const conflicts = listed(database);
   show(by("conflicts-card"), writers_digest);
   if (!writers_digest) return;
   const { value, error } = open.get(keyOf(database));
   const rest = conflicts > MAX_CONFLICTS ? ` The first ${MAX_CONFLICTS} are shown.` : "";
-  const hint = conflicts ? `${count(conflicts, "value has", "values have")} several versions, until you keep one.${rest}` : "No value has several versions.";
+  const expiry = expiring_conflicts ? " In a column without a merge rule, the other versions expire." : "";
+  const hint = conflicts ? `${count(conflicts, "value has", "values have")} several versions, until you keep one.${expiry}${rest}` : "No value has several versions.";
   say(by("conflicts-title"), `Conflicts in ${name}`);
   say(by("conflicts-hint"), error ? describe(error) : hint);
   const shown = value?.conflicts.slice(0, MAX_CONFLICTS) ?? [];

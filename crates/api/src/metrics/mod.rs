@@ -286,6 +286,7 @@ mod tests {
         let status = Status {
             verifying: None,
             conflicts: 0,
+            expiring_conflicts: 0,
             backup: None,
             mirror: None,
             inexact: Vec::new(),

@@ -74,7 +74,7 @@ pub(super) const METRICS: &[Metric] = &[
         oldest commit that a destination lacks, or of its last report if the log has dropped that commit"),
     metric("syncline_merged_transactions", Gauge, DB, "With many writers: transactions of the stream that this one has merged"),
     metric("syncline_unconfirmed_transactions", Gauge, DB, "With many writers: own transactions that this one has not read back"),
-    metric("syncline_conflicts", Gauge, DB, "With many writers: columns that have several versions"),
+    metric("syncline_conflicts", Gauge, DB, "With many writers: conflicts that wait for a decision, because you have chosen `versions`"),
     metric("syncline_writers_differing", Gauge, DB, "With many writers: others that differ from this one at the same position in the stream"),
     metric("syncline_writers_expired", Gauge, DB, "With many writers: others that were silent for too long, and have neither returned nor been removed"),
     metric("syncline_backup_up", Gauge, DB, "With a backup, at the leader: 1 while every continuous backup has a restore point and no problem, else 0"),

@@ -30,10 +30,13 @@ pub enum Capability {
     Baseline,
     /// A node of a cluster records its settings in the register.
     Settings,
+    /// One of many writers lists the conflicts of columns for which no rule was chosen.
+    ExpiringConflicts,
 }
 
 impl Capability {
-    pub const ALL: [Capability; 2] = [Capability::Baseline, Capability::Settings];
+    pub const ALL: [Capability; 3] =
+        [Capability::Baseline, Capability::Settings, Capability::ExpiringConflicts];
 
     /// The bits are sent and stored. Never change or reuse one.
     const fn mask(self) -> u64 {
@@ -41,6 +44,7 @@ impl Capability {
             // Release 0.5.0 asks for each of the bits 0 to 9 on its own.
             Capability::Baseline => (1 << 10) - 1,
             Capability::Settings => 1 << 12,
+            Capability::ExpiringConflicts => 1 << 14,
         }
     }
 
@@ -79,8 +83,10 @@ impl Capabilities {
     };
     /// What release 0.4.0 announces, for tests of its refusal.
     pub const RELEASE_0_4: Capabilities = Capabilities(0b11_1111);
+    /// What release 0.5.0 announces, for tests of an upgrade.
+    pub const RELEASE_0_5: Capabilities = Capabilities(Capability::Baseline.mask());
 
-    pub(crate) fn has(self, capability: Capability) -> bool {
+    pub fn has(self, capability: Capability) -> bool {
         self.0 & capability.mask() == capability.mask()
     }
 

@@ -7,6 +7,7 @@ use serde_json::{Value as Json, json};
 use syncline_api::client::{
     self, Asked, Client, DatabaseStatus, Endpoint, LocalProbe, NodeStatus, PlacedCopies, ReadyScope,
 };
+use syncline_base::quantity::counted;
 use syncline_base::{codes, quoting};
 use syncline_engine::{BackupStatus, Finding};
 use syncline_sync::endpoint::http::Login;
@@ -376,6 +377,10 @@ pub(crate) fn notes(database: &DatabaseStatus) -> String {
         let lost =
             if reader.lost { "; the log no longer has the commits that it needs" } else { "" };
         out.push_str(&format!("{}: reader {} {place}{lost}\n", database.name, reader.node));
+    }
+    if database.expiring_conflicts > 0 {
+        let values = counted(database.expiring_conflicts as usize, "overwritten value");
+        out.push_str(&format!("{}: `syncline conflicts list` still shows {values}\n", database.name));
     }
     if database.held > 0 {
         out.push_str(&format!(

@@ -44,7 +44,7 @@ const POLICY_CONFLICTS: &[PolicyConflict] = &[
         one: ("merge", "refuse"),
         other: ("order", "clock"),
         why: "many writers can conflict, and `refuse` cannot resolve conflicts",
-        instead: "write merge = \"last-writer\"",
+        instead: "leave merge out",
     },
     PolicyConflict {
         one: ("preset", "leader"),

@@ -248,7 +248,7 @@ declare_keys! {
         [.read_connections] key("databases.*.read_connections", Count, Some("4"), "Read connections, each with a thread."),
         [.max_size] key("databases.*.max_size", Size, None, "How large the tables and indexes may grow. Past it, a write that needs \
             more space fails with [`DATABASE_FULL`](tenants.md#size). The same on every node. Default: no limit."),
-        [MERGE_DEFAULT] key("databases.*.merge.default", Choice(&["last-writer", "versions"]), Some("last-writer"), "Under `writers`: the rule of columns that have none of their own."),
+        [MERGE_DEFAULT] key("databases.*.merge.default", Choice(&["last-writer", "versions"]), Some("versions"), "Under `writers`: the rule of columns that have none of their own. Unless you set it, their conflicts need no decision, and expire after `log.keep_for`."),
         [MERGE_COLUMNS] key("databases.*.merge.columns", Rules, None, "Under `writers`: `last-writer`, `versions`, `sum`, `max`, `min`, or SQL over `older` and `newer`."),
         [MERGE_TOGETHER] key("databases.*.merge.together", List, None, "Under `writers`: columns that win or lose as one, as `TABLE.COLUMN,COLUMN`. `TABLE.*` is the whole row."),
         [SCHEMA_WRITER] key("databases.*.merge.schema_writer", Text, None, "Under `writers`: the only writer that may change the schema. Default: each may."),

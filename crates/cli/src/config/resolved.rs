@@ -221,10 +221,10 @@ fn fill_writers_defaults(written: &mut RawConfig, name: &str) {
     if written.text(&path(keys::PRESET)) != Some("writers") {
         return;
     }
-    let rule = if written.text(&path(keys::MERGE)) == Some("versions") {
-        "versions"
-    } else {
+    let rule = if written.text(&path(keys::MERGE)) == Some("last-writer") {
         "last-writer"
+    } else {
+        "versions"
     };
     let own = match written.is_managed(name) {
         true => [(keys::ORDER, "manager"), (keys::ROLE, "follower"), (keys::ACKNOWLEDGE, "quorum")],

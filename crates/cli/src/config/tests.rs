@@ -192,6 +192,26 @@ fn foreign_keys_are_explicit_only_where_they_are_written() {
 }
 
 #[test]
+fn conflicts_expire_only_where_no_rule_is_written() {
+    use syncline_protocol::merge::Rule::{LastWriter, Versions};
+    for (line, expected) in [
+        ("", (LastWriter, true)),
+        ("merge = 'rule'", (LastWriter, true)),
+        ("merge.columns = { 't.a' = 'sum' }", (LastWriter, true)),
+        ("merge = 'last-writer'", (LastWriter, false)),
+        ("merge.default = 'last-writer'", (LastWriter, false)),
+        ("merge = 'versions'", (Versions, false)),
+        ("merge.default = 'versions'", (Versions, false)),
+    ] {
+        let file = format!(
+            "[databases.main]\npreset = 'writers'\nqueue = 'http://127.0.0.1:8180'\n{line}"
+        );
+        let rules = load(&file).databases[0].writers.clone().unwrap().rules;
+        assert_eq!((rules.default, rules.lists_conflicts), expected, "{line}");
+    }
+}
+
+#[test]
 fn secrets_come_from_files_and_are_never_shown() {
     let mut from = sources("[auth]\njwt_key_file = '/run/key'");
     from.read = &|path| {

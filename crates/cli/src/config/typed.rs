@@ -435,15 +435,17 @@ impl FromSetting for WritersOptions {
             });
         let [name, schema_writer] = [keys::WRITER_NAME, keys::SCHEMA_WRITER]
             .map(|key| Some(read.get::<String>(key)).filter(|it| !it.is_empty()));
-        WritersOptions {
-            name,
-            schema_writer,
-            rules: Rules {
-                default: read.get::<String>(keys::MERGE_DEFAULT).as_str().into(),
-                columns,
-                together,
-            },
+        let named: String = read.get(keys::MERGE_DEFAULT);
+        // `merge = "versions"` chooses the default rule, too.
+        let is_chosen = [keys::MERGE_DEFAULT, keys::MERGE].iter().any(|key| {
+            let key = key.replace('*', read.database);
+            read.written.is_explicit(&key) && read.written.text(&key) == Some(named.as_str())
+        });
+        let mut rules = Rules { columns, together, ..Rules::default() };
+        if is_chosen {
+            (rules.default, rules.lists_conflicts) = (named.as_str().into(), false);
         }
+        WritersOptions { name, schema_writer, rules }
     }
 }
 

@@ -33,8 +33,10 @@ pub type TableSummary = (String, u64, Digest);
 pub struct Status {
     /// How far a `verify` has come, while one runs.
     pub verifying: Option<syncline_base::progress::Reading>,
-    /// The columns with several versions, also at a follower of one of many writers.
+    /// The conflicts that wait for a decision, also at a follower of one of many writers.
     pub conflicts: u64,
+    /// The conflicts of columns for which no rule was chosen.
+    pub expiring_conflicts: u64,
     /// Its name.
     pub name: String,
     /// This node's role.
@@ -121,8 +123,10 @@ impl Database {
         let position = self.position();
         let digests = self.with_reader(|reader| reader.digests()).ok();
         let mut tables = digests.as_ref().map(tables_of).unwrap_or_default();
-        let [conflicts, rejected, locks, prepared] = [CONFLICTS, REJECTED, LOCKS, PREPARED]
+        let [all_conflicts, rejected, locks, prepared] = [CONFLICTS, REJECTED, LOCKS, PREPARED]
             .map(|wanted| tables.iter().find(|(name, ..)| name == wanted).map_or(0, |it| it.1));
+        let conflicts = (all_conflicts > 0).then(|| self.lasting_conflicts().ok()).flatten();
+        let conflicts = conflicts.unwrap_or(all_conflicts);
         tables.retain(|(name, ..)| !is_system_table(name));
         let source = shared.source.version.load(Ordering::Relaxed);
         let role = shared.role();
@@ -151,6 +155,7 @@ impl Database {
         Status {
             verifying: shared.verifying.read(),
             conflicts,
+            expiring_conflicts: all_conflicts.saturating_sub(conflicts),
             name: shared.options.name.clone(),
             role,
             state: health.state,

@@ -1,5 +1,6 @@
 //! What the stream has made of a write, among many writers.
 
+use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 use serde::de::DeserializeOwned;
@@ -54,11 +55,25 @@ pub(crate) fn scan_state(
     table: &str,
     key: Option<i64>,
     limit: Option<usize>,
+    visit: impl FnMut(i64, &[u8]) -> Result<()>,
+) -> Result<()> {
+    scan_keys(reader, table, keys_of(key), limit, visit)
+}
+
+fn keys_of(key: Option<i64>) -> RangeInclusive<i64> {
+    key.map_or(0..=i64::MAX, |key| key..=key)
+}
+
+fn scan_keys(
+    reader: &mut ReadConnection,
+    table: &str,
+    keys: RangeInclusive<i64>,
+    limit: Option<usize>,
     mut visit: impl FnMut(i64, &[u8]) -> Result<()>,
 ) -> Result<()> {
     let limit = limit.map_or(i64::MAX, |rows| rows as i64);
     let sql = format!("SELECT key, value FROM {table} WHERE key BETWEEN ?1 AND ?2 LIMIT {limit}");
-    let range = [key.unwrap_or(0), key.unwrap_or(i64::MAX)].map(Value::Integer);
+    let range = [*keys.start(), *keys.end()].map(Value::Integer);
     let read = reader.query(&sql, &range, |row| match (row.get(0)?, row.get(1)?) {
         (ValueRef::Integer(key), ValueRef::Blob(value)) => visit(key, value),
         _ => Ok(()),
@@ -77,9 +92,17 @@ impl Database {
         table: &str,
         key: Option<i64>,
     ) -> Result<Vec<(i64, T)>> {
+        self.merge_rows_in(table, keys_of(key))
+    }
+
+    pub(super) fn merge_rows_in<T: DeserializeOwned>(
+        &self,
+        table: &str,
+        keys: RangeInclusive<i64>,
+    ) -> Result<Vec<(i64, T)>> {
         let (mut rows, mut bytes) = (Vec::new(), 0);
         self.with_reader(|reader| {
-            scan_state(reader, table, key, Some(LISTED.0), |key, value| {
+            scan_keys(reader, table, keys.clone(), Some(LISTED.0), |key, value| {
                 if bytes < LISTED.1 {
                     bytes += value.len();
                     rows.push((key, state::decode(value)?));

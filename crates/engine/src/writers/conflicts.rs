@@ -1,6 +1,8 @@
-//! The conflicts of columns under the rule `versions`.
+//! The conflicts of columns under the rule `versions`, whether it was chosen or not.
 
-use syncline_base::change::{Position, Timestamp, Value};
+use std::collections::HashSet;
+
+use syncline_base::change::{Position, Timestamp, Value, ValueRef};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 use syncline_protocol::merge::message::{Operation, WriterBatch, name_hash};
@@ -46,14 +48,16 @@ pub enum Resolution {
 }
 
 impl Database {
-    /// Up to 10,000 conflicts. Blocks on storage.
+    /// Up to 10,000 conflicts that wait for a decision, and then as many of those that expire. Blocks on storage.
     pub fn conflicts(&self) -> Result<Vec<Conflict>> {
         self.read_conflicts(None)
     }
 
     /// One of them. Blocks on storage.
     pub fn conflict(&self, id: i64) -> Result<Conflict> {
-        self.read_conflicts(Some(id))?.pop().ok_or_else(|| unknown(format_args!("the id {id}")))
+        // A negative number is a key of the table, but no id.
+        let found = if id < 0 { None } else { self.read_conflicts(Some(id))?.pop() };
+        found.ok_or_else(|| unknown(format_args!("the id {id}")))
     }
 
     fn read_conflicts(&self, id: Option<i64>) -> Result<Vec<Conflict>> {
@@ -76,7 +80,28 @@ impl Database {
             column,
             versions: [shown].into_iter().chain(others).map(version).collect(),
         };
-        Ok(self.merge_rows(CONFLICTS, id)?.into_iter().map(conflict).collect())
+        let mut rows = self.merge_rows(CONFLICTS, id)?;
+        let chosen: HashSet<i64> = rows.iter().map(|(id, _)| *id).collect();
+        let keys = id.map_or(i64::MIN..=-1, |id| !id..=!id);
+        let expiring = self.merge_rows_in(CONFLICTS, keys)?.into_iter().map(|(key, it)| (!key, it));
+        // A column can have both after its rule was chosen.
+        rows.extend(expiring.filter(|(id, _)| !chosen.contains(id)));
+        Ok(rows.into_iter().map(conflict).collect())
+    }
+
+    /// How many conflicts wait for a decision, rather than expire. Blocks on storage.
+    pub(crate) fn lasting_conflicts(&self) -> Result<u64> {
+        let sql = format!("SELECT count(*) FROM {CONFLICTS} WHERE key >= 0");
+        self.with_reader(|reader| {
+            let mut count = 0;
+            reader.query(&sql, &[], |row| {
+                if let ValueRef::Integer(rows) = row.get(0)? {
+                    count = rows as u64;
+                }
+                Ok(())
+            })?;
+            Ok(count)
+        })
     }
 
     /// Writes the chosen value, without firing triggers, and waits until the stream has confirmed that.

@@ -38,7 +38,7 @@ pub struct WritersStatus {
     pub horizon: String,
     /// The rules under which it makes transactions: always `current`.
     pub rules: String,
-    /// Columns with several versions.
+    /// Conflicts that wait for a decision.
     pub conflicts: u64,
     /// What keeps it from writing, merging or agreeing, with the next step.
     pub problem: Option<String>,

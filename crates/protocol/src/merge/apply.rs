@@ -2,6 +2,7 @@
 
 use syncline_base::error::{Error, Result};
 
+use super::expiring::Listing;
 use super::journal::{Journal, undo};
 use super::judge::{Judge, RowWrite};
 use super::legacy::{self, LostPart};
@@ -19,11 +20,12 @@ pub(super) struct Applier<'a> {
     pub overlay: Overlay,
     /// Of the last transaction.
     pub journal: Journal,
+    pub listing: Option<Listing<'a>>,
 }
 
 impl<'a> Applier<'a> {
     pub fn new(stamps: &'a mut Stamps) -> Applier<'a> {
-        Applier { stamps, overlay: Overlay::default(), journal: Journal::default() }
+        Applier { stamps, overlay: Overlay::default(), journal: Journal::default(), listing: None }
     }
 
     /// Returns why the transaction was held as a whole, if it was. Without a `view`, the rules of 0.2.0 apply.
@@ -36,7 +38,7 @@ impl<'a> Applier<'a> {
         place: StreamPlace,
     ) -> Result<Option<Error>> {
         assert_eq!(view.is_some(), batch.sight.is_some(), "the batch says which rules apply");
-        let Applier { stamps, overlay, journal } = self;
+        let Applier { stamps, overlay, journal, listing } = self;
         journal.clear();
         let savepoint = stamps.savepoint();
         let stamp = Stamp { at: place.at, writer: name_hash(&batch.writer) };
@@ -46,6 +48,7 @@ impl<'a> Applier<'a> {
             stamps,
             overlay,
             journal,
+            listing: *listing,
             batch,
             transaction,
             stamp,
@@ -78,6 +81,9 @@ impl<'a> Applier<'a> {
             }
             Err(error) => return Err(error),
         };
+        if let Some((listing, used)) = listing.as_mut().zip(open.listing) {
+            listing.may_have_conflicts = used.may_have_conflicts;
+        }
         journal.digest = journal.digest.wrapping_add(overlay.commit(tables)?);
         Ok(refused)
     }

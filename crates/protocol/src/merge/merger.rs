@@ -8,6 +8,7 @@ use syncline_base::error::Result;
 
 use super::agreement::Agreement;
 use super::apply::Applier;
+use super::expiring::ExpiringConflicts;
 use super::footprint::Footprint;
 use super::marks::Viewpoint;
 use super::message::{RuleSupport, StreamMessage, TransactionId, WriterBatch, WriterBeat};
@@ -33,6 +34,8 @@ pub struct Merger {
     pub cursor: OwnCursor,
     pub agreement: Agreement,
     pub stamps: Stamps,
+    /// The caller sets it after loading.
+    pub expiring: Option<ExpiringConflicts>,
     pub unconfirmed: VecDeque<OwnBatch>,
     pub(super) watch: Watch,
     pub(super) kept: VecDeque<OwnBatch>,
@@ -124,6 +127,9 @@ impl Merger {
         }
         self.stamps.save(tables, self.progress.horizons())?;
         self.watch.sweep(tables, &self.progress)?;
+        if let Some(expiring) = &mut self.expiring {
+            expiring.sweep(tables, self.progress.newest())?;
+        }
         self.repeat(tables)?;
         self.release(tables)
     }
@@ -196,6 +202,9 @@ impl Merger {
         let count_before = progress.summary.count;
         let mut previous = batch.previous;
         let mut applier = Applier::new(&mut self.stamps);
+        if let Some(expiring) = &self.expiring {
+            applier.listing = expiring.listing(tables, progress, batch.arrived)?;
+        }
         for transaction in batch.ends().iter().flat_map(|_| &batch.transactions) {
             if !progress.knows(previous.replace(transaction.id)) || progress.knows(transaction.id) {
                 continue;
@@ -390,9 +399,11 @@ impl Merger {
         Ok(())
     }
 
-    /// Whether a round without messages would delete stamps or notes.
+    /// Whether a round without messages would delete stamps, notes or conflicts.
     pub fn is_sweeping(&self) -> bool {
-        self.stamps.is_sweeping(self.progress.horizons()) || self.watch.is_sweeping(&self.progress)
+        self.stamps.is_sweeping(self.progress.horizons())
+            || self.watch.is_sweeping(&self.progress)
+            || self.expiring.as_ref().is_some_and(ExpiringConflicts::is_sweeping)
     }
 
     /// Ends a transaction that has written anything; `version` is that of its commit. Beats alone need not be saved,

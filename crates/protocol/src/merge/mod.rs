@@ -26,7 +26,7 @@
 //! | `stamps`, `marks`, `sight` | when rows were written; what became of keys and names; how much a writer had seen |
 //! | `message`, `packing`, `rules` | what writers exchange, and its bytes; what an operator configures |
 //! | `apply`, `judge`, `migration`, `legacy` | one transaction at its place; the rules for rows, for steps, and for old batches |
-//! | `transaction`, `cell` | a row that is written; one column written twice |
+//! | `transaction`, `cell`, `expiring` | a row that is written; one column written twice; its conflicts if no rule was chosen |
 //! | `journal`, `parking` | undoable writes; the rows of a dropped table |
 //! | `outbox`, `footprint` | a writer's own batches; whether their order matters |
 //! | `progress`, `merger` | what counts, and the horizons; a round |
@@ -49,6 +49,7 @@ pub mod agreement;
 mod apply;
 pub mod backlog;
 mod cell;
+pub mod expiring;
 mod footprint;
 pub mod hazard;
 mod journal;

@@ -166,6 +166,13 @@ impl Progress {
         !self.writers.is_empty() && capability.check(announced).is_ok()
     }
 
+    /// Whether a writer that counts has announced capabilities without this one. A new writer's transactions precede its
+    /// first beat, so this is not the opposite of [`all_support`](Self::all_support).
+    pub(super) fn is_known_to_lack(&self, capability: Capability) -> bool {
+        let mut announced = self.writers.values().filter(|it| it.counts).map(|it| it.capabilities);
+        announced.any(|it| it != Capabilities::default() && !it.has(capability))
+    }
+
     /// The time that counts for a message. A clock that is far ahead must not take all stamps with it.
     pub(super) fn plausible_time(&self, at: u64, arrived: Option<u64>) -> u64 {
         match arrived {

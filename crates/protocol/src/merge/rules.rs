@@ -35,7 +35,7 @@ impl From<&str> for Rule {
 }
 
 /// The rules of a database. Each transaction carries those of its writer, so writers that differ in them still converge.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rules {
     /// For every column that has none of its own.
     pub default: Rule,
@@ -43,9 +43,28 @@ pub struct Rules {
     pub columns: BTreeMap<String, Rule>,
     /// Columns that win or lose as one: `table.column,column`, or `table.*` for the whole row.
     pub together: Vec<String>,
+    /// Whether a value that loses under a `default` of `LastWriter` is listed as a conflict, for as long as the log is
+    /// kept. It changes no row, so writers may differ in it.
+    pub lists_conflicts: bool,
+}
+
+impl Default for Rules {
+    fn default() -> Rules {
+        Rules {
+            default: Rule::LastWriter,
+            columns: BTreeMap::new(),
+            together: Vec::new(),
+            lists_conflicts: true,
+        }
+    }
 }
 
 impl Rules {
+    /// Whether the column has [conflicts that expire](super::expiring).
+    pub(super) fn lists(&self, table: &str, column: &str) -> bool {
+        self.lists_conflicts && !self.columns.keys().any(|name| names(name, table, column))
+    }
+
     pub(crate) fn of(&self, table: &str, column: &str) -> Rule {
         self.columns
             .iter()
@@ -140,7 +159,7 @@ mod tests {
     fn digest(default: &str, columns: &[(&str, &str)], together: &[&str]) -> u64 {
         let columns = columns.iter().map(|&(name, rule)| (name.into(), rule.into())).collect();
         let together = together.iter().map(|group| group.to_string()).collect();
-        Rules { default: default.into(), columns, together }.digest()
+        Rules { default: default.into(), columns, together, ..Rules::default() }.digest()
     }
 
     #[test]

@@ -16,7 +16,7 @@ use super::tables::{Tables, Values};
 /// The [stamps](super::stamps) of the rows that were written lately: in chunks, and one by one.
 pub(crate) const RECENT: &str = "syncline_recent";
 pub(crate) const STAMPS: &str = "syncline_row";
-/// Each [`CellConflict`].
+/// Each [`CellConflict`]. One that [expires](super::expiring) has a negative key, and is followed by its time.
 pub const CONFLICTS: &str = "syncline_version";
 /// Each [`Rejected`].
 pub const REJECTED: &str = "syncline_rejected";
@@ -201,22 +201,31 @@ pub fn rejected_id(id: TransactionId) -> i64 {
     FIRST_REJECTED | (xxh3_64(&encode(&id)) >> 12) as i64
 }
 
+fn conflict_id(table: &str, key: &[Value], column: &str) -> i64 {
+    (xxh3_64(&encode(&(table, key, column))) >> 12) as i64
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum StateKey {
     Conflict(i64),
+    Expiring(i64),
     Rejected(i64),
     Discarded(i64),
 }
 
 impl StateKey {
     pub fn conflict(table: &str, key: &[Value], column: &str) -> StateKey {
-        StateKey::Conflict((xxh3_64(&encode(&(table, key, column))) >> 12) as i64)
+        StateKey::Conflict(conflict_id(table, key, column))
+    }
+
+    pub fn expiring(table: &str, key: &[Value], column: &str) -> StateKey {
+        StateKey::Expiring(conflict_id(table, key, column))
     }
 
     /// What an entry adds to the summary's digest.
     fn term(&self, value: &Option<Vec<u8>>) -> u128 {
         match (self, value) {
-            (_, None) => 0,
+            (_, None) | (StateKey::Expiring(_), _) => 0,
             (StateKey::Discarded(id), Some(_)) => xxh3_128(&(!id).to_le_bytes()),
             (StateKey::Conflict(_), Some(value)) => xxh3_128(value),
             (StateKey::Rejected(_), Some(value)) => xxh3_128(Rejected::without_reason(value)),
@@ -226,6 +235,7 @@ impl StateKey {
     fn place(self) -> (&'static str, Value) {
         match self {
             StateKey::Conflict(id) => (CONFLICTS, Value::Integer(id)),
+            StateKey::Expiring(id) => (CONFLICTS, Value::Integer(!id)),
             StateKey::Rejected(id) => (REJECTED, Value::Integer(id)),
             StateKey::Discarded(id) => (DISCARDED, Value::Integer(id)),
         }

@@ -10,6 +10,7 @@ use syncline_base::change::layout::{Layout, is_system_table};
 use syncline_base::error::{Error, Result};
 
 use super::cell::CellWrite;
+use super::expiring::Listing;
 use super::journal::Journal;
 use super::marks::{self, Mark, MarkKind, Viewpoint};
 use super::message::{Operation, Stamp, TableHeader, WriterBatch, WriterTransaction, name_hash};
@@ -48,6 +49,7 @@ pub(super) struct OpenTransaction<'a> {
     pub stamps: &'a mut Stamps,
     pub overlay: &'a mut Overlay,
     pub journal: &'a mut Journal,
+    pub listing: Option<Listing<'a>>,
     pub batch: &'a WriterBatch,
     pub transaction: &'a WriterTransaction,
     pub stamp: Stamp,
@@ -293,7 +295,27 @@ impl OpenTransaction<'_> {
 
     pub fn delete(&mut self, row: &RowAddress<'_>, current: &[Value]) -> Result<()> {
         self.forget(row)?;
+        self.move_expiring(row, None)?;
         self.put(row.layout, Some(current), None)
+    }
+
+    /// Conflicts that expire hold no transaction. They follow their row to a new key, and end with it.
+    fn move_expiring(&mut self, row: &RowAddress<'_>, new_key: Option<Vec<Value>>) -> Result<()> {
+        if !self.listing.is_some_and(|it| it.may_have_conflicts) {
+            return Ok(());
+        }
+        let table = &row.layout.name;
+        for (_, column, _) in row.columns() {
+            let old = StateKey::expiring(table, &row.key, column);
+            let conflict: Option<CellConflict> = self.overlay.get(self.tables, &old)?;
+            let Some(conflict) = conflict else { continue };
+            self.overlay.remove(old);
+            if let Some(key) = new_key.clone() {
+                let new = StateKey::expiring(table, &key, column);
+                self.keep_conflict(new, CellConflict { key, ..conflict });
+            }
+        }
+        Ok(())
     }
 
     fn forget(&mut self, row: &RowAddress<'_>) -> Result<()> {
@@ -334,6 +356,7 @@ impl OpenTransaction<'_> {
         }
         if row.layout.key.iter().any(|column| new[*column] != current[*column]) {
             self.forget(row)?;
+            self.move_expiring(row, Some(row.layout.key_of(&merged)))?;
             return self.change_key(row, current, &merged);
         }
         self.put(row.layout, Some(current), Some(&merged))
@@ -384,19 +407,40 @@ impl OpenTransaction<'_> {
             let is_newer = wins || self.stamp >= of_group.fold(stamp, Stamp::max);
             let write = CellWrite { seen, written: &new[i], current: &current[i], is_newer };
             merged[i] = write.outcome(rule, self.tables)?;
-            if *rule == Rule::Versions {
-                self.note_versions(row, column, &write, stamp)?;
+            if let Some(key) = self.conflict_key(row, column, rule, &write) {
+                self.note_versions(key, row, column, &write, stamp)?;
             }
             stamps.columns.insert(name_hash(column), self.stamp.max(stamp));
         }
         Ok(merged)
     }
 
+    /// Where the column's conflict is listed, if this write can begin or change one.
+    fn conflict_key(
+        &self,
+        row: &RowAddress<'_>,
+        column: &str,
+        rule: &Rule,
+        write: &CellWrite<'_>,
+    ) -> Option<StateKey> {
+        let table = &row.layout.name;
+        match rule {
+            Rule::Versions => Some(StateKey::conflict(table, &row.key, column)),
+            Rule::LastWriter => {
+                let listing = self.listing.filter(|it| it.may_have_conflicts || write.clashes())?;
+                let is_listed = listing.rules.lists(table, column);
+                is_listed.then(|| StateKey::expiring(table, &row.key, column))
+            }
+            Rule::Sum | Rule::Expression(_) => None,
+        }
+    }
+
     /// Forgets the values of a conflict that this transaction's writer had seen.
     pub fn decide(&mut self, id: i64) -> Result<()> {
-        let key = StateKey::Conflict(id);
-        if let Some(conflict) = self.unseen_part_of(&key)? {
-            self.keep_conflict(key, conflict);
+        for key in [StateKey::Conflict(id), StateKey::Expiring(id)] {
+            if let Some(conflict) = self.unseen_part_of(&key)? {
+                self.keep_conflict(key, conflict);
+            }
         }
         Ok(())
     }
@@ -420,12 +464,12 @@ impl OpenTransaction<'_> {
 
     fn note_versions(
         &mut self,
+        key: StateKey,
         row: &RowAddress<'_>,
         column: &str,
         write: &CellWrite<'_>,
         stamp: Stamp,
     ) -> Result<()> {
-        let key = StateKey::conflict(&row.layout.name, &row.key, column);
         // Some writers have deleted a stamp that is behind the horizon, so none may use it.
         let remembered = if stamp.at > self.place.horizon.time { stamp } else { Stamp::default() };
         let (stamp, mut others) = self
@@ -456,6 +500,13 @@ impl OpenTransaction<'_> {
     fn keep_conflict(&mut self, key: StateKey, conflict: CellConflict) {
         if conflict.others.is_empty() {
             self.overlay.remove(key)
+        } else if let StateKey::Expiring(_) = key {
+            let mut listed_at = self.place.at;
+            if let Some(listing) = &mut self.listing {
+                listing.may_have_conflicts = true;
+                listed_at = listed_at.max(listing.now);
+            }
+            self.overlay.set(key, &(conflict, listed_at))
         } else {
             self.overlay.set(key, &conflict)
         }

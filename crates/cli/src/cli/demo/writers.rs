@@ -21,7 +21,7 @@ const START: [&str; 3] = [
 /// The rule that decides, and what `a` and then `b` write.
 const CONFLICTS: [(&str, [&str; 2]); 6] = [
     (
-        "last writer",
+        "default",
         [
             "UPDATE flights SET gate = 'C7' WHERE code = 'UA1545'",
             "UPDATE flights SET gate = 'C9' WHERE code = 'UA1545'",

@@ -44,6 +44,13 @@ pub(crate) fn explain(
             "SHIP" => {
                 ("queue".into(), format!("writers exchange whole transactions through {queue}"))
             }
+            "MERGE" if options.rules.lists_conflicts => (
+                "versions".into(),
+                format!(
+                    "in a column that was written twice, the newest write shows, and the other is listed for {}{rules}",
+                    show_duration(db.keep_for)
+                ),
+            ),
             "MERGE" => (
                 rule_name(&options.rules.default).into(),
                 format!("in a column that was written twice, the newest write wins{rules}"),

@@ -10,6 +10,7 @@ use syncline_base::change::{Commit, Version};
 use syncline_base::error::Result;
 use syncline_protocol::acknowledge::Level;
 use syncline_protocol::merge::Rules;
+use syncline_protocol::merge::expiring::ExpiringConflicts;
 use syncline_protocol::merge::merger::Merger;
 use syncline_protocol::merge::state::REJECTED;
 use syncline_store::sqlite::{SqliteStore, WriterShare};
@@ -95,6 +96,7 @@ pub(super) fn run_collected<T>(
 fn load(shared: &Shared, merge_state: &MergeState, store: &mut SqliteStore) -> Result<Merger> {
     let (options, mut merger, head) =
         (&shared.options, Merger::load(store)?, store.position().version.0);
+    merger.expiring = Some(ExpiringConflicts::new(rules(shared).clone(), options.log_keep_for));
     let is_new = merger.cursor.name.is_empty();
     let is_collectable = !is_new && can_collect(store, merger.cursor.collected)?;
     // What came through the stream is never refused here: this writer could not start again.

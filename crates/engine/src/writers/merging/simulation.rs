@@ -6,13 +6,15 @@
 //!
 //! `SYNCLINE_SEED=n` runs one history and prints it. `SYNCLINE_LONG=1` runs many more, and with a seed begins there.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use syncline_base::buffers::Buffers;
+use syncline_base::change::capability::Capabilities;
 use syncline_base::change::layout::is_system_table;
-use syncline_base::change::{ObjectKind, Timestamp, ValueRef, quoted};
+use syncline_base::change::{ObjectKind, Timestamp, Value, ValueRef, quoted};
 use syncline_base::codes;
 use syncline_base::error::Result;
+use syncline_protocol::merge::expiring::ExpiringConflicts;
 use syncline_protocol::merge::merger::Merger;
 use syncline_protocol::merge::message::{StreamMessage, Summary, WriterBatch};
 use syncline_protocol::merge::packing::unpack;
@@ -30,6 +32,8 @@ use random::{Dice, Transcript};
 #[path = "../../../../store/src/sqlite/random/mod.rs"]
 mod random;
 
+/// Of conflicts that expire. No random history lasts so long.
+const LIFETIME: Duration = Duration::from_secs(1);
 const RULES: [&str; 6] = ["last-writer", "last-writer", "versions", "sum", "max", "older || newer"];
 
 /// These seeds produce a text default in an added `ANY` column, a number that refers to a text, a held row with a
@@ -158,7 +162,7 @@ impl SimulatedWriter {
         let mut store = random::fresh(slot.into());
         store.writer_share = Some(WriterShare { slot: Some(slot), ..WriterShare::default() });
         let merger = in_unit(&mut store, |store| {
-            let mut merger = Merger::load(store)?;
+            let mut merger = load(store, rules)?;
             merger.cursor.name = format!("w{slot}");
             merger.save(store, 1).map(|()| merger)
         });
@@ -211,6 +215,13 @@ impl SimulatedWriter {
     }
 }
 
+fn load(store: &mut SqliteStore, rules: &Rules) -> Result<Merger> {
+    let mut merger = Merger::load(store)?;
+    merger.expiring =
+        rules.lists_conflicts.then(|| ExpiringConflicts::new(rules.clone(), LIFETIME));
+    Ok(merger)
+}
+
 fn in_unit<T>(store: &mut SqliteStore, work: impl FnOnce(&mut SqliteStore) -> Result<T>) -> T {
     store.begin().and_then(|()| store.begin_unit(false)).unwrap();
     let result = work(store).unwrap();
@@ -234,8 +245,11 @@ impl Simulation {
     fn new(seed: u64) -> Simulation {
         let mut dice = Dice::new(seed);
         let rules = Rules { default: dice.pick(&RULES).into(), ..Rules::default() };
+        // In every other history, one writer merges as release 0.5.0 does, while the others list conflicts already.
+        let last = Rules { lists_conflicts: seed.is_multiple_of(2), ..rules.clone() };
         Simulation {
-            writers: [0, 1, 2].map(|slot| SimulatedWriter::new(slot, &rules)),
+            writers: [(0, &rules), (1, &rules), (2, &last)]
+                .map(|(slot, rules)| SimulatedWriter::new(slot, rules)),
             witness: SimulatedWriter::new(3, &rules),
             stream: Vec::new(),
             summaries: vec![Summary::default()],
@@ -318,7 +332,11 @@ impl Simulation {
             let witness = &self.witness.store;
             assert_same(&contents(store), &contents(witness), "the rows");
             assert_eq!(store.users_digest(), witness.users_digest(), "the digest");
-            for sql in ["SELECT key FROM syncline_rejected", "SELECT * FROM syncline_version"] {
+            let conflicts = match self.writers[2].rules.lists_conflicts {
+                true => "SELECT * FROM syncline_version",
+                false => "SELECT * FROM syncline_version WHERE key >= 0",
+            };
+            for sql in ["SELECT key FROM syncline_rejected", conflicts] {
                 assert_eq!(rows(store, sql), rows(witness, sql), "{sql}");
             }
         }
@@ -356,7 +374,7 @@ impl Simulation {
             2 => {
                 self.note(who, "restarts");
                 let writer = &mut self.writers[who];
-                writer.merger = in_unit(&mut writer.store, |store| Merger::load(store));
+                writer.merger = in_unit(&mut writer.store, |store| load(store, &writer.rules));
             }
             3 | 4 => self.beat(who),
             5..=10 => self.publish(who, 1),
@@ -413,6 +431,81 @@ fn a_new_writer_uses_the_current_rules_before_it_reaches_the_stream() {
     let store = &simulation.witness.store;
     assert_eq!(rows(store, "SELECT * FROM t"), rows(store, "VALUES (1, 100), (2, 0)"));
     assert_eq!(store.row_count(state::REJECTED), 2);
+}
+
+impl Simulation {
+    /// Three writers without chosen rules, which all have 10 lamps in stock.
+    fn of_shop() -> Simulation {
+        let mut simulation = Simulation::new(0);
+        simulation.writers.iter_mut().for_each(|writer| writer.rules = Rules::default());
+        assert!(
+            simulation.write(0, &[|_, _| "CREATE TABLE t (id INTEGER PRIMARY KEY, stock)".into()])
+        );
+        assert!(simulation.write(0, &[|_, _| "INSERT INTO t VALUES (1, 10)".into()]));
+        simulation.settle();
+        simulation
+    }
+
+    fn sell_at_two_writers(&mut self) {
+        assert!(self.write(0, &[|_, _| "UPDATE t SET stock = stock - 3".into()]));
+        assert!(self.write(1, &[|_, _| "UPDATE t SET stock = stock - 2".into()]));
+        (0..2).for_each(|who| self.publish(who, usize::MAX));
+    }
+
+    /// The row's key, the value that shows, and the others, of each conflict.
+    fn listed(&mut self) -> Vec<String> {
+        let describe = |row: &Vec<Value>| {
+            let Value::Blob(bytes) = &row[1] else { panic!("{row:?} is no conflict") };
+            let state::CellConflict { key, shown, others, .. } = state::decode(bytes).unwrap();
+            let others: Vec<_> = others.into_iter().map(|it| it.value).collect();
+            format!("{key:?} {:?} {others:?}", shown.value).replace("Integer", "")
+        };
+        let rows = self.witness.store.scan_rows(state::CONFLICTS, None, 10).unwrap();
+        rows.iter().map(describe).collect()
+    }
+}
+
+#[test]
+fn a_value_that_loses_without_a_chosen_rule_is_listed_until_it_expires() {
+    let mut simulation = Simulation::of_shop();
+    simulation.sell_at_two_writers();
+    simulation.settle();
+    assert_eq!(simulation.listed(), ["[(1)] (8) [(7)]"]);
+    simulation.now += LIFETIME.as_micros() as u64 / 2;
+    simulation.settle();
+    assert_eq!(simulation.listed().len(), 1);
+    simulation.now += LIFETIME.as_micros() as u64;
+    simulation.settle();
+    assert!(simulation.listed().is_empty());
+}
+
+/// Writer 2 changes the row before it has merged the conflict. A chosen `versions` would hold that.
+#[test]
+fn a_conflict_that_expires_follows_its_row_and_holds_nothing() {
+    let mut simulation = Simulation::of_shop();
+    assert!(simulation.write(2, &[|_, _| "UPDATE t SET id = 2".into()]));
+    simulation.sell_at_two_writers();
+    simulation.settle();
+    assert_eq!(simulation.listed(), ["[(2)] (8) [(7)]"]);
+    assert!(simulation.write(2, &[|_, _| "DELETE FROM t".into()]));
+    simulation.settle();
+    assert!(simulation.listed().is_empty());
+    assert_eq!(simulation.witness.store.row_count(state::REJECTED), 0);
+}
+
+#[test]
+fn conflicts_that_expire_are_listed_once_the_last_writer_is_upgraded() {
+    let mut simulation = Simulation::of_shop();
+    let now = simulation.tick();
+    let mut beat = simulation.writers[2].merger.beat(now, now);
+    beat.capabilities = Capabilities::RELEASE_0_5;
+    simulation.append(StreamMessage::Beat(beat));
+    simulation.sell_at_two_writers();
+    simulation.settle();
+    assert!(simulation.listed().is_empty());
+    simulation.sell_at_two_writers();
+    simulation.settle();
+    assert_eq!(simulation.listed(), ["[(1)] (6) [(5)]"]);
 }
 
 /// The old rules give an existing row NULL where the default is a bare word. A writer of an earlier release may have
