@@ -13,6 +13,7 @@ use syncline_protocol::heal::schedule::recount_pause;
 use super::hosted::Hosted;
 use super::sleep::fall_asleep;
 use crate::database::Database;
+use crate::replica::space::retention_cutoff;
 use crate::state::health::State;
 
 /// With no more databases than this, all stay awake: waking delays a write by a few milliseconds.
@@ -20,6 +21,9 @@ const ALWAYS_AWAKE: usize = 24;
 
 /// A database that has not moved from one look to the next falls asleep.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
+
+/// A shorter log is not worth waking for. It may consist of empty commits that a backup has yet to store.
+const SHORT_LOG_BYTES: u64 = 64 << 10;
 
 #[derive(Default)]
 struct LastSeen {
@@ -62,6 +66,9 @@ impl LastSeen {
             let began = Instant::now();
             recount(database, stop);
             self.recount = Some((position, Instant::now(), began.elapsed()));
+            if has_expired_log(database) {
+                drop(database.awake());
+            }
         }
         database.readers().release_if_unused()
     }
@@ -70,6 +77,13 @@ impl LastSeen {
 fn has_duties(database: &Database) -> bool {
     let shared = database.shared();
     shared.write_rules.has_shared_log() || shared.has_deadlines()
+}
+
+/// Only a copy that is awake trims its log.
+fn has_expired_log(database: &Database) -> bool {
+    let (bytes, oldest) = database.with_reader(|reader| reader.log_extent()).unwrap_or_default();
+    let cutoff = retention_cutoff(database.shared(), false);
+    bytes > SHORT_LOG_BYTES && oldest.is_some_and(|at| at < cutoff)
 }
 
 /// A copy that differs is woken and stays awake, so that its own checks deal with it.

@@ -16,7 +16,7 @@ use syncline_store::Source;
 
 use super::queue_end::QueueRest;
 use crate::options::FullMode;
-use crate::replica::Replica;
+use crate::replica::{Replica, TRIM_STEPS};
 use crate::replica::catch_up::{CatchUp, HealError};
 use crate::state::Shared;
 use crate::state::health::{Health, State};
@@ -25,7 +25,7 @@ use crate::state::task::no_thread;
 /// The pause before a failed poll is retried.
 const RETRY: Duration = Duration::from_millis(500);
 
-const TRIM_EVERY: Duration = Duration::from_secs(10);
+const TRIM_EVERY: Duration = Duration::from_secs(1);
 
 /// Where a follower gets its commits from.
 pub(crate) trait Upstream: Send {
@@ -136,6 +136,7 @@ impl Follower {
     pub fn poll(&mut self) -> Result<()> {
         self.is_due = false;
         let shared = self.shared.clone();
+        let before = shared.position();
         let polled = self
             .bring_into_step()
             .and_then(|()| self.upstream.caught_up().map_err(HealError::writing));
@@ -155,7 +156,8 @@ impl Follower {
                     replica.review_held();
                 }
                 shared.set_health(State::Ok, "");
-                self.trim();
+                // Writes may be waiting for a busy follower, which soon polls again anyway.
+                self.trim(if shared.position() == before { TRIM_STEPS } else { 1 });
                 self.refresh_statistics();
             }
             Err(HealError::Source(error)) if is_damage(&error) => {}
@@ -169,7 +171,7 @@ impl Follower {
             Err(HealError::Copy(error)) if error.code() == codes::DISK_FULL => {
                 shared.set_health_after(State::DiskFull, &error);
                 shared.disk().measure();
-                self.trim();
+                self.trim(1);
                 return Err(error);
             }
             Err(HealError::Copy(error)) if error.kind() == Kind::Storage => {
@@ -335,10 +337,11 @@ impl Follower {
         }
     }
 
-    fn trim(&mut self) {
+    fn trim(&mut self, steps: usize) {
         let is_due = self.trimmed.elapsed() >= TRIM_EVERY;
         let Some(replica) = self.replica.as_mut().filter(|_| is_due) else { return };
-        match replica.trim() {
+        let mut trimmed = (0..steps).map(|_| replica.trim());
+        match trimmed.find(|more| !matches!(more, Ok(true))).unwrap_or(Ok(true)) {
             // The next poll trims the rest.
             Ok(true) => return,
             Ok(false) => {}

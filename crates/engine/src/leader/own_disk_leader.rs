@@ -29,7 +29,7 @@ use syncline_store::Store;
 use syncline_store::sqlite::{SqliteStore, Sync};
 
 use crate::options::OnTimeout;
-use crate::replica::Replica;
+use crate::replica::{Replica, TRIM_STEPS};
 use crate::replica::files::random;
 use crate::replica::refill::Refill;
 use crate::replica::space::retention_cutoff;
@@ -38,9 +38,6 @@ use crate::state::tail::Tail;
 use crate::state::{Shared, lock};
 use crate::write::leader::{Leader, outcome_unknown};
 use crate::write::unacknowledged::Unacknowledged;
-
-/// The log is trimmed by at most so many steps between two groups.
-const TRIM_STEPS: usize = 16;
 
 /// Whether the leader may give out more versions in its epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

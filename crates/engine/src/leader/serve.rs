@@ -44,6 +44,8 @@ use crate::state::membership::MemberState;
 const BATCH_BYTES: usize = 4 << 20;
 /// The same on a channel. The follower reads the rest over a link.
 const CHANNEL_BATCH_BYTES: usize = 256 << 10;
+/// How long a cluster's leader that is awake holds an idle fetch. A follower trims its log only between fetches.
+const AWAKE_IDLE_FETCH: Duration = Duration::from_secs(10);
 
 impl Database {
     pub async fn answer_peer(&self, message: &[u8], carrier: Carrier) -> Result<Bytes> {
@@ -157,7 +159,8 @@ impl Database {
         };
         // A cluster has heartbeats of its own, so an idle follower's fetch may stay open for long.
         let is_idle = carrier == Carrier::Channel && led && follower.position == self.position();
-        let timeout = if is_idle { IDLE_FETCH } else { HEARTBEAT };
+        let idle_timeout = if self.is_asleep() { IDLE_FETCH } else { AWAKE_IDLE_FETCH };
+        let timeout = if is_idle { idle_timeout } else { HEARTBEAT };
         let _ = tokio::time::timeout(timeout, wait).await;
     }
 

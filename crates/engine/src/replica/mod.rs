@@ -42,6 +42,9 @@ use files::{FIXED, beside, copy_failed, copy_path, current_copy, current_number}
 /// The log of a copy in memory keeps no more than this; its source has the rest.
 const MEMORY_LOG: u64 = 64 << 20;
 
+/// The log is trimmed by at most so many steps between two groups, or two polls.
+pub(crate) const TRIM_STEPS: usize = 16;
+
 /// Where a replica's file lies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Location {

@@ -16,6 +16,7 @@ mod restores;
 mod retries;
 mod shared_syncs;
 mod transactions;
+mod trimming;
 mod unflushed_at_stop;
 mod unused_copy;
 mod verify;
