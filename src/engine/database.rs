@@ -90,7 +90,11 @@ impl Database {
         // `watch` does not notify again when a commit that it has announced is acknowledged.
         let within = self.0.options().limits.busy_timeout;
         let _ = syncline_base::net::run_blocking(self.0.wait_until_stable(self.position(), within));
-        Ok(self.0.acknowledged_changes_after(position, bytes)?.into_iter().map(Commit).collect())
+        let commits = self.0.acknowledged_changes_after(position, bytes)?;
+        let mut subscriber =
+            syncline_engine::Subscriber::new(self.0.shared(), Some(position.version));
+        subscriber.was_given(commits.last().map_or(position.version, |last| last.version()));
+        Ok(commits.into_iter().map(Commit).collect())
     }
 
     /// Passes the body of a commit to `each`, in several parts if it is large. Blocks on storage.

@@ -360,6 +360,9 @@ pub struct DatabaseOptions {
     pub format_upgrade: FormatUpgrade,
     /// How long the log is kept.
     pub log_keep_for: Duration,
+    /// Whether you have chosen `log_keep_for`, although it has its default. If not, a `copy_file` keeps only the
+    /// commits that somebody lacks.
+    pub explicit_log_keep_for: bool,
     /// How large the log may grow.
     pub log_keep_size: u64,
     /// The bytes of tables and indexes past which growth is refused.
@@ -394,7 +397,15 @@ pub struct DatabaseOptions {
     pub clock: Arc<dyn Clock>,
 }
 
+const DEFAULT_LOG_KEEP_FOR: Duration = Duration::from_secs(24 * 3600);
+
 impl DatabaseOptions {
+    /// Whoever may read a `copy_file` can read deleted rows in its log, so that keeps only what somebody lacks.
+    pub(crate) fn keeps_short_log(&self) -> bool {
+        let is_chosen = self.explicit_log_keep_for || self.log_keep_for != DEFAULT_LOG_KEEP_FOR;
+        self.copy_file.is_some() && !is_chosen
+    }
+
     pub(crate) fn compresses_log(&self) -> bool {
         self.format_upgrade != FormatUpgrade::Never
     }
@@ -430,7 +441,8 @@ impl DatabaseOptions {
             full: FullMode::Compare,
             on_restore: OnRestore::Stop,
             format_upgrade: FormatUpgrade::Auto,
-            log_keep_for: Duration::from_secs(24 * 3600),
+            log_keep_for: DEFAULT_LOG_KEEP_FOR,
+            explicit_log_keep_for: false,
             log_keep_size: 10 << 30,
             max_size: None,
             reader_expiry: Duration::from_secs(3600),

@@ -181,6 +181,9 @@ pub struct FetchResponse {
     /// None from a source that does not answer [`PeerRequest::Acknowledged`] either.
     #[serde(deserialize_with = "if_sent")]
     pub acknowledged: Option<Acknowledged>,
+    /// Every copy and backup that the source knows of has the commits up to here.
+    #[serde(deserialize_with = "if_sent")]
+    pub common: Option<Version>,
 }
 
 /// The settings of a database that decide what a leader's writes do. Followers store them as JSON.

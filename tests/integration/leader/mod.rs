@@ -12,3 +12,4 @@ mod operators;
 mod proxy;
 mod replays;
 mod scenarios;
+mod short_log;

@@ -10,7 +10,7 @@ use serde_json::json;
 use syncline_base::change::{Chain, Commit, Decoder, Position, Version};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
-use syncline_engine::Database;
+use syncline_engine::{Database, Subscriber};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
@@ -39,7 +39,7 @@ pub(crate) async fn changes(node: &Arc<Node>, database: &Database, call: &ApiReq
     if resumes_after.is_none() {
         database.wait_until_stable(after, database.options().limits.busy_timeout).await?;
     }
-    match subscribe(node, database, call, after).await {
+    match subscribe(node, database, call, after, resumes_after.is_some()).await {
         Ok(response) => Ok(response),
         Err(refusal) => Box::pin(resume_elsewhere(node, database, head, after, refusal)).await,
     }
@@ -51,6 +51,7 @@ async fn subscribe(
     database: &Database,
     call: &ApiRequest,
     after: Position,
+    is_resumed: bool,
 ) -> ApiResult {
     let head = &call.head;
     let moved = database.watch();
@@ -74,6 +75,7 @@ async fn subscribe(
         changes: ChangeEncoder::new(schema, tables),
         at: after,
         progress: None,
+        subscriber: (!is_resumed).then(|| Subscriber::new(database.shared(), None)),
         until,
         moved,
     };
@@ -160,6 +162,8 @@ struct Subscription {
     /// The last commit that was sent completely or skipped.
     at: Position,
     progress: Option<CommitProgress>,
+    /// None until the log has shown that it reaches the position from which the client resumes.
+    subscriber: Option<Subscriber>,
     /// Where it ends, if it does not follow.
     until: Option<Version>,
     moved: watch::Receiver<Position>,
@@ -233,6 +237,8 @@ impl Subscription {
     /// The next chunk, which may be empty; `None` if no commit follows. Blocks on storage.
     fn read(&mut self) -> Result<Option<Bytes>> {
         let mut commits = self.database.acknowledged_changes_after(self.at, CHUNK_BYTES)?;
+        let resume = || Subscriber::new(self.database.shared(), Some(self.at.version));
+        self.subscriber.get_or_insert_with(resume).was_given(self.at.version);
         commits.retain(|commit| self.until.is_none_or(|until| commit.version() <= until));
         if commits.is_empty() {
             return if self.progress.is_some() { Err(undone()) } else { Ok(None) };
@@ -245,6 +251,7 @@ impl Subscription {
                 break;
             }
         }
+        self.subscriber.iter_mut().for_each(|it| it.was_given(self.at.version));
         // A slow client keeps no more than it has to.
         out.shrink_to_fit();
         let mut share = self.node.limits.buffers.share();

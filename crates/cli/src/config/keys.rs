@@ -265,7 +265,7 @@ declare_keys! {
             never delayed beyond four times this interval."),
         [.full] key("databases.*.heal.full", Choice(&["compare", "always"]), Some("compare"), "HEAL: whether the periodic \
             check rebuilds the copy only when it differs from its source, or always."),
-        [.keep_for] key("databases.*.log.keep_for", Duration, Some("24h"), "How long commits stay in the log."),
+        [.keep_for LOG_KEEP_FOR] key("databases.*.log.keep_for", Duration, Some("24h"), "How long commits stay in the log. Unless you set it, a `copy_file` keeps only those that somebody lacks."),
         [.keep_size] key("databases.*.log.keep_size", Size, Some("10GiB"), "How large the log may grow, even if a reader still needs it."),
         [.reader_expiry READER_EXPIRY] key("databases.*.log.reader_expiry", Duration, Some("1h"), "How long the log is kept for \
             a reader that has stopped reporting. Under `relay` the default is 30d. Under `writers` it \

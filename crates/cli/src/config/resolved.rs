@@ -149,6 +149,9 @@ impl Database {
             full: self.full,
             on_restore: self.on_restore,
             log_keep_for: self.keep_for,
+            explicit_log_keep_for: config
+                .written
+                .is_explicit(&keys::LOG_KEEP_FOR.replace('*', &self.name)),
             log_keep_size: self.keep_size,
             max_size: self.max_size,
             reader_expiry: self.reader_expiry,

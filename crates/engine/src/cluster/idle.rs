@@ -76,7 +76,9 @@ impl LastSeen {
 
 fn has_duties(database: &Database) -> bool {
     let shared = database.shared();
-    shared.write_rules.has_shared_log() || shared.has_deadlines()
+    shared.write_rules.has_shared_log()
+        || shared.has_deadlines()
+        || shared.options.keeps_short_log()
 }
 
 /// Only a copy that is awake trims its log.

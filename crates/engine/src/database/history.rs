@@ -17,6 +17,7 @@ use super::Database;
 use crate::options::Role;
 use crate::state::health::State;
 use crate::state::lock;
+use crate::state::subscribers::Subscriber;
 use crate::state::task::closing;
 
 /// One piece of a snapshot.
@@ -267,10 +268,13 @@ impl Database {
             Item::Sequence(..) | Item::Setting(..) => Ok(()),
         };
         let within = self.options().limits.busy_timeout;
+        let mut subscriber = Subscriber::new(self.shared(), None);
         self.with_reader(|reader| {
             in_snapshot(reader.db, || {
                 run_blocking(self.wait_until_stable(reader.position()?, within))?;
-                Ok(reader.snapshot(&mut each_item)?.position)
+                let position = reader.snapshot(&mut each_item)?.position;
+                subscriber.was_given(position.version);
+                Ok(position)
             })
         })
     }

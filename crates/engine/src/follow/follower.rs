@@ -16,8 +16,9 @@ use syncline_store::Source;
 
 use super::queue_end::QueueRest;
 use crate::options::FullMode;
-use crate::replica::{Replica, TRIM_STEPS};
+use crate::replica::Replica;
 use crate::replica::catch_up::{CatchUp, HealError};
+use crate::replica::retention::TRIM_STEPS;
 use crate::state::Shared;
 use crate::state::health::{Health, State};
 use crate::state::task::no_thread;

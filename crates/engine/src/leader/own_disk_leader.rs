@@ -29,10 +29,10 @@ use syncline_store::Store;
 use syncline_store::sqlite::{SqliteStore, Sync};
 
 use crate::options::OnTimeout;
-use crate::replica::{Replica, TRIM_STEPS};
+use crate::replica::Replica;
 use crate::replica::files::random;
 use crate::replica::refill::Refill;
-use crate::replica::space::retention_cutoff;
+use crate::replica::retention::TRIM_STEPS;
 use crate::state::health::State;
 use crate::state::tail::Tail;
 use crate::state::{Shared, lock};
@@ -260,19 +260,19 @@ impl OwnDiskLeader {
 
     /// Drops old commits from the log, within the limits of retention and with regard to the slowest follower.
     fn trim(&mut self) -> Result<()> {
-        let Replica { store, shared, .. } = &mut self.replica;
+        let shared = self.shared().clone();
+        let head = self.replica.store.position().version;
         let followers = lock(&shared.readers).all();
         let needed = followers
             .iter()
             .filter(|follower| !follower.lost)
             .map(|follower| follower.position.version);
-        let keep = needed.fold(shared.backed_up_to(store.position().version), Version::min);
-        let cutoff = retention_cutoff(shared, shared.disk().is_low());
+        let keep = needed.fold(shared.backed_up_to(head), Version::min);
         for _ in 0..TRIM_STEPS {
-            let trimmed = store.trim(cutoff, shared.options.log_keep_size, keep)?;
-            shared.log_trimmed_to(trimmed.oldest.unwrap_or(store.position().version.next()));
+            let trimmed = self.replica.trim_to(keep)?;
+            shared.log_trimmed_to(trimmed.oldest.unwrap_or(head.next()));
             if !trimmed.more {
-                self.trimmed = Some((store.position().version, Instant::now()));
+                self.trimmed = Some((head, Instant::now()));
                 break;
             }
         }
@@ -319,7 +319,7 @@ impl Leader for OwnDiskLeader {
         let pause = self.shared().options.log_keep_for / 100;
         let is_trimmed =
             self.trimmed.is_some_and(|(version, at)| version == head && at.elapsed() < pause);
-        if is_trimmed && !is_disk_low {
+        if is_trimmed && !is_disk_low && !self.shared().options.keeps_short_log() {
             return Ok(());
         }
         self.replica.ensure_in_place().map_err(|error| self.failed(error))?;

@@ -87,6 +87,7 @@ impl Database {
                 if wait {
                     self.wait_for_news(&view, beat, carrier).await;
                 }
+                let common = Some(shared.common_version());
                 // The follower subtracts this from the round trip, to learn how old the answer is.
                 let held = Some(received.elapsed());
                 let acknowledged = Some(self.acknowledged());
@@ -94,11 +95,11 @@ impl Database {
                 if let Some(fetched) = self.response_from_memory(&view)
                     && (carrier == Carrier::Link || fetched.frames.len() <= CHANNEL_BATCH_BYTES)
                 {
-                    return Ok(encode(&FetchResponse { held, acknowledged, ..fetched }));
+                    return Ok(encode(&FetchResponse { held, acknowledged, common, ..fetched }));
                 }
                 self.blocking(move |node| {
                     let fetched = node.response_from_log(&view, carrier)?;
-                    Ok(encode(&FetchResponse { held, acknowledged, ..fetched }))
+                    Ok(encode(&FetchResponse { held, acknowledged, common, ..fetched }))
                 })
                 .await
             }

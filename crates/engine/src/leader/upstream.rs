@@ -14,6 +14,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use syncline_base::change::member::{Contact, MemberId, NodeRecord, NodeView, rank};
@@ -380,7 +381,9 @@ impl Upstream for PeerUpstream {
         let theirs = &response.view.record;
         // Again, because this copy may only now have entered that epoch.
         shared.hear_acknowledged(response.acknowledged);
-        // The source's record speaks of this copy only when both have the same history.
+        // What the source says speaks of this copy only when both have the same history.
+        let common = response.common.filter(|_| me.lineage == response.view.lineage);
+        shared.source.common.store(common.unwrap_or_default().0, Ordering::Relaxed);
         if me.lineage == response.view.lineage {
             // This rise need not be synced: a lower value on disk can only miss a restore, never invent one.
             let vouched = me.record.vouched.max(theirs.vouched).min(me.position.version);

@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use syncline_base::change::Timestamp;
+use syncline_base::change::{Timestamp, Version};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 use syncline_store::sqlite::SqliteStore;
@@ -143,6 +143,10 @@ impl WriteRules for MirrorState {
             CommitKind::Merge | CommitKind::MergeDecision => return Err(not_writers()),
         };
         Err(Error::invalid(codes::MIRROR_READ_ONLY, message).hint(hint))
+    }
+
+    fn reads_log_after(&self, _: &mut SqliteStore) -> Result<Option<Version>> {
+        Ok(None)
     }
 
     fn has_source(&self) -> bool {

@@ -207,6 +207,7 @@ impl Upstream for QueueUpstream {
                 .take()
                 .into_iter()
                 .for_each(|it| shared.hear_acknowledged(it));
+            shared.source.common.store(position.version.0, Ordering::Relaxed);
             shared.source.version.fetch_max(self.consumer.source_version.0, Ordering::Relaxed);
             return Ok(age_of(self.consumer.delivery.complete_at, shared.now()));
         }

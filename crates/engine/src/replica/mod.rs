@@ -7,6 +7,7 @@
 //! | `held_review` | finds the undone commits that were never acknowledged, and expires them |
 //! | `copy_file` | keeps the copy under a fixed name, for other programs to read |
 //! | `refill` | builds a leader's copy anew, from a mirror's source |
+//! | `retention` | which commits leave the log |
 //! | `space` | what a copy does on a full disk |
 //! | `files` | names in the data directory |
 //!
@@ -19,6 +20,7 @@ mod held_review;
 pub(super) mod held_store;
 mod log_view;
 pub(super) mod refill;
+pub(super) mod retention;
 pub(super) mod space;
 
 use std::sync::Arc;
@@ -38,12 +40,6 @@ use crate::state::corruption::is_sqlite_corruption;
 use crate::state::freshness::age_of;
 use crate::state::{Shared, lock};
 use files::{FIXED, beside, copy_failed, copy_path, current_copy, current_number};
-
-/// The log of a copy in memory keeps no more than this; its source has the rest.
-const MEMORY_LOG: u64 = 64 << 20;
-
-/// The log is trimmed by at most so many steps between two groups, or two polls.
-pub(crate) const TRIM_STEPS: usize = 16;
 
 /// Where a replica's file lies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -128,6 +124,10 @@ impl Replica {
         let limit = options.limits.commit_bytes;
         let mut store = SqliteStore::open_for(encoding, disk, &path, sync, limit)?;
         store.compresses_log = number.is_some() && options.compresses_log();
+        if number == Some(FIXED) && options.keeps_short_log() {
+            // Free pages can be read, too.
+            store.db().execute_batch("PRAGMA secure_delete = ON")?;
+        }
         store.follow()?;
         store.checkpoint_by_itself(options.wal_room())?;
         Ok(Replica::new(shared, store, number.map_or(Location::Memory, Location::DataDir)))
@@ -336,14 +336,5 @@ impl Replica {
         self.shared.counters.verified.store(version.0, Ordering::Relaxed);
         self.shared.counters.verified_when.store(self.shared.now().0, Ordering::Relaxed);
         Ok(())
-    }
-
-    /// Trims the log by one step, and returns whether more is due. The source must have all of it.
-    pub(crate) fn trim(&mut self) -> Result<bool> {
-        let most = if self.location == Location::Memory { MEMORY_LOG } else { u64::MAX };
-        let size = self.shared.options.log_keep_size.min(most);
-        let keep_after = self.shared.before_deferred_commits(self.store.position().version);
-        let cutoff = space::retention_cutoff(&self.shared, self.is_disk_low());
-        Ok(self.store.trim(cutoff, size, keep_after)?.more)
     }
 }

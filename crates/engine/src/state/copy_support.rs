@@ -21,15 +21,21 @@ impl Shared {
         if !has_own_disk && self.options.advertise.is_empty() {
             return false;
         }
-        let is_first_epoch = lock(&self.lineage).0.len() <= 1;
-        let report_within = if has_own_disk { FOLLOWER_SILENCE } else { READERS_REPORT_WITHIN };
-        if !is_first_epoch && lock(&self.readers).listened_for() < report_within {
+        if !self.have_copies_reported() {
             return false;
         }
         let state = self.membership.state();
         let registry = lock(&self.readers);
         let followers = &state.file.record.roster.followers;
         registry.all_support(capability, followers.iter().map(|it| it.contact.name.as_str()))
+    }
+
+    /// Whether this writer has listened for long enough to know of every copy that runs.
+    pub(super) fn have_copies_reported(&self) -> bool {
+        let is_first_epoch = lock(&self.lineage).0.len() <= 1;
+        let report_within =
+            if self.membership.has_own_disk() { FOLLOWER_SILENCE } else { READERS_REPORT_WITHIN };
+        is_first_epoch || lock(&self.readers).listened_for() >= report_within
     }
 
     /// The refusal of a reader or follower that is too old. It is logged too, because the copy asks in vain for as long as

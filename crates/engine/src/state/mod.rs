@@ -13,6 +13,7 @@
 //! | `refusals` | the nodes that refuse this leader's history |
 //! | `freshness` | how old the copy may be |
 //! | `tail`, `registry` | a leader's newest commits; the readers for which it keeps its log |
+//! | `log_needs`, `subscribers` | which commits other copies lack; which the change feed's readers lack |
 //! | `write_rules` | what the preset demands of each transaction |
 //! | `queue_view`, `addresses` | this node and its queue; which addresses in it may get a token |
 //! | `backup_view` | how far the backup is, for which a leader also keeps its log |
@@ -37,6 +38,7 @@ pub(super) mod file;
 pub(super) mod freshness;
 pub(super) mod health;
 pub(super) mod leadership;
+mod log_needs;
 pub(super) mod membership;
 mod meters;
 mod mutex;
@@ -47,6 +49,7 @@ mod refusals;
 pub(super) mod registry;
 pub(super) mod serving;
 pub(super) mod slow_statements;
+pub(super) mod subscribers;
 pub(super) mod tail;
 pub(super) mod task;
 pub(super) mod write_failures;
@@ -80,6 +83,7 @@ use queue_view::QueueView;
 use registry::{ReaderStatus, Registry};
 use serving::Serving;
 use slow_statements::SlowStatements;
+use subscribers::Subscribers;
 use write_failures::WriteFailures;
 use write_rules::WriteRules;
 
@@ -114,6 +118,7 @@ pub struct Shared {
     /// See [`disk`](Self::disk).
     backing_disk: OnceLock<DiskWatch>,
     pub(crate) readers: Mutex<Registry>,
+    pub(crate) subscribers: Mutex<Subscribers>,
     pub(crate) queue: Mutex<QueueView>,
     pub(crate) backup: Mutex<BackupView>,
     pub(crate) saving_hints: Mutex<()>,
@@ -138,6 +143,8 @@ pub struct Shared {
 #[derive(Default)]
 pub(crate) struct SourceView {
     pub version: AtomicU64,
+    /// Its [`common_version`](Shared::common_version), or 0 while that is unknown for this copy's history.
+    pub common: AtomicU64,
     freshness: Freshness,
     /// The last poll failed in this copy.
     pub cannot_apply: AtomicBool,
@@ -190,6 +197,7 @@ impl Shared {
             verifying: Default::default(),
             damage: damage::Damage::load(&options),
             backup: Mutex::new(BackupView::load(&options)?),
+            subscribers: Mutex::new(Subscribers::load(&options)?),
             orphans: orphans::Orphans::load(&options)?,
             options,
             directory,

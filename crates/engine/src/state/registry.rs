@@ -134,8 +134,12 @@ impl Registry {
         self.readers.remove(node).is_some()
     }
 
+    pub fn iter(&self) -> impl Iterator<Item = &ReaderStatus> {
+        self.readers.values()
+    }
+
     pub fn all(&self) -> Vec<ReaderStatus> {
-        self.readers.values().cloned().collect()
+        self.iter().cloned().collect()
     }
 
     /// Records where the log begins, and returns the readers that it has just stopped reaching.

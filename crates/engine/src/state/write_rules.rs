@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::time::Duration;
 
-use syncline_base::change::Timestamp;
+use syncline_base::change::{Timestamp, Version};
 use syncline_base::error::Result;
 use syncline_store::sqlite::SqliteStore;
 
@@ -37,6 +37,9 @@ pub(crate) trait WriteRules: Any + Send + Sync {
     /// Whether the commits of this database also lie in a log that others share, from which a leader gets back what
     /// its own disk has lost. Leaders of unrelated histories are then no rivals.
     fn has_shared_log(&self) -> bool;
+
+    /// The version after which a leader with this copy would still read its own log, if it would. Call it between groups.
+    fn reads_log_after(&self, store: &mut SqliteStore) -> Result<Option<Version>>;
 
     /// Whether a leader's commits come from a database that an application writes.
     fn has_source(&self) -> bool;
@@ -85,6 +88,10 @@ impl WriteRules for OneWriter {
 
     fn has_shared_log(&self) -> bool {
         false
+    }
+
+    fn reads_log_after(&self, _: &mut SqliteStore) -> Result<Option<Version>> {
+        Ok(None)
     }
 
     fn has_source(&self) -> bool {

@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use syncline_base::background::Background;
-use syncline_base::change::{Position, Timestamp};
+use syncline_base::change::{Position, Timestamp, Version};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 use syncline_base::net::timer;
 use syncline_protocol::acknowledge::Level;
+use syncline_protocol::merge::outbox::OwnCursor;
+use syncline_protocol::merge::state::WRITERS;
 use syncline_store::sqlite::{ReadConnection, SqliteStore};
 
 use super::merging::collect::stamp_unit;
@@ -115,6 +117,12 @@ impl WriteRules for MergeState {
 
     fn has_shared_log(&self) -> bool {
         true
+    }
+
+    /// Until a client's commit is in the outbox, only the log can give it to the other writers.
+    fn reads_log_after(&self, store: &mut SqliteStore) -> Result<Option<Version>> {
+        let cursor = if store.layout(WRITERS)?.is_some() { OwnCursor::load(store)? } else { None };
+        Ok(Some(Version(cursor.map_or(0, |it| it.collected))))
     }
 
     fn has_source(&self) -> bool {

@@ -15,7 +15,7 @@ use std::time::Duration;
 use syncline_base::change::Position;
 use syncline_base::error::Result;
 use syncline_base::net;
-use syncline_engine::Database;
+use syncline_engine::{Database, Subscriber};
 use syncline_store::sqlite::SnapshotLog;
 use syncline_sync::endpoint::identity::DatabaseIdentity;
 use syncline_sync::endpoint::watch::{Cause, Change, Changes};
@@ -35,11 +35,12 @@ pub(super) struct LogSession {
     schema_version: Option<i64>,
     /// The key columns of the followed tables; `None` until the client has described the current schema.
     followed: Option<HashMap<String, Plan>>,
+    subscriber: Option<Subscriber>,
 }
 
 impl LogSession {
     pub fn new(database: Database) -> LogSession {
-        LogSession { database, schema_version: None, followed: None }
+        LogSession { database, schema_version: None, followed: None, subscriber: None }
     }
 
     pub fn mirrored_file(&self) -> Option<DatabaseIdentity> {
@@ -84,7 +85,12 @@ impl LogSession {
         }
         let started = begin_snapshot(endpoint, |log| {
             self.check_schema(log)?;
-            Ok((log.position, discontinuity(log, known)?))
+            let cause = discontinuity(log, known)?;
+            let resumes = known.iter().map(|it| it.version).min().filter(|_| cause.is_none());
+            // A session that starts again takes over its own bookmark.
+            self.subscriber = None;
+            self.subscriber = Some(Subscriber::new(self.database.shared(), resumes));
+            Ok((log.position, cause))
         });
         endpoint.end()?;
         started
@@ -105,6 +111,7 @@ impl LogSession {
         self.wait_to_reach(witness);
         begin_snapshot(endpoint, |log| {
             self.check_schema(log)?;
+            self.subscriber.iter_mut().for_each(|it| it.was_given(log.position.version));
             let Some(followed) = &self.followed else { return Ok(None) };
             let changes = match discontinuity(log, &[floor, witness])? {
                 Some(cause) => keys::compare_all(followed, cause),

@@ -83,7 +83,7 @@ fn spare_unread_mirrors(config: &mut Config) {
         if is_default(keys::MIRROR_EVERY) {
             mirror.every = backup.every.min(UNREAD_EVERY);
         }
-        if is_default("databases.*.log.keep_for") {
+        if is_default(keys::LOG_KEEP_FOR) {
             database.keep_for = UNREAD_KEEP_FOR;
         }
     }

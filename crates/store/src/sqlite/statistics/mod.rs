@@ -116,6 +116,17 @@ impl SqliteStore {
         })
     }
 
+    /// Deletes the values that a client's ANALYZE has copied from indexes. They outlive their rows.
+    pub fn delete_samples(&mut self) -> Result<()> {
+        let has_table = "SELECT 1 FROM main.sqlite_schema WHERE name = 'sqlite_stat4'";
+        for sql in [has_table, "SELECT 1 FROM main.sqlite_stat4"] {
+            if self.db.query_i64(sql, &[])?.is_none() {
+                return Ok(());
+            }
+        }
+        self.in_group(|store| store.db.execute("DELETE FROM main.sqlite_stat4", &[]))
+    }
+
     /// Each with its number of rows.
     fn user_tables(&self) -> impl Iterator<Item = (&String, u64)> {
         let names = self.schema.shapes.keys().filter(|name| !is_system_table(name));

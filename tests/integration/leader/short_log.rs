@@ -1,0 +1,84 @@
+//! The commits that a `copy_file` keeps, and those that `compact` frees.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
+
+use rusqlite::{Connection, OpenFlags};
+use syncline_base::change::Version;
+use syncline_engine::{DatabaseOptions, Role, Subscriber};
+use syncline_transport::queue::TopicKind;
+
+use crate::support::brokers::TestBroker;
+use crate::support::hosted::Hosted;
+use crate::support::liar::Liar;
+use crate::support::wait_until;
+use crate::support::writers::ShiftedClock;
+
+/// Nodes without a queue, on one clock.
+struct Nodes {
+    queue: Liar,
+    clock: Arc<ShiftedClock>,
+    _broker: TestBroker,
+}
+
+impl Nodes {
+    fn new() -> Nodes {
+        let broker = TestBroker::start("node").unwrap();
+        let queue = Liar::new(&broker.url, "main", TopicKind::Commits);
+        Nodes { queue, clock: Arc::default(), _broker: broker }
+    }
+
+    fn start(&self, name: &str, leader: Option<&Hosted>, file: Option<&Path>) -> Hosted {
+        Hosted::start(name, "main", &self.queue, |options: &mut DatabaseOptions| {
+            options.replication.queue = None;
+            options.clock = self.clock.clone();
+            options.copy_file = file.map(Into::into);
+            if let Some(leader) = leader {
+                options.role = Role::Reader;
+                options.replication.follow.push(leader.options().advertise.clone());
+            }
+        })
+    }
+}
+
+fn oldest_in_log(file: &Path) -> Option<u64> {
+    let reader = Connection::open_with_flags(file, OpenFlags::SQLITE_OPEN_READ_ONLY).unwrap();
+    let sql = "SELECT min(first) FROM _syncline_log";
+    reader.query_row(sql, [], |row| row.get::<_, Option<i64>>(0)).unwrap().map(|it| it as u64)
+}
+
+/// Any program that may read the file found deleted rows in its log, for a day.
+#[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn a_copy_file_keeps_only_the_commits_that_somebody_lacks() {
+    let (nodes, folder) = (Nodes::new(), tempfile::tempdir().unwrap());
+    let file = folder.path().join("public.db");
+    let a = nodes.start("a", None, None);
+    a.sql("CREATE TABLE t (id INTEGER PRIMARY KEY, note)");
+    let (mut b, mut c) = (nodes.start("b", Some(&a), Some(&file)), nodes.start("c", Some(&a), None));
+    let write = |sql: &str, copies: &[&Hosted]| {
+        let receipt = a.sql(sql).unwrap();
+        wait_until("the copies have it", || copies.iter().all(|it| it.position() == receipt));
+        receipt.version
+    };
+    write("INSERT INTO t VALUES (1, 'first')", &[&b, &c]);
+    let subscribed = write("INSERT INTO t VALUES (2, 'second')", &[&b, &c]);
+    drop(Subscriber::new(b.shared(), None));
+    let at_c = write("INSERT INTO t VALUES (3, 'third')", &[&b, &c]);
+    let has_reported = || a.status().readers.iter().all(|it| it.position.version == at_c);
+    wait_until("the followers have reported", has_reported);
+    c.close();
+    write("DELETE FROM t", &[&b]);
+    b.restart();
+
+    nodes.clock.0.store(20, SeqCst);
+    let keeps_after = |version: Version| oldest_in_log(&file) == Some(version.0 + 1);
+    wait_until("the log has only what the subscriber lacks", || keeps_after(subscribed));
+    Subscriber::new(b.shared(), Some(subscribed)).was_given(b.position().version);
+    drop(Subscriber::new(b.shared(), Some(b.position().version)));
+    wait_until("the log has only what c lacks", || keeps_after(at_c));
+    c.restart();
+    wait_until("the log is empty", || oldest_in_log(&file).is_none());
+    assert!(a.resource_usage().log_bytes > 0, "other copies keep their logs");
+}
