@@ -284,6 +284,7 @@ async fn dispatch_cold(
         Route::ConflictResolve => admin::conflicts::resolve(node, database()?, item, call).await,
         Route::Verify => admin::verify(node, database()?, call).await,
         Route::VerifyCopy => cluster::verify(node, name, item).await,
+        Route::Compact => admin::compact(node, database()?, call).await,
         Route::Promote => admin::promote(node, database()?, call).await,
         Route::Resolve => admin::resolve(node, database()?, call).await,
         Route::RemoveFollower => admin::remove_follower(node, database()?, item, call).await,

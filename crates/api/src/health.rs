@@ -199,6 +199,8 @@ mod tests {
         Status {
             verifying: None,
             conflicts: 0,
+            expiring_conflicts: 0,
+            log_bytes: 0,
             backup: None,
             mirror: None,
             inexact: Vec::new(),

@@ -94,6 +94,7 @@ pub use cluster::{ListedToken, TokenId, TokenList};
 pub use coordination::locks::{Lock, LockOutcome};
 pub use coordination::spanning::{Coordinator, TransactionPart};
 pub use coordination::spanning::{Phase, PhaseRequest, Requester, ensure_awaits};
+pub use database::compact::Compaction;
 pub use database::history::SnapshotItem;
 pub use database::lookup::{Databases, Location, PlacedFinder, RemoteCopy, WantedCopy};
 pub use database::metrics_snapshot::{MetricsSnapshot, ResourceUsage};

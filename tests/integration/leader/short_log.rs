@@ -12,6 +12,8 @@ use syncline_transport::queue::TopicKind;
 use crate::support::brokers::TestBroker;
 use crate::support::hosted::Hosted;
 use crate::support::liar::Liar;
+use crate::support::peers::{Site, equal};
+use crate::support::program::exit_and_text;
 use crate::support::wait_until;
 use crate::support::writers::ShiftedClock;
 
@@ -56,7 +58,8 @@ fn a_copy_file_keeps_only_the_commits_that_somebody_lacks() {
     let file = folder.path().join("public.db");
     let a = nodes.start("a", None, None);
     a.sql("CREATE TABLE t (id INTEGER PRIMARY KEY, note)");
-    let (mut b, mut c) = (nodes.start("b", Some(&a), Some(&file)), nodes.start("c", Some(&a), None));
+    let (mut b, mut c) =
+        (nodes.start("b", Some(&a), Some(&file)), nodes.start("c", Some(&a), None));
     let write = |sql: &str, copies: &[&Hosted]| {
         let receipt = a.sql(sql).unwrap();
         wait_until("the copies have it", || copies.iter().all(|it| it.position() == receipt));
@@ -81,4 +84,26 @@ fn a_copy_file_keeps_only_the_commits_that_somebody_lacks() {
     c.restart();
     wait_until("the log is empty", || oldest_in_log(&file).is_none());
     assert!(a.resource_usage().log_bytes > 0, "other copies keep their logs");
+}
+
+/// VACUUM alone leaves the deleted rows in the log, and so the files as large as they were.
+#[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn compact_at_any_node_shrinks_every_copy() {
+    let site = Site::new();
+    let [a, b, c] = site.three();
+    a.sql("INSERT INTO t VALUES (1, randomblob(2000000))");
+    a.sql("DELETE FROM t");
+    let log_bytes = || [&a, &b, &c].map(|node| node.status()["log_bytes"].as_u64().unwrap());
+    wait_until("all logs are large", || log_bytes().iter().all(|bytes| *bytes > 4_000_000));
+
+    let printed = exit_and_text(&["compact", &format!("http://{}", b.admin)]);
+    assert_eq!(printed, (0, "main: freed 3.8 MiB of the log\n".into()));
+    a.insert(2);
+    assert_eq!(equal(&[&a, &b, &c]), [2]);
+    assert!(log_bytes().iter().all(|bytes| *bytes < 10_000), "{:?}", log_bytes());
+    for node in [&a, &b, &c] {
+        let pages = node.sql("PRAGMA page_count")["rows"][0][0]["value"].take();
+        assert!(pages.as_str().unwrap().parse::<u64>().unwrap() < 100, "{pages}");
+    }
 }

@@ -8,6 +8,7 @@
 //! | `…/held` | see [`held`] |
 //! | `POST …/transactions/ID/end` | ends a prepared transaction; `{"commit": false}` applies if its decider is gone |
 //! | `POST …/verify` | recounts: `{"mode": "report" \| "adopt" \| "repair"}` |
+//! | `POST …/compact` | frees the log that all copies and the backup have; a follower forwards it |
 //! | `POST …/promote` | makes this node the writer: `{"accept_loss": false}` |
 //! | `POST …/resolve` | decides a restore: `{"keep": "node" \| "backing" \| "peer" \| "source"}` |
 //! | `POST …/followers/NAME/remove` | takes a follower, a destination or another writer off the list: `{"accept_loss": false}` |
@@ -29,11 +30,12 @@ use serde_json::{Value, json};
 use syncline_base::change::{Clock, Position, SystemClock, Timestamp};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
-use syncline_engine::{Database, Keep, Status, VerifyMode};
+use syncline_engine::{Database, Keep, Role, Status, VerifyMode};
 use syncline_protocol::heal::RUNGS;
 use syncline_protocol::heal::recount::VerifyReport;
 
 use super::auth::grants::Scopes;
+use super::forward::WriterRequest;
 use super::health::{statuses, table_json};
 use super::http::body::read;
 use super::http::handler::{ApiRequest, on_database};
@@ -129,6 +131,7 @@ fn database_json(status: &Status) -> Value {
         "acknowledge": status.acknowledge.to_string(),
         "writer": status.writer,
         "tables": tables,
+        "log_bytes": status.log_bytes,
         "held": status.held,
         "conflicts": status.conflicts,
         "expiring_conflicts": status.expiring_conflicts,
@@ -296,6 +299,24 @@ pub(super) async fn remove_follower(
         .await?;
     }
     Ok(reply::json(StatusCode::OK, &json!({"removed": item})))
+}
+
+/// `POST …/compact`.
+pub(super) async fn compact(node: &Node, database: &Database, call: ApiRequest) -> ApiResult {
+    let body = read(&node.limits, &call.head.headers, call.body, MAX_OPTIONS_BYTES).await?;
+    if database.role() == Role::Writer {
+        return Ok(reply::json(StatusCode::OK, &json!(database.compact().await?)));
+    }
+    let request = WriterRequest {
+        database,
+        method: call.head.method,
+        path: format!("/v1/databases/{}/compact", database.options().name),
+        principal: &call.principal,
+        headers: &call.head.headers,
+        body: body.bytes.clone(),
+        timeout: None,
+    };
+    node.forwarder.relay(&request, node.limits.forward_wait).await
 }
 
 /// `POST …/promote`.

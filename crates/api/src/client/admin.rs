@@ -106,6 +106,8 @@ pub struct DatabaseStatus {
     pub writer: Option<String>,
     /// Tables with rows and digest.
     pub tables: BTreeMap<String, TableStatus>,
+    /// The size of its log; none from release 0.5.0.
+    pub log_bytes: Option<u64>,
     /// The number of held commits.
     pub held: u64,
     /// Among many writers: the conflicts of columns for which no rule was chosen.

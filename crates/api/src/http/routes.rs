@@ -109,6 +109,7 @@ pub(crate) enum Route {
     ConflictShow,
     ConflictResolve,
     Verify,
+    Compact,
     VerifyCopy,
     Promote,
     Resolve,
@@ -149,6 +150,7 @@ impl Route {
             Route::ConflictResolve => Some("conflict_resolve"),
             Route::LockEnd => Some("lock_end"),
             Route::TransactionEnd => Some("transaction_end"),
+            Route::Compact => Some("compact"),
             Route::Promote => Some("promote"),
             Route::Resolve => Some("resolve"),
             Route::RemoveFollower => Some("remove_follower"),
@@ -174,7 +176,7 @@ impl Route {
             Pipeline | Cursor | Stateless | Statements | Position | Receipt | Changes
             | Snapshot | Export | Backup | RestoreUpload | Restore | Wake | Readers | Replicate
             | Replay | LockAcquire | LockRelease | TransactionPhase | SessionBegin
-            | SessionCall | SessionEnd => ServedBy::AnyCopy,
+            | SessionCall | SessionEnd | Compact => ServedBy::AnyCopy,
             LockEnd | TransactionEnd | HeldList | HeldShow | HeldSql | HeldReplay
             | HeldReplayAll | HeldResolve | HeldDiscard | ConflictList | ConflictShow
             | ConflictResolve | Verify | Promote | Resolve | RemoveFollower | History | Compare
@@ -266,6 +268,7 @@ pub(crate) const ROUTES: &[RouteSpec] = &[
     row(BOTH,      Post,    "/{db}?/v1/backup",                       Route::Backup,       REPLICATE),
     row(BOTH,      Post,    "/{db}?/v1/restore/upload",               Route::RestoreUpload, ADMIN),
     row(BOTH,      Post,    "/{db}?/v1/restore",                      Route::Restore,      ADMIN),
+    row(BOTH,      Post,    "/v1/databases/{db}/compact",             Route::Compact,      ADMIN),
     row(CLIENTS,   Get,     "/v1/databases/{db}/wake",                Route::Wake,         REPLICATE),
     row(CLIENTS,   Post,    "/v1/databases/{db}/readers",             Route::Readers,      REPLICATE),
     row(CLIENTS,   Post,    "/v1/databases/{db}/replicate",           Route::Replicate,    REPLICATE),

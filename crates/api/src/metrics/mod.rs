@@ -287,6 +287,7 @@ mod tests {
             verifying: None,
             conflicts: 0,
             expiring_conflicts: 0,
+            log_bytes: 0,
             backup: None,
             mirror: None,
             inexact: Vec::new(),

@@ -30,7 +30,7 @@
 //! repeated. Compression: the transport does it.
 
 use super::codec::{Decoder, Encoder, malformed};
-use super::{Object, ObjectKind, SchemaStep, ValueRef};
+use super::{Object, ObjectKind, SchemaStep, ValueRef, Version};
 use crate::error::Result;
 
 const TABLE: u8 = 1;
@@ -46,6 +46,8 @@ const SAME: u8 = 5;
 
 /// The name of the note with which a commit asks every copy to vacuum.
 const VACUUM: &str = "syncline_vacuum";
+/// The same for dropping the log up to the version that follows this prefix.
+const COMPACT: &str = "syncline_compact:";
 /// The same for gathering the query planner's statistics.
 const ANALYZE: &str = "syncline_analyze";
 /// The note with which a cluster's leader vouches that the commit is acknowledged only once no failover can undo it.
@@ -199,6 +201,12 @@ impl Change<'_> {
     }
 
     #[doc(hidden)]
+    pub fn compacts_to(&self) -> Option<Version> {
+        let Change::Sequence { table, before: None, after: None } = self else { return None };
+        table.strip_prefix(COMPACT)?.parse().ok().map(Version)
+    }
+
+    #[doc(hidden)]
     pub fn is_analyze(&self) -> bool {
         matches!(self, Change::Sequence { table, before: None, after: None } if table == ANALYZE)
     }
@@ -347,6 +355,10 @@ impl BodyWriter {
 
     pub fn awaits_quorum(&mut self) {
         self.sequence(AWAITS_QUORUM, None, None);
+    }
+
+    pub fn compact(&mut self, to: Version) {
+        self.sequence(&format!("{COMPACT}{}", to.0), None, None);
     }
 
     pub fn vacuum(&mut self) {

@@ -3,8 +3,8 @@
 use clap::{Parser, Subcommand};
 
 use super::{
-    arguments, backup, cluster, conflicts, database, diff, dismiss, end, examples, forward,
-    gateway, held, help, import, init, lock, run, sites, sync, token,
+    arguments, backup, cluster, compact, conflicts, database, diff, dismiss, end, examples,
+    forward, gateway, held, help, import, init, lock, run, sites, sync, token,
 };
 
 /// Replicates SQLite databases, and compares and syncs SQLite, PostgreSQL and MySQL.
@@ -104,6 +104,10 @@ pub enum Command {
     /// Without a database, the command acts on all that have the finding. A later loss, or a still lower setting, is
     /// reported again.
     Dismiss(dismiss::DismissArgs),
+    /// Frees disk space: drops the log that all copies and the backup have, and vacuums every copy.
+    ///
+    /// Writes wait meanwhile. A subscriber of the change feed that is not connected may then need a snapshot.
+    Compact(compact::CompactArgs),
 }
 
 #[cfg(test)]

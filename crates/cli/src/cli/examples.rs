@@ -503,6 +503,11 @@ const ROWS: &[Row] = &[
         ],
     },
     Row {
+        command: "compact",
+        address: ADMIN,
+        examples: &[("Get space back after large deletes", "http://127.0.0.1:8079")],
+    },
+    Row {
         command: "dismiss",
         address: ADMIN,
         examples: &[(

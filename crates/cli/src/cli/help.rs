@@ -8,7 +8,7 @@ use clap::builder::Styles;
 const GROUPS: &[(&str, &[&str])] = &[
     ("Start", &["demo", "init", "serve", "shell", "import", "database"]),
     ("Configure", &["config", "explain", "token", "adopt", "release"]),
-    ("Monitor", &["status", "health", "verify", "dismiss"]),
+    ("Monitor", &["status", "health", "verify", "dismiss", "compact"]),
     ("Replicate", &["cluster", "promote", "forward"]),
     ("Back up", &["run", "backup", "restore", "export"]),
     ("Recover", &["held", "conflicts", "resolve"]),

@@ -11,6 +11,7 @@ mod arguments;
 mod backup;
 mod cluster;
 mod command;
+mod compact;
 mod comparison;
 mod config_file;
 mod configure;
@@ -115,6 +116,7 @@ pub fn run(command: Command) -> Outcome {
         Command::Backup(arguments) => backup::backup(&arguments),
         Command::Restore(arguments) => backup::restore(&arguments),
         Command::End(arguments) => end::run(&arguments),
+        Command::Compact(arguments) => compact::run(&arguments),
         Command::Dismiss(arguments) => dismiss::run(&arguments),
     }
 }

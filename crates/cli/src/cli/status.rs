@@ -15,7 +15,7 @@ use syncline_sync::endpoint::http::Login;
 use super::arguments::{HealthArgs, NodeRole, StatusArgs};
 use super::comparison::number;
 use super::exit::{Exit, Failure, Outcome};
-use super::output::{note, print, print_line, printable};
+use super::output::{note, print, print_line, printable, size};
 use super::runtime::block_on;
 use super::shell::table;
 use super::{admin, followers, target, watch};
@@ -214,8 +214,8 @@ fn lines(status: &Json) -> String {
 }
 
 /// The headings of [`row`].
-pub(crate) const HEAD: [&str; 10] = [
-    "DATABASE", "ROLE", "STATE", "EPOCH", "VERSION", "VERIFIED", "BEHIND", "STALE", "HELD",
+pub(crate) const HEAD: [&str; 11] = [
+    "DATABASE", "ROLE", "STATE", "EPOCH", "VERSION", "VERIFIED", "BEHIND", "STALE", "HELD", "LOG",
     "DIGEST",
 ];
 
@@ -263,6 +263,7 @@ pub(crate) fn row(database: &DatabaseStatus) -> Vec<String> {
         database.behind().to_string(),
         stale(database),
         database.held.to_string(),
+        database.log_bytes.map_or("-".into(), size),
         digest.chars().take(12).collect(),
     ]
 }
@@ -380,7 +381,10 @@ pub(crate) fn notes(database: &DatabaseStatus) -> String {
     }
     if database.expiring_conflicts > 0 {
         let values = counted(database.expiring_conflicts as usize, "overwritten value");
-        out.push_str(&format!("{}: `syncline conflicts list` still shows {values}\n", database.name));
+        out.push_str(&format!(
+            "{}: `syncline conflicts list` still shows {values}\n",
+            database.name
+        ));
     }
     if database.held > 0 {
         out.push_str(&format!(
@@ -399,7 +403,7 @@ mod tests {
         json!({"node": "a", "databases": [{
             "name": "main", "role": "writer", "state": state, "note": "look here",
             "position": format!("3.42.{}", "0".repeat(32)), "digest": "ab".repeat(16),
-            "verified": "40", "source_version": "44", "stale_ms": 7, "held": 2,
+            "verified": "40", "source_version": "44", "stale_ms": 7, "held": 2, "log_bytes": 2048,
             "readers": [{"node": "r1", "position": format!("3.41.{}", "0".repeat(32))}],
         }]})
     }
@@ -425,8 +429,8 @@ mod tests {
     fn a_status_is_a_table_with_what_needs_attention_below() {
         insta::assert_snapshot!(render(&parsed("ok")), @r"
         node a
-        DATABASE  ROLE    STATE  EPOCH  VERSION  VERIFIED  BEHIND  STALE  HELD  DIGEST
-        main      writer  ok         3       42        40       2   7 ms     2  abababababab
+        DATABASE  ROLE    STATE  EPOCH  VERSION  VERIFIED  BEHIND  STALE  HELD  LOG    DIGEST
+        main      writer  ok         3       42        40       2   7 ms     2  2 KiB  abababababab
 
         main: look here
         main: reader r1 last reported version 41

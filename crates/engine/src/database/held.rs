@@ -187,6 +187,7 @@ fn in_words(
         Change::Row(row) => row_in_words(&reader.table(row.table).name, before, after),
         Change::Schema(step) => step_in_words(step),
         note if note.is_vacuum() => "VACUUM".into(),
+        note if note.compacts_to().is_some() => "compact the log".into(),
         note if note.is_analyze() => "ANALYZE".into(),
         _ if change.note() == Some(RowNote::Ignores) => "  with OR IGNORE".into(),
         _ if change.note() == Some(RowNote::Fired) => "  which fired a trigger".into(),

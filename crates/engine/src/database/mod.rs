@@ -5,6 +5,7 @@
 //! | `session` | a client's stream: sends each program to the read pool or to the writer |
 //! | `admission`, `acknowledge` | waits for a change of role; waits for followers |
 //! | `commit` | gives an operator's command both of those waits |
+//! | `compact` | frees the log that all copies have |
 //! | `latest` | the acknowledged position, and the reads that go by it |
 //! | `preset` | the traits through which the presets differ |
 //! | `history` | receipts, the change feed, snapshots |
@@ -15,6 +16,7 @@
 mod acknowledge;
 mod admission;
 mod commit;
+pub(super) mod compact;
 mod comparing;
 pub(super) mod held;
 pub(super) mod history;

@@ -69,6 +69,8 @@ pub struct Status {
     pub tables: Vec<TableSummary>,
     /// Under the preset `writers`: the digest of those tables, in which writers and their followers can be compared.
     pub writers_digest: Option<Digest>,
+    /// The size of this copy's log.
+    pub log_bytes: u64,
     /// How many things are held.
     pub held: u64,
     /// What HEAL did, by rung: incremental, rewind, diff, full.
@@ -174,6 +176,7 @@ impl Database {
                 .filter(|_| shared.merge_state().is_some())
                 .map(|it| it.user_total()),
             tables,
+            log_bytes: self.with_reader(|copy| copy.log_extent()).map_or(0, |(bytes, _)| bytes),
             held: self.with_reader(|r| r.pending_held_count()).unwrap_or(0)
                 + counters.held.load(Ordering::Relaxed)
                 + rejected,

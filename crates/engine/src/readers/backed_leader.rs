@@ -27,6 +27,7 @@ use syncline_store::{Source, Store};
 use super::backing::{Backing, BackingFiles};
 use super::condition::{Condition, Event, OwnCopy};
 use crate::options::WorkingCopy;
+use crate::replica::retention::drop_log_to;
 use crate::replica::space::{must_shrink_wal, shrink_wal};
 use crate::replica::{Location, Replica};
 use crate::state::Shared;
@@ -401,6 +402,12 @@ impl Leader for BackedLeader {
         } else {
             <dyn Leader>::adopt_stored_rows(self)
         }
+    }
+
+    fn compact_log(&mut self, common: Version) -> Result<()> {
+        self.flush()?;
+        self.replica.compact_log(common)?;
+        if self.backing.is_itself() { Ok(()) } else { drop_log_to(self.durable(), common) }
     }
 
     fn vacuum(&mut self) -> Result<()> {

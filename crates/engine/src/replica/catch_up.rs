@@ -148,6 +148,9 @@ impl Replica {
             self.shared.count_mismatch();
             return Ok(CatchUp::NeedsRebuild(finding.clone()));
         }
+        if let Some(to) = self.store.compaction_due.take() {
+            self.compact_log(to).map_err(HealError::Copy)?;
+        }
         if self.store.is_vacuum_due {
             self.vacuum_as_copy().map_err(HealError::Copy)?;
         }

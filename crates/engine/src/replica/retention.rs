@@ -5,6 +5,7 @@
 //! | commits older than `log.keep_for` | no registered copy or backup lacks them, which only a leader knows |
 //! | its oldest commits | the log is larger than `log.keep_size` |
 //! | all commits that nobody lacks | it is a `copy_file`, and `log.keep_for` is not set |
+//! | all commits that every copy and the backup have | an operator runs `compact` |
 
 use std::time::Duration;
 
@@ -43,6 +44,13 @@ impl Replica {
         self.trim_short_log(keep_after)
     }
 
+    /// Drops the commits up to `common`, which all copies have, except for those that this node is still reading.
+    pub(crate) fn compact_log(&mut self, common: Version) -> Result<()> {
+        let subscribed = lock(&self.shared.subscribers).lowest_given();
+        let needs = [subscribed, self.shared.write_rules.reads_log_after(&mut self.store)?];
+        drop_log_to(&mut self.store, needs.into_iter().flatten().fold(common, Version::min))
+    }
+
     fn trim_short_log(&mut self, keep_after: Version) -> Result<Trimmed> {
         let shared = &self.shared;
         let now = shared.now();
@@ -58,4 +66,9 @@ impl Replica {
         self.store.delete_samples()?;
         self.store.trim(cutoff, u64::MAX, unneeded)
     }
+}
+
+pub(crate) fn drop_log_to(store: &mut dyn Store, version: Version) -> Result<()> {
+    while store.trim(Timestamp(u64::MAX), u64::MAX, version)?.more {}
+    Ok(())
 }

@@ -9,7 +9,7 @@ use syncline_base::error::Error;
 pub enum CommitKind {
     /// A client's SQL, including imports and migrations.
     Client,
-    /// The commit that tells other copies to run a client's VACUUM.
+    /// The commit that tells other copies to run a client's VACUUM, or an operator's `compact`.
     Vacuum,
     /// Acquires, renews or releases a lock.
     Lock,

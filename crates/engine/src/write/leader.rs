@@ -66,6 +66,11 @@ pub trait Leader: Any + Send {
     /// Makes a commit of the rows that were changed outside Syncline.
     fn adopt(&mut self) -> Result<Unacknowledged>;
 
+    /// Drops the commits up to `common` from this node's logs. Called between groups.
+    fn compact_log(&mut self, common: Version) -> Result<()> {
+        self.replica().compact_log(common)
+    }
+
     /// Gives the free pages of this node's files back. Called between groups.
     fn vacuum(&mut self) -> Result<()> {
         self.replica().vacuum()

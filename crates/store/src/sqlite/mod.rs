@@ -210,6 +210,8 @@ pub struct SqliteStore {
     pub compresses_log: bool,
     /// An applied commit has asked for a [`vacuum`](Self::vacuum).
     pub is_vacuum_due: bool,
+    /// An applied commit has asked to drop the log up to this version.
+    pub compaction_due: Option<Version>,
     /// The tables that applied commits have dropped since [`take_dropped_parents`](Self::take_dropped_parents).
     applied_drops: std::collections::BTreeSet<String>,
     group: Option<write::group::OpenGroup>,

@@ -89,6 +89,7 @@ impl SqliteStore {
             size: Default::default(),
             compresses_log: false,
             is_vacuum_due: false,
+            compaction_due: None,
             applied_drops: Default::default(),
             statistics: Default::default(),
             rows: Default::default(),

@@ -14,7 +14,7 @@ use std::path::Path;
 use rusqlite::Connection;
 use rusqlite::backup::{Backup, StepResult};
 use rusqlite::limits::Limit;
-use syncline_base::change::{ValueRef, quoted, rowid_name};
+use syncline_base::change::{ValueRef, Version, quoted, rowid_name};
 use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
 
@@ -35,6 +35,12 @@ impl SqliteStore {
     /// Makes the open unit's commit ask every copy to vacuum.
     pub fn ask_copies_to_vacuum(&mut self) {
         self.capture.spool.tail.vacuum();
+    }
+
+    /// Makes it ask them to drop their logs up to a version first.
+    pub fn ask_copies_to_compact(&mut self, to: Version) {
+        self.capture.spool.tail.compact(to);
+        self.ask_copies_to_vacuum();
     }
 
     /// Fails unless the disk has room for the nameless file and for the WAL.

@@ -61,6 +61,8 @@ const ACCESS: &[(&str, &str, &str, &str, u16)] = &[
     ("operators", "POST", "/{db}?/v1/restore/upload", "nnnn f fff f yy ff", 400),
     ("clients", "POST", "/{db}?/v1/restore", "nnnn f fff f yy ff", 400),
     ("operators", "POST", "/{db}?/v1/restore", "nnnn f fff f yy ff", 400),
+    ("clients", "POST", "/v1/databases/{db}/compact", "nnnn f fff f yy ff", 200),
+    ("operators", "POST", "/v1/databases/{db}/compact", "nnnn f fff f yy ff", 200),
     ("clients", "GET", "/v1/databases/{db}/wake", "nnnn f fff y yy ff", 200),
     ("clients", "POST", "/v1/databases/{db}/readers", "nnnn f fff y yy ff", 204),
     ("clients", "POST", "/v1/databases/{db}/replicate", "nnnn f fff f yy ff", 400),

@@ -134,6 +134,7 @@ impl SqliteStore {
                 Change::Schema(step) => self.apply_logged_step(step)?,
                 note if note.note().is_some() || note.awaits_quorum() => {}
                 note if note.is_analyze() => self.request_statistics(),
+                note if let Some(to) = note.compacts_to() => self.compaction_due = Some(to),
                 note if note.is_vacuum() => self.is_vacuum_due = true,
                 Change::Sequence { table, after, .. } => {
                     self.statements.sequences.set(self.db, &table, after)?
