@@ -397,7 +397,7 @@ fn writers_without_foreign_keys(database: &Database) -> Option<Error> {
 
 fn latest_outside_cluster(config: &Config, database: &Database) -> Option<Error> {
     let is_chosen = config.written.is_explicit(&keys::READ.replace('*', &database.name));
-    (is_chosen && database.read.as_deref() == Some("latest") && !database.managed).then(|| {
+    (is_chosen && database.read == "latest" && !database.managed).then(|| {
         let what =
             format!("databases.{}.read: only a member of a cluster has latest", database.name);
         conflict(what, "leave read out, and send `Syncline-Read: linearizable` where you need it")

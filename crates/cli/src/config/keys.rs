@@ -231,9 +231,9 @@ declare_keys! {
         [MERGE] key("databases.*.merge", Choice(&["refuse", "last-writer", "versions", "rule"]), Some("refuse"), "MERGE: how conflicting writes are resolved."),
         [.transactions] key("databases.*.transactions", Choice(&["serial", "concurrent"]), Some("serial"),
             "Whether interactive write transactions run one at a time, or side by side as after `BEGIN CONCURRENT`. Concurrent ones may need a retry."),
-        [.read READ] key("databases.*.read", Choice(&["latest", "any"]), None,
+        [.read READ] key("databases.*.read", Choice(&["latest", "any"]), Some("any"),
             "What a read sees that [asks for nothing](../develop/consistency.md#choose-how-fresh-a-read-must-be). \
-            The default is `latest` under the preset `quorum`, and otherwise `any`. Only a member of a cluster can have `latest`."),
+            Under `quorum` the default is `latest`. Only a member of a cluster can have `latest`."),
         [.foreign_keys FOREIGN_KEYS] key("databases.*.foreign_keys", Bool, Some("true"),
             "Whether a new session enforces foreign keys, until its own `PRAGMA foreign_keys`. SQLite's default is `false`. \
             If you write `true` yourself, [`DROP TABLE` may cascade](sql.md#dropping-or-rebuilding-a-table). The same on every node."),

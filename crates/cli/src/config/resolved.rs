@@ -163,7 +163,7 @@ impl Database {
             format_upgrade: self.format_upgrade,
             transactions: self.transactions,
             foreign_keys: self.foreign_keys,
-            reads_latest: self.read.as_deref() == Some("latest"),
+            reads_latest: self.read == "latest",
             explicit_foreign_keys: config
                 .written
                 .is_explicit(&keys::FOREIGN_KEYS.replace('*', &self.name)),

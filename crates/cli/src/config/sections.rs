@@ -253,8 +253,8 @@ pub struct Database {
     pub transactions: engine::TransactionMode,
     /// Whether a new session enforces foreign keys.
     pub foreign_keys: bool,
-    /// `latest` or `any`, which is also the default.
-    pub read: Option<String>,
+    /// `latest` or `any`.
+    pub read: String,
     /// `[backup]`, if it names a place.
     pub backup: Option<engine::BackupOptions>,
     /// `backup.restore_from`, with its key file.

@@ -25,7 +25,7 @@ pub(crate) fn explain(db: &Database) -> Explanation {
 
 fn promises(db: &Database) -> Vec<String> {
     let (waits, degrades) = (db.acknowledge > Level::Disk, db.on_timeout == OnTimeout::Degrade);
-    let reads_latest = db.read.as_deref() == Some("latest");
+    let reads_latest = db.read == "latest";
     let promises = [
         (
             db.acknowledge > Level::Memory,
