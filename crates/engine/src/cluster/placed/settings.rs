@@ -27,6 +27,7 @@ fn of_database(options: &DatabaseOptions) -> Vec<(&'static str, String)> {
         ("foreign_keys", options.foreign_keys.to_string()),
         ("max_size", options.max_size.map_or("none".into(), bytes)),
         ("on_timeout", word(options.replication.on_timeout)),
+        ("read", if options.reads_latest { "latest" } else { "any" }.into()),
         ("transactions", word(options.transactions)),
     ];
     // DROP TABLE tells a written `true` from the default.
