@@ -87,10 +87,11 @@ def test_the_version_before_most_rows_vanished_is_kept_until_it_is_released(scen
 
 def test_a_small_file_that_is_copied_over_the_database_is_noticed(scene):
     machine = Machine(scene)
-    machine.run(INSERT)
+    grow = "INSERT INTO t SELECT zeroblob(999) FROM json_each('[1,2,3,4,5,6,7,8]')"
+    machine.run(INSERT, "VACUUM INTO 'saved.db'", grow)
     copy_and_write = """
 import shutil
-db.executescript("VACUUM INTO 'saved.db'; INSERT INTO t SELECT zeroblob(999) FROM json_each('[1,2,3,4,5,6,7,8]')")
+db.execute("SELECT * FROM t").fetchall()
 close(db)
 shutil.copyfile("saved.db", "app.db")
 connect().execute("INSERT INTO t VALUES (1)")
