@@ -299,7 +299,7 @@ fn an_update_of_a_parent_key_is_not_taken_for_a_delete() {
 fn a_view_can_replace_a_parent_once_no_row_refers_to_it() {
     let tags = "CREATE TABLE tags (id INTEGER PRIMARY KEY); CREATE TABLE uses (tag REFERENCES tags ON DELETE CASCADE); \
         INSERT INTO tags VALUES (1); INSERT INTO uses VALUES (1)";
-    by_default(&format!("{}; {tags}", blog("CASCADE")), |session| {
+    with_explicit_keys(&format!("{}; {tags}", blog("CASCADE")), |session| {
         let replace = "DROP TABLE tags; DROP TABLE users; CREATE VIEW Users AS SELECT 1 AS id";
         script(session, &format!("BEGIN; {replace}"));
         assert_eq!(run(session, &["COMMIT", "ROLLBACK"]), VIOLATION);

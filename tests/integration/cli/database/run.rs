@@ -22,8 +22,9 @@ fn failures_are_grouped_and_change_nothing_and_a_rerun_does_only_them() {
     sql(node, "tenant_01", "DROP TABLE plans");
     let lines = objects(&expect(1, node, RUN, &[&script, "--json", "--jobs", "1"]));
     let outcomes: Vec<_> = lines[..5].iter().map(|it| &it["outcome"]).collect();
-    assert_eq!(outcomes, ["skipped", "applied", "skipped", "failed", "skipped"]);
-    assert_eq!(lines[3]["error"]["line"], 3);
+    assert_eq!(outcomes, ["skipped", "skipped", "skipped", "applied", "failed"]);
+    assert_eq!(lines[4]["database"], "tenant_03");
+    assert_eq!(lines[4]["error"]["line"], 3);
     assert_eq!(lines[5]["skipped"], 3);
     assert_eq!(counters(node, &names), "11101");
     assert_eq!(sql(node, "main", "SELECT count(*) FROM sqlite_schema"), "0");
