@@ -16,7 +16,6 @@ use std::net::IpAddr;
 use hyper::header::AUTHORIZATION;
 use hyper::{HeaderMap, Uri};
 
-use super::http::{Lost, Target};
 use super::url::is_here;
 use crate::codes;
 use crate::error::{Error, Kind, Result};
@@ -53,24 +52,23 @@ impl PlainLinks {
 
     /// Fails if a token may not go to the server at `url`. A malformed URL is left to whoever uses it.
     pub fn check(self, url: &str) -> Result<()> {
-        match Target::read(url) {
-            Ok(target) if !target.is_secure && !self.may_reach(&target.host) => {
-                let message = format!("{}: {REFUSED}", target.origin());
+        match url.parse::<Uri>() {
+            Ok(uri) if self.bars(&uri) => {
+                let message = format!("{}: {REFUSED}", uri.host().unwrap_or_default());
                 Err(Error::new(Kind::Forbidden, codes::ENDPOINT_LOGIN, message).hint(HINT))
             }
             _ => Ok(()),
         }
     }
 
-    /// Fails if the request has a token that may not go to its server.
-    pub(super) fn check_request(self, uri: &Uri, headers: &HeaderMap) -> Result<(), Lost> {
+    /// Whether the request has a token that may not go to its server.
+    pub(super) fn refuses(self, uri: &Uri, headers: &HeaderMap) -> bool {
         let scheme = headers.get(AUTHORIZATION).and_then(|value| value.as_bytes().get(..7));
-        let has_token = scheme.is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"bearer "));
-        let is_plain = uri.scheme_str() != Some("https");
-        if has_token && is_plain && !self.may_reach(uri.host().unwrap_or_default()) {
-            return Err(Lost::Untrusted(REFUSED.into()));
-        }
-        Ok(())
+        scheme.is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"bearer ")) && self.bars(uri)
+    }
+
+    fn bars(self, uri: &Uri) -> bool {
+        uri.scheme_str() == Some("http") && uri.host().is_some_and(|host| !self.may_reach(host))
     }
 }
 
@@ -100,7 +98,7 @@ mod tests {
         ] {
             let may_send = |links: PlainLinks, token| {
                 let request = request(Method::GET, url, token, Bytes::new()).unwrap();
-                links.check_request(request.uri(), request.headers()).is_ok()
+                !links.refuses(request.uri(), request.headers())
             };
             assert_eq!(PlainLinks::Refused.check(url).is_ok(), is_safe, "{url}");
             assert_eq!(may_send(PlainLinks::Refused, Some("secret")), is_safe, "{url}");

@@ -39,7 +39,7 @@ use hyper_util::rt::TokioExecutor;
 
 use crate::net::Peers;
 use crate::net::http::{Connector, root_cause};
-use crate::net::plain_link::PlainLinks;
+use crate::net::plain_link::{PlainLinks, REFUSED};
 
 pub use crate::net::http::Lost;
 pub use response::{HttpResponse, Timeout};
@@ -133,7 +133,9 @@ impl HttpClient {
         request: Request<Bytes>,
         timeout: Timeout,
     ) -> Result<HttpResponse, Lost> {
-        self.plain_links.check_request(request.uri(), request.headers())?;
+        if self.plain_links.refuses(request.uri(), request.headers()) {
+            return Err(Lost::Untrusted(REFUSED.into()));
+        }
         let started = Instant::now();
         let response = timeout.run(started, self.pool.request(request.map(Full::new))).await?;
         Ok(HttpResponse::new(response.map_err(classify)?, timeout, started))
@@ -185,7 +187,7 @@ mod tests {
     async fn no_request_or_websocket_takes_a_token_over_a_plain_link() {
         let url = format!("http://{}.invalid", "x".repeat(64));
         let peers = Peers::new(Some("secret".into()), None).with_plain_links(PlainLinks::Refused);
-        let refused = Some(Lost::Untrusted(crate::net::plain_link::REFUSED.into()));
+        let refused = Some(Lost::Untrusted(REFUSED.into()));
         let client = HttpClient::new(peers.clone());
         let posted = client.post(&url, peers.token(), HeaderMap::new(), Bytes::new()).await;
         assert_eq!(posted.err(), refused);

@@ -13,6 +13,7 @@ use tower_service::Service;
 use super::silence::ReadTimeout;
 use crate::net::Peers;
 use crate::net::http::{Connector, HttpSocket, Lost, TIMED_OUT};
+use crate::net::plain_link::REFUSED;
 
 pub type PeerSocket = WebSocketStream<Box<dyn HttpSocket>>;
 
@@ -49,7 +50,9 @@ pub async fn connect_with(
     silence: Duration,
 ) -> Result<PeerSocket, Lost> {
     let (plain, _) = super::request(Method::GET, address, None, Bytes::new())?.into_parts();
-    peers.plain_links().check_request(&plain.uri, &headers)?;
+    if peers.plain_links().refuses(&plain.uri, &headers) {
+        return Err(Lost::Untrusted(REFUSED.into()));
+    }
     let mut upgrade =
         address.replacen("http", "ws", 1).into_client_request().map_err(handshake_failed)?;
     upgrade.headers_mut().extend(headers);
