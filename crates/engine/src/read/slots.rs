@@ -4,44 +4,20 @@
 //! there is one for the process, which follows from its limit on open files.
 
 use std::collections::BTreeMap;
-use std::os::fd::{AsFd, AsRawFd};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use rustix::process::{Resource, getrlimit};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 
 use crate::state::lock;
+use crate::state::open_files::{file_limit, has_spare_files, slots_that_fit};
 
 pub(super) const MAX_SLOTS: usize = 256;
-/// The main file and its log.
-const FILES_PER_SLOT: usize = 2;
-/// Kept for the node's own files, unless the limit is very low.
-const OWN_FILES: usize = 128;
 
 /// The slots of all databases.
 static SLOTS_IN_PROCESS: AtomicUsize = AtomicUsize::new(0);
-
-fn file_limit() -> usize {
-    getrlimit(Resource::Nofile).current.map_or(usize::MAX, |limit| limit as usize)
-}
-
-/// How many slots the process may have. Clients' sockets get at least a quarter of the files.
-fn slots_that_fit(limit: usize) -> usize {
-    (limit - limit / 4 - OWN_FILES.min(limit / 2)) / FILES_PER_SLOT
-}
-
-/// Whether a connection may stay open for a client. This also sees what other databases and an embedding program use.
-pub(crate) fn has_spare_files() -> bool {
-    let limit = file_limit();
-    // A new descriptor gets the lowest free number, so the highest numbers stay free for the node.
-    match std::io::stderr().as_fd().try_clone_to_owned() {
-        Ok(probe) => (probe.as_raw_fd() as usize) < limit - OWN_FILES.min(limit / 4),
-        Err(error) => error.raw_os_error() != Some(libc::EMFILE),
-    }
-}
 
 /// Transactions of one kind that are open.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]

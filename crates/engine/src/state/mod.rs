@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | `health`, `damage` | the states of a database; what is known to be wrong with its copy |
 //! | `write_failures` | since when no write has worked |
-//! | `disks` | which disk the commits go to |
+//! | `disks`, `open_files` | which disk the commits go to; how many files clients may keep open |
 //! | `file` | how a small state file is loaded and saved |
 //! | `serving` | which file serves reads |
 //! | `membership`, `leadership` | this node among nodes with disks of their own; its epoch while it leads |
@@ -42,6 +42,7 @@ mod log_needs;
 pub(super) mod membership;
 mod meters;
 mod mutex;
+pub(crate) mod open_files;
 pub(crate) mod orphans;
 pub(super) mod queue_view;
 pub(super) mod read_promise;

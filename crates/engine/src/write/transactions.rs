@@ -25,9 +25,9 @@ use super::group::saw_failed_write;
 use super::intake::Intake;
 use super::job::{JobEnd, ReturnedTransaction, WriteJob};
 use super::run::WriteTransaction;
-use crate::read::slots::has_spare_files;
 use crate::sql::journal::Journal;
 use crate::state::contention::PROMPT;
+use crate::state::open_files::has_spare_files;
 use crate::state::{Shared, lock};
 
 /// Numbers transactions across all writers of the process, for a stream can outlive the writer that it began with.
