@@ -17,7 +17,6 @@ use syncline_base::change::member::{
     Contact, ListedFollower, Lossless, MemberId, NodeView, Promise, Promotion, Roster, rank,
 };
 
-use super::lossless;
 use super::placement::Placement;
 use super::promotion::highest_term;
 use super::remarks::Remarks;
@@ -158,7 +157,7 @@ pub fn propose(
     let views: Vec<_> = ballots.iter().map(|ballot| ballot.view.clone()).collect();
     let recorded = record.complete.iter().chain(&record.trying).map(|grant| grant.promotion.term);
     wanted.promotion.term = recorded.chain(views.iter().map(highest_term)).max().unwrap_or(0) + 1;
-    wanted.lossless_since = Some(lossless::since(record, wanted.promotion.term, mandate));
+    wanted.lossless_since = Some(lossless_since(record, wanted.promotion.term, mandate));
     let proposed = EpochRecord { trying: Some(wanted), ..record.clone() };
     furthest(&proposed, &views, mandate)?;
     if answer < needed {
@@ -173,6 +172,17 @@ pub fn propose(
         }
     }
     Ok(proposed)
+}
+
+/// Where the [lossless stretch](super::lossless) begins that an epoch in `term` would end.
+fn lossless_since(record: &EpochRecord, term: u64, mandate: Mandate) -> u64 {
+    let Some(complete) = &record.complete else { return term };
+    // An attempt that has failed may have left its opening commit behind, which outranks the writes that it lacked.
+    let previous = record.trying.as_ref().unwrap_or(complete);
+    match mandate {
+        Mandate::Failover | Mandate::Planned => previous.lossless_since.unwrap_or(term),
+        Mandate::AcceptLoss => term,
+    }
 }
 
 /// Steps 3 and 4: the sealed node that has every acknowledged write. The first view is the candidate's.
@@ -341,6 +351,27 @@ mod tests {
         assert_eq!(proposed(&running(), node(2, TERM_0, 5)), expected(2));
         assert_eq!(proposed(&trying(4), node(2, TERM_0, 5)), expected(5));
         assert_eq!(proposed(&trying(4), promising(&node(2, TERM_0, 5), 2, 6)), expected(7));
+    }
+
+    #[test]
+    fn a_lossless_stretch_ends_with_any_attempt_that_may_have_lost_a_write() {
+        let grant = |lossless_since| Some(Grant { lossless_since, ..Grant::default() });
+        for case @ (complete, trying, mandate, expected) in &[
+            (grant(Some(2)), None, Failover, 2),
+            (grant(Some(2)), grant(Some(2)), Planned, 2),
+            (grant(Some(2)), None, AcceptLoss, 9),
+            // The attempt in term 8 has accepted a loss, and has failed.
+            (grant(Some(2)), grant(Some(8)), Failover, 8),
+            // An older release has made the grant.
+            (grant(Some(2)), grant(None), Failover, 9),
+            (grant(None), None, Failover, 9),
+            // The register is new, or the database starts from its backup.
+            (None, grant(Some(8)), Planned, 9),
+        ] {
+            let (complete, trying) = (complete.clone(), trying.clone());
+            let record = EpochRecord { complete, trying, ..EpochRecord::default() };
+            assert_eq!(lossless_since(&record, 9, *mandate), *expected, "{case:?}");
+        }
     }
 
     #[test]

@@ -18,19 +18,6 @@
 use syncline_base::change::member::{Lossless, term_of};
 use syncline_base::change::{Header, Lineage};
 
-use super::grant::{EpochRecord, Mandate};
-
-/// Where the stretch begins that an epoch in `term` would end.
-pub(super) fn since(record: &EpochRecord, term: u64, mandate: Mandate) -> u64 {
-    let Some(complete) = &record.complete else { return term };
-    // An attempt that has failed may have left its opening commit behind, which outranks the writes that it lacked.
-    let previous = record.trying.as_ref().unwrap_or(complete);
-    match mandate {
-        Mandate::Failover | Mandate::Planned => previous.lossless_since.unwrap_or(term),
-        Mandate::AcceptLoss => term,
-    }
-}
-
 /// Whether the stretch has both made the commit and left it out. `lineage` is that of the copy which has undone it.
 pub fn has_left_out(stretch: Lossless, lineage: &Lineage, commit: &Header) -> bool {
     let Lossless { since, through } = stretch;
@@ -47,30 +34,7 @@ mod tests {
     use syncline_base::change::member::{EPOCHS_PER_TERM, Promotion};
     use syncline_base::change::{Chain, Digest, Epoch, LineageEntry, Tag, Timestamp, Version};
 
-    use super::Mandate::*;
     use super::*;
-    use crate::order::grant::Grant;
-
-    #[test]
-    fn a_stretch_ends_with_any_attempt_that_may_have_lost_a_write() {
-        let grant = |lossless_since| Some(Grant { lossless_since, ..Grant::default() });
-        for case @ (complete, trying, mandate, expected) in &[
-            (grant(Some(2)), None, Failover, 2),
-            (grant(Some(2)), grant(Some(2)), Planned, 2),
-            (grant(Some(2)), None, AcceptLoss, 9),
-            // The attempt in term 8 has accepted a loss, and has failed.
-            (grant(Some(2)), grant(Some(8)), Failover, 8),
-            // An older release has made the grant.
-            (grant(Some(2)), grant(None), Failover, 9),
-            (grant(None), None, Failover, 9),
-            // The register is new, or the database starts from its backup.
-            (None, grant(Some(8)), Planned, 9),
-        ] {
-            let (complete, trying) = (complete.clone(), trying.clone());
-            let record = EpochRecord { complete, trying, ..EpochRecord::default() };
-            assert_eq!(since(&record, 9, *mandate), *expected, "{case:?}");
-        }
-    }
 
     /// The terms 2, 3 and 5 begin with the versions 1, 10 and 20. Each tag equals its term.
     #[test]
