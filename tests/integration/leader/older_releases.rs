@@ -6,7 +6,8 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::thread;
 
-use xxhash_rust::xxh3::xxh3_64;
+use syncline_base::change::capability::Capabilities;
+use syncline_transport::message::{FetchResponse, PeerRequest, decode, encode};
 
 use crate::support::peers::{Peer, Site};
 use crate::support::process::request;
@@ -14,7 +15,6 @@ use crate::support::wait_until;
 
 const BOTH_WAYS: &str =
     "stop all nodes and upgrade them together, or first upgrade each of them to 0.5.0";
-const HEADER_BYTES: usize = 10;
 const FETCH: u8 = 2;
 
 #[derive(Clone, Copy, PartialEq)]
@@ -23,11 +23,20 @@ enum Older {
     Leader,
 }
 
-/// Replaces the last two bytes of an uncompressed message.
-fn with_end(message: &[u8], end: &[u8]) -> Vec<u8> {
-    assert_eq!(message[1], 0, "a small message is not compressed");
-    let payload = [&message[HEADER_BYTES..message.len() - 2], end].concat();
-    [&message[..2], &xxh3_64(&payload).to_be_bytes()[..], &payload[..]].concat()
+/// A fetch of that release ends with its capabilities.
+fn older_fetch(message: &[u8]) -> Option<Vec<u8>> {
+    let Ok(PeerRequest::Fetch { view, beat, wait, is_able, .. }) = decode(message, 1 << 20) else {
+        return None;
+    };
+    let support = (Some(true), Some(Capabilities::RELEASE_0_4));
+    Some(encode(&(FETCH, view, beat, wait, is_able, support)).into())
+}
+
+/// Its answer ends before `may_degrade`.
+fn older_answer(answer: &[u8]) -> Vec<u8> {
+    let it: FetchResponse = decode(answer, 1 << 20).unwrap();
+    let log = (it.view, it.chain, it.oldest, it.verified, it.frames);
+    encode(&(log, it.beat, it.leader, it.route, it.stale, it.held, it.is_read_only)).into()
 }
 
 /// The first line and the body of an HTTP message.
@@ -57,17 +66,16 @@ fn write_http(mut stream: &TcpStream, first_line: &str, body: &[u8]) -> io::Resu
 
 fn pass_on(follower: &TcpStream, leader: SocketAddr, older: Older) -> io::Result<()> {
     let (route, mut message) = read_http(follower)?;
-    let is_fetch = message.get(HEADER_BYTES) == Some(&FETCH);
-    if is_fetch && older == Older::Follower {
-        // The request ends with the capabilities, of which that release has six.
-        message = with_end(&message, &[0x3f]);
+    let fetch = older_fetch(&message);
+    let is_fetch = fetch.is_some();
+    if let Some(fetch) = fetch.filter(|_| older == Older::Follower) {
+        message = fetch;
     }
     let leader = TcpStream::connect(leader)?;
     write_http(&leader, &route, &message)?;
     let (status, mut answer) = read_http(&leader)?;
     if is_fetch && older == Older::Leader && status.contains("200") {
-        // The answer ends with `may_degrade`, which that release lacks.
-        answer = with_end(&answer, &[]);
+        answer = older_answer(&answer);
     }
     write_http(follower, &status, &answer)
 }
