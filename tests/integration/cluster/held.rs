@@ -50,7 +50,8 @@ fn only_undone_writes_that_a_client_may_rely_on_wait_for_an_operator() {
     voters.wait_rows(other, &[0, 1, 2, 4]);
     voters.operate(other, "cluster status URL");
     voters.operate(old, "status URL");
-    assert!(voters.operate(old, "held show URL 3").contains("(300"));
+    let shown = voters.operate(old, "held show URL 3");
+    assert!(shown.contains("insert into t: (3)") && !shown.contains("quorum"), "{shown}");
 
     // It outlasts a restart, but not the log.
     voters.kill(old);
