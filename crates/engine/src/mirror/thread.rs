@@ -40,6 +40,10 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// A node that stops or hands over waits so long for its last round.
 const LAST_ROUND: Duration = Duration::from_secs(2);
 
+/// An application often closes its file right after a commit, and must not meet a round then. So a mirror that has let
+/// go of the file begins a round only this fraction of `every` after a quiet look.
+const CLOSE_DELAY_DIVISOR: u32 = 10;
+
 /// Saving the mark of the WAL syncs a file, so not every round does it.
 const SAVE_MARK_EVERY: Duration = Duration::from_millis(200);
 
@@ -102,6 +106,8 @@ struct Mirror<'a> {
     watch: Arc<Mutex<SourceWatch>>,
     requests: Vec<Request>,
     round_due: Instant,
+    /// When the source last had no news.
+    quiet_at: Instant,
     recount_due: Instant,
     recount: Option<RunningRecount>,
     failure: Option<Failure>,
@@ -131,6 +137,7 @@ impl<'a> Mirror<'a> {
             watch: Arc::new(Mutex::new(watch)),
             requests: Vec::new(),
             round_due: Instant::now(),
+            quiet_at: Instant::now(),
             recount_due: Instant::now(),
             recount: None,
             failure: None,
@@ -228,9 +235,12 @@ impl<'a> Mirror<'a> {
             recounts: is_recount_due && self.recount.is_none() && !self.stop.is_set(),
         };
         let is_awaited = self.requests.iter().any(|it| it.command != Command::Recount);
-        let is_round_due = now >= self.round_due || is_awaited || self.stop.is_set();
-        let linger = self.linger_time().unwrap_or_default();
-        let is_leaving = lock(&self.watch).has_lingered(linger);
+        let linger = self.linger_time();
+        let may_be_closing =
+            linger.is_none() && now < self.quiet_at + self.options.every / CLOSE_DELAY_DIVISOR;
+        let is_round_due =
+            (now >= self.round_due && !may_be_closing) || is_awaited || self.stop.is_set();
+        let is_leaving = lock(&self.watch).has_lingered(linger.unwrap_or_default());
 
         if options.fills || options.recounts || (has_news && (is_round_due || is_leaving)) {
             let round = self.run_round(options)?;
@@ -248,6 +258,7 @@ impl<'a> Mirror<'a> {
                 wait_for_backup(self.shared);
             }
         } else if !has_news {
+            self.quiet_at = now;
             self.state.freshness.observe(now.elapsed(), self.shared.now());
             if is_leaving {
                 lock(&self.watch).close_unless_in_use();
