@@ -56,10 +56,11 @@ fn a_member_with_other_settings_leads_only_once_the_majority_has_them() {
 
 #[test]
 fn a_tenant_is_not_led_by_a_node_with_other_limits_or_another_template() {
-    let odd = ["[template]\nmax_size = '1MiB'\n", "[limits]\nstatement = '1s'\n"];
+    let odd = ["[template]\nmax_size = '1MiB'\nread = 'any'\n", "[limits]\nstatement = '1s'\n"];
     let mut voters = Voters::configured(&[odd[0], odd[1], ""]);
     voters.all().for_each(|i| voters.start(i));
     voters.wait_problem(2, "template.max_size");
+    voters.wait_problem(2, "template.read");
     voters.wait_problem(2, "limits.statement");
     voters.create(2, "shop", &[0, 1, 2]);
     let status = voters.wait(2, "a node leads", |it| leader(it, "shop").is_some());
