@@ -141,7 +141,7 @@ fn a_leader_on_a_new_disk_answers_nothing_from_its_empty_copy() {
             assert_eq!(a.send(&[sql], briefly).code, "NOT_READY", "{sql}");
         }
         let (exit, said) =
-            exit_and_text(&["export", &a.url(), site.path("out.db").to_str().unwrap()]);
+            exit_and_text(&["export", &a.url(), "--to", site.path("out.db").to_str().unwrap()]);
         assert!(exit != 0 && said.contains("first follower"), "{said}");
     }
 
@@ -168,6 +168,12 @@ fn a_new_leader_serves_the_clients_that_have_waited_for_its_first_follower() {
         assert_eq!(clients.map(|client| client.join().unwrap()), ["", ""]);
     });
     assert!(is_ready(&a, ""));
+}
+
+#[test]
+fn a_new_leader_with_a_backup_stops_cleanly_before_its_first_follower() {
+    let site = Site::new();
+    site.start("a", &format!("preset = 'leader'\nbackup.to = {:?}", site.path("backup"))).stop();
 }
 
 #[test]

@@ -108,7 +108,9 @@ impl Database {
         check: LastCheck,
         deadline: Instant,
     ) -> Result<()> {
-        if lock(&self.shared().backup).configured.is_none() {
+        // A leader that still waits for its first follower has no commit, and has not begun its backup.
+        if self.shared().awaits_first_follower() || lock(&self.shared().backup).configured.is_none()
+        {
             return Ok(());
         }
         let stored = self.store_up_to(self.required_version(), check, deadline).await;
