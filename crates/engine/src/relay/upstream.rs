@@ -207,7 +207,11 @@ impl Upstream for QueueUpstream {
                 .take()
                 .into_iter()
                 .for_each(|it| shared.hear_acknowledged(it));
-            shared.source.common.store(position.version.0, Ordering::Relaxed);
+            let acknowledged = shared.membership.state().acknowledged;
+            let common = acknowledged.map_or(Some(position.version), |it| {
+                it.end_in(&lock(&shared.lineage), position.version)
+            });
+            shared.source.common.store(common.unwrap_or_default().0, Ordering::Relaxed);
             shared.source.version.fetch_max(self.consumer.source_version.0, Ordering::Relaxed);
             return Ok(age_of(self.consumer.delivery.complete_at, shared.now()));
         }

@@ -1,7 +1,7 @@
 //! Up to which version every copy and backup has the commits, as far as this node can tell.
 //!
 //! No failover undoes those commits, and no node will ask for them. A leader works that version out, and each answer
-//! to a fetch passes it on. A queue's destinations do not hear it, so each goes by its own position.
+//! to a fetch passes it on. A queue's destinations do not hear it, so each goes by the acknowledged position.
 
 use std::sync::atomic::Ordering;
 
