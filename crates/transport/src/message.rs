@@ -195,11 +195,6 @@ pub struct LeaderSettings {
 }
 
 impl FetchResponse {
-    /// The source's registered backups, if they differ from the `known` ones.
-    pub fn other_followed_backups(&self, known: &[String]) -> Option<&[String]> {
-        self.followed_backups.as_deref().filter(|theirs| *theirs != known)
-    }
-
     /// Refuses the source at `url` if it is too old. A source announces no capabilities, but from release 0.5.0 on it
     /// always sends `may_degrade`.
     pub fn ensure_supported(&self, url: &str) -> Result<()> {

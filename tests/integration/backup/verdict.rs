@@ -65,8 +65,7 @@ fn a_dead_follow_is_reported_until_it_stops_cleanly() {
 }
 
 fn is_registered(node: &Peer) -> bool {
-    let record = std::fs::read_to_string(node.folder().join("main.member"));
-    record.is_ok_and(|it| it.contains("followed_backups"))
+    node.folder().join("main.followed-backups").exists()
 }
 
 #[test]

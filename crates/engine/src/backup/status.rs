@@ -3,7 +3,7 @@
 //! A good verdict means that every backup can restore all writes that were acknowledged longer ago than its age. At a
 //! mirror, those are the application's commits. The exception is the [`GRACE_PERIOD`].
 //!
-//! A `backup --follow` is registered in the member file until it stops cleanly, so a later leader misses one that has died.
+//! A `backup --follow` is registered on disk until it stops cleanly, so a later leader misses one that has died.
 //!
 //! Left out: passing that on through a queue or a backing database.
 
@@ -117,16 +117,7 @@ impl Database {
         let running = view.external.iter().filter(|(_, backup)| backup.sends_heartbeats);
         let running: Vec<String> = running.map(|(place, _)| place.clone()).collect();
         drop(view);
-
-        let membership = &self.shared().membership;
-        if membership.state().file.followed_backups != running {
-            membership.change(self.options(), |state| {
-                state.file.followed_backups = running;
-                // An idle follower's fetch is answered only for news.
-                state.next_beat();
-                Ok(())
-            })?;
-        }
+        self.shared().membership.set_followed_backups(self.options(), &running)?;
         Ok(should_store)
     }
 

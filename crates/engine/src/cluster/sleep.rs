@@ -122,9 +122,9 @@ async fn confirm_until_news(shared: &Shared) {
         shared.hear_of_leader(&response.view);
 
         // Another leader, new commits and a new roster all need storage. A new beat does not.
-        let followed_backups = shared.membership.state().file.followed_backups.clone();
+        let followed_backups = shared.membership.state().followed_backups.clone();
         if response.route != [leader.id]
-            || response.other_followed_backups(&followed_backups).is_some()
+            || response.followed_backups.as_ref().is_some_and(|it| *it != followed_backups)
             || response.view.position != me.position
             || roster::is_due(&me, &response.view.record.roster)
         {

@@ -289,7 +289,7 @@ impl Database {
         if is_promoted {
             lock(&self.shared().backup).begin_leading(self.shared().now());
         }
-        let followed = self.shared().membership.state().file.followed_backups.clone();
+        let followed = self.shared().membership.state().followed_backups.clone();
         lock(&self.shared().backup).expect_heartbeats(&followed, self.shared().now());
         self.shared().set_role(Role::Writer);
         if is_promoted {

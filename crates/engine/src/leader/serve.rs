@@ -204,7 +204,7 @@ impl Database {
             may_degrade: Some(state.file.leader_may_degrade),
             settings: super::settings::of_leader(shared, state),
             lossless: state.lossless,
-            followed_backups: Some(state.file.followed_backups.clone()),
+            followed_backups: Some(state.followed_backups.clone()),
             verified: self.verified(),
             ..FetchResponse::default()
         }

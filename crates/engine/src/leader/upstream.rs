@@ -391,13 +391,9 @@ impl Upstream for PeerUpstream {
             state.file.record.vouched = vouched;
             state.file.rejoins = None;
             state.hear_lossless(response.lossless);
-            let followed_backups = response.other_followed_backups(&state.file.followed_backups);
             drop(state);
-            if let Some(places) = followed_backups {
-                shared.membership.change(&shared.options, |state| {
-                    state.file.followed_backups = places.to_vec();
-                    Ok(())
-                })?;
+            if let Some(places) = &response.followed_backups {
+                shared.membership.set_followed_backups(&shared.options, places)?;
             }
             super::settings::learn(shared, response.settings)?;
             // The leader takes the roster in the next fetch as stored, so it is synced first.

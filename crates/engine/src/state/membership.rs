@@ -71,10 +71,6 @@ pub(crate) struct MemberFile {
     /// Those of the last leader that this node has followed, unless it was a member of a cluster then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader_settings: Option<LeaderSettings>,
-    /// The locations of the `backup --follow` processes that have not stopped cleanly. Followers copy it from their
-    /// source, so that any later leader misses one that has died.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub followed_backups: Vec<String>,
 }
 
 impl MemberFile {
@@ -129,6 +125,9 @@ pub(crate) struct MemberState {
     /// What an operator should know.
     pub note: String,
     pub cluster: ClusterView,
+    /// The locations of the `backup --follow` processes that have not stopped cleanly. Followers copy them from their
+    /// source, so that any later leader misses a process that has died.
+    pub followed_backups: Vec<String>,
     /// The latest that this node has heard of, from its cluster's manager or from its source.
     pub lossless: Option<Lossless>,
 }
@@ -247,6 +246,11 @@ pub(crate) fn member_file(options: &DatabaseOptions) -> StateFile<'_, MemberFile
         .on_io_error(|what, error| failed(format!("{what}: {error}")))
 }
 
+/// They are not in the member file, because a writer of the preset `readers` may have none.
+fn followed_backups_file(options: &DatabaseOptions) -> StateFile<'_, Vec<String>> {
+    StateFile::of(options, "followed-backups", json(), IfDamaged::Ignore)
+}
+
 fn anchor(options: &DatabaseOptions) -> io::Result<Option<(u64, Option<SystemTime>)>> {
     let path = options.data_file("anchor");
     Ok(options.disk.identity(&path)?.map(|id| (id.object, options.disk.created(&path))))
@@ -297,7 +301,12 @@ impl Membership {
             leader_ignores_foreign_keys: file.leader_ignores_foreign_keys().into(),
             disk,
             stall_after,
-            state: Mutex::new(MemberState { file, acknowledged, ..MemberState::default() }),
+            state: Mutex::new(MemberState {
+                file,
+                acknowledged,
+                followed_backups: followed_backups_file(options).load()?.unwrap_or_default(),
+                ..MemberState::default()
+            }),
             saved: Mutex::new(saved),
             acks: watch::Sender::default(),
             news: watch::Sender::default(),
@@ -417,6 +426,29 @@ impl Membership {
         drop(state);
         self.wake_held_fetches();
         changed
+    }
+
+    /// Blocks on storage if `places` are other than the known ones.
+    pub(crate) fn set_followed_backups(
+        &self,
+        options: &DatabaseOptions,
+        places: &[String],
+    ) -> Result<()> {
+        if self.state().followed_backups == places {
+            return Ok(());
+        }
+        let _one_at_a_time = self.saved.lock().unwrap_or_else(PoisonError::into_inner);
+        let (file, places) = (followed_backups_file(options), places.to_vec());
+        if places.is_empty() { file.remove() } else { file.save(&places) }?;
+        let mut state = self.state();
+        state.followed_backups = places;
+        // An idle follower's fetch is answered only for news.
+        if state.leadership.leads() {
+            state.next_beat();
+        }
+        drop(state);
+        self.wake_held_fetches();
+        Ok(())
     }
 
     /// Syncs what may lag in the member file, without holding up confirmations.
