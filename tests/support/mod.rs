@@ -51,3 +51,11 @@ pub mod socket;
 pub mod world;
 
 pub use syncline_test_kit::*;
+
+/// A backup location in `folder` that is empty, and takes no object until you remove it. An empty node does not start
+/// beside one that it cannot list.
+pub fn unwritable_location(folder: &std::path::Path) -> std::path::PathBuf {
+    let location = folder.join("unwritable");
+    std::os::unix::fs::symlink(folder.join("missing"), &location).unwrap();
+    location
+}

@@ -10,7 +10,7 @@ use crate::support::peers::{Peer, Site, TABLE, equal};
 use crate::support::process::request;
 use crate::support::sickness::{health, wait_finding};
 use crate::support::voters::Voters;
-use crate::support::wait_until;
+use crate::support::{retry, wait_until};
 
 fn recovering_from(place: &Path, every: &str) -> String {
     format!("backup = {{ to = {place:?}, every = '{every}', restore = 'if-empty' }}")
@@ -157,8 +157,11 @@ fn a_cluster_starts_from_the_backup_only_when_all_members_answer_and_are_empty()
     voters.start(leader);
     voters.wait_problem(leader, "has a conflicting history");
     voters.operate(leader, "resolve URL --keep peer");
-    voters.healthy();
-    voters.operate(leader, "held replay URL 1");
+    voters.wait_problem(leader, "are held");
+    retry("the write is replayed", || match voters.cli(leader, "held replay URL 1") {
+        (0, _) => Ok(()),
+        (_, said) => Err(said),
+    });
     voters.all().for_each(|i| voters.wait_rows(i, &[1, 2, 9]));
 }
 

@@ -94,7 +94,10 @@ fn a_node_retries_a_failing_location_while_it_stops() {
     let place = site.path("place");
     std::fs::create_dir(&place).unwrap();
     block(&place);
-    let mut node = site.node("a", &hourly_backup(&place));
+    // Only a node that has its database starts beside a location that fails.
+    let mut node = site.start("a", "");
+    node.stop();
+    node.configure(&hourly_backup(&place));
     node.reconfigure("[limits]", "[limits]\ndrain = '60s'");
     node.restart();
     node.sql(TABLE);
@@ -265,8 +268,9 @@ fn a_leader_that_hands_over_in_a_cluster_leaves_complete_backups() {
 #[test]
 #[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_leader_that_hands_over_in_a_cluster_reports_each_incomplete_backup() {
-    let blocked = tempfile::NamedTempFile::new().unwrap();
-    let settings = format!("{QUORUM}[backup]\nto = {:?}\n", blocked.path());
+    let folder = tempfile::tempdir().unwrap();
+    let blocked = crate::support::unwritable_location(folder.path());
+    let settings = format!("{QUORUM}[backup]\nto = {blocked:?}\n");
     let mut voters = Voters::steady(&[&*settings; 3]);
     voters.all().for_each(|i| voters.start(i));
     voters.create(0, "shop", &[1]);

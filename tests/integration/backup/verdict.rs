@@ -127,7 +127,10 @@ fn a_backup_without_a_restore_point_is_a_finding_despite_a_long_interval() {
 fn a_damaged_object_is_a_finding_until_it_is_moved_away() {
     let site = Site::new();
     let place = site.path("place");
-    let node = site.start("a", &format!("heal.full_every = '100ms'\n{}", backup_to(&place)));
+    let node = site.start(
+        "a",
+        &format!("heal = {{ check_every = '100ms', full_every = '100ms' }}\n{}", backup_to(&place)),
+    );
     node.sql(TABLE);
     wait_backed_up(&node);
     let snapshot = super::retention::objects(&place, "snapshots").remove(0);

@@ -23,8 +23,7 @@ fn wait_output(voters: &Voters, i: usize, command: &str, exit: i32, part: &str) 
 #[ignore = "it is slower than its neighbours: ./test --ci"]
 fn failing_backups_are_problems_at_every_node_and_fail_no_probe() {
     let dir = tempfile::tempdir().unwrap();
-    let backups = dir.path().join("backups");
-    fs::write(&backups, "a file is in the way of the folder").unwrap();
+    let backups = crate::support::unwritable_location(dir.path());
     let mut voters = Voters::steady(&[&*format!("{QUORUM}[backup]\nto = {backups:?}\n"); 3]);
     voters.all().for_each(|i| voters.start(i));
     voters.create(0, "shop", &[2]);

@@ -14,6 +14,7 @@ const SCHEMA: [&str; 3] = [
     "CREATE UNIQUE INDEX words ON t (word)",
     "INSERT INTO t VALUES (7, 'hello')",
 ];
+const FREQUENT_RECOUNTS: &str = "heal = { check_every = '100ms', full_every = '100ms' }";
 const LOOK_UP: &str = "SELECT n FROM t WHERE word = 'hello'";
 const DAMAGES: [fn(&Path); 3] = [
     |path| misspell(path, "words", "hello"),
@@ -239,7 +240,7 @@ fn a_leader_goes_on_when_its_statistics_meet_corruption() {
 
 #[test]
 fn the_periodic_recount_finds_a_damaged_index() {
-    let mut group = single_node(|_| "heal.full_every = '100ms'".into());
+    let mut group = single_node(|_| FREQUENT_RECOUNTS.into());
     fill(&group);
     restart_damaged(&mut group, |path| misspell(path, "words", "hello"));
     wait_until("it is found", || state(&group) == "source-damaged");
@@ -249,7 +250,7 @@ fn the_periodic_recount_finds_a_damaged_index() {
 fn a_follower_rebuilds_a_damaged_index_by_itself() {
     let site = Site::new();
     let leader = site.start("a", "preset = 'leader'\nacknowledge = 'disk'");
-    let mut follower = site.follower("b", &leader, "heal.full_every = '100ms'");
+    let mut follower = site.follower("b", &leader, FREQUENT_RECOUNTS);
     for sql in SCHEMA {
         leader.sql(sql);
     }

@@ -136,12 +136,12 @@ impl Pair {
 /// n0 has the only copies of two placed databases. n2 leads `main`, and hands it to n1.
 fn in_a_cluster() -> Outcomes {
     let mut broker = TestBroker::start("node").unwrap();
-    let blocked = tempfile::NamedTempFile::new().unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let blocked = crate::support::unwritable_location(folder.path());
     let settings = format!(
-        "{QUORUM}queue = '{}'\nacknowledge = 'disk'\nflush_every = '1h'\n[backup]\nto = {:?}\n\
+        "{QUORUM}queue = '{}'\nacknowledge = 'disk'\nflush_every = '1h'\n[backup]\nto = {blocked:?}\n\
          [template]\nkeep_dropped = '1s'\n[limits]\ndrain = '1s'\n",
-        broker.url,
-        blocked.path()
+        broker.url
     );
     let mut voters = Voters::steady(&[&*settings; 3]);
     voters.all().for_each(|i| voters.start(i));

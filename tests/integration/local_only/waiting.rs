@@ -57,9 +57,9 @@ fn a_stop_needs_no_queue_for_what_an_earlier_process_has_published() {
 #[test]
 #[ignore = "it is slower than its neighbours: ./test --ci"]
 fn a_cluster_asks_and_verifies_the_databases_that_it_does_not_manage() {
-    let blocked = tempfile::NamedTempFile::new().unwrap();
-    let own =
-        format!("{QUORUM}[databases.own]\npreset = 'readers'\nbackup.to = {:?}\n", blocked.path());
+    let folder = tempfile::tempdir().unwrap();
+    let blocked = crate::support::unwritable_location(folder.path());
+    let own = format!("{QUORUM}[databases.own]\npreset = 'readers'\nbackup.to = {blocked:?}\n");
     let mut voters = Voters::steady(&[QUORUM, QUORUM, QUORUM, &own]);
     voters.all().for_each(|i| voters.start(i));
     voters.wait(0, "main has all members", |status| {
