@@ -14,7 +14,6 @@
 //! - A read relies only on a question that was sent after it arrived.
 //! - An acknowledged position names its epoch and tag, so a copy with another history does not take it for its own.
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use syncline_base::change::member::Acknowledged;
@@ -67,14 +66,6 @@ enum Attempt<T> {
     /// Followers are applying commits. A write would go on waiting for them, and so does a read.
     FollowersAtWork,
     Failed,
-}
-
-/// A follower's questions to its source. One is under way at a time, and all reads that arrived before it share it.
-#[derive(Default)]
-pub(super) struct Questions {
-    begun: AtomicU64,
-    /// The number of the last question that has ended, and its answer.
-    last: tokio::sync::Mutex<(u64, Option<AcknowledgedResponse>)>,
 }
 
 impl Database {
@@ -286,14 +277,7 @@ impl Database {
 
     /// The answer to a question that was sent after this call began. None if there is no source, or it does not answer.
     async fn ask_source(&self) -> Option<AcknowledgedResponse> {
-        let Questions { begun, last } = &self.0.questions;
-        let earlier = begun.load(Ordering::SeqCst);
-        let mut last = last.lock().await;
-        if last.0 <= earlier {
-            let number = begun.fetch_add(1, Ordering::SeqCst) + 1;
-            *last = (number, self.send_question().await);
-        }
-        last.1
+        self.0.questions.ask(self.send_question()).await
     }
 
     async fn send_question(&self) -> Option<AcknowledgedResponse> {

@@ -39,6 +39,7 @@ use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
 use syncline_store::sqlite::ReadConnection;
 use syncline_transport::channel::Channels;
+use syncline_transport::message::AcknowledgedResponse;
 use syncline_transport::readers::Report;
 
 use crate::follow::follower::{Follower, no_copy};
@@ -49,6 +50,7 @@ use crate::read::pool::ReadPool;
 use crate::replica::files::{directory_id, io_failed, random};
 use crate::replica::{Replica, held_store};
 use crate::state::membership::Membership;
+use crate::state::questions::Questions;
 use crate::state::task::{TaskResult, closing, no_thread};
 use crate::state::{Shared, lock};
 use crate::write::leader::Leader;
@@ -120,7 +122,7 @@ pub struct DatabaseInner {
     preset: Preset,
     readers: ReadPool,
     admitted: admission::Admission,
-    questions: latest::Questions,
+    questions: Questions<Option<AcknowledgedResponse>>,
     /// Locked after the role and before the threads.
     pub(crate) asleep: Mutex<Option<Resume>>,
     pub(crate) writer: Mutex<Option<WriterRole>>,

@@ -9,7 +9,7 @@
 //! | `serving` | which file serves reads |
 //! | `membership`, `leadership` | this node among nodes with disks of their own; its epoch while it leads |
 //! | `blank` | whether an empty copy may only be what a lost disk has left |
-//! | `read_promise` | what a member of a cluster has promised its leader |
+//! | `read_promise`, `questions` | what a member of a cluster has promised its leader; what its reads ask that leader |
 //! | `refusals` | the nodes that refuse this leader's history |
 //! | `freshness` | how old the copy may be |
 //! | `tail`, `registry` | a leader's newest commits; the readers for which it keeps its log |
@@ -44,6 +44,7 @@ mod meters;
 mod mutex;
 pub(crate) mod open_files;
 pub(crate) mod orphans;
+pub(super) mod questions;
 pub(super) mod queue_view;
 pub(super) mod read_promise;
 mod refusals;

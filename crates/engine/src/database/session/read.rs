@@ -172,7 +172,7 @@ impl Session {
         let chosen = asked.latest.or(of_stream.and_then(|asked| asked.latest));
         let is_latest = chosen.unwrap_or(self.database.options().reads_latest);
         // Outside a cluster there are no promises, and only the writer can give that guarantee.
-        let is_member = self.database.shared().membership.is_managed();
+        let is_member = self.database.preset().election.has_quorum();
         asked.linearizable |= is_latest && !is_member;
         asked.latest = Some(is_latest && is_member);
         asked
