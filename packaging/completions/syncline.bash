@@ -25,6 +25,9 @@ _syncline() {
             syncline,cluster)
                 cmd="syncline__subcmd__cluster"
                 ;;
+            syncline,compact)
+                cmd="syncline__subcmd__compact"
+                ;;
             syncline,config)
                 cmd="syncline__subcmd__config"
                 ;;
@@ -343,6 +346,9 @@ _syncline() {
             syncline__subcmd__help,cluster)
                 cmd="syncline__subcmd__help__subcmd__cluster"
                 ;;
+            syncline__subcmd__help,compact)
+                cmd="syncline__subcmd__help__subcmd__compact"
+                ;;
             syncline__subcmd__help,config)
                 cmd="syncline__subcmd__help__subcmd__config"
                 ;;
@@ -560,7 +566,7 @@ _syncline() {
 
     case "${cmd}" in
         syncline)
-            opts="-h -V --help --version demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init sites run dismiss help"
+            opts="-h -V --help --version demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init sites run dismiss compact help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1067,6 +1073,24 @@ _syncline() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        syncline__subcmd__compact)
+            opts="-h --database --json --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --database)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         syncline__subcmd__config)
             opts="-h --help check show help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
@@ -1342,7 +1366,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__database__subcmd__create)
-            opts="-h --database --json --copies --to --from --from-backup --at --help"
+            opts="-h --database --json --copies --to --from --from-backup --at --yes --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2222,7 +2246,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__help)
-            opts="demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init sites run dismiss help"
+            opts="demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init sites run dismiss compact help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2420,6 +2444,20 @@ _syncline() {
         syncline__subcmd__help__subcmd__cluster__subcmd__status)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__help__subcmd__compact)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
@@ -3322,7 +3360,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__release)
-            opts="-h --slot --yes --json --help"
+            opts="-h --slot --yes --accept-loss --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
