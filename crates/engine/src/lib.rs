@@ -138,7 +138,7 @@ pub use state::commit_kind::CommitKind;
 pub use state::commit_times::Times;
 pub use state::health::State;
 pub use state::registry::ReaderStatus;
-pub use state::subscribers::Subscriber;
+pub use state::subscriber::Subscriber;
 pub use state::task::{Presence, client_gone, no_thread};
 pub use syncline_protocol::acknowledge::receipt::ReceiptState;
 pub use syncline_store::sqlite::{

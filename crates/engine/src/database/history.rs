@@ -17,7 +17,7 @@ use super::Database;
 use crate::options::Role;
 use crate::state::health::State;
 use crate::state::lock;
-use crate::state::subscribers::Subscriber;
+use crate::state::subscriber::Subscriber;
 use crate::state::task::closing;
 
 /// One piece of a snapshot.

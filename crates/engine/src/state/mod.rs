@@ -13,7 +13,7 @@
 //! | `refusals` | the nodes that refuse this leader's history |
 //! | `freshness` | how old the copy may be |
 //! | `tail`, `registry` | a leader's newest commits; the readers for which it keeps its log |
-//! | `log_needs`, `subscribers` | which commits other copies lack; which the change feed's readers lack |
+//! | `log_needs`, `subscribers`, `subscriber` | which commits other copies lack; which the change feed's readers lack |
 //! | `write_rules` | what the preset demands of each transaction |
 //! | `queue_view`, `addresses` | this node and its queue; which addresses in it may get a token |
 //! | `backup_view` | how far the backup is, for which a leader also keeps its log |
@@ -51,7 +51,8 @@ mod refusals;
 pub(super) mod registry;
 pub(super) mod serving;
 pub(super) mod slow_statements;
-pub(super) mod subscribers;
+pub(super) mod subscriber;
+mod subscribers;
 pub(super) mod tail;
 pub(super) mod task;
 pub(super) mod write_failures;

@@ -6,7 +6,6 @@
 //! Left out: a subscriber that resumes from much earlier than what it was sent. That takes `log.keep_for`.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -14,11 +13,8 @@ use syncline_base::change::{Timestamp, Version};
 use syncline_base::error::Result;
 
 use super::file::{IfDamaged, StateFile, json};
-use super::{Shared, lock};
 use crate::options::DatabaseOptions;
 
-/// A subscriber that stays connected for so long after it was given a commit is taken to have processed it.
-const PROCESSED_AFTER: Duration = Duration::from_secs(5);
 const MAX_AWAY: usize = 64;
 
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -79,58 +75,28 @@ impl Subscribers {
         }
     }
 
-    fn leave(&mut self, id: u64, now: Timestamp, expiry: Duration) {
+    /// Returns the new subscriber's id.
+    pub(super) fn join(&mut self, at: Version, resumes: bool, now: Timestamp) -> u64 {
+        if resumes {
+            self.take_over(at);
+        }
+        self.next_id += 1;
+        self.connected.insert(self.next_id, Bookmark { processed: at, given: at, seen: now });
+        self.next_id
+    }
+
+    pub(super) fn advance(&mut self, id: u64, processed: Version, given: Version, now: Timestamp) {
+        let bookmark = self.connected.get_mut(&id).expect("it has not left");
+        *bookmark = Bookmark { processed, given, seen: now };
+    }
+
+    pub(super) fn leave(&mut self, id: u64, now: Timestamp, expiry: Duration) {
         let bookmark = self.connected.remove(&id).expect("each subscriber leaves once");
         self.away.retain(|it| now.since(it.seen) < expiry);
         self.away.push(Bookmark { seen: now, ..bookmark });
         // The lower bookmarks keep the log for those that go.
         self.away.sort_by_key(|it| it.processed);
         self.away.truncate(MAX_AWAY);
-    }
-}
-
-/// Keeps the commits that a reader of the log lacks, also for `log.reader_expiry` after it is dropped.
-pub struct Subscriber {
-    shared: Arc<Shared>,
-    id: u64,
-    /// What will count as processed next, and when it had been given.
-    pending: (Version, Timestamp),
-}
-
-impl Subscriber {
-    /// It `resumes` after a version that the log has, or else begins at the copy's position.
-    pub fn new(shared: &Arc<Shared>, resumes: Option<Version>) -> Subscriber {
-        let at = resumes.unwrap_or_else(|| shared.position().version);
-        let now = shared.now();
-        let mut all = lock(&shared.subscribers);
-        if resumes.is_some() {
-            all.take_over(at);
-        }
-        let id = all.next_id;
-        all.next_id += 1;
-        all.connected.insert(id, Bookmark { processed: at, given: at, seen: now });
-        Subscriber { shared: shared.clone(), id, pending: (at, now) }
-    }
-
-    /// Call it after each read, also one that has found nothing.
-    pub fn was_given(&mut self, version: Version) {
-        let now = self.shared.now();
-        let mut all = lock(&self.shared.subscribers);
-        let bookmark = all.connected.get_mut(&self.id).expect("it has not left");
-        (bookmark.given, bookmark.seen) = (version, now);
-        if now.since(self.pending.1) >= PROCESSED_AFTER {
-            bookmark.processed = self.pending.0;
-            self.pending = (version, now);
-        }
-    }
-}
-
-impl Drop for Subscriber {
-    fn drop(&mut self) {
-        let options = &self.shared.options;
-        let mut all = lock(&self.shared.subscribers);
-        all.leave(self.id, self.shared.now(), options.reader_expiry);
-        all.save(options);
     }
 }
 

@@ -32,6 +32,7 @@ const ON_SHOP: &[Case] = &[
     ("status", "@", 0, "\nshop "),
     ("health", "@ --role writer", 0, "ok"),
     ("verify", "@", 0, "shop: every row agrees"),
+    ("compact", "@", 0, "shop: "),
     ("held list", "@", 0, "nothing is held"),
     ("held show", "@ 1", 2, "HELD_UNKNOWN"),
     ("held replay", "@ 1", 2, "HELD_UNKNOWN"),
