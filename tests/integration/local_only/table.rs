@@ -72,8 +72,9 @@ fn operations() -> BTreeSet<String> {
         let help = exit_and_text(&command.split(' ').chain(["--help"]).collect::<Vec<_>>()).1;
         help.lines().any(|line| line.trim_start().starts_with("--accept-loss"))
     };
-    // It is a promotion for each of several databases, whose leaders are gone.
-    let commands = commands.filter(accepts_loss).filter(|command| *command != "cluster recover");
+    // The first is a promotion for each of several databases, whose leaders are gone. The second runs without any node.
+    let others = ["cluster recover", "release"];
+    let commands = commands.filter(accepts_loss).filter(|command| !others.contains(command));
     commands.chain(["stop", "expiry"]).map(String::from).collect()
 }
 

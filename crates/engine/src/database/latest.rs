@@ -29,7 +29,7 @@ use syncline_transport::tunnel::PUSHING_SOURCE;
 use super::Database;
 use super::acknowledge::are_followers_at_work;
 use super::preset::Demand;
-use crate::options::{Role, Ship};
+use crate::options::Role;
 use crate::state::lock;
 use crate::state::read_promise::{RELIED_ON, Uptime};
 
@@ -283,10 +283,12 @@ impl Database {
     async fn send_question(&self) -> Option<AcknowledgedResponse> {
         let (shared, membership) = (self.shared(), &self.shared().membership);
         let mut changes = membership.watch_acks();
-        let source_url = || membership.state().source.as_ref().map(|(url, _)| url.clone());
-        // Neither a queue nor a source that pushes can be dialled. They tell by themselves.
-        let is_queue = shared.options.replication.ship == Ship::Queue;
-        let url = source_url().filter(|url| !is_queue && url != PUSHING_SOURCE)?;
+        // Neither a queue, which has no route, nor a source that pushes can be dialled. They tell by themselves.
+        let source_url = || {
+            let (url, route) = membership.state().source.clone()?;
+            (!route.is_empty() && url != PUSHING_SOURCE).then_some(url)
+        };
+        let url = source_url()?;
         let request = PeerRequest::Acknowledged(self.position());
         let is_replaced = async {
             while changes.changed().await.is_ok() && source_url().as_ref() == Some(&url) {}
