@@ -139,6 +139,10 @@ impl PeerUpstream {
                 _ => format!("{url} has nothing newer than this copy"),
             }));
         }
+        // This comes first, because reads take a source that has told nothing for one of the previous release.
+        drop(state);
+        self.shared.hear_acknowledged(source.response.acknowledged);
+        let mut state = self.shared.membership.state();
         state.source = has_route.then(|| (url.to_owned(), route.clone()));
         // A member's fetch stays open for long, so it goes by the beats.
         state.is_leader_read_only =
@@ -147,8 +151,6 @@ impl PeerUpstream {
             state.disputed = None;
             state.note = String::new();
         }
-        drop(state);
-        self.shared.hear_acknowledged(source.response.acknowledged);
         Ok(source)
     }
 
