@@ -89,7 +89,9 @@ impl Database {
     pub fn changes_after(&self, position: Position, bytes: usize) -> Result<Vec<Commit>> {
         // `watch` does not notify again when a commit that it has announced is acknowledged.
         let within = self.0.options().limits.busy_timeout;
-        let _ = syncline_base::net::run_blocking(self.0.wait_until_stable(self.position(), within));
+        let _ = syncline_base::net::run_blocking(
+            self.0.wait_until_stable(self.position(), Some(within)),
+        );
         let commits = self.0.acknowledged_changes_after(position, bytes)?;
         let mut subscriber =
             syncline_engine::Subscriber::new(self.0.shared(), Some(position.version));

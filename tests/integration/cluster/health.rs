@@ -54,7 +54,7 @@ fn a_leader_whose_disk_hangs_between_writes_says_so_and_is_replaced() {
     wait_finding(node, "disk-stalled");
     voters.insert((old + 1) % 3, 1);
     assert_eq!(attempt(node, "INSERT INTO t VALUES (2)", ""), Err("DISK_STALLED".into()));
-    assert!(attempt(node, "SELECT n FROM t", "").is_ok());
+    assert!(attempt(node, "SELECT n FROM t", "syncline-read: any").is_ok());
 
     Sickness::SyncsHang.end(node);
     voters.healthy();

@@ -3,7 +3,7 @@
 use super::deployment::{A, B, C, Deployment};
 use crate::support::client::run;
 use crate::support::ports::Ports;
-use crate::support::process::request;
+use crate::support::process::{Node, request};
 use crate::support::{retry, wait_until};
 
 fn ends_at_the_acknowledged_position(preset: &'static str) {
@@ -55,4 +55,52 @@ fn under_leader() {
 #[ignore = "it is slower than its neighbours: ./test --ci"]
 fn under_quorum() {
     ends_at_the_acknowledged_position("quorum");
+}
+
+/// The feed of a follower, or of a destination that hosts its queue and has got an unacknowledged commit.
+fn after_a_restart_without_the_leader(is_destination: bool) -> (u16, String) {
+    let dir = tempfile::tempdir().unwrap();
+    let ports = [(); 3].map(|()| Ports::reserve(3));
+    let [a, _, c] = ports.each_ref().map(|ports| format!("http://{}", ports.address(0)));
+    let settings = [
+        format!("preset = 'leader'\nqueue = '{c}'\n"),
+        format!("follow = ['{a}']\n"),
+        format!("preset = 'relay'\nqueue = '{c}'\nfollow = ['{a}']\n"),
+    ];
+    let mut nodes = Vec::new();
+    for ((name, ports), settings) in ["a", "b", "c"].into_iter().zip(ports).zip(settings) {
+        nodes.push(Node::on(ports, dir.path(), name, &settings));
+    }
+    nodes.iter_mut().for_each(Node::start);
+    let leader = nodes[A].listen;
+    let created = retry("a write", || run(leader, "CREATE TABLE IF NOT EXISTS t (item)", &[]));
+    run(leader, "INSERT INTO t VALUES ('tea')", &[]).unwrap();
+    let feed = format!("/v1/databases/main/changes?after={}", created.receipt());
+    let node = if is_destination { C } else { B };
+    let address = nodes[node].listen;
+    let read_feed = || request(address, "GET", &feed, "");
+    wait_until("the feed has it", || read_feed().is_ok_and(|(_, body)| body.contains("tea")));
+
+    nodes[B].kill();
+    run(leader, "INSERT INTO t VALUES ('piano')", &["Syncline-Timeout: 100ms"]).unwrap_err();
+    let count = |node| run(node, "SELECT count(*) FROM t", &[]).map(|answer| answer.numbers()[0]);
+    wait_until("the destination has it", || count(nodes[C].listen) == Ok(2));
+    [A, C].into_iter().for_each(|node| nodes[node].kill());
+    nodes[node].start();
+    retry("it serves its copy", || count(address));
+    read_feed().unwrap()
+}
+
+#[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn a_destination_remembers_what_is_acknowledged() {
+    let (status, feed) = after_a_restart_without_the_leader(true);
+    assert!(status == 200 && feed.contains("tea") && !feed.contains("piano"), "{feed}");
+}
+
+#[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn a_follower_that_does_not_know_what_is_acknowledged_says_so() {
+    let (status, feed) = after_a_restart_without_the_leader(false);
+    assert!(status == 503 && feed.contains("LEADER_UNCONFIRMED"), "{feed}");
 }

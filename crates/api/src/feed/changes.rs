@@ -37,7 +37,7 @@ pub(crate) async fn changes(node: &Arc<Node>, database: &Database, call: &ApiReq
     let after = resumes_after.unwrap_or_else(|| database.position());
     // A subscriber would keep this position, so it must be one that stays.
     if resumes_after.is_none() {
-        database.wait_until_stable(after, database.options().limits.busy_timeout).await?;
+        database.wait_until_stable(after, None).await?;
     }
     match subscribe(node, database, call, after, resumes_after.is_some()).await {
         Ok(response) => Ok(response),
@@ -59,7 +59,14 @@ async fn subscribe(
     let mut until = None;
     if !flag(&head.uri, "follow")? {
         let end = database.position();
-        let _ = database.wait_until_stable(end, CHECK_EVERY).await;
+        let is_stable = database.wait_until_stable(end, Some(CHECK_EVERY)).await;
+        // An empty answer would tell the subscriber that it has every acknowledged commit.
+        if database.acknowledged_version() <= after.version
+            && after != end
+            && !database.knows_what_is_acknowledged()
+        {
+            is_stable?;
+        }
         until = Some(end.version);
     }
     let accept = head.headers.get(ACCEPT).and_then(|accept| accept.to_str().ok());
@@ -211,7 +218,8 @@ impl Subscription {
                     continue;
                 }
             } else {
-                let is_stable = self.database.wait_until_stable(head, CHECK_EVERY).await.is_ok();
+                let is_stable =
+                    self.database.wait_until_stable(head, Some(CHECK_EVERY)).await.is_ok();
                 let has_more = self.database.acknowledged_version() > self.at.version;
                 // If the history has lost this subscriber's position, the next read says so.
                 if is_stable || has_more || !self.database.has(self.at) {

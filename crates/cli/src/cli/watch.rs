@@ -142,6 +142,8 @@ impl WatchState {
             let history = self.histories.entry(database.name.clone()).or_default();
             history.see(now, database);
             let mut cells: Vec<String> = row(database);
+            // The rate takes the digest's place, so that the line fits a terminal.
+            cells.pop();
             cells.push(format!("{:.1}", history.rate));
             self.cells.insert(database.name.clone(), cells);
         }
@@ -235,8 +237,12 @@ impl WatchState {
 
     /// The databases, what has changed since the last time in bold.
     fn table(&self) -> Vec<Vec<Span>> {
-        let head: Vec<String> =
-            HEAD.iter().copied().chain(["COMMITS/S"]).map(str::to_owned).collect();
+        let head: Vec<String> = HEAD[..HEAD.len() - 1]
+            .iter()
+            .copied()
+            .chain(["COMMITS/S"])
+            .map(str::to_owned)
+            .collect();
         let rows: Vec<&Vec<String>> = std::iter::once(&head).chain(self.cells.values()).collect();
         let width = |column: usize| {
             let cells = rows.iter().filter_map(|row| row.get(column));

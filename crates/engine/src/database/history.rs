@@ -267,11 +267,10 @@ impl Database {
             Item::Row { table, rowid, values } => each(SnapshotItem::Row { table, rowid, values }),
             Item::Sequence(..) | Item::Setting(..) => Ok(()),
         };
-        let within = self.options().limits.busy_timeout;
         let mut subscriber = Subscriber::new(self.shared(), None);
         self.with_reader(|reader| {
             in_snapshot(reader.db, || {
-                run_blocking(self.wait_until_stable(reader.position()?, within))?;
+                run_blocking(self.wait_until_stable(reader.position()?, None))?;
                 let position = reader.snapshot(&mut each_item)?.position;
                 subscriber.was_given(position.version);
                 Ok(position)

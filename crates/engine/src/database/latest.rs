@@ -29,7 +29,7 @@ use syncline_transport::tunnel::PUSHING_SOURCE;
 use super::Database;
 use super::acknowledge::are_followers_at_work;
 use super::preset::Demand;
-use crate::options::Role;
+use crate::options::{OnTimeout, Role};
 use crate::state::lock;
 use crate::state::read_promise::{RELIED_ON, Uptime};
 
@@ -101,9 +101,12 @@ impl Database {
         }
         let state = shared.membership.state();
         let (led, roster) = (state.leadership.epoch()?, &state.file.record.roster);
+        // Such a leader acknowledges alone whatever waits, also the commits from before its restart.
+        let may_degrade = self.options().replication.on_timeout == OnTimeout::Degrade;
         let count = match roster.granted {
             Some(count) => state.complete_epoch().map(|_| count)?,
             None if state.leadership.is_degraded() => 0,
+            None if may_degrade && led.able(roster).next().is_none() => 0,
             None => needed(level, roster),
         };
         led.confirmations.shared_version(roster, count, here)
@@ -158,9 +161,21 @@ impl Database {
         self.repeat_until_done(timeout, attempt).await
     }
 
-    /// Fails unless `position` is acknowledged within `within`.
-    pub async fn wait_until_stable(&self, position: Position, within: Duration) -> Result<()> {
-        match self.wait_for_fate(position, Some(within)).await {
+    /// False if more may have been acknowledged than this node knows of, as after its restart or promotion.
+    pub fn knows_what_is_acknowledged(&self) -> bool {
+        match self.role() {
+            Role::Writer => self.acknowledged_by_own_followers().is_some(),
+            Role::Reader => self.shared().membership.state().source.is_some(),
+        }
+    }
+
+    /// Fails unless `position` is acknowledged `within` that time, or else as soon as a write would have to be.
+    pub async fn wait_until_stable(
+        &self,
+        position: Position,
+        within: Option<Duration>,
+    ) -> Result<()> {
+        match self.wait_for_fate(position, within).await {
             Ok(Fate::Acknowledged) => Ok(()),
             Ok(Fate::Undone) => Err(read_undone()),
             Err(_) => Err(Error::unavailable(
@@ -358,7 +373,8 @@ impl Database {
             match attempted {
                 Attempt::Done(done) => return Ok(done),
                 Attempt::FollowersAtWork if timeout.is_none() => {
-                    let extended = Instant::now() + QUESTION_TIMEOUT;
+                    // The next attempt may wait for another read's question, and then for its own.
+                    let extended = Instant::now() + 2 * QUESTION_TIMEOUT;
                     deadline = deadline.max(extended.min(began + limits.schema_statement));
                 }
                 Attempt::FollowersAtWork | Attempt::Failed => {}

@@ -18,7 +18,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use syncline_base::change::Position;
-use syncline_base::change::member::rank;
+use syncline_base::change::member::{Acknowledged, rank};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 use syncline_base::net::{run_blocking, wait};
@@ -30,6 +30,7 @@ use crate::follow::follower::Upstream;
 use crate::follow::queue_end::QueueRest;
 use crate::leader::upstream::PeerUpstream;
 use crate::state::freshness::age_of;
+use crate::state::membership::acknowledged_file;
 use crate::state::task::closing;
 use crate::state::{Shared, lock};
 
@@ -61,6 +62,8 @@ pub(super) struct QueueUpstream {
     consumer: Consumer,
     name: String,
     fallback: Option<DirectFallback>,
+    /// The acknowledged position in its file.
+    saved: Option<Acknowledged>,
 }
 
 impl QueueUpstream {
@@ -71,7 +74,8 @@ impl QueueUpstream {
         reader.resume(lock(&shared.queue).bookmark);
         let options = &shared.options;
         let consumer = Consumer::new(reader, options.data_dir.clone(), options.heartbeat());
-        QueueUpstream { shared, nodes, consumer, name, fallback: None }
+        let saved = acknowledged_file(options).load().ok().flatten().flatten();
+        QueueUpstream { shared, nodes, consumer, name, fallback: None, saved }
     }
 
     /// Begins a fallback to a node, or goes on with the one that has begun.
@@ -114,7 +118,7 @@ impl QueueUpstream {
                 polled = consumer.poll(me.position, me.lineage) => Ok(polled),
             }
         })?;
-        consumer.acknowledged.into_iter().for_each(|heard| shared.hear_acknowledged(heard));
+        note_acknowledged(shared, consumer.acknowledged, &mut self.saved);
         let unread = polled.is_ok().then(|| consumer.reader.unread());
         // An error drops the delivery. Its commits may have been read long ago, and SQS would not give them again.
         if polled.is_ok() && !consumer.delivery.has_commits() && consumer.is_forwarder_silent() {
@@ -138,6 +142,19 @@ impl QueueUpstream {
         view.rereads += consumer.rereads() - rereads;
         view.asks_resend &= consumer.needs_node() && !consumer.delivery.has_commits();
         polled
+    }
+}
+
+/// Stores what is acknowledged, unless that is `saved` already. `heard` is none unless a message has come.
+fn note_acknowledged(
+    shared: &Shared,
+    heard: Option<Option<Acknowledged>>,
+    saved: &mut Option<Acknowledged>,
+) {
+    heard.into_iter().for_each(|heard| shared.hear_acknowledged(heard));
+    let known = shared.membership.state().acknowledged;
+    if std::mem::replace(saved, known) != known {
+        acknowledged_file(&shared.options).save_unsynced(&known);
     }
 }
 
@@ -202,11 +219,7 @@ impl Upstream for QueueUpstream {
         if self.fallback.is_none() {
             lock(&shared.queue).bookmark = self.consumer.bookmark;
             // Again, because this copy may only now have entered that epoch.
-            self.consumer
-                .acknowledged
-                .take()
-                .into_iter()
-                .for_each(|it| shared.hear_acknowledged(it));
+            note_acknowledged(shared, self.consumer.acknowledged.take(), &mut self.saved);
             let acknowledged = shared.membership.state().acknowledged;
             let common = acknowledged.map_or(Some(position.version), |it| {
                 it.end_in(&lock(&shared.lineage), position.version)
@@ -216,6 +229,7 @@ impl Upstream for QueueUpstream {
             return Ok(age_of(self.consumer.delivery.complete_at, shared.now()));
         }
         let age = self.nodes.caught_up()?;
+        note_acknowledged(shared, None, &mut self.saved);
         if let Some(fallback) =
             self.fallback.take_if(|fallback| rank(position) >= rank(fallback.target))
         {

@@ -102,8 +102,7 @@ pub(crate) struct MemberState {
     pub retired: Option<(Confirmations, Roster)>,
     pub beat: u64,
     pub read_promise: ReadPromise,
-    /// What its sources have said to be acknowledged. None if its source does not say: that of the previous release,
-    /// or a queue until its first message.
+    /// What its sources have said to be acknowledged. None if its source runs the previous release, which does not say.
     pub acknowledged: Option<Acknowledged>,
     /// When this follower last sent a fetch.
     pub fetched: Option<Instant>,
@@ -167,6 +166,13 @@ impl MemberState {
     pub fn recorded_level(&self) -> Option<Level> {
         self.file.record.roster.acknowledge.parse().ok()
     }
+}
+
+/// What a destination has last read in its queue, which says nothing more once the leader is gone. An older value only
+/// holds commits back.
+pub(crate) fn acknowledged_file(options: &DatabaseOptions) -> StateFile<'_, Option<Acknowledged>> {
+    let nothing = IfDamaged::Assume(|| Some(Acknowledged::default()));
+    StateFile::of(options, "acknowledged", json(), nothing)
 }
 
 /// What a database and its node's cluster tell each other. Without a cluster it stays empty.
@@ -294,7 +300,10 @@ impl Membership {
         if own_disk {
             disk.watch_for_stalls(stall_after);
         }
-        let acknowledged = (options.replication.ship != Ship::Queue).then(Acknowledged::default);
+        let acknowledged = match options.replication.ship {
+            Ship::Queue => acknowledged_file(options).load()?.flatten(),
+            _ => Some(Acknowledged::default()),
+        };
         Ok(Membership {
             own_disk: AtomicBool::new(own_disk),
             relies_on_followers: AtomicBool::default(),
