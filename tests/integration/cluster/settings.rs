@@ -66,3 +66,24 @@ fn a_tenant_is_not_led_by_a_node_with_other_limits_or_another_template() {
     let status = voters.wait(2, "a node leads", |it| leader(it, "shop").is_some());
     assert_eq!(leader(&status, "shop"), Some("n2"));
 }
+
+#[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn a_tenant_is_not_placed_only_on_a_node_with_another_template() {
+    let usual = "[template]\nforeign_keys = false\n";
+    let mut voters = Voters::steady(&[usual, usual, ""]);
+    voters.all().for_each(|i| voters.start(i));
+    voters.wait_problem(2, "template.foreign_keys: false at n0, n1; true at n2");
+    let nodes_of = |name: &str| voters.wait_entry(2, name, |_| true).nodes;
+    for name in ["one", "two", "three", "four"] {
+        voters.operate(2, &format!("database create URL {name} --copies 1"));
+        assert_ne!(nodes_of(name), ["n2"]);
+    }
+    voters.assert_refused(2, "database create URL five --to n2", "template.foreign_keys");
+    voters.assert_refused(0, "database move URL one --to n2", "template.foreign_keys");
+
+    // n0 has more copies, which would otherwise make it the one to go.
+    voters.create(2, "shop", &[0, 2]);
+    voters.operate(2, "database move URL shop --copies 1");
+    assert_ne!(nodes_of("shop"), ["n2"]);
+}

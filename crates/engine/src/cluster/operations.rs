@@ -17,6 +17,7 @@ use syncline_protocol::order::placement::{Placement, is_key, name_in};
 use syncline_transport::message::{Carrier, refused};
 use tokio::task::spawn_blocking;
 
+use super::manager::agreement::differs_from_most;
 use super::manager::duty::ElectionInput;
 use super::manager::report::Neighbour;
 use super::manager::{MANAGER, check_reachable, from_json, to_json, unknown_node};
@@ -186,10 +187,7 @@ impl Cluster {
         let nodes = self.0.manager.presence.nodes();
         let input = ElectionInput { database, record: &record, nodes: &nodes };
         if let Some(key) = input.node(candidate).and_then(|node| input.barring_key(node)) {
-            let message = format!("{candidate} differs from most nodes in {key}");
-            return Err(Error::invalid(codes::CONFIG_CONFLICT, message).hint(
-                "correct its configuration and restart it, or first change the other nodes; `syncline cluster status` shows the values",
-            ));
+            return Err(differs_from_most(candidate, key));
         }
         let Some(better) = input.better_leader() else { return Ok(()) };
         let message = format!(

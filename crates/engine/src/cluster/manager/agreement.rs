@@ -1,4 +1,5 @@
-//! Which nodes have other settings than the majority. `duty` keeps those from leading.
+//! Which nodes have other settings than the majority. `duty` keeps those from leading, and `plan` from
+//! having all copies of a database.
 //!
 //! Each node records its settings in the register when it starts. Heartbeats would not do: a failover is decided while
 //! one node is down, and its values are what tells the right one of two survivors from the wrong one.
@@ -10,11 +11,13 @@
 
 use std::sync::Arc;
 
+use syncline_base::codes;
+use syncline_base::error::Error;
 use syncline_protocol::order::placement::is_key;
 
 use super::directory::{NODE_SETTINGS_PREFIX, NodeSettings, Settings};
 use super::group::Manager;
-use super::report::Outvoted;
+use super::report::{Neighbour, Outvoted};
 use crate::cluster::raft::Swap;
 
 pub(crate) const LIMITS: &str = "limits.";
@@ -37,6 +40,19 @@ pub(crate) fn outvoted(nodes: &NodeSettings) -> Outvoted {
         Arc::new(lost.map(|(key, _)| key.clone()).collect())
     };
     nodes.iter().map(|(name, settings)| (name.clone(), keys_of(settings))).collect()
+}
+
+/// A limit, or a key of `section`, in which a majority agrees on another value than that of `node`.
+pub(crate) fn outvoted_key<'n>(node: &'n Neighbour, section: &str) -> Option<&'n String> {
+    let keys = node.outvoted_in.as_ref()?;
+    keys.iter().find(|key| key.starts_with(section) || key.starts_with(LIMITS))
+}
+
+/// Refuses a command that would make `node` lead with its own value of `key`.
+pub(crate) fn differs_from_most(node: &str, key: &str) -> Error {
+    Error::invalid(codes::CONFIG_CONFLICT, format!("{node} differs from most nodes in {key}")).hint(
+        "correct its configuration and restart it, or first change the other nodes; `syncline cluster status` shows the values",
+    )
 }
 
 impl Manager {

@@ -41,7 +41,7 @@ use syncline_protocol::order::grant::{EpochRecord, Grant, Mandate};
 use syncline_protocol::order::placement::{Existence, Placement};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use super::agreement::{LIMITS, section_of};
+use super::agreement::{outvoted_key, section_of};
 use super::report::{Activity, CopyReport, Neighbour};
 
 /// What one node knows about one database.
@@ -321,9 +321,9 @@ impl<'a> ElectionInput<'a> {
 
     /// A setting of this database in which a majority agrees on another value than that of `node`.
     fn outvoted_key<'n>(&self, node: &'n Neighbour) -> Option<&'n String> {
-        let keys = node.outvoted_in.as_ref().filter(|keys| !keys.is_empty())?;
-        let section = section_of(self.database);
-        keys.iter().find(|key| key.starts_with(&section) || key.starts_with(LIMITS))
+        // Most nodes differ in nothing, and this is asked for thousands of databases.
+        node.outvoted_in.as_ref().filter(|keys| !keys.is_empty())?;
+        outvoted_key(node, &section_of(self.database))
     }
 
     /// The setting for which `node` leaves the lead to another member, if there is one.

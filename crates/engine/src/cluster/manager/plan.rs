@@ -13,6 +13,10 @@
 //! Only repairs are made while a node is silent but not yet dead, or for a placement that an operator has pinned. Every
 //! other change lowers a sum that no later row raises, so a cluster that is left alone comes to rest.
 //!
+//! A database needs one node that *agrees* with the majority's settings, which then leads it. So such a node is added
+//! first and removed last, and only a repair that finds none goes without. Being outvoted is no reason for a change:
+//! in a rolling change of a setting it happens to most nodes in turn.
+//!
 //! Left out: sizes and load. Every database counts as one.
 
 use std::collections::BTreeSet;
@@ -45,6 +49,8 @@ pub struct Site {
     /// False for a node that is only there to vote.
     pub takes_copies: bool,
     pub is_voter: bool,
+    /// A majority agrees on other settings for placed databases, or its own are not recorded yet.
+    pub is_outvoted: bool,
 }
 
 impl Site {
@@ -54,6 +60,11 @@ impl Site {
 
     fn is_lost(&self) -> bool {
         self.availability == Availability::Dead || self.is_drained
+    }
+
+    /// Whether it may keep copies, and would lead them with the majority's settings.
+    pub(crate) fn agrees(&self) -> bool {
+        !self.is_outvoted && self.takes_copies && !self.is_lost()
     }
 }
 
@@ -107,6 +118,16 @@ impl Planner {
         site.is_lost() || !site.takes_copies
     }
 
+    fn count_agreeing(&self, nodes: &[String]) -> usize {
+        let sites = nodes.iter().filter_map(|name| self.index(name));
+        sites.filter(|site| self.sites[*site].agrees()).count()
+    }
+
+    /// Whether none of `nodes` agrees, although another node does.
+    fn is_left_to_outvoted(&self, nodes: &[String]) -> bool {
+        self.count_agreeing(nodes) == 0 && self.sites.iter().any(Site::agrees)
+    }
+
     /// How many of `nodes` are in the zone of `site`. Nodes without a zone share none.
     fn in_zone_of(&self, site: usize, nodes: &[String]) -> usize {
         let zone = &self.sites[site].zone;
@@ -117,13 +138,16 @@ impl Planner {
         sites.filter(|other| *other != site && self.sites[*other].zone == *zone).count()
     }
 
-    /// The best node to add to `nodes`: in the zone with the fewest of them, and with the fewest copies.
+    /// The best node to add to `nodes`: one that agrees if none of them does, in the zone with the fewest of them, and
+    /// with the fewest copies.
     fn best_addition(&self, id: PlacedId, nodes: &[String], not: &[String]) -> Option<usize> {
         let is_free =
             |site: &usize| self.takes_copies(*site) && !not.contains(&self.sites[*site].name);
+        let must_agree = self.count_agreeing(nodes) == 0;
         (0..self.sites.len()).filter(is_free).min_by_key(|site| {
             let hash = xxh3_64_with_seed(self.sites[*site].name.as_bytes(), id.0);
-            (self.in_zone_of(*site, nodes), self.copies[*site], hash)
+            let is_unfit = must_agree && !self.sites[*site].agrees();
+            (is_unfit, self.in_zone_of(*site, nodes), self.copies[*site], hash)
         })
     }
 
@@ -175,6 +199,9 @@ impl Planner {
                     continue;
                 }
                 let Some(nodes) = rule(self, *database) else { continue };
+                if urgency > 0 && self.is_left_to_outvoted(&nodes) {
+                    continue;
+                }
                 self.count(&database.placement.nodes, -1);
                 self.count(&nodes, 1);
                 changes.push((index, nodes));
@@ -196,13 +223,18 @@ impl Planner {
         nodes
     }
 
-    /// The place of the node that is missed least: one that must be left, or else one in the fullest zone.
+    /// The place of the node that is missed least: one that must be left, or else one in the fullest zone,
+    /// but not the last that agrees.
     fn most_dispensable(&self, nodes: &[String]) -> usize {
+        let agreeing = self.count_agreeing(nodes);
         let dispensability = |place: &usize| {
-            let Some(site) = self.index(&nodes[*place]) else { return (true, true, usize::MAX, 0) };
+            let Some(site) = self.index(&nodes[*place]) else {
+                return (true, true, true, usize::MAX, 0);
+            };
             let is_silent = self.sites[site].availability == Availability::Silent;
+            let is_spare = agreeing > 1 || !self.sites[site].agrees();
             let in_zone = self.in_zone_of(site, nodes);
-            (self.must_be_left(&nodes[*place]), is_silent, in_zone, self.copies[site])
+            (self.must_be_left(&nodes[*place]), is_silent, is_spare, in_zone, self.copies[site])
         };
         (0..nodes.len()).max_by_key(dispensability).expect("a placement has a node")
     }

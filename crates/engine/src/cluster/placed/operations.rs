@@ -10,6 +10,7 @@ use syncline_protocol::order::grant::EpochRecord;
 use syncline_protocol::order::placement::{Existence, PlacedId, Placement, is_name};
 
 use super::{DatabaseEntry, MAX_CREATIONS, Operation, Patience, Placed, unknown_database};
+use crate::cluster::manager::agreement::{TEMPLATE, differs_from_most, outvoted_key};
 use crate::cluster::manager::directory::{PlacedRecord, name_key};
 use crate::cluster::manager::duty::ElectionInput;
 use crate::cluster::manager::plan::{Availability, Planner, Site};
@@ -85,6 +86,8 @@ impl Placed {
         let answered = self.manager.presence.answered();
         let mut sites = Vec::new();
         for node in self.manager.presence.nodes().into_iter().filter(|node| node.belongs()) {
+            let is_outvoted =
+                outvoted_key(&node, TEMPLATE).is_some() || node.has_unrecorded_settings();
             let name = node.contact.name;
             let silence = answered.get(&name).unwrap_or(&self.started).elapsed();
             let is_busy = node.is_leaving
@@ -101,6 +104,7 @@ impl Placed {
                 takes_copies: node.traits.as_ref().is_none_or(|it| it.takes_copies),
                 zone: node.traits.map(|it| it.zone).unwrap_or_default(),
                 is_voter: node.is_voter,
+                is_outvoted,
                 availability,
                 name,
             });
@@ -162,7 +166,26 @@ impl Placed {
                     .hint("choose another node, or try again when it is healthy"));
             }
         }
+
+        // One of these nodes will lead, with its own settings.
+        let neighbours = self.manager.presence.nodes();
+        let key_of = |name: &String| {
+            outvoted_key(neighbours.iter().find(|node| node.contact.name == *name)?, TEMPLATE)
+        };
+        let keys: Option<Vec<&String>> = nodes.iter().map(key_of).collect();
+        if let Some([key, ..]) = keys.as_deref()
+            && sites.iter().any(Site::agrees)
+        {
+            return Err(differs_from_most(&nodes[0], key));
+        }
         Ok(())
+    }
+
+    /// A node records its settings just after it has joined. Until then, the majority may look different.
+    async fn wait_for_node_settings(&self) {
+        let is_awaited = |node: &Neighbour| node.answers && node.has_unrecorded_settings();
+        let patience = Patience::of(self.lease());
+        while self.manager.presence.nodes().iter().any(is_awaited) && patience.pause().await {}
     }
 
     fn choose_nodes(
@@ -320,6 +343,7 @@ impl Placed {
             self.ensure_no_backup_awaits(name).await?;
         }
 
+        self.wait_for_node_settings().await;
         let id = PlacedId(random()?);
         let placement = Placement {
             name: name.into(),
@@ -482,6 +506,7 @@ impl Placed {
         accept_loss: bool,
     ) -> Result<DatabaseEntry> {
         self.prepare_change().await?;
+        self.wait_for_node_settings().await;
         let (key, placed) = self.lookup(name).await?.ok_or_else(|| unknown_database(name))?;
         let present = placed.placement();
         let wanted = if to.is_empty() { copies.unwrap_or(present.copies) } else { to.len() };

@@ -23,6 +23,10 @@ fn must_be_left(site: &Site) -> bool {
     site.availability == Availability::Dead || site.is_drained || !site.takes_copies
 }
 
+fn agrees(site: &Site) -> bool {
+    !site.is_outvoted && !must_be_left(site)
+}
+
 impl Cluster {
     fn random(random: &mut Random) -> Cluster {
         use Availability::*;
@@ -38,6 +42,7 @@ impl Cluster {
             },
             is_drained: is_troubled && random.percent(10),
             takes_copies: !is_troubled || random.percent(90),
+            is_outvoted: is_troubled && random.percent(25),
             is_voter: index < 3,
         };
         let sites: Vec<Site> = (0..3 + random.below(7)).map(|index| site(index, random)).collect();
@@ -91,6 +96,13 @@ impl Cluster {
         assert!(nodes.len() >= old.nodes.len().min(old.copies), "{old:?} shrinks to {nodes:?}");
         let added: Vec<_> = nodes.iter().filter(|name| !old.has(name)).collect();
         assert!(added.iter().all(|name| takes_copies(self.site(name))));
+        let has_agreeing = |nodes: &[String]| nodes.iter().any(|name| agrees(self.site(name)));
+        if !added.is_empty() && self.sites.iter().any(|site| takes_copies(site) && agrees(site)) {
+            assert!(has_agreeing(nodes), "{old:?} is left to the outvoted {nodes:?}");
+        }
+        if old.nodes.iter().map(|name| self.site(name)).any(|it| takes_copies(it) && agrees(it)) {
+            assert!(has_agreeing(nodes), "{old:?} loses its last node that agrees");
+        }
         if old.nodes.len() == nodes.len() {
             assert!(added.len() <= 1, "{old:?} changes at once to {nodes:?}");
             let is_repair = old.nodes.iter().any(|name| must_be_left(self.site(name)));
@@ -101,7 +113,7 @@ impl Cluster {
     }
 
     fn check_rest(&self) {
-        let is_healthy = self.sites.iter().all(takes_copies);
+        let is_healthy = self.sites.iter().all(|site| takes_copies(site) && agrees(site));
         for (placement, prefer) in self.databases.iter().zip(&self.prefer) {
             if self.sites.iter().any(|site| takes_copies(site) && !placement.has(&site.name)) {
                 assert_eq!(placement.nodes.len(), placement.copies);
@@ -166,6 +178,23 @@ fn a_cluster_that_is_left_alone_comes_to_rest_repaired_spread_and_balanced() {
     }
 }
 
+#[test]
+fn a_rolling_change_of_a_setting_moves_nothing() {
+    for seed in 0..100 {
+        let mut cluster = Cluster::random(&mut Random::new(seed));
+        cluster.sites.iter_mut().for_each(|site| site.is_outvoted = false);
+        assert!((0..500).any(|_| !cluster.take_turn()));
+        let count = cluster.sites.len();
+        for changed in 1..count {
+            for (index, site) in cluster.sites.iter_mut().enumerate() {
+                let others = if index < changed { count - changed } else { changed };
+                site.is_outvoted = 2 * others > count;
+            }
+            assert!(!cluster.take_turn(), "seed {seed}, with {changed} nodes changed");
+        }
+    }
+}
+
 /// Four healthy nodes, and two databases on the first three.
 fn lopsided() -> Cluster {
     let site = |index| Site {
@@ -174,6 +203,7 @@ fn lopsided() -> Cluster {
         availability: Availability::Up,
         is_drained: false,
         takes_copies: true,
+        is_outvoted: false,
         is_voter: index < 3,
     };
     let nodes = ["n0", "n1", "n2"].map(String::from).into();
