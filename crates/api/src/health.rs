@@ -71,13 +71,19 @@ pub(super) async fn ready(node: &Node, call: &ApiRequest) -> ApiResult {
             reasons
                 .extend(placed.why_unavailable(&name).await?.map(|why| format!("{name}: {why}")));
         }
+    } else if databases.is_empty() && node.placed.get().is_some_and(|it| it.is_cut_off()) {
+        // No configured database speaks for this node.
+        reasons.push("this node reaches no other node of its cluster".into());
     }
     if let Some(limit) = max_stale {
         // A leader asks its followers. The outcome shows in its status.
         join_all(databases.iter().map(|database| database.ensure_fresh(limit, None))).await;
     }
     for status in statuses_of(databases).await? {
-        let found = unready(&status, role.as_deref(), max_stale);
+        let lacks_leader =
+            node.cluster.as_ref().is_some_and(|it| it.lacks_leader_for_reads(&status.name));
+        let found = unready(&status, role.as_deref(), max_stale)
+            .or_else(|| lacks_leader.then(|| "no leader is confirmed".into()));
         reasons.extend(found.map(|reason| match principal.on(&status.name).has(Scopes::ALL) {
             true => format!("{}: {reason}", status.name),
             false => "a database is not ready".to_owned(),

@@ -35,7 +35,8 @@ fn a_replaced_leader_is_neither_fresh_nor_ready_to_write() {
     voters.cut(|from, to| from == old || to == old);
     voters.insert(other, 1);
     assert_eq!(read("1s"), Err("STALE".into()));
-    assert!(is_ready(node, "") && !is_ready(node, "?role=writer"));
+    assert!(!is_ready(node, "?role=writer"));
+    wait_until("it is not ready for reads either", || !is_ready(node, ""));
     assert_eq!(health(node)["grade"], "read-only");
     assert_eq!(voters.cli(old, "status URL").0, 1);
     let metrics = request(node.admin, "GET", "/metrics", "").unwrap().1;
@@ -190,4 +191,57 @@ fn a_voter_that_is_down_does_not_keep_a_restarted_node_from_being_ready() {
     voters.kill(1);
     voters.start(1);
     wait_until("it is ready", || is_ready(&voters.group.nodes[1], "?max_stale=10s"));
+}
+
+/// A load balancer kept sending requests to a member at which every default read failed.
+#[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn a_member_that_is_cut_off_is_ready_only_for_a_database_that_reads_any_copy() {
+    let voters = three(&format!("{QUORUM}default = true\n[databases.loose]\nread = 'any'\n"));
+    let alone = (voters.healthy() + 1) % 3;
+    let node = &voters.group.nodes[alone];
+    wait_until("it is ready", || is_ready(node, ""));
+
+    voters.cut(|from, to| from == alone || to == alone);
+    wait_until("it is not ready", || !is_ready(node, ""));
+    voters.assert_refused(alone, "health URL/main", "main: no leader is confirmed");
+    assert_eq!(attempt(node, "SELECT n FROM t", ""), Err("LEADER_UNCONFIRMED".into()));
+    assert!(is_ready(node, "?database=loose"));
+    voters.operate(alone, "health URL");
+
+    voters.cut(|_, _| false);
+    wait_until("it is ready again", || is_ready(node, ""));
+}
+
+#[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn the_survivors_stay_ready_through_a_failover() {
+    let mut voters = Voters::configured(&[QUORUM; 3]).started();
+    let old = voters.healthy();
+    voters.group.nodes.iter_mut().for_each(|node| node.wait_ready());
+    voters.kill(old);
+    let survivors = [1, 2].map(|step| &voters.group.nodes[(old + step) % 3]);
+    wait_until("another node leads", || {
+        assert!(survivors.iter().all(|node| is_ready(node, "")));
+        survivors.iter().any(|node| is_ready(node, "?role=writer"))
+    });
+}
+
+#[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn a_node_with_only_closed_tenants_is_ready_unless_it_is_cut_off() {
+    let settings = "lease = '1s'\n[template]\nclose_after = '1s'\n";
+    let voters = Voters::configured(&[settings; 3]).with_faults().started_empty();
+    voters.create(0, "shop", &[0, 1, 2]);
+    voters.wait_entry(0, "shop", |it| it.state == "closed");
+    let nodes = &voters.group.nodes;
+    wait_until("all are ready", || nodes.iter().all(|node| is_ready(node, "")));
+
+    voters.cut(|from, to| from == 0 || to == 0);
+    wait_until("it is not ready", || !is_ready(&nodes[0], ""));
+    voters.assert_refused(0, "health URL/shop", "shop: no leader is confirmed");
+    assert!(is_ready(&nodes[1], "") && is_ready(&nodes[2], ""));
+
+    voters.cut(|_, _| false);
+    wait_until("it is ready again", || is_ready(&nodes[0], ""));
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use syncline_base::change::member::{rank, term_of};
 use syncline_base::codes;
@@ -25,6 +25,12 @@ use crate::state::lock;
 use crate::state::read_promise::PROMISE;
 use crate::state::task::closing;
 
+/// How long an ordinary failover leaves a database without a confirmed leader: a lease for a leader that still answers,
+/// another for the members in line, and the promises that delay the seal.
+pub(super) fn failover_time(lease: Duration) -> Duration {
+    2 * lease + PROMISE
+}
+
 /// Why a placed copy is open.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Demand {
@@ -44,6 +50,8 @@ pub(super) struct Hosted {
     is_closed: Mutex<bool>,
     /// When this copy was last seen as a member of an epoch with a confirmed leader, and in step with it.
     in_step_at: Mutex<Option<Instant>>,
+    /// It has had no confirmed leader for longer than [`failover_time`].
+    pub(super) is_leaderless: AtomicBool,
 }
 
 /// The open databases of a node.
@@ -161,6 +169,7 @@ impl Hosted {
             demand: Mutex::new(demand),
             is_closed: Mutex::default(),
             in_step_at: Mutex::default(),
+            is_leaderless: AtomicBool::new(false),
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -219,6 +220,14 @@ impl Cluster {
     /// The voters for which this node's first readiness waits.
     pub fn awaited_voters(&self) -> Vec<String> {
         self.0.manager.awaited_voters()
+    }
+
+    /// Whether default reads of this configured database fail here for lack of a leader. False during an ordinary
+    /// failover, through which they wait.
+    pub fn lacks_leader_for_reads(&self, database: &str) -> bool {
+        self.0.hosted.get(database).is_some_and(|hosted| {
+            hosted.database.options().reads_latest && hosted.is_leaderless.load(Ordering::Relaxed)
+        })
     }
 
     pub(super) fn hosted(&self, database: &str) -> Result<Arc<Hosted>> {

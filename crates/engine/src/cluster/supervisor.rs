@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use syncline_base::change::Version;
@@ -16,7 +16,7 @@ use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::candidacy::Candidacy;
-use super::hosted::Hosted;
+use super::hosted::{Hosted, failover_time};
 use super::manager::Manager;
 use super::manager::agreement::outvoted;
 use super::manager::directory::{NodeSettings, Settings};
@@ -246,6 +246,8 @@ impl Supervisor {
         one.confirming =
             confirmed.map(|last| situation.confirming(last).map(|member| member.id).collect());
         one.unconfirmed_since = one.unconfirmed_since.or(Some(now)).filter(|_| confirmed.is_none());
+        let is_leaderless = one.unconfirmed_since.is_some_and(|it| now > it + failover_time(lease));
+        one.hosted.is_leaderless.store(is_leaderless, Ordering::Relaxed);
         let (Some(last), Some(own)) = (last, one.report) else { return };
         let is_silent = situation.node(&last.leader.name).is_none() && now >= self.started + lease;
         let membership = &one.hosted.database.shared().membership;

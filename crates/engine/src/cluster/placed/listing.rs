@@ -8,6 +8,7 @@ use syncline_base::net::Address;
 use syncline_protocol::order::placement::{Existence, Placement, name_in};
 
 use super::{Placed, unknown_database};
+use crate::cluster::hosted::failover_time;
 use crate::cluster::manager::directory::PlacedRecord;
 use crate::cluster::manager::duty::ElectionInput;
 use crate::cluster::manager::report::Neighbour;
@@ -171,6 +172,20 @@ impl Placed {
         }
         let entry = self.entry(&key, &placed, &self.manager.presence.nodes());
         Ok(entry.leader.is_none().then(|| "no leader is confirmed".into()))
+    }
+
+    /// Whether this node has databases whose reads need a leader, and no other node has answered for longer than an
+    /// ordinary failover takes. It looks at no copy, so it holds for closed ones too.
+    pub fn is_cut_off(&self) -> bool {
+        if !self.options.template.reads_latest || !self.has_databases() {
+            return false;
+        }
+        let answered = self.manager.presence.answered();
+        let mut others = self.manager.nodes();
+        others.retain(|node| node.name != self.own_name());
+        let last =
+            others.iter().map(|node| answered.get(&node.name).unwrap_or(&self.started)).max();
+        last.is_some_and(|at| at.elapsed() > self.lease() + failover_time(self.lease()))
     }
 
     pub(super) fn entry_of(&self, key: &str) -> Result<DatabaseEntry> {
