@@ -27,3 +27,15 @@ fn every_command_refuses_before_it_connects() {
     operator.is_refused(&check, "unencrypted");
     operator.succeeds(&format!("SYNCLINE__TLS__MODE=external SYNCLINE__AUTH__MODE=none {check}"));
 }
+
+#[test]
+fn permitting_plain_links_stops_only_a_process_that_serves_rows() {
+    let operator = Operator::new();
+    let syncline = "SYNCLINE__TLS__MODE=external syncline";
+    let run = format!("{syncline} run --mirror a.db --backup place");
+    operator.succeeds(&format!("{run} -- true"));
+    operator.succeeds(&format!("{syncline} config show"));
+    operator.is_refused(&format!("{run} --listen 127.0.0.1:0 -- true"), "CONFIG_OPEN_DOOR");
+    operator.is_refused(&format!("{syncline} config check"), "CONFIG_OPEN_DOOR");
+    operator.is_refused(&format!("{syncline} serve"), "CONFIG_OPEN_DOOR");
+}

@@ -9,9 +9,9 @@ use syncline_base::net::host_name;
 use super::exit::{Exit, Failure};
 use crate::config::{Config, Flag, Problems, Sources};
 
-/// Reads a node's configuration: the file, this process's environment, the flags.
+/// Reads a node's configuration for a command: the file, this process's environment, the flags.
 pub(crate) fn load(file: Option<&Path>, flags: Vec<Flag>) -> Result<Config, Failure> {
-    load_by(locate(file).as_deref(), flags, Config::load)
+    load_by(locate(file).as_deref(), flags, Config::load_for_command)
 }
 
 /// A folder stands for its `syncline.toml`. The one in the working directory counts without `-c` only if it has

@@ -148,16 +148,16 @@ pub(crate) fn role_name(db: &Database) -> &'static str {
     }
 }
 
-/// Like [`load`], and also checks the paths that the node would create.
+/// Like [`load`], for a node that serves rows. Also checks the paths that it would create.
 pub(super) fn load_to_start(file: Option<&Path>, flags: Vec<Flag>) -> Result<Config, Failure> {
-    let config = load(file, flags)?;
+    let config = load_by(locate(file).as_deref(), flags, Config::load)?;
     new_path::check_config(&config)?;
     Ok(config)
 }
 
 /// The configuration of one mirror, from flags and the environment alone. Its default data directory is `FILE-syncline`.
 pub(super) fn load_for_file(mut flags: Vec<Flag>) -> Result<Config, Failure> {
-    let config = load_by(None, flags.clone(), Config::load)?;
+    let config = load_by(None, flags.clone(), Config::load_for_command)?;
     new_path::check_config(&config)?;
     if config.written.is_explicit(keys::DATA_DIR) {
         return Ok(config);
@@ -165,7 +165,7 @@ pub(super) fn load_for_file(mut flags: Vec<Flag>) -> Result<Config, Failure> {
     let mirror = config.databases[0].mirror.as_ref().expect("a flag names the source");
     let value = format!("{}-syncline", mirror.source.display());
     flags.push(Flag { flag: "--data-dir", key: keys::DATA_DIR, value });
-    load_by(None, flags, Config::load)
+    load_by(None, flags, Config::load_for_command)
 }
 
 /// Takes each flag with its key, and its value if it was given.

@@ -164,7 +164,6 @@ fn follower(written: &RawConfig, key: &str) -> Error {
 /// Checks the resolved values against each other.
 pub(super) fn relations(config: &Config) -> Vec<Error> {
     let mut found = check_exposed_addresses(config);
-    found.extend(unguarded_proxy(config));
     found.extend(same_address(config));
     found.extend(cluster::check(config));
     found.extend(mirror::check(config));
@@ -185,6 +184,11 @@ pub(super) fn relations(config: &Config) -> Vec<Error> {
         found.extend(shared_backing(database, &config.databases[..i]));
     }
     found
+}
+
+/// The same for a process that serves rows.
+pub(super) fn node(config: &Config) -> Vec<Error> {
+    unguarded_proxy(config).into_iter().chain(relations(config)).collect()
 }
 
 /// A gateway has one address and no databases.
@@ -242,7 +246,7 @@ fn check_exposed_address(config: &Config, key: &str, address: &ListenAddress) ->
 }
 
 /// Loopback protects nothing if a proxy brings other machines there. Only a proxy can make use of another host name.
-fn unguarded_proxy(config: &Config) -> Option<Error> {
+pub(super) fn unguarded_proxy(config: &Config) -> Option<Error> {
     let node = &config.node;
     // `check_exposed_address` judges the other addresses.
     let is_local = node.listen.is_loopback() && node.peer_listen.is_loopback();

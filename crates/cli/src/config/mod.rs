@@ -58,7 +58,17 @@ impl std::error::Error for Problems {}
 impl Config {
     /// Both steps: reads the sources, resolves every default, and checks how the keys relate.
     pub fn load(sources: &Sources<'_>) -> Result<Config, Problems> {
+        Config::checked(sources, checks::node)
+    }
+
+    /// The same for a command that serves no rows, to which `tls.mode = "external"` only permits plain links.
+    pub(crate) fn load_for_command(sources: &Sources<'_>) -> Result<Config, Problems> {
         Config::checked(sources, checks::relations)
+    }
+
+    /// What [`load_for_command`](Self::load_for_command) leaves out, for a command that does serve rows.
+    pub(crate) fn ensure_may_serve(&self) -> Result<(), Problems> {
+        checks::unguarded_proxy(self).map_or(Ok(()), |error| Err(Problems(vec![error])))
     }
 
     /// The same for a gateway, which has no databases.

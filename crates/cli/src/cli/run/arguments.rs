@@ -9,8 +9,8 @@ use syncline_base::codes;
 
 use crate::cli::arguments::LogFormat;
 use crate::cli::comparison::duration;
-use crate::cli::configure;
 use crate::cli::exit::{Exit, Failure};
+use crate::cli::{configure, new_path};
 use crate::config::{Config, Flag, keys};
 
 #[derive(Debug, Args)]
@@ -69,12 +69,14 @@ fn wait(text: &str) -> Result<Duration, String> {
     if text == "0" { Ok(Duration::ZERO) } else { duration(text) }
 }
 
-/// Relaxes the defaults of the mirrors that no client, follower or queue can read.
+/// Whether clients or other nodes can connect. Without them, the admin address shows rows only for a token.
+fn serves_rows(config: &Config) -> bool {
+    [keys::LISTEN, keys::PEER_LISTEN].iter().any(|key| config.written.is_explicit(key))
+}
+
+/// Relaxes the defaults of the mirrors that no queue reads, in a process that serves no rows.
 fn spare_unread_mirrors(config: &mut Config) {
     let written = &config.written;
-    if [keys::LISTEN, keys::PEER_LISTEN].iter().any(|key| written.is_explicit(key)) {
-        return;
-    }
     for database in config.databases.iter_mut().filter(|it| it.queue.is_none()) {
         let (Some(mirror), Some(backup)) = (&mut database.mirror, &database.backup) else {
             continue;
@@ -96,7 +98,11 @@ impl RunArgs {
 
     pub(super) fn load(&self) -> Result<Config, Failure> {
         let mut config = match &self.config {
-            Some(file) => configure::load_to_start(Some(file), self.flags())?,
+            Some(file) => {
+                let config = configure::load(Some(file), self.flags())?;
+                new_path::check_config(&config)?;
+                config
+            }
             None => configure::load_for_file(self.flags())?,
         };
         if config.cluster.is_some() {
@@ -120,7 +126,11 @@ impl RunArgs {
             tracing::warn!(database = %database.name, "this mirror has no backup.to");
         }
         configure::check_backups(&config).map_err(Failure::at_start)?;
-        spare_unread_mirrors(&mut config);
+        if serves_rows(&config) {
+            config.ensure_may_serve()?;
+        } else {
+            spare_unread_mirrors(&mut config);
+        }
         Ok(config)
     }
 
