@@ -61,6 +61,9 @@ async fn it_is_refused_while_tenants_exist_except_from_our_own_clients() {
 
     expect(0, node, "database drop ADMIN acme --yes", &[]);
     expect(0, node, "database drop ADMIN globex --yes", &[]);
+    assert_refused(node);
+    expect(0, node, "database purge ADMIN acme --yes", &[]);
+    expect(0, node, "database purge ADMIN globex --yes", &[]);
     run(node.listen, INSERT, &[]).unwrap();
 }
 

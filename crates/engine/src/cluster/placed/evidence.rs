@@ -38,10 +38,14 @@ impl Placed {
         }
     }
 
-    /// Whether this node knows of a database that is not dropped. A single node that starts has only its copies to go by.
+    /// Whether this node knows of a database that is not purged: a dropped one may still have clients. A single node that
+    /// starts has only its copies to go by.
     pub fn has_databases(&self) -> bool {
-        let recorded = self.manager.directory().live_count();
-        recorded > 0 || self.has_unrecorded_copies()
+        let is_recorded = {
+            let directory = self.manager.directory();
+            directory.live_count() > 0 || directory.dropped().next().is_some()
+        };
+        is_recorded || self.has_unrecorded_copies()
     }
 
     fn has_unrecorded_copies(&self) -> bool {
