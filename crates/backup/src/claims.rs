@@ -270,9 +270,9 @@ fn list_and_read(job: &BackupJob) -> Result<(Listing, LogSlice)> {
     if contents.database.is_some_and(|id| id != leader.database) {
         let message = format!("{place} holds the backup of another database");
         return Err(Error::invalid(codes::BACKUP_FOREIGN, message).hint(
-            "if you meant to restore that backup, export any new rows, and start all nodes with empty data \
-             directories and backup.restore = \"if-empty\"; otherwise choose an empty backup location, \
-             one for each writer under the preset `writers`",
+            "keep the data directory, and choose an empty backup location, one for each writer under the \
+             preset `writers`; if you miss rows, `syncline restore LOCATION --to FILE` gets them from the \
+             old backup",
         ));
     }
     let mut listing = contents.listing;

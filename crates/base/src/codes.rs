@@ -219,9 +219,9 @@ codes! {
         "check the backup location; with `[backup]`, each database is in a subfolder with its name";
     BACKUP_FOREIGN, area: Backups, retry: No,
         "the location holds the backup of another database, or of one that would start empty",
-        "if you meant to restore that backup, export any new rows, and start all nodes with empty data \
-         directories and backup.restore = \"if-empty\"; otherwise choose an empty backup location, \
-         one for each writer under the preset `writers`";
+        "keep the data directory, and choose an empty backup location, one for each writer under the \
+         preset `writers`; if you miss rows, `syncline restore LOCATION --to FILE` gets them from the \
+         old backup";
     BACKUP_INCOMPLETE, area: Backups, retry: No,
         "an export, or the backup of a process that has stopped or of a dropped database, may lack acknowledged commits",
         "keep the database's files, fix the cause, and start this process again";

@@ -13,7 +13,7 @@ use syncline_protocol::merge::progress::WriterProgress;
 use super::merging::collect::rules;
 use super::state::MergeView;
 use crate::database::Database;
-use crate::database::verdict::{Grade, Verdict, without_hint};
+use crate::database::verdict::{Finding, Grade, Verdict, without_hint};
 use crate::options::Role;
 use crate::state::lock;
 
@@ -195,7 +195,13 @@ impl Database {
             return;
         };
         if let Err(refusal) = merge_state.ensure_may_begin(shared) {
-            verdict.add("writers", Grade::ReadOnly, without_hint(&refusal), refusal.hint_text());
+            // It has no rows to read, either.
+            verdict.add(
+                Finding::BACKUP,
+                Grade::Unavailable,
+                without_hint(&refusal),
+                refusal.hint_text(),
+            );
         }
         if let Some(problem) = status.problem {
             let may_write = merge_state.ensure_may_write(shared.now()).is_ok();
