@@ -3,8 +3,9 @@
 use std::fs;
 
 use super::damage::{backed_up, failed_start};
-use super::{backup_to, succeed, wait_backed_up};
-use crate::support::peers::{Site, TABLE};
+use super::{backup_to, run, succeed, wait_backed_up};
+use crate::support::peers::{Peer, Site, TABLE};
+use crate::support::process::request;
 use crate::support::sickness::health;
 use crate::support::voters::Voters;
 use crate::support::wait_until;
@@ -29,6 +30,54 @@ fn a_leader_refuses_until_it_is_told_to_restore() {
     node.reconfigure("every =", "restore = 'if-empty', every =");
     node.restart();
     assert_eq!(node.ids(), [1, 2, 3]);
+}
+
+#[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn a_file_without_commits_or_tables_hides_no_backup() {
+    let site = Site::new();
+    for preset in ["readers", "leader"] {
+        let site = Site::new();
+        let place = site.path("place");
+        backed_up(&site, &place).stop();
+        let mut node = site.start("new", "");
+        node.kill();
+        node.configure(&format!("preset = '{preset}'\n{}", backup_to(&place)));
+        node.start();
+        assert_eq!(node.wait_ended(), 4);
+        node.reconfigure("every =", "restore = 'if-empty', every =");
+        node.restart();
+        assert_eq!(node.ids(), [1, 2, 3]);
+        assert_eq!(node.write(4, "syncline-acknowledge: disk").code, "");
+    }
+
+    let place = site.path("place");
+    backed_up(&site, &place).stop();
+    let mut clone = site.node("clone", &format!("backup = {{ restore_from = {place:?} }}"));
+    let file = rusqlite::Connection::open(clone.folder().join("main.db")).unwrap();
+    file.pragma_update(None, "journal_mode", "wal").unwrap();
+    drop(file);
+    clone.restart();
+    assert_eq!(clone.ids(), [1, 2, 3]);
+}
+
+#[test]
+fn an_empty_database_starts_beside_its_own_backup_even_in_an_outage() {
+    let site = Site::new();
+    let place = site.path("place");
+    let mut node = site.start("a", &backup_to(&place));
+    wait_until("it has stored", || node.folder().join("main.backup-scan").exists());
+    node.restart();
+    node.kill();
+    fs::remove_dir_all(&place).unwrap();
+    fs::write(&place, "no folder").unwrap();
+    node.restart();
+
+    let mut new = site.start("new", "");
+    new.kill();
+    new.configure(&backup_to(&place));
+    new.start();
+    assert!(new.wait_ended() != 0 && new.logged().contains("BACKUP_UNAVAILABLE"));
 }
 
 #[test]
@@ -74,10 +123,22 @@ fn one_of_many_writers_takes_no_write_until_it_has_rows() {
     let with_stream = site.start("b", &writer(host.url()));
     wait_until("it takes writes", || with_stream.write(2, "").code.is_empty());
 
-    let mut blank = site.start("c", &writer(new_host.url()));
-    assert_eq!(blank.send(&[TABLE], "").code, "BACKUP_FOREIGN");
-    blank.restart();
-    assert_eq!(blank.send(&[TABLE], "").code, "BACKUP_FOREIGN");
+    let status = |node: &Peer| run(&format!("status http://{}", node.admin)).1;
+    wait_until("its backup fails", || status(&with_stream).contains("BACKUP_FOREIGN"));
+    let said = status(&with_stream);
+    assert!(said.contains("keep the data directory") && !said.contains("if-empty"), "{said}");
+
+    let mut blank = site.node("c", &writer(new_host.url()));
+    for _ in 0..2 {
+        blank.kill();
+        blank.start();
+        wait_until("it is not ready", || {
+            let answer = request(blank.listen, "GET", "/ready", "");
+            answer.is_ok_and(|(status, why)| status == 503 && why.contains("would start empty"))
+        });
+        assert_eq!(blank.send(&[TABLE], "").code, "BACKUP_FOREIGN");
+    }
+    assert!(status(&blank).contains("--into URL"), "{}", status(&blank));
     assert!(health(&blank).to_string().contains("--into URL"), "{}", health(&blank));
     blank.reconfigure(&backup_to(&place), &backup_to(&site.path("new-place")));
     blank.restart();
@@ -127,4 +188,26 @@ fn a_cluster_waits_even_if_only_one_member_knows_the_backup() {
     fs::write(file, settings.replace("every = '50ms' }", "restore = 'if-empty' }")).unwrap();
     voters.start(2);
     voters.wait_rows(0, &[1]);
+}
+
+#[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn a_cluster_restores_although_its_members_have_started_alone() {
+    let site = Site::new();
+    let place = site.path("place");
+    let mut old = site.start("old", &backup_to(&place));
+    old.sql("CREATE TABLE t (n INTEGER PRIMARY KEY)");
+    old.sql("INSERT INTO t VALUES (1)");
+    old.stop();
+    let section = format!("[databases.main]\nbackup = {{ to = {place:?}, restore = 'if-empty' }}");
+    let mut voters = Voters::steady(&[&section, &section, &section]);
+    for i in voters.all() {
+        let mut alone = site.start(&format!("alone-{i}"), "");
+        alone.stop();
+        for file in ["main.db", "main.db-wal"] {
+            fs::copy(alone.folder().join(file), voters.group.nodes[i].folder().join(file)).unwrap();
+        }
+    }
+    voters.all().for_each(|i| voters.start(i));
+    voters.all().for_each(|i| voters.wait_rows(i, &[1]));
 }

@@ -8,7 +8,8 @@
 //! | the first candidate of a cluster | begins no epoch |
 //! | one of many writers | starts, but takes no write until it has merged one of the others' |
 //!
-//! A location that cannot be listed may hold a backup, so it counts like one.
+//! A location that cannot be listed may hold a backup, so it counts like one. A file that never had a commit or a table
+//! counts as no copy, unless the backup is its own: a start with the defaults leaves such a file.
 //!
 //! Left out: placed databases, whose names `cluster::placed::unrestored` protects.
 
@@ -17,13 +18,14 @@ use std::time::Duration;
 use syncline_backup::Archive;
 use syncline_backup::origin::DatabaseId;
 use syncline_base::change::layout::is_system_table;
-use syncline_base::change::{Digest, Version};
+use syncline_base::change::{Digest, Lineage, Version};
 use syncline_base::error::{Error, Kind, Result};
 use syncline_base::net::Address;
 use syncline_base::{codes, quoting};
 
 use crate::database::Database;
 use crate::options::{BackingPlace, DatabaseOptions};
+use crate::state::backup_view::BackupView;
 use crate::state::lock;
 use crate::state::task::no_thread;
 
@@ -53,6 +55,21 @@ pub(crate) fn with_unseen_hint(error: Error) -> Error {
         "a database starts empty only after it has seen that its location holds no backup; check the \
          location and the credentials",
     )
+}
+
+/// Whether a blank file with this `lineage` is the database, and takes the place of no backup. Blocks on the location.
+pub(super) fn is_rightly_empty(options: &DatabaseOptions, lineage: &Lineage) -> Result<bool> {
+    let own = DatabaseId::of(lineage, "");
+    let stored = match options.own_archive()? {
+        Some(archive) => look_in_time(archive, |it| it.database()),
+        None => Ok(None),
+    };
+    Ok(match stored {
+        Ok(Some(stored)) => own == Some(stored),
+        Ok(None) => options.restore_from.is_none(),
+        // An outage must not stop a node whose `main` is unused. Only a backup that has stored there leaves this record.
+        Err(_) => own.is_some() && BackupView::load(options)?.last_scan.is_some(),
+    })
 }
 
 /// Fails if `backup.to` may hold the backup of any database but `own`. Blocks on the location.

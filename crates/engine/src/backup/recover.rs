@@ -20,26 +20,27 @@ use std::time::{Duration, Instant};
 use syncline_backup::origin::Progress;
 use syncline_backup::restore::Moment;
 use syncline_backup::{Archive, Begun, BranchId, Catalog, Place, Scratch, Survey, scratch_failed};
-use syncline_base::change::member::{NodeView, epoch_after_recovery, recoveries};
-use syncline_base::change::{Epoch, Tag, Version};
+use syncline_base::change::member::{NodeView, epoch_after_recovery, recoveries, term_of};
+use syncline_base::change::{Epoch, Lineage, Tag, Version};
 use syncline_base::error::{Error, Kind, Result};
 use syncline_base::{codes, quoting};
 use syncline_protocol::order::placement::RestorePoint;
 use syncline_store::Store;
-use syncline_store::sqlite::SqliteStore;
+use syncline_store::sqlite::{SqliteStore, lineage_if_blank};
 use syncline_transport::message::PeerRequest;
 
-use super::empty_start::{ensure_candidate_may_start, ensure_leader_may_start};
+use super::empty_start::{ensure_candidate_may_start, ensure_leader_may_start, is_rightly_empty};
 use super::other_writers::{backup_in_use, has_written, running_writer};
 use super::plan::RestorePlan;
 use crate::database::Database;
 use crate::leader::transitions::{HELLO_TIMEOUT, ask};
 use crate::mirror::forget_source;
 use crate::options::{DatabaseOptions, RestoreSource, Role};
-use crate::readers::is_missing;
+use crate::readers::{forget_blank_mark, is_missing};
 use crate::replica::Replica;
 use crate::replica::files::{
-    copy_failed, copy_path, current_copy, highest_copy_found, make_current, random, remove_database,
+    copy_failed, copy_path, current_copy, current_number, highest_copy_found, make_current, random,
+    remove_database,
 };
 use crate::state::backup_view::Host;
 use crate::state::lock;
@@ -54,15 +55,55 @@ impl DatabaseOptions {
 }
 
 pub(crate) fn has_copy(options: &DatabaseOptions) -> Result<bool> {
-    Ok(!is_missing(options, &copy_path(options, 0))?
-        || current_copy(options)?.is_some_and(|(number, _)| number != 0)
+    Ok(!is_missing(options, &copy_path(options, 0))? || has_numbered_copy(options)?)
+}
+
+fn has_numbered_copy(options: &DatabaseOptions) -> Result<bool> {
+    Ok(current_copy(options)?.is_some_and(|(number, _)| number != 0)
         || highest_copy_found(options).is_some())
 }
 
-/// For a node outside a cluster, before it opens its copy. Blocks on the location and on other nodes.
+/// The lineage of this node's only copy, if that never had a commit or a table.
+fn blank_copy(options: &DatabaseOptions) -> Result<Option<Lineage>> {
+    let number = match options.backing.file() {
+        Some(_) if has_numbered_copy(options)? => return Ok(None),
+        Some(_) => 0,
+        None => current_number(options)?,
+    };
+    Ok(lineage_if_blank(options.disk.as_ref(), &copy_path(options, number)))
+}
+
+/// Like [`has_copy`], but a blank copy must not hide a backup. Call it before the copy is opened. Blocks on the location.
+pub(crate) fn has_database(options: &DatabaseOptions) -> Result<bool> {
+    if !has_copy(options)? {
+        return Ok(false);
+    }
+    blank_copy(options)?.map_or(Ok(true), |lineage| is_rightly_empty(options, &lineage))
+}
+
+/// Removes a blank file from before this node's first cluster. Following another history would cost the node its
+/// promise to the first candidate, and so it could never load what that one has restored.
+fn drop_blank_file(database: &Database) -> Result<()> {
+    let options = database.options();
+    let has_roster = database.shared().membership.state().file.record.roster.serial > 0;
+    if has_roster || options.placed_id.is_some() || options.backing.file().is_none() {
+        return Ok(());
+    }
+    let Some(lineage) = blank_copy(options)? else { return Ok(()) };
+    if lineage.0.iter().all(|entry| term_of(entry.epoch) == 0) {
+        forget_blank_mark(options)?;
+        remove_database(options.disk.as_ref(), &copy_path(options, 0));
+    }
+    Ok(())
+}
+
+/// Call it before the copy is opened. A cluster restores later, as a candidate. Blocks on the location and on other nodes.
 pub(crate) fn recover_at_start(database: &Database) -> Result<()> {
     let shared = database.shared();
     let options = database.options();
+    if shared.membership.is_managed() {
+        drop_blank_file(database)?;
+    }
     let restores = options.starts_from_backup();
     if !restores && options.backup.is_none() {
         return Ok(());
@@ -75,7 +116,7 @@ pub(crate) fn recover_at_start(database: &Database) -> Result<()> {
     }
     let file = shared.membership.state().file.clone();
     let leads = if file.own_disk { file.record.leads } else { options.role == Role::Writer };
-    if shared.membership.is_managed() || !leads || has_copy(options)? {
+    if shared.membership.is_managed() || !leads || has_database(options)? {
         return Ok(());
     }
     if !restores {
@@ -95,6 +136,11 @@ pub(crate) fn recover_at_start(database: &Database) -> Result<()> {
     let built = scratch.file("recovered.db");
     let plan = RestorePlan::read(&options.data_dir)?.unwrap_or_default();
     if build(database, &built, plan.points.get(&options.name).copied())? {
+        // A restore takes long, and another process may have written to a blank backing file meanwhile.
+        if has_copy(options)? && blank_copy(options)?.is_none() {
+            return Ok(());
+        }
+        forget_blank_mark(options)?;
         forget_source(options)?;
         make_current(options, 0)?;
         // The WAL of a lost file must not be applied to this one.

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
-use syncline_base::change::{Epoch, Lineage, Position};
+use syncline_base::change::{Epoch, Lineage, Position, Version};
 use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
 use syncline_base::sqlite_format::wal::WAL_HEADER_BYTES;
@@ -159,6 +159,17 @@ impl Mark {
 pub(crate) fn forget_mark(options: &DatabaseOptions) -> Result<()> {
     own_file(options).remove()?;
     options.backing.file().map_or(Ok(()), |file| file_beside(options.disk.as_ref(), file).remove())
+}
+
+/// For a file that is about to be replaced. A mark that has seen a commit stays, to show what the new file lacks.
+pub(crate) fn forget_blank_mark(options: &DatabaseOptions) -> Result<()> {
+    for mark in [read_own(options)?, read_beside(options)?].into_iter().flatten() {
+        let seen: Position = mark.position.parse()?;
+        if seen.version > Version(0) || seen.digest.0 != 0 || mark.missing.is_some() {
+            return Ok(());
+        }
+    }
+    forget_mark(options)
 }
 
 /// The last writer's mark: the one beside the file, unless this node has its own and that writer was no successor.

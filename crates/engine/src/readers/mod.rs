@@ -44,7 +44,7 @@ mod wal_base;
 pub(super) use epoch::data_dir_in_use;
 pub(super) use external_writes::verify;
 pub(super) use file::{check_file_system, is_missing};
-pub(super) use mark::forget_mark;
+pub(super) use mark::{forget_blank_mark, forget_mark};
 pub(super) use open::open_writer;
 pub(super) use promote::promote;
 pub(super) use resolve::resolve;

@@ -84,7 +84,7 @@ pub use client::statement::{Arguments, Description, ResultColumn, Statement, Sta
 pub use connection::Sync;
 pub use meta::held::HeldCommit;
 pub use mirror::invalid_text::is_exact_in_file;
-pub use source::{Files, SqliteSource};
+pub use source::{Files, SqliteSource, lineage_if_blank};
 
 pub use client::Row;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use rusqlite::Connection;
 use syncline_base::change::layout::ROWIDS_TABLE;
 use syncline_base::change::{
-    Chain, Commit, DatabaseDigest, KeyKind, ObjectKind, Standing, Version,
+    Chain, Commit, DatabaseDigest, KeyKind, Lineage, ObjectKind, Standing, Version,
 };
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
@@ -107,6 +107,27 @@ impl SqliteSource {
     pub fn files(&self) -> Files {
         self.files
     }
+}
+
+/// The lineage of a file that has no commit, and no table or other object of a user. None for every other file, also
+/// for one that cannot be read. Changes neither the file nor its WAL.
+pub fn lineage_if_blank(disk: &dyn Disk, path: &Path) -> Option<Lineage> {
+    let look = |connection: Connection| -> Result<Option<Lineage>> {
+        let db = Db::of(&connection);
+        let sql = "SELECT 1 FROM main.sqlite_schema \
+                   WHERE name NOT GLOB 'sqlite_*' AND name NOT GLOB '_syncline_*'";
+        if db.query_i64(sql, &[])?.is_some() {
+            return Ok(None);
+        }
+        if !state::exists(db)? {
+            return Ok(Some(Lineage::default()));
+        }
+        let Standing { position, lineage, .. } = standing(db)?;
+        Ok((position.version == Version(0) && position.digest.0 == 0).then_some(lineage))
+    };
+    // The main file usually settles it, which spares reading a WAL that may be long, or belong to another file.
+    connection::open_without_log(disk, path).and_then(look).ok()??;
+    connection::open_readonly(disk, path).and_then(look).ok()?
 }
 
 fn identity(disk: &dyn Disk, path: &Path) -> Result<Option<FileId>> {

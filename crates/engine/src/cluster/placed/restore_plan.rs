@@ -15,7 +15,7 @@ use syncline_protocol::order::placement::{Existence, RestorePoint, name_in};
 use super::PlacedOptions;
 use super::folder::Folder;
 use crate::backup::plan::{RestorePlan, restore_points};
-use crate::backup::{ensure_list_is_abandoned, has_copy};
+use crate::backup::{ensure_list_is_abandoned, has_database};
 use crate::options::{DatabaseOptions, Role};
 
 /// What the nodes have, and so must not be restored.
@@ -156,17 +156,23 @@ impl PlacedOptions {
         Ok(records)
     }
 
+    /// Call it before the configured databases are opened.
     fn present_alone(&self) -> Result<Present> {
-        let addresses = vec![self.template.advertise.clone()];
-        let mut present = Present { addresses, ..Present::default() };
+        let mut present = self.placed_alone()?;
         for options in &self.configured {
             if options.role != Role::Writer
                 || options.backing.file().is_none()
-                || has_copy(options)?
+                || has_database(options)?
             {
                 present.keys.insert(options.key());
             }
         }
+        Ok(present)
+    }
+
+    fn placed_alone(&self) -> Result<Present> {
+        let addresses = vec![self.template.advertise.clone()];
+        let mut present = Present { addresses, ..Present::default() };
         // A crash may have left a folder without its record.
         for (key, folder) in Folder::all_in(&self.template.data_dir)? {
             if !folder.is_blank() {
@@ -236,7 +242,7 @@ impl PlacedOptions {
         };
         if plan.is_recording {
             let mut cluster = None;
-            for (key, mut record) in self.records_to_restore(&plan, &self.present_alone()?)? {
+            for (key, mut record) in self.records_to_restore(&plan, &self.placed_alone()?)? {
                 record.acknowledge = None;
                 let placement = record.placement.as_mut().expect("it is placed");
                 placement.cluster = *cluster.get_or_insert(placement.cluster);
