@@ -85,6 +85,7 @@ const REACH: &[(Reach, &[&str])] = &[
             "/v1/databases/{db}/locks/{item}/end",
             "/v1/databases/{db}/replay",
             "/v1/databases/{db}/verify",
+            "/v1/databases/{db}/compact",
             "/v1/databases/{db}/undrop",
             "/v1/databases/{db}/purge",
             "/v1/databases/{db}/move",
