@@ -14,11 +14,13 @@
 //! its own. Without such writes, responses stay.
 //!
 //! A retry with an expired key must not run again either. So each client has a record of the numbers that have expired:
-//! one [`ExpiredRange`], which grows as long as the client counts in small steps. A record is stored like a response,
-//! under a name that no client has, so it is copied and backed up with them. Its time is its turn in a queue of its own,
-//! behind all responses, and it does not count towards their size.
+//! one [`ExpiredRange`], which grows as long as the client counts in small steps or uses the time. A record is stored
+//! like a response, under a name that no client has, so it is copied and backed up with them. Its time is its turn in a
+//! queue of its own, behind all responses, and it does not count towards their size.
 //!
 //! Left out: restoring responses that an undone commit had expired. Such a copy lacks a few of the oldest.
+
+use std::collections::BTreeSet;
 
 use syncline_base::change::{RequestId, Timestamp, Version};
 
@@ -57,8 +59,15 @@ pub(crate) const RECORD_PREFIX: &str = " expired ";
 pub(crate) const FIRST_TURN: u64 = 1 << 62;
 /// A record is dropped after so many turns of others. One that changes in the second half of those gets a new turn.
 pub(crate) const RECORD_TURNS: u64 = if cfg!(test) { 8 } else { 100_000 };
-/// A counter leaves gaps for failed writes and for other databases. Numbers that lie further apart are not counted.
-pub(crate) const MAX_GAP: u64 = 1 << 16;
+/// A counter leaves gaps for failed writes and for other databases.
+pub(crate) const COUNTER_GAP: u64 = 1 << 16;
+/// A Unix time in any unit, divided by this, is five days. Random numbers rarely lie that close together.
+pub(crate) const CLOCK_GAP_DIVISOR: u64 = 1 << 12;
+
+/// The highest number that still continues a range which ends at `number`.
+fn reach(number: i64) -> i64 {
+    number.saturating_add_unsigned(COUNTER_GAP.max(number.unsigned_abs() / CLOCK_GAP_DIVISOR))
+}
 
 /// The first and last of a client's expired numbers. They are compared as they are stored, with a sign.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,16 +77,15 @@ pub(crate) struct ExpiredRange {
 }
 
 impl ExpiredRange {
-    /// The range of the numbers that expire together, if there are any.
-    pub fn of(numbers: impl Iterator<Item = i64> + Clone) -> Option<ExpiredRange> {
-        let (low, high) = (numbers.clone().min()?, numbers.max()?);
-        Some(ExpiredRange { low: if high.abs_diff(low) <= MAX_GAP { low } else { high }, high })
+    /// The range of the numbers that expire together, from their last jump on. None if there are no numbers.
+    pub fn of(numbers: impl Iterator<Item = i64>) -> Option<ExpiredRange> {
+        let rising = BTreeSet::from_iter(numbers).into_iter();
+        rising.map(|n| ExpiredRange { low: n, high: n }).reduce(|earlier, next| next.after(earlier))
     }
 
     /// Includes the `earlier` range, unless the client has jumped.
     pub fn after(self, earlier: ExpiredRange) -> ExpiredRange {
-        let is_near = self.low <= earlier.high.saturating_add_unsigned(MAX_GAP)
-            && earlier.low <= self.high.saturating_add_unsigned(MAX_GAP);
+        let is_near = self.low <= reach(earlier.high) && earlier.low <= reach(self.high);
         if !is_near {
             return self;
         }

@@ -3,7 +3,7 @@
 use syncline_base::change::RequestId;
 
 use super::*;
-use crate::answers::{FIRST_TURN, KEEP, MAX_GAP, MOST, RECORD_TURNS, STEP, StoredResponse};
+use crate::answers::{COUNTER_GAP, FIRST_TURN, KEEP, MOST, RECORD_TURNS, STEP, StoredResponse};
 
 on_every_place! {
     answers_come_along_when_a_copy_is_filled,
@@ -11,6 +11,7 @@ on_every_place! {
     old_answers_are_forgotten_by_the_next,
     answers_beyond_the_size_are_forgotten,
     expired_numbers_are_known_where_they_rise,
+    expired_timestamps_are_known,
     only_the_last_clients_keep_their_records,
 }
 
@@ -131,7 +132,7 @@ fn has_expired(store: &mut SqliteStore, client: &str, sequence: u64) -> bool {
 
 fn expired_numbers_are_known_where_they_rise(place: &Place) {
     let (mut author, mut copy) = followed(place);
-    let far = 3 * MAX_GAP;
+    let far = 3 * COUNTER_GAP;
     let clients = [
         ("counts", [5, 7, 6, 20, 21]),
         ("draws", [far, u64::MAX, 2 * far, 9, 4 * far]),
@@ -151,6 +152,34 @@ fn expired_numbers_are_known_where_they_rise(place: &Place) {
         assert_eq!(expired("draws", &[8, 9, 10, far - 1, far + 1]), [9]);
         assert_eq!(expired("has two counters", &[1, 2, 4, 1002, 1003]), [1, 2, 1002]);
         assert_eq!(expired("another", &[0, 5]), [0; 0]);
+    }
+}
+
+/// Timestamps rise in larger steps than counters, so only the last one was known, and a late retry wrote twice.
+fn expired_timestamps_are_known(place: &Place) {
+    let (mut author, mut copy) = followed(place);
+    let clients = [("s", 1), ("ms", 1_000), ("ns", 1_000_000_000)];
+    let time = |day: u64, per_second: u64| (1_800_000_000 + day * 86_400) * per_second;
+    // The keys of the days 0 to 8 expire together, though they span more than five days. Then each expires alone.
+    let mut round = 0;
+    for (client, per_second) in clients {
+        for (day, rounds_later) in [(0, 2), (4, 0), (8, 0), (13, 2), (14, 2)] {
+            round += rounds_later;
+            author.answer_to(client, time(day, per_second), round * KEEP, b"done");
+        }
+    }
+    for day in [0, 6, 7, 8] {
+        round += 2;
+        author.answer_to("pauses", time(day, 1), round * KEEP, b"done");
+    }
+    for mut store in with_filled(place, author, &mut copy) {
+        for (client, per_second) in clients {
+            let known =
+                (0..20).filter(|day| has_expired(&mut store, client, time(*day, per_second)));
+            assert_eq!(Vec::from_iter(known), Vec::from_iter(0..=14), "{client}");
+        }
+        let known = (0..20).filter(|day| has_expired(&mut store, "pauses", time(*day, 1)));
+        assert_eq!(Vec::from_iter(known), [6, 7]);
     }
 }
 

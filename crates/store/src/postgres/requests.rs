@@ -12,7 +12,8 @@ use super::failure;
 use super::parameter::{bytes, int, text};
 use super::state::BoundStatement;
 use crate::answers::{
-    EACH, FIRST_TURN, KEEP, MAX_GAP, MOST, RECORD_PREFIX, RECORD_TURNS, STEP, StoredResponse,
+    CLOCK_GAP_DIVISOR, COUNTER_GAP, EACH, FIRST_TURN, KEEP, MOST, RECORD_PREFIX, RECORD_TURNS,
+    STEP, StoredResponse,
 };
 
 /// Computes the total size if it is missing, as in databases of older versions.
@@ -59,7 +60,7 @@ pub(crate) fn forget(id: &RequestId) -> [BoundStatement; 2] {
 }
 
 /// Evicts responses that are too old or over the size limit, as of this commit, and adds their numbers to their
-/// clients' records. `fresh` and `recorded` do what [`ExpiredRange`](crate::answers::ExpiredRange) does.
+/// clients' records. The parts from `reaching` to `recorded` do what [`ExpiredRange`](crate::answers::ExpiredRange) does.
 pub(crate) fn forget_old(version: Version, at: Timestamp) -> BoundStatement {
     let sql = "WITH oldest AS ( \
                    SELECT client, sequence, at, $2::bigint + length(response) AS size FROM _syncline_request \
@@ -73,11 +74,16 @@ pub(crate) fn forget_old(version: Version, at: Timestamp) -> BoundStatement {
                        AND (added.at < $4 OR added.before + $5::bigint < \
                            (SELECT value FROM _syncline_setting WHERE name = '_syncline_request')) \
                    RETURNING added.client, added.sequence, added.size), \
+               reaching AS ( \
+                   SELECT client, sequence, \
+                       sequence::numeric + greatest($8::bigint, abs(sequence / $9::bigint)) AS reach FROM gone), \
+               stepping AS ( \
+                   SELECT *, sequence <= lag(reach) OVER (PARTITION BY client ORDER BY sequence) AS is_near \
+                   FROM reaching), \
                fresh AS ( \
-                   SELECT $9::text || client AS client, max(sequence) AS high, \
-                       CASE WHEN max(sequence)::numeric - min(sequence) <= $8::bigint \
-                           THEN min(sequence) ELSE max(sequence) END AS low \
-                   FROM gone GROUP BY gone.client), \
+                   SELECT $10::text || client AS client, max(sequence) AS high, max(reach) AS reach, \
+                       max(sequence) FILTER (WHERE is_near IS NOT TRUE) AS low \
+                   FROM stepping GROUP BY stepping.client), \
                earlier AS ( \
                    SELECT client, at, \
                        ('x' || encode(substr(response, 1, 8), 'hex'))::bit(64)::bigint AS low, \
@@ -89,7 +95,8 @@ pub(crate) fn forget_old(version: Version, at: Timestamp) -> BoundStatement {
                    INSERT INTO _syncline_request (client, sequence, version, at, response) \
                    SELECT client, 0, 0, \
                        CASE WHEN earlier.at > turn - $7::bigint / 2 THEN earlier.at ELSE turn END, \
-                       CASE WHEN fresh.low <= earlier.high::numeric + $8 AND earlier.low <= fresh.high::numeric + $8 \
+                       CASE WHEN fresh.low <= earlier.high::numeric + greatest($8, abs(earlier.high / $9)) \
+                               AND earlier.low <= fresh.reach \
                            THEN int8send(least(fresh.low, earlier.low)) || int8send(greatest(fresh.high, earlier.high)) \
                            ELSE int8send(fresh.low) || int8send(fresh.high) END \
                    FROM fresh LEFT JOIN earlier USING (client), next \
@@ -101,7 +108,17 @@ pub(crate) fn forget_old(version: Version, at: Timestamp) -> BoundStatement {
                UPDATE _syncline_setting SET value = value - (SELECT sum(size) FROM gone) \
                WHERE name = '_syncline_request' AND EXISTS (SELECT 1 FROM gone)";
     let before = at.0.saturating_sub(KEEP);
-    let numbers = [version.0, EACH, STEP, before, MOST, FIRST_TURN, RECORD_TURNS, MAX_GAP];
+    let numbers = [
+        version.0,
+        EACH,
+        STEP,
+        before,
+        MOST,
+        FIRST_TURN,
+        RECORD_TURNS,
+        COUNTER_GAP,
+        CLOCK_GAP_DIVISOR,
+    ];
     (sql, numbers.map(int).into_iter().chain([text(RECORD_PREFIX)]).collect())
 }
 
