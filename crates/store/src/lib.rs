@@ -207,9 +207,9 @@ pub trait Refusals: Send + Sync {
     /// Fails if the store cannot follow such a step.
     fn step(&self, step: &SchemaStep) -> Result<()>;
 
-    /// Returns the row check for a table. `unique` lists its secondary unique keys as column indexes. Fails, naming the
-    /// column, if the store cannot hold the table.
-    fn table(&self, shape: &TableShape, unique: &[Vec<usize>]) -> Result<RowCheck>;
+    /// Returns the row check for the table that `sql` creates. `unique` lists its secondary unique keys as column
+    /// indexes. Fails, naming the column, if the store cannot hold the table.
+    fn table(&self, shape: &TableShape, sql: &str, unique: &[Vec<usize>]) -> Result<RowCheck>;
 
     /// The scale of each stored column that is a decimal; the writer rounds reals to it. Empty if the table has none.
     fn scales(&self, _shape: &TableShape) -> Vec<Option<u32>> {

@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | a constant expression | its value, which the server computes once |
 //! | the current time or date, a random UUID | SQLite's expression for it, in the column's [form](super::form) |
-//! | the next number, for a key of one `bigint` | AUTOINCREMENT: see [`super::sequences`] |
+//! | the next number, for a key of one integer | AUTOINCREMENT: see [`super::sequences`] |
 //! | any other | `syncline_no_default(…)`, which fails the INSERT |
 //!
 //! Left out: a default that is changed in PostgreSQL after the adoption.

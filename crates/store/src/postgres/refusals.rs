@@ -15,8 +15,8 @@ impl Refusals for PostgresRefusals {
         refuse_virtual(step)
     }
 
-    fn table(&self, shape: &TableShape, unique: &[Vec<usize>]) -> Result<RowCheck> {
-        let types = TableTypes::of(shape, unique)?;
+    fn table(&self, shape: &TableShape, sql: &str, unique: &[Vec<usize>]) -> Result<RowCheck> {
+        let types = TableTypes::of(shape, sql, unique)?;
         Ok(Box::new(move |values| types.check(values)))
     }
 

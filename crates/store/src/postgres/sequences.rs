@@ -59,7 +59,7 @@ pub(super) fn numbered_columns(session: &mut StoreSession) -> Result<Vec<Numbere
 }
 
 impl NumberedColumn {
-    /// Whether SQLite's AUTOINCREMENT gives the same numbers, provided that the column is a `bigint`.
+    /// Whether SQLite's AUTOINCREMENT gives the same numbers, provided that the column has an integer type.
     pub fn is_like_autoincrement(&self) -> bool {
         self.is_key && self.is_plain_counter
     }

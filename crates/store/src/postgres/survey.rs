@@ -29,7 +29,7 @@ use super::sequences::{NumberedColumn, numbered_columns};
 use super::source::{in_snapshot, read_value, wire_types};
 use super::state;
 use super::tables::{COLUMN_TYPE, StoredTable};
-use super::types::{ColumnType, is_exact_decimal};
+use super::types::{ColumnType, NARROW_KEYS, is_exact_decimal};
 use crate::adoption::{Adoptable, AdoptedColumn, Adoption, LeftOut};
 use crate::sqlite::Catalogue;
 
@@ -184,6 +184,7 @@ fn table(
 
 struct SurveyedColumn {
     column: AdoptedColumn,
+    column_type: ColumnType,
     is_not_null: bool,
     default: ColumnDefault,
 }
@@ -209,11 +210,13 @@ fn columns(
         let column_type = ColumnType::of(&declared).expect("a declaration leads back to its type");
         let is_counted = counter.is_some_and(|it| it.column == name);
         let default = match column_type {
-            ColumnType::Integer if is_counted => ColumnDefault::Autoincrement,
+            ColumnType::Integer | ColumnType::Int4 | ColumnType::Int2 if is_counted => {
+                ColumnDefault::Autoincrement
+            }
             _ => ColumnDefault::read(session, oid, &name, (column_type, &kind))?,
         };
         let column = AdoptedColumn { name, kind, declared };
-        columns.push(SurveyedColumn { column, is_not_null: row.get(2), default });
+        columns.push(SurveyedColumn { column, column_type, is_not_null: row.get(2), default });
     }
     Ok(Ok(columns))
 }
@@ -224,28 +227,37 @@ fn keys(session: &mut StoreSession, oid: i64) -> Result<Vec<(bool, Vec<String>)>
     Ok(rows.iter().map(|row| (row.get(0), row.get(1))).collect())
 }
 
-/// The table's text for SQLite. A `bigint` that is the whole key numbers itself there, unless it has another default.
+/// The table's text for SQLite. A key numbers itself there if it continues a sequence, or is a `bigint` without a default.
 fn create_table(name: &str, columns: &[SurveyedColumn], keys: &[(bool, Vec<String>)]) -> String {
     let own = keys.iter().find(|(is_own, _)| *is_own).map(|(_, key)| key);
     let mut parts = Vec::new();
-    for SurveyedColumn { column, is_not_null, default } in columns {
+    for SurveyedColumn { column, column_type, is_not_null, default } in columns {
         let is_key = own.is_some_and(|key| *key == [column.name.as_str()]);
         // SQLite ignores the default of an INTEGER PRIMARY KEY.
-        let may_number = matches!(default, ColumnDefault::Null | ColumnDefault::Autoincrement);
-        let declared = match is_key && may_number && column.declared == "BIGINT" {
-            true => "INTEGER",
-            false => &column.declared,
+        let declared = match (default, column_type) {
+            (ColumnDefault::Autoincrement, _) | (ColumnDefault::Null, ColumnType::Integer)
+                if is_key =>
+            {
+                "INTEGER"
+            }
+            _ => &column.declared,
         };
         let required = if *is_not_null { " NOT NULL" } else { "" };
         let default = default.clause(name, &column.name);
         parts.push(format!("{} {declared}{required}{default}", quoted(&column.name)));
     }
-    let counts = columns.iter().any(|it| it.default == ColumnDefault::Autoincrement);
+    let counter = columns.iter().find(|it| it.default == ColumnDefault::Autoincrement);
     for (is_own, key) in keys {
-        let names: Vec<String> = key.iter().map(|column| quoted(column)).collect();
-        let word = if *is_own { "PRIMARY KEY" } else { "UNIQUE" };
-        let counter = if *is_own && counts { " AUTOINCREMENT" } else { "" };
-        parts.push(format!("{word} ({}{counter})", names.join(", ")));
+        let names = Vec::from_iter(key.iter().map(|column| quoted(column))).join(", ");
+        parts.push(match (is_own, counter) {
+            (false, _) => format!("UNIQUE ({names})"),
+            (true, None) => format!("PRIMARY KEY ({names})"),
+            (true, Some(counter)) => {
+                let narrow = NARROW_KEYS.iter().find(|(kind, _)| *kind == counter.column_type);
+                let named = narrow.map_or(String::new(), |(_, name)| format!("CONSTRAINT {name} "));
+                format!("{named}PRIMARY KEY ({names} AUTOINCREMENT)")
+            }
+        });
     }
     format!("CREATE TABLE {} ({})", quoted(name), parts.join(", "))
 }

@@ -37,7 +37,7 @@ pub(crate) type Reported = (String, String, bool);
 impl StoredTable {
     /// A table of the catalogue, in the PostgreSQL schema `schema`.
     pub fn of(schema: &str, catalogue: &Catalogue, shape: &TableShape) -> Result<StoredTable> {
-        let types = TableTypes::of(shape, &catalogue.unique_keys(shape)?)?;
+        let types = TableTypes::of(shape, catalogue.sql_of(shape), &catalogue.unique_keys(shape)?)?;
         let name = format!("{}.{}", quoted(schema), quoted(&shape.name));
         let rowid = shape.keyed_by_rowid().then(|| (quoted(ROWID), ColumnType::Integer));
         let stored = types.columns.iter().map(|column| (quoted(&column.name), column.kind));

@@ -6,6 +6,7 @@
 //! | --- | --- | --- |
 //! | …INT… | `bigint` | integers |
 //! | INT4, INT2 | `integer`, `smallint` | integers of 32, of 16 bits |
+//! | INTEGER, in a key that is named as in [`NARROW_KEYS`] | the same | the same |
 //! | …CHAR…, …CLOB…, …TEXT…, with `(n)` | `text`, `varchar(n)`, COLLATE "C" | text without NUL, at most n characters |
 //! | …BLOB…, BYTEA | `bytea` | blobs |
 //! | …REAL…, …FLOA…, …DOUB… | `double precision` | reals |
@@ -30,6 +31,7 @@ use syncline_base::error::{Error, Result};
 use tokio_postgres::types::Type;
 
 use super::form::TextForm;
+use crate::sqlite::text::count_phrase;
 
 /// More columns than this might not fit into a page, whatever is in them.
 const MOST_COLUMNS: usize = 300;
@@ -45,6 +47,10 @@ pub(super) const DEEPEST_JSON: usize = 500;
 const SYSTEM_COLUMNS: [&str; 7] = ["tableoid", "xmin", "cmin", "xmax", "cmax", "ctid", ROWID];
 /// The key of a table that has no usable one.
 pub(crate) const ROWID: &str = "_syncline_rowid";
+/// SQLite numbers only a key that is declared INTEGER, so the name of its constraint tells a narrower type. A CHECK
+/// would not do: under OR IGNORE it skips the row silently, and the counter still jumps beyond the range.
+pub(super) const NARROW_KEYS: [(ColumnType, &str); 2] =
+    [(ColumnType::Int4, "syncline_int4"), (ColumnType::Int2, "syncline_int2")];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ColumnType {
@@ -386,16 +392,20 @@ pub(crate) struct TableTypes {
 
 impl TableTypes {
     /// The types for a table with the unique keys `unique` (places among the shape's columns) beside its
-    /// own; fails, with table and column named, if there is one that PostgreSQL has no place for.
-    pub fn of(shape: &TableShape, unique: &[Vec<usize>]) -> Result<TableTypes> {
+    /// own; fails, with table and column named, if there is one that PostgreSQL has no place for. `sql` creates it.
+    pub fn of(shape: &TableShape, sql: &str, unique: &[Vec<usize>]) -> Result<TableTypes> {
         check_name("the table", &shape.name)?;
+        let is_named = |name| shape.autoincrement && count_phrase(sql, &["CONSTRAINT", name]) > 0;
+        let narrow_key = NARROW_KEYS.iter().find(|(_, name)| is_named(name)).map(|(kind, _)| *kind);
         let mut columns = Vec::new();
         for (_, column) in shape.stored_columns() {
             check_name(
                 &format!("column {:?} of table {:?}", column.name, shape.name),
                 &column.name,
             )?;
-            let kind = ColumnType::of(&column.decltype)
+            let kind = narrow_key
+                .filter(|_| column.pk > 0)
+                .or_else(|| ColumnType::of(&column.decltype))
                 .filter(|kind| kind.has_order() || column.pk == 0)
                 .ok_or_else(|| unknown_type(&shape.name, column))?;
             columns.push(TypedColumn { name: column.name.clone(), kind });

@@ -173,7 +173,7 @@ impl Capture {
         self.tables.retain(|name, table| schema.shapes.get(name) == Some(&table.shape));
         for (name, shape) in &schema.shapes {
             if !self.tables.contains_key(name) {
-                let check = self.check_of(db, shape).ok().flatten();
+                let check = self.check_of(db, schema, shape).ok().flatten();
                 let scales = self.refusals.as_ref().map(|r| r.scales(shape)).unwrap_or_default();
                 let table = CapturedTable::new(shape, check, scales);
                 self.tables.insert(name.clone(), Arc::new(table));
@@ -199,9 +199,9 @@ impl Capture {
         self.set_schema(db, schema);
     }
 
-    fn check_of(&self, db: Db, shape: &TableShape) -> Result<Option<RowCheck>> {
+    fn check_of(&self, db: Db, schema: &Schema, shape: &TableShape) -> Result<Option<RowCheck>> {
         let Some(refusals) = &self.refusals else { return Ok(None) };
-        refusals.table(shape, &unique_keys(db, shape)?).map(Some)
+        refusals.table(shape, schema.sql_of(shape), &unique_keys(db, shape)?).map(Some)
     }
 
     /// Fails if steps bring anything that the backing database cannot hold.
@@ -209,7 +209,7 @@ impl Capture {
         let Some(refusals) = &self.refusals else { return Ok(()) };
         steps.iter().try_for_each(|step| refusals.step(step))?;
         for shape in after.shapes.values() {
-            let Some(check) = self.check_of(db, shape)? else { continue };
+            let Some(check) = self.check_of(db, after, shape)? else { continue };
             if steps.iter().any(|step| alters(step, &shape.name)) {
                 // An added column has its default in every row, so checking one row is enough.
                 recount::first_row(db, shape, check.as_ref())?;

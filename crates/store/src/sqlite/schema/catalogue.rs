@@ -56,6 +56,10 @@ impl Catalogue {
         self.schema.shapes.get(table)
     }
 
+    pub(crate) fn sql_of(&self, shape: &TableShape) -> &str {
+        self.schema.sql_of(shape)
+    }
+
     pub(crate) fn unique_keys(&self, shape: &TableShape) -> Result<Vec<Vec<usize>>> {
         unique_keys(self.db, shape)
     }

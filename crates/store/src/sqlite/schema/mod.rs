@@ -232,6 +232,13 @@ impl Schema {
         Ok(Schema { entries, shapes, has_virtual, cookie, stores_like, ours, needs_rowids })
     }
 
+    /// The CREATE TABLE of one of its shapes.
+    pub fn sql_of(&self, shape: &TableShape) -> &str {
+        let mut objects = self.entries.iter().map(|entry| &entry.object);
+        let table = objects.find(|it| it.kind == ObjectKind::Table && it.name == shape.name);
+        &table.expect("a shape has an entry").sql
+    }
+
     /// Whether the database is in format 2.
     pub fn replicates_rowids(&self) -> bool {
         self.shapes.contains_key(ROWIDS_TABLE)
