@@ -269,6 +269,49 @@ fn a_default_is_applied_or_its_column_is_required() {
     b.close();
 }
 
+/// Release 0.5.0 left the defaults out of SQLite's schema, and an upgraded writer went on storing NULL in their place.
+#[test]
+fn a_column_that_was_adopted_without_its_default_is_required() {
+    let Some(server) = Server::get() else { return };
+    let (url, dir) = (server.database(), tempfile::tempdir().unwrap());
+    let sql = |sql: &str| server.sql(name_in(&url), sql);
+    sql("CREATE DOMAIN country AS text DEFAULT 'NO'; \
+         CREATE TABLE t (id bigserial PRIMARY KEY, state text DEFAULT 'new', home country, \
+             note varchar(9) DEFAULT NULL, nowhere country DEFAULT NULL)");
+    exits(0, &["adopt", &url, "--yes"]);
+    // What 0.5.0 stored.
+    sql(
+        r#"DELETE FROM _syncline_sequence; UPDATE _syncline_schema SET sql = 'CREATE TABLE "t" ("id" INTEGER NOT NULL, '
+        '"state" TEXT, "home" TEXT, "note" VARCHAR(9), "nowhere" TEXT, PRIMARY KEY ("id"))'"#,
+    );
+    let a = Database::open(writer_options(&url, dir.path())).unwrap();
+    let mut session = a.session();
+    ok(
+        &mut session,
+        &[
+            "CREATE TABLE other (state TEXT)",
+            "CREATE TRIGGER copies AFTER DELETE ON other BEGIN INSERT INTO t (home) VALUES ('x'); END",
+            "INSERT INTO other DEFAULT VALUES",
+            "INSERT INTO t (HOME, [state]) VALUES (NULL, 'INTO t (id)')",
+            "INSERT INTO t VALUES (2, NULL, 'SE', NULL, NULL)",
+        ],
+    );
+    for omits in [
+        "INSERT INTO t DEFAULT VALUES",
+        "INSERT OR IGNORE INTO T (state) VALUES ('x')",
+        "WITH w AS (SELECT 'x') REPLACE INTO main.\"t\" AS a (home) SELECT * FROM w",
+        "DELETE FROM other",
+    ] {
+        assert_eq!(run(&mut session, &[omits]), ["VALUE_UNSUPPORTED"], "{omits}");
+    }
+    ok(&mut session, &["ALTER TABLE t DROP COLUMN nowhere", "ALTER TABLE t RENAME TO u"]);
+    ok(&mut session, &["ALTER TABLE u RENAME COLUMN state TO s"]);
+    assert_eq!(run(&mut session, &["INSERT INTO u (home) VALUES ('x')"]), ["VALUE_UNSUPPORTED"]);
+    ok(&mut session, &["INSERT INTO u (s, home) VALUES ('x', 'x')"]);
+    assert_eq!(sql("SELECT id, s, home FROM u ORDER BY id"), "1|INTO t (id)|\n2||SE\n3|x|x\n");
+    a.close();
+}
+
 /// A `serial` key refused every INSERT that omitted it.
 #[test]
 fn a_narrow_key_continues_its_sequence_within_its_range() {

@@ -7,7 +7,8 @@
 //! | the next number, for a key of one integer | AUTOINCREMENT: see [`super::sequences`] |
 //! | any other | `syncline_no_default(…)`, which fails the INSERT |
 //!
-//! Left out: a default that is changed in PostgreSQL after the adoption.
+//! Left out: a default that is changed in PostgreSQL after the adoption. For one that is added, see
+//! [`super::missing_defaults`].
 
 use syncline_base::change::literal::literal;
 use syncline_base::change::{Value, decimal, hex};

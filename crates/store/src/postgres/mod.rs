@@ -29,6 +29,7 @@ mod jsonb;
 mod lease;
 mod listen;
 mod log;
+mod missing_defaults;
 mod parameter;
 mod pipeline;
 mod refusals;
@@ -65,6 +66,7 @@ use apply::WriteTx;
 use connect::{Purpose, StoreSession};
 use failure::unavailable;
 use lease::{LeaseKeeper, Pulse};
+use missing_defaults::MissingDefaults;
 use parameter::text;
 use pipeline::Expect;
 use source::Model;
@@ -80,7 +82,8 @@ pub(crate) struct PostgresStore {
     tables: HashMap<String, Arc<StoredTable>>,
     /// The tables have foreign keys, so the order of rows across tables matters.
     has_foreign_keys: bool,
-    /// The catalogue is ahead of the tables: a transaction that changed both was rolled back.
+    missing_defaults: MissingDefaults,
+    /// The model must be read again, as after a change of the schema that was rolled back.
     stale: bool,
     /// A transaction is open: a session that is lost now is not replaced.
     open: bool,
@@ -106,6 +109,7 @@ impl PostgresStore {
             catalogue: Catalogue::of([])?,
             tables: HashMap::new(),
             has_foreign_keys: false,
+            missing_defaults: MissingDefaults::default(),
             stale: false,
             open: false,
             ledger: Ledger::default(),
@@ -143,6 +147,7 @@ impl PostgresStore {
 
     fn load_model(&mut self) -> Result<()> {
         let model = Model::read(self.session()?)?;
+        self.missing_defaults.clone().load(self.session()?, &model.catalogue)?;
         self.catalogue = model.catalogue;
         let named = |table: StoredTable| (table.shape.name.clone(), Arc::new(table));
         self.tables = model.tables.into_iter().map(named).collect();
@@ -217,6 +222,10 @@ impl PostgresStore {
         self.ledger.settle();
         (self.position, self.tag) = open.becomes;
         self.lineage = open.lineage;
+        // The columns may have other names now. The commit stands even if they cannot be read.
+        if open.schema_changed && !self.missing_defaults.is_empty() {
+            self.stale = self.load_model().is_err();
+        }
         Ok(self.position)
     }
 

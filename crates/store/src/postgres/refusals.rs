@@ -3,16 +3,22 @@
 use syncline_base::change::{SchemaStep, TableShape};
 use syncline_base::error::Result;
 
+use super::missing_defaults::MissingDefaults;
 use super::steps::refuse_virtual;
 use super::types::{ColumnType, TableTypes};
 use crate::{Refusals, RowCheck};
 
-/// The same for every server.
-pub(crate) struct PostgresRefusals;
+pub(super) struct PostgresRefusals {
+    pub missing_defaults: MissingDefaults,
+}
 
 impl Refusals for PostgresRefusals {
     fn step(&self, step: &SchemaStep) -> Result<()> {
         refuse_virtual(step)
+    }
+
+    fn inserts(&self, sql: &str) -> Result<()> {
+        self.missing_defaults.check(sql)
     }
 
     fn table(&self, shape: &TableShape, sql: &str, unique: &[Vec<usize>]) -> Result<RowCheck> {

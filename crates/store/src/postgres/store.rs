@@ -168,7 +168,7 @@ impl Store for PostgresStore {
 
 impl ServerStore for PostgresStore {
     fn refusals(&self) -> Arc<dyn Refusals> {
-        Arc::new(PostgresRefusals)
+        Arc::new(PostgresRefusals { missing_defaults: self.missing_defaults.clone() })
     }
 
     fn is_cut_off(&self) -> bool {

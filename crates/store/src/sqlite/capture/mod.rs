@@ -218,6 +218,32 @@ impl Capture {
         Ok(())
     }
 
+    /// Fails if a statement, or one of these triggers, has an INSERT that the backing database refuses.
+    pub fn check_inserts(
+        &self,
+        db: Db,
+        schema: &Schema,
+        insert: Option<&str>,
+        triggers: &[String],
+    ) -> Result<()> {
+        let Some(refusals) = &self.refusals else { return Ok(()) };
+        if let Some(sql) = insert {
+            refusals.inserts(sql)?;
+        }
+        for name in triggers {
+            let mut objects = schema.entries.iter().map(|entry| &entry.object);
+            match objects.find(|it| it.kind == ObjectKind::Trigger && it.name == *name) {
+                Some(trigger) => refusals.inserts(&trigger.sql)?,
+                None => {
+                    let sql =
+                        "SELECT sql FROM temp.sqlite_schema WHERE type = 'trigger' AND name = ?1";
+                    db.query(sql, &[ValueRef::Text(name)], |row| refusals.inserts(row.text(0)?))?;
+                }
+            }
+        }
+        Ok(())
+    }
+
     pub fn table(&self, name: &str) -> Option<&Arc<CapturedTable>> {
         self.tables.get(name)
     }

@@ -106,6 +106,22 @@ pub fn check_name(name: &str) -> Result<()> {
     Ok(())
 }
 
+/// The objects that a statement uses.
+#[derive(Debug, Default)]
+pub(crate) struct StatementNames {
+    pub reads: Vec<String>,
+    /// The AUTOINCREMENT tables into which it inserts.
+    pub counted: Vec<String>,
+    /// The triggers that it may fire, and that insert.
+    pub inserting_triggers: Vec<String>,
+}
+
+fn add_name(names: &mut Vec<String>, name: &str) {
+    if !names.iter().any(|it| it == name) {
+        names.push(name.into());
+    }
+}
+
 #[derive(Debug, Default)]
 struct AuthorizerState {
     /// The statement being prepared is a client's.
@@ -115,9 +131,7 @@ struct AuthorizerState {
     /// True during the first prepare, false while the statement runs and virtual tables prepare their own statements.
     preparing: bool,
     facts: StatementEffects,
-    reads: Vec<String>,
-    /// The AUTOINCREMENT tables into which it inserts.
-    counted: Vec<String>,
+    names: StatementNames,
     refusal: Option<Error>,
     autoincrement_tables: HashSet<String>,
     /// The object that a schema step makes: nothing else may happen.
@@ -148,7 +162,7 @@ impl Authorizer {
 
     /// Prepares a client's statement and returns its effects, or the refusal.
     pub fn check<T>(&self, prepare: impl FnOnce() -> Result<T>) -> Result<(T, StatementEffects)> {
-        self.take_tables();
+        self.take_names();
         self.lock().begin(true);
         let prepared = prepare();
         let (facts, refusal) = self.lock().end();
@@ -159,10 +173,9 @@ impl Authorizer {
         }
     }
 
-    /// The tables that the statement of the last [`check`](Self::check) reads, and those whose counters it may advance.
-    pub fn take_tables(&self) -> (Vec<String>, Vec<String>) {
-        let mut state = self.lock();
-        (std::mem::take(&mut state.reads), std::mem::take(&mut state.counted))
+    /// What the statement of the last [`check`](Self::check) uses.
+    pub fn take_names(&self) -> StatementNames {
+        std::mem::take(&mut self.lock().names)
     }
 
     /// Enables the checks while a client's statement runs, since SQLite may prepare it again.
@@ -378,10 +391,8 @@ impl AuthorizerState {
             | CreateTempTrigger { .. }
             | CreateTempIndex { .. } => facts.creates = true,
             AlterTable { .. } => facts.alters = true,
-            Read { table_name, .. }
-                if self.preparing && !self.reads.iter().any(|it| it == table_name) =>
-            {
-                self.reads.push(table_name.into())
+            Read { table_name, .. } if self.preparing => {
+                add_name(&mut self.names.reads, table_name)
             }
             DropTable { .. }
             | DropView { .. }
@@ -412,8 +423,13 @@ impl AuthorizerState {
             facts.inserts |= context.accessor.is_none();
             let counts = self.autoincrement_tables.contains(table_name);
             facts.counts |= counts;
-            if counts && self.preparing && !self.counted.iter().any(|it| it == table_name) {
-                self.counted.push(table_name.into());
+            if counts && self.preparing {
+                add_name(&mut self.names.counted, table_name);
+            }
+            if self.preparing
+                && let Some(trigger) = context.accessor
+            {
+                add_name(&mut self.names.inserting_triggers, trigger);
             }
         }
     }

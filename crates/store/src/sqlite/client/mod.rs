@@ -40,7 +40,7 @@ use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
 use syncline_base::functions::memory::MemoryLimit;
 
-use self::authorizer::{Authorizer, StatementEffects};
+use self::authorizer::{Authorizer, StatementEffects, StatementNames};
 use self::like::Like;
 use self::quota::ResultQuota;
 use self::statement::{Arguments, Description, ResultColumn, Statement, StatementResult};
@@ -152,6 +152,8 @@ pub struct Prepared {
     reads: Vec<String>,
     /// The AUTOINCREMENT tables into which it may insert.
     pub(crate) counted: Option<Arc<[String]>>,
+    /// The triggers that it may fire, and that insert.
+    pub(crate) inserting_triggers: Vec<String>,
     /// See [`ignoring_tables`](Self::ignoring_tables).
     ignoring: Option<Arc<[String]>>,
     used: u64,
@@ -172,6 +174,7 @@ impl Prepared {
             auto_reprepares,
             reads: Vec::new(),
             counted: None,
+            inserting_triggers: Vec::new(),
             ignoring: None,
             used: 0,
         }
@@ -449,9 +452,9 @@ fn prepare(db: Db, authorizer: &Authorizer, sql: &str) -> Result<Prepared> {
     if !text::is_empty(&sql[tail..]) {
         return Err(many_statements());
     }
-    let (reads, counted) = authorizer.take_tables();
+    let StatementNames { reads, counted, inserting_triggers } = authorizer.take_names();
     let counted = (!counted.is_empty()).then(|| counted.into());
-    Ok(Prepared { reads, counted, ..Prepared::new(stmt, facts, sql) })
+    Ok(Prepared { reads, counted, inserting_triggers, ..Prepared::new(stmt, facts, sql) })
 }
 
 /// What to write instead of SQL that libSQL has and SQLite has not.

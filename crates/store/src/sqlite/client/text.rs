@@ -333,6 +333,31 @@ pub(crate) fn ignoring_tables(sql: &str) -> Vec<String> {
     found
 }
 
+/// Each INSERT in a statement or a trigger that may omit columns: its table, and the columns that it names. Tables of
+/// `temp` are left out.
+pub(crate) fn insert_columns(sql: &str) -> Vec<(String, Vec<String>)> {
+    let mut found = Vec::new();
+    let mut words = Words(tokens(sql).peekable());
+    while words.0.any(|token| token.is("INTO")) {
+        let mut table = words.name();
+        if words.0.next_if(|token| token.text == ".").is_some() {
+            let is_main = table.is_some_and(|schema| schema.eq_ignore_ascii_case("main"));
+            table = words.name().filter(|_| is_main);
+        }
+        if words.take("AS") {
+            words.name();
+        }
+        let Some(table) = table else { continue };
+        if words.take("DEFAULT") {
+            found.push((table, Vec::new()));
+        } else if words.0.next_if(|token| token.text == "(").is_some() {
+            let list = words.0.by_ref().take_while(|token| token.text != ")");
+            found.push((table, list.filter_map(|it| it.unquoted().map(Cow::into_owned)).collect()));
+        }
+    }
+    found
+}
+
 /// How often these bare words follow each other in the text.
 pub fn count_phrase(sql: &str, words: &[&str]) -> usize {
     let all: Vec<_> = tokens(sql).collect();

@@ -69,6 +69,10 @@ impl Catalogue {
         keeps_values(self.db, old, new)
     }
 
+    pub(crate) fn has_default(&self, shape: &TableShape, column: usize) -> Result<bool> {
+        Ok(!declared_defaults(self.db, shape)?[column].is_empty())
+    }
+
     /// The value of an added column in existing rows. NULL for a default that SQLite allows only on an empty table.
     pub(crate) fn default_of(&self, shape: &TableShape, column: usize) -> Result<Value> {
         let default = declared_defaults(self.db, shape)?.swap_remove(column);

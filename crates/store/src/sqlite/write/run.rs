@@ -116,6 +116,12 @@ impl SqliteStore {
         let stores_like = prepared.stores_like || self.schema.stores_like;
         let counted = prepared.counted.clone();
         let counts_rows = !readonly && !prepared.changes_schema();
+        if counts_rows {
+            let insert = facts.is_insert().then_some(&*statement.sql);
+            self.capture
+                .check_inserts(self.db, &self.schema, insert, &prepared.inserting_triggers)
+                .map_err(StatementFailure::Statement)?;
+        }
         self.context.stream().changed_before = self.db.total_changes();
         if readonly {
             let ran = chance.run(self.db, || self.client.run(statement, budget, &self.deadline));
