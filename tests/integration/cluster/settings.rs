@@ -84,6 +84,6 @@ fn a_tenant_is_not_placed_only_on_a_node_with_another_template() {
 
     // n0 has more copies, which would otherwise make it the one to go.
     voters.create(2, "shop", &[0, 2]);
-    voters.operate(2, "database move URL shop --copies 1");
+    voters.operate(2, "database move URL shop --copies 1 --anywhere");
     assert_ne!(nodes_of("shop"), ["n2"]);
 }
