@@ -72,6 +72,7 @@ fn a_store_that_stalls_holds_up_no_write_and_no_shutdown_and_is_not_claimed() {
     let site = Site::new();
     // A node without a copy would wait for the store.
     let mut node = site.start("a", "");
+    node.sql("CREATE TABLE earlier (v)");
     node.stop();
     node.configure(&format!("backup = {{ to = '{place}', every = '50ms' }}"));
     node.start_with(&login());

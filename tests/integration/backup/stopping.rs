@@ -96,6 +96,7 @@ fn a_node_retries_a_failing_location_while_it_stops() {
     block(&place);
     // Only a node that has its database starts beside a location that fails.
     let mut node = site.start("a", "");
+    node.sql("CREATE TABLE earlier (v)");
     node.stop();
     node.configure(&hourly_backup(&place));
     node.reconfigure("[limits]", "[limits]\ndrain = '60s'");
