@@ -73,13 +73,13 @@ impl Pair {
         give_held(leader.folder(), "main");
         // Only a node that has its database starts beside a location that fails.
         leader.restart();
+        if application.is_none() {
+            retry(TABLE, || execute(leader.listen, TABLE, &[]));
+        }
         leader.stop();
         fs::write(&blocked, "no folder").unwrap();
         leader.configure(&format!("backup = {{ to = {blocked:?} }}"));
         leader.restart();
-        if application.is_none() {
-            retry(TABLE, || execute(leader.listen, TABLE, &[]));
-        }
         let follows = if has_backing_file { "leader" } else { preset };
         let role = format!("preset = '{follows}'\nrole = 'follower'\n");
         let successor = site.follower("b", &leader, &(role + &common));
