@@ -5,7 +5,7 @@ DATABASES = {
         "ENGINE": "syncline.django",
         "NAME": "https://a:8080/main,https://b:8080/main,https://c:8080/main",
         "CONN_MAX_AGE": 60,
-        "OPTIONS": {"read": "writer", "transaction_mode": "IMMEDIATE"},
+        "OPTIONS": {"transaction_mode": "IMMEDIATE"},
         "TEST": {"NAME": "http://localhost:8080/test_main"},
     }
 }

@@ -16,6 +16,7 @@ EXCUSED_COMMANDS = {
     "token list": "only reads a file",
     "database list": "only prints the route that the tester calls",
     "database purge": "deletes acknowledged writes by design; see tests/integration/cli/database",
+    "compact": "drops the log that the oracle replays; see tests/integration/leader/short_log.rs",
     "conflicts show": "only prints an entry of `conflicts list`",
     "resolve": "discards acknowledged writes by design, and no drawn mistake may make that necessary",
     "end transaction": "is for a deciding database that is lost for good, and may tear a transaction by design",

@@ -43,6 +43,7 @@ def export_for_application(world, node):
             # A follower that is cut off writes the file too.
             if not file.exists():
                 raise
+        return True
 
     eventually("`export` writes the file", export)
 
