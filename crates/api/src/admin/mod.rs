@@ -303,10 +303,15 @@ pub(super) async fn remove_follower(
 
 /// `POST …/compact`.
 pub(super) async fn compact(node: &Node, database: &Database, call: ApiRequest) -> ApiResult {
-    let body = read(&node.limits, &call.head.headers, call.body, MAX_OPTIONS_BYTES).await?;
+    #[derive(Default, Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct CompactBody {}
+
     if database.role() == Role::Writer {
+        let CompactBody {} = read_options(node, call).await?;
         return Ok(reply::json(StatusCode::OK, &json!(database.compact().await?)));
     }
+    let body = read(&node.limits, &call.head.headers, call.body, MAX_OPTIONS_BYTES).await?;
     let request = WriterRequest {
         database,
         method: call.head.method,
