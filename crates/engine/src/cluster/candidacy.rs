@@ -48,6 +48,7 @@ use crate::state::health::State;
 use crate::state::lock;
 use crate::state::membership::MemberState;
 use crate::state::read_promise::PROMISE;
+use crate::state::task::closing;
 use crate::write::leader::Leader;
 
 /// Writes wait while a candidate catches up, so one that lacks more commits than this lets others go first.
@@ -294,6 +295,10 @@ impl Attempt<'_> {
             (confirming >= needed).then_some(true)
         };
         while !run_blocking(database.wait_for(lease, is_confirmed)) {
+            // No follower reaches a copy that is being closed, and the closing waits for this attempt.
+            if database.shared().membership.state().is_draining {
+                return Err(closing());
+            }
             // Sealing again shows which followers are still there, and reaches those that were away in step 3.
             let urls = self.able_follower_urls();
             let request = PeerRequest::Seal(granted.promise());

@@ -110,6 +110,7 @@ impl HostedSet {
         lock(&self.by_key).remove(&hosted.key);
         // It promises no more, and leaves what it has promised to the next copy that opens.
         let mut state = hosted.database.shared().membership.state();
+        state.is_draining = true;
         state.read_promise.seal_began();
         if let Some(end) = state.read_promise.end() {
             let mut until = lock(&self.promised_until);
