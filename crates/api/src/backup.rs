@@ -140,15 +140,9 @@ async fn at_leader<T: DeserializeOwned>(
     if database.role() == Role::Writer {
         return Ok(Routed::Here(request));
     }
-    let request = WriterRequest {
-        database,
-        method: call.head.method,
-        path: format!("/{}{path}", database.options().name),
-        principal: &call.principal,
-        headers: &call.head.headers,
-        body: body.bytes.clone(),
-        timeout: None,
-    };
+    let path = format!("/{}{path}", database.options().name);
+    let request =
+        WriterRequest::of(database, &call.principal, &call.head, path, body.bytes.clone());
     node.forwarder.relay(&request, node.limits.forward_wait).await.map(Routed::Forwarded)
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::Method;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
+use hyper::http::request::Parts;
 use syncline_base::buffers::Buffers;
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
@@ -72,6 +73,20 @@ pub(super) struct WriterRequest<'a> {
     pub headers: &'a HeaderMap,
     pub body: Bytes,
     pub timeout: Option<Duration>,
+}
+
+impl<'a> WriterRequest<'a> {
+    /// The client's own request, with its method and headers.
+    pub fn of(
+        database: &'a Database,
+        principal: &'a Principal,
+        head: &'a Parts,
+        path: String,
+        body: Bytes,
+    ) -> Self {
+        let (method, headers) = (head.method.clone(), &head.headers);
+        WriterRequest { database, method, path, principal, headers, body, timeout: None }
+    }
 }
 
 impl Forwarder {

@@ -134,14 +134,6 @@ async fn relay(
         database.options().name,
         head.uri.query().unwrap_or_default()
     );
-    let request = WriterRequest {
-        database,
-        method: head.method,
-        path,
-        principal,
-        headers: &head.headers,
-        body: body.into(),
-        timeout: None,
-    };
+    let request = WriterRequest::of(database, principal, &head, path, body.into());
     node.forwarder.relay(&request, node.limits.forward_wait).await
 }

@@ -312,15 +312,9 @@ pub(super) async fn compact(node: &Node, database: &Database, call: ApiRequest) 
         return Ok(reply::json(StatusCode::OK, &json!(database.compact().await?)));
     }
     let body = read(&node.limits, &call.head.headers, call.body, MAX_OPTIONS_BYTES).await?;
-    let request = WriterRequest {
-        database,
-        method: call.head.method,
-        path: format!("/v1/databases/{}/compact", database.options().name),
-        principal: &call.principal,
-        headers: &call.head.headers,
-        body: body.bytes.clone(),
-        timeout: None,
-    };
+    let path = format!("/v1/databases/{}/compact", database.options().name);
+    let request =
+        WriterRequest::of(database, &call.principal, &call.head, path, body.bytes.clone());
     node.forwarder.relay(&request, node.limits.forward_wait).await
 }
 
