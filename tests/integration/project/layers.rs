@@ -190,8 +190,7 @@ fn the_shared_folders_of_the_engine_do_not_ask_for_the_preset() {
 /// A commit that is sealed anywhere else would skip the admission and the acknowledgement.
 #[test]
 fn the_engine_seals_commits_only_on_the_commit_path() {
-    // The simulation is a test, and has no leader.
-    let expected = ["write/commit.rs", "write/run.rs", "writers/merging/simulation.rs"];
+    let expected = ["write/commit.rs", "write/run.rs"];
     assert_eq!(files_with(".commit_unit(", "crates/engine/src"), expected);
 }
 

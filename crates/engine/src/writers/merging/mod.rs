@@ -5,8 +5,6 @@
 
 mod altered;
 pub(crate) mod collect;
-#[cfg(test)]
-mod lost_stream;
 pub(crate) mod round;
 #[cfg(test)]
-mod simulation;
+mod tests;

@@ -24,12 +24,12 @@ use syncline_store::sqlite::{
 };
 use syncline_test_kit::tier::{is_long, seed_asked_for, sized};
 
-use super::collect::Submitter;
-use super::round::run_collected;
+use crate::writers::merging::collect::Submitter;
+use crate::writers::merging::round::run_collected;
 use random::checks::{assert_replicates, assert_same, rows};
 use random::{Dice, Transcript};
 
-#[path = "../../../../store/src/sqlite/random/mod.rs"]
+#[path = "../../../../../store/src/sqlite/random/mod.rs"]
 mod random;
 
 /// Of conflicts that expire. No random history lasts so long.
