@@ -2,6 +2,7 @@
 
 mod advice;
 mod audit;
+mod comparing;
 mod forming;
 mod health;
 mod held;

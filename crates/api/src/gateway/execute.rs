@@ -10,7 +10,7 @@ use syncline_sync::endpoint::sqlite::Access;
 use syncline_sync::endpoint::wire::unchanged::{CatalogueUpdate, tag};
 use syncline_sync::endpoint::wire::upload::{RowId, decode_reference};
 use syncline_sync::endpoint::wire::{self, Call, Frame, Kind as FrameKind, RowsWriter, USUAL};
-use syncline_sync::endpoint::{Applied, Batch, Endpoint, Key, Plan, Range, Row, Sink};
+use syncline_sync::endpoint::{Applied, Batch, Endpoint, Horizon, Key, Plan, Range, Row, Sink};
 
 use super::context::SessionContext;
 use super::decode::{malformed, parsed};
@@ -29,8 +29,38 @@ pub(super) fn answer(
     let call = parsed(first).ok_or_else(malformed)?;
     match &context.site {
         Some(site) => run(&mut SiteView::new(endpoint, site), context, uploads, call, parts, reply),
+        None if needs_latest_snapshot(endpoint, context, &call) => {
+            context.log.as_ref().expect("it is a node's session").begin_snapshot(endpoint)?;
+            let answered = run(endpoint, context, uploads, call, parts, reply);
+            answered.and(endpoint.end())
+        }
         None => run(endpoint, context, uploads, call, parts, reply),
     }
+}
+
+/// Whether the call looks at a cluster's data outside a snapshot. It then gets one of its own, or a member that lags
+/// could report that nothing has changed.
+fn needs_latest_snapshot(
+    endpoint: &mut dyn Endpoint,
+    context: &SessionContext,
+    call: &Call,
+) -> bool {
+    let reads_data = matches!(
+        call,
+        Call::CatalogueIfChanged { .. }
+            | Call::Survey { .. }
+            | Call::Read { .. }
+            | Call::Rows { .. }
+            | Call::Since { .. }
+            | Call::Digest { .. }
+            | Call::Newest { .. }
+            | Call::Count { .. }
+            | Call::NthKey { .. }
+            | Call::Counters
+    );
+    reads_data
+        && context.log.as_ref().is_some_and(|log| log.reads_latest())
+        && endpoint.sqlite_connection().is_some_and(|it| it.is_autocommit())
 }
 
 fn run(
@@ -61,7 +91,13 @@ fn run(
         Call::Survey { request } => reply.json(&super::survey::answer(endpoint, context, request)?),
         Call::Begin if access == Access::Write => reply.json(&endpoint.begin()?),
         // A snapshot lasts as long as the client and its link please, so it must not block the source's writers.
-        Call::Begin | Call::BeginApart => reply.json(&endpoint.begin_apart()?),
+        Call::Begin | Call::BeginApart => match &context.log {
+            Some(log) if log.reads_latest() => {
+                log.begin_snapshot(endpoint)?;
+                reply.json(&Horizon::Serial)
+            }
+            _ => reply.json(&endpoint.begin_apart()?),
+        },
         Call::SnapshotWarning => reply.json(&endpoint.snapshot_warning()?),
         Call::End => reply.json(&endpoint.end()?),
         Call::Read { plan } => {

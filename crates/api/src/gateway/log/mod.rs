@@ -47,6 +47,22 @@ impl LogSession {
         DatabaseIdentity::of_file(&self.database.options().replication.mirror.as_ref()?.source)
     }
 
+    pub fn reads_latest(&self) -> bool {
+        self.database.reads_latest()
+    }
+
+    /// Begins a snapshot that no failover can undo. After an error there is none.
+    pub fn begin_snapshot(&self, endpoint: &mut dyn Endpoint) -> Result<()> {
+        let begun = self.database.begin_acknowledged(|| {
+            endpoint.begin()?;
+            read_log(endpoint, |log| Ok(log.position))
+        });
+        if begun.is_err() {
+            endpoint.end()?;
+        }
+        begun
+    }
+
     pub fn answer(
         &mut self,
         endpoint: &mut dyn Endpoint,
@@ -83,7 +99,8 @@ impl LogSession {
         if let Some(newest) = known.last() {
             self.wait_to_reach(*newest);
         }
-        let started = begin_snapshot(endpoint, |log| {
+        self.begin_snapshot(endpoint)?;
+        let started = read_log(endpoint, |log| {
             self.check_schema(log)?;
             let cause = discontinuity(log, known)?;
             let resumes = known.iter().map(|it| it.version).min().filter(|_| cause.is_none());
@@ -109,7 +126,8 @@ impl LogSession {
         witness: Position,
     ) -> Result<Option<(Position, Changes)>> {
         self.wait_to_reach(witness);
-        begin_snapshot(endpoint, |log| {
+        self.begin_snapshot(endpoint)?;
+        read_log(endpoint, |log| {
             self.check_schema(log)?;
             self.subscriber.iter_mut().for_each(|it| it.was_given(log.position.version));
             let Some(followed) = &self.followed else { return Ok(None) };
@@ -135,11 +153,10 @@ impl LogSession {
     }
 }
 
-fn begin_snapshot<T>(
+fn read_log<T>(
     endpoint: &mut dyn Endpoint,
     read: impl FnOnce(&SnapshotLog) -> Result<T>,
 ) -> Result<T> {
-    endpoint.begin()?;
     SnapshotLog::read(endpoint.sqlite_connection().expect("a node serves a SQLite copy"), read)
 }
 
