@@ -158,6 +158,7 @@ impl Database {
         if self.role() == Role::Reader && self.shared().membership.has_own_disk() {
             caveats = leader::promote(self, accept_loss)?;
         } else if self.role() == Role::Reader {
+            backup::ensure_reader_may_lead(self)?;
             let undone = match self.last_undone() {
                 // Unreadable held entries must not block a forced promotion.
                 Err(_) if accept_loss => None,

@@ -61,6 +61,34 @@ fn a_file_without_commits_or_tables_hides_no_backup() {
     assert_eq!(clone.ids(), [1, 2, 3]);
 }
 
+/// The guard ran only at a writer's start, so a reader that was promoted gave out the first keys again.
+#[test]
+fn an_empty_reader_is_promoted_only_beside_an_empty_location() {
+    let site = Site::new();
+    let place = site.path("place");
+    backed_up(&site, &place).stop();
+    let promote = |name: &str, backup: &str| {
+        let backing = site.path(&format!("{name}.db"));
+        let mut reader = site.node(
+            name,
+            &format!("role = 'reader'\nbacking = 'sqlite:{}'\n{backup}", backing.display()),
+        );
+        reader.start();
+        wait_until("it is open", || {
+            run(&format!("status http://{}", reader.admin)).1.contains("reader")
+        });
+        reader.promote(true)
+    };
+    for (name, backup) in [
+        ("plain", backup_to(&place)),
+        ("restores", format!("backup = {{ to = {place:?}, restore = 'if-empty' }}")),
+        ("clone", format!("backup = {{ restore_from = {place:?} }}")),
+    ] {
+        assert_eq!(promote(name, &backup), Err("BACKUP_FOREIGN".into()), "{name}");
+    }
+    promote("first", &backup_to(&site.path("empty"))).unwrap();
+}
+
 #[test]
 fn an_empty_database_starts_beside_its_own_backup_even_in_an_outage() {
     let site = Site::new();

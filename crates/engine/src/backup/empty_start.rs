@@ -5,6 +5,7 @@
 //! | --- | --- |
 //! | a follower, a reader, a destination or a mirror | starts: its rows come from elsewhere |
 //! | a leader | fails to start, unless a node in `follow` or its backing server has rows |
+//! | a reader that is promoted | stays a reader, unless its backing database has rows |
 //! | the first candidate of a cluster | begins no epoch |
 //! | one of many writers | starts, but takes no write until it has merged one of the others' |
 //!
@@ -22,9 +23,11 @@ use syncline_base::change::{Digest, Lineage, Version};
 use syncline_base::error::{Error, Kind, Result};
 use syncline_base::net::Address;
 use syncline_base::{codes, quoting};
+use syncline_store::sqlite::lineage_if_blank;
 
 use crate::database::Database;
 use crate::options::{BackingPlace, DatabaseOptions};
+use crate::readers::is_missing;
 use crate::state::backup_view::BackupView;
 use crate::state::lock;
 use crate::state::task::no_thread;
@@ -122,6 +125,36 @@ pub(super) fn ensure_leader_may_start(options: &DatabaseOptions) -> Result<()> {
         return Ok(());
     }
     ensure_no_other_backup(options, DatabaseId::of(&standing.lineage, ""))
+}
+
+/// For a reader that is about to become the writer. Blocks on the location, and on a backing server.
+pub(crate) fn ensure_reader_may_lead(database: &Database) -> Result<()> {
+    let (options, position) = (database.options(), database.position());
+    if position.version > Version(0) || position.digest != Digest(0) {
+        return Ok(());
+    }
+    let Some(path) = options.backing.file() else { return ensure_leader_may_start(options) };
+    let blank = if database.shared().serving.file().is_ok() {
+        Some(lock(&database.shared().lineage).clone())
+    } else if is_missing(options, path)? {
+        Some(Lineage::default())
+    } else {
+        lineage_if_blank(options.disk.as_ref(), path)
+    };
+    let Some(lineage) = blank else { return Ok(()) };
+    if options.backup.is_none() && options.restore_from.is_none()
+        || is_rightly_empty(options, &lineage)?
+    {
+        return Ok(());
+    }
+    let message = format!(
+        "{} would start empty, but it may have a backup, and a promotion restores none",
+        options.name
+    );
+    Err(Error::diverged(codes::BACKUP_FOREIGN, message).hint(
+        "put the backing file back, or promote a reader that has a copy; to continue from the backup, restart this \
+         node with role = \"writer\", and with restore = \"if-empty\" beside backup.to",
+    ))
 }
 
 /// For the candidate of a first epoch, after every member has answered that it is empty. Blocks on the location.

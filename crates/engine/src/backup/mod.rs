@@ -30,7 +30,9 @@ mod source;
 pub(super) mod status;
 mod thread;
 
-pub(super) use empty_start::{guard_empty_writer, look_in_time, with_unseen_hint};
+pub(super) use empty_start::{
+    ensure_reader_may_lead, guard_empty_writer, look_in_time, with_unseen_hint,
+};
 pub(super) use other_writers::{ensure_list_is_abandoned, ensure_not_in_use};
 pub(super) use recover::{has_copy, has_database, recover_as_candidate, recover_at_start};
 pub(super) use source::{remove_leftovers, scratch_folder};
