@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -104,6 +105,7 @@ impl Node {
     ) -> Result<Option<Location>> {
         let Some(name) = name else {
             if route.runs_sql() {
+                self.learn_of_tenants(headers).await?;
                 self.ensure_default_is_meant(headers)?;
             }
             return Ok(self.default.clone().map(Location::Here));
@@ -137,6 +139,24 @@ impl Node {
     /// Whether SQL that names no database is served now, but will be refused once a placed database exists.
     pub fn is_default_provisional(&self) -> bool {
         self.is_default_implied && !self.has_placed_databases()
+    }
+
+    /// Call it before SQL that names no database is checked. A member that starts does not know yet whether tenants exist.
+    pub async fn learn_of_tenants(&self, headers: &HeaderMap) -> Result<()> {
+        let (Some(default), Some(placed)) = (&self.default, self.placed.get()) else {
+            return Ok(());
+        };
+        if !self.is_default_implied || is_own_client(headers) {
+            return Ok(());
+        }
+        Box::pin(placed.learn_databases(default, self.limits.forward_wait)).await.map_err(|why| {
+            let message = format!("the request names no database, and there may be several: {why}");
+            Error::unavailable(codes::NOT_READY, message).hint(format!(
+                "nothing was done; try again, or end the URL with /{}/; `syncline cluster status` says what this node \
+                 waits for",
+                default.options().name
+            ))
+        })
     }
 
     /// Checks SQL that names no database. Stock clients resolve `v2/pipeline` against `http://host/acme` as a relative
@@ -268,8 +288,16 @@ impl Node {
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut second = tokio::time::interval(history::EVERY);
         second.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
+        // The first request without a name may come when this node can no longer ask.
+        let mut learning = pin!(async {
+            while self.learn_of_tenants(&HeaderMap::new()).await.is_err() {
+                tokio::time::sleep(Duration::from_millis(500)).await;
+            }
+            std::future::pending::<()>().await
+        });
         loop {
             tokio::select! {
+                () = &mut learning => {}
                 now = tick.tick() => {
                     self.streams.expire(now.into_std());
                     self.uploads.expire();

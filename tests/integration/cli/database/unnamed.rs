@@ -4,9 +4,11 @@ use serde_json::json;
 
 use super::{Single, assert_has, expect, program, sql};
 use crate::support::client::{run, run_on};
-use crate::support::process::{Node, request};
+use crate::support::process::{Node, answer, ask, request};
 use crate::support::socket::Socket;
 use crate::support::terminal::Terminal;
+use crate::support::voters::{QUORUM, Voters};
+use crate::support::wait_until;
 
 const WARNING: &str = "refuse SQL whose URL names no database";
 const INSERT: &str = "INSERT INTO t VALUES (1)";
@@ -65,6 +67,35 @@ async fn it_is_refused_while_tenants_exist_except_from_our_own_clients() {
     expect(0, node, "database purge ADMIN acme --yes", &[]);
     expect(0, node, "database purge ADMIN globex --yes", &[]);
     run(node.listen, INSERT, &[]).unwrap();
+}
+
+/// A member on a new disk took its empty register for a cluster without tenants, and passed their writes to `main`.
+#[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn a_member_that_starts_learns_of_the_tenants_first() {
+    let mut voters = Voters::configured(&[QUORUM; 3]).with_faults().started().with_table();
+    voters.operate(0, "database create URL acme --yes");
+    voters.kill(2);
+    let folder = voters.group.nodes[2].folder();
+    let config = std::fs::read(folder.join("syncline.toml")).unwrap();
+    std::fs::remove_dir_all(folder).unwrap();
+    std::fs::create_dir(folder).unwrap();
+    std::fs::write(folder.join("syncline.toml"), config).unwrap();
+    voters.cut(|from, to| from == 2 || to == 2);
+    voters.start(2);
+    let address = voters.group.nodes[2].listen;
+    let body = json!({"statements": [INSERT]}).to_string();
+    let mut waiting = Vec::new();
+    for _ in 0..3 {
+        waiting.push(ask(address, "POST", "/", &body).unwrap());
+    }
+    voters.cut(|_, _| false);
+    for stream in waiting {
+        assert_has(&answer(stream).unwrap().1, "the request names no database");
+    }
+    wait_until("it knows", || {
+        run(address, INSERT, &[]).is_err_and(|it| it.contains("DATABASE_MISSING"))
+    });
 }
 
 #[test]

@@ -80,6 +80,9 @@ pub(crate) async fn answer(node: &Arc<Node>, name: Option<&str>, call: ApiReques
         !node.databases.configured().contains_key(*name) && node.placed.get().is_some()
     });
     let is_placed = placed_name.is_some();
+    if name.is_none() {
+        node.learn_of_tenants(&head.headers).await?;
+    }
     let mut location = None;
     // A client that authenticates later is checked then, so that it cannot probe for databases.
     match placed_name {

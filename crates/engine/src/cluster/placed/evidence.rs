@@ -3,6 +3,7 @@
 //! Its register may lag, and stops for good when the node is removed. So absence counts only after the node has caught up
 //! with the manager.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use syncline_base::change::Epoch;
@@ -12,6 +13,7 @@ use tokio::time::timeout;
 
 use super::{Patience, Placed};
 use crate::cluster::manager::report::Activity;
+use crate::database::Database;
 use crate::state::lock;
 
 /// However long the lease is, a frozen manager must not delay `database list` until that command times out.
@@ -46,6 +48,37 @@ impl Placed {
             directory.live_count() > 0 || directory.dropped().next().is_some()
         };
         is_recorded || self.has_unrecorded_copies()
+    }
+
+    /// Waits until [`has_databases`](Self::has_databases) can be trusted: a node that has just started may have missed the
+    /// first one, or have no register at all. The error says why it cannot tell.
+    pub async fn learn_databases(
+        &self,
+        default: &Database,
+        within: Duration,
+    ) -> Result<(), String> {
+        let patience = Patience::of(within);
+        while !self.has_confirmed_list.load(Ordering::Relaxed) && !self.has_databases() {
+            match self.confirm_list(|_| true).await {
+                Ok(()) => self.has_confirmed_list.store(true, Ordering::Relaxed),
+                Err(_) if self.must_go_by_own_register(default) => break,
+                Err(_) if patience.pause().await => {}
+                Err(why) => return Err(why),
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a database that has served before would otherwise wait for nodes that are down.
+    fn must_go_by_own_register(&self, default: &Database) -> bool {
+        let has_served = !default.shared().membership.is_managed()
+            || self
+                .manager
+                .record(&default.options().name)
+                .is_ok_and(|(_, it)| it.complete.is_some());
+        let lacks_nodes = !self.manager.has_majority() || self.manager.expects_restore_plan();
+        // The others need a moment to answer.
+        has_served && lacks_nodes && self.started.elapsed() > self.lease()
     }
 
     fn has_unrecorded_copies(&self) -> bool {

@@ -77,6 +77,7 @@ mod unrestored;
 mod usage;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -186,6 +187,8 @@ pub struct Placed {
     fleet_backup: Mutex<FleetBackup>,
     /// At the node that leads the manager: why dropped databases have not expired as they should, by key.
     overdue: Mutex<BTreeMap<String, String>>,
+    /// Since its start, this node has once had the complete list of databases.
+    has_confirmed_list: AtomicBool,
     started: Instant,
 }
 
@@ -218,6 +221,7 @@ impl Placed {
             opening: Mutex::default(),
             creations: Semaphore::new(MAX_CREATIONS),
             overdue: Mutex::default(),
+            has_confirmed_list: AtomicBool::new(false),
             started: Instant::now(),
         })
     }

@@ -42,7 +42,7 @@ impl Manager {
     }
 
     /// Whether a node is going to store a plan.
-    fn expects_restore_plan(&self) -> bool {
+    pub(super) fn expects_restore_plan(&self) -> bool {
         let nodes = self.presence.nodes();
         self.revision(PLAN_KEY) == 0 && nodes.iter().any(Neighbour::plans_restores)
     }
