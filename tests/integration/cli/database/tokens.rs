@@ -61,7 +61,9 @@ fn a_token_with_an_exact_name_follows_its_tenant_and_not_the_name() {
     };
     let operator = token("operator", "*:admin");
     let (first, prefix) = (token("first", "acme:admin"), token("prefix", "ac*:read"));
-    let auth = format!("[auth]\nmode = \"tokens\"\ntokens_file = {file:?}\n");
+    let place = dir.path().join("place");
+    let auth =
+        format!("[auth]\nmode = \"tokens\"\ntokens_file = {file:?}\n[backup]\nto = {place:?}\n");
     let mut node = Node::new(dir.path(), "n0", &auth);
     let run = |node: &Node, token: &str, line: &str| {
         let mut command = program(node, line, &[]);
@@ -81,14 +83,23 @@ fn a_token_with_an_exact_name_follows_its_tenant_and_not_the_name() {
     start(&mut node);
 
     operate(&node, "database create ADMIN acme");
+    operate(&node, "shell CLIENTS/acme -c CREATE/**/TABLE/**/t(n)");
     operate(&node, &format!("export CLIENTS/acme --to {export}"));
     operate(&node, "database drop ADMIN acme --yes");
     operate(&node, "database undrop ADMIN acme");
     assert_eq!(run(&node, &first, read).0, 0, "it is the same tenant");
     operate(&node, "database drop ADMIN acme --yes");
     operate(&node, "database purge ADMIN acme --yes");
-    operate(&node, &format!("database create ADMIN acme --from-backup {export}"));
+    let mut folders =
+        std::fs::read_dir(&place).unwrap().map(|it| it.unwrap().path().display().to_string());
+    let own_backup = folders.find(|it| it.contains("/acme.")).unwrap();
+    operate(&node, &format!("database create ADMIN acme --from-backup {own_backup}"));
     assert_eq!(run(&node, &first, read).0, 0, "the tenant is back");
+
+    operate(&node, "database drop ADMIN acme --yes");
+    operate(&node, "database purge ADMIN acme --yes");
+    operate(&node, &format!("database create ADMIN acme --from-backup {export}"));
+    assert_has(&run(&node, &first, read).1, "AUTH_SCOPE");
 
     operate(&node, "database drop ADMIN acme --yes");
     operate(&node, "database purge ADMIN acme --yes");

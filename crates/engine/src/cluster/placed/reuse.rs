@@ -4,7 +4,7 @@
 //! it, and the server ignores the scopes that older tokens have on exactly that name. A prefix is meant for later
 //! databases too, and stays.
 
-use syncline_backup::fleet::{folder_of, name_in_folder};
+use syncline_backup::fleet::folder_of;
 use syncline_base::change::Timestamp;
 use syncline_protocol::order::placement::{Placement, keys_of, tokens_since};
 
@@ -17,7 +17,7 @@ impl Placed {
         self.manager.reused_names.tokens_since(name)
     }
 
-    /// The same for a database that is about to be created. Only a backup brings back the one that had the name.
+    /// The same for a database that is about to be created. Only its own backup brings back the one that had the name.
     pub(super) fn tokens_since_creation(
         &self,
         name: &str,
@@ -26,12 +26,10 @@ impl Placed {
         let namesakes = self.namesakes(name);
         let continues = |last: &Placement| {
             let Some(FillSource::Backup { place, .. }) = source else { return false };
-            // An export, or a backup that was moved, does not say whose it is.
-            let mut parts = place.split(['/', '?']);
-            let Some(folder) = parts.rfind(|it| name_in_folder(it).is_some()) else { return true };
-            let owner = namesakes.iter().find(|it| folder_of(it) == folder);
-            name_in_folder(folder) == Some(name)
-                && owner.is_none_or(|owner| owner.tokens_since == last.tokens_since)
+            // Only its folder says whose a backup is. An export, or a backup under another name, may be anybody's.
+            let is_owner =
+                |it: &&Placement| place.split(['/', '?']).any(|part| part == folder_of(it));
+            namesakes.iter().find(is_owner).is_some_and(|it| it.tokens_since == last.tokens_since)
         };
         tokens_since(&namesakes, continues, self.options.template.clock.now())
     }
