@@ -86,6 +86,27 @@ fn a_copy_file_keeps_only_the_commits_that_somebody_lacks() {
     assert!(a.resource_usage().log_bytes > 0, "other copies keep their logs");
 }
 
+/// The log had dropped the rows, but no checkpoint followed in a quiet copy.
+#[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn deleted_rows_leave_the_bytes_of_a_copy_file_and_its_wal() {
+    let (nodes, folder) = (Nodes::new(), tempfile::tempdir().unwrap());
+    let file = folder.path().join("public.db");
+    let a = nodes.start("a", None, None);
+    a.sql("CREATE TABLE t (note)");
+    a.sql("INSERT INTO t VALUES ('secret that is loaded')");
+    let b = nodes.start("b", Some(&a), Some(&file));
+    for sql in ["INSERT INTO t VALUES ('secret that follows')", "DELETE FROM t"] {
+        let receipt = a.sql(sql).unwrap();
+        wait_until("the copy has it", || b.position() == receipt);
+    }
+    nodes.clock.0.store(20, SeqCst);
+    // Closing the file in this process would release the node's locks.
+    let mut grep = std::process::Command::new("grep");
+    grep.args(["-rq", "secret"]).arg(folder.path());
+    wait_until("no file has the rows", || grep.status().unwrap().code() == Some(1));
+}
+
 /// VACUUM alone leaves the deleted rows in the log, and so the files as large as they were.
 #[test]
 #[ignore = "it is slower than its neighbours: ./test --ci"]

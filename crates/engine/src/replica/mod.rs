@@ -25,6 +25,7 @@ pub(super) mod space;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 
 use syncline_base::change::Version;
 use syncline_base::codes;
@@ -65,6 +66,8 @@ pub struct Replica {
     /// reuse them afterwards: one that broke a key would fail and leave its rows.
     pub(crate) deferred_keys: bool,
     last_review: Option<held_review::Review>,
+    /// When a short log last tried to empty its WAL.
+    wal_emptied: Instant,
 }
 
 fn replaced() -> Error {
@@ -109,6 +112,7 @@ impl Replica {
             settings,
             deferred_keys: false,
             last_review: None,
+            wal_emptied: Instant::now(),
         }
     }
 

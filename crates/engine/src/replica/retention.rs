@@ -7,7 +7,7 @@
 //! | all commits that nobody lacks | it is a `copy_file`, and `log.keep_for` is not set |
 //! | all commits that every copy and the backup have | an operator runs `compact` |
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use syncline_base::change::{Timestamp, Version};
 use syncline_base::error::Result;
@@ -24,6 +24,9 @@ const MEMORY_LOG: u64 = 64 << 20;
 
 /// Even a short log keeps a commit for so long: a client may be about to subscribe from a position that it was told.
 const SHORT_LOG_KEEP_FOR: Duration = Duration::from_secs(10);
+
+/// The WAL of a short log is emptied at most so often, because that costs a sync.
+const EMPTY_WAL_EVERY: Duration = Duration::from_secs(3);
 
 impl Replica {
     /// Trims the log by one step, and returns whether more is due. The source must have all of it.
@@ -64,7 +67,20 @@ impl Replica {
         let unneeded = needs.into_iter().flatten().fold(common, Version::min);
         let cutoff = Timestamp(now.0.saturating_sub(SHORT_LOG_KEEP_FOR.as_micros() as u64));
         self.store.delete_samples()?;
-        self.store.trim(cutoff, u64::MAX, unneeded)
+        let trimmed = self.store.trim(cutoff, u64::MAX, unneeded)?;
+        self.empty_wal()?;
+        Ok(trimmed)
+    }
+
+    /// Until a checkpoint, the file has the old pages of deleted rows. The WAL has them until it is truncated. If a reader
+    /// prevents that, a later call does it.
+    fn empty_wal(&mut self) -> Result<()> {
+        let is_due = self.wal_emptied.elapsed() >= EMPTY_WAL_EVERY;
+        if is_due && self.is_in_data_dir() && space::wal_bytes(&self.store) > 0 {
+            self.wal_emptied = Instant::now();
+            self.store.checkpoint_rest(true)?;
+        }
+        Ok(())
     }
 }
 

@@ -35,8 +35,11 @@ pub(crate) fn retention_cutoff(shared: &Shared, is_disk_low: bool) -> Timestamp 
 
 /// Whether the disk needs the space that the WAL of `file` takes.
 pub(crate) fn must_shrink_wal(shared: &Shared, file: &SqliteStore) -> bool {
-    let length = || file.disk().len(&wal_of(file.path())).ok().flatten();
-    shared.disk().is_tight() && length().is_some_and(|bytes| bytes > SHORT_WAL_BYTES)
+    shared.disk().is_tight() && wal_bytes(file) > SHORT_WAL_BYTES
+}
+
+pub(super) fn wal_bytes(file: &SqliteStore) -> u64 {
+    file.disk().len(&wal_of(file.path())).ok().flatten().unwrap_or(0)
 }
 
 /// Runs a `checkpoint` that truncates a WAL, with the reserve if it needs that. It is no error if even that is too little,
