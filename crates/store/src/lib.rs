@@ -207,8 +207,9 @@ pub trait Refusals: Send + Sync {
     /// Fails if the store cannot follow such a step.
     fn step(&self, step: &SchemaStep) -> Result<()>;
 
-    /// Fails if an INSERT in this statement or trigger omits a column that the store would not leave NULL.
-    fn inserts(&self, sql: &str) -> Result<()>;
+    /// Fails if an INSERT in this statement or trigger omits a column that the store would not leave NULL. `table` finds a
+    /// table of the writer's schema, which may be ahead of the store's.
+    fn inserts(&self, sql: &str, table: &dyn Fn(&str) -> Option<Object>) -> Result<()>;
 
     /// Returns the row check for the table that `sql` creates. `unique` lists its secondary unique keys as column
     /// indexes. Fails, naming the column, if the store cannot hold the table.

@@ -304,6 +304,14 @@ fn a_column_that_was_adopted_without_its_default_is_required() {
     ] {
         assert_eq!(run(&mut session, &[omits]), ["VALUE_UNSUPPORTED"], "{omits}");
     }
+    // PostgreSQL learns of these names only at a commit.
+    ok(
+        &mut session,
+        &["BEGIN", "ALTER TABLE t RENAME TO v", "ALTER TABLE v RENAME COLUMN state TO w"],
+    );
+    assert_eq!(run(&mut session, &["INSERT INTO v (home) VALUES ('x')"]), ["VALUE_UNSUPPORTED"]);
+    ok(&mut session, &["INSERT INTO v (w, home) VALUES ('x', 'x')", "ROLLBACK"]);
+    ok(&mut session, &["BEGIN", "INSERT INTO t (state, home) VALUES ('x', 'x')", "ROLLBACK"]);
     ok(&mut session, &["ALTER TABLE t DROP COLUMN nowhere", "ALTER TABLE t RENAME TO u"]);
     ok(&mut session, &["ALTER TABLE u RENAME COLUMN state TO s"]);
     assert_eq!(run(&mut session, &["INSERT INTO u (home) VALUES ('x')"]), ["VALUE_UNSUPPORTED"]);

@@ -1,6 +1,6 @@
 //! The writer's checks for schemas and values that PostgreSQL cannot store exactly.
 
-use syncline_base::change::{SchemaStep, TableShape};
+use syncline_base::change::{Object, SchemaStep, TableShape};
 use syncline_base::error::Result;
 
 use super::missing_defaults::MissingDefaults;
@@ -14,11 +14,12 @@ pub(super) struct PostgresRefusals {
 
 impl Refusals for PostgresRefusals {
     fn step(&self, step: &SchemaStep) -> Result<()> {
-        refuse_virtual(step)
+        refuse_virtual(step)?;
+        self.missing_defaults.follow(step)
     }
 
-    fn inserts(&self, sql: &str) -> Result<()> {
-        self.missing_defaults.check(sql)
+    fn inserts(&self, sql: &str, table: &dyn Fn(&str) -> Option<Object>) -> Result<()> {
+        self.missing_defaults.check(sql, table)
     }
 
     fn table(&self, shape: &TableShape, sql: &str, unique: &[Vec<usize>]) -> Result<RowCheck> {

@@ -227,17 +227,24 @@ impl Capture {
         triggers: &[String],
     ) -> Result<()> {
         let Some(refusals) = &self.refusals else { return Ok(()) };
+        let table = |name: &str| {
+            let mut objects = schema.entries.iter().map(|entry| &entry.object);
+            objects
+                .find(|it| it.kind == ObjectKind::Table && it.name.eq_ignore_ascii_case(name))
+                .cloned()
+        };
+        let check = |sql: &str| refusals.inserts(sql, &table);
         if let Some(sql) = insert {
-            refusals.inserts(sql)?;
+            check(sql)?;
         }
         for name in triggers {
             let mut objects = schema.entries.iter().map(|entry| &entry.object);
             match objects.find(|it| it.kind == ObjectKind::Trigger && it.name == *name) {
-                Some(trigger) => refusals.inserts(&trigger.sql)?,
+                Some(trigger) => check(&trigger.sql)?,
                 None => {
                     let sql =
                         "SELECT sql FROM temp.sqlite_schema WHERE type = 'trigger' AND name = ?1";
-                    db.query(sql, &[ValueRef::Text(name)], |row| refusals.inserts(row.text(0)?))?;
+                    db.query(sql, &[ValueRef::Text(name)], |row| check(row.text(0)?))?;
                 }
             }
         }

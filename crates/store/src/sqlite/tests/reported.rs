@@ -429,7 +429,11 @@ fn rounding_a_decimal_leaves_a_row_whose_key_differs_only_in_case() {
         fn step(&self, _: &SchemaStep) -> Result<()> {
             Ok(())
         }
-        fn inserts(&self, _: &str) -> Result<()> {
+        fn inserts(
+            &self,
+            _: &str,
+            _: &dyn Fn(&str) -> Option<syncline_base::change::Object>,
+        ) -> Result<()> {
             Ok(())
         }
         fn table(&self, _: &TableShape, _: &str, _: &[Vec<usize>]) -> Result<RowCheck> {
