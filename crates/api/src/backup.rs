@@ -112,7 +112,12 @@ fn send_file(
 ) -> Result<()> {
     let scratch = Scratch::below(&database.scratch_folder()?)?;
     let path = scratch.file("export.db");
-    database.copy_to(&path, &mut |rows, of| copied.send((rows, of)).map_err(|_| client_gone()))?;
+    let position = database
+        .copy_to(&path, &mut |rows, of| copied.send((rows, of)).map_err(|_| client_gone()))?;
+    // Without a link to the leader, the client goes by this age alone. It must not vouch for what a failover can undo.
+    let stale = stale.filter(|_| {
+        run_blocking(database.wait_until_stable(position, Some(CATCH_UP_TIMEOUT))).is_ok()
+    });
     let mut content = packed_file(&path, stale).map_err(scratch_failed)?;
     loop {
         let mut chunk = Vec::new();

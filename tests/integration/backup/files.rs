@@ -1,10 +1,15 @@
 //! `export`, and what takes its file.
 
+use std::time::{Duration, Instant};
+
 use rusqlite::Connection;
 use serde_json::{Value as Json, json};
 
-use super::{contents, exported, refused, succeed};
+use super::{contents, exported, refused, run, succeed};
+use crate::support::brokers::TestBroker;
 use crate::support::peers::Site;
+use crate::support::ports::Ports;
+use crate::support::relay::Forward;
 use crate::support::trio::insist;
 use crate::support::wait_until;
 
@@ -87,4 +92,44 @@ fn an_export_from_a_replica_succeeds_only_if_its_leader_vouches_for_it() {
     let file = site.path("old.db");
     refused(&format!("export {} --to {}", follower.url(), file.display()), 5, "BACKUP_INCOMPLETE");
     assert!(file.exists(), "a repair needs it");
+}
+
+/// Such a destination knows from its queue that it is current, but not that its last commit will stand.
+#[test]
+#[ignore = "it waits for a leader that it cannot reach: ./test --ci"]
+fn an_export_without_a_link_to_the_leader_succeeds_only_for_acknowledged_commits() {
+    let (site, broker, unused) =
+        (Site::new(), TestBroker::start("node").unwrap(), Ports::reserve(1));
+    let nowhere = format!("http://{}", unused.address(0));
+    let mut leader = site.leader("");
+    let mut follower = site.follower("b", &leader, "");
+    let _forward = Forward::start(&leader.url(), &broker.url);
+    let settings =
+        format!("preset = 'relay'\nqueue = '{}'\nfollow = ['{}']", broker.url, leader.url());
+    let mut west = site.start("west", &settings);
+    leader.kill();
+    leader.start_with(&[("SYNCLINE__NODE__ADVERTISE", nowhere.clone())]);
+    leader.wait_ready();
+    west.kill();
+    west.reconfigure(&leader.url(), &nowhere);
+    west.reconfigure("forward_wait = '30s'", "forward_wait = '3s'");
+    west.restart();
+    leader.wait_counted(1);
+    leader.insert(1);
+    wait_until("west has the row", || west.ids() == [1]);
+    let export = |name: &str| format!("export {} --to {}", west.url(), site.path(name).display());
+    succeed(&export("good.db"));
+
+    // The leader is confirmed while the export waits for it, so the copy counts as fresh.
+    let (line, began) = (export("doubtful.db"), Instant::now());
+    let exporting = std::thread::spawn(move || run(&line));
+    while began.elapsed() < Duration::from_millis(1500) {
+        leader.sql("UPDATE t SET id = id + 1");
+    }
+    follower.kill();
+    assert_eq!(leader.write(0, "syncline-timeout: 20ms").code, "OUTCOME_UNKNOWN");
+    let (exit, said) = exporting.join().unwrap();
+    let file = Connection::open(site.path("doubtful.db")).unwrap();
+    let lowest: i64 = file.query_row("SELECT min(id) FROM t", [], |row| row.get(0)).unwrap();
+    assert!(exit == 5 || lowest > 0, "{said}");
 }

@@ -56,11 +56,11 @@ impl Database {
         &self,
         file: &Path,
         progress: &mut (dyn FnMut(u64, u64) -> Result<()> + Send),
-    ) -> Result<()> {
+    ) -> Result<Position> {
         let snapshot = self.shared().serving.snapshot()?;
-        let version = snapshot.position()?.version;
-        lock(&self.shared().backup).snapshot = Some(version);
-        self.copy_snapshot(snapshot, file, progress)
+        let position = snapshot.position()?;
+        lock(&self.shared().backup).snapshot = Some(position.version);
+        self.copy_snapshot(snapshot, file, progress).map(|()| position)
     }
 
     /// The same for a given snapshot, which no backup will store. Blocks on storage.

@@ -257,7 +257,7 @@ impl Origin for OwnDatabase {
             Pace::Yielding => database.shared().copy_pace(),
             Pace::Full => Pace::Full,
         };
-        pace.run(|| database.copy_to(file, &mut |done, all| progress("rows", done, all)))
+        pace.run(|| database.copy_to(file, &mut |done, all| progress("rows", done, all))).map(drop)
     }
 
     fn leader(&self) -> Result<LeaderInfo> {
