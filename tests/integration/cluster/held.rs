@@ -62,3 +62,18 @@ fn only_undone_writes_that_a_client_may_rely_on_wait_for_an_operator() {
     voters.start(old);
     wait_until("it has expired", || reasons(&voters, old).is_empty());
 }
+
+/// The commit of `compact` did not record that it waits for the quorum, so it and all before it needed an operator.
+#[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn an_undone_compact_needs_no_operator() {
+    let settings = format!("{QUORUM}[limits]\nbusy_timeout = '1s'\n");
+    let voters = Voters::steady(&[settings.as_str(); 3]).with_faults().started().with_table();
+    let old = voters.healthy();
+    voters.operate(old, "compact URL");
+    voters.cut(|from, to| from == old || to == old);
+    voters.assert_refused(old, "compact URL", "OUTCOME_UNKNOWN");
+    voters.insert((old + 1) % 3, 1);
+    voters.cut(|_, _| false);
+    wait_until("it needs nobody", || reasons(&voters, old) == [r#""undone; never acknowledged""#]);
+}

@@ -68,6 +68,7 @@ impl Database {
             // A repair of damaged rows needs the log.
             leader.store().ensure_intact()?;
             let ((), commit) = leader.commit_as(CommitKind::Vacuum, level, |draft| {
+                draft.store.unit().awaits_quorum = draft.shared.membership.awaits_quorum(None);
                 draft.store.ask_copies_to_compact(common);
                 Ok(())
             })?;
