@@ -128,3 +128,21 @@ fn compact_at_any_node_shrinks_every_copy() {
         assert!(pages.as_str().unwrap().parse::<u64>().unwrap() < 100, "{pages}");
     }
 }
+
+/// The leader does not know a follower's own readers, which then had to load a whole copy.
+#[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn compact_keeps_what_the_reader_of_a_follower_lacks() {
+    let site = Site::new();
+    let a = site.leader("acknowledge = 'disk'");
+    let b = site.follower("b", &a, "");
+    let mut c = site.follower("c", &b, "role = 'reader'");
+    a.insert(1);
+    equal(&[&a, &b, &c]);
+    c.kill();
+    a.sql("INSERT INTO t VALUES (2, randomblob(1000000))");
+    assert_eq!(exit_and_text(&["compact", &format!("http://{}", a.admin)]).0, 0);
+    a.insert(3);
+    equal(&[&a, &b]);
+    assert!(b.status()["log_bytes"].as_u64().unwrap() > 1_000_000, "{}", a.status());
+}

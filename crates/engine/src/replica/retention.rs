@@ -47,8 +47,10 @@ impl Replica {
         self.trim_short_log(keep_after)
     }
 
-    /// Drops the commits up to `common`, which all copies have, except for those that this node is still reading.
-    pub(crate) fn compact_log(&mut self, common: Version) -> Result<()> {
+    /// Drops the commits up to `common`, which all copies have, except for those that this node or its readers lack.
+    pub(crate) fn compact_log(&mut self, mut common: Version) -> Result<()> {
+        // The leader does not know who reads a follower's log.
+        self.shared.each_reader(|_, version| common = common.min(version));
         let subscribed = lock(&self.shared.subscribers).lowest_given();
         let needs = [subscribed, self.shared.write_rules.reads_log_after(&mut self.store)?];
         drop_log_to(&mut self.store, needs.into_iter().flatten().fold(common, Version::min))

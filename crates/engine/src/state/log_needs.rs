@@ -29,8 +29,12 @@ impl Shared {
         } else if self.membership.has_own_disk() {
             visit("the leader", Version(self.source.common.load(Ordering::Relaxed)));
         }
+        self.each_reader(visit);
+    }
 
-        let now = self.now();
+    /// Visits those of them that read this node's log.
+    pub(crate) fn each_reader(&self, mut visit: impl FnMut(&str, Version)) {
+        let (is_writer, now) = (self.role() == Role::Writer, self.now());
         let state = self.membership.state();
         let (lineage, registry) = (lock(&self.lineage), lock(&self.readers));
         // A listed follower may be promoted, however long it is silent. This node then has to undo what that lacks.
