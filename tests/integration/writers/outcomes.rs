@@ -83,6 +83,30 @@ fn a_conflict_without_a_chosen_rule_is_listed_everywhere_and_is_no_finding() {
     assert!(writers[A].conflicts().unwrap().is_empty());
 }
 
+/// Resolving reported success without writing after a rename, and wrote into a new table of the old name.
+#[test]
+fn a_conflict_is_not_resolved_under_names_that_mean_something_else() {
+    let writers = Writers::start();
+    writers[A].sql("CREATE TABLE items (id INTEGER PRIMARY KEY, n)");
+    writers[A].sql("INSERT INTO items VALUES (1, 0)");
+    writers.wait_merged();
+    writers.race(A, &[(A, "UPDATE items SET n = 1"), (B, "UPDATE items SET n = 2")]);
+    let id = writers[A].conflicts().unwrap()[0].id;
+    let take =
+        |writer: &str| finish(writers[A].resolve_conflict(id, Resolution::Take(writer.into())));
+    for sql in [
+        "ALTER TABLE items RENAME TO old_items",
+        "CREATE TABLE items (id INTEGER PRIMARY KEY, n); INSERT INTO items VALUES (1, 7)",
+    ] {
+        writers[A].sql(sql);
+        writers.wait_merged();
+        assert!(take("a").unwrap_err().contains("CONFLICT_UNKNOWN"), "{sql}");
+    }
+    take("b").unwrap();
+    assert!(writers[A].conflicts().unwrap().is_empty());
+    assert_eq!(writers.text(A, "SELECT n FROM items"), "7");
+}
+
 #[test]
 fn values_that_differ_only_after_a_nul_meet_under_nocase() {
     let writers = Writers::start();

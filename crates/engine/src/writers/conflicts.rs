@@ -108,6 +108,7 @@ impl Database {
     pub async fn resolve_conflict(&self, id: i64, resolution: Resolution) -> Result<Position> {
         let (shared, Conflict { table, key, column, versions, .. }) =
             (self.shared().clone(), self.blocking(move |it| it.conflict(id)).await?);
+        let shown = versions[0].clone();
         let value = match resolution {
             Resolution::Value(value) => value,
             Resolution::Take(writer) => {
@@ -122,7 +123,9 @@ impl Database {
             let (mut batch, mut operations) = (WriterBatch::default(), vec![Operation::Decide(id)]);
             if let Some(layout) = store.layout(&table)?
                 && let Some(place) = layout.columns.iter().position(|name| *name == column)
+                && layout.key.len() == key.len()
                 && let Some(before) = store.get_row(&table, &key)?
+                && before[place] == shown.value
             {
                 let after = [&before[..place], &[value], &before[place + 1..]].concat();
                 operations.push(Operation::Row {
@@ -130,11 +133,23 @@ impl Database {
                     before: Some(before),
                     after: Some(after),
                 });
+            } else if value != shown.value {
+                // A conflict keeps its names through a migration, and they may now mean another table or column.
+                return Err(cell_is_gone(&table, &column, &shown.writer));
             }
             Ok((batch, operations))
         })
         .await
     }
+}
+
+fn cell_is_gone(table: &str, column: &str, shown_writer: &str) -> Error {
+    let message = format!(
+        "{table}.{column} no longer has the value of this conflict: it was renamed, dropped or changed"
+    );
+    Error::invalid(codes::CONFLICT_UNKNOWN, message).hint(format!(
+        "nothing was written; set the value with SQL, and close the conflict by taking the value of {shown_writer}"
+    ))
 }
 
 fn unknown(what: std::fmt::Arguments<'_>) -> Error {
