@@ -28,6 +28,23 @@ fn every_command_refuses_before_it_connects() {
     operator.succeeds(&format!("SYNCLINE__TLS__MODE=external SYNCLINE__AUTH__MODE=none {check}"));
 }
 
+/// Only `serve` and `run` recorded that a directory is new, so one that `backup` had made passed for an upgraded node's.
+#[test]
+fn a_directory_that_another_command_has_made_is_not_exempt() {
+    let operator = Operator::new();
+    rusqlite::Connection::open(operator.path("a.db"))
+        .unwrap()
+        .execute_batch("CREATE TABLE t (n)")
+        .unwrap();
+    operator.succeeds("syncline backup a.db --to place --data-dir data");
+    let settings = format!(
+        "SYNCLINE__NODE__DATA_DIR=data SYNCLINE__AUTH__NODE_TOKEN=secret \
+         SYNCLINE__DATABASES__MAIN__FOLLOW=http://{}.invalid:8080",
+        "x".repeat(64)
+    );
+    operator.is_refused(&format!("{settings} syncline config check"), "unencrypted");
+}
+
 #[test]
 fn permitting_plain_links_stops_only_a_process_that_serves_rows() {
     let operator = Operator::new();

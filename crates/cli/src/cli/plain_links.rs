@@ -5,6 +5,7 @@
 //! the permission, until someone changes the addresses in its configuration. That person sees the refusal at the start.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
@@ -16,8 +17,6 @@ use crate::config::Config;
 
 /// In the data directory. It is empty, or has the [`exemption`] as of the upgrade.
 const RECORD: &str = "plain-links";
-/// A directory that a node has used has one of these.
-const SIGNS_OF_USE: [&str; 2] = ["node-id", "manager.raft"];
 
 /// Fails if the node would send its token to a configured address against the rule. Writes nothing.
 pub(super) fn check(config: &Config) -> Result<()> {
@@ -58,10 +57,16 @@ fn is_exempt(config: &Config) -> bool {
     let folder = &config.node.data_dir;
     match std::fs::read_to_string(folder.join(RECORD)) {
         Ok(recorded) => recorded == exemption(config),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            SIGNS_OF_USE.iter().any(|name| folder.join(name).exists())
-        }
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => is_of_earlier_release(folder),
         Err(_) => false,
+    }
+}
+
+/// Since 0.6, a newline follows the 32 digits of a directory's id. A member without a database has no id.
+fn is_of_earlier_release(folder: &Path) -> bool {
+    match std::fs::metadata(folder.join("node-id")) {
+        Ok(id) => id.len() <= 32,
+        Err(_) => folder.join("manager.raft").exists(),
     }
 }
 
@@ -87,8 +92,6 @@ fn addresses(config: &Config) -> BTreeSet<String> {
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-
     use super::*;
     use crate::config::Sources;
 

@@ -193,7 +193,8 @@ pub(crate) fn directory_id(options: &DatabaseOptions) -> Result<String> {
         return Ok(id.trim().to_owned());
     }
     let id = format!("{:016x}{:016x}", random()?, random()?);
-    file.save(&id)?;
+    // Releases before 0.6 ignore the newline, and write none. So it tells their directories apart, whoever made this one.
+    file.save(&format!("{id}\n"))?;
     Ok(id)
 }
 
