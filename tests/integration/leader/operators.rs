@@ -157,6 +157,23 @@ fn a_full_disk_refuses_a_command_before_it_writes() {
     a.kill();
 }
 
+/// The command had committed and dropped the log, and then reported a refusal.
+#[test]
+fn compact_without_room_frees_the_log_and_says_that_the_file_stays() {
+    let site = Site::new();
+    let mut a = site.node("a", "preset = 'leader'\nacknowledge = 'disk'");
+    let Some(disk) = SmallDisk::mount(a.folder()) else {
+        return eprintln!("skipped: no file system can be mounted");
+    };
+    a.restart();
+    a.sql(TABLE);
+    a.sql("INSERT INTO t VALUES (1, randomblob(1000000))");
+    std::fs::write(disk.folder().join("filler"), vec![1; 10 << 20]).unwrap();
+    let (exit, said) = exit_and_text(&["compact", &format!("http://{}", a.admin)]);
+    assert!(exit == 0 && said.contains("freed") && said.contains("not shrunk"), "{said}");
+    a.kill();
+}
+
 /// No client is told of the switch, so it may be lost in a failover, as long as the next leader repeats it.
 #[test]
 fn the_format_switch_needs_no_follower_and_the_next_leader_repeats_it() {

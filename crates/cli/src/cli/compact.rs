@@ -23,11 +23,13 @@ pub(crate) fn run(CompactArgs { target, json }: &CompactArgs) -> Outcome {
     block_on(async {
         let (client, database, _) = connect(target).await?;
         let path = format!("/v1/databases/{database}/compact");
-        let Compaction { freed_bytes, log_bytes, kept_for } = client.post(&path, json!({})).await?;
+        let Compaction { freed_bytes, log_bytes, kept_for, not_shrunk } =
+            client.post(&path, json!({})).await?;
         if *json {
             print_line(json!({
                 "type": "compacted", "database": database,
                 "freed_bytes": freed_bytes, "log_bytes": log_bytes, "kept_for": kept_for,
+                "not_shrunk": not_shrunk,
             }))?;
             return Ok(Exit::Yes);
         }
@@ -35,6 +37,9 @@ pub(crate) fn run(CompactArgs { target, json }: &CompactArgs) -> Outcome {
         if !kept_for.is_empty() {
             let names = printable(&kept_for.join(", "));
             print_line(format_args!("{database}: kept {} for {names}", size(log_bytes)))?;
+        }
+        if let Some(why) = not_shrunk {
+            print_line(format_args!("{database}: the file was not shrunk: {}", printable(&why)))?;
         }
         Ok(Exit::Yes)
     })

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 use syncline_base::change::Version;
+use syncline_base::codes;
 use syncline_base::error::Result;
 use syncline_base::net::timer;
 
@@ -27,6 +28,8 @@ pub struct Compaction {
     pub log_bytes: u64,
     /// Those that lack commits, which therefore stay.
     pub kept_for: Vec<String>,
+    /// Why the leader's file has kept its size, if it has.
+    pub not_shrunk: Option<String>,
 }
 
 /// The version up to which all have the commits, at most `head`, and those that lack `head`.
@@ -64,6 +67,7 @@ impl Database {
         let log_bytes = || self.blocking(|it| it.with_reader(|log| Ok(log.log_extent()?.0)));
         let before = log_bytes().await?;
         let level = self.policy();
+        let (lacks_room, not_shrunk) = std::sync::mpsc::channel();
         self.commit_command(move |leader| {
             // A repair of damaged rows needs the log.
             leader.store().ensure_intact()?;
@@ -73,11 +77,19 @@ impl Database {
                 Ok(())
             })?;
             leader.compact_log(common).map_err(|error| leader.failed(error))?;
-            leader.vacuum()?;
+            match leader.vacuum() {
+                // The commit stands and the log is gone, so this is no refusal. New rows reuse the freed pages.
+                Err(error) if error.code() == codes::DISK_FULL => {
+                    drop(lacks_room.send(error.message().to_owned()))
+                }
+                vacuumed => vacuumed?,
+            }
             Ok(commit)
         })
         .await?;
         let log_bytes = log_bytes().await?;
-        Ok(Compaction { freed_bytes: before.saturating_sub(log_bytes), log_bytes, kept_for })
+        let (freed_bytes, not_shrunk) =
+            (before.saturating_sub(log_bytes), not_shrunk.try_recv().ok());
+        Ok(Compaction { freed_bytes, log_bytes, kept_for, not_shrunk })
     }
 }
