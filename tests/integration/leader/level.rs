@@ -1,5 +1,10 @@
 //! `cluster set --acknowledge` without a cluster, and what `promote` says about the level.
 
+use std::io::{Read, Write};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+
 use crate::support::peers::{Peer, Site, equal};
 use crate::support::program::exit_and_text;
 use crate::support::sickness::wait_finding;
@@ -68,4 +73,50 @@ fn a_set_level_reaches_the_followers_and_ends_when_another_node_leads() {
     });
     a.kill();
     assert_eq!(b.promote(false), Err("LOSS_POSSIBLE".into()));
+}
+
+/// A proxy that passes no `GET` after a promotion.
+fn without_status_after_promotion(node: SocketAddr) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (address, has_promoted) =
+        (listener.local_addr().unwrap(), Arc::new(AtomicBool::new(false)));
+    let pass = move |mut client: TcpStream, has_promoted: Arc<AtomicBool>| {
+        let mut server = TcpStream::connect(node)?;
+        let (mut from, mut to) = (server.try_clone()?, client.try_clone()?);
+        std::thread::spawn(move || std::io::copy(&mut from, &mut to));
+        let mut buffer = [0; 4096];
+        loop {
+            let length = client.read(&mut buffer)?;
+            let text = String::from_utf8_lossy(&buffer[..length]);
+            if has_promoted.fetch_or(text.contains("/promote"), SeqCst) && text.starts_with("GET")
+                || length == 0
+            {
+                return client.shutdown(Shutdown::Both);
+            }
+            server.write_all(&buffer[..length])?;
+        }
+    };
+    std::thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            let has_promoted = has_promoted.clone();
+            std::thread::spawn(move || pass(client, has_promoted));
+        }
+    });
+    address
+}
+
+/// A failed status call counted as enough followers.
+#[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn a_promotion_promises_nothing_without_the_new_leaders_status() {
+    let site = Site::new();
+    let mut a = site.leader("");
+    let b = site.follower("b", &a, "");
+    a.wait_counted(1);
+    a.insert(1);
+    a.kill();
+    let url = format!("http://{}", without_status_after_promotion(b.admin));
+    let (exit, said) = exit_and_text(&["promote", &url]);
+    assert!(!said.contains("no configuration needs a change"), "{said}");
+    assert_says((exit, said), true, "check `syncline status`");
 }

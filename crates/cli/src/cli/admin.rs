@@ -113,11 +113,11 @@ pub(crate) async fn promote(arguments: &PromoteArgs) -> Outcome {
     }
     if let Some(before) = status.database(&database).filter(|db| db.replication.is_some()) {
         promote_follower(&client, &status.node, before, arguments.accept_loss).await?;
-        let lacks_followers = report_missing_followers(&client, &database).await?;
+        let can_write = check_followers(&client, &database).await?;
         if before.replication.as_ref().is_some_and(|it| it.ship == "queue") {
             return check_queue(&client, &database).await;
         }
-        if !lacks_followers {
+        if can_write {
             note(
                 "  hint: the role survives restarts, and the old leader follows by itself; no configuration needs a change",
             );
@@ -183,16 +183,21 @@ async fn promote_follower(
     Ok(())
 }
 
-/// Says what writes need, if too few followers turn to the new leader. Returns whether that is so.
-async fn report_missing_followers(client: &Client, database: &str) -> Result<bool, Failure> {
+/// Says what writes need, if too few followers turn to the new leader. Returns whether writes are known to succeed.
+async fn check_followers(client: &Client, database: &str) -> Result<bool, Failure> {
     let began = Instant::now();
     loop {
         let status = tokio::time::timeout(HINT_TIMEOUT, client.status()).await;
-        let Ok(Ok(status)) = status else { return Ok(false) };
-        let Some(leader) = status.database(database) else { return Ok(false) };
+        let status = status.ok().and_then(Result::ok);
+        let Some(leader) = status.as_ref().and_then(|it| it.database(database)) else {
+            note(
+                "  hint: the node has not said whether it has the followers that a write needs; check `syncline status`",
+            );
+            return Ok(false);
+        };
         let finding = leader.health.findings.iter().find(|it| it.code == Finding::NO_QUORUM);
         let (Some(finding), Some(replication)) = (finding, &leader.replication) else {
-            return Ok(false);
+            return Ok(true);
         };
         let listed = replication.followers.len();
         let confirming = replication.followers.iter().filter(|it| it.confirmed.is_some()).count();
@@ -216,7 +221,7 @@ async fn report_missing_followers(client: &Client, database: &str) -> Result<boo
             "  hint: start the old leader, which follows by itself, or another follower. To write without them, run `{lower}` \
              with this node's admin address; {risk}"
         ));
-        return Ok(true);
+        return Ok(false);
     }
 }
 
