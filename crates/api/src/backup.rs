@@ -92,12 +92,17 @@ pub(super) async fn export(
 async fn ensure_no_tenants(node: &Node, default: &Database, principal: &Principal) -> Result<()> {
     let may_see = |name: &str| principal.on(name).has(Scopes::ALL);
     // A single node may still be recording its copies.
-    let _ = node.placed.confirm_list(may_see).await;
+    let confirmed = node.placed.confirm_list(may_see).await;
+    let name = &default.options().name;
     let first = ListQuery { prefix: "", after: "", limit: 1, is_dropped: false, may_see: &may_see };
     if node.placed.get().is_none_or(|placed| placed.list(&first).is_empty()) {
-        return Ok(());
+        return confirmed.map_err(|why| {
+            let message =
+                format!("there may be tenants, which an export of {name} would leave out: {why}");
+            Error::invalid(codes::DATABASE_MISSING, message)
+                .hint(format!("add --database with {name}"))
+        });
     }
-    let name = &default.options().name;
     let message = format!("the node has tenants, which an export of {name} would leave out");
     Err(Error::invalid(codes::DATABASE_MISSING, message).hint(format!(
         "add --database with {name} or a name from `syncline database list`; a [backup] section saves all"

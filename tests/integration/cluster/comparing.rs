@@ -33,6 +33,9 @@ fn a_member_that_is_cut_off_is_no_source_but_can_be_exported() {
             voters.assert_refused(i, &line, "LEADER_UNCONFIRMED");
         }
     }
+    // It cannot know whether the cluster has tenants by now.
+    let unnamed = format!("export http://{} --to {export}", voters.group.nodes[follower].listen);
+    voters.assert_refused(follower, &unnamed, "add --database with main");
     assert_eq!(voters.cli(follower, &format!("export {} --to {export}", url(follower))).0, 5);
     assert_eq!(voters.cli(follower, &format!("diff {export} {b}")).0, 1);
 }
