@@ -33,7 +33,7 @@ use crate::options::{OnTimeout, Role};
 use crate::state::lock;
 use crate::state::read_promise::{RELIED_ON, Uptime};
 
-/// A node answers a question within two heartbeats, whether or not it has what was asked for.
+/// A node answers a question within three heartbeats, whether or not it has what was asked for.
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A failed attempt is repeated after this long, unless news come first.

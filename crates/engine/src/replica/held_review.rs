@@ -26,10 +26,6 @@ pub(super) struct Review {
     next_due: Option<Timestamp>,
 }
 
-fn later_by(at: Timestamp, time: Duration) -> Timestamp {
-    Timestamp(at.0.saturating_add(time.as_micros() as u64))
-}
-
 impl Replica {
     /// Call it between groups, and as often as you like.
     pub(crate) fn review_held(&mut self) {
@@ -43,7 +39,7 @@ impl Replica {
         }
         let next_due = self.review_both_places(lossless).unwrap_or_else(|error| {
             tracing::warn!(database = %self.shared.options.name, %error, "could not review the held commits");
-            Some(later_by(self.shared.now(), RETRY_AFTER))
+            Some(self.shared.now() + RETRY_AFTER)
         });
         self.last_review = Some(Review { lossless, epoch, next_due });
     }
@@ -76,7 +72,7 @@ fn review(
     }
     let keep_for = shared.options.log_keep_for;
     let cutoff = Timestamp(shared.now().0.saturating_sub(keep_for.as_micros() as u64));
-    Ok(store.expire_held(cutoff)?.map(|oldest| later_by(oldest, keep_for)))
+    Ok(store.expire_held(cutoff)?.map(|oldest| oldest + keep_for))
 }
 
 /// The ids of the pending commits that were never acknowledged, from the last one back to the first in doubt.
