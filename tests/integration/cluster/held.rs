@@ -77,3 +77,22 @@ fn an_undone_compact_needs_no_operator() {
     voters.cut(|_, _| false);
     wait_until("it needs nobody", || reasons(&voters, old) == [r#""undone; never acknowledged""#]);
 }
+
+/// The list advised `replay --all`, which leaves these writes out.
+#[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn no_replay_is_advised_for_writes_that_were_never_acknowledged() {
+    let voters = Voters::configured(&[QUORUM; 3]).with_faults().started().with_table();
+    let old = voters.healthy();
+    voters.cut(|from, to| from == old || to == old);
+    for _ in 0..2 {
+        run(voters.group.nodes[old].listen, "INSERT INTO t VALUES (2)", &[BRIEFLY]).unwrap_err();
+    }
+    voters.insert((old + 1) % 3, 1);
+    voters.cut(|_, _| false);
+    wait_until("they need nobody", || {
+        reasons(&voters, old) == [r#""undone; never acknowledged""#; 2]
+    });
+    let listed = voters.operate(old, "held list URL");
+    assert!(!listed.contains("replay"), "{listed}");
+}

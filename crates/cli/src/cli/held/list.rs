@@ -55,7 +55,14 @@ fn text(entries: &[HeldEntry], all: bool) -> String {
         if commits.is_empty() {
             summary += &format!(", from {}", counted(conflicts.len(), "conflict"));
         }
-        parts.push(summary + "\n  hint: `syncline held replay URL --all --dry-run` shows which of them can be replayed\n");
+        // `--all` leaves out the writes that need no decision.
+        let hint = if entries.iter().all(|entry| entry.item.reason.contains("; never acknowledged"))
+        {
+            "none was acknowledged, so they need no decision, and expire"
+        } else {
+            "`syncline held replay URL --all --dry-run` shows which of them can be replayed"
+        };
+        parts.push(format!("{summary}\n  hint: {hint}\n"));
     }
     parts.join("\n")
 }
