@@ -13,6 +13,8 @@ use syncline_base::spelling::is_near_miss;
 use crate::http::params::query;
 
 const ESCAPED_IN_HEADER: &AsciiSet = &CONTROLS.add(b'%');
+/// Each unknown name is compared with every table, so a long list must not decide how long that takes.
+const MAX_SPELL_CHECKS: usize = 32;
 
 /// The requested names in lower case. Without any, the client wants all but Syncline's own tables.
 #[derive(Clone)]
@@ -39,14 +41,16 @@ impl TableFilter {
     /// A header that lists the requested tables which are not among the `known` ones. A consumer may subscribe before its
     /// table is created, so a name is refused only if it looks like a slip for a table that would be left out.
     pub fn check_against(&self, known: &[String]) -> Result<HeaderMap> {
-        let is_known = |name: &str| known.iter().any(|table| table.eq_ignore_ascii_case(name));
+        let lower_case: BTreeSet<_> =
+            known.iter().map(|table| table.to_ascii_lowercase()).collect();
         let requested = self.0.iter().map(String::as_str);
         // Syncline creates its own tables at their first use, so they always count as known.
-        let unknown: Vec<&str> =
-            requested.filter(|name| !is_known(name) && !is_system_table(name)).collect();
-        for name in &unknown {
-            let is_meant = |table: &&String| !self.wants(table) && is_near_miss(name, table);
-            if let Some(table) = known.iter().find(is_meant) {
+        let unknown: Vec<&str> = requested
+            .filter(|name| !lower_case.contains(*name) && !is_system_table(name))
+            .collect();
+        let left_out: Vec<_> = known.iter().filter(|table| !self.wants(table)).collect();
+        for name in unknown.iter().take(MAX_SPELL_CHECKS) {
+            if let Some(table) = left_out.iter().find(|table| is_near_miss(name, table)) {
                 let what = format!("there is no table {name}, but there is {table}");
                 return Err(Error::invalid(codes::NO_SUCH_TABLE, what).hint(
                     "correct `tables`; if that table has yet to be created, name both tables",
