@@ -150,8 +150,12 @@ step_lint() {
 
 step_doc() { run_rust doc cargo test --locked --no-fail-fast "${PACKAGES[@]}" --doc -- "$@"; }
 step_bench() { run_rust bench cargo test --locked "${WORKSPACE[@]}" --example bench -- "$@"; }
-step_model() { run_lines model python3 -u tests/model/check.py ${SYNCLINE_LONG:+5000}; }
 step_merge() { run_lines merge tests/merge/run; }
+
+step_model() {
+    run_lines model python3 -u tests/model/check.py ${SYNCLINE_LONG:+5000}
+    run_lines model-failover python3 -u tests/model/failover.py
+}
 
 step_recount() {
     if "$SYNCLINE_PYTHON" -c 'import xxhash' 2>/dev/null; then
