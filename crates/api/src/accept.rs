@@ -16,7 +16,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 
-use super::http::connection::{ClientConnection, ServerStage};
+use super::http::connection::{ClientConnection, FULL, ServerStage};
 use super::http::limits::HttpLimits;
 use super::http::repoll::repolled;
 use super::http::routes::Listener;
@@ -92,11 +92,6 @@ async fn handshake<S>(
     }
 }
 
-const FULL: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\n\
-content-type: application/json\r\ncontent-length: 137\r\n\r\n\
-{\"error\":{\"code\":\"CONNECTIONS_FULL\",\"message\":\"all connections of this node are busy\",\
-\"hint\":\"try again; use keep-alive\",\"retry\":\"yes\"}}\n";
-
 async fn serve<S>(
     stream: S,
     listener: Listener,
@@ -141,17 +136,5 @@ async fn serve_http<S>(
                 ServerStage::Serving => {}
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_refusal_has_the_length_it_says() {
-        let text = std::str::from_utf8(FULL).unwrap();
-        let (head, body) = text.split_once("\r\n\r\n").unwrap();
-        assert!(head.contains(&format!("content-length: {}", body.len())), "{}", body.len());
     }
 }

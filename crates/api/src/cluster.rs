@@ -3,6 +3,7 @@
 //! | request | does |
 //! | --- | --- |
 //! | `GET /v1/cluster/channel`, as a WebSocket | carries another node's calls |
+//! | `GET /v1/cluster/tunnel/N`, upgraded | carries another node's requests to the published port with that index |
 //! | `GET /v1/cluster` | voters, leaders, epochs, how far each copy is, and what is wrong |
 //! | `POST …/copies/NODE/verify` | verifies that node's copy of the database |
 //! | `POST /v1/cluster` | one change: `{"action": "add" \| "remove" \| "promote" \| "set" \| "prefer" \| "drain" \| …, …}` |
@@ -113,6 +114,33 @@ pub(super) fn open_channel(
             _ = channel::serve(TokioIo::new(upgraded), cluster.lease() * SILENT_LEASES, answer) => {}
             _ = authorized.revoked() => {}
             _ = stage.wait_for(|stage| *stage != ServerStage::Serving) => {}
+        }
+    };
+    connection.continue_as(serve.boxed());
+    Ok(response)
+}
+
+/// The handshake is a WebSocket's, which proxies pass on. Plain HTTP follows it.
+pub(super) fn open_tunnel(
+    node: &Arc<Node>,
+    matched: MatchedRoute<'_>,
+    call: ApiRequest,
+) -> ApiResult {
+    let MatchedRoute { route, permission, item, .. } = matched;
+    let ApiRequest { mut head, principal, connection, .. } = call;
+    cluster_of(node)?;
+    let tunnel =
+        node.proxy.as_ref().ok_or_else(|| reply::not_found(head.uri.path()))?.admit_tunnel(item)?;
+    let (response, upgrade) = switch_to_socket(&mut head)?;
+    let (node, upgraded_connection) = (node.clone(), connection.clone());
+    let serve = async move {
+        let Ok(upgraded) = upgrade.await else { return };
+        let _never_evicted = upgraded_connection.busy();
+        let matched = MatchedRoute { route, permission, database: None, item: "" };
+        let authorized = Authorized { node: &node, matched, principal, is_safe: true };
+        tokio::select! {
+            () = tunnel.serve(TokioIo::new(upgraded)) => {}
+            _ = authorized.revoked() => {}
         }
     };
     connection.continue_as(serve.boxed());

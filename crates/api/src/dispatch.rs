@@ -289,6 +289,7 @@ async fn dispatch_cold(
         Route::Resolve => admin::resolve(node, database()?, call).await,
         Route::RemoveFollower => admin::remove_follower(node, database()?, item, call).await,
         Route::Channel => cluster::open_channel(node, matched, call),
+        Route::Tunnel => cluster::open_tunnel(node, matched, call),
         Route::ClusterStatus => cluster::status(node, &call).await,
         Route::ClusterChange => cluster::change(node, call).await,
         Route::DatabaseList => databases::list(node, &call).await,

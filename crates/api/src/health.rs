@@ -89,6 +89,9 @@ pub(super) async fn ready(node: &Node, call: &ApiRequest) -> ApiResult {
             false => "a database is not ready".to_owned(),
         }));
     }
+    if node.proxy.as_ref().is_some_and(|proxy| !proxy.is_ready()) {
+        reasons.push("the published ports reach no running application".into());
+    }
     let awaited = node.cluster.as_ref().map(Cluster::awaited_voters).unwrap_or_default();
     for voter in awaited {
         reasons.push(format!("{voter} has not reached this node since it started"));
@@ -209,6 +212,7 @@ mod tests {
             log_bytes: 0,
             backup: None,
             mirror: None,
+            application: None,
             inexact: Vec::new(),
             replication: None,
             queue: None,

@@ -10,6 +10,7 @@
 //! | [`hrana`], [`feed`], [`wake`], [`health`], [`admin`], [`databases`], [`metrics`], [`console`] | handle requests |
 //! | [`node`] | hold the handlers' shared state, whose types stand beside the handlers |
 //! | [`gateway`], [`forward`], [`relay`] | serve `diff` and `sync`; send requests on to the writer, or to a node with a copy |
+//! | [`publish`] | be the reverse proxy of `syncline run --publish` |
 //! | [`request_log`], [`trace`] | observe requests |
 //! | [`http`] | routes, bodies, headers, responses, connection slots, TLS |
 //! | [`auth`] | tokens, scopes, the audit log |
@@ -58,6 +59,7 @@ mod names;
 mod node;
 #[cfg(feature = "otlp")]
 mod otlp;
+mod publish;
 mod queue;
 mod relay;
 mod replicate;
@@ -84,6 +86,7 @@ pub use http::tls::Tls;
 pub use metrics::serve_sync_metrics;
 pub use metrics::{metrics_reference, record_metrics};
 pub use names::{RESERVED, check_name};
+pub use publish::{Proxy, ProxyOptions, Serving};
 pub use server::Server;
 pub use trace::{export_ended, export_layer};
 

@@ -31,6 +31,7 @@ use super::http::headers::{FORWARDED, RELAYED, is_own_client};
 use super::http::limits::HttpLimits;
 use super::http::routes::{Listener, Route, ServedBy};
 use super::http::tls::Tls;
+use super::publish::Proxy;
 use super::topics::QueueDatabase;
 use super::uploads::Uploads;
 
@@ -76,6 +77,8 @@ pub(super) struct Node {
     /// The same for placed databases, by key, while they have sessions.
     pub placed_endpoints: Mutex<HashMap<String, Arc<Gateway>>>,
     pub cluster: Option<Cluster>,
+    /// The published ports of `run`.
+    pub proxy: Option<Proxy>,
     pub queues: QueueDatabase,
     pub hosts_queues: bool,
     pub audit: Audit,

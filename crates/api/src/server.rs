@@ -36,6 +36,7 @@ use super::http::tls::Tls;
 use super::metrics;
 use super::names::check_name;
 use super::node::Node;
+use super::publish::Proxy;
 
 /// Snapshots that are sent at a time: each holds a read transaction.
 const SNAPSHOTS: usize = 4;
@@ -60,6 +61,7 @@ pub struct Server {
     peers: Peers,
     peer_listener: Option<TcpListener>,
     cluster: Option<Cluster>,
+    proxy: Option<Proxy>,
     placed: PlacedHandle,
     audit: Audit,
 }
@@ -86,6 +88,7 @@ impl Server {
             peers: Peers::default(),
             peer_listener: None,
             cluster: None,
+            proxy: None,
             placed: PlacedHandle::default(),
             audit: Audit::default(),
         }
@@ -189,6 +192,13 @@ impl Server {
         self
     }
 
+    /// Lets other nodes reach these published ports, and is ready only while they pass requests on.
+    #[doc(hidden)]
+    pub fn proxy(mut self, proxy: Option<Proxy>) -> Self {
+        self.proxy = proxy;
+        self
+    }
+
     /// Lets a node without a cluster have databases that are created at run time.
     pub fn placed(mut self, placed: PlacedHandle) -> Self {
         self.placed = placed;
@@ -265,6 +275,7 @@ impl Server {
             forwarder: Forwarder::new(name.clone(), self.peers, self.limits.buffers.clone()),
             gateway: self.gateway.map(Arc::new),
             cluster: self.cluster,
+            proxy: self.proxy,
             queues: Default::default(),
             hosts_queues: self.hosts_queues,
             audit: self.audit,

@@ -31,6 +31,7 @@
 //! | `origin`, `remote`, `export` | what a backup asks of a node; the same over HTTP; a database file as a response |
 //! | `current_copy` | whether an export has all acknowledged writes, and no others |
 //! | `shipper`, `maintenance` | stores new commits; takes snapshots, merges and expires |
+//! | `uplink` | stores a commit at once, because an answer waits for it |
 //! | `restore`, `verify`, `revert` | builds a moment; checks all of them; brings a running database back to one |
 //! | `scan` | finds damaged objects by their checksums |
 //! | `fleet` | the backups of several databases together |
@@ -73,6 +74,7 @@ mod standing;
 mod survey;
 #[cfg(test)]
 mod tests;
+mod uplink;
 mod verify;
 
 pub use archive::Archive;
@@ -91,4 +93,5 @@ pub use scratch::{Scratch, scratch_failed};
 pub use shipper::Shipper;
 pub use standing::{Branch, BranchState, LeftOut};
 pub use survey::Survey;
+pub use uplink::Uplink;
 pub use verify::{Verification, verify};

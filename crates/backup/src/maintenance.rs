@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use syncline_base::background::{Background, StopSignal};
-use syncline_base::change::{Chain, Clock, Timestamp, Version};
+use syncline_base::change::{Chain, Clock, Commit, Timestamp, Version};
 use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
 use syncline_base::pacing::{self, Pace};
@@ -25,7 +25,7 @@ use super::incomplete::ensure_running;
 use super::lease::LeaseHealth;
 use super::name::{BranchId, DatabaseId, KeptName, NoteName, SnapshotName, epoch_at};
 use super::notes::Begun;
-use super::origin::{LogSlice, Origin, Progress, ReadRequest};
+use super::origin::{LogSlice, Origin, Progress, ReadRequest, Tip};
 use super::retention::{CheckedSnapshots, Periods, Retention, begun_notes, start_of};
 use super::scratch::{Scratch, scratch_failed};
 use super::segment::SegmentWriter;
@@ -75,6 +75,24 @@ impl LocalSnapshot {
 }
 
 impl BackupJob {
+    /// Stores `commits`, which are of one epoch and follow `tip`. Returns the new tip.
+    pub(super) fn store_segment(
+        &self,
+        slice: &LogSlice,
+        tip: Tip,
+        commits: &[Commit],
+    ) -> Result<Tip> {
+        let last = commits.last().expect("a segment is not empty");
+        assert_eq!(commits[0].header().previous, tip.chain, "the commits continue the tip");
+        let lineage = lineage_up_to(&slice.lineage, last.version());
+        let mut segment = SegmentWriter::new(slice.database, lineage, tip.version)?;
+        for commit in commits {
+            segment.push(commit, &mut |it, index| self.origin.part(it.version(), index))?;
+        }
+        segment.store(&self.archive)?;
+        Ok(Tip { version: last.version(), chain: last.chain(), at: last.header().at })
+    }
+
     /// The oldest snapshot is this much older than `keep_for` at most.
     pub(super) fn snapshot_every(&self) -> Duration {
         self.keep_for.unwrap_or(DEFAULT_PERIOD) / SNAPSHOTS_PER_PERIOD

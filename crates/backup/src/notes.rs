@@ -34,12 +34,15 @@ pub struct Begun {
     /// The name of the writer's lease, if it is a `run`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) lease: Option<String>,
+    /// The writer is a `run` in a cluster, whose backup a single `run` must not take over.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_cluster_run: bool,
 }
 
 impl Begun {
     pub fn new(leader: LeaderInfo, keep_for: Option<Duration>, lease: Option<String>) -> Begun {
-        let LeaderInfo { address, address_proof, member, takes_over, .. } = leader;
-        Begun { keep_for, address, address_proof, member, takes_over, lease }
+        let LeaderInfo { address, address_proof, member, takes_over, is_cluster_run, .. } = leader;
+        Begun { keep_for, address, address_proof, member, takes_over, lease, is_cluster_run }
     }
 
     /// Under some presets, every start has a new member id. So an equal address counts too.

@@ -76,6 +76,9 @@ pub struct LeaderInfo {
     /// Whether it is such a `run`.
     #[serde(default)]
     pub takes_over: bool,
+    /// Whether it is a `run` in a cluster, which keeps no lease.
+    #[serde(default)]
+    pub is_cluster_run: bool,
 }
 
 impl LeaderInfo {

@@ -3,6 +3,7 @@
 //! A placed database begins an epoch with an empty commit whenever it opens, even for a read. Its shipper *defers* those
 //! commits: it lists and maintains the location, but announces and stores nothing until there is a write.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use syncline_base::change::{Commit, Lineage, Version};
@@ -15,7 +16,7 @@ use super::claims::{Claimant, epoch_changed, undisputed_predecessor};
 use super::lease::LeaseHealth;
 use super::maintenance::{BackupJob, Maintenance, is_snapshot_due};
 use super::origin::{BackupReport, LogSlice, Progress, ReadRequest, Tip};
-use super::segment::SegmentWriter;
+use super::uplink::{Extension, Uplink};
 
 /// After so many new segments, the location is listed and maintained.
 const MAINTAIN_AFTER: u32 = 300;
@@ -72,6 +73,7 @@ pub struct Shipper {
     /// While this is set, there is no session, and the tip includes the deferred commits.
     may_defer: bool,
     listed_at: Option<Instant>,
+    uplink: Option<Arc<Uplink>>,
 }
 
 impl Shipper {
@@ -88,6 +90,7 @@ impl Shipper {
             maintenance: Maintenance::default(),
             may_defer: false,
             listed_at: None,
+            uplink: None,
         }
     }
 
@@ -99,6 +102,12 @@ impl Shipper {
 
     pub fn deferring(mut self, may_defer: bool) -> Shipper {
         self.may_defer = may_defer;
+        self
+    }
+
+    /// Shares the uploads with `uplink`, and makes none under a broken lease.
+    pub fn beside(mut self, uplink: Option<Arc<Uplink>>) -> Shipper {
+        self.uplink = uplink;
         self
     }
 
@@ -329,6 +338,38 @@ impl Shipper {
 
     /// Returns whether more commits are waiting.
     fn upload(&mut self, progress: Progress<'_>) -> Result<bool> {
+        let Some(uplink) = self.uplink.clone() else { return self.upload_alone(progress) };
+        uplink.mend_lease()?;
+        // Without a session the location is listed, and the uplink goes on meanwhile.
+        let (Some(session), Some(tip)) = (&mut self.session, &mut self.tip) else {
+            return self.upload_alone(progress);
+        };
+
+        // Take over what the uplink has stored, unless a listing has found a gap before that.
+        let mut slot = uplink.lock();
+        if let Some(extension) = slot.take()
+            && extension.lineage == session.lineage
+            && (extension.from..=extension.tip.version).contains(&tip.version)
+        {
+            *tip = extension.tip;
+            session.new_segments += extension.segments;
+            session.has_unreviewed_upload |= extension.segments > 0;
+            session.claimant.own.last = session.claimant.own.last.max(tip.version);
+        }
+        uplink.mend_lease()?;
+        let is_behind = self.upload_alone(progress)?;
+
+        if let (Some(session), Some(tip)) = (&self.session, self.tip) {
+            let stands =
+                session.is_epoch_stored && session.claimant.displacement(&self.job).is_none();
+            let lineage = session.lineage.clone();
+            *slot = stands.then_some(Extension { lineage, from: tip.version, tip, segments: 0 });
+            uplink.publish(stands.then_some(tip.version));
+        }
+        Ok(is_behind)
+    }
+
+    fn upload_alone(&mut self, progress: Progress<'_>) -> Result<bool> {
         let (Some(session), Some(tip)) = (&self.session, self.tip) else {
             self.resume(progress)?;
             return Ok(true);
@@ -389,18 +430,9 @@ impl Shipper {
     }
 
     fn store(&mut self, slice: &LogSlice, commits: &[Commit]) -> Result<()> {
-        let tip = self.tip.expect("a session has a tip");
-        let last = commits.last().expect("a chunk is not empty");
-        assert_eq!(commits[0].header().previous, tip.chain, "the commits continue the tip");
-        let lineage = lineage_up_to(&slice.lineage, last.version());
-        let is_current_epoch = lineage == slice.lineage;
-        let mut segment = SegmentWriter::new(slice.database, lineage, tip.version)?;
-        for commit in commits {
-            segment.push(commit, &mut |it, index| self.job.origin.part(it.version(), index))?;
-        }
-        segment.store(&self.job.archive)?;
-
-        self.tip = Some(Tip { version: last.version(), chain: last.chain(), at: last.header().at });
+        let tip = self.job.store_segment(slice, self.tip.expect("a session has a tip"), commits)?;
+        let is_current_epoch = lineage_up_to(&slice.lineage, tip.version) == slice.lineage;
+        self.tip = Some(tip);
         let session = self.session.as_mut().expect("only a session stores");
         session.is_epoch_stored |= is_current_epoch;
         session.new_segments += 1;

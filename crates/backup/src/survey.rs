@@ -189,6 +189,19 @@ impl Survey {
         Ok(())
     }
 
+    /// Closes the branch of a replaced writer, if its successor has every commit up to `answered`.
+    pub fn close_unless_answered(&self, own: &Branch, answered: Version) -> Result<()> {
+        let successor = self.choose(None)?;
+        let is_left_behind = |it: &Branch| it.id == own.id && !successor.contains(it);
+        if successor.id.epoch > own.id.epoch
+            && successor.fork(own) >= answered
+            && self.open_except(successor.id).any(is_left_behind)
+        {
+            self.archive.put_note(self.note(own.id, NoteKind::Closed))?;
+        }
+        Ok(())
+    }
+
     fn note(&self, branch: BranchId, kind: NoteKind) -> NoteName {
         NoteName { database: self.database, branch, kind }
     }

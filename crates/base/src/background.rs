@@ -59,6 +59,12 @@ impl<T> Drop for Background<T> {
     }
 }
 
+impl StopGuard {
+    pub fn thread(&self) -> &Thread {
+        &self.1
+    }
+}
+
 impl Drop for StopGuard {
     fn drop(&mut self) {
         self.0.0.store(true, Ordering::Release);

@@ -20,4 +20,5 @@ pub mod runtime;
 pub mod spelling;
 pub mod sqlite_format;
 pub mod test_hooks;
+pub mod uptime;
 pub mod wire_error;

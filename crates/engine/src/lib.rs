@@ -3,7 +3,8 @@
 //! A folder names only those below it (`tests/integration/project/layers.rs` checks that):
 //!
 //! ```text
-//!     cluster   application        `quorum`: the manager, elections, and all databases of a node; `syncline run`
+//!            cluster               `quorum`: the manager, elections, and all databases of a node
+//!          application             `syncline run`, and its gate
 //!       roles     inspect          put the presets together: opening and changing roles; health and status
 //!          local_only              which acknowledged writes exist only here; a clean stop
 //!        backup    held            under every preset: the leader's side of backups and restores; held entries
@@ -45,6 +46,7 @@
 //! | `collect`, `publish`, `merge` | one of many writers | fills, sends and reads the shared log | `writers/mod.rs` |
 //! | `mirror` | a mirror | watches the application's file, and starts rounds | `mirror/thread.rs` |
 //! | `backup`, `snapshot`, `scan` | a leader with a backup | stores new commits; takes snapshots, merges and expires; looks for damage | `backup/thread.rs`, `syncline_backup`, `backup/scan.rs` |
+//! | `uplink` | a single `run` with a published port | stores the commits for which answers wait | `backup/uplink.rs` |
 //! | `idle` | a cluster's node, once | lets idle databases sleep | `cluster/node.rs` |
 //!
 //! | task | runs at | does | starts in |
@@ -79,13 +81,14 @@ mod state;
 mod write;
 mod writers;
 
-pub use application::{Launch, back_up_file};
+pub use application::{Application, Gate, Launch, back_up_file};
 pub use backup::shutdown::flush_backups;
 pub use backup::status::BackupStatus;
 pub use cluster::{
     Cluster, ClusterDatabase, ClusterMember, ClusterNode, ClusterOptions, ClusterStatus,
     DatabaseEntry, PlacedSummary,
 };
+pub use cluster::{ClusterApplication, Lead};
 pub use cluster::{
     ClusterCommand, ClusterReport, CreateRequest, FillSource, ListQuery, LocalCopies, Placed,
     PlacedHandle, PlacedOptions, RecoveryPlan, StrandedDatabase,
@@ -112,6 +115,7 @@ pub use inspect::peers::KnownPeer;
 pub use inspect::status::{PreparedTransaction, Status};
 pub use leader::status::{FollowerStatus, ReplicationStatus};
 pub use local_only::stop::{finish_writes, publish_last_writes};
+pub use mirror::published::ApplicationStatus;
 pub use mirror::status::{InexactObject, LargeValues, MirrorStatus};
 pub use options::{
     BackingPlace, BackupOptions, DatabaseOptions, FormatUpgrade, FullMode, Limits, MirrorOptions,

@@ -66,6 +66,7 @@ impl Database {
     ) -> Result<Database> {
         let database = Database::open_directory(&options, channels, election)?;
         let shared = database.shared();
+        mirror::ensure_not_taken_from_cluster(shared).inspect_err(|_| database.close())?;
         backup::recover_at_start(&database).inspect_err(|_| database.close())?;
         let started = match options.role {
             _ if shared.membership.is_managed() => leader::open_as_member(&database),
@@ -91,10 +92,13 @@ impl Database {
         let created = options.disk.create_dir_all(&options.data_dir);
         created.map_err(io_failed("the data directory cannot be made"))?;
         readers::check_file_system(options)?;
-        mirror::check_options(options, channels.is_some())?;
+        mirror::check_options(options)?;
         let database = Database::lock(options, channels, preset_of(options, election))?
             .ok_or_else(|| readers::data_dir_in_use(options))?;
         let shared = database.shared();
+        if shared.membership.is_managed() && shared.write_rules.has_source() {
+            mirror::published(&database).turn_on();
+        }
         ensure_number_not_lost(options).inspect_err(|_| database.close())?;
         copy_file::prepare(options).inspect_err(|_| database.close())?;
         if options.replication.returns_to_readers

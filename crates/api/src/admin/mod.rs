@@ -141,6 +141,7 @@ fn database_json(status: &Status) -> Value {
         "writers_digest": status.writers_digest.map(|digest| digest.to_string()),
         "backup": status.backup,
         "mirror": status.mirror,
+        "application": status.application,
         "inexact": status.inexact,
         "locks": status.locks,
         "prepared": status.prepared,

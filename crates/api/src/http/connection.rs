@@ -33,6 +33,12 @@ const MIN_OPERATOR_SLOTS: usize = 32;
 /// A client that has sent so many requests in a row counts as the only active one.
 const LONE_AFTER_REQUESTS: u64 = 16;
 
+/// The answer to a connection that gets no slot.
+pub(crate) const FULL: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\n\
+content-type: application/json\r\ncontent-length: 137\r\n\r\n\
+{\"error\":{\"code\":\"CONNECTIONS_FULL\",\"message\":\"all connections of this node are busy\",\
+\"hint\":\"try again; use keep-alive\",\"retry\":\"yes\"}}\n";
+
 pub(crate) struct ClientConnection {
     id: u64,
     /// Milliseconds since the server began, or [`BUSY`].
@@ -393,6 +399,13 @@ mod tests {
         assert!(connections.has_lone_client());
         connections.count_request(&admit(Listener::Clients));
         assert!(!connections.has_lone_client());
+    }
+
+    #[test]
+    fn the_refusal_has_the_length_it_says() {
+        let text = std::str::from_utf8(FULL).unwrap();
+        let (head, body) = text.split_once("\r\n\r\n").unwrap();
+        assert!(head.contains(&format!("content-length: {}", body.len())), "{}", body.len());
     }
 
     #[test]

@@ -23,8 +23,8 @@ pub(crate) enum Listener {
     Clients,
     /// `admin_listen`.
     Operators,
-    /// `peer_listen`: of the routes at `listen`, only [`Route::Replicate`], [`Route::Queue`], [`Route::Channel`] and
-    /// [`Route::NodeShow`].
+    /// `peer_listen`: of the routes at `listen`, only [`Route::Replicate`], [`Route::Queue`], [`Route::Channel`],
+    /// [`Route::Tunnel`] and [`Route::NodeShow`].
     Peers,
 }
 
@@ -115,6 +115,7 @@ pub(crate) enum Route {
     Resolve,
     RemoveFollower,
     Channel,
+    Tunnel,
     ClusterStatus,
     ClusterChange,
     DatabaseList,
@@ -182,9 +183,11 @@ impl Route {
             | ConflictResolve | Verify | Promote | Resolve | RemoveFollower | History | Compare
             | Query | Tables | SlowStatements | RestorePoints | VerifyBackup => ServedBy::OwnCopy,
             Health | Ready | Version | Greeting | Socket | Queue | Transaction | Metrics
-            | Status | Channel | ClusterStatus | ClusterChange | Console | DatabaseList
-            | DatabaseShow | DatabaseCreate | DatabaseDrop | DatabaseUndrop | DatabasePurge
-            | DatabaseMove | Dismiss | VerifyCopy | NodeShow | NodeList => ServedBy::Handler,
+            | Status | Channel | Tunnel | ClusterStatus | ClusterChange | Console
+            | DatabaseList | DatabaseShow | DatabaseCreate | DatabaseDrop | DatabaseUndrop
+            | DatabasePurge | DatabaseMove | Dismiss | VerifyCopy | NodeShow | NodeList => {
+                ServedBy::Handler
+            }
         }
     }
 }
@@ -287,6 +290,7 @@ pub(crate) const ROUTES: &[RouteSpec] = &[
     row(CLIENTS,   Post,    "/v1/databases/{db}/gateway/{item}",      Route::SessionCall,  REPLICATE),
     row(CLIENTS,   Delete,  "/v1/databases/{db}/gateway/{item}",      Route::SessionEnd,   REPLICATE),
     row(CLIENTS,   Upgrade, "/v1/cluster/channel",                    Route::Channel,      Permission::Everywhere(Scopes::REPLICATE)),
+    row(CLIENTS,   Upgrade, "/v1/cluster/tunnel/{item}",              Route::Tunnel,       Permission::Everywhere(Scopes::REPLICATE)),
     row(OPERATORS, Get,     "/v1/cluster",                            Route::ClusterStatus, WATCH),
     row(OPERATORS, Post,    "/v1/cluster",                            Route::ClusterChange, Permission::Everywhere(Scopes::ADMIN)),
     row(OPERATORS, Get,     "/v1/databases",                          Route::DatabaseList, Permission::Token),
@@ -396,7 +400,11 @@ pub(crate) fn find<'a>(
                 (listener, row.route),
                 (
                     Listener::Peers,
-                    Route::Replicate | Route::Channel | Route::Queue | Route::NodeShow
+                    Route::Replicate
+                        | Route::Channel
+                        | Route::Tunnel
+                        | Route::Queue
+                        | Route::NodeShow
                 )
             )
     };

@@ -1,16 +1,21 @@
 //! One lease, from its announcement to its release.
 
+use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 
 use serde::{Deserialize, Serialize};
 use syncline_base::background::{Background, StopGuard, StopSignal};
-use syncline_base::error::Result;
+use syncline_base::change::{Epoch, Timestamp};
+use syncline_base::codes;
+use syncline_base::error::{Error, Result};
+use syncline_base::uptime::Uptime;
 use syncline_store::sqlite::watch::FileIdentity;
 
 use super::note::{LeaseNote, lifetime, new_name, short_pause};
 use super::succession::{Lookout, take_over};
+use super::unbroken::{Rivalry, Validity, find_rival};
 use crate::archive::Archive;
 use crate::objects::Listed;
 
@@ -37,6 +42,7 @@ struct Renewals {
     has_predecessor: bool,
     /// The `run` that has taken this one, as a message names it.
     successor: Option<String>,
+    validity: Validity,
 }
 
 /// What other threads see of a lease.
@@ -45,6 +51,8 @@ pub struct LeaseHealth {
     /// The name of its object.
     pub name: String,
     renewals: Arc<Mutex<Renewals>>,
+    /// The leases that it has taken over, as they were listed then.
+    dead: Arc<HashMap<String, Timestamp>>,
 }
 
 impl LeaseHealth {
@@ -67,6 +75,51 @@ impl LeaseHealth {
     /// Describes the `run` that has taken this lease, if one has. That is never undone.
     pub fn successor(&self) -> Option<String> {
         self.renewals().successor.clone()
+    }
+
+    /// Whether no other `run` can have answered a client since this lease was mended. It begins broken.
+    pub fn is_unbroken(&self) -> bool {
+        let renewals = self.renewals();
+        renewals.successor.is_none() && renewals.validity.is_unbroken(Uptime::now())
+    }
+
+    /// Succeeds if the lease is unbroken afterwards. `epoch` is that of its holder. Blocks on the store.
+    pub(crate) fn mend(&self, archive: &Archive, epoch: Epoch) -> Result<()> {
+        let renewed_until = self.renewals().validity.renewed_until(Uptime::now());
+        if let Some(until) = renewed_until.filter(|_| self.successor().is_none()) {
+            let rivalry = find_rival(archive, &self.name, &self.dead, epoch)?;
+            let mut renewals = self.renewals();
+            match rivalry {
+                Rivalry::None => {
+                    renewals.validity.mend(until);
+                    if renewals.state != LeaseState::Refused {
+                        renewals.state = LeaseState::Held;
+                    }
+                }
+                Rivalry::Unclear => {}
+                Rivalry::Successor(successor) => renewals.successor = Some(successor),
+            }
+        }
+        self.ensure_unbroken(archive)
+    }
+
+    pub(crate) fn ensure_unbroken(&self, archive: &Archive) -> Result<()> {
+        if self.is_unbroken() {
+            return Ok(());
+        }
+        let place = &archive.place;
+        Err(match self.successor() {
+            Some(successor) => {
+                Error::diverged(codes::BACKUP_IN_USE, format!("{successor} has taken over {place}"))
+            }
+            None => Error::unavailable(
+                codes::BACKUP_UNAVAILABLE,
+                format!(
+                    "the lease at {place} is not confirmed, so the application's answers are held"
+                ),
+            )
+            .hint("check the connection to that location"),
+        })
     }
 
     /// It has a thread of its own, so that a slow listing delays no renewal.
@@ -132,6 +185,7 @@ pub(super) struct Announcement {
     record: PathBuf,
     note: LeaseNote,
     pub sent_at: Instant,
+    sent_uptime: Uptime,
 }
 
 impl Announcement {
@@ -145,13 +199,19 @@ impl Announcement {
             record: record.into(),
             note,
             sent_at: Instant::now(),
+            sent_uptime: Uptime::now(),
         }
     }
 
     /// Returns false if the store forbids it.
     pub fn store(&mut self) -> Result<bool> {
         self.note.counter += 1;
-        self.sent_at = Instant::now();
+        (self.sent_at, self.sent_uptime) = (Instant::now(), Uptime::now());
+        self.archive.put_lease(&self.name, &self.note)
+    }
+
+    /// Shows whether the store would take a renewal, without looking like one.
+    pub fn store_again(&self) -> Result<bool> {
         self.archive.put_lease(&self.name, &self.note)
     }
 
@@ -196,6 +256,7 @@ impl Announcement {
             };
             if renewals.failure.is_none() {
                 (was_renewed, renewals.renewed_at) = (true, self.sent_at);
+                renewals.validity.note_renewal(self.sent_uptime, Uptime::now());
             }
         }
     }
@@ -226,9 +287,21 @@ impl Lease {
         }
         let Announcement { archive, name, note, sent_at: renewed_at, .. } = announcement.clone();
         let lookout = Lookout::new(&archive, &name, others);
-        let renewals =
-            Renewals { state, renewed_at, failure: None, has_predecessor: false, successor: None };
-        let health = LeaseHealth { name, renewals: Arc::new(Mutex::new(renewals)) };
+        let (mut validity, mut dead) = (Validity::default(), HashMap::new());
+        if let (LeaseState::Held, Some(others)) = (state, others) {
+            validity.note_renewal(announcement.sent_uptime, Uptime::now());
+            dead.extend(others.iter().map(|it| (it.name.clone(), it.modified)));
+        }
+        let renewals = Renewals {
+            state,
+            renewed_at,
+            failure: None,
+            has_predecessor: false,
+            successor: None,
+            validity,
+        };
+        let health =
+            LeaseHealth { name, renewals: Arc::new(Mutex::new(renewals)), dead: Arc::new(dead) };
 
         // The renewals go on after a takeover, so that the next start waits for this run's last commits.
         let shared = health.clone();

@@ -18,11 +18,13 @@
 //! | `note` | the object |
 //! | `holder` | renews and releases one |
 //! | `succession` | takes the lease of another `run`, and finds the one that has taken ours |
+//! | `unbroken` | whether the holder may answer clients through a published port |
 //! | `waiter` | judges the others, and takes the leases of several locations |
 
 mod holder;
 mod note;
 mod succession;
+mod unbroken;
 mod waiter;
 
 pub use holder::{Lease, LeaseHealth, LeaseState};

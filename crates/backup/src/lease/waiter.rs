@@ -25,6 +25,8 @@ pub struct LeaseRequest {
     pub archive: Archive,
     /// A file in the data directory, which the caller has locked against other runs.
     pub record: PathBuf,
+    /// Whether answers depend on the lease. A store that gives none is then an error.
+    pub is_required: bool,
 }
 
 /// Another lease, since it last changed.
@@ -109,7 +111,10 @@ impl Waiter<'_> {
     fn announce(&mut self, waits: bool) -> (Announcement, Option<LeaseState>) {
         let mut own = Announcement::new(&self.request.archive, &self.request.record);
         own.record();
-        let stored = own.store();
+        let mut stored = own.store();
+        if self.request.is_required && matches!(stored, Ok(true)) {
+            stored = own.store_again();
+        }
         if stored.is_err() {
             self.has_failed = true;
             self.sightings.clear();
@@ -131,8 +136,9 @@ impl Waiter<'_> {
                 (self.failed_announcements >= MAX_FAILED_ANNOUNCEMENTS)
                     .then_some(LeaseState::Unreachable)
             }
-            (Err(_), Ok(())) => (self.failed_announcements >= MAX_FAILED_ANNOUNCEMENTS)
-                .then_some(LeaseState::Refused),
+            (Err(_), Ok(())) if self.failed_announcements < MAX_FAILED_ANNOUNCEMENTS => None,
+            (Err(_), Ok(())) if self.request.is_required => Some(LeaseState::Unreachable),
+            (Err(_), Ok(())) => Some(LeaseState::Refused),
         };
         (own, state)
     }
@@ -150,6 +156,13 @@ pub fn acquire(
     loop {
         let announced: Vec<_> =
             waiters.iter_mut().map(|it| it.announce(deadline.is_some())).collect();
+        let is_refused = |(request, (_, state)): &(&LeaseRequest, &(_, _))| {
+            request.is_required && *state == Some(LeaseState::Refused)
+        };
+        if let Some((request, _)) = requests.iter().zip(&announced).find(is_refused) {
+            announced.into_iter().for_each(|(own, _)| own.withdraw());
+            return Err(no_lease(&request.archive));
+        }
         if !stop.is_set() && announced.iter().all(|(_, state)| state.is_some()) {
             for (request, _) in
                 requests.iter().zip(&announced).filter(|(_, it)| it.1 == Some(LeaseState::Refused))
@@ -192,6 +205,15 @@ pub fn acquire(
         stop.sleep(short_pause().mul_f64(random() as f64 / u64::MAX as f64));
         ensure_running(stop)?;
     }
+}
+
+fn no_lease(archive: &Archive) -> Error {
+    let message = format!(
+        "{} refuses to store or to overwrite a lease, which a published port needs",
+        archive.place
+    );
+    Error::invalid(codes::BACKUP_PLACE_INVALID, message)
+        .hint("allow objects below leases/ to be overwritten, or choose another location")
 }
 
 fn gave_up(what: &str) -> Error {

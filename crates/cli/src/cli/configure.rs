@@ -155,6 +155,12 @@ pub(super) fn load_to_start(file: Option<&Path>, flags: Vec<Flag>) -> Result<Con
     Ok(config)
 }
 
+pub(super) fn load_for_run(file: &Path, flags: Vec<Flag>) -> Result<Config, Failure> {
+    let config = load_by(locate(Some(file)).as_deref(), flags, Config::load_for_run)?;
+    new_path::check_config(&config)?;
+    Ok(config)
+}
+
 /// The configuration of one mirror, from flags and the environment alone. Its default data directory is `FILE-syncline`.
 pub(super) fn load_for_file(mut flags: Vec<Flag>) -> Result<Config, Failure> {
     let config = load_by(None, flags.clone(), Config::load_for_command)?;

@@ -413,7 +413,7 @@ impl StopReason {
 }
 
 /// The first database or voter that must stop the process.
-async fn any_stopped(databases: &[Database], cluster: Option<&Cluster>) -> (u8, String) {
+pub(super) async fn any_stopped(databases: &[Database], cluster: Option<&Cluster>) -> (u8, String) {
     let waits = databases.iter().map(|database| database.stopped().boxed());
     let mut waits: FuturesUnordered<_> =
         waits.chain(cluster.map(|cluster| cluster.stopped().boxed())).collect();

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use syncline_base::codes;
 use syncline_base::error::Error;
-use syncline_engine::{Role, WorkingCopy};
+use syncline_engine::{OnTimeout, Role, WorkingCopy};
 use syncline_protocol::acknowledge::Level;
 
 use super::keys;
@@ -28,7 +28,13 @@ pub(super) fn fill_defaults(written: &mut RawConfig, name: &str) {
     }
     if written.text(&path(keys::PRESET)) == Some("mirror") {
         written.set_default(path(keys::ORDER), "source".into());
-        written.set_default(path(keys::ACKNOWLEDGE), "disk".into());
+        let level = if written.is_for_run && written.has_cluster() { "quorum" } else { "disk" };
+        written.set_default(path(keys::ACKNOWLEDGE), level.into());
+        if written.is_managed(name) {
+            written.set_default(path(keys::READ), "latest".into());
+            // Each failover restarts the application, so a busy moment must not cause one.
+            written.set_default(keys::CLUSTER_LEASE.into(), "3s".into());
+        }
     }
     if has_source {
         for key in SETTINGS {
@@ -54,7 +60,7 @@ pub(super) fn check(config: &Config) -> Vec<Error> {
 fn missing_source(config: &Config, database: &Database) -> Option<Error> {
     let written = &config.written;
     let path = |key: &str| key.replace('*', &database.name);
-    let leads_mirror = database.mirrored && database.role == Role::Writer;
+    let leads_mirror = database.mirrored && (database.role == Role::Writer || database.managed);
     let has_settings = SETTINGS.iter().any(|key| written.is_explicit(&path(key)));
     let key = path(keys::MIRROR_SOURCE);
     ((leads_mirror || has_settings) && written.get(&key).is_none()).then(|| {
@@ -77,7 +83,13 @@ fn check_preset(config: &Config, database: &Database) -> Option<Conflict> {
             ("a mirror and its followers share no database", "leave ship out")
         }
         () if database.mirror.is_none() => return None,
-        () if database.acknowledge > Level::Disk => (
+        () if config.written.is_for_run && config.cluster.is_some() && !database.managed => {
+            ("in a cluster, the application's answers wait for a majority", "leave acknowledge out")
+        }
+        () if database.managed && database.on_timeout == OnTimeout::Degrade => {
+            ("in a cluster, the application's answers wait for a majority", "leave on_timeout out")
+        }
+        () if database.acknowledge > Level::Disk && !database.managed => (
             "a mirror is asynchronous: the application does not wait for followers",
             "leave acknowledge out",
         ),
@@ -134,7 +146,7 @@ fn files_of(database: &Database) -> impl Iterator<Item = (String, PathBuf)> {
 }
 
 /// Resolves symbolic links as far as the path exists.
-fn real_path(file: &Path) -> Option<PathBuf> {
+pub(crate) fn real_path(file: &Path) -> Option<PathBuf> {
     let file = std::path::absolute(file).ok()?;
     file.canonicalize().ok().or_else(|| Some(real_path(file.parent()?)?.join(file.file_name()?)))
 }

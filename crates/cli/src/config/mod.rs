@@ -30,6 +30,7 @@ use std::fmt;
 
 use syncline_base::error::Error;
 
+pub(crate) use mirror::real_path;
 pub use raw::Sources;
 pub(crate) use raw::{Flag, RawConfig, is_managed_preset};
 pub use resolved::Config;
@@ -58,12 +59,17 @@ impl std::error::Error for Problems {}
 impl Config {
     /// Both steps: reads the sources, resolves every default, and checks how the keys relate.
     pub fn load(sources: &Sources<'_>) -> Result<Config, Problems> {
-        Config::checked(sources, checks::node)
+        Config::checked(sources, false, checks::node)
     }
 
     /// The same for a command that serves no rows, to which `tls.mode = "external"` only permits plain links.
     pub(crate) fn load_for_command(sources: &Sources<'_>) -> Result<Config, Problems> {
-        Config::checked(sources, checks::relations)
+        Config::checked(sources, false, checks::relations)
+    }
+
+    /// The same for `run`, under which a cluster has every mirror.
+    pub(crate) fn load_for_run(sources: &Sources<'_>) -> Result<Config, Problems> {
+        Config::checked(sources, true, checks::relations)
     }
 
     /// What [`load_for_command`](Self::load_for_command) leaves out, for a command that does serve rows.
@@ -73,15 +79,17 @@ impl Config {
 
     /// The same for a gateway, which has no databases.
     pub fn load_gateway(sources: &Sources<'_>) -> Result<Config, Problems> {
-        Config::checked(sources, checks::gateway)
+        Config::checked(sources, false, checks::gateway)
     }
 
     fn checked(
         sources: &Sources<'_>,
+        is_for_run: bool,
         relations: fn(&Config) -> Vec<Error>,
     ) -> Result<Config, Problems> {
         let mut problems = Vec::new();
         let mut written = RawConfig::merge(sources, &mut problems);
+        written.is_for_run = is_for_run;
         resolved::fill_defaults(&mut written, &sources.host);
         problems.extend(checks::policy(&written));
         let config = resolved::resolve(written, &mut problems);

@@ -125,11 +125,17 @@ pub struct RawConfig {
     secret_files: BTreeMap<String, SecretFile>,
     /// The original text of the paths that were joined to the configuration's folder, by key.
     unanchored: BTreeMap<String, String>,
+    /// Whether `syncline run` has loaded it.
+    pub(super) is_for_run: bool,
 }
 
-/// Whether a cluster chooses the leader of a database whose `preset` is written so.
-pub(crate) fn is_managed_preset(preset: Option<&str>) -> bool {
-    matches!(preset, None | Some("leader" | "quorum" | "writers"))
+/// Whether a cluster chooses the leader of a database whose `preset` and `acknowledge` are written so. A mirror at the
+/// level `disk` belongs to its node alone.
+pub(crate) fn is_managed_preset(preset: Option<&str>, acknowledge: Option<&str>) -> bool {
+    matches!(
+        (preset, acknowledge),
+        (None | Some("leader" | "quorum" | "writers"), _) | (Some("mirror"), Some("quorum"))
+    )
 }
 
 impl RawConfig {
@@ -192,7 +198,8 @@ impl RawConfig {
 
     /// Whether the cluster chooses this database's leader.
     pub(super) fn is_managed(&self, database: &str) -> bool {
-        self.has_cluster() && is_managed_preset(self.text(&keys::PRESET.replace('*', database)))
+        let text = |key: &str| self.text(&key.replace('*', database));
+        self.has_cluster() && is_managed_preset(text(keys::PRESET), text(keys::ACKNOWLEDGE))
     }
 
     /// The text at a key, if it is one.

@@ -8,7 +8,7 @@ use rustix::fs::Mode;
 use syncline_backup::lease::LeaseHealth;
 use syncline_backup::restore::publish_plain;
 use syncline_backup::scratch_failed;
-use syncline_base::change::Version;
+use syncline_base::change::{Position, Version};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 use syncline_store::disk::{beside, link_target, sync_directory_of};
@@ -31,6 +31,10 @@ pub struct Launch {
     pub known_backups: Vec<PathBuf>,
     pub takes_over: bool,
     pub lease: Option<LeaseHealth>,
+    /// Whether the application runs behind a published port.
+    pub is_published: bool,
+    /// Whether this start only finds the first rows of a cluster.
+    pub founds_cluster: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -70,18 +74,37 @@ pub(super) fn provide(
         }
         ChosenCopy::Kept(path) | ChosenCopy::Behind { path, .. } => {
             tracing::info!("{} is missing; restoring it from {}", source.display(), path.display());
-            let mut store = SqliteStore::open_copy_of(path, &built)?;
-            let hint = "move the data directory away, so that the backup is restored";
-            store.prove().map_err(|error| error.hint(hint))?;
-            store
+            proved_copy(path, &built)?
         }
     };
-    restore(store, &source, launch)?;
+    restore(store, &source, launch.allows_inexact)?;
     if rollback_counter(&source)?.is_none() {
         return Ok(Provided::Restored);
     }
     // The backup is that of an ordinary database, so the mirror knows nothing of this file.
     turn_wal_on(&source).map(|()| Provided::Found)
+}
+
+/// Writes the missing file from the node's open `copy`, and returns the position that it has.
+pub(super) fn write_from(options: &DatabaseOptions, copy: &Path) -> Result<Position> {
+    let source = source_of(options);
+    forget_source(options)?;
+    let folder = WorkFolder::at(beside(&source, "-syncline.new"))?;
+    let store = proved_copy(copy, &folder.file())?;
+    let position = store.position();
+    // The mirror has refused an inexact schema before, unless that was allowed.
+    restore(store, &source, true)?;
+    if rollback_counter(&source)?.is_some() {
+        turn_wal_on(&source)?;
+    }
+    Ok(position)
+}
+
+fn proved_copy(copy: &Path, built: &Path) -> Result<SqliteStore> {
+    let mut store = SqliteStore::open_copy_of(copy, built)?;
+    let hint = "move the data directory away, so that the copy is loaded again from the backup or the cluster";
+    store.prove().map_err(|error| error.hint(hint))?;
+    Ok(store)
 }
 
 fn create(built: &Path, source: &Path, launch: &Launch) -> Result<()> {
@@ -96,10 +119,10 @@ fn create(built: &Path, source: &Path, launch: &Launch) -> Result<()> {
     publish().map_err(scratch_failed)
 }
 
-fn restore(store: SqliteStore, source: &Path, launch: &Launch) -> Result<()> {
+fn restore(store: SqliteStore, source: &Path, allows_inexact: bool) -> Result<()> {
     let version = store.position().version;
     let plain = store.into_plain_file()?;
-    admit_differences(&plain.inexact, source, version, launch)?;
+    admit_differences(&plain.inexact, source, version, allows_inexact)?;
     set_journals_aside(source)?;
     publish_plain(&plain, source)?;
     tracing::info!("restored {} at version {version}", source.display());
@@ -110,7 +133,7 @@ fn admit_differences(
     inexact: &Inexact,
     source: &Path,
     version: Version,
-    launch: &Launch,
+    allows_inexact: bool,
 ) -> Result<()> {
     if inexact.is_unrecorded {
         tracing::warn!("restoring {}: {}", source.display(), Inexact::UNRECORDED);
@@ -122,7 +145,7 @@ fn admit_differences(
     let differences = objects.collect::<Vec<_>>().join("; ");
     let mut message =
         format!("a restore of {} differs from the original: {differences}", source.display());
-    if !launch.allows_inexact {
+    if !allows_inexact {
         let repair = match inexact.repair_sql {
             Some(_) => "run the SQL that it prints",
             None => "check these tables",
@@ -148,16 +171,21 @@ fn admit_differences(
 pub(super) fn set_aside(options: &DatabaseOptions) -> Result<PathBuf> {
     let source = source_of(options);
     let kept = orphan_path(&source);
+    rename_with_wal(&source, &kept).map(|()| kept)
+}
+
+/// Replaces any file at `to`.
+pub(super) fn rename_with_wal(from: &Path, to: &Path) -> Result<()> {
     for suffix in ["-wal", "-shm"] {
-        let _ = fs::remove_file(beside(&kept, suffix));
+        let _ = fs::remove_file(beside(to, suffix));
     }
-    fs::rename(&source, &kept).map_err(scratch_failed)?;
-    let _ = fs::rename(beside(&source, "-wal"), beside(&kept, "-wal"));
-    Ok(kept)
+    fs::rename(from, to).map_err(scratch_failed)?;
+    let _ = fs::rename(beside(from, "-wal"), beside(to, "-wal"));
+    Ok(())
 }
 
 /// A free name for a file that is set aside. An earlier one may hold commits that are nowhere else.
-fn orphan_path(file: &Path) -> PathBuf {
+pub(super) fn orphan_path(file: &Path) -> PathBuf {
     let numbered = (2..u32::MAX).map(|number| format!(".orphaned-{number}"));
     let mut paths = std::iter::once(".orphaned".into()).chain(numbered).map(|it| beside(file, &it));
     paths.find(|path| !path.exists()).expect("no folder has so many files")

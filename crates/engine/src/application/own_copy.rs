@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use syncline_backup::origin::DatabaseId;
-use syncline_backup::{Branch, BranchId, Survey};
+use syncline_backup::{Branch, BranchId, Survey, scratch_failed};
 use syncline_base::change::member::epoch_after_recovery;
 use syncline_base::change::{Epoch, Lineage, Tag, Version};
 use syncline_base::codes;
@@ -11,7 +11,8 @@ use syncline_base::error::{Error, Kind, Result};
 use syncline_store::Store;
 use syncline_store::sqlite::SqliteStore;
 
-use crate::backup::{has_copy, look_in_time, recover_at_start};
+use super::working_file::PublishedRecord;
+use crate::backup::{ensure_no_cluster_wrote, has_copy, look_in_time, recover_at_start};
 use crate::database::Database;
 use crate::mirror::forget_source;
 use crate::options::DatabaseOptions;
@@ -98,11 +99,14 @@ fn judge(database: &Database, path: &Path, has_file: bool) -> Result<Option<Chos
         }
         Err(error) => return Err(error),
     };
+    ensure_no_cluster_wrote(database, &survey)?;
     let lease = lock(&database.shared().backup).lease.clone();
+    let is_published = lock(&database.shared().backup).is_published;
     let own = Branch::of_node(copy.lineage(), version);
     if has_standing_branch(options, copy.lineage(), version, &survey)? {
         // After a takeover, the higher epoch wins, also against those that the old volume may still begin.
-        let is_outranked = !survey.replaced().is_empty() && survey.highest_epoch() > own.id.epoch;
+        let is_outranked = (is_published || !survey.replaced().is_empty())
+            && survey.highest_epoch() > own.id.epoch;
         if lease.is_some_and(|it| it.has_predecessor() || is_outranked)
             && survey.standing().count() == 1
         {
@@ -114,7 +118,18 @@ fn judge(database: &Database, path: &Path, has_file: bool) -> Result<Option<Chos
     let standing = survey.choose(None)?;
     let is_replaced = has_lost_lease(&own, standing, &survey);
     let is_successor = survey.replaced().contains(&standing.id) && standing.id.epoch < own.id.epoch;
-    if lease.is_some() && (is_replaced || is_successor) {
+    // Behind a published port, every commit that a client was told of is in the backup, in one branch or another.
+    let was_running = PublishedRecord::load(options)?.is_some_and(|it| it.is_running);
+    if was_running && !standing.contains(&own) && (standing.id.epoch > own.id.epoch || is_successor)
+    {
+        copy.close_without_log()?;
+        let kept = options.data_file("replaced");
+        std::fs::copy(path, &kept).map_err(scratch_failed)?;
+        tracing::warn!(database = %options.name, "another `syncline run` has continued the backup; this machine's copy is now {}", kept.display());
+        return Ok(None);
+    }
+    if lease.is_some() && (is_replaced || is_successor) && !(was_running && standing.contains(&own))
+    {
         return Ok(Some(ChosenCopy::Behind { path: path.into(), is_replaced }));
     }
     if standing.contains(&own) {

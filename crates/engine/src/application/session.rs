@@ -13,14 +13,16 @@ use syncline_store::sqlite::watch::is_open_elsewhere;
 use super::file::{self, Launch, Provided, source_of};
 use super::own_copy::{self, ChosenCopy};
 use super::rollback::RollbackRecord;
+use super::working_file::{self, PublishedRecord};
 use super::{power_loss, takeover};
 use crate::backup::shutdown::LOG_EVERY;
 use crate::database::Database;
-use crate::leader;
+use crate::mirror::attachment::FirstRound;
 use crate::mirror::status::lost_rows;
 use crate::options::{DatabaseOptions, Role};
 use crate::state::backup_view::Host;
 use crate::state::lock;
+use crate::{leader, mirror};
 
 const POLL: Duration = Duration::from_millis(2);
 /// An application's volume may be small.
@@ -45,7 +47,13 @@ pub(super) fn prepare(
     view.host = if launch.is_some() { Host::StartingCommand } else { Host::SingleBackup };
     view.lease = launch.and_then(|it| it.lease.clone());
     view.takes_over = launch.is_some_and(|it| it.takes_over);
+    view.is_published = launch.is_some_and(|it| it.is_published);
+    view.founds_cluster = launch.is_some_and(|it| it.founds_cluster);
+    if view.is_published {
+        mirror::published(&database).turn_on();
+    }
     drop(view);
+    mirror::published(&database).allow_inexact(launch.is_some_and(|it| it.allows_inexact));
     let member = database.shared().membership.state().file.clone();
     let leads = if member.own_disk { member.record.leads } else { options.role == Role::Writer };
     if !leads {
@@ -95,6 +103,7 @@ pub(super) fn lead(database: &Database) -> Result<()> {
 
 /// Closes a database whose start has failed.
 pub(super) fn abandon(database: &Database, copy: &ChosenCopy, error: Error) -> Error {
+    mirror::detach(database);
     database.close();
     // The location may be the wrong one, and its copy must not outlast that mistake.
     if error.code() == codes::RESTORED
@@ -124,6 +133,22 @@ impl Database {
     pub fn open_for_command(options: DatabaseOptions, launch: &Launch) -> Result<Database> {
         let source = source_of(&options);
         let (database, copy) = prepare(options.clone(), Some(launch), source.exists())?;
+        if database.is_copy_the_truth(&copy, launch)? {
+            if launch.is_published {
+                let started = lead(&database).and_then(|()| database.start_services());
+                started.inspect_err(|_| database.close())?;
+                lock(&database.shared().backup).host = Host::Command;
+                return Ok(database);
+            }
+            if source.exists() {
+                takeover::ensure_unused(&options)?;
+                let why = format!("{} was in use behind a published port", source.display());
+                working_file::set_aside(&options, &why)?;
+            }
+        }
+        if !launch.is_published {
+            PublishedRecord::remove(&options)?;
+        }
         let is_own = matches!(copy, ChosenCopy::Kept(_) | ChosenCopy::Behind { .. });
         let may_have_lost_power = is_own && power_loss::may_have_happened(&options)?;
         let error = if let ChosenCopy::Behind { is_replaced, .. } = copy {
@@ -132,6 +157,7 @@ impl Database {
                 .and_then(|_| takeover::store_last_commits(&database, is_replaced));
             match stored {
                 Ok(stands) => {
+                    mirror::detach(&database);
                     database.close();
                     if !stands {
                         takeover::give_way(&options, launch.keeps_source)?;
@@ -163,6 +189,20 @@ impl Database {
         )))
     }
 
+    /// Whether the file is a working copy that may differ without anyone having meant that. A new record is saved first,
+    /// because the next start would not see that the backup was newer.
+    fn is_copy_the_truth(&self, copy: &ChosenCopy, launch: &Launch) -> Result<bool> {
+        let record = PublishedRecord::load(self.options())?.filter(|_| !launch.keeps_source);
+        Ok(match (record, copy) {
+            (None, _) | (_, ChosenCopy::None | ChosenCopy::Behind { .. }) => false,
+            (Some(record), ChosenCopy::Kept(_)) => record.is_running,
+            (Some(record), ChosenCopy::Restored(_)) => {
+                PublishedRecord { is_running: true, ..record }.store(self.options())?;
+                true
+            }
+        })
+    }
+
     /// Provides the file, and has the mirror judge it.
     fn accept_file(&self, copy: &ChosenCopy, launch: &Launch) -> Result<Provided> {
         if matches!(copy, ChosenCopy::None) {
@@ -171,6 +211,13 @@ impl Database {
         let last = RollbackRecord::take(self.options(), &source_of(self.options()))?;
         let provided = file::provide(self.options(), copy, launch)?;
         lead(self)?;
+        if launch.is_published {
+            let is_kept =
+                launch.keeps_source || last.as_ref().is_some_and(|it| it.is_current(self));
+            let first =
+                if is_kept { FirstRound::Written(self.position()) } else { FirstRound::Judged };
+            mirror::attach(self, first)?;
+        }
         match provided {
             Provided::Restored => self.wait_until_source_is_open()?,
             Provided::Found | Provided::Created => {
@@ -185,11 +232,13 @@ impl Database {
         let provided = self.accept_file(copy, launch)?;
         self.start_services()?;
         // A machine that is lost during the first snapshot leaves a backup that is neither empty nor usable.
-        if provided == Provided::Created {
+        if provided == Provided::Created && !launch.is_published {
             self.wait_for_backup(FIRST_SNAPSHOT_TIMEOUT, FIRST_SNAPSHOT_TIMEOUT);
         }
         lock(&self.shared().backup).host = Host::Command;
-        if let Some(why) = self.mirror_status().and_then(|status| status.lease_error) {
+        if let Some(why) = self.mirror_status().and_then(|status| status.lease_error)
+            && !launch.is_published
+        {
             tracing::warn!(
                 "this system cannot show when the application closes {} ({why}), so that file stays open; the application \
                  must not replace it while it runs",
@@ -200,7 +249,7 @@ impl Database {
     }
 
     /// A file that was just written needs no judging. But opening it locks the application out for an instant.
-    fn wait_until_source_is_open(&self) -> Result<()> {
+    pub(super) fn wait_until_source_is_open(&self) -> Result<()> {
         let mut first_round = std::pin::pin!(self.read_source(false));
         while !self.mirror_status().is_some_and(|status| status.is_open) {
             if let Some(result) = wait(POLL, &mut first_round) {
@@ -210,7 +259,7 @@ impl Database {
         Ok(())
     }
 
-    fn log_reading(&self, round: impl Future<Output = Result<()>>) -> Result<()> {
+    pub(super) fn log_reading(&self, round: impl Future<Output = Result<()>>) -> Result<()> {
         self.report_reading(round, LOG_EVERY, &mut |bytes| {
             tracing::info!(database = %self.options().name, "reading the application's file: {} MiB so far", bytes >> 20);
             Ok(())
@@ -304,11 +353,18 @@ impl Database {
         std::fs::remove_file(source_of(self.options())).map_err(scratch_failed)
     }
 
+    /// Closes a mirror whose backup another `run` has taken over, behind a published port. No client was told of a commit
+    /// that the backup lacks.
+    pub fn close_after_takeover(&self) {
+        if self.uplink().is_some() { self.close_threads_and_files() } else { self.close() }
+    }
+
     /// Closes the database, and warns of signs that the command's commits have bypassed the mirror.
     pub fn close_after_command(&self) {
         if self.options().replication.mirror.is_none() {
             return self.close();
         }
+        mirror::detach(self);
         let source = source_of(self.options());
         let digests = self.shared().serving.snapshot().and_then(|mut copy| copy.digests());
         if digests.is_ok_and(|it| it.tables().all(|(name, _)| is_system_table(name))) {

@@ -22,10 +22,8 @@ pub(super) fn ensure_unused(options: &DatabaseOptions) -> Result<()> {
     if !is_open_elsewhere(&source) {
         return Ok(());
     }
-    let message = format!(
-        "another `syncline run` has continued the backup, but a process still has {} open",
-        source.display()
-    );
+    let message =
+        format!("the file must be written anew, but a process still has {} open", source.display());
     Err(Error::diverged(codes::HOLDER_ALIVE, message).hint("end that process, and run again"))
 }
 

@@ -5,6 +5,7 @@
 //! | `source` | acknowledged commits and snapshots, for a backup in this process or in another |
 //! | `outside_change` | makes backups take a snapshot after `verify --adopt` or `--repair` |
 //! | `thread` | runs a configured backup |
+//! | `uplink` | stores the commits for which an application's answers wait |
 //! | `status` | what each backup has reported, and how old it is |
 //! | `inspect` | lists and checks the configured backup for the console |
 //! | `scan` | reads its objects now and then |
@@ -29,9 +30,12 @@ pub(super) mod shutdown;
 mod source;
 pub(super) mod status;
 mod thread;
+mod uplink;
 
 pub(super) use empty_start::{guard_empty_writer, look_in_time, with_unseen_hint};
-pub(super) use other_writers::{ensure_list_is_abandoned, ensure_not_in_use};
+pub(super) use other_writers::{
+    ensure_list_is_abandoned, ensure_no_cluster_wrote, ensure_not_in_use,
+};
 pub(super) use recover::{has_copy, has_database, recover_as_candidate, recover_at_start};
 pub(super) use source::{remove_leftovers, scratch_folder};
 pub(super) use thread::{job_of, start};

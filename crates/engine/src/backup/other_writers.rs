@@ -16,7 +16,8 @@ use syncline_transport::message::PeerRequest;
 
 use crate::database::Database;
 use crate::leader::introductions::address_proof;
-use crate::state::Shared;
+use crate::state::backup_view::Host;
+use crate::state::{Shared, lock};
 
 /// A writer that accepts the connection may only be busy, so it gets this long to answer. Connecting has the client's
 /// shorter timeout. If a running writer is taken for gone, its commits become a branch.
@@ -79,6 +80,23 @@ pub(crate) fn ensure_not_in_use(database: &Database) -> Result<()> {
     let Some(survey) = Survey::unless_empty(archive)? else { return Ok(()) };
     running_writer(database, &survey)?
         .map_or(Ok(()), |url| Err(backup_in_use(&survey.archive.place, &url)))
+}
+
+/// A cluster keeps no lease, so a single `run` cannot know whether it still answers.
+pub(crate) fn ensure_no_cluster_wrote(database: &Database, survey: &Survey) -> Result<()> {
+    let view = lock(&database.shared().backup);
+    let is_single_run = view.host != Host::Node && !view.founds_cluster && !view.takes_over;
+    drop(view);
+    let Some(newest) = survey.announced().first().copied().filter(|_| is_single_run) else {
+        return Ok(());
+    };
+    if !survey.begun(newest)?.is_some_and(|begun| begun.is_cluster_run) {
+        return Ok(());
+    }
+    let message = format!("a cluster was the last to write to {}", survey.archive.place);
+    Err(Error::diverged(codes::BACKUP_IN_USE, message).hint(
+        "start this machine with the cluster's configuration. If that cluster is gone for good, run once with --wait 0",
+    ))
 }
 
 /// Fails if the writer of a list still serves its databases. An idle database has no open copy that could say so.

@@ -30,7 +30,7 @@ use syncline_store::sqlite::{SqliteStore, lineage_if_blank};
 use syncline_transport::message::PeerRequest;
 
 use super::empty_start::{ensure_candidate_may_start, ensure_leader_may_start, is_rightly_empty};
-use super::other_writers::{backup_in_use, has_written, running_writer};
+use super::other_writers::{backup_in_use, ensure_no_cluster_wrote, has_written, running_writer};
 use super::plan::RestorePlan;
 use crate::database::Database;
 use crate::leader::transitions::{HELLO_TIMEOUT, ask};
@@ -213,6 +213,9 @@ fn build(database: &Database, file: &Path, point: Option<RestorePoint>) -> Resul
             }
             survey => survey?,
         };
+    }
+    if let Some(survey) = &own_backup {
+        ensure_no_cluster_wrote(database, survey)?;
     }
     if let (Some(survey), Some(source)) = (&own_backup, &options.restore_from) {
         ensure_separate(survey, source)?;

@@ -16,6 +16,7 @@ impl Database {
     pub async fn revert(&self, plan: RevertPlan, difference: File) -> Result<Position> {
         self.ensure_restorable().await?;
         self.ensure_no_side_effects(&difference).await?;
+        let _stopped = self.stop_application().await?;
         let position = self
             .commit_command(move |leader| leader.revert(&plan, &mut parts_of(difference)?))
             .await?;

@@ -209,6 +209,8 @@ impl Database {
             yields_to_recovery: host != Host::Node && !holds_lease,
             yields_to_takeover: host != Host::Node,
             takes_over,
+            is_cluster_run: self.shared().membership.is_managed()
+                && options.replication.mirror.is_some(),
             address: Some(options.advertise.clone()).filter(|url| !url.is_empty()),
             address_proof: address_proof(&options.peers, &options.advertise),
             member: self.shared().own_view().contact.id,

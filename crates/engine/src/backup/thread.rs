@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use syncline_backup::incomplete::ensure_running;
 use syncline_backup::origin::{LeaderInfo, LogSlice, Origin, Progress, ReadRequest};
 use syncline_backup::restore::Moment;
-use syncline_backup::{Archive, BackupJob, Catalog, Place, Shipper};
+use syncline_backup::{Archive, BackupJob, Catalog, Place, Shipper, Uplink};
 use syncline_base::background::{Background, StopSignal};
 use syncline_base::backoff::Backoff;
 use syncline_base::change::Version;
@@ -57,6 +57,7 @@ pub(crate) fn start(database: &Database, options: &BackupOptions) -> Result<()> 
     lock(&database.shared().backup).configured = Some(tracked);
 
     let mut worker = Worker {
+        uplink: super::uplink::start(database, &job)?,
         job,
         shipper: None,
         scanner: Scanner::default(),
@@ -88,6 +89,7 @@ struct Worker {
     job: BackupJob,
     /// None while this node does not lead.
     shipper: Option<Shipper>,
+    uplink: Option<Arc<Uplink>>,
     scanner: Scanner,
     every: Duration,
     backoff: Backoff,
@@ -166,7 +168,8 @@ impl Worker {
 
     fn shipper(&mut self) -> &mut Shipper {
         self.shipper.get_or_insert_with(|| {
-            Shipper::continuous(self.job.clone()).every(self.every).deferring(self.is_placed)
+            let shipper = Shipper::continuous(self.job.clone()).beside(self.uplink.clone());
+            shipper.every(self.every).deferring(self.is_placed)
         })
     }
 

@@ -32,6 +32,7 @@ use syncline_protocol::order::grant::{
 use syncline_store::Source;
 use syncline_transport::message::PeerRequest;
 
+use super::founding::ApplicationFile;
 use super::manager::Manager;
 use super::manager::duty::ElectionInput;
 use super::manager::report::Activity;
@@ -70,7 +71,12 @@ pub(crate) struct Candidacy {
 
 impl Candidacy {
     /// The caller holds the role lock. Blocks on storage and on other nodes.
-    pub fn run(mut self, database: &Database, manager: &Manager) -> Result<()> {
+    pub(super) fn run(
+        mut self,
+        database: &Database,
+        file: Option<&ApplicationFile>,
+        manager: &Manager,
+    ) -> Result<()> {
         let name = &database.options().key();
 
         // Step 1. Asking records nothing, so a refusal up to step 2 leaves the current leader alone.
@@ -80,13 +86,20 @@ impl Candidacy {
             return Err(refusal(ElectionBlocker::NotMember));
         }
         self.ensure_nearly_caught_up(&ballots)?;
+        if let Some(file) = file.filter(|_| self.record.complete.is_none()) {
+            file.ensure_may_found(name, &manager.presence.nodes())?;
+        }
         // A restored copy has epochs of its own, and the term of step 2 must be above those.
         if self.is_database_new(&ballots)? {
             let point = manager.restore_point(name, &self.record)?;
             if point.is_none() && self.record.has_begun() && self.mandate != Mandate::AcceptLoss {
                 return Err(copy_lost());
             }
-            if recover_as_candidate(database, point)? {
+            let has_copy = match file {
+                Some(file) => file.found(database).map(|()| true)?,
+                None => recover_as_candidate(database, point)?,
+            };
+            if has_copy {
                 ballots = self.canvass(database);
             }
         }

@@ -13,6 +13,7 @@ use tokio::sync::{Notify, mpsc};
 
 use super::candidacy::Candidacy;
 use super::election::ByManager;
+use super::founding::ApplicationFile;
 use super::manager::Manager;
 use super::manager::duty::{ElectionInput, EpochPolicy};
 use super::manager::presence::Presence;
@@ -42,6 +43,8 @@ pub(super) struct Hosted {
     pub(super) database: Database,
     pub(super) policy: EpochPolicy,
     key: String,
+    /// Set if it mirrors a file.
+    pub(super) application: Option<ApplicationFile>,
     is_candidate: AtomicBool,
     /// Why this node's last candidacy failed, while the reason to stand lasts.
     pub(super) obstacle: Mutex<Option<Error>>,
@@ -81,7 +84,22 @@ impl HostedSet {
     }
 
     /// Blocks on storage.
-    pub fn open(&self, mut options: DatabaseOptions, demand: Demand) -> Result<Arc<Hosted>> {
+    pub fn open(&self, options: DatabaseOptions, demand: Demand) -> Result<Arc<Hosted>> {
+        if options.replication.mirror.is_some() {
+            let message = "in a cluster, a mirror needs its application behind a published port";
+            return Err(Error::invalid(codes::CONFIG_CONFLICT, message).hint(
+                "start this node with `syncline run -c FILE --publish PORT:APP_PORT -- COMMAND`",
+            ));
+        }
+        self.open_as(options, demand, None)
+    }
+
+    pub fn open_as(
+        &self,
+        mut options: DatabaseOptions,
+        demand: Demand,
+        application: Option<ApplicationFile>,
+    ) -> Result<Arc<Hosted>> {
         options.role = Role::Reader;
         options.node.clone_from(&self.manager.contact.name);
         options.replication.own_disk = true;
@@ -92,7 +110,8 @@ impl HostedSet {
             state.read_promise.assume(*lock(&self.promised_until));
         }
         drop(state);
-        let hosted = Arc::new(Hosted::new(database, &self.manager, demand));
+        let hosted =
+            Arc::new(Hosted { application, ..Hosted::new(database, &self.manager, demand) });
         lock(&self.by_key).insert(hosted.key.clone(), hosted.clone());
         if self.opened.send(hosted.clone()).is_err() {
             self.close(&hosted);
@@ -165,6 +184,7 @@ impl Hosted {
             key: options.key(),
             database,
             policy,
+            application: None,
             is_candidate: AtomicBool::new(false),
             obstacle: Mutex::default(),
             demand: Mutex::new(demand),
@@ -233,6 +253,8 @@ impl Hosted {
         let shared = self.database.shared();
         let (is_candidate, role, health) =
             (self.is_candidate.load(Ordering::Acquire), shared.role(), shared.state());
+        let application = self.application.as_ref();
+        let leads_main = application.and_then(ApplicationFile::leads_main);
         let (state, position) = (shared.membership.state(), shared.position());
 
         // A promise by hand can have the very term of the cluster. Only a later epoch releases the node from it.
@@ -266,6 +288,11 @@ impl Hosted {
             starts_from_backup: state.cluster.complete.is_none()
                 && shared.options.starts_from_backup(),
             closed_at: None,
+            file_hash: application
+                .and_then(|it| it.hash)
+                .filter(|_| state.cluster.complete.is_none()),
+            declines: application.is_some_and(|it| it.declines.load(Ordering::Relaxed)),
+            leads_main,
             is_empty: self.is_placed() && !has_data,
             is_damaged: shared.known_damage().is_some(),
             id: state.file.id,
@@ -306,7 +333,9 @@ impl Hosted {
         let mut result = shared.ensure_not_failed().and_then(|()| manager.ensure_majority());
         if result.is_ok() {
             self.is_candidate.store(true, Ordering::Release);
-            shared.stop_on_panic("candidate", || result = candidacy.run(&self.database, manager));
+            shared.stop_on_panic("candidate", || {
+                result = candidacy.run(&self.database, self.application.as_ref(), manager)
+            });
             self.is_candidate.store(false, Ordering::Release);
         }
         result

@@ -6,6 +6,7 @@
 //! | `supervisor` | one loop for all databases: reports on them, and starts a candidacy when `manager::duty` says so |
 //! | `hosted` | one database in that loop |
 //! | `candidacy`, `election` | the steps of becoming the leader; whose acks count in a granted epoch |
+//! | `application`, `founding` | the files of `syncline run`: who runs the command; their first epoch |
 //! | `idle`, `sleep` | which databases sleep, where a node has many; a database without threads and open files |
 //! | `manager`, `raft` | each database's epoch, members and leader; the consensus group that keeps them |
 //! | `placed` | databases that are created at run time: their copies, and how they move |
@@ -20,11 +21,13 @@
 //!
 //! Commits travel as they do between nodes that were joined by hand, through `engine::leader`.
 
+mod application;
 mod candidacy;
 mod change_log;
 mod drain;
 mod election;
 mod findings;
+mod founding;
 mod hosted;
 mod idle;
 pub mod manager;
@@ -41,6 +44,7 @@ mod supervisor;
 mod tokens;
 mod verify;
 
+pub use application::{ClusterApplication, Lead};
 pub use node::{Cluster, ClusterOptions};
 pub use placed::DatabaseEntry;
 pub use placed::{CreateRequest, ListQuery, LocalCopies, Placed, PlacedHandle, PlacedOptions};

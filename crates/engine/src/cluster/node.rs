@@ -128,6 +128,7 @@ impl Cluster {
             is_disk_low: disk.is_low(),
             is_disk_stalled: disk.is_stalled(),
             capabilities: Capabilities::OWN,
+            files: Vec::new(),
         });
 
         let settings = Arc::new(placed.leader_settings());

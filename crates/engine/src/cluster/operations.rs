@@ -152,6 +152,7 @@ impl Cluster {
             nodes.iter().find(|node| node.name == name).ok_or_else(|| unknown_node(name))?;
         let database = &self.key_of(database).await?;
         if !accept_loss {
+            self.ensure_is_first_file(database)?;
             self.ensure_not_taken_back(database, name)?;
         } else if is_key(database) {
             self.0.placed.replace_silent_nodes(database, name).await?;
@@ -172,6 +173,18 @@ impl Cluster {
             Ok(position) => position.parse(),
             Err(error) => Err(promotion_failed(name, error)),
         }
+    }
+
+    /// The leader of a command's first file would take a further one back.
+    fn ensure_is_first_file(&self, database: &str) -> Result<()> {
+        let main = self.0.hosted.get(database).and_then(|it| it.application.as_ref()?.main.clone());
+        let Some(main) = main else { return Ok(()) };
+        let main = &main.options().name;
+        Err(Error::invalid(
+            codes::PLACEMENT_INVALID,
+            format!("{database} has the same leader as {main}"),
+        )
+        .hint(format!("promote {main}, and the command moves with all its files")))
     }
 
     /// Refuses a promotion that another member would undo at once: a preferred one, or one with the majority's settings.

@@ -21,6 +21,7 @@ use syncline_base::change::{Position, Version};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 use syncline_base::net::timer;
+use syncline_base::uptime::Uptime;
 use syncline_protocol::acknowledge::Level;
 use syncline_protocol::acknowledge::confirmations::{Confirmed, needed};
 use syncline_transport::message::{AcknowledgedResponse, Carrier, HEARTBEAT, PeerRequest};
@@ -31,7 +32,7 @@ use super::acknowledge::are_followers_at_work;
 use super::preset::Demand;
 use crate::options::{OnTimeout, Role};
 use crate::state::lock;
-use crate::state::read_promise::{RELIED_ON, Uptime};
+use crate::state::read_promise::RELIED_ON;
 
 /// A node answers a question within two heartbeats, whether or not it has what was asked for.
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(2);
@@ -192,7 +193,7 @@ impl Database {
     }
 
     /// Whether this node leads, and needs no message to know that it has every acknowledged write.
-    pub(super) fn is_known_current(&self) -> bool {
+    pub(crate) fn is_known_current(&self) -> bool {
         self.holds_promises() && lock(&self.shared().coordination.prepared_since).is_none()
     }
 
@@ -213,6 +214,13 @@ impl Database {
         let currency = self.repeat_until_done(timeout, attempt).await?;
         self.wait_for_prepared_part(timeout).await?;
         Ok(currency)
+    }
+
+    /// Succeeds once there is evidence, newer than the call, that this node leads and has every acknowledged write.
+    pub(crate) async fn confirm_current_leader(&self, within: Duration) -> Result<()> {
+        let last_beat = self.shared().membership.state().beat;
+        let attempt = || std::future::ready(self.confirm_lead(last_beat));
+        self.repeat_until_done(Some(within), attempt).await.map(drop)
     }
 
     /// Renews the promises before they end, so that a steady stream of reads never waits.
@@ -343,9 +351,7 @@ impl Database {
     }
 
     async fn confirm_lead_for_question(&self) -> bool {
-        let last_beat = self.shared().membership.state().beat;
-        let attempt = || std::future::ready(self.confirm_lead(last_beat));
-        self.repeat_until_done(Some(HEARTBEAT), attempt).await.is_ok()
+        self.confirm_current_leader(HEARTBEAT).await.is_ok()
             && self.wait_for_prepared_part(Some(HEARTBEAT)).await.is_ok()
     }
 

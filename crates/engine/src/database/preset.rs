@@ -6,7 +6,7 @@
 //! | `quorum` | `cluster::ByManager` | [`OneWriter`] | a node |
 //! | `relay` | `leader::ByHand` | [`OneWriter`] | a queue |
 //! | `writers` | either | `writers::ManyWriters` | a node |
-//! | `mirror` | `leader::ByHand` | `mirror::BySource` | a node or a queue |
+//! | `mirror` | either | `mirror::BySource` | a node or a queue |
 //!
 //! A reader of a backing database has that as its upstream. A database can change between `readers` and `leader` while
 //! it runs, so whether its disk is its own is part of its state.
@@ -100,6 +100,9 @@ pub(crate) trait WriteOrder: Sync {
         within: Duration,
     ) -> Option<BoxFuture<'a, Result<()>>>;
 
+    /// Stops an application that this process runs behind a published port. None starts until the result is dropped.
+    fn stop_application<'a>(&self, shared: &'a Shared) -> Option<BoxFuture<'a, Box<dyn Send>>>;
+
     /// Fails if this follower could not read an application's database as the leader.
     fn ensure_source_exists(&self, shared: &Shared) -> Result<()>;
 
@@ -165,6 +168,10 @@ impl WriteOrder for OneWriter {
         _: &'a Shared,
         _: Duration,
     ) -> Option<BoxFuture<'a, Result<()>>> {
+        None
+    }
+
+    fn stop_application<'a>(&self, _: &'a Shared) -> Option<BoxFuture<'a, Box<dyn Send>>> {
         None
     }
 

@@ -16,6 +16,7 @@ use crate::coordination::locks::Lock;
 use crate::database::Database;
 use crate::database::verdict::{Grade, STUCK_AFTER, Verdict};
 use crate::leader::status::ReplicationStatus;
+use crate::mirror::published::ApplicationStatus;
 use crate::mirror::status::{InexactObject, MirrorStatus};
 use crate::options::Role;
 use crate::relay::status::QueueStatus;
@@ -91,6 +92,8 @@ pub struct Status {
     pub backup: Option<BackupStatus>,
     /// Set if this node leads, and mirrors an application's file.
     pub mirror: Option<MirrorStatus>,
+    /// Set if this is the first file of an application behind a published port.
+    pub application: Option<ApplicationStatus>,
     /// At every copy of a mirrored database: what the copy does not have exactly as the application's file has it.
     pub inexact: Vec<InexactObject>,
     /// The locks that are held.
@@ -189,6 +192,7 @@ impl Database {
             writers: self.writers_status(conflicts),
             backup: self.backup_status(),
             mirror: self.mirror_status(),
+            application: self.application_status(),
             inexact: self.inexact_objects(),
             locks: if locks > 1 { self.locks().unwrap_or_default() } else { Vec::new() },
             prepared,

@@ -27,7 +27,7 @@ use syncline_base::change::member::{
 };
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
-use syncline_base::net::run_blocking;
+use syncline_base::net::{run_blocking, timer};
 use syncline_protocol::order::promotion;
 use syncline_protocol::order::succession::{Deposed, deposed_by};
 use syncline_store::sqlite::Sync;
@@ -55,10 +55,27 @@ pub(crate) const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a mirror may take to read its source before it hands over. A candidate waits longer for its seal.
 const HANDOVER_ROUND_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// The same for an application to finish its requests and to exit.
+const APPLICATION_STOP_TIMEOUT: Duration = Duration::from_secs(35);
+
 impl Database {
     /// A leader that hands over vouches for every write. A mirror can do that only if it can read its source.
     pub(crate) async fn catch_up_for_handover(&self) -> Result<()> {
+        let _stopped = self.stop_application().await?;
         self.catch_up_for_backup(HANDOVER_ROUND_TIMEOUT).await
+    }
+
+    /// Lets an application behind a published port finish its requests, and stops it until the result is dropped.
+    pub(crate) async fn stop_application(&self) -> Result<Option<Box<dyn Send>>> {
+        let Some(stopped) = self.preset().order.stop_application(self.shared()) else {
+            return Ok(None);
+        };
+        tokio::select! {
+            stopped = stopped => Ok(Some(stopped)),
+            () = timer(APPLICATION_STOP_TIMEOUT) => {
+                Err(Error::retry(codes::ROLE_CHANGING, "the application has not stopped yet").hint("try again"))
+            }
+        }
     }
 }
 

@@ -19,7 +19,8 @@ const POLL: Duration = Duration::from_millis(500);
 
 pub(crate) fn watch_former_source(database: &Database) -> Result<()> {
     let shared = database.shared();
-    if !shared.write_rules.has_source() {
+    // Nobody was told of a commit that only a working copy has.
+    if !shared.write_rules.has_source() || MirrorState::of(shared).published.is_on() {
         return Ok(());
     }
     poll(shared);

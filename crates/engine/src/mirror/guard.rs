@@ -46,6 +46,7 @@ pub(super) fn trusts_command(shared: &Shared) -> bool {
     let replication = &shared.options.replication;
     let is_running = lock(&shared.backup).host == Host::Command;
     is_running
+        && !MirrorState::of(shared).published.is_on()
         && replication.queue.is_none()
         && lock(&shared.readers).all().is_empty()
         && shared.membership.state().file.other_urls.is_empty()

@@ -20,12 +20,14 @@
 //! | `linger` | whether the mirror stays connected to the file between rounds |
 //! | `form` | when the copies may hold STORED columns as plain ones |
 //! | `guard`, `provenance` | which files need an operator's decision; what is remembered for that |
+//! | `published`, `attachment` | behind a published port: who may use the file; when the application's bytes may pass |
 //! | `deposed` | reports writes to the file of a former mirror |
 //! | `state`, `status` | what other threads ask of the mirror; what they see of it |
 //! | `preset`, `operations` | how it differs from other leaders; its start, `verify` and `resolve` |
 //!
-//! Left out: waiting for anything. The application has its answer before the mirror has the commit.
+//! Left out: delaying a commit. The application has its answer from SQLite before the mirror has that commit.
 
+pub(super) mod attachment;
 mod deposed;
 mod form;
 mod guard;
@@ -33,6 +35,7 @@ mod linger;
 mod operations;
 mod preset;
 mod provenance;
+pub(super) mod published;
 mod round;
 mod state;
 pub(super) mod status;
@@ -40,6 +43,9 @@ mod thread;
 
 pub(super) use deposed::watch_former_source;
 pub(super) use guard::LOST_WAL;
-pub(super) use operations::{check_options, keep_source, rebuild, verify, wait_for_first_round};
+pub(super) use operations::{
+    attach, attachment, check_options, detach, ensure_not_taken_from_cluster, keep_source,
+    published, rebuild, verify, wait_for_first_round,
+};
 pub(super) use preset::BySource;
 pub(super) use provenance::{forget_source, was_mirroring};

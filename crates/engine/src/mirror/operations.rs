@@ -1,32 +1,37 @@
 //! What a start, `verify` and `resolve` do at a mirror. All of them wait for its thread.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use syncline_base::background::Background;
 use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
 use syncline_base::net::{run_blocking, wait};
 use syncline_protocol::heal::recount::VerifyReport;
 use syncline_store::sqlite::watch::{FileOrigin, Openers};
 
+use super::attachment::{Attachment, FirstRound};
+use super::published::Published;
 use super::state::{Command, MirrorState, options_of};
+use super::thread::{self, Writer};
 use crate::database::Database;
 use crate::database::verify::VerifyMode;
-use crate::options::DatabaseOptions;
+use crate::options::{DatabaseOptions, Role};
 use crate::state::commit_kind::CommitKind;
-use crate::state::lock;
+use crate::state::task::closing;
+use crate::state::{Shared, lock};
 
 /// A small file is loaded before the first client arrives.
 const FIRST_ROUND: Duration = Duration::from_secs(2);
 
 /// Runs before any file is opened. The node would write its own tables into a source that is also its copy.
-pub(crate) fn check_options(options: &DatabaseOptions, is_in_cluster: bool) -> Result<()> {
+pub(crate) fn check_options(options: &DatabaseOptions) -> Result<()> {
     let replication = &options.replication;
     let Some(mirror) = &replication.mirror else { return Ok(()) };
-    if is_in_cluster || !replication.own_disk || replication.writers.is_some() {
+    if !replication.own_disk || replication.writers.is_some() {
         let message =
             "a mirror must be the only leader of its database, and keep its copy on its own disk";
-        return Err(Error::invalid(codes::CONFIG_CONFLICT, message)
-            .hint("use the preset `mirror`, outside a cluster"));
+        return Err(Error::invalid(codes::CONFIG_CONFLICT, message).hint("use the preset `mirror`"));
     }
     let identity = |path| options.disk.identity(path).ok().flatten();
     let source = identity(&mirror.source);
@@ -39,6 +44,53 @@ pub(crate) fn check_options(options: &DatabaseOptions, is_in_cluster: bool) -> R
         }
     }
     Ok(())
+}
+
+/// `serve` takes the configuration of a cluster's `run` for that of a mirror of its own, and would promote this member.
+pub(crate) fn ensure_not_taken_from_cluster(shared: &Shared) -> Result<()> {
+    let leads_mirror = shared.write_rules.has_source() && shared.options.role == Role::Writer;
+    if !leads_mirror || shared.membership.state().file.record.roster.granted.is_none() {
+        return Ok(());
+    }
+    let message = format!("this node's copy of {} belongs to a cluster", shared.options.name);
+    Err(Error::invalid(codes::CLUSTER_MANAGED, message)
+        .hint("start this node with `syncline run -c FILE --publish PORT:APP_PORT -- COMMAND`"))
+}
+
+/// The database must have a source.
+pub(crate) fn published(database: &Database) -> &Published {
+    &MirrorState::of(database.shared()).published
+}
+
+type Attached = (Arc<Attachment>, Background);
+
+/// Starts to read a working copy. No process may have written to the file since it was chosen.
+pub(crate) fn attach(database: &Database, first: FirstRound) -> Result<Arc<Attachment>> {
+    let state = MirrorState::of(database.shared());
+    assert!(state.is_detached(), "one thread reads the file");
+    state.published.claim()?;
+    let attachment = Arc::new(Attachment::new(database, first));
+    let thread = thread::start(
+        database.shared().clone(),
+        Writer::OfAnyEpoch(attachment.clone()),
+        Some(first),
+    )?;
+    let attached: Attached = (attachment.clone(), thread);
+    *lock(&state.attached) = Some(Box::new(attached));
+    Ok(attachment)
+}
+
+pub(crate) fn attachment(database: &Database) -> Option<Arc<Attachment>> {
+    let attached = lock(&MirrorState::of(database.shared()).attached);
+    Some(attached.as_ref()?.downcast_ref::<Attached>()?.0.clone())
+}
+
+/// Closes the working copy, if there is one, without another round. Blocks on storage.
+pub(crate) fn detach(database: &Database) {
+    let Some(attachment) = attachment(database) else { return };
+    attachment.end(closing());
+    let thread = lock(&MirrorState::of(database.shared()).attached).take();
+    drop(thread);
 }
 
 /// Fails if the source cannot be mirrored. But a node that has a copy starts all the same, since that may be the last one.
@@ -73,7 +125,7 @@ impl Database {
     pub async fn is_source_in_use(&self) -> Result<Option<bool>> {
         self.ask_mirror(Command::Probe).await?;
         let openers = lock(&MirrorState::of(self.shared()).view).openers;
-        Ok(match openers.expect("the probe has run") {
+        Ok(match openers.unwrap_or(Openers::Unknown) {
             Openers::OnlyUs => Some(false),
             Openers::Others => Some(true),
             Openers::Unknown => None,
@@ -81,6 +133,9 @@ impl Database {
     }
 
     async fn ask_mirror(&self, command: Command) -> Result<()> {
+        if self.shared().write_rules.has_source() && MirrorState::of(self.shared()).is_detached() {
+            return Ok(());
+        }
         let Some(state) = MirrorState::if_leading(self.shared()) else {
             let message = "this node is not the mirror, so no copy gets the file's commits";
             return Err(Error::retry(codes::NOT_WRITER, message)
@@ -113,6 +168,11 @@ pub(crate) fn rebuild(database: &Database) -> Option<Result<()>> {
 
 fn fill(database: &Database, state: &MirrorState) -> Result<()> {
     database.shared().write_rules.admit(CommitKind::Repair)?;
+    if database.shared().membership.is_managed() {
+        let message = "in a cluster, a copy is repaired from another member, and not from the application's file";
+        return Err(Error::invalid(codes::CLUSTER_MANAGED, message)
+            .hint("promote a member that passes `syncline verify`, and repeat the command here"));
+    }
     run_blocking(state.ask(Command::Fill)).map(drop)
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use syncline_base::background::Background;
 use syncline_base::change::Position;
@@ -13,7 +14,8 @@ use syncline_protocol::acknowledge::Level;
 use syncline_store::sqlite::ReadConnection;
 
 use super::state::{Command, MirrorState, options_of};
-use super::{deposed, provenance, status, thread};
+use super::thread::{self, Writer};
+use super::{deposed, provenance, status};
 use crate::database::Database;
 use crate::database::preset::{Demand, WriteOrder};
 use crate::database::verdict::Verdict;
@@ -31,7 +33,11 @@ impl WriteOrder for BySource {
     }
 
     fn start_source(&self, shared: &Arc<Shared>, queue: &WriteQueue) -> Result<Option<Background>> {
-        thread::start(shared.clone(), queue.clone()).map(Some)
+        // A working copy is read only once it is attached.
+        if MirrorState::of(shared).published.is_on() {
+            return Ok(None);
+        }
+        thread::start(shared.clone(), Writer::OfEpoch(queue.clone()), None).map(Some)
     }
 
     fn catch_up_with_source<'a>(
@@ -39,6 +45,9 @@ impl WriteOrder for BySource {
         shared: &'a Shared,
         within: Duration,
     ) -> Option<BoxFuture<'a, Result<()>>> {
+        if MirrorState::of(shared).is_detached() {
+            return None;
+        }
         let behind = || {
             Error::new(Kind::Behind, codes::STALE, "the mirror is still reading its source")
                 .hint("try again; `syncline status` shows the mirror's progress")
@@ -49,6 +58,12 @@ impl WriteOrder for BySource {
                 () = timer(within) => Err(behind()),
             }
         }))
+    }
+
+    fn stop_application<'a>(&self, shared: &'a Shared) -> Option<BoxFuture<'a, Box<dyn Send>>> {
+        let published = &MirrorState::of(shared).published;
+        let stopped = async move { Box::new(published.stop_command().await) as Box<dyn Send> };
+        published.is_on().then(|| stopped.boxed())
     }
 
     fn ensure_source_exists(&self, shared: &Shared) -> Result<()> {
@@ -68,6 +83,7 @@ impl WriteOrder for BySource {
     fn judge_source(&self, shared: &Shared, verdict: &mut Verdict) {
         status::judge(shared, verdict);
         deposed::judge(shared, verdict);
+        MirrorState::of(shared).published.judge(verdict);
     }
 
     fn begin_leading(&self, _: &Shared, _: &WriteQueue) {}

@@ -1,15 +1,18 @@
 //! One round, on the writer's thread: a commit with the difference, or a fill under a new epoch.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use syncline_base::change::Version;
-use syncline_base::error::Result;
+use syncline_base::codes;
+use syncline_base::error::{Error, Result};
 use syncline_protocol::acknowledge::Level;
 use syncline_store::sqlite::SqliteStore;
 use syncline_store::sqlite::watch::{
     RoundError, RoundOptions, RoundReport, ScanCause, SourceWatch, WalMark,
 };
 
+use super::attachment::{Attachment, FirstRound};
 use super::form;
 use super::guard::PendingRound;
 use super::state::{MirrorState, options_of};
@@ -30,6 +33,10 @@ pub(super) struct Round {
     pub keeps_source: bool,
     /// The application's close should not find the mirror's connection while the copy syncs its disk.
     pub disconnects: bool,
+    /// Set if the file is a working copy.
+    pub attachment: Option<Arc<Attachment>>,
+    /// Set until a round of that working copy has succeeded.
+    pub first: Option<FirstRound>,
 }
 
 /// A round that is durable.
@@ -50,6 +57,9 @@ impl Round {
     ) -> Result<RoundSummary> {
         // A fill replaces the copy instead of committing to it, but needs the same admission.
         admit(leader.replica(), CommitKind::MirrorRound)?;
+        if let Some(attachment) = &self.attachment {
+            attachment.ensure_valid()?;
+        }
         if watch.settled_form().is_none() {
             let replica = leader.replica();
             watch.form = form::of_copy(&replica.shared, &replica.store)?;
@@ -63,7 +73,10 @@ impl Round {
             };
             match tried {
                 Ok(report) => break report,
-                Err(RoundError::NeedsFill) => self.options.fills = true,
+                Err(RoundError::NeedsFill) => {
+                    self.ensure_may_fill(leader.shared())?;
+                    self.options.fills = true;
+                }
                 Err(RoundError::Refused { name, why, .. }) => {
                     let database = &leader.shared().options.name;
                     tracing::warn!(%database, object = name, why, "the copy refuses the source's rows; comparing everything");
@@ -81,7 +94,25 @@ impl Round {
             wal: report.wal.clone(),
         };
         watch.confirm(report);
+        if let Some(attachment) = &self.attachment {
+            attachment.note_round(leader.store().position());
+        }
         Ok(summary)
+    }
+
+    /// A fill is no commit, so followers could not acknowledge it.
+    fn ensure_may_fill(&self, shared: &Shared) -> Result<()> {
+        let file = options_of(shared).source.display();
+        if self.first == Some(FirstRound::Equal) {
+            return Err(Error::diverged(codes::RESTORED, format!("{file} differs from the copy")));
+        }
+        if !shared.membership.is_managed() {
+            return Ok(());
+        }
+        let message = format!("the changes of {file} cannot be replicated as one commit");
+        Err(Error::invalid(codes::COMMIT_TOO_LARGE, message).hint(
+            "make them in several transactions, or raise limits.commit; a cluster mirrors only a database that began as a file",
+        ))
     }
 
     fn commit(
@@ -113,6 +144,9 @@ impl Round {
         // An earlier try may have disconnected.
         watch.open()?;
         let report = watch.round(store, self.options)?;
+        if let Some(attachment) = &self.attachment {
+            attachment.check(self.first, &report, store)?;
+        }
         lock(&MirrorState::of(shared).guard).check(PendingRound {
             shared,
             options: options_of(shared),

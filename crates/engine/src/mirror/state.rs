@@ -4,6 +4,7 @@ use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
+use std::thread::Thread;
 use std::time::Duration;
 
 use syncline_base::change::{Timestamp, Version};
@@ -14,6 +15,7 @@ use syncline_store::sqlite::watch::{LargeUpdates, Openers, Progress, SourceStamp
 use tokio::sync::oneshot;
 
 use super::guard::Guard;
+use super::published::Published;
 use crate::options::{MirrorOptions, Role};
 use crate::state::commit_kind::{CommitKind, not_writers};
 use crate::state::freshness::Freshness;
@@ -79,6 +81,11 @@ pub(super) struct MirrorState {
     pub view: Mutex<MirrorView>,
     /// None while no thread would answer them.
     pub requests: Mutex<Option<Vec<Request>>>,
+    /// The thread that answers them.
+    pub thread: Mutex<Option<Thread>>,
+    pub published: Published,
+    /// The working copy with its thread. Its type stands above this module.
+    pub attached: Mutex<Option<Box<dyn Any + Send>>>,
     /// When the copy last equalled the source.
     pub freshness: Freshness,
     pub progress: Arc<Progress>,
@@ -102,7 +109,12 @@ impl MirrorState {
     /// None unless this node mirrors a source now. A follower keeps its source for a promotion.
     pub fn if_leading(shared: &Shared) -> Option<&MirrorState> {
         let mirrors = shared.write_rules.has_source() && shared.role() == Role::Writer;
-        mirrors.then(|| MirrorState::of(shared))
+        mirrors.then(|| MirrorState::of(shared)).filter(|state| !state.is_detached())
+    }
+
+    /// Whether the file is a working copy that nothing reads now. The copy then lacks nothing.
+    pub fn is_detached(&self) -> bool {
+        self.published.is_on() && lock(&self.requests).is_none()
     }
 
     pub async fn ask(&self, command: Command) -> Result<Vec<String>> {
@@ -115,6 +127,7 @@ impl MirrorState {
             }
             None => return Err(closing()),
         }
+        lock(&self.thread).iter().for_each(Thread::unpark);
         answer.await.map_err(|_| closing())?
     }
 }
@@ -126,6 +139,7 @@ impl WriteRules for MirrorState {
             CommitKind::MirrorRound | CommitKind::Repair | CommitKind::FormatSwitch => {
                 return Ok(());
             }
+            CommitKind::Restore if self.published.is_on() => return Ok(()),
             CommitKind::Client
             | CommitKind::Vacuum
             | CommitKind::Lock
@@ -154,7 +168,7 @@ impl WriteRules for MirrorState {
     }
 
     fn source_lag(&self, now: Timestamp) -> Duration {
-        self.freshness.age(now)
+        if self.is_detached() { Duration::ZERO } else { self.freshness.age(now) }
     }
 
     fn stamp_unit(&self, _: CommitKind, shared: &Shared, _: &mut SqliteStore) -> Result<Timestamp> {

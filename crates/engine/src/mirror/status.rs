@@ -6,11 +6,14 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use syncline_base::codes;
+use syncline_store::sqlite::is_exact_in_file;
 use syncline_store::sqlite::watch::ScanCause;
 
+use super::published::ApplicationStatus;
 use super::state::MirrorState;
 use crate::database::Database;
 use crate::database::verdict::{Finding, Grade, Verdict, without_hint};
+use crate::options::Role;
 use crate::state::health::State;
 use crate::state::{Shared, lock};
 
@@ -76,6 +79,25 @@ pub struct InexactObject {
 }
 
 impl Database {
+    /// None unless this is the first file of an application behind a published port.
+    pub fn application_status(&self) -> Option<ApplicationStatus> {
+        let shared = self.shared();
+        self.options().replication.mirror.as_ref()?;
+        let status = lock(&MirrorState::of(shared).published.view).as_ref()?.status.clone();
+        let node = match self.role() {
+            Role::Writer => Some(self.options().node.clone()),
+            Role::Reader => {
+                let cluster = &shared.membership.state().cluster;
+                cluster
+                    .complete
+                    .as_ref()
+                    .filter(|_| !cluster.misses_leader)
+                    .map(|it| it.leader.name.clone())
+            }
+        };
+        Some(ApplicationStatus { node, ..status })
+    }
+
     /// None unless this node mirrors a source now. Never waits for storage.
     pub fn mirror_status(&self) -> Option<MirrorStatus> {
         let state = MirrorState::if_leading(self.shared())?;
@@ -165,6 +187,13 @@ pub(super) fn judge(shared: &Shared, verdict: &mut Verdict) {
         let hint = "the source changed without a commit, so run PRAGMA integrity_check on it. The copies are \
                     updated to match the source";
         verdict.add("source-differs", Grade::Degraded, what, hint);
+    }
+    let inexact = view.inexact.iter().filter(|(_, reason)| !is_exact_in_file(reason));
+    let inexact: Vec<&str> = inexact.map(|(name, _)| name.as_str()).collect();
+    if !inexact.is_empty() && state.published.is_on() && !state.published.allows_inexact() {
+        let what = format!("after a failover, the file would differ in: {}", inexact.join(", "));
+        let hint = "`syncline verify` says how; add --allow-inexact if that does not matter";
+        verdict.add("inexact", Grade::Degraded, what, hint);
     }
     if view.lacks_tables {
         let hint =

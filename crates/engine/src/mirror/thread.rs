@@ -17,6 +17,7 @@ use syncline_store::Source;
 use syncline_store::sqlite::watch::journal::turn_wal_on;
 use syncline_store::sqlite::watch::{RoundOptions, ScanCause, SourceStamp, SourceWatch, WalMark};
 
+use super::attachment::{Attachment, FirstRound};
 use super::form;
 use super::guard::trusts_command;
 use super::linger::Linger;
@@ -54,16 +55,46 @@ const TIME_FOR_TABLES: Duration = Duration::from_secs(60);
 const RECOUNT_PAUSES: u32 = 49;
 const FAILURE_PAUSES: u32 = 4;
 
-pub(super) fn start(shared: Arc<Shared>, queue: WriteQueue) -> Result<Background> {
+/// The thread that runs the rounds.
+pub(super) enum Writer {
+    /// The mirror ends with it.
+    OfEpoch(WriteQueue),
+    /// The mirror of a working copy outlasts a new epoch of the same leader.
+    OfAnyEpoch(Arc<Attachment>),
+}
+
+impl Writer {
+    fn queue(&self) -> Result<WriteQueue> {
+        match self {
+            Writer::OfEpoch(queue) => Ok(queue.clone()),
+            Writer::OfAnyEpoch(attachment) => attachment.database.write_queue(),
+        }
+    }
+
+    fn attachment(&self) -> Option<&Arc<Attachment>> {
+        match self {
+            Writer::OfEpoch(_) => None,
+            Writer::OfAnyEpoch(attachment) => Some(attachment),
+        }
+    }
+}
+
+/// Only a working copy has a `first` round.
+pub(super) fn start(
+    shared: Arc<Shared>,
+    writer: Writer,
+    first: Option<FirstRound>,
+) -> Result<Background> {
     let state = MirrorState::of(&shared);
-    *lock(&state.requests) = Some(Vec::new());
     state.progress.is_interrupted.store(false, Ordering::Relaxed);
     let last_commit = shared.serving.snapshot()?.standing()?.at;
     state.freshness.observe(age_of(last_commit, shared.now()), shared.now());
     forget_earlier_source(state);
+    *lock(&state.requests) = Some(Vec::new());
 
     let work = move |stop: StopSignal| {
-        shared.stop_on_panic("mirror", || Mirror::new(&shared, queue, stop).run());
+        *lock(&MirrorState::of(&shared).thread) = Some(std::thread::current());
+        shared.stop_on_panic("mirror", || Mirror::new(&shared, writer, first, stop).run());
         lock(&MirrorState::of(&shared).requests).take();
     };
     Background::spawn("syncline-mirror", work).map_err(no_thread)
@@ -72,6 +103,7 @@ pub(super) fn start(shared: Arc<Shared>, queue: WriteQueue) -> Result<Background
 /// After a failback, what this node knew about its file says nothing about the file that is there now.
 fn forget_earlier_source(state: &MirrorState) {
     let mut view = lock(&state.view);
+    view.is_open = false;
     view.has_read_source = false;
     view.read_earlier = state.progress.read_bytes.load(Ordering::Relaxed);
     view.problem = None;
@@ -100,7 +132,8 @@ struct Mirror<'a> {
     shared: &'a Shared,
     state: &'a MirrorState,
     options: &'a MirrorOptions,
-    queue: WriteQueue,
+    writer: Writer,
+    first: Option<FirstRound>,
     stop: StopSignal,
     /// The writer's thread has it during a round.
     watch: Arc<Mutex<SourceWatch>>,
@@ -121,24 +154,33 @@ struct Mirror<'a> {
 }
 
 impl<'a> Mirror<'a> {
-    fn new(shared: &'a Shared, queue: WriteQueue, stop: StopSignal) -> Mirror<'a> {
+    fn new(
+        shared: &'a Shared,
+        writer: Writer,
+        first: Option<FirstRound>,
+        stop: StopSignal,
+    ) -> Mirror<'a> {
         let state = MirrorState::of(shared);
         let options = options_of(shared);
         let mut watch = SourceWatch::new(&options.source, &options.exclude, state.progress.clone());
-        if lock(&shared.backup).host.is_run() {
+        if lock(&shared.backup).host.is_run() && first.is_none() {
             watch.follow_closes();
         }
+        // After a failover, the application needs the processor.
+        let until_recount =
+            if first.is_some() { shared.options.full_every } else { Duration::ZERO };
         Mirror {
             shared,
             state,
             options,
-            queue,
+            writer,
+            first,
             stop,
             watch: Arc::new(Mutex::new(watch)),
             requests: Vec::new(),
             round_due: Instant::now(),
             quiet_at: Instant::now(),
-            recount_due: Instant::now(),
+            recount_due: Instant::now() + until_recount,
             recount: None,
             failure: None,
             backoff: Backoff::new(2 * LONGEST_TICK, LONGEST_PAUSE),
@@ -156,7 +198,11 @@ impl<'a> Mirror<'a> {
             if is_last {
                 return self.finish();
             }
-            self.stop.sleep(self.until_next_turn());
+            // A wait inside the turn may have consumed the wakeup for a request or for the stop.
+            let is_asked = lock(&self.state.requests).as_ref().is_some_and(|it| !it.is_empty());
+            if !is_asked && !self.stop.is_set() {
+                std::thread::park_timeout(self.until_next_turn());
+            }
         }
     }
 
@@ -189,9 +235,11 @@ impl<'a> Mirror<'a> {
         self.publish();
         self.watch_for_tables();
         self.save_mark_if_due();
+        let has_ended = self.writer.attachment().is_some_and(|it| it.has_ended());
         for request in std::mem::take(&mut self.requests) {
             match &self.failure {
                 Some(failure) => drop(request.reply.send(Err(failure.error.duplicate()))),
+                None if has_ended => drop(request.reply.send(Err(closing()))),
                 // An older recount is still running.
                 None if request.command == Command::Recount => self.requests.push(request),
                 None => drop(request.reply.send(Ok(Vec::new()))),
@@ -211,6 +259,9 @@ impl<'a> Mirror<'a> {
             let openers = lock(&self.watch).openers();
             lock(&self.state.view).openers = Some(openers);
         }
+        if self.writer.attachment().is_some() {
+            return Ok(());
+        }
         if self.linger_time().is_none() {
             lock(&self.watch).let_go();
         } else if self.host().is_run() && lock(&self.watch).has_lingered(Duration::ZERO) {
@@ -228,6 +279,8 @@ impl<'a> Mirror<'a> {
             return Ok(());
         }
         form::convert_if_due(self.shared, &mut lock(&self.watch));
+        let attachment = self.writer.attachment().cloned();
+        let mark = attachment.as_ref().and_then(|_| lock(&self.watch).index_mark());
         let has_news = lock(&self.watch).has_news() || self.failure.is_some();
         let is_recount_due = now >= self.recount_due || self.is_asked(Command::Recount);
         let options = RoundOptions {
@@ -240,7 +293,8 @@ impl<'a> Mirror<'a> {
             linger.is_none() && now < self.quiet_at + self.options.every / CLOSE_DELAY_DIVISOR;
         let is_round_due =
             (now >= self.round_due && !may_be_closing) || is_awaited || self.stop.is_set();
-        let is_leaving = lock(&self.watch).has_lingered(linger.unwrap_or_default());
+        let is_leaving =
+            attachment.is_none() && lock(&self.watch).has_lingered(linger.unwrap_or_default());
 
         if options.fills || options.recounts || (has_news && (is_round_due || is_leaving)) {
             let round = self.run_round(options)?;
@@ -263,6 +317,11 @@ impl<'a> Mirror<'a> {
             if is_leaving {
                 lock(&self.watch).close_unless_in_use();
             }
+        } else {
+            return Ok(());
+        }
+        if let Some(attachment) = attachment {
+            attachment.note_caught_up(mark);
         }
         Ok(())
     }
@@ -273,10 +332,16 @@ impl<'a> Mirror<'a> {
 
     /// None if the mirror is connected only during rounds.
     fn linger_time(&self) -> Option<Duration> {
-        self.linger.time(self.host(), Instant::now())
+        match self.writer {
+            Writer::OfEpoch(_) => self.linger.time(self.host(), Instant::now()),
+            Writer::OfAnyEpoch(_) => Some(Duration::MAX),
+        }
     }
 
     fn may_try(&self, now: Instant) -> bool {
+        if self.writer.attachment().is_some_and(|it| it.has_ended()) {
+            return false;
+        }
         let Some(failure) = &self.failure else { return true };
         let source = || SourceStamp::at(&self.options.source);
         let is_due = now >= failure.retry_at || !self.requests.is_empty();
@@ -292,6 +357,7 @@ impl<'a> Mirror<'a> {
     }
 
     fn run_round(&mut self, options: RoundOptions) -> Result<RoundSummary> {
+        let queue = self.writer.queue()?;
         let is_command_running = self.host() == Host::Command;
         lock(&self.watch).trusts_index = is_command_running;
         let opened = lock(&self.watch).open();
@@ -306,13 +372,17 @@ impl<'a> Mirror<'a> {
         lock(&self.state.view).is_open = true;
         let round = Round {
             options,
-            keeps_source: self.is_asked(Command::KeepSource),
+            // The attachment judges these first rounds itself.
+            keeps_source: self.is_asked(Command::KeepSource)
+                || matches!(self.first, Some(FirstRound::Equal | FirstRound::Written(_))),
             disconnects: self.linger_time().is_none(),
+            attachment: self.writer.attachment().cloned(),
+            first: self.first,
         };
 
         let watch = self.watch.clone();
         let (reply, answer) = channel();
-        self.queue.task(move |leader| {
+        queue.task(move |leader| {
             let summary = round.run(leader, &mut lock(&watch));
             reply.send(summary).map_err(|_| closing())
         });
@@ -338,11 +408,15 @@ impl<'a> Mirror<'a> {
         self.round_due = round.began + self.options.every.max(round.held_snapshot + pause);
         self.state.freshness.observe(round.began.elapsed(), self.shared.now());
         self.backoff.reset();
+        self.first = None;
         self.wal_mark.clone_from(&round.wal);
         let scan_time = (round.scan == Some(ScanCause::Reopen)).then_some(round.held_snapshot);
         self.linger.note_round(scan_time, Instant::now());
         // Otherwise a commit could wait for both intervals.
-        if self.shared.options.backup.as_ref().is_some_and(|it| it.every <= self.options.every) {
+        let backup = self.shared.options.backup.as_ref();
+        if backup.is_some_and(|it| it.every <= self.options.every)
+            && self.writer.attachment().is_none()
+        {
             lock(&self.shared.backup).wake_thread();
         }
         if self.failure.take().is_some() {
@@ -387,7 +461,10 @@ impl<'a> Mirror<'a> {
         let mut pause = recount.began.elapsed() * RECOUNT_PAUSES;
         if differences.is_empty() {
             let version = recount.version;
-            self.queue.task(move |leader| leader.replica().set_verified(version)).wait()?;
+            self.writer
+                .queue()?
+                .task(move |leader| leader.replica().set_verified(version))
+                .wait()?;
         } else {
             tracing::warn!(database = %self.shared.options.name, ?differences, "the source differs from its copy");
             self.shared.count_mismatch();
@@ -407,6 +484,19 @@ impl<'a> Mirror<'a> {
 
     /// The file stays closed until the next try, so that an operator can replace it.
     fn fail(&mut self, error: Error, began: Instant) {
+        if let Some(attachment) = self.writer.attachment() {
+            // Between two epochs, the working copy stays open.
+            let is_between_epochs = matches!(
+                error.code(),
+                codes::CLOSING | codes::NOT_WRITER | codes::LEADER_UNCONFIRMED
+            );
+            if !is_between_epochs {
+                attachment.end(error.duplicate());
+            }
+            let source = lock(&self.watch).opened_as;
+            self.failure = Some(Failure { error, source, retry_at: Instant::now() + LONGEST_TICK });
+            return;
+        }
         lock(&self.watch).close();
         let source = lock(&self.watch).opened_as;
         let is_new = self.failure.as_ref().is_none_or(|known| known.error.code() != error.code());
@@ -425,7 +515,7 @@ impl<'a> Mirror<'a> {
             .saved_mark
             .as_ref()
             .is_none_or(|(saved, at)| saved != mark && at.elapsed() >= SAVE_MARK_EVERY);
-        if is_due && self.host().is_run() {
+        if is_due && self.host().is_run() && self.writer.attachment().is_none() {
             // An older mark only detects fewer losses.
             let _ = wal_mark_file(&self.shared.options).save(mark);
             self.saved_mark = Some((mark.clone(), Instant::now()));

@@ -5,13 +5,15 @@
 //! acknowledged before that report.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::thread::Thread;
 use std::time::{Duration, Instant, SystemTime};
 
 use serde::{Deserialize, Serialize};
-use syncline_backup::DamagedObject;
 use syncline_backup::lease::LeaseHealth;
 use syncline_backup::origin::BackupReport;
+use syncline_backup::{DamagedObject, Uplink};
 use syncline_base::change::{Position, Timestamp, Version};
 use syncline_base::error::{Error, Result};
 use syncline_base::net::Address;
@@ -49,6 +51,10 @@ pub(crate) struct BackupView {
     pub lease: Option<LeaseHealth>,
     /// Whether this is a `run --wait 0`.
     pub takes_over: bool,
+    /// Whether this is a single `run` whose application's answers wait for the backup.
+    pub is_published: bool,
+    /// Whether this only finds the first rows of a cluster.
+    pub founds_cluster: bool,
     /// The versions before a file lost most of its rows, until the backup has a note that keeps them.
     pub versions_to_keep: Vec<Version>,
 
@@ -77,6 +83,13 @@ pub(crate) struct BackupView {
     /// What was missing when an operator last listed the backup at this node.
     pub listed_damage: Option<String>,
     pub last_scan: Option<ScanRecord>,
+}
+
+pub(crate) struct UplinkThread {
+    pub uplink: Arc<Uplink>,
+    /// The highest version for which an answer waits, until the thread takes it.
+    pub wanted: Arc<AtomicU64>,
+    pub thread: Thread,
 }
 
 /// What replaying a whole backup has shown. It is kept in `NAME.backup-check`, so that a restart does not hide damage.

@@ -18,9 +18,10 @@ use std::time::{Duration, Instant};
 
 use syncline_base::change::member::{MemberId, Roster};
 use syncline_base::change::{Epoch, Version};
+use syncline_base::uptime::Uptime;
 use syncline_protocol::acknowledge::confirmations::Confirmations;
 
-use super::read_promise::{RELIED_ON, Uptime};
+use super::read_promise::RELIED_ON;
 
 /// Followers call twice a second, also while they apply a large commit.
 pub(crate) const FOLLOWER_SILENCE: Duration = Duration::from_secs(3);

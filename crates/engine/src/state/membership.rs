@@ -17,6 +17,7 @@ use syncline_base::change::member::{
 use syncline_base::change::{LineageEntry, Position};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
+use syncline_base::uptime::Uptime;
 use syncline_protocol::acknowledge::Level;
 use syncline_protocol::acknowledge::confirmations::{Confirmations, needed};
 use syncline_protocol::order::grant::Grant;
@@ -32,7 +33,7 @@ use tokio::sync::{Notify, watch};
 
 use super::file::{IfDamaged, StateFile, json};
 use super::leadership::{Leadership, LedEpoch};
-use super::read_promise::{ReadPromise, Uptime};
+use super::read_promise::ReadPromise;
 use super::refusals::Refusals;
 use super::tail::Tail;
 use crate::options::{DatabaseOptions, Ship};

@@ -124,6 +124,7 @@ pub struct Shared {
     pub(crate) subscribers: Mutex<Subscribers>,
     pub(crate) queue: Mutex<QueueView>,
     pub(crate) backup: Mutex<BackupView>,
+    pub(crate) uplink: OnceLock<backup_view::UplinkThread>,
     pub(crate) saving_hints: Mutex<()>,
     pub(crate) orphans: orphans::Orphans,
     /// How far a `verify` has come.
@@ -223,6 +224,7 @@ impl Shared {
             backing_disk: OnceLock::new(),
             readers: Mutex::default(),
             queue: Mutex::default(),
+            uplink: OnceLock::new(),
             saving_hints: Mutex::default(),
             coordination: Default::default(),
             contention: Default::default(),

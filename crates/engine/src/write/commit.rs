@@ -112,10 +112,12 @@ fn awaits_database_level(kind: CommitKind) -> bool {
         | CommitKind::Restore
         | CommitKind::LockExpiry
         | CommitKind::FormatSwitch => true,
+        // In a cluster, the gate holds the application's answers until then.
+        CommitKind::MirrorRound => true,
         // The client chooses the level, so `run` decides.
         CommitKind::Client | CommitKind::Vacuum | CommitKind::Lock | CommitKind::Spanning => false,
         // Another program has committed these changes, and was told so.
-        CommitKind::Adopt | CommitKind::MirrorRound => false,
+        CommitKind::Adopt => false,
         // These follow the log or the stream.
         CommitKind::Repair | CommitKind::Merge | CommitKind::MergeDecision => false,
     }

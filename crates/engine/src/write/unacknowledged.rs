@@ -20,7 +20,8 @@ pub(crate) enum Waiver {
     /// Nobody is told of the commit, and the next leader makes it again if a failover undoes it. A command that relies on
     /// such a commit must call `Database::wait_until_final`.
     RepeatedIfLost,
-    /// The application has already committed the changes to its own file, and does not wait for its mirror.
+    /// The application has already committed the changes to its own file, and does not wait for its mirror. Behind a
+    /// published port, the gate waits for the acknowledgement.
     CommittedAtSource,
 }
 

@@ -241,6 +241,10 @@ impl WriteOrder for ManyWriters {
         None
     }
 
+    fn stop_application<'a>(&self, _: &'a Shared) -> Option<BoxFuture<'a, Box<dyn Send>>> {
+        None
+    }
+
     fn ensure_source_exists(&self, _: &Shared) -> Result<()> {
         Ok(())
     }

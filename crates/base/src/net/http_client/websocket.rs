@@ -49,6 +49,28 @@ pub async fn connect_with(
     largest_message: usize,
     silence: Duration,
 ) -> Result<PeerSocket, Lost> {
+    let guard = |socket| Box::new(ReadTimeout::new(socket, silence)) as Box<dyn HttpSocket>;
+    tokio::time::timeout(silence, open(address, headers, peers, config(largest_message), guard))
+        .await
+        .unwrap_or_else(|_| Err(Lost::Unreachable(TIMED_OUT.into())))
+}
+
+/// Makes the handshake of [`connect`], and returns the bare connection. The other node must send nothing first. The
+/// caller limits the time.
+pub async fn tunnel(url: &str, path: &str, peers: &Peers) -> Result<Box<dyn HttpSocket>, Lost> {
+    let address = format!("{url}{path}");
+    let (plain, _) =
+        super::request(Method::GET, &address, peers.token(), Bytes::new())?.into_parts();
+    Ok(open(&address, plain.headers, peers, config(0), |socket| socket).await?.into_inner())
+}
+
+async fn open(
+    address: &str,
+    headers: HeaderMap,
+    peers: &Peers,
+    config: WebSocketConfig,
+    guard: impl FnOnce(Box<dyn HttpSocket>) -> Box<dyn HttpSocket>,
+) -> Result<PeerSocket, Lost> {
     let (plain, _) = super::request(Method::GET, address, None, Bytes::new())?.into_parts();
     if peers.plain_links().refuses(&plain.uri, &headers) {
         return Err(Lost::Untrusted(REFUSED.into()));
@@ -56,15 +78,9 @@ pub async fn connect_with(
     let mut upgrade =
         address.replacen("http", "ws", 1).into_client_request().map_err(handshake_failed)?;
     upgrade.headers_mut().extend(headers);
-    let open = async {
-        let socket = Connector::new(peers.clone(), None).call(plain.uri).await?.into_inner();
-        let socket: Box<dyn HttpSocket> = Box::new(ReadTimeout::new(socket, silence));
-        let opened = client_async_with_config(upgrade, socket, Some(config(largest_message))).await;
-        Ok(opened.map_err(handshake_failed)?.0)
-    };
-    tokio::time::timeout(silence, open)
-        .await
-        .unwrap_or_else(|_| Err(Lost::Unreachable(TIMED_OUT.into())))
+    let socket = Connector::new(peers.clone(), None).call(plain.uri).await?.into_inner();
+    let opened = client_async_with_config(upgrade, guard(Box::new(socket)), Some(config)).await;
+    Ok(opened.map_err(handshake_failed)?.0)
 }
 
 fn handshake_failed(error: WireError) -> Lost {

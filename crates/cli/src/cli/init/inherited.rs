@@ -90,8 +90,10 @@ fn read_config(folder: &ClusterFolder, node: &NodeName) -> Result<Table> {
 fn managed_databases(config: &Table) -> Table {
     let mut databases =
         config.get("databases").and_then(Value::as_table).cloned().unwrap_or_default();
-    databases
-        .retain(|_, database| is_managed_preset(database.get("preset").and_then(Value::as_str)));
+    databases.retain(|_, database| {
+        let text = |key| database.get(key).and_then(Value::as_str);
+        is_managed_preset(text("preset"), text("acknowledge"))
+    });
     for database in databases.iter_mut().filter_map(|(_, database)| database.as_table_mut()) {
         database.retain(|key, _| !OWN_FILES.contains(&key));
     }

@@ -17,6 +17,7 @@ use rustix::process::{
     Pid, Signal, kill_current_process_group, kill_process, kill_process_group,
     test_kill_process_group,
 };
+use syncline_base::codes;
 use tokio::signal::unix::{self, SignalKind};
 
 /// For the processes that a command leaves behind when it ends by itself, and for a command that must end.
@@ -125,6 +126,19 @@ fn set_huge_pages(on: bool) {
     unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, usize::from(!on), 0_usize, 0_usize, 0_usize) };
 }
 
+/// Logs why the command could not be started, and returns the exit code that a shell has for that.
+pub(super) fn cannot_run(words: &[OsString], error: &io::Error) -> i32 {
+    tracing::error!("{:?} cannot be run: {error} ({})", words[0], codes::COMMAND_FAILED);
+    if error.kind() == io::ErrorKind::NotFound { 127 } else { 126 }
+}
+
+pub(super) enum Event {
+    /// With the exit code as a shell would give it. The command's other processes may still run.
+    Exited(i32),
+    /// A signal that asks for a stop, and has not been forwarded.
+    Stop(c_int),
+}
+
 pub(super) struct Child {
     pid: Pid,
     /// False at a terminal, where the command stays in the foreground group so that it may read.
@@ -134,10 +148,14 @@ pub(super) struct Child {
 }
 
 impl Child {
-    pub fn start(words: &[OsString], umask: Mode) -> io::Result<Child> {
+    pub fn start(
+        words: &[OsString],
+        umask: Mode,
+        variable: Option<(&str, &str)>,
+    ) -> io::Result<Child> {
         let has_own_group = !io::stdin().is_terminal();
         let mut command = Command::new(&words[0]);
-        command.args(&words[1..]);
+        command.args(&words[1..]).envs(variable);
         if has_own_group {
             command.process_group(0);
         }
@@ -168,18 +186,45 @@ impl Child {
         on_hang_up: impl Fn(),
     ) -> i32 {
         loop {
+            match self.next_event(signals, &on_hang_up).await {
+                Event::Stop(signal) => self.forward(signal),
+                Event::Exited(code) => {
+                    let grace = if signals.is_stopping { grace } else { LEFTOVER_GRACE };
+                    self.end_processes(signals, grace).await;
+                    return code;
+                }
+            }
+        }
+    }
+
+    /// Forwards a signal that this process has got.
+    pub fn forward(&self, signal: c_int) {
+        if self.has_own_group || !FROM_TERMINAL.contains(&signal) {
+            self.signal(signal);
+        }
+    }
+
+    /// Not to the group: a server stops or reloads its workers in its own way.
+    pub fn signal(&self, signal: c_int) {
+        if self.status.is_none() {
+            // SAFETY: the call takes only numbers.
+            unsafe { libc::kill(self.pid.as_raw_nonzero().get(), signal) };
+        }
+    }
+
+    /// Forwards all other signals meanwhile.
+    pub async fn next_event(&mut self, signals: &mut SignalInbox, on_hang_up: impl Fn()) -> Event {
+        loop {
             self.reap();
             if let Some(status) = self.status {
-                let grace = if signals.is_stopping { grace } else { LEFTOVER_GRACE };
-                self.end_processes(signals, grace).await;
-                return status.code().unwrap_or(128 + status.signal().unwrap_or(0));
+                return Event::Exited(status.code().unwrap_or(128 + status.signal().unwrap_or(0)));
             }
             let signal = signals.next().await;
-            let has_arrived = !self.has_own_group && FROM_TERMINAL.contains(&signal);
-            if signal != libc::SIGCHLD && !has_arrived {
-                // Not to the group: a server stops or reloads its workers in its own way.
-                // SAFETY: the call takes only numbers.
-                unsafe { libc::kill(self.pid.as_raw_nonzero().get(), signal) };
+            if STOPPING.contains(&signal) {
+                return Event::Stop(signal);
+            }
+            if signal != libc::SIGCHLD {
+                self.forward(signal);
             }
             if signal == libc::SIGHUP {
                 on_hang_up();
@@ -190,6 +235,11 @@ impl Child {
                 let _ = kill_current_process_group(Signal::CONT);
             }
         }
+    }
+
+    /// Kills the command's processes now.
+    pub async fn kill(mut self, signals: &mut SignalInbox) {
+        self.end_processes(signals, Duration::ZERO).await;
     }
 
     /// Ends the command soon, whether it cooperates or not.

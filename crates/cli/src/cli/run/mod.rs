@@ -7,39 +7,48 @@
 //! # Invariants
 //!
 //! - The command starts only after every file is accepted, and its mirror has opened it once.
-//! - No failure of a mirror or a backup ends the command. Only another `run` that has taken a lease does.
+//! - Without a published port, no failure of a mirror or a backup ends the command. Only another `run` that has taken a
+//!   lease does.
 //! - The exit code is 0 only if the backups have every commit of the command.
 //! - Standard input and output belong to the command.
 //!
-//! Left out: restarting the command.
+//! Behind a published port, [`supervision`] starts and stops the command instead, also in a cluster ([`member`]).
 
 mod arguments;
 mod child;
+mod further_files;
+mod member;
+mod orphans;
 mod ports;
+mod publish;
+mod supervision;
 mod turn;
 
 use std::collections::BTreeSet;
-use std::io::{self, ErrorKind};
+use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use rustix::fs::Mode;
+use syncline_api::Proxy;
 use syncline_backup::Place;
 use syncline_base::codes;
-use syncline_base::error::Result;
-use syncline_engine::{Database, DatabaseOptions, Launch, finish_writes};
+use syncline_base::error::{Error, Result};
+use syncline_engine::{Application, Database, DatabaseOptions, Launch, finish_writes};
 use syncline_store::disk::{directory_of, link_target};
 use syncline_store::sqlite::is_exact_in_file;
 use tokio::task::spawn_blocking;
 
 use super::exit::{Exit, Failure, Outcome};
 use super::security::ServerSecurity;
+use super::serve::any_stopped;
 use super::shutdown::{blocking, finish_timeout};
 use super::{configure, container, log, plain_links, supervisor};
 use crate::config::Config;
 pub(crate) use arguments::RunArgs;
-use child::{Child, SignalInbox};
+use child::{Child, SignalInbox, cannot_run};
 use ports::Ports;
+use supervision::{Ended, Started, Supervision};
 use turn::{Leases, lock_source};
 
 /// Supervisors take these for a clean stop: success, and death by SIGINT or SIGTERM.
@@ -51,7 +60,6 @@ const PATIENCE_AFTER_EXIT: Duration = Duration::from_secs(60);
 const MIN_FINISH: Duration = Duration::from_secs(5);
 /// A store on which no lease lasts must not keep the application down.
 const MAX_STARTS: u32 = 3;
-const MAX_WAIT: Duration = Duration::from_secs(365 * 86_400);
 const INEXACT_POLL: Duration = Duration::from_secs(1);
 /// What SQLite gives a new database, before the umask.
 const NEW_FILE_MODE: Mode = Mode::from_bits_truncate(0o644);
@@ -119,27 +127,35 @@ macro_rules! unless_stopped {
 
 async fn supervise(config: &Config, arguments: &RunArgs, umask: Mode) -> Result<i32, Failure> {
     let mut signals = SignalInbox::listen()?;
-    let deadline = Instant::now() + arguments.wait.min(MAX_WAIT);
+    let deadline = Instant::now() + arguments.wait;
     let mut locks = Vec::new();
     let mut sources: Vec<_> = arguments::sources(config).collect();
+    let mark = orphans::mark_of(sources[0]);
     // Two runs that lock in different orders would wait for each other.
     sources.sort();
     for source in sources {
         locks.push(unless_stopped!(signals, lock_source(source, deadline)));
     }
-    for attempt in 1..=MAX_STARTS {
+    let (mark, is_published) = (mark?, !arguments.publish.is_empty());
+    if is_published {
+        unless_stopped!(signals, orphans::clear(&mark, &arguments.publish, || None));
+    }
+    if config.cluster.is_some() {
+        let start = (launch(config, arguments, umask), &*mark, umask);
+        return member::run(config, arguments, start, &mut signals).await;
+    }
+    for attempt in 1.. {
         let all: Vec<_> = config.databases.iter().map(|it| it.options(config, "", false)).collect();
         let deadline = (!arguments.wait.is_zero()).then_some(deadline);
-        let leases = unless_stopped!(signals, Leases::take(&all, deadline));
-        let ended =
-            run_with(&leases, attempt < MAX_STARTS, config, arguments, umask, &mut signals).await;
+        let leases = unless_stopped!(signals, Leases::take(&all, deadline, is_published));
+        let start = Start { config, arguments, umask, mark: &mark, leases: &leases };
+        let ended = start.run(attempt < MAX_STARTS, &mut signals).await;
         leases.release().await;
         if let Some(code) = ended? {
             return Ok(code);
         }
-        tracing::warn!("the backup's lease was not held throughout the start; starting again");
     }
-    unreachable!("the last attempt does not begin again")
+    unreachable!("the attempts have no end")
 }
 
 fn launch(config: &Config, arguments: &RunArgs, umask: Mode) -> Launch {
@@ -154,96 +170,199 @@ fn launch(config: &Config, arguments: &RunArgs, umask: Mode) -> Launch {
         known_backups: own.chain(sources).filter_map(|it| Place::identity(it)).collect(),
         takes_over: arguments.wait.is_zero(),
         lease: None,
+        is_published: !arguments.publish.is_empty(),
+        founds_cluster: false,
     }
 }
 
-/// Returns the exit code, or None if the start must begin again with new leases.
-async fn run_with(
-    leases: &Leases,
-    may_repeat: bool,
-    config: &Config,
-    arguments: &RunArgs,
+/// One start on a single machine, under one set of leases.
+#[derive(Clone, Copy)]
+struct Start<'a> {
+    config: &'a Config,
+    arguments: &'a RunArgs,
     umask: Mode,
-    signals: &mut SignalInbox,
-) -> Result<Option<i32>, Failure> {
-    // The run that has been waited for may have had these ports.
-    let ports = Ports::bind(config).await?;
-    let security = ServerSecurity::of(config)?;
-    let launch = launch(config, arguments, umask);
-    let with_lease = |options: DatabaseOptions| {
-        let launch = Launch { lease: leases.health_of(&options.name), ..launch.clone() };
-        (options, launch)
-    };
-    let all = config
-        .databases
-        .iter()
-        .map(|it| with_lease(it.options(config, &ports.advertise, false)))
-        .collect();
-    let had_files: Vec<bool> = config
-        .databases
-        .iter()
-        .map(|it| it.mirror.as_ref().is_none_or(|it| it.source.exists()))
-        .collect();
-    let mut opening = std::pin::pin!(blocking(move || open(all)));
-    let databases = tokio::select! {
-        biased;
-        code = signals.stop() => {
-            tracing::info!("stopping before the command has started");
-            // A first snapshot that is under way should not be left incomplete.
-            let closed = async {
-                if let Ok(Ok(databases)) = opening.await {
-                    finish(&databases, async {}, finish_timeout(config), false).await;
-                }
-            };
-            tokio::select! {
-                _ = tokio::time::timeout(finish_timeout(config), closed) => {}
-                _ = signals.stop() => {}
-            }
-            return Ok(Some(code));
-        }
-        opened = &mut opening => opened?.map_err(Failure::at_start)?,
-    };
-    if may_repeat && leases.are_in_doubt(had_files.contains(&false)) {
-        blocking(move || {
-            databases.iter().zip(had_files).try_for_each(|(it, had_file)| it.close_unused(had_file))
-        })
-        .await??;
-        return Ok(None);
-    }
-    let drain = ports.serve(config, &security, &databases)?;
+    mark: &'a str,
+    leases: &'a Leases,
+}
 
-    let mut inexact =
-        InexactWarnings { is_allowed: arguments.allow_inexact, known: BTreeSet::new() };
-    inexact.update(&databases);
-    let code = match Child::start(&arguments.command, umask) {
-        Ok(mut child) => {
-            supervisor::ready();
-            let ended = tokio::select! {
-                code = child.wait(signals, patience(config, true), || security.reload_in_background()) => Ok(code),
-                lost = leases.lost() => Err(lost),
-                never = inexact.watch(&databases) => match never {},
-            };
-            match ended {
-                Ok(code) => code,
-                Err(lost) => {
-                    tracing::error!("{lost}");
-                    child.end(signals).await;
-                    Exit::Decision as i32
+impl Start<'_> {
+    /// Returns the exit code, or None if the start must begin again with new leases.
+    async fn run(
+        self,
+        may_repeat: bool,
+        signals: &mut SignalInbox,
+    ) -> Result<Option<i32>, Failure> {
+        let Start { config, arguments, leases, .. } = self;
+        // The run that has been waited for may have had these ports.
+        let mut ports = Ports::bind(config, arguments).await?;
+        let security = ServerSecurity::of(config)?;
+        let had_files: Vec<bool> = config
+            .databases
+            .iter()
+            .map(|it| it.mirror.as_ref().is_none_or(|it| it.source.exists()))
+            .collect();
+        let databases = match self.open(&ports.advertise, signals).await? {
+            ControlFlow::Continue(databases) => databases,
+            ControlFlow::Break(code) => return Ok(Some(code)),
+        };
+        let proxy = ports.publish(config, arguments);
+        // Behind a published port, the lease is checked before each answer instead.
+        if proxy.is_none() && may_repeat && leases.are_in_doubt(had_files.contains(&false)) {
+            blocking(move || {
+                databases
+                    .iter()
+                    .zip(had_files)
+                    .try_for_each(|(it, had_file)| it.close_unused(had_file))
+            })
+            .await??;
+            tracing::warn!("the backup's lease was not held throughout the start; starting again");
+            return Ok(None);
+        }
+        let drain =
+            ports.serve(config, &security, &databases, |server| server.proxy(proxy.clone()))?;
+
+        let mut inexact =
+            InexactWarnings { is_allowed: arguments.allow_inexact, known: BTreeSet::new() };
+        inexact.update(&databases);
+        let command = async {
+            match proxy {
+                Some(proxy) => self.run_published(proxy, &databases, &security, signals).await,
+                None => {
+                    Some(Ended { code: self.run_command(&security, signals).await, unread: None })
                 }
             }
+        };
+        let ended = tokio::select! {
+            ended = command => ended,
+            never = inexact.watch(&databases) => match never {},
+        };
+        let Some(Ended { code, unread }) = ended else {
+            drain.await;
+            blocking(move || databases.iter().for_each(Database::close_after_takeover)).await?;
+            security.close().await;
+            let is_standby = arguments.wait == arguments::FOREVER && !signals.is_stopping;
+            return Ok((!is_standby).then_some(Exit::Decision as i32));
+        };
+
+        supervisor::stopping();
+        let (patience, is_drain_set) =
+            (patience(config, signals.is_stopping), config.written.is_explicit("limits.drain"));
+        let mut exit = tokio::select! {
+            exit = finish(&databases, drain, patience, is_drain_set) => exit,
+            exit = give_up_on_signals(signals) => exit,
+        };
+        if let Some(error) = unread {
+            tracing::error!(
+                "the backup lacks the command's last commits, of which no client was told: {error}"
+            );
+            exit = Exit::Storage;
         }
-        Err(error) => cannot_run(arguments, &error),
-    };
-    supervisor::stopping();
-    let (patience, is_drain_set) =
-        (patience(config, signals.is_stopping), config.written.is_explicit("limits.drain"));
-    let exit = tokio::select! {
-        exit = finish(&databases, drain, patience, is_drain_set) => exit,
-        exit = give_up_on_signals(signals) => exit,
-    };
-    inexact.update(&databases);
-    security.close().await;
-    Ok(Some(if exit != Exit::Yes && CLEAN_EXITS.contains(&code) { exit as i32 } else { code }))
+        inexact.update(&databases);
+        security.close().await;
+        Ok(Some(if exit != Exit::Yes && CLEAN_EXITS.contains(&code) { exit as i32 } else { code }))
+    }
+
+    /// Breaks with the exit code of a signal.
+    async fn open(
+        self,
+        advertise: &str,
+        signals: &mut SignalInbox,
+    ) -> Result<ControlFlow<i32, Vec<Database>>, Failure> {
+        let Start { config, arguments, umask, leases, .. } = self;
+        let launch = launch(config, arguments, umask);
+        let with_lease = |options: DatabaseOptions| {
+            let launch = Launch { lease: leases.health_of(&options.name), ..launch.clone() };
+            (options, launch)
+        };
+        let all = config
+            .databases
+            .iter()
+            .map(|it| with_lease(it.options(config, advertise, false)))
+            .collect();
+        let several = arguments.has_further_files().then(|| config.clone());
+        let mut opening = std::pin::pin!(blocking(move || {
+            several.as_ref().map_or(Ok(()), further_files::ensure_order_is_kept)?;
+            open(all)
+        }));
+        tokio::select! {
+            biased;
+            code = signals.stop() => {
+                tracing::info!("stopping before the command has started");
+                // A first snapshot that is under way should not be left incomplete.
+                let closed = async {
+                    if let Ok(Ok(databases)) = opening.await {
+                        finish(&databases, async {}, finish_timeout(config), false).await;
+                    }
+                };
+                tokio::select! {
+                    _ = tokio::time::timeout(finish_timeout(config), closed) => {}
+                    _ = signals.stop() => {}
+                }
+                Ok(ControlFlow::Break(code))
+            }
+            opened = &mut opening => Ok(ControlFlow::Continue(opened?.map_err(Failure::at_start)?)),
+        }
+    }
+
+    /// Returns the exit code.
+    async fn run_command(self, security: &ServerSecurity, signals: &mut SignalInbox) -> i32 {
+        let mut child = match Child::start(&self.arguments.command, self.umask, None) {
+            Ok(child) => child,
+            Err(error) => return cannot_run(&self.arguments.command, &error),
+        };
+        supervisor::ready();
+        let lost = tokio::select! {
+            code = child.wait(signals, patience(self.config, true), || security.reload_in_background()) => return code,
+            lost = self.leases.lost() => lost,
+        };
+        tracing::error!("{lost}");
+        child.end(signals).await;
+        Exit::Decision as i32
+    }
+
+    /// None if another `run` has taken over.
+    async fn run_published(
+        self,
+        proxy: Proxy,
+        databases: &[Database],
+        security: &ServerSecurity,
+        signals: &mut SignalInbox,
+    ) -> Option<Ended> {
+        let Start { config, arguments, umask, mark, leases } = self;
+        let files = databases.iter().filter(|it| it.options().replication.mirror.is_some());
+        let application = Application::new(files.cloned().collect(), arguments.allow_inexact);
+        let mut supervision = Supervision {
+            application: application.clone(),
+            cluster: None,
+            proxy: proxy.clone(),
+            arguments,
+            security,
+            umask,
+            mark,
+            drain: config.limits.http.drain,
+            patience: patience(config, true),
+            started: Started::default(),
+        };
+        let ended = tokio::select! {
+            ended = supervision.run(signals) => Some(ended),
+            (code, why) = any_stopped(databases, None) => {
+                Some(Ended { code: code.into(), unread: Some(Error::storage(codes::STORAGE_FAILED, why)) })
+            }
+            lost = leases.lost() => {
+                tracing::error!("{lost}");
+                None
+            }
+        };
+        proxy.stop(Duration::ZERO).await;
+        supervision.abort(signals).await;
+        if ended.is_none()
+            && let Err(error) =
+                blocking(move || application.close_unanswered_branches()).await.flatten()
+        {
+            tracing::warn!(%error, "the commits that only this machine has stored stay as a branch");
+        }
+        ended
+    }
 }
 
 fn open(all: Vec<(DatabaseOptions, Launch)>) -> Result<Vec<Database>> {
@@ -257,15 +376,6 @@ fn open(all: Vec<(DatabaseOptions, Launch)>) -> Result<Vec<Database>> {
         databases.push(database);
     }
     Ok(databases)
-}
-
-fn cannot_run(arguments: &RunArgs, error: &io::Error) -> i32 {
-    tracing::error!(
-        "{:?} cannot be run: {error} ({})",
-        arguments.command[0],
-        codes::COMMAND_FAILED
-    );
-    if error.kind() == ErrorKind::NotFound { 127 } else { 126 }
 }
 
 /// Stores the last commits, and closes the databases. Each failure is logged. With `counts_from_failure`, an upload that is

@@ -1,11 +1,14 @@
-//! Serves only the addresses that the user has set, because the application may want the default ones.
+//! Serves only the addresses that the user has set, because the application may want the default ones. A node of a
+//! cluster always has a client and an admin address.
 
-use syncline_api::record_metrics;
+use futures_util::future::BoxFuture;
+use syncline_api::{Proxy, ProxyOptions, Server, raised_limit, record_metrics};
 use syncline_base::error::Result;
 use syncline_engine::Database;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
+use super::arguments::{RunArgs, sources};
 use crate::cli::exit::Failure;
 use crate::cli::security::{ServerSecurity, scheme};
 use crate::cli::serve::{bind, server};
@@ -15,14 +18,16 @@ pub(super) struct Ports {
     clients: Option<TcpListener>,
     admin: Option<TcpListener>,
     peers: Option<TcpListener>,
+    published: Vec<TcpListener>,
     /// Empty if no other node can reach this one.
     pub advertise: String,
 }
 
 impl Ports {
-    pub async fn bind(config: &Config) -> Result<Ports, Failure> {
+    pub async fn bind(config: &Config, arguments: &RunArgs) -> Result<Ports, Failure> {
         let bind_if_set = async |key: &str, address: &ListenAddress, flag: &str| {
-            if !config.written.is_explicit(key) {
+            let is_default_open = config.cluster.is_some() && key != keys::PEER_LISTEN;
+            if !config.written.is_explicit(key) && !is_default_open {
                 return Ok(None);
             }
             record_metrics();
@@ -37,7 +42,29 @@ impl Ports {
             (None, Some(listener)) => format!("{}://{}", scheme(config), listener.local_addr()?),
             (None, None) => String::new(),
         };
-        Ok(Ports { clients, admin, peers, advertise })
+        let mut published = Vec::new();
+        for port in &arguments.publish {
+            let listener = bind(&port.address, "--publish").await?;
+            tracing::info!(
+                "the application's clients connect at http://{}",
+                listener.local_addr()?
+            );
+            published.push(listener);
+        }
+        Ok(Ports { clients, admin, peers, published, advertise })
+    }
+
+    /// Starts to accept at the published ports, if there are any.
+    pub fn publish(&mut self, config: &Config, arguments: &RunArgs) -> Option<Proxy> {
+        arguments.publish.first()?;
+        raised_limit();
+        let options = ProxyOptions {
+            application_ports: arguments.publish.iter().map(|it| it.application).collect(),
+            proxies: arguments.trusted_proxy.clone(),
+            limits: config.limits.http.clone(),
+            files: sources(config).count(),
+        };
+        Some(Proxy::start(options, std::mem::take(&mut self.published)))
     }
 
     /// Starts to serve. Awaiting the result drains the server.
@@ -46,7 +73,8 @@ impl Ports {
         config: &Config,
         security: &ServerSecurity,
         databases: &[Database],
-    ) -> Result<impl Future<Output = ()> + use<>, Failure> {
+        complete: impl FnOnce(Server) -> Server,
+    ) -> Result<BoxFuture<'static, ()>, Failure> {
         let mut has_port = false;
         for (who, port) in
             [("clients", &self.clients), ("operators", &self.admin), ("nodes", &self.peers)]
@@ -55,23 +83,26 @@ impl Ports {
             tracing::info!("{who} connect at {}://{}", scheme(config), port.local_addr()?);
             has_port = true;
         }
-        let mut server = server(config, security, &self.advertise).peer_listener(self.peers);
+        let mut server =
+            complete(server(config, security, &self.advertise).peer_listener(self.peers));
         for (database, configured) in databases.iter().zip(&config.databases) {
             server = server.database(database.clone())?;
             if configured.default {
-                server = server.default_database(&configured.name);
+                let is_written =
+                    config.written.is_explicit(&keys::DEFAULT.replace('*', &configured.name));
+                server = server.default_database(&configured.name).default_is_implied(!is_written);
             }
         }
         let (end, ended) = oneshot::channel::<()>();
         let serving = server.serve_on(self.clients, self.admin, async { drop(ended.await) });
         let task = has_port.then(|| tokio::spawn(serving));
-        Ok(async move {
+        Ok(Box::pin(async move {
             drop(end);
             if let Some(task) = task
                 && let Ok(Err(error)) = task.await
             {
                 tracing::error!("{error}");
             }
-        })
+        }))
     }
 }

@@ -52,12 +52,20 @@ pub(super) struct Leases(Vec<(String, Lease)>);
 
 impl Leases {
     /// Waits until `deadline`, or not at all without one.
-    pub async fn take(databases: &[DatabaseOptions], deadline: Option<Instant>) -> Result<Leases> {
+    pub async fn take(
+        databases: &[DatabaseOptions],
+        deadline: Option<Instant>,
+        is_required: bool,
+    ) -> Result<Leases> {
         let (mut names, mut requests) = (Vec::new(), Vec::new());
         for options in databases.iter().filter(|it| it.replication.mirror.is_some()) {
             let Some(backup) = &options.backup else { continue };
             let archive = Archive::open(&Place::parse(&backup.to)?, backup.key_file.as_deref())?;
-            requests.push(LeaseRequest { archive, record: options.data_file("lease") });
+            requests.push(LeaseRequest {
+                archive,
+                record: options.data_file("lease"),
+                is_required,
+            });
             names.push(options.name.clone());
         }
         let (reply, answer) = oneshot::channel();

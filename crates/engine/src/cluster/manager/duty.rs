@@ -2,14 +2,15 @@
 //!
 //! | situation | candidate |
 //! | --- | --- |
-//! | no epoch yet, and every voter answers | the furthest copy, or else a node that restores a backup |
+//! | no epoch yet, and every voter answers | the furthest copy, or else a node with a file, or one that restores a backup |
 //! | members or level have changed, or a candidate gave up halfway | the leader |
 //! | the leader has restarted, or its COMMIT failed | the leader, unless its disk is full or stalls |
-//! | the leader is shutting down, or was removed | the first member in line |
+//! | the leader is shutting down, was removed, or its command has failed | the first member in line |
 //! | the leader is short of space, and enough members are not | the first of those in line |
 //! | the leader's copy is damaged, and a sound member has caught up | that member |
 //! | a majority agrees on other settings than the leader's, and a member with those has caught up | that member |
 //! | a member that is preferred to the leader has caught up | that member |
+//! | a further file of a command is led elsewhere, or not at all | only the leader of the first file |
 //! | the leader was not confirmed for a lease | the members in line, half a lease apart |
 //!
 //! The line is ordered by what an operator prefers, then by the placement, and then by a hash of database and node name,
@@ -96,6 +97,8 @@ impl Delays {
 struct Priority {
     /// How far the copy is. It counts only before the first epoch.
     first_rank: Option<(Epoch, Version)>,
+    /// It has the application's file. That too counts only before the first epoch.
+    has_file: bool,
     /// Any other first leader would start the database empty.
     starts_from_backup: bool,
     /// Any other first leader would not look for an earlier backup.
@@ -342,6 +345,7 @@ impl<'a> ElectionInput<'a> {
         let copy = self.copy_at(node)?;
         if !node.belongs()
             || node.is_leaving
+            || copy.declines
             || copy.activity.is_out()
             || self.barring_key(node).is_some()
         {
@@ -358,7 +362,8 @@ impl<'a> ElectionInput<'a> {
         let starts_from_backup = self.record.complete.is_none() && copy.starts_from_backup;
         let knows_backup = self.record.complete.is_none() && copy.has_backup;
         let rank = Reverse(self.rank(node));
-        Some(Priority { first_rank, starts_from_backup, knows_backup, rank, hash })
+        let has_file = self.record.complete.is_none() && copy.file_hash.is_some();
+        Some(Priority { first_rank, has_file, starts_from_backup, knows_backup, rank, hash })
     }
 
     fn rank(&self, node: &Neighbour) -> Rank {
@@ -576,12 +581,17 @@ impl<'a> ElectionInput<'a> {
             return None;
         }
 
+        if let Some(leads_main) = own.leads_main {
+            let stands = leads_main && last.lists(own.id);
+            return stands.then(|| ElectionAction::Stand(Mandate::Planned, delays.prompt()));
+        }
+
         // The register names this node, which has restarted or stopped leading. An epoch is never resumed.
         if last.leader.id == own.id {
             return Some(ElectionAction::Stand(Mandate::Planned, delays.prompt()));
         }
         // Only a member of the last epoch may lead the next.
-        if !last.lists(own.id) {
+        if !last.lists(own.id) || own.declines {
             return None;
         }
 
@@ -596,7 +606,8 @@ impl<'a> ElectionInput<'a> {
         // The leader works, but should hand over.
         let leader = leader.expect("a confirmed leader answers");
         let has_more_space = !is_short_of_space(own) && self.is_better_off_without_leader(last);
-        if leader.is_leaving || !leader.belongs() || has_more_space {
+        let declines = self.copy_at(leader).is_some_and(|copy| copy.declines);
+        if leader.is_leaving || !leader.belongs() || declines || has_more_space {
             return Some(ElectionAction::Stand(Mandate::Planned, delays.prompt() + turn));
         }
         // The wait keeps a node that comes and goes from taking the lead each time.

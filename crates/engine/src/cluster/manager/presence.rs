@@ -154,6 +154,10 @@ impl Presence {
         self.state().own.traits = Some(traits);
     }
 
+    pub(crate) fn announce_files(&self, files: Vec<String>) {
+        self.state().own.traits.as_mut().expect("the node has started").files = files;
+    }
+
     pub(crate) fn traits(&self) -> Option<NodeTraits> {
         self.state().own.traits.clone()
     }

@@ -48,6 +48,21 @@ pub struct CopyReport {
     /// Where a closed copy stands, if this process has had it open.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub closed_at: Option<Version>,
+    /// Until the first epoch is complete: a hash of the application's file, if the node has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub file_hash: Option<u64>,
+    /// The node's command has failed, so it leaves the lead to others.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub declines: bool,
+    /// Set for a further file of a command: whether the node leads the first one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub leads_main: Option<bool>,
+}
+
+impl CopyReport {
+    pub(crate) fn leads(&self) -> bool {
+        self.activity == Activity::Leader
+    }
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -110,6 +125,9 @@ pub struct NodeTraits {
     /// Its settings ask it to restore several databases together.
     pub(crate) plans_restores: bool,
     pub(crate) capabilities: Capabilities,
+    /// The files of the command that it would run, the first one first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) files: Vec<String>,
 }
 
 /// What the node `name` supports, which has answered with these traits. Fails if its release is too old.
@@ -155,6 +173,11 @@ pub struct Neighbour {
 }
 
 impl Neighbour {
+    /// None unless it would run a command.
+    pub(crate) fn files(&self) -> Option<&[String]> {
+        self.traits.as_ref().map(|it| &it.files[..]).filter(|files| !files.is_empty())
+    }
+
     pub(crate) fn plans_restores(&self) -> bool {
         self.traits.as_ref().is_some_and(|it| it.plans_restores)
     }

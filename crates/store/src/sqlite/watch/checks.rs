@@ -39,7 +39,7 @@ impl FileStamp {
         fs::metadata(path).ok().as_ref().map(FileStamp::of)
     }
 
-    fn of(metadata: &Metadata) -> FileStamp {
+    pub fn of(metadata: &Metadata) -> FileStamp {
         FileStamp {
             inode: (metadata.dev(), metadata.ino()),
             bytes: metadata.len(),

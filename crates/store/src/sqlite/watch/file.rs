@@ -24,6 +24,7 @@ use syncline_base::sqlite_format::FileHeader;
 use super::checks::{Claim, FileStamp, Inode, SourceStamp, is_at};
 use super::evidence::Evidence;
 use super::failure::unreadable;
+use super::index_mark::{IndexMark, IndexMarker};
 use super::openers::{
     INDEX_USERS_BYTE, Openers, is_locked_by_another, is_sole_opener, may_be_checkpointing,
     sqlite_descriptor,
@@ -72,6 +73,7 @@ pub(super) struct SourceFile {
     pub recount: Option<Recount>,
     connection: Option<SourceConnection>,
     pub tail: Arc<Mutex<WalTail>>,
+    marker: Option<IndexMarker>,
     pub claim: Claim,
     progress: Arc<Progress>,
     /// As configured. It may be a link that is pointed elsewhere.
@@ -115,6 +117,7 @@ impl SourceFile {
             recount: None,
             connection: Some(connection),
             tail,
+            marker: None,
             claim,
             progress,
             path: path.to_owned(),
@@ -132,6 +135,17 @@ impl SourceFile {
 
     pub fn tail(&self) -> MutexGuard<'_, WalTail> {
         self.tail.lock().unwrap_or_else(|it| it.into_inner())
+    }
+
+    /// Only for a file that never disconnects.
+    pub fn index_mark(&mut self) -> Option<IndexMark> {
+        assert!(self.is_connected(), "a mark relies on the connection's lock");
+        if self.marker.is_none() {
+            let marker =
+                IndexMarker::new(&self.path, &self.claim.path, self.claim.inode, &self.tail());
+            self.marker = marker.ok();
+        }
+        self.marker.as_ref()?.mark()
     }
 
     pub fn is_connected(&self) -> bool {

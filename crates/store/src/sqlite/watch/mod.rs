@@ -20,6 +20,7 @@
 //! | [`pin`], [`removal`] | connects again without resetting `-shm`; reopens without a scan |
 //! | [`origin`], [`evidence`] | which version a file came from; what has happened to it outside SQLite |
 //! | [`wal`], [`page_set`] | reads the WAL's frame headers, without a lock |
+//! | [`index_mark`] | shows other threads that nothing was committed since a round |
 //! | [`snapshot`], [`decoder`] | reads pages; makes rows of records |
 //! | [`page_map`], [`walk`] | remembers pages and cells; finds the rows that differ |
 //! | [`round`] | writes those rows to the copy |
@@ -39,6 +40,7 @@ mod failure;
 mod file;
 mod index;
 mod index_checks;
+mod index_mark;
 mod index_value;
 pub mod journal;
 mod large_values;
@@ -64,6 +66,7 @@ mod walk;
 pub use checks::SourceStamp;
 pub use evidence::{Evidence, sample_of};
 pub use failure::RoundError;
+pub use index_mark::IndexMark;
 pub use large_values::LargeUpdates;
 pub use openers::{Openers, is_open_elsewhere};
 pub use origin::{FileIdentity, FileOrigin};

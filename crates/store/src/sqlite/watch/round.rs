@@ -89,6 +89,11 @@ impl Baseline {
         self.is_plan_new = true;
     }
 
+    pub fn inexact_schema(&self) -> Vec<(String, String)> {
+        let omitted = self.plan.omissions.iter().filter(|it| it.is_inexact());
+        omitted.map(|it| (it.object.name.clone(), it.reason.clone())).collect()
+    }
+
     /// Makes the next round compare every row of the tables that `is_forgotten` picks.
     pub fn forget_trees(&mut self, is_forgotten: impl Fn(&Tree) -> bool) {
         for root in

@@ -22,6 +22,7 @@ use super::failure::{RoundError, damaged_source, explain};
 use super::file::{Closed, Condition, LastPages, SourceFile};
 use super::index::SourceIndex;
 use super::index_checks::IndexChecks;
+use super::index_mark::IndexMark;
 use super::large_values::LargeUpdates;
 use super::openers::Openers;
 use super::page_set::PageSet;
@@ -81,6 +82,11 @@ pub struct RoundReport {
 impl RoundReport {
     pub fn counters(&self) -> FileCounters {
         self.baseline.header.counters
+    }
+
+    /// The name of each object of the schema that an export would lack or simplify, with the reason.
+    pub fn inexact_schema(&self) -> Vec<(String, String)> {
+        self.baseline.inexact_schema()
     }
 
     pub fn loss(
@@ -177,6 +183,11 @@ impl SourceWatch {
         let Some(file) = &self.file else { return (SourceStamp::at(&self.path).wal_bytes(), 0) };
         let tail = file.tail();
         (tail.wal.metadata().map_or(0, |wal| wal.len()), tail.backlog_bytes())
+    }
+
+    /// Take it before the look or the round that it is to vouch for. None while the file is closed.
+    pub fn index_mark(&mut self) -> Option<IndexMark> {
+        self.file.as_mut()?.index_mark()
     }
 
     /// Whether the source may differ from the last confirmed round. Closes a file that was replaced.
@@ -528,9 +539,7 @@ impl SourceWatch {
     /// The name of each object that is not mirrored exactly, with the reason.
     pub fn inexact_objects(&self) -> Vec<(String, String)> {
         let Some(baseline) = &self.baseline else { return Vec::new() };
-        let omitted = baseline.plan.omissions.iter().filter(|it| it.is_inexact());
-        let mut inexact: Vec<_> =
-            omitted.map(|it| (it.object.name.clone(), it.reason.clone())).collect();
+        let mut inexact = baseline.inexact_schema();
         inexact.extend(baseline.recorder.inexact_tables());
         inexact.extend_from_slice(self.indexes.stored_findings());
         inexact

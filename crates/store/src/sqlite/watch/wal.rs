@@ -22,7 +22,7 @@ use syncline_base::sqlite_format::wal::{FRAME_HEADER_BYTES, WAL_HEADER_BYTES, an
 
 use super::page_set::PageSet;
 
-const INDEX_HEADER_BYTES: usize = 48;
+pub(super) const INDEX_HEADER_BYTES: usize = 48;
 
 /// SQLite locks these bytes of `-shm`, but never reads or writes them. Only a reset clears them.
 const SEAL_OFFSET: u64 = 120;

@@ -346,6 +346,15 @@ impl SqliteStore {
         self.db.execute_batch("DELETE FROM temp._syncline_probe")
     }
 
+    /// Whether the open unit of a mirror's round would become a commit.
+    pub fn has_round_changed_anything(&mut self) -> Result<bool> {
+        self.complete_capture()?;
+        let (watch, old_settings) = (self.unit().watch, self.unit().settings);
+        Ok(!self.capture.spool.is_empty()
+            || watch.sequence
+            || (watch.settings && old_settings != settings(self.db)?))
+    }
+
     /// Commits the unit and returns its position, or `None` if it changed nothing.
     ///
     /// Fails, with the unit still open, if a deferred foreign key is broken.
