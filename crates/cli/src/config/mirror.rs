@@ -8,7 +8,7 @@ use syncline_engine::{OnTimeout, Role, WorkingCopy};
 use syncline_protocol::acknowledge::Level;
 
 use super::keys;
-use super::raw::RawConfig;
+use super::raw::{Origin, RawConfig};
 use super::resolved::Config;
 use super::sections::Database;
 
@@ -41,6 +41,21 @@ pub(super) fn fill_defaults(written: &mut RawConfig, name: &str) {
             let default = keys::find(key).and_then(|key| key.default);
             written.set_default(path(key), default.unwrap_or_default().into());
         }
+    }
+}
+
+impl Config {
+    /// Puts the main file of a command first: that of the database `main`, or else the one that is written first.
+    pub(crate) fn order_files(&mut self) {
+        let written = &self.written;
+        self.databases.sort_by_key(|database| {
+            let source = written.get(&keys::MIRROR_SOURCE.replace('*', &database.name));
+            let line = match source.map(|it| &it.origin) {
+                Some(Origin::File(_, line)) => *line,
+                _ => usize::MAX,
+            };
+            (source.is_none(), database.name != "main", line)
+        });
     }
 }
 

@@ -132,6 +132,7 @@ impl RunArgs {
             Some(file) => configure::load_for_run(file, self.flags())?,
             None => configure::load_for_file(self.flags())?,
         };
+        config.order_files();
         let missing =
             |message, hint| Err(Failure::new(Exit::Usage, codes::CONFIG_MISSING, message, hint));
         if sources(&config).next().is_none() {
