@@ -99,9 +99,10 @@ files_run_here() {
 }
 
 # A program that needs a setup of its own is run by a test of the Python package. That test mentions the program's
-# folder, and has a string that ends in its name.
+# folder, and has a string that ends in its name. Or a page of the manual copies it in a hidden command.
 is_run_elsewhere() { # is_run_elsewhere FILE
     local test
+    ! grep -rqF "test: run cp \"\$REPOSITORY/examples/$1\"" "$root/docs" || return 0
     while read -r test; do
         ! grep -qF -e "\"${1##*/}\"" -e "examples/$1\"" "$test" || return 0
     done < <(grep -rlF --include='test_*.py' "examples/${1%/*}" "$root/clients/python/tests")
