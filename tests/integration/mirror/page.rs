@@ -1,4 +1,5 @@
-//! Types the commands of `docs/setups/sqlite-file.md`. `tests/manual` also compares all their output, but needs namespaces.
+//! Types the commands of `docs/setups/sqlite-file.md`, and its reference's failover. `tests/manual` also compares all
+//! their output, but needs namespaces.
 
 use std::fs;
 
@@ -21,9 +22,9 @@ impl Walkthrough {
             return None;
         }
         let ports = Ports::reserve(4);
-        let mut page = fs::read_to_string(repository("docs/setups/sqlite-file.md"))
-            .unwrap()
-            .replace("\\\n", "");
+        let read = |page| fs::read_to_string(repository(page)).unwrap().replace("\\\n", "");
+        let mut page = read("docs/setups/sqlite-file.md");
+        page.push_str(&read("docs/reference/mirror.md"));
         for (index, port) in (0..).zip([8080, 8079, 8180, 8179]) {
             page = page.replace(&format!("127.0.0.1:{port}"), &ports.address(index).to_string());
         }
