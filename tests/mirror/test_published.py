@@ -13,8 +13,9 @@ from pathlib import Path
 
 from node import PATIENCE, Refused, request, wait_until
 from published import cluster, configure, leader_of, single, start_cluster, wait_until_whole
-from scene import assert_raises
+from scene import Skipped, assert_raises
 from store import Store
+from test_platform import IS_FULL
 
 ORDERS = "CREATE TABLE orders (number INTEGER PRIMARY KEY AUTOINCREMENT, name)"
 ONE_FILE = ("app.db",)
@@ -59,11 +60,15 @@ def assert_silent(connection):
 
 
 @contextmanager
-def held_uploads(store, folder=""):
-    """The store takes no commit of that file, but goes on with the leases."""
+def held_uploads(store):
+    """The store takes no commit of the main file, but goes on with everything else."""
     released = threading.Event()
-    is_held = lambda it: it.command == "PUT" and it.key.count("/") == 3 + bool(folder) and folder in it.key  # noqa: E731
-    store.fault = lambda it: (released.wait(), None)[1] if is_held(it) and "segments" in it.key else None
+
+    def hold(request):
+        if request.command == "PUT" and "/segments/" in request.key and "/jobs/" not in request.key:
+            released.wait()
+
+    store.fault = hold
     try:
         yield
     finally:
@@ -96,6 +101,17 @@ def test_an_answer_a_read_an_event_and_a_frame_all_wait_for_the_store(scene):
     read_until(events, b"data: third")
     read_until(lines, b"3\n")
     assert machine.status()["application"]["held_total_ms"] > 4 * MOMENT * 1000
+
+
+def test_an_answer_that_is_held_for_too_long_has_an_unknown_outcome(scene):
+    if not IS_FULL:
+        raise Skipped("it waits for half a minute: ./test --all")
+    store = scene.enter_context(Store())
+    machine = single(scene, store.location, files=ONE_FILE).start()
+    machine.wait_for_answer("/write/first")
+    with held_uploads(store):
+        assert_raises(Refused, "OUTCOME_UNKNOWN", machine.ask, "/write/second")
+    assert machine.names() == ["first", "second"]
 
 
 def test_an_answer_without_a_new_commit_needs_no_request_to_the_store(scene):
@@ -156,6 +172,8 @@ def test_a_frozen_run_answers_nothing_after_its_standby_and_becomes_one(scene):
     first, second = (single(scene, name=name) for name in "ab")
     first.start("--wait", "forever").wait_for_answer("/write/first")
     second.start("--wait", "forever")
+    wait_until("the standby is alive", lambda: request(second.admin_port, "/health"))
+    assert_raises(Refused, "503", request, second.admin_port, "/ready")
     first.signal(signal.SIGSTOP)
     second.wait_for_answer("/write/second")
     with connection_with(first, "POST /write/late HTTP/1.1") as late:
@@ -300,6 +318,8 @@ def test_a_cluster_begins_with_the_one_file_and_every_node_passes_requests_on(sc
         request(machine.admin_port, "/ready")
     assert [it for it in machines if it.is_running_application()] == [leader]
     wait_until_whole(scene, leader)
+    lowering = ["cluster", "set", leader.admin, "--database", "jobs", "--acknowledge", "disk"]
+    assert "wait for a majority" in scene.command(*lowering, exits=2)
 
     survivor, *others = sorted(machines, key=lambda it: it is leader)
     for other in others:
@@ -378,7 +398,7 @@ def test_a_planned_move_fails_no_request_and_closes_the_streams(scene):
                 with connection_with(client, "GET /events HTTP/1.1") as events:
                     read_until(events, b"data: slow")
                     move()
-                    read_until(events, b"\r\n0\r\n\r\n")
+                    read_until(events, b"0\r\n\r\n")
                 assert leader_of(machines) is not mover
         finally:
             is_done.set()

@@ -16,9 +16,8 @@ from node import PATIENCE, wait_until
 from published import cluster, single, wait_until_whole
 from scene import assert_raises
 from store import Store
+from test_platform import IS_FULL, SEED
 
-IS_FULL = bool(os.environ.get("SYNCLINE_ALL") or os.environ.get("SYNCLINE_LONG"))
-SEED = int(os.environ.get("SYNCLINE_SEED") or (random.randrange(1 << 30) if IS_FULL else 1))
 # After each fault alone, pairs of them follow for so long.
 SECONDS = float(os.environ.get("SYNCLINE_SECONDS") or (1800 if os.environ.get("SYNCLINE_LONG") else 120 * IS_FULL))
 CLIENTS = 4
@@ -52,7 +51,7 @@ class Clients:
     def work(self, client):
         chance = random.Random(client)
         for count in itertools.count():
-            if self.is_done.wait(0.02):
+            if self.is_done.wait(0.04):
                 return
             # A request at a frozen machine must not keep a client from the others. It gets its own thread to wait in.
             name = f"{client}-{count}" if chance.random() < 0.5 else None

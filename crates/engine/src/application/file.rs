@@ -185,7 +185,7 @@ pub(super) fn rename_with_wal(from: &Path, to: &Path) -> Result<()> {
 }
 
 /// A free name for a file that is set aside. An earlier one may hold commits that are nowhere else.
-pub(super) fn orphan_path(file: &Path) -> PathBuf {
+fn orphan_path(file: &Path) -> PathBuf {
     let numbered = (2..u32::MAX).map(|number| format!(".orphaned-{number}"));
     let mut paths = std::iter::once(".orphaned".into()).chain(numbered).map(|it| beside(file, &it));
     paths.find(|path| !path.exists()).expect("no folder has so many files")

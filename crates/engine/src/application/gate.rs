@@ -99,7 +99,7 @@ impl Application {
 
     /// Records that the files have every commit of their copies, so that you may change them before the next start.
     pub fn note_clean_stop(&self) -> Result<()> {
-        self.0.iter().try_for_each(|file| PublishedRecord::save(file.options(), false))
+        self.0.iter().try_for_each(|file| PublishedRecord::save(file, false))
     }
 
     /// After another `run` has taken over: spares an operator the commits that only this one has stored, if no client was

@@ -4,11 +4,12 @@
 //! So it is set aside and written anew, and nobody is asked.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use syncline_backup::scratch_failed;
+use syncline_base::change::{Epoch, LineageEntry};
 use syncline_base::codes;
 use syncline_base::error::{Kind, Result};
 use syncline_store::disk::beside;
@@ -20,6 +21,7 @@ use crate::mirror::attachment::{Attachment, FirstRound};
 use crate::mirror::{self, attach, detach};
 use crate::options::DatabaseOptions;
 use crate::state::file::{IfDamaged, StateFile, json};
+use crate::state::lock;
 
 /// Each is as large as the database.
 const MAX_REPLACED_FILES: u32 = 2;
@@ -30,11 +32,13 @@ pub(super) struct PublishedRecord {
     pub file: Option<FileIdentity>,
     /// False after a clean stop, when the file had every commit of the copy.
     pub is_running: bool,
+    /// The copy's epoch when the command started.
+    pub epoch: Epoch,
 }
 
 impl PublishedRecord {
     fn file(options: &DatabaseOptions) -> StateFile<'_, PublishedRecord> {
-        let unclean = || PublishedRecord { file: None, is_running: true };
+        let unclean = || PublishedRecord { file: None, is_running: true, epoch: Epoch(0) };
         StateFile::of(options, "published", json(), IfDamaged::Assume(unclean))
     }
 
@@ -42,9 +46,10 @@ impl PublishedRecord {
         PublishedRecord::file(options).load()
     }
 
-    pub fn save(options: &DatabaseOptions, is_running: bool) -> Result<()> {
+    pub fn save(database: &Database, is_running: bool) -> Result<()> {
+        let (options, epoch) = (database.options(), database.position().epoch);
         let file = FileIdentity::at(&source_of(options)).ok();
-        PublishedRecord { file, is_running }.store(options)
+        PublishedRecord { file, is_running, epoch }.store(options)
     }
 
     pub fn store(&self, options: &DatabaseOptions) -> Result<()> {
@@ -62,13 +67,18 @@ pub(super) fn provide(database: &Database) -> Result<Arc<Attachment>> {
         Some(judged) => judged,
         None => attach_if_equal(database)?.map_or_else(|| write_anew(database), Ok)?,
     };
-    PublishedRecord::save(database.options(), true)?;
+    PublishedRecord::save(database, true)?;
     Ok(attachment)
 }
 
 fn attach_if_equal(database: &Database) -> Result<Option<Arc<Attachment>>> {
-    if !source_of(database.options()).exists() {
+    let source = source_of(database.options());
+    if !source.exists() {
         return Ok(None);
+    }
+    if has_missed_commits(database)? {
+        let why = format!("{} is from an earlier leadership", source.display());
+        return set_aside(database.options(), &why).map(|()| None);
     }
     let attachment = attach(database, FirstRound::Equal)?;
     let Err(why) = database.log_reading(database.read_source(false)) else {
@@ -83,6 +93,22 @@ fn attach_if_equal(database: &Database) -> Result<Option<Arc<Attachment>>> {
     Ok(None)
 }
 
+/// Whether the file is this node's last working copy, and later epochs have written. That spares a failover the comparison.
+fn has_missed_commits(database: &Database) -> Result<bool> {
+    let Some(record) = own_record(database.options())? else { return Ok(false) };
+    let lineage = lock(&database.shared().lineage);
+    let has_written = |[entry, next]: &[LineageEntry; 2]| {
+        entry.epoch > record.epoch && next.first > entry.first.next()
+    };
+    Ok(database.shared().membership.is_managed() && lineage.0.array_windows().any(has_written))
+}
+
+/// None unless the file at the path is the one that last ran behind a published port.
+fn own_record(options: &DatabaseOptions) -> Result<Option<PublishedRecord>> {
+    let found = FileIdentity::at(&source_of(options)).ok();
+    Ok(PublishedRecord::load(options)?.filter(|it| found.is_some() && it.file == found))
+}
+
 fn write_anew(database: &Database) -> Result<Arc<Attachment>> {
     let copy = database.shared().serving.file()?.path.clone();
     let attachment =
@@ -94,18 +120,20 @@ fn write_anew(database: &Database) -> Result<Arc<Attachment>> {
 /// Renames the closed file, so that it is written anew.
 pub(super) fn set_aside(options: &DatabaseOptions, why: &str) -> Result<()> {
     let source = source_of(options);
-    let published = PublishedRecord::load(options)?.and_then(|it| it.file);
-    // Any other file may have rows that are nowhere else, and is never deleted.
-    let kept = if published.is_some() && published == FileIdentity::at(&source).ok() {
-        make_room(|number| beside(&source, &format!(".replaced-{number}")))?
-    } else {
-        file::orphan_path(&source)
+    let note = |kept: &Path| {
+        format!(
+            "{why}; writing it anew from Syncline's copy. The old file is now {}",
+            kept.display()
+        )
     };
-    file::rename_with_wal(&source, &kept)?;
-    tracing::warn!(
-        "{why}; writing it anew from Syncline's copy. The old file is now {}",
-        kept.display()
-    );
+    if own_record(options)?.is_some() {
+        let kept = make_room(|number| beside(&source, &format!(".replaced-{number}")))?;
+        file::rename_with_wal(&source, &kept)?;
+        tracing::info!("{}", note(&kept));
+    } else {
+        // Any other file may have rows that are nowhere else, and is never deleted.
+        tracing::warn!("{}", note(&file::set_aside(options)?));
+    }
     Ok(())
 }
 

@@ -17,6 +17,7 @@ use syncline_protocol::order::placement::{Placement, is_key, name_in};
 use syncline_transport::message::{Carrier, refused};
 use tokio::task::spawn_blocking;
 
+use super::hosted::Hosted;
 use super::manager::agreement::differs_from_most;
 use super::manager::duty::ElectionInput;
 use super::manager::report::Neighbour;
@@ -262,8 +263,25 @@ impl Cluster {
                 {
                     tokio::time::sleep(self.lease() / 20).await;
                 }
-                stood => return stood.map(|()| hosted.database.position()),
+                Err(error) => return Err(error),
+                Ok(()) => {
+                    self.wait_for_further_files(&hosted).await;
+                    return Ok(hosted.database.position());
+                }
             }
+        }
+    }
+
+    /// The supervisor stands for the further files of a command as soon as this node leads the first.
+    async fn wait_for_further_files(&self, promoted: &Hosted) {
+        let deadline = Instant::now() + self.lease() * EFFECT_LEASES;
+        let is_awaited =
+            |it: &Arc<Hosted>| it.application.is_some() && it.database.role() != Role::Writer;
+        while promoted.application.is_some()
+            && self.0.hosted.all().iter().any(is_awaited)
+            && Instant::now() < deadline
+        {
+            tokio::time::sleep(self.lease() / 100).await;
         }
     }
 
@@ -422,6 +440,14 @@ impl Cluster {
     pub async fn set_acknowledge(&self, database: &str, level: Option<Level>) -> Result<()> {
         let manager = &self.0.manager;
         let database = &self.key_of(database).await?;
+        let is_file = self.0.hosted.get(database).is_some_and(|it| it.application.is_some());
+        if is_file && level.is_some_and(|level| level < Level::Quorum) {
+            let message =
+                format!("{database} mirrors an application, whose answers wait for a majority");
+            return Err(
+                Error::invalid(codes::CONFIG_CONFLICT, message).hint("leave the level at quorum")
+            );
+        }
         let (revision, record) = manager.record(database)?;
         match (&record.complete, level) {
             (None, _) => drop(self.hosted(database)?),

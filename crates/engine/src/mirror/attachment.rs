@@ -28,6 +28,7 @@ use tokio::sync::watch;
 
 use super::state::{Command, MirrorState, options_of};
 use crate::database::Database;
+use crate::options::Role;
 use crate::state::lock;
 use crate::state::task::closing;
 
@@ -47,11 +48,12 @@ pub(crate) enum FirstRound {
     Written(Position),
 }
 
+#[derive(Clone)]
 struct Mirrored {
     /// The end of the last round.
     position: Position,
     /// While it is current, the file has no later commit.
-    mark: Option<IndexMark>,
+    mark: Option<Arc<IndexMark>>,
 }
 
 pub(crate) struct Attachment {
@@ -113,7 +115,11 @@ impl Attachment {
     fn is_continued(&self, last: Position) -> bool {
         let shared = self.database.shared();
         let head = shared.position();
-        if head.epoch == last.epoch || !shared.membership.is_managed() {
+        // Outside a cluster, a leader begins its epochs itself, and never comes back once it has stepped down.
+        if !shared.membership.is_managed() {
+            return shared.role() == Role::Writer;
+        }
+        if head.epoch == last.epoch {
             return true;
         }
         let lineage = lock(&shared.lineage);
@@ -129,7 +135,7 @@ impl Attachment {
 
     /// `mark` is from before the last round, or from before a look that has found no news.
     pub(super) fn note_caught_up(&self, mark: Option<IndexMark>) {
-        lock(&self.mirrored).mark = mark;
+        lock(&self.mirrored).mark = mark.map(Arc::new);
     }
 
     /// Judges a round that has been written to `copy`, but not committed. Blocks on the first file.
@@ -180,8 +186,8 @@ impl Attachment {
 
     /// The position that has every commit of the application so far, if that is known without a round.
     fn current_position(&self) -> Option<Position> {
-        let mirrored = lock(&self.mirrored);
-        mirrored.mark.as_ref()?.is_current().then_some(mirrored.position)
+        let Mirrored { position, mark } = lock(&self.mirrored).clone();
+        mark?.is_current().then_some(position)
     }
 
     /// Whether [`pass`](Self::pass) would succeed at once.

@@ -7,6 +7,7 @@ use std::future::poll_fn;
 use std::io::{self, IsTerminal};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Command, ExitStatus};
+use std::sync::LazyLock;
 #[cfg(target_os = "linux")]
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
@@ -14,11 +15,13 @@ use std::time::Duration;
 
 use rustix::fs::Mode;
 use rustix::process::{
-    Pid, Signal, kill_current_process_group, kill_process, kill_process_group,
-    test_kill_process_group,
+    Pid, Resource, Rlimit, Signal, getrlimit, kill_current_process_group, kill_process,
+    kill_process_group, setrlimit, test_kill_process_group,
 };
 use syncline_base::codes;
 use tokio::signal::unix::{self, SignalKind};
+
+use crate::cli::security::ServerSecurity;
 
 /// For the processes that a command leaves behind when it ends by itself, and for a command that must end.
 const LEFTOVER_GRACE: Duration = Duration::from_secs(5);
@@ -58,6 +61,8 @@ pub(super) struct SignalInbox {
     streams: Vec<(c_int, unix::Signal)>,
     /// Whether a signal has asked for a stop.
     pub is_stopping: bool,
+    /// Reloaded at SIGHUP.
+    pub security: Option<ServerSecurity>,
 }
 
 impl SignalInbox {
@@ -70,6 +75,7 @@ impl SignalInbox {
         Ok(SignalInbox {
             streams: caught.map(listen).collect::<io::Result<_>>()?,
             is_stopping: false,
+            security: None,
         })
     }
 
@@ -78,6 +84,9 @@ impl SignalInbox {
             for (signal, stream) in &mut self.streams {
                 if stream.poll_recv(context).is_ready() {
                     self.is_stopping |= STOPPING.contains(signal);
+                    if *signal == libc::SIGHUP {
+                        self.security.iter().for_each(ServerSecurity::reload_in_background);
+                    }
                     return Poll::Ready(*signal);
                 }
             }
@@ -109,6 +118,9 @@ fn is_ignored(signal: c_int) -> bool {
 /// The command inherits that setting, and must get its own back.
 #[cfg(target_os = "linux")]
 static HAS_DISABLED_HUGE_PAGES: AtomicBool = AtomicBool::new(false);
+
+/// The limit on open files that this process has got. A published port raises it, and the command gets it back.
+pub(super) static FILE_LIMIT: LazyLock<Rlimit> = LazyLock::new(|| getrlimit(Resource::Nofile));
 
 /// With transparent huge pages, the allocator takes a third more memory, which the application's container pays for.
 pub(super) fn disable_huge_pages() {
@@ -162,7 +174,9 @@ impl Child {
         // Otherwise the group of a command could stay alive with zombies that nobody reaps.
         #[cfg(target_os = "linux")]
         let _ = rustix::process::set_child_subreaper(Some(rustix::process::getpid()));
+        let file_limit = *FILE_LIMIT;
         let prepare = move || {
+            setrlimit(Resource::Nofile, file_limit)?;
             rustix::process::umask(umask);
             #[cfg(target_os = "linux")]
             if HAS_DISABLED_HUGE_PAGES.load(Ordering::Relaxed) {
@@ -179,14 +193,9 @@ impl Child {
 
     /// Forwards signals until the command ends, and returns its exit code as a shell would. After a signal to stop, the
     /// command's other processes get `grace` to end too.
-    pub async fn wait(
-        &mut self,
-        signals: &mut SignalInbox,
-        grace: Duration,
-        on_hang_up: impl Fn(),
-    ) -> i32 {
+    pub async fn wait(&mut self, signals: &mut SignalInbox, grace: Duration) -> i32 {
         loop {
-            match self.next_event(signals, &on_hang_up).await {
+            match self.next_event(signals).await {
                 Event::Stop(signal) => self.forward(signal),
                 Event::Exited(code) => {
                     let grace = if signals.is_stopping { grace } else { LEFTOVER_GRACE };
@@ -213,7 +222,7 @@ impl Child {
     }
 
     /// Forwards all other signals meanwhile.
-    pub async fn next_event(&mut self, signals: &mut SignalInbox, on_hang_up: impl Fn()) -> Event {
+    pub async fn next_event(&mut self, signals: &mut SignalInbox) -> Event {
         loop {
             self.reap();
             if let Some(status) = self.status {
@@ -225,9 +234,6 @@ impl Child {
             }
             if signal != libc::SIGCHLD {
                 self.forward(signal);
-            }
-            if signal == libc::SIGHUP {
-                on_hang_up();
             }
             if signal == libc::SIGTSTP && !self.has_own_group {
                 // The shell waits for this process, so it would not take the terminal back from a suspended command.

@@ -35,6 +35,7 @@ pub(super) async fn run(
 ) -> Result<i32, Failure> {
     let mut ports = Ports::bind(config, arguments).await?;
     let security = ServerSecurity::of(config)?;
+    signals.security = Some(security.clone());
     let options = config.cluster_options(&ports.advertise).expect("the node is in a cluster");
     let started = Cluster::start(options, config.placed_options(&ports.advertise), false).await;
     let cluster = started.map_err(Failure::at_start)?;
@@ -52,7 +53,6 @@ pub(super) async fn run(
         cluster: Some(member.clone()),
         proxy: proxy.clone(),
         arguments,
-        security: &security,
         umask,
         mark,
         drain: config.limits.http.drain,

@@ -26,6 +26,7 @@ mod turn;
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
@@ -47,7 +48,7 @@ use super::{configure, container, log, plain_links, supervisor};
 use crate::config::Config;
 pub(crate) use arguments::RunArgs;
 use child::{Child, SignalInbox, cannot_run};
-use ports::Ports;
+use ports::{Ports, as_standby};
 use supervision::{Ended, Started, Supervision};
 use turn::{Leases, lock_source};
 
@@ -83,6 +84,7 @@ fn start(arguments: &RunArgs, umask: Mode) -> Result<i32, Failure> {
         tracing::warn!("{warning}");
     }
     child::disable_huge_pages();
+    LazyLock::force(&child::FILE_LIMIT);
     // The file's folder gets the caller's umask.
     let private = rustix::process::umask(umask);
     for folder in
@@ -147,7 +149,8 @@ async fn supervise(config: &Config, arguments: &RunArgs, umask: Mode) -> Result<
     for attempt in 1.. {
         let all: Vec<_> = config.databases.iter().map(|it| it.options(config, "", false)).collect();
         let deadline = (!arguments.wait.is_zero()).then_some(deadline);
-        let leases = unless_stopped!(signals, Leases::take(&all, deadline, is_published));
+        let leases = Leases::take(&all, deadline, is_published);
+        let leases = unless_stopped!(signals, as_standby(config, arguments, leases));
         let start = Start { config, arguments, umask, mark: &mark, leases: &leases };
         let ended = start.run(attempt < MAX_STARTS, &mut signals).await;
         leases.release().await;
@@ -196,6 +199,7 @@ impl Start<'_> {
         // The run that has been waited for may have had these ports.
         let mut ports = Ports::bind(config, arguments).await?;
         let security = ServerSecurity::of(config)?;
+        signals.security = Some(security.clone());
         let had_files: Vec<bool> = config
             .databases
             .iter()
@@ -226,10 +230,8 @@ impl Start<'_> {
         inexact.update(&databases);
         let command = async {
             match proxy {
-                Some(proxy) => self.run_published(proxy, &databases, &security, signals).await,
-                None => {
-                    Some(Ended { code: self.run_command(&security, signals).await, unread: None })
-                }
+                Some(proxy) => self.run_published(proxy, &databases, signals).await,
+                None => Some(Ended { code: self.run_command(signals).await, unread: None }),
             }
         };
         let ended = tokio::select! {
@@ -305,14 +307,14 @@ impl Start<'_> {
     }
 
     /// Returns the exit code.
-    async fn run_command(self, security: &ServerSecurity, signals: &mut SignalInbox) -> i32 {
+    async fn run_command(self, signals: &mut SignalInbox) -> i32 {
         let mut child = match Child::start(&self.arguments.command, self.umask, None) {
             Ok(child) => child,
             Err(error) => return cannot_run(&self.arguments.command, &error),
         };
         supervisor::ready();
         let lost = tokio::select! {
-            code = child.wait(signals, patience(self.config, true), || security.reload_in_background()) => return code,
+            code = child.wait(signals, patience(self.config, true)) => return code,
             lost = self.leases.lost() => lost,
         };
         tracing::error!("{lost}");
@@ -325,7 +327,6 @@ impl Start<'_> {
         self,
         proxy: Proxy,
         databases: &[Database],
-        security: &ServerSecurity,
         signals: &mut SignalInbox,
     ) -> Option<Ended> {
         let Start { config, arguments, umask, mark, leases } = self;
@@ -336,7 +337,6 @@ impl Start<'_> {
             cluster: None,
             proxy: proxy.clone(),
             arguments,
-            security,
             umask,
             mark,
             drain: config.limits.http.drain,

@@ -8,7 +8,7 @@ use syncline_engine::Database;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
-use super::arguments::{RunArgs, sources};
+use super::arguments::{FOREVER, RunArgs, sources};
 use crate::cli::exit::Failure;
 use crate::cli::security::{ServerSecurity, scheme};
 use crate::cli::serve::{bind, server};
@@ -105,4 +105,23 @@ impl Ports {
             }
         }))
     }
+}
+
+/// Runs `waiting`. Meanwhile a standby's admin address says that it is alive, and not ready.
+pub(super) async fn as_standby<T>(
+    config: &Config,
+    arguments: &RunArgs,
+    waiting: impl Future<Output = Result<T>>,
+) -> Result<T> {
+    let is_wanted = arguments.wait == FOREVER && config.written.is_explicit(keys::ADMIN_LISTEN);
+    // The run that it waits for may have that port.
+    let admin =
+        if is_wanted { bind(&config.node.admin_listen, "--admin-listen").await.ok() } else { None };
+    let Some(admin) = admin else { return waiting.await };
+    let security = ServerSecurity::of(config)?;
+    let mut waited = None;
+    let server = server(config, &security, "").opening();
+    server.serve_on(None, Some(admin), async { waited = Some(waiting.await) }).await?;
+    security.close().await;
+    waited.expect("only that ends the server")
 }

@@ -21,7 +21,7 @@ use syncline_api::{Proxy, Serving};
 use syncline_base::backoff::Backoff;
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
-use syncline_engine::{Application, ClusterApplication, Gate, Lead};
+use syncline_engine::{Application, ClusterApplication, Gate, Lead, Role};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
@@ -29,7 +29,7 @@ use super::arguments::RunArgs;
 use super::child::{Child, Event, SignalInbox, cannot_run};
 use super::orphans;
 use super::publish::{PublishedPort, is_listening, warn_if_exposed};
-use crate::cli::security::ServerSecurity;
+use crate::cli::exit::Exit;
 use crate::cli::shutdown::blocking;
 use crate::cli::supervisor;
 
@@ -81,7 +81,6 @@ pub(super) struct Supervision<'a> {
     pub cluster: Option<ClusterApplication>,
     pub proxy: Proxy,
     pub arguments: &'a RunArgs,
-    pub security: &'a ServerSecurity,
     pub umask: Mode,
     /// See [`orphans`].
     pub mark: &'a str,
@@ -117,6 +116,12 @@ impl Supervision<'_> {
                 Err(Stop::Exited(code)) if self.cluster.is_none() => {
                     return Ended { code, unread: None };
                 }
+                // An operator has promoted a follower, which closing the databases reports.
+                Err(Stop::Requested | Stop::Deposed)
+                    if self.cluster.is_none() && self.is_following() =>
+                {
+                    return Ended { code: Exit::Decision as i32, unread: None };
+                }
                 Err(Stop::Requested | Stop::Deposed) if !signals.is_stopping => {
                     sleep(POLL).await;
                     continue;
@@ -145,6 +150,10 @@ impl Supervision<'_> {
                 return Ended { code, unread: None };
             }
         }
+    }
+
+    fn is_following(&self) -> bool {
+        self.application.files().iter().any(|file| file.role() != Role::Writer)
     }
 
     /// Leaves the lead to others for so long, or for good. Returns the exit code of a signal that ends this.
@@ -217,7 +226,7 @@ impl Supervision<'_> {
             biased;
             error = gate.failed() => error.into(),
             stop = lead_lost(self.cluster.as_ref()) => stop,
-            event = child.next_event(signals, || self.security.reload_in_background()) => match event {
+            event = child.next_event(signals) => match event {
                 Event::Exited(code) => Stop::Exited(code),
                 Event::Stop(signal) => Stop::Signal(signal),
             },
@@ -286,9 +295,8 @@ impl Supervision<'_> {
             Stop::Signal(signal) => child.forward(signal),
             _ => child.signal(libc::SIGTERM),
         }
-        let code = timeout(patience, child.wait(signals, patience, || {}))
-            .await
-            .unwrap_or(128 + libc::SIGKILL);
+        let code =
+            timeout(patience, child.wait(signals, patience)).await.unwrap_or(128 + libc::SIGKILL);
         self.started.child.take().expect("it was there above").kill(signals).await;
 
         let late = || {
