@@ -87,6 +87,7 @@ const ACCESS: &[(&str, &str, &str, &str, u16)] = &[
     ("operators", "GET", "/version", "nnnn y yyy y yy yy", 200),
     ("operators", "GET", "/metrics", "nnnn f fff f fy fy", 200),
     ("clients", "UPGRADE", "/v1/cluster/channel", "nnnn f fff f fy ff", 400),
+    ("clients", "UPGRADE", "/v1/cluster/tunnel/{item}", "nnnn f fff f fy ff", 400),
     ("operators", "GET", "/v1/cluster", "nnnn f fff f fy fy", 400),
     ("operators", "POST", "/v1/cluster", "nnnn f fff f fy ff", 400),
     ("operators", "GET", "/v1/databases", "nnnn y yyy y yy yy", 200),
