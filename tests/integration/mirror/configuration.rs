@@ -72,3 +72,12 @@ fn what_cannot_work_is_refused_with_its_reason() {
         );
     }
 }
+
+#[test]
+fn a_source_can_stay_relative_to_the_applications_directory() {
+    let text =
+        format!("{SOURCE}\nmirror.relative_to = 'working-directory'\n[node]\nrelative_to = 'file'");
+    let mirror = load(&text).unwrap().databases.remove(0).mirror.unwrap();
+    assert_eq!(mirror.source, Path::new("app.db"));
+    assert!(load(&format!("{SOURCE}\nmirror.relative_to = 'home'")).is_err());
+}

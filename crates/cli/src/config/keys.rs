@@ -142,7 +142,8 @@ declare_keys! {
         [.members MEMBERS] key("cluster.members", Members, None, "The first voters of a cluster, three or more: each `node.name` with the address at which the others reach it. The same on every node. Later changes are made with `syncline cluster`."),
         [.join JOIN] key("cluster.join", Url, None, "Instead of `members`: a node of a running cluster, which this node asks to be added. Separate several with commas."),
         [.lease CLUSTER_LEASE] key("cluster.lease", Duration, Some("1s"), "How long a database may have \
-            no confirmed leader before another is elected. The same on every node, and at least 100ms."),
+            no confirmed leader before another is elected. The same on every node, and at least 100ms. \
+            With a mirror in the cluster, the default is 3s."),
         [.replace_after REPLACE_AFTER] key("cluster.replace_after", Duration, Some("10m"), "How long a node may be \
             unreachable before its copies of placed databases, and its vote, move to other nodes."),
     } with {}
@@ -212,7 +213,8 @@ declare_keys! {
         [ORDER] key("databases.*.order", Choice(&["leader", "manager", "raft", "clock", "source"]), Some("leader"), "ORDER: what decides the order of writes."),
         [.acknowledge ACKNOWLEDGE] key("databases.*.acknowledge", Acknowledge, Some("disk"), "ACKNOWLEDGE: when a write is \
             reported as successful: `memory`, `disk`, `{ followers = N }`, `all` or `quorum`. Under \
-            `leader` the default is one follower, and a promoted follower keeps its leader's level."),
+            `leader` the default is one follower, and a promoted follower keeps its leader's level. \
+            A mirror with `quorum` belongs to the cluster, and needs `syncline run --publish`."),
         [.ship SHIP] key("databases.*.ship", Choice(&["shared", "pull", "stream", "push", "queue"]), Some("shared"), "SHIP: how commits reach other nodes. Under `leader` the default is `stream`."),
         [.follow FOLLOW] key("databases.*.follow", List, Some(""),
             "The nodes to replicate from. The follower uses the first one that is the leader or is connected to it."),
@@ -233,7 +235,7 @@ declare_keys! {
             "Whether interactive write transactions run one at a time, or side by side as after `BEGIN CONCURRENT`. Concurrent ones may need a retry."),
         [.read READ] key("databases.*.read", Choice(&["latest", "any"]), Some("any"),
             "What a read sees that [asks for nothing](../develop/consistency.md#choose-how-fresh-a-read-must-be). \
-            Under `quorum` the default is `latest`. Only a member of a cluster can have `latest`."),
+            Under `quorum`, and for a cluster's mirror, the default is `latest`. Only a member of a cluster can have `latest`."),
         [.foreign_keys FOREIGN_KEYS] key("databases.*.foreign_keys", Bool, Some("true"),
             "Whether a new session enforces foreign keys, until its own `PRAGMA foreign_keys`. SQLite's default is `false`. \
             If you write `true` yourself, [`DROP TABLE` may cascade](sql.md#dropping-or-rebuilding-a-table). The same on every node."),
@@ -253,7 +255,8 @@ declare_keys! {
         [MERGE_TOGETHER] key("databases.*.merge.together", List, None, "Under `writers`: columns that win or lose as one, as `TABLE.COLUMN,COLUMN`. `TABLE.*` is the whole row."),
         [SCHEMA_WRITER] key("databases.*.merge.schema_writer", Text, None, "Under `writers`: the only writer that may change the schema. Default: each may."),
         [WRITER_NAME] key("databases.*.merge.name", Text, None, "Under `writers`: this writer's name, which its followers share. Default: the `node.name` of its first leader."),
-        [MIRROR_SOURCE] key("databases.*.mirror.source", Path, None, "The application's SQLite file, which must be in WAL mode: `sqlite:PATH` or `PATH`. A follower leaves it alone until it is promoted."),
+        [MIRROR_SOURCE] key("databases.*.mirror.source", Path, None, "The application's SQLite file, which must be in WAL mode: `sqlite:PATH` or `PATH`. A follower leaves it alone until it is promoted. Under `run`, the main file is that of the database `main`, or else the first one."),
+        [MIRROR_RELATIVE_TO] key("databases.*.mirror.relative_to", Choice(&["node", "working-directory"]), Some("node"), "The base directory of a relative `mirror.source`: that of `node.relative_to`, or the working directory, which the command of `run` shares."),
         [MIRROR_EXCLUDE] key("databases.*.mirror.exclude", List, Some(""), "The tables to leave out."),
         [MIRROR_EVERY] key("databases.*.mirror.every", Duration, Some("10ms"), "The minimum time between two \
             reads of the file. The application's transactions between them become one commit."),

@@ -13,8 +13,13 @@ use super::resolved::Config;
 use super::sections::Database;
 
 /// The keys of `[mirror]` that need a `source`.
-pub(super) const SETTINGS: [&str; 4] =
-    [keys::MIRROR_EXCLUDE, keys::MIRROR_EVERY, keys::MIRROR_LINGER, keys::MIRROR_MAX_DELETE];
+pub(super) const SETTINGS: [&str; 5] = [
+    keys::MIRROR_RELATIVE_TO,
+    keys::MIRROR_EXCLUDE,
+    keys::MIRROR_EVERY,
+    keys::MIRROR_LINGER,
+    keys::MIRROR_MAX_DELETE,
+];
 
 /// What is wrong, and what to write instead.
 type Conflict = (&'static str, &'static str);

@@ -32,7 +32,7 @@ use syncline_base::error::Error;
 
 pub(crate) use mirror::real_path;
 pub use raw::Sources;
-pub(crate) use raw::{Flag, RawConfig, is_managed_preset};
+pub(crate) use raw::{Flag, RawConfig, is_managed_preset, source_path};
 pub use resolved::Config;
 pub use sections::{Auth, Database};
 pub(crate) use sections::{ListenAddress, Tls};

@@ -263,7 +263,11 @@ impl RawConfig {
         // Symbolic links stay unresolved: Kubernetes updates a mounted Secret by replacing one.
         let file = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
         let folder = file.parent().unwrap_or(&file);
-        for (key, setting) in &mut self.settings {
+        let exempt = self.databases.iter().filter(|name| {
+            self.text(&keys::MIRROR_RELATIVE_TO.replace('*', name)) == Some("working-directory")
+        });
+        let exempt = Vec::from_iter(exempt.map(|name| keys::MIRROR_SOURCE.replace('*', name)));
+        for (key, setting) in self.settings.iter_mut().filter(|(key, _)| !exempt.contains(key)) {
             let Raw::Text(path) = &mut setting.raw else { continue };
             let anchored = if key.ends_with(".mirror.source") {
                 source_path(path).map(|source| format!("sqlite:{}", folder.join(source).display()))
@@ -357,7 +361,7 @@ impl RawConfig {
 }
 
 /// The file that `sqlite:PATH` or `PATH` names; none for the URL of a server.
-pub(super) fn source_path(text: &str) -> Option<&str> {
+pub(crate) fn source_path(text: &str) -> Option<&str> {
     let plain = Some(text).filter(|text| !Address::new(text).is_url());
     text.strip_prefix("sqlite:").or(plain).filter(|path| !path.is_empty())
 }

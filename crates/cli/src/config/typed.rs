@@ -130,6 +130,8 @@ impl FromSetting for Option<MirrorOptions> {
             read.problems.push(bad_value(key, declared(key), setting, "write \"sqlite:PATH\""));
             return None;
         };
+        // The first step has applied it, so it is only validated.
+        read.get::<String>(keys::MIRROR_RELATIVE_TO);
         Some(MirrorOptions {
             source: source.into(),
             exclude: read.get(keys::MIRROR_EXCLUDE),
