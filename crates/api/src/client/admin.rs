@@ -7,8 +7,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use syncline_engine::{
-    BackupStatus, ClusterStatus, Grade, InexactObject, Lock, MirrorStatus, PreparedTransaction,
-    QueueStatus, ReplicationStatus, Verdict, WritersStatus,
+    ApplicationStatus, BackupStatus, ClusterStatus, Grade, InexactObject, Lock, MirrorStatus,
+    PreparedTransaction, QueueStatus, ReplicationStatus, Verdict, WritersStatus,
 };
 
 use super::databases::encode;
@@ -130,6 +130,8 @@ pub struct DatabaseStatus {
     pub backup: Option<BackupStatus>,
     /// Set if this node leads, and mirrors an application's file.
     pub mirror: Option<MirrorStatus>,
+    /// Set if this is the first file of an application behind a published port.
+    pub application: Option<ApplicationStatus>,
     /// At every copy of a mirrored database: what the copy does not have exactly as the application's file has it.
     pub inexact: Vec<InexactObject>,
     /// The locks that are held.

@@ -52,7 +52,9 @@ fn role(database: &DatabaseStatus, replication: &ReplicationStatus) -> String {
         (true, _) if *degraded => {
             format!("leads, degraded: acknowledges at disk, not {level}, until followers catch up")
         }
-        (true, _) if database.mirror.is_some() => "leads, and takes no writes from clients".into(),
+        (true, _) if database.mirror.is_some() && level != "quorum" => {
+            "leads, and takes no writes from clients".into()
+        }
         (true, _) if followers.is_empty() && database.queue.is_none() => {
             format!("leads and acknowledges at {level}; no follower has joined")
         }

@@ -1,14 +1,21 @@
-//! Renders a mirror's source for `status`.
+//! Renders a mirror's source, and its application, for `status`.
 
 use syncline_api::client::DatabaseStatus;
-use syncline_engine::{InexactObject, LargeValues, MirrorStatus};
+use syncline_engine::{ApplicationStatus, InexactObject, LargeValues, MirrorStatus};
 
 use super::comparison::counted;
 use super::output::printable;
 
 /// The source, the work so far, and what the copies lack.
 pub(crate) fn describe(database: &DatabaseStatus) -> String {
-    let mut lines = database.mirror.as_ref().map(source_lines).unwrap_or_default();
+    let mut lines = Vec::new();
+    if let Some(application) = &database.application {
+        lines.push(command(database, application));
+        if application.is_running {
+            lines.push(holds(application));
+        }
+    }
+    lines.extend(database.mirror.iter().flat_map(source_lines));
     let inexact = match &database.mirror {
         // The mirror knows of some that its copy does not record.
         Some(mirror) if database.inexact.is_empty() => &mirror.inexact,
@@ -22,6 +29,30 @@ pub(crate) fn describe(database: &DatabaseStatus) -> String {
         out += &format!("{}: {}\n", database.name, printable(&line));
     }
     out
+}
+
+/// A follower knows who leads, but not whether that node's command listens.
+fn command(database: &DatabaseStatus, application: &ApplicationStatus) -> String {
+    match &application.node {
+        _ if application.is_running => {
+            format!("the command runs here ({})", counted(application.starts as usize, "start"))
+        }
+        Some(_) if database.role == "writer" => {
+            "the command is to run here, but accepts no connections yet".into()
+        }
+        Some(node) => format!("this node passes requests on to the command at {node}"),
+        None => "this node knows of no leader to run the command".into(),
+    }
+}
+
+/// How long the answers of one node's command have waited.
+pub(crate) fn holds(ApplicationStatus { holds, held_ms, .. }: &ApplicationStatus) -> String {
+    match *holds as usize {
+        0 => "no answer has had to wait".into(),
+        holds => {
+            format!("answers were held {}, lately for {held_ms:.1} ms", counted(holds, "time"))
+        }
+    }
 }
 
 fn source_lines(mirror: &MirrorStatus) -> Vec<String> {
@@ -48,8 +79,15 @@ fn source_lines(mirror: &MirrorStatus) -> Vec<String> {
 
 /// The same in short, to append to a line of `status --watch`.
 pub(crate) fn summary(database: &DatabaseStatus) -> String {
-    let Some(mirror) = &database.mirror else { return String::new() };
-    let mut out = format!("; {}", printable(&source(mirror)));
+    let mut out = String::new();
+    if let Some(application) = &database.application {
+        out += &format!("; {}", printable(&command(database, application)));
+        if application.is_running {
+            out += &format!("; {}", holds(application));
+        }
+    }
+    let Some(mirror) = &database.mirror else { return out };
+    out += &format!("; {}", printable(&source(mirror)));
     if !mirror.inexact.is_empty() {
         out += &format!("; {}", counted(mirror.inexact.len(), "inexact object"));
     }

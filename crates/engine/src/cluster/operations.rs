@@ -110,9 +110,10 @@ impl Cluster {
         for hosted in self.0.hosted.all() {
             let obstacle = lock(&hosted.obstacle).as_ref().map(WireError::from);
             let version = hosted.database.position().version.0;
+            let application = hosted.database.application_status();
             details.insert(
                 hosted.key().into(),
-                CopyDetail { version, obstacle, ..CopyDetail::default() },
+                CopyDetail { version, obstacle, application, ..CopyDetail::default() },
             );
         }
         for (key, trouble) in self.0.placed.obstacles() {

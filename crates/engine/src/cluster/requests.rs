@@ -13,6 +13,7 @@ use syncline_base::wire_error::WireError;
 
 use super::manager::{MANAGER, Manager, call_json, changes_voters, from_json};
 use crate::database::verdict::Finding;
+use crate::mirror::published::ApplicationStatus;
 
 /// The node's address on a channel. No database can have this name.
 pub(super) const NODE: &str = "/node";
@@ -92,6 +93,9 @@ pub(super) struct CopyDetail {
     /// Why a placed copy cannot be opened or deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trouble: Option<WireError>,
+    /// Set for the first file of an application.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub application: Option<ApplicationStatus>,
     /// Set only in the entry with the key [`NODE`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub findings: Option<FindingsReport>,

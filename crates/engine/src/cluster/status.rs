@@ -22,6 +22,7 @@ use super::node::Cluster;
 use super::recovery::indispensable_nodes;
 use super::requests::{CopyDetails, FindingsReport, NODE};
 use crate::database::verdict::{Finding, Grade};
+use crate::mirror::published::ApplicationStatus;
 use crate::state::health::State;
 
 /// What `GET /v1/cluster` answers.
@@ -129,6 +130,9 @@ pub struct ClusterDatabase {
     pub degraded: bool,
     /// The members, and the copies that are about to become members.
     pub members: Vec<ClusterMember>,
+    /// Set for the first file of an application: what its leader reports. It names no node if no leader has answered.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub application: Option<ApplicationStatus>,
 }
 
 /// One node's copy of a database.
@@ -547,6 +551,10 @@ pub(super) fn describe(situation: ElectionInput<'_>, details: &DetailsByNode) ->
         let version = detail.filter(|_| state != "failed").map(|copy| copy.version);
         ClusterMember { node: node.clone(), state: state.into(), version }
     };
+    let application_at =
+        |node: &String| details.get(node)?.get(situation.database)?.application.clone();
+    let application = application_at(&last.leader.name).filter(|_| situation.is_confirmed());
+    let has_application = details.keys().any(|node| application_at(node).is_some());
     ClusterDatabase {
         name: name_in(situation.database).into(),
         placed: situation.record.placement.is_some(),
@@ -563,6 +571,7 @@ pub(super) fn describe(situation: ElectionInput<'_>, details: &DetailsByNode) ->
         degraded: last.needed == 0
             && last.acknowledge.parse().is_ok_and(|level: Level| level > Level::Disk),
         members: states.into_iter().map(member).collect(),
+        application: has_application.then(|| application.unwrap_or_default()),
     }
 }
 

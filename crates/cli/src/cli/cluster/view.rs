@@ -5,6 +5,7 @@ use syncline_engine::{
 };
 
 use crate::cli::comparison::number;
+use crate::cli::mirror::holds;
 use crate::cli::output::printable;
 use crate::cli::shell::table::align;
 
@@ -92,7 +93,21 @@ fn table(databases: &[&ClusterDatabase]) -> String {
         let hidden = databases.len() - rows.len();
         out += &format!("and {hidden} more: --database shows one, --json all\n");
     }
+    out.extend(databases.iter().filter_map(|it| command(it)));
     out
+}
+
+/// Where the application runs, if this is its main file.
+fn command(database: &ClusterDatabase) -> Option<String> {
+    let application = database.application.as_ref()?;
+    let line = match &application.node {
+        Some(node) if application.is_running => {
+            format!("the command runs at {node}; {}", holds(application))
+        }
+        Some(node) => format!("the command is to run at {node}, but accepts no connections yet"),
+        None => "no leader reports that it runs the command".into(),
+    };
+    Some(format!("\n{}\n", printable(&line)))
 }
 
 fn placed(summary: &PlacedSummary) -> String {
