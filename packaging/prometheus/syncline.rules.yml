@@ -266,6 +266,21 @@ groups:
           summary: "The application's WAL of {{ $labels.database }} is larger than 1 GiB"
           description: "The mirror runs no checkpoints. Check whether the application has disabled checkpoints or keeps a transaction open. See `syncline help SynclineMirrorWalLarge`."
           runbook: docs/runbook.md#the-mirror-is-behind
+      - alert: SynclineApplicationDown
+        expr: sum by (job, database) (syncline_application_running) == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "No node runs the application of {{ $labels.database }}"
+          description: "Its clients get no answers. Run `syncline cluster status`, or `syncline status` on a single machine. See `syncline help SynclineApplicationDown`."
+          runbook: docs/runbook.md#the-application-fails
+      - alert: SynclineApplicationNeedsAttention
+        expr: syncline_application_findings > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The application of {{ $labels.database }} needs attention on {{ $labels.instance }}"
+          description: "Its command has failed, or a failover would change its file. Run `syncline status` on that node. See `syncline help SynclineApplicationNeedsAttention`."
+          runbook: docs/runbook.md#the-application-fails
       - alert: SynclineQueueDown
         expr: syncline_queue_up == 0
         for: 2m

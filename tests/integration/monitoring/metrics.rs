@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::fs;
 use std::path::Path;
+use std::process::Stdio;
 
 use promql_parser::label::Matchers;
 use promql_parser::parser::{self, Expr, LabelModifier};
@@ -179,6 +180,7 @@ fn what_nodes_answer_is_what_the_reference_lists() {
         with_queues(dir.path(), &writer).iter().flat_map(|scrape| described(scrape, &table)),
     );
     met.extend(described(&of_mirror(dir.path()), &table));
+    met.extend(described(&of_application(dir.path()), &table));
     met.extend(described(&Scrape::parse(crate::sync::registry::gateway_metrics()), &table));
     met.extend(described(&of_sync(dir.path(), &writer), &table));
     let listed: BTreeSet<_> = table.keys().cloned().collect();
@@ -207,6 +209,19 @@ fn of_mirror(dir: &Path) -> Scrape {
         Scrape::of(&node).text.contains("syncline_mirror_lag_seconds{")
     });
     Scrape::of(&node)
+}
+
+/// The command never listens, and ends with its input.
+fn of_application(dir: &Path) -> Scrape {
+    let ports = Ports::reserve(3);
+    let admin = ports.address(0);
+    let publish = format!("{}:{}", ports.address(1), ports.address(2).port());
+    let mut run = command(&["run", "--mirror", "published.db", "--backup", "published"]);
+    run.args(["--admin-listen", &admin.to_string(), "--publish", &publish, "--", "cat"]);
+    let _running = Running(run.current_dir(dir).stdin(Stdio::piped()).spawn().unwrap());
+    let scrape = || request(admin, "GET", "/metrics", "").unwrap_or_default().1;
+    wait_until("the gate exists", || scrape().contains("syncline_application_running{"));
+    Scrape::parse(scrape())
 }
 
 /// Of a leader with a destination and a backup, and of one of many writers.

@@ -1,8 +1,9 @@
-//! The series of databases that mirror an application's file. They end when the node stops leading.
+//! The series of databases that mirror an application's file. They end when the node stops leading, except for those
+//! of an application behind a published port.
 
 use std::fmt::Write;
 
-use syncline_engine::{MirrorStatus, Status};
+use syncline_engine::{ApplicationStatus, MirrorStatus, Status};
 
 use super::followers::head;
 
@@ -30,5 +31,24 @@ pub(super) fn render(text: &mut String, databases: &[&Status]) {
         for (cause, count) in &mirror.scans {
             let _ = writeln!(text, "{name}{{database=\"{database}\",cause=\"{cause}\"}} {count}");
         }
+    }
+    render_application(text, databases);
+}
+
+fn render_application(text: &mut String, databases: &[&Status]) {
+    let main = databases.iter().find_map(|it| Some((&it.name, it.application.as_ref()?)));
+    let Some((database, application)) = main else { return };
+    let ApplicationStatus { is_running, starts, holds, held_total_ms, .. } = *application;
+    let findings = databases.iter().flat_map(|it| &it.health.findings);
+    let findings = findings.filter(|it| matches!(it.code.as_str(), "command-failed" | "inexact"));
+    for (name, value) in [
+        ("syncline_application_running", f64::from(u8::from(is_running))),
+        ("syncline_application_starts_total", starts as f64),
+        ("syncline_application_findings", findings.count() as f64),
+        ("syncline_gate_holds_total", holds as f64),
+        ("syncline_gate_held_seconds_total", held_total_ms / 1000.0),
+    ] {
+        head(text, name);
+        let _ = writeln!(text, "{name}{{database=\"{database}\"}} {value}");
     }
 }

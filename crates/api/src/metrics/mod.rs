@@ -290,6 +290,7 @@ mod tests {
             log_bytes: 0,
             backup: None,
             mirror: None,
+            application: None,
             inexact: Vec::new(),
             replication: None,
             queue: None,
