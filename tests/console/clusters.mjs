@@ -190,3 +190,18 @@ export async function listOfDatabases({ program, folder, keep, test }) {
     assert.ok(await exists("acme"));
   });
 }
+
+export async function application({ program, folder, keep, test }) {
+  const nodes = keep(await startCluster(program, folder, { settings: `mirror.source = "app.db"`, hasApplication: true }));
+  await until("the application answers", async () => (await fetch(nodes[0].published)).ok);
+  const [leader, follower] = await byRole(nodes);
+  await test("a follower shows where the application runs, and how long its answers are held", { node: follower }, async (page) => {
+    await page.draws("application:good", "a:good", "b:good", "c:good");
+    await page.sees("#picture", `at ${leader.name}`);
+    await page.inspect("application-overview");
+    await page.go("nodes");
+    await page.sees("#mirror-notes", `The command runs at ${leader.name}`);
+    await page.sees("#mirror-notes", "Its answers were held");
+    await page.inspect("application-nodes");
+  });
+}

@@ -72,7 +72,9 @@ class Node {
 
   async start() {
     const log = openSync(join(this.folder, "log"), "a");
-    this.child = spawn(this.program, ["serve", "-c", join(this.folder, "syncline.toml")], { stdio: ["ignore", log, log] });
+    const config = ["-c", join(this.folder, "syncline.toml")];
+    const command = this.application ? ["run", ...config, ...this.application] : ["serve", ...config];
+    this.child = spawn(this.program, command, { cwd: this.folder, stdio: ["pipe", log, log] });
     await until(`${this.name} serves`, async () => (await fetch(`${this.url}/health`)).ok && !("ready" in await json(`${this.url}/health`)));
   }
 
@@ -120,14 +122,29 @@ async function started(program, folder, name, settings) {
   return node;
 }
 
+/** Stores a row for each request. It ends with its input, which closes when its node is killed. */
+const APPLICATION = `
+  const file = new (require("node:sqlite").DatabaseSync)("app.db", { timeout: 10000 });
+  file.exec("CREATE TABLE IF NOT EXISTS visits (id INTEGER PRIMARY KEY)");
+  const visit = (_, answer) => answer.end(String(file.prepare("INSERT INTO visits DEFAULT VALUES").run().lastInsertRowid));
+  require("node:http").createServer(visit).listen(process.argv[1], "127.0.0.1");
+  process.stdin.resume().on("end", () => process.exit());`;
+
+async function publish(node) {
+  const [port, own] = [await freePort(), await freePort()];
+  node.published = `http://127.0.0.1:${port}`;
+  node.application = ["--publish", `127.0.0.1:${port}:${own}`, "--", process.execPath, "-e", APPLICATION, String(own)];
+}
+
 /** A cluster of a, b and c, each with these settings below its database. A node in `voters` has no database. */
-export async function startCluster(program, folder, { settings = "", voters = [] } = {}) {
+export async function startCluster(program, folder, { settings = "", voters = [], hasApplication = false } = {}) {
   const nodes = await Promise.all(["a", "b", "c"].map((name) => new Node(program, folder, name, settings).prepare()));
   const cluster = `\n[cluster]\nlease = "5s"\nmembers = { ${nodes.map(({ name, url }) => `${name} = "${url}"`).join(", ")} }`;
   for (const node of nodes) {
     const file = join(node.folder, "syncline.toml");
     const config = readFileSync(file, "utf8");
     writeFileSync(file, (voters.includes(node.name) ? config.split("[databases")[0] : config) + cluster);
+    if (hasApplication) await publish(node);
     await node.start();
   }
   return nodes;

@@ -76,7 +76,7 @@ function draw(seen) {
   say(by("backup-title"), `Backup of ${name}`);
   showNotes("backup-notes", stateNotes(seen, listing));
   show(by("restore-card"), points?.ranges?.length);
-  if (points?.ranges?.length) showRestore(name, points, Boolean(seen.database.mirror));
+  if (points?.ranges?.length) showRestore(name, points, Boolean(seen.database.mirror) && !seen.status.databases.some(({ application }) => application));
   show(by("backup-check-card"), points?.location || listing.error);
   showNotes("backup-checks", points?.location ? checkNotes(points, now) : []);
 }

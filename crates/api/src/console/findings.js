@@ -5,7 +5,7 @@
 
 import { count, sentence, withFullStop } from "./format.js";
 import { GRADES, TITLES, stateOf } from "./states.js";
-import { nodesIn, topologyOf } from "./topology.js";
+import { commandOf, nodesIn, topologyOf } from "./topology.js";
 
 const ORDER = ["bad", "warn", "busy"];
 
@@ -82,7 +82,7 @@ function ofStoredData({ name: database, conflicts, inexact, held }, codes) {
     held > 0 && !codes.has("held") && warning(TITLES.held, `${count(held, "write is", "writes are")} held.`, OWN_STEPS.held, "held"),
     conflicts > 0 && warning("Writers have written different values",
       `${count(conflicts, "value has", "values have")} several versions.`, "choose the version to keep.", "held"),
-    inexact.length > 0 && warning("Not everything is mirrored exactly",
+    inexact.length > 0 && !codes.has("inexact") && warning("Not everything is mirrored exactly",
       `${count(inexact.length, "object differs", "objects differ")} from the application's file.`, "check that the copies do not need them.", "nodes"),
   ].filter(Boolean);
 }
@@ -93,6 +93,16 @@ function added(seen, database) {
   const topology = database === seen.database ? seen.topology : topologyOf({ ...seen, database, name: database.name, comparison: undefined });
   const nodes = nodesIn(topology).filter(({ name }) => !seen.cluster?.nodes.some((node) => node.name === name));
   return [...ofOtherNodes(nodes, codes), ...ofStoredData(database, codes)].map((finding) => ({ ...finding, database: database.name }));
+}
+
+/** A command that is still starting is no finding of its node, but its clients wait. */
+function ofCommand(seen) {
+  return seen.status.databases.flatMap((database) => {
+    const { application, isKnown } = commandOf({ ...seen, database, name: database.name }) ?? {};
+    if (!isKnown || application.is_running || !application.node) return [];
+    const text = `The command at ${application.node} accepts no connections yet.`;
+    return [{ level: "busy", title: "The application is not listening", text, next: "wait, or read that node's log.", view: "nodes", database: database.name }];
+  });
 }
 
 /** What keeps the page from knowing that the cluster is well. A token for one database may not see the cluster. */
@@ -120,6 +130,7 @@ export function findingsOf(seen) {
     ...reported.filter(([finding]) => !isSaidByCluster(finding)).map((pair) => ofNode(...pair)),
     ...problems.map(ofCluster),
     ...[database, ...status.databases.filter((other) => other !== database)].filter(Boolean).flatMap((one) => added(seen, one)),
+    ...ofCommand(seen),
     ...doubts(seen),
   ];
   const complete = (finding) => ({ ...finding, text: filled(finding.text, finding), next: finding.next && withFullStop(filled(finding.next, finding)) });

@@ -4,7 +4,7 @@ import { addressOf } from "./address.js";
 import { by, heading, redraw, say, sayOrHide, show, showNotes, showRows } from "./dom.js";
 import { REPAIRS } from "./events.js";
 import { ago, bytes, count, number, span } from "./format.js";
-import { memberState } from "./topology.js";
+import { commandOf, memberState } from "./topology.js";
 
 const MAX_DATABASES = 12;
 
@@ -62,9 +62,21 @@ function mirrorNotes({ source, is_open, lag_ms, scans, wal_bytes, excluded, leas
   ];
 }
 
-function showMirror({ mirror, inexact = [] }) {
-  show(by("mirror-card"), mirror || inexact.length);
-  showNotes("mirror-notes", mirror ? mirrorNotes(mirror) : []);
+function applicationNotes({ application: { node, is_running, starts, holds, held_ms }, isKnown }) {
+  if (!node) return [{ text: "No leader reports that it runs the command.", level: "bad" }];
+  if (!isKnown) return [`This node passes requests on to the command at ${node}.`];
+  if (!is_running) return [{ text: `The command is to run at ${node}, but accepts no connections yet.`, level: "warn" }];
+  return [
+    `The command runs at ${node}, which has started it ${count(starts, "time")}.`,
+    holds ? `Its answers were held ${count(holds, "time")} until their commits were safe, lately for ${span(held_ms)}.` : "No answer has had to wait.",
+  ];
+}
+
+function showMirror(seen) {
+  const { mirror, inexact = [] } = seen.database ?? {};
+  const command = commandOf(seen);
+  show(by("mirror-card"), command || mirror || inexact.length);
+  showNotes("mirror-notes", [...(command ? applicationNotes(command) : []), ...(mirror ? mirrorNotes(mirror) : [])]);
   showRows("inexact", inexact.map(({ name, reason }) => ({ key: `${name} ${reason}`, cells: [name, reason] })));
 }
 
@@ -79,7 +91,7 @@ export function showReplication(seen) {
   const { database, now } = seen;
   showCluster(seen);
   showQueue(database?.queue);
-  showMirror(database ?? {});
+  showMirror(seen);
   show(by("repairs-card"), database);
   if (database) showRepairs(database, now);
 }

@@ -65,9 +65,9 @@ function chooseAndShow(second) {
 
 const typed = () => (by("point").value ? seconds(`${by("point").value}Z`) : null);
 
-export function showRestore(database, points, isMirror) {
-  // Only the application writes a mirrored file.
-  show(by("into"), !isMirror);
+export function showRestore(database, points, isReadOnly) {
+  // Only the application writes a mirrored file, unless `run` can restart it behind a published port.
+  show(by("into"), !isReadOnly);
   if (shown.points === points) return;
   // A restore takes whole seconds here, so the ends are rounded to the first second that includes their commits.
   const ranges = points.ranges.map((range) => ({ ...range, from: Math.ceil(seconds(range.from)), to: Math.ceil(seconds(range.to)) }));

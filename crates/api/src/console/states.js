@@ -44,6 +44,7 @@ export const TITLES = {
   backup: "The backup has a problem", "rule-unmatched": "A merge rule has no column",
   "rules-differ": "The writers' merge rules differ", "writer-expired": "A writer has expired",
   "source-written": "An application still writes at a former mirror", "no-tables": "The application's file has no table",
+  "command-failed": "The application's command has failed", inexact: "A failover would change the application's file",
   displaced: "The backup has commits of a replaced run",
   "rows-vanished": "The application's file has lost most rows", "wal-grows": "The application's WAL grows",
   "source-differs": "The application's file differs from its copy", "disk-stalled": "The disk has stalled",

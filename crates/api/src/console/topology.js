@@ -99,11 +99,28 @@ function withFile({ mirror, state }, leader) {
   return thing("file", mirror.source.split("/").pop(), "source file", stateOf(state, true)?.level ?? "bad", text, [leader]);
 }
 
+/** The application behind a published port. Without the cluster's status, a follower knows only who leads. */
+export function commandOf({ cluster, database, name }) {
+  const reported = cluster?.databases.find((one) => one.name === name)?.application;
+  const application = reported ?? database?.application;
+  return application && { application, isKnown: Boolean(reported) || database.role === "writer" };
+}
+
+/** The application takes the place of its main file, which only the leader knows. */
+function withSource(seen, leader) {
+  const command = commandOf(seen);
+  if (!command?.isKnown) return leader.here && seen.database ? withFile(seen.database, leader) : leader;
+  const { node: at, is_running, holds, held_ms } = command.application;
+  const waits = holds ? `answers held ${span(held_ms)}` : "no answer held";
+  const state = is_running ? ["good", waits] : at ? ["warn", "not listening"] : ["bad", "not running"];
+  return thing("file", "application", at ? `at ${at}` : "", ...state, [leader]);
+}
+
 function ofLeader(seen) {
   const { database } = seen;
   const role = database.mirror ? "mirror" : database.replication && !database.writers ? "leader" : "writer";
   const followers = database.replication?.followers.map((one) => follower(one, database)) ?? [];
-  return withFile(database, { ...thisNode(seen, role), children: [...followers, ...behindLeader(seen, followers)] });
+  return withSource(seen, { ...thisNode(seen, role), children: [...followers, ...behindLeader(seen, followers)] });
 }
 
 function ofFollower(seen) {
@@ -163,7 +180,7 @@ function ofCluster(seen, managed) {
   const others = managed.placed ? [] : cluster.nodes.filter((one) => !hasCopy(one)).map((one) => bystander(one, cluster));
   const extra = leader.here && database?.role === "writer" ? behindLeader(seen, members) : unseenWriters(database, leader.name);
   leader.children = [...members.filter((member) => member !== leader), ...others, ...extra];
-  return leader.here && database ? withFile(database, leader) : leader;
+  return withSource(seen, leader);
 }
 
 /** Returns nothing at a node without a database and without a cluster. */
