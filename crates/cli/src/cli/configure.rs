@@ -6,6 +6,7 @@ use std::path::Path;
 
 use syncline_backup::{Place, check_key_file};
 use syncline_base::net::cluster_folder::CONFIG;
+use syncline_base::quoting;
 use syncline_engine::Role;
 
 use super::arguments::{ConfigAction, ConfigArgs};
@@ -33,6 +34,10 @@ pub(crate) fn run(arguments: &ConfigArgs) -> Outcome {
             for warning in unchecked.into_iter().chain(warnings(&config)) {
                 note(format_args!("warning: {warning}"));
             }
+            if has_cluster_mirror(&config) {
+                note(format_args!("note: {}", start_with_run(file.as_deref())));
+            }
+            note_unmanaged_mirrors(&config);
         }
         ConfigAction::Show { config } => {
             note_source(config.as_deref());
@@ -40,6 +45,31 @@ pub(crate) fn run(arguments: &ConfigArgs) -> Outcome {
         }
     }
     Ok(Exit::Yes)
+}
+
+pub(super) fn has_cluster_mirror(config: &Config) -> bool {
+    config.databases.iter().any(|it| it.managed && it.mirrored)
+}
+
+/// How a node with a cluster's mirror starts.
+pub(super) fn start_with_run(file: Option<&Path>) -> String {
+    let run = quoting::command(
+        "syncline run -c {} --publish PORT:APP_PORT",
+        &[&quoting::path(file.unwrap_or(Path::new(CONFIG)))],
+    );
+    format!("start this node with `{run} -- COMMAND`")
+}
+
+/// `serve` and `run` read such a mirror differently, and other commands cannot know which one is meant.
+pub(super) fn note_unmanaged_mirrors(config: &Config) {
+    for Database { name, mirror, managed, .. } in &config.databases {
+        if config.cluster.is_some() && mirror.is_some() && !managed {
+            note(format_args!(
+                "note: under `serve`, the cluster does not fail the mirror {name} over; if this node starts \
+                 with `run`, add acknowledge = \"quorum\" to [databases.{name}]"
+            ));
+        }
+    }
 }
 
 /// Checks what loading cannot see: the backups' key files, and the variables that affect their locations.

@@ -54,6 +54,12 @@ pub(crate) fn run(arguments: &ServeArgs) -> Outcome {
 
 fn start(arguments: &ServeArgs) -> Outcome {
     let mut config = configure::load_to_start(arguments.config.as_deref(), flags(arguments))?;
+    // Before the node joins its cluster, which would count on it.
+    if configure::has_cluster_mirror(&config) {
+        let message = "in a cluster, a mirror needs its application behind a published port";
+        let hint = configure::start_with_run(arguments.config.as_deref());
+        return Err(Failure::new(Exit::Usage, codes::CONFIG_CONFLICT, message, &hint));
+    }
     configure::log_source(arguments.config.as_deref(), &config);
     configure::check_backups(&config).map_err(Failure::at_start)?;
     replica_login::take_from_folder(&mut config)?;

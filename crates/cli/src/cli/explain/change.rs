@@ -20,6 +20,9 @@ fn sentences(explanation: &Explanation) -> Vec<String> {
 
 fn steps(before: &Database, after: &Database) -> String {
     match ((before.managed, after.managed), (before.own_disk, after.own_disk)) {
+        ((false, true), _) if before.mirrored && after.mirrored => "stop the application and its mirror, then start every node with `syncline run --publish`; only one of them may have the file",
+        ((true, false), _) if before.mirrored && after.mirrored => "stop the followers and then the leader, and start on the leader's file with an empty data directory and a new backup location",
+        ((_, true), _) if !before.mirrored && after.mirrored => "`syncline export` to the application's file on one node, then start a new cluster with `syncline run --publish`, on empty data directories",
         _ if before.mirrored && !after.mirrored && after.managed => "stop the application, wait until `syncline diff` finds no difference, and restart every node with [cluster]; clients write over HTTP from then on",
         _ if before.mirrored && !after.mirrored => "stop the application, wait until `syncline diff` finds no difference, and restart the node; clients write over HTTP from then on",
         _ if after.mirror.is_some() && !before.mirrored && !before.managed => "restart the node; once it leads, the file's rows replace the database's, so `syncline export` to that file first",

@@ -10,7 +10,7 @@ use crate::config::Database;
 const PROMISES: [&str; 5] = [
     "Syncline writes no row, table or trigger in the application's file, and clients cannot write.",
     "Every commit equals a state that the application committed, in the application's order.",
-    "Replication is asynchronous: the application's last commits may exist only on its own machine.",
+    "Replication is asynchronous: the application's last commits may exist only on its own machine. `syncline run --publish` holds its answers until the backup has them.",
     "A commit may combine several transactions. A row that is inserted and deleted between two reads of the file never appears.",
     "`syncline status` at the mirror names what is not mirrored exactly.",
 ];

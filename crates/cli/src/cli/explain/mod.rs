@@ -2,6 +2,7 @@
 //!
 //! Operators rely on these sentences, so each must be backed by `docs/reference/guarantees.md` and must not overstate it.
 
+mod application;
 mod change;
 mod cluster;
 mod explanation;
@@ -37,6 +38,7 @@ pub(crate) fn run(arguments: &ExplainArgs) -> Outcome {
         note("this node has no database: it only votes in its cluster");
         return Ok(Exit::Yes);
     }
+    configure::note_unmanaged_mirrors(&config);
     let earlier = arguments
         .from
         .as_deref()
@@ -91,6 +93,9 @@ fn explain(db: &Database) -> Explanation {
 }
 
 fn explain_without_queue(db: &Database) -> Explanation {
+    if db.mirrored && db.managed {
+        return application::explain(db);
+    }
     if db.mirrored {
         return mirror::explain(db);
     }

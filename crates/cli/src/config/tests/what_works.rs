@@ -8,6 +8,8 @@ use super::{load, sources};
 use crate::config::{Config, keys};
 
 const CLUSTER: &str = "[cluster]\njoin = 'http://127.0.0.1:8180'\n";
+/// A cell that is a "no" under `serve`.
+const PUBLISHED: &str = "with `--publish`";
 
 /// The beginning of each row, and the commits that the row stands for.
 const COMMANDS: &[(&str, &[CommitKind])] = &[
@@ -47,7 +49,8 @@ fn check_table(heading: &str, works: impl Fn(&str, &str) -> bool) -> Vec<String>
     for row in &rows[2..] {
         let answers: Vec<&str> =
             presets.iter().map(|preset| if works(row[0], preset) { "yes" } else { "no" }).collect();
-        if row[1..] != answers {
+        let cells = row[1..].iter().map(|cell| if *cell == PUBLISHED { "no" } else { *cell });
+        if cells.ne(answers.iter().copied()) {
             wrong.push(format!("| {} | {} |", row[0], answers.join(" | ")));
         }
     }
@@ -111,4 +114,13 @@ fn the_table_of_settings_matches_the_configuration_check() {
         false
     });
     assert!(!labels.is_empty());
+}
+
+#[test]
+fn under_run_a_cluster_fails_a_mirror_over() {
+    let config = Config::load_for_run(&sources(&(configuration("mirror", "") + CLUSTER))).unwrap();
+    assert!(config.databases[0].managed);
+    let page = read("docs/reference/guarantees.md");
+    let row = page.lines().find(|line| line.contains(": `[cluster]` |")).unwrap();
+    assert!(row.ends_with(&format!("| {PUBLISHED} |")), "{row}");
 }
