@@ -3258,7 +3258,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__init)
-            opts="-h --node --out --add --renew --host --zone --admin-port --days --compose --kubernetes --image --backup --backup-credentials --monitoring --json --help"
+            opts="-h --node --out --mirror --add --renew --host --zone --admin-port --days --compose --kubernetes --image --backup --key-file --backup-credentials --monitoring --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -3269,6 +3269,10 @@ _syncline() {
                     return 0
                     ;;
                 --out)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --mirror)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
@@ -3297,6 +3301,10 @@ _syncline() {
                     return 0
                     ;;
                 --backup)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --key-file)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
@@ -3450,13 +3458,21 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__run)
-            opts="-c -h --mirror --backup --key-file --config --data-dir --listen --admin-listen --allow-inexact --keep-source --start-empty --wait --log-format --json --help"
+            opts="-c -h --mirror --publish --trusted-proxy --backup --key-file --config --data-dir --listen --admin-listen --allow-inexact --keep-source --start-empty --wait --log-format --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
                 --mirror)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --publish)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --trusted-proxy)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;

@@ -476,13 +476,15 @@ complete -c syncline -n "__fish_syncline_using_subcommand restore" -l yes -d 'Wi
 complete -c syncline -n "__fish_syncline_using_subcommand restore" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand init" -l node -d 'A node, and the address at which clients and the other nodes reach it: a=https://db1.example:8080. Give three or more for a cluster, or one for a single node' -r
 complete -c syncline -n "__fish_syncline_using_subcommand init" -l out -d 'The folder to write' -r -F
+complete -c syncline -n "__fish_syncline_using_subcommand init" -l mirror -d 'An application\'s SQLite file, for `syncline run`. A relative path starts from the application\'s working directory on each machine. Repeat it for further files, and name the main one first' -r
 complete -c syncline -n "__fish_syncline_using_subcommand init" -l host -d 'A further name or IP address of all nodes, such as a load balancer\'s. May be given several times' -r
 complete -c syncline -n "__fish_syncline_using_subcommand init" -l zone -d 'A node\'s zone: nodes that can fail together share one. May be given several times' -r
 complete -c syncline -n "__fish_syncline_using_subcommand init" -l admin-port -d 'A node\'s admin port. Default: the next port below its URL\'s that no node uses' -r
 complete -c syncline -n "__fish_syncline_using_subcommand init" -l days -d 'For how many days the nodes\' certificates are valid. Safari refuses those of more than 825' -r
 complete -c syncline -n "__fish_syncline_using_subcommand init" -l kubernetes -d 'Also writes a deployment to this namespace, for `kubectl apply -k DIR`. Without --node, it has three pods' -r
 complete -c syncline -n "__fish_syncline_using_subcommand init" -l image -d 'The containers\' image. Default: syncline, under Kubernetes with this program\'s version as its tag' -r
-complete -c syncline -n "__fish_syncline_using_subcommand init" -l backup -d 'The bucket to which the containers back up: s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH' -r
+complete -c syncline -n "__fish_syncline_using_subcommand init" -l backup -d 'The bucket to which the containers back up: s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH. With --mirror, the same location as for `syncline run`, which may be a folder that all nodes share' -r
+complete -c syncline -n "__fish_syncline_using_subcommand init" -l key-file -d 'With --mirror, encrypts the backup with the key in this file. It is copied into each node\'s folder' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand init" -l backup-credentials -d 'A file with the bucket\'s credentials, as lines such as AWS_ACCESS_KEY_ID=…. It is copied into the folder' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand init" -l add -d 'Adds the nodes to an existing folder. They join its cluster when they start. For containers, the default is one node with the next name'
 complete -c syncline -n "__fish_syncline_using_subcommand init" -l renew -d 'Replaces the certificates of all nodes in an existing folder'
@@ -501,14 +503,16 @@ complete -c syncline -n "__fish_syncline_using_subcommand sites" -l yes -d 'With
 complete -c syncline -n "__fish_syncline_using_subcommand sites" -l approve -d 'Lets the site make the deletes and updates that its delete guard has stopped, and prints their numbers. The approval is valid for a day, and only for the source that has asked'
 complete -c syncline -n "__fish_syncline_using_subcommand sites" -l json -d 'Prints one JSON object per line'
 complete -c syncline -n "__fish_syncline_using_subcommand sites" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand run" -l mirror -d 'The application\'s SQLite file. A missing file is restored, or created if the backup is empty' -r
+complete -c syncline -n "__fish_syncline_using_subcommand run" -l mirror -d 'The application\'s SQLite file. A missing file is restored, or created if the backup is empty. Repeat it for further files, and name the main one first' -r
+complete -c syncline -n "__fish_syncline_using_subcommand run" -l publish -d 'Passes HTTP requests on to the application at 127.0.0.1:APP_PORT, and holds each answer until what the application has committed is safe. HOST is 0.0.0.0 unless given. Repeat it for further ports' -r
+complete -c syncline -n "__fish_syncline_using_subcommand run" -l trusted-proxy -d 'A load balancer whose X-Forwarded-* headers reach the application, such as 10.0.0.0/8. Repeat it for several' -r
 complete -c syncline -n "__fish_syncline_using_subcommand run" -l backup -d 'A folder, s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH' -r
 complete -c syncline -n "__fish_syncline_using_subcommand run" -l key-file -d 'Encrypts the backup with the key in this file' -r
 complete -c syncline -n "__fish_syncline_using_subcommand run" -s c -l config -d 'A configuration with one or more mirrors, or its folder' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand run" -l data-dir -d 'Where Syncline keeps its own copy. Default with --mirror: FILE-syncline' -r
 complete -c syncline -n "__fish_syncline_using_subcommand run" -l listen -d 'Opens a client address, for reads and followers' -r
 complete -c syncline -n "__fish_syncline_using_subcommand run" -l admin-listen -d 'Opens an admin address, for `status` and metrics. Without --listen or tokens, it serves nothing else' -r
-complete -c syncline -n "__fish_syncline_using_subcommand run" -l wait -d 'How long to wait for another `run` with the same backup or file to end. With 0, takes the backup over at once' -r
+complete -c syncline -n "__fish_syncline_using_subcommand run" -l wait -d 'How long to wait for another `run` with the same backup or file to end. With 0, takes the backup over at once. With `forever`, this is a standby. In a cluster, also how long the command may take to listen' -r
 complete -c syncline -n "__fish_syncline_using_subcommand run" -l log-format -d 'How log lines are written' -r -f -a "text\t'For people'
 json\t'Prints one JSON object per line'"
 complete -c syncline -n "__fish_syncline_using_subcommand run" -l allow-inexact -d 'Starts the command even if the restored file differs from what the application stored'

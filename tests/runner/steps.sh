@@ -5,7 +5,7 @@ PROGRAM=target/tested/syncline
 
 # These tests run clusters, whose leaders change when a busy machine misses a lease.
 CLUSTER_TESTS='^(cluster|cli::database::cluster|init::running|coordination::served)::|quorum|a_failover$'
-CLUSTER_TESTS+='|^(backup|http|local_only|mirror|releases|sql)::.*a_cluster|^backup::branches::a_wiped'
+CLUSTER_TESTS+='|^(backup|http|init|local_only|mirror|releases|sql)::.*a_cluster|^backup::branches::a_wiped'
 
 # This fault test waits for four minutes, so it runs beside the others.
 SLOW_LINK_TEST=a_thin_line_takes_at_most_twice_the_time_of_its_bytes

@@ -93,13 +93,14 @@ impl Operator {
         })
     }
 
-    /// Runs a line that contains `syncline serve`, until the test ends.
+    /// Runs a line that contains `syncline serve` or `syncline run`, until the test ends.
     pub fn serve(&mut self, line: &str) {
         // The node must stay this test's child, and write to the log that a failure prints.
         let line = line.trim_end_matches(" &");
         let line = line.split_once(" 2> ").map_or(line, |(command, _)| command);
         let log = File::options().create(true).append(true).open(self.path("log")).unwrap();
-        let mut shell = self.shell(&line.replace("syncline serve", "exec syncline serve"));
+        let line = line.replace("syncline serve", "exec syncline serve");
+        let mut shell = self.shell(&line.replace("syncline run", "exec syncline run"));
         self.nodes.push(Running(shell.stderr(log).spawn().unwrap()));
     }
 

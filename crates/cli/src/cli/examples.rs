@@ -82,6 +82,10 @@ const ROWS: &[Row] = &[
                 "--out cluster --node a=https://db1:8080 b=https://db2:8080 c=https://db3:8080",
             ),
             (
+                "Set up failover for an application with its own SQLite file",
+                "--out cluster --mirror app.db --node a=https://m1:7080 b=https://m2:7080 c=https://m3:7080",
+            ),
+            (
                 "Deploy to Kubernetes",
                 "--out cluster --kubernetes shop --image registry.example/syncline:1",
             ),
@@ -342,13 +346,17 @@ const ROWS: &[Row] = &[
     },
     Row {
         command: "run",
-        address: "no node is contacted, and no port is opened unless you set one.",
+        address: "no node is contacted outside a cluster, and no port is opened unless you set one.",
         examples: &[
             (
                 "Run an application, and restore its file first if that is missing",
                 "--mirror app.db --backup s3://backups/app -- ./server --port 8080",
             ),
-            ("Do that for every mirror of a configuration", "-c syncline.toml -- ./server"),
+            (
+                "Hold each answer until the backup has its commits",
+                "--mirror app.db --backup s3://backups/app --publish 80:3000 -- bin/rails server",
+            ),
+            ("Run one node of a cluster", "-c cluster/a --publish 80:3000 -- bin/rails server"),
         ],
     },
     Row {

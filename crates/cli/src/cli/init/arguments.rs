@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
-use syncline_base::net::Address;
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("containers").args(["compose", "kubernetes"]))]
+#[command(group = ArgGroup::new("backed").args(["compose", "kubernetes", "mirror"]).multiple(true))]
 pub struct InitArgs {
     /// A node, and the address at which clients and the other nodes reach it: a=https://db1.example:8080. Give three
     /// or more for a cluster, or one for a single node.
@@ -16,6 +16,10 @@ pub struct InitArgs {
     /// The folder to write.
     #[arg(long, value_name = "DIR", env = "SYNCLINE_DIR", hide_env_values = true)]
     pub out: PathBuf,
+    /// An application's SQLite file, for `syncline run`. A relative path starts from the application's working directory
+    /// on each machine. Repeat it for further files, and name the main one first.
+    #[arg(long, value_name = "FILE", conflicts_with = "renew")]
+    pub(super) mirror: Vec<String>,
     /// Adds the nodes to an existing folder. They join its cluster when they start. For containers, the default is one
     /// node with the next name.
     #[arg(long, conflicts_with_all = ["hosts", "compose", "kubernetes"])]
@@ -46,11 +50,15 @@ pub struct InitArgs {
     /// The containers' image. Default: syncline, under Kubernetes with this program's version as its tag.
     #[arg(long, value_name = "IMAGE", requires = "containers", value_parser = image)]
     pub(super) image: Option<String>,
-    /// The bucket to which the containers back up: s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH.
-    #[arg(long, value_name = "LOCATION", requires = "containers", value_parser = bucket)]
+    /// The bucket to which the containers back up: s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH. With
+    /// --mirror, the same location as for `syncline run`, which may be a folder that all nodes share.
+    #[arg(long, value_name = "LOCATION", requires = "backed", conflicts_with_all = ["add", "renew"])]
     pub(super) backup: Option<String>,
+    /// With --mirror, encrypts the backup with the key in this file. It is copied into each node's folder.
+    #[arg(long, value_name = "FILE", requires = "backup", conflicts_with = "containers")]
+    pub(super) key_file: Option<PathBuf>,
     /// A file with the bucket's credentials, as lines such as AWS_ACCESS_KEY_ID=…. It is copied into the folder.
-    #[arg(long, value_name = "FILE", requires = "backup")]
+    #[arg(long, value_name = "FILE", requires = "backup", conflicts_with = "mirror")]
     pub(super) backup_credentials: Option<PathBuf>,
     /// Adds a token, a PodMonitor and the alert rules for the Prometheus Operator.
     #[arg(long, requires = "containers", conflicts_with = "compose")]
@@ -70,16 +78,5 @@ fn image(text: &str) -> Result<String, &'static str> {
     match text.starts_with(|c: char| c.is_ascii_alphanumeric()) && text.chars().all(is_plain) {
         true => Ok(text.into()),
         false => Err("write an image, such as registry.example/syncline:0.5.0"),
-    }
-}
-
-/// A folder would be lost with its container. The other characters would need quotes in `settings.env`.
-fn bucket(text: &str) -> Result<String, &'static str> {
-    let is_bucket = Address::new(text).has_scheme(&["s3", "gs", "az"]);
-    match is_bucket && !text.contains(|c: char| c.is_whitespace() || "\"'$#\\".contains(c)) {
-        true => Ok(text.into()),
-        false => Err(
-            "write s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH, without spaces, quotes, `$` or `#`",
-        ),
     }
 }

@@ -5,6 +5,7 @@ use std::path::Path;
 use syncline_backup::Place;
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
+use syncline_base::net::Address;
 
 use super::arguments::InitArgs;
 use super::changes::Changes;
@@ -26,7 +27,7 @@ const CREDENTIALS_HEAD: &str = "\
 pub(crate) fn create(changes: &mut Changes, arguments: &InitArgs) -> Result<()> {
     let mut settings = SETTINGS_HEAD.to_owned();
     if let Some(location) = &arguments.backup {
-        Place::parse(location)?;
+        check_bucket(location)?;
         settings += &format!("SYNCLINE__BACKUP__TO={location}\n");
     }
     let read = |file| read_credentials(file, arguments.compose);
@@ -37,6 +38,17 @@ pub(crate) fn create(changes: &mut Changes, arguments: &InitArgs) -> Result<()> 
         CREDENTIALS_HEAD.to_owned() + &credentials.unwrap_or_default(),
     );
     Ok(())
+}
+
+/// A folder would be lost with its container. The other characters would need quotes in [`SETTINGS`].
+fn check_bucket(location: &str) -> Result<()> {
+    let is_bucket = Address::new(location).has_scheme(&["s3", "gs", "az"]);
+    if !is_bucket || location.contains(|c: char| c.is_whitespace() || "\"'$#\\".contains(c)) {
+        let hint = "write s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH, without spaces, quotes, `$` or `#`";
+        let message = "containers cannot back up to the location of --backup";
+        return Err(Error::invalid(codes::ARGUMENT_INVALID, message).hint(hint));
+    }
+    Place::parse(location).map(drop)
 }
 
 /// Takes the lines of a shell script too. Kustomize would keep their `export` and their quotes.

@@ -5,6 +5,7 @@ use std::path::{Component, Path};
 
 use syncline_base::error::Result;
 use syncline_base::net::cluster_folder::{CONFIG, ClusterFolder, NodeName, node_file, unusable};
+use toml::de::DeTable;
 use toml::{Table, Value};
 
 use crate::config::is_managed_preset;
@@ -20,6 +21,8 @@ pub(crate) struct Inherited {
     pub sections: String,
     /// Whether those have the address of a queue, which may include a password.
     pub has_secret: bool,
+    /// Whether they have an application's files, so that the node starts with `run`.
+    pub has_mirrors: bool,
     /// The keys and secrets that they name, by path, if those are in the node's folder.
     pub files: BTreeMap<String, Vec<u8>>,
     /// What was copied, for the operator.
@@ -44,6 +47,7 @@ impl Inherited {
         let databases = managed_databases(config);
         inherited.names.extend(databases.keys().map(|name| format!("[databases.{name}]")));
         inherited.has_secret = databases.values().any(|it| it.get("queue").is_some());
+        inherited.has_mirrors = databases.values().any(|it| it.get("mirror").is_some());
         if !databases.is_empty() {
             sections.insert("databases".into(), Value::Table(databases));
         }
@@ -54,7 +58,8 @@ impl Inherited {
             }
         }
         if !sections.is_empty() {
-            inherited.sections = format!("# Keep these the same on every node.\n{sections}");
+            let text = in_written_order(sections.clone(), &folder.read(node_file(node, CONFIG))?);
+            inherited.sections = format!("# Keep these the same on every node.\n{text}");
         }
 
         let mut cluster = Table::new();
@@ -86,13 +91,35 @@ fn read_config(folder: &ClusterFolder, node: &NodeName) -> Result<Table> {
     })
 }
 
+/// Renders `sections` with their databases in the order of `config`, which is that of an application's files.
+fn in_written_order(mut sections: Table, config: &str) -> String {
+    let Some(Value::Table(databases)) = sections.remove("databases") else {
+        return sections.to_string();
+    };
+    let parsed = DeTable::parse(config).ok();
+    let start_of = |name: &str| {
+        Some(parsed.as_ref()?.get_ref().get("databases")?.get_ref().get(name)?.span().start)
+    };
+    let mut databases = Vec::from_iter(databases);
+    databases.sort_by_key(|(name, _)| start_of(name));
+    let mut text = String::new();
+    for database in databases {
+        let section =
+            Table::from_iter([("databases".into(), Value::Table(Table::from_iter([database])))]);
+        text += &format!("{section}\n");
+    }
+    text + &sections.to_string()
+}
+
 /// Any other database belongs to its node alone, and a second one with its settings could be a second writer.
 fn managed_databases(config: &Table) -> Table {
     let mut databases =
         config.get("databases").and_then(Value::as_table).cloned().unwrap_or_default();
     databases.retain(|_, database| {
         let text = |key| database.get(key).and_then(Value::as_str);
-        is_managed_preset(text("preset"), text("acknowledge"))
+        // A source implies the preset.
+        let preset = text("preset").or(database.get("mirror").map(|_| "mirror"));
+        is_managed_preset(preset, text("acknowledge"))
     });
     for database in databases.iter_mut().filter_map(|(_, database)| database.as_table_mut()) {
         database.retain(|key, _| !OWN_FILES.contains(&key));

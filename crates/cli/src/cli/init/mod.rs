@@ -11,6 +11,7 @@ mod compose;
 mod environment;
 mod inherited;
 mod kubernetes;
+mod mirrors;
 mod node_config;
 mod plan;
 mod report;
@@ -31,6 +32,7 @@ use super::token;
 use authority::{Authority, DAY, Validity};
 use changes::{Changes, LockedFolder};
 use inherited::Inherited;
+use mirrors::Mirrors;
 use node_config::Membership;
 use plan::NewNode;
 use report::Report;
@@ -40,6 +42,7 @@ pub(crate) use arguments::InitArgs;
 const LIST_HEAD: &str = "# The nodes of this folder. Commands read it through SYNCLINE_DIR; the nodes do not need it.\n\n";
 
 pub(crate) fn run(arguments: &InitArgs) -> Outcome {
+    mirrors::check_options(arguments)?;
     let now = SystemTime::now();
     let validity = Validity { now, expires: now + DAY * u32::from(arguments.days) };
     let report = if arguments.renew {
@@ -57,6 +60,7 @@ fn create(arguments: &InitArgs, validity: Validity) -> Result<Report, Failure> {
     new_path::check("--out", &arguments.out)?;
     let mut list = plan::new_list(arguments)?;
     let nodes = plan::add_nodes(&mut list, arguments)?;
+    let mirrors = Mirrors::of(arguments)?;
     let admin_token = token::random()?;
     let node_token = token::random()?;
     let mut shared = SharedFiles {
@@ -76,9 +80,13 @@ fn create(arguments: &InitArgs, validity: Validity) -> Result<Report, Failure> {
     changes.create_private(ADMIN_TOKEN, format!("{admin_token}\n"));
     changes.create_public(CA_CERTIFICATE, &shared.authority.pem);
     changes.create_private(CA_KEY, shared.authority.key_pem());
-    let membership = if nodes.len() == 1 { Membership::Single } else { Membership::Founder };
+    let membership =
+        if nodes.len() == 1 { Membership::Single } else { Membership::Founder(mirrors.as_ref()) };
     for node in &nodes {
         shared.create_node(&mut changes, node, &list, membership, validity)?;
+        if let Some(key) = mirrors.as_ref().and_then(|it| it.key.as_ref()) {
+            changes.create_private(node_file(&node.name, mirrors::BACKUP_KEY), key);
+        }
     }
     if list.compose {
         let head = compose::head(arguments.image.as_deref().unwrap_or("syncline"));
@@ -89,7 +97,14 @@ fn create(arguments: &InitArgs, validity: Validity) -> Result<Report, Failure> {
         kubernetes::create(&mut changes, arguments, &list, &nodes)?;
     }
     changes.apply(&LockedFolder::create(&arguments.out)?)?;
-    Ok(Report { list, nodes: names(nodes), expires: validity.expires, copied: Vec::new() })
+    let has_mirrors = mirrors.is_some();
+    Ok(Report {
+        list,
+        nodes: names(nodes),
+        expires: validity.expires,
+        copied: Vec::new(),
+        has_mirrors,
+    })
 }
 
 fn add(arguments: &InitArgs, validity: Validity) -> Result<Report> {
@@ -146,7 +161,8 @@ fn add(arguments: &InitArgs, validity: Validity) -> Result<Report> {
     }
     changes.replace(NODE_LIST, format!("{}\n{}", folder.read(NODE_LIST)?, to_toml(&added)));
     changes.apply(&locked)?;
-    Ok(Report { list, nodes: names(nodes), expires: validity.expires, copied: inherited.names })
+    let Inherited { names: copied, has_mirrors, .. } = inherited;
+    Ok(Report { list, nodes: names(nodes), expires: validity.expires, copied, has_mirrors })
 }
 
 /// The nodes keep their keys, so one file changes for each, and a certificate never meets the wrong key.
@@ -163,7 +179,13 @@ fn renew(arguments: &InitArgs, validity: Validity) -> Result<Report> {
     }
     changes.apply(&locked)?;
     let nodes = folder.list.nodes.keys().cloned().collect();
-    Ok(Report { list: folder.list, nodes, expires: validity.expires, copied: Vec::new() })
+    Ok(Report {
+        list: folder.list,
+        nodes,
+        expires: validity.expires,
+        copied: Vec::new(),
+        has_mirrors: false,
+    })
 }
 
 /// What is the same for every node.

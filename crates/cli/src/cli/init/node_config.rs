@@ -5,6 +5,7 @@ use syncline_base::net::cluster_folder::{
 };
 
 use super::inherited::Inherited;
+use super::mirrors::Mirrors;
 use super::plan::{NewNode, listen_host};
 
 /// How a node finds its cluster.
@@ -13,7 +14,7 @@ pub(crate) enum Membership<'a> {
     /// It is in none.
     Single,
     /// It forms one with all nodes of the list.
-    Founder,
+    Founder(Option<&'a Mirrors>),
     /// It asks the nodes at these addresses, which commas separate.
     Joins(&'a str, &'a Inherited),
 }
@@ -46,13 +47,21 @@ pub(crate) fn render(node: &NewNode, list: &NodeList, membership: Membership<'_>
         Membership::Single => {
             main("preset = \"readers\"                   # one writer, which syncs each write")
         }
-        Membership::Founder => main(
+        Membership::Founder(Some(mirrors)) => mirrors.sections.clone(),
+        Membership::Founder(None) => main(
             "preset = \"quorum\"                    # a write is done when most copies have it",
         ),
         Membership::Joins(_, inherited) => inherited.sections.clone(),
     };
+    let start = match membership {
+        Membership::Founder(Some(_))
+        | Membership::Joins(_, Inherited { has_mirrors: true, .. }) => {
+            "run this in your application's directory:\n# syncline run -c FOLDER --publish 80:3000 -- COMMAND"
+        }
+        _ => "run `syncline serve` in it.",
+    };
     format!(
-        r#"# Node {name}. Copy this folder to its machine, and run `syncline serve` in it.
+        r#"# Node {name}. Copy this folder to its machine, and {start}
 
 [node]
 name = "{name}"
@@ -80,7 +89,7 @@ node_token_file = "{NODE_TOKEN}"       # what this node sends to the others
 fn cluster_section(list: &NodeList, membership: Membership<'_>) -> String {
     match membership {
         Membership::Single => String::new(),
-        Membership::Founder => {
+        Membership::Founder(_) => {
             let members =
                 list.nodes.iter().map(|(name, node)| format!("\"{name}\" = {:?}", node.url));
             let members = members.collect::<Vec<_>>().join(", ");

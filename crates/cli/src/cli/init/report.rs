@@ -14,6 +14,12 @@ use super::arguments::InitArgs;
 use super::{compose, kubernetes};
 use crate::cli::output::{print, print_line, short};
 
+const APPLICATION_NOTE: &str = "\
+Start each node in your application's working directory. COMMAND starts the application
+at 127.0.0.1:3000, and its clients connect to port 80 of any node. Only one node may have
+the application's files at the first start. Nodes on one machine need their own ports and files.
+";
+
 pub(crate) struct Report {
     pub list: NodeList,
     /// The nodes that are new, or have new certificates.
@@ -21,6 +27,8 @@ pub(crate) struct Report {
     pub expires: SystemTime,
     /// The settings and files that new nodes have taken from an existing one.
     pub copied: Vec<String>,
+    /// Whether the new nodes start with `run`.
+    pub has_mirrors: bool,
 }
 
 impl Report {
@@ -61,6 +69,9 @@ impl Report {
         }
         if arguments.kubernetes.is_some() && !kubernetes::has_only_pods(&self.list) {
             text += "These nodes are not the pods of a StatefulSet, so the folder has only their Secret.\n";
+        }
+        if self.has_mirrors {
+            text += &format!("\n{APPLICATION_NOTE}");
         }
         text += "\nNext:\n";
         for command in next {
@@ -129,10 +140,22 @@ impl Report {
                     let local = if is_ambiguous { format!("./{own}") } else { own };
                     commands
                         .push(quoting::command("scp -rp {} {}", &[&local, &format!("{remote}:")]));
-                    commands.push(
-                        quoting::command("syncline serve -c {}", &[name])
-                            + &format!("   # on {host}"),
-                    );
+                    let start = match self.has_mirrors {
+                        true => quoting::command(
+                            "syncline run -c ~/{} --publish 80:3000 -- COMMAND",
+                            &[name],
+                        ),
+                        false => quoting::command("syncline serve -c {}", &[name]),
+                    };
+                    commands.push(format!("{start}   # on {host}"));
+                }
+                _ if self.has_mirrors => {
+                    let own = folder.join(name.as_str());
+                    let absolute = std::path::absolute(&own).unwrap_or(own);
+                    commands.push(quoting::command(
+                        "syncline run -c {} --publish 80:3000 -- COMMAND   # in a terminal of its own",
+                        &[&absolute.display()],
+                    ));
                 }
                 _ => commands.push(quoting::command(
                     "syncline serve -c {}   # in a terminal of its own",

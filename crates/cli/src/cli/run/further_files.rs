@@ -15,7 +15,8 @@ use crate::config::{Config, real_path};
 /// Names that the first file's database or its backup uses.
 const TAKEN: [&str; 2] = ["main", "leases"];
 
-fn name_of(file: &Path) -> String {
+/// The name of the file's database, and of its backup's folder.
+pub(crate) fn name_of(file: &Path) -> String {
     let stem = file.file_stem().unwrap_or_default().to_string_lossy();
     let name = stem.replace(|it: char| !it.is_ascii_alphanumeric() && it != '-', "_");
     let is_taken = TAKEN.iter().chain(RESERVED.iter()).any(|it| it.eq_ignore_ascii_case(&name));
@@ -34,7 +35,7 @@ pub(super) fn add(config: &mut Config, files: &[String]) -> Result<()> {
                     if is_same_file { "is named twice" } else { "has the name of another file" };
                 return Err(Error::invalid(
                     codes::CONFIG_CONFLICT,
-                    format!("--mirror {file} {what}"),
+                    format!("the file {file} {what}"),
                 )
                 .hint(
                     "name each file once; for files with equal names, use a configuration with -c",

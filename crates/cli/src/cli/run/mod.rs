@@ -48,7 +48,8 @@ use super::{configure, container, log, plain_links, supervisor};
 use crate::config::Config;
 pub(crate) use arguments::RunArgs;
 use child::{Child, SignalInbox, cannot_run};
-use ports::{Ports, as_standby};
+pub(super) use further_files::name_of as further_file_name;
+use ports::Ports;
 use supervision::{Ended, Started, Supervision};
 use turn::{Leases, lock_source};
 

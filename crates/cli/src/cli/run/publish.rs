@@ -54,11 +54,19 @@ pub(super) fn check(published: &[PublishedPort], config: &Config) -> Result<()> 
         published.iter().any(|it| it.application == address.port)
     };
     let Some((key, address)) = listening.find(is_taken) else { return Ok(()) };
+    let hint = if is_member && key != "--publish" {
+        String::from(
+            "let the application listen at another port, and name that in --publish, as in 80:3000; or give the \
+             nodes other ports: `syncline init --node NAME=https://HOST:7080` writes a new cluster with them",
+        )
+    } else {
+        "give the application a port of its own, as in --publish 80:3000".into()
+    };
     Err(Error::invalid(
         codes::CONFIG_CONFLICT,
         format!("{key} and the application both have the port {}", address.port),
     )
-    .hint("give the application a port of its own, as in --publish 80:3000"))
+    .hint(hint))
 }
 
 /// Whether a process listens there.
