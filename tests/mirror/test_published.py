@@ -65,7 +65,7 @@ def held_uploads(store):
     released = threading.Event()
 
     def hold(request):
-        if request.command == "PUT" and "/segments/" in request.key and "/jobs/" not in request.key:
+        if request.command == "PUT" and "/commits/" in request.key and "/jobs/" not in request.key:
             released.wait()
 
     store.fault = hold

@@ -35,7 +35,8 @@ pub(super) async fn accept(
     loop {
         let accepted = tokio::select! {
             accepted = socket.accept() => accepted,
-            _ = stage.wait_for(|stage| *stage != ServerStage::Serving) => return,
+            // The port must be free by the time that the server counts as stopped.
+            _ = stage.wait_for(|stage| *stage != ServerStage::Serving) => return drop(socket),
         };
         match accepted {
             Ok((stream, from)) => admit((stream, from.ip()), listener, &node, &answering),

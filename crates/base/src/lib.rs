@@ -10,6 +10,7 @@ pub mod error;
 pub mod finding;
 pub mod functions;
 pub mod max_delete;
+mod mutex;
 pub mod net;
 pub mod pacing;
 pub mod progress;
@@ -22,3 +23,5 @@ pub mod sqlite_format;
 pub mod test_hooks;
 pub mod uptime;
 pub mod wire_error;
+
+pub use mutex::lock;

@@ -22,6 +22,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::{fmt, fs};
 
+use syncline_base::codes;
+use syncline_base::error::Error;
+
 /// The bytes of a file system.
 pub struct Capacity {
     /// What an ordinary user may still take.
@@ -288,6 +291,24 @@ fn file_system(path: &Path) -> Option<u32> {
 #[cfg(not(target_os = "linux"))]
 fn file_system(_path: &Path) -> Option<u32> {
     None
+}
+
+/// `DISK_FULL`, if that is the cause.
+pub fn disk_full(what: &str, error: &io::Error) -> Option<Error> {
+    (error.kind() == io::ErrorKind::StorageFull).then(|| {
+        Error::unavailable(codes::DISK_FULL, format!("{what}: {error}"))
+            .hint("free space on the disk that holds the data directory")
+    })
+}
+
+pub fn io_failed(what: &str) -> impl Fn(io::Error) -> Error + '_ {
+    move |error| {
+        let refused = || {
+            Error::unavailable(codes::DATA_DIR_UNAVAILABLE, format!("{what}: {error}"))
+                .hint("check that the directory exists, and the owner and permissions of the directory and its files")
+        };
+        disk_full(what, &error).unwrap_or_else(refused)
+    }
 }
 
 #[cfg(test)]

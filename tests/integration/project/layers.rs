@@ -18,7 +18,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "base",
         &[
-            "error test_hooks uptime",
+            "error mutex test_hooks uptime",
             "codes quantity quoting backoff spelling progress max_delete",
             "buffers background pacing reloading wire_error finding",
             "runtime",

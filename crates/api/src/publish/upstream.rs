@@ -2,12 +2,13 @@
 
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use syncline_base::change::member::Contact;
+use syncline_base::lock;
 use syncline_base::net::Peers;
 use syncline_base::net::http::HttpSocket;
 use syncline_base::net::http_client::websocket;
@@ -53,10 +54,6 @@ pub(super) struct Lent {
     pub upstream: Arc<Upstream>,
     /// None only while it is being opened.
     connection: Option<Connection>,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no panic while held")
 }
 
 impl Upstream {

@@ -25,6 +25,9 @@ use syncline_base::change::{Tag, Timestamp};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 use syncline_base::net::run_blocking;
+use syncline_manager::Manager;
+use syncline_manager::duty::ElectionInput;
+use syncline_manager::report::Activity;
 use syncline_protocol::acknowledge::confirmations::Confirmed;
 use syncline_protocol::order::grant::{
     self, ElectionBlocker, EpochRecord, Grant, Mandate, PreVoteReply,
@@ -33,9 +36,7 @@ use syncline_store::Source;
 use syncline_transport::message::PeerRequest;
 
 use super::founding::ApplicationFile;
-use super::manager::Manager;
-use super::manager::duty::ElectionInput;
-use super::manager::report::Activity;
+use super::placed::restore_point;
 use crate::backup::recover_as_candidate;
 use crate::database::Database;
 use crate::database::verdict::Finding;
@@ -91,7 +92,7 @@ impl Candidacy {
         }
         // A restored copy has epochs of its own, and the term of step 2 must be above those.
         if self.is_database_new(&ballots)? {
-            let point = manager.restore_point(name, &self.record)?;
+            let point = restore_point(manager, name, &self.record)?;
             if point.is_none() && self.record.has_begun() && self.mandate != Mandate::AcceptLoss {
                 return Err(copy_lost());
             }

@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 
 use syncline_base::error::{Error, Result};
 use syncline_base::{codes, quoting};
+use syncline_manager::directory::ClusterSettings;
+use syncline_manager::report::Neighbour;
+use syncline_manager::unknown_node;
 
-use super::manager::directory::ClusterSettings;
-use super::manager::report::Neighbour;
-use super::manager::unknown_node;
 use super::node::Cluster;
 use super::placed::Operation;
 use super::status::ClusterStatus;

@@ -15,7 +15,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::manager::report::Neighbour;
+use syncline_manager::report::Neighbour;
+
 use super::node::Cluster;
 use super::requests::{FindingsReport, SharedFinding};
 use super::status::{ClusterStatus, DetailsByNode, findings_of};

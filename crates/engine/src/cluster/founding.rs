@@ -5,8 +5,8 @@ use std::sync::atomic::AtomicBool;
 use syncline_backup::Scratch;
 use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
+use syncline_manager::report::Neighbour;
 
-use super::manager::report::Neighbour;
 use crate::application::{Launch, build_first_copy};
 use crate::database::Database;
 use crate::options::Role;

@@ -1,4 +1,4 @@
-//! A node's databases under a cluster's manager.
+//! A node's databases under a cluster's [manager](syncline_manager).
 //!
 //! | file | subject |
 //! | --- | --- |
@@ -8,9 +8,7 @@
 //! | `candidacy`, `election` | the steps of becoming the leader; whose acks count in a granted epoch |
 //! | `application`, `founding` | the files of `syncline run`: who runs the command; their first epoch |
 //! | `idle`, `sleep` | which databases sleep, where a node has many; a database without threads and open files |
-//! | `manager`, `raft` | each database's epoch, members and leader; the consensus group that keeps them |
 //! | `placed` | databases that are created at run time: their copies, and how they move |
-//! | `change_log` | which keys of the register or of the reports have changed |
 //! | `operations`, `requests` | what operators and other nodes ask for; the messages for that |
 //! | `verify` | checks another node's copy for an operator |
 //! | `drain` | whether the copies of a node have somewhere to go |
@@ -23,18 +21,15 @@
 
 mod application;
 mod candidacy;
-mod change_log;
 mod drain;
 mod election;
 mod findings;
 mod founding;
 mod hosted;
 mod idle;
-pub mod manager;
 mod node;
 mod operations;
 mod placed;
-mod raft;
 mod recovery;
 mod requests;
 mod reset;

@@ -12,12 +12,12 @@ use syncline_base::change::Position;
 use syncline_base::change::member::term_of;
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
+use syncline_manager::duty::ElectionInput;
+use syncline_manager::report::{Activity, Neighbour};
 use syncline_protocol::order::placement::name_in;
 use syncline_store::sqlite::ReadConnection;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::manager::duty::ElectionInput;
-use super::manager::report::{Activity, Neighbour};
 use super::node::Cluster;
 use super::placed::on_thread;
 use super::requests::NodeRequest;

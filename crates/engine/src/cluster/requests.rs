@@ -10,8 +10,8 @@ use syncline_base::change::Timestamp;
 use syncline_base::change::member::Contact;
 use syncline_base::error::Result;
 use syncline_base::wire_error::WireError;
+use syncline_manager::{MANAGER, Manager, call_json, changes_voters, from_json};
 
-use super::manager::{MANAGER, Manager, call_json, changes_voters, from_json};
 use crate::database::verdict::Finding;
 use crate::mirror::published::ApplicationStatus;
 

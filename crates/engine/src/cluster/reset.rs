@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
+use syncline_manager::FormerCluster;
+use syncline_manager::raft::RaftFile;
 use syncline_store::disk::{Disk, NativeDisk};
 
-use super::manager::FormerCluster;
 use super::node::{Cluster, MANAGER_FILE, lock_voter};
-use super::raft::RaftFile;
 use crate::replica::files::{beside, io_failed, random};
 
 pub struct ResetOutcome {

@@ -10,14 +10,14 @@ use syncline_base::change::member::{Contact, EPOCHS_PER_TERM};
 use syncline_base::error::Kind;
 use syncline_base::net::http_client::websocket::is_token_refused;
 use syncline_base::quoting;
+use syncline_manager::duty::ElectionInput;
+use syncline_manager::presence::{OF_ANOTHER_CLUSTER, REJOIN};
+use syncline_manager::report::{Activity, Neighbour};
 use syncline_protocol::acknowledge::Level;
 use syncline_protocol::order::grant::EpochRecord;
 use syncline_protocol::order::placement::name_in;
 
 use super::candidacy::{loss_possible, lost_copy};
-use super::manager::duty::ElectionInput;
-use super::manager::presence::{OF_ANOTHER_CLUSTER, REJOIN};
-use super::manager::report::{Activity, Neighbour};
 use super::node::Cluster;
 use super::recovery::indispensable_nodes;
 use super::requests::{CopyDetails, FindingsReport, NODE};

@@ -11,18 +11,18 @@ use std::time::{Duration, Instant};
 
 use syncline_base::change::Version;
 use syncline_base::change::member::{Contact, MemberId, term_of};
+use syncline_manager::Manager;
+use syncline_manager::agreement::outvoted;
+use syncline_manager::directory::{NodeSettings, Settings};
+use syncline_manager::duty::{ElectionAction, ElectionInput};
+use syncline_manager::presence::Watched;
+use syncline_manager::report::{Activity, CopyReport, Neighbour, Outvoted};
 use syncline_protocol::order::grant::EpochRecord;
 use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::candidacy::Candidacy;
 use super::hosted::{Hosted, failover_time};
-use super::manager::Manager;
-use super::manager::agreement::outvoted;
-use super::manager::directory::{NodeSettings, Settings};
-use super::manager::duty::{ElectionAction, ElectionInput};
-use super::manager::presence::Watched;
-use super::manager::report::{Activity, CopyReport, Neighbour, Outvoted};
 use crate::state::leadership::{FOLLOWER_SILENCE, latest_shared};
 
 const TURNS_PER_LEASE: u32 = 10;

@@ -23,12 +23,12 @@ use syncline_base::change::member::Contact;
 use syncline_base::change::{Clock, SystemClock, Timestamp};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
+use syncline_manager::report::NodeTraits;
+use syncline_manager::{Manager, from_json, to_json};
 use syncline_store::disk::NativeDisk;
 use syncline_transport::channel::Lane;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::manager::report::NodeTraits;
-use super::manager::{Manager, from_json, to_json};
 use super::placed::on_thread;
 use super::requests::{NODE, NodeRequest};
 use crate::database::verdict::{Grade, Verdict};

@@ -5,10 +5,10 @@ use std::time::Duration;
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 use syncline_base::wire_error::WireError;
+use syncline_manager::unknown_node;
 use syncline_protocol::heal::recount::VerifyReport;
 use tokio::task::spawn_blocking;
 
-use super::manager::unknown_node;
 use super::node::Cluster;
 use super::requests::NodeRequest;
 use crate::database::verify::VerifyMode;

@@ -12,10 +12,10 @@ use std::sync::Mutex;
 
 use serde::{Deserialize, Serialize};
 use syncline_base::error::Result;
+use syncline_base::lock;
 use syncline_base::net::http::Target;
 
 use super::file::{IfDamaged, StateFile, json};
-use super::mutex::lock;
 use crate::options::DatabaseOptions;
 
 /// Of each kind. The oldest make room.

@@ -16,10 +16,10 @@ use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 use syncline_base::error::Error;
+use syncline_base::lock;
 use syncline_store::disk::Disk;
 
 use super::file::{IfDamaged, StateFile, json};
-use super::mutex::lock;
 use crate::options::DatabaseOptions;
 
 const FILE: &str = "damage";

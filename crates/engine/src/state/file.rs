@@ -9,9 +9,9 @@ use std::str::FromStr;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 use syncline_store::disk::Disk;
+pub(crate) use syncline_store::disk::{disk_full, io_failed};
 
 use crate::options::DatabaseOptions;
 
@@ -122,28 +122,11 @@ impl<'a, T> StateFile<'a, T> {
     }
 }
 
-/// `DISK_FULL`, if that is the cause.
-pub(crate) fn disk_full(what: &str, error: &io::Error) -> Option<Error> {
-    (error.kind() == io::ErrorKind::StorageFull).then(|| {
-        Error::unavailable(codes::DISK_FULL, format!("{what}: {error}"))
-            .hint("free space on the disk that holds the data directory")
-    })
-}
-
-pub(crate) fn io_failed(what: &str) -> impl Fn(io::Error) -> Error + '_ {
-    move |error| {
-        let refused = || {
-            Error::unavailable(codes::DATA_DIR_UNAVAILABLE, format!("{what}: {error}"))
-                .hint("check that the directory exists, and the owner and permissions of the directory and its files")
-        };
-        disk_full(what, &error).unwrap_or_else(refused)
-    }
-}
-
 #[cfg(test)]
 pub(crate) mod tests {
     use std::sync::Arc;
 
+    use syncline_base::codes;
     use syncline_store::vfs::{Fault, FaultError, FaultOn, MemoryDisk, Times};
 
     use super::*;

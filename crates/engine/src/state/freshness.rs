@@ -4,8 +4,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use syncline_base::change::Timestamp;
-
-use super::mutex::lock;
+use syncline_base::lock;
 
 /// The age is measured on both clocks, and the larger one counts: the wall clock can be set back, and the monotonic
 /// clock stops while the machine is suspended.

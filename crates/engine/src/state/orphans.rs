@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 
 use syncline_base::change::Position;
 use syncline_base::error::Result;
+use syncline_base::lock;
 
 use super::file::{IfDamaged, StateFile, json};
-use super::mutex::lock;
 use crate::options::DatabaseOptions;
 
 /// A migration has put the replacement in its place by then.

@@ -6,9 +6,8 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use syncline_base::change::Timestamp;
+use syncline_base::lock;
 use syncline_store::sqlite::outline::without_literals;
-
-use super::mutex::lock;
 
 /// A faster statement costs one comparison.
 const SLOW: Duration = Duration::from_millis(1);

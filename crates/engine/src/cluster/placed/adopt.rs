@@ -17,15 +17,15 @@ use futures_util::StreamExt;
 use syncline_backup::fleet::{Lists, placement_of};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
+use syncline_manager::FormerDatabase;
+use syncline_manager::raft::Swap;
+use syncline_manager::report::{Activity, Neighbour};
 use syncline_protocol::order::grant::EpochRecord;
 use syncline_protocol::order::placement::{Existence, PlacedId, Placement, key_of, keys_of};
 
 use super::Placed;
 use super::backup_list::on_thread;
 use super::copy::LocalCopy;
-use crate::cluster::manager::FormerDatabase;
-use crate::cluster::manager::report::{Activity, Neighbour};
-use crate::cluster::raft::Swap;
 use crate::cluster::requests::NodeRequest;
 use crate::replica::files::random;
 use crate::state::lock;

@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use syncline_backup::fleet::folder_of;
+use syncline_manager::raft::Swap;
 use syncline_protocol::order::grant::EpochRecord;
 use syncline_protocol::order::placement::keys_of;
 use tokio::time::{sleep, timeout};
 
 use super::Placed;
 use crate::backup::record::BackupRecord;
-use crate::cluster::raft::Swap;
 use crate::state::lock;
 
 const SWAPS_AT_ONCE: usize = 64;

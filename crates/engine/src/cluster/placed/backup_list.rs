@@ -13,13 +13,13 @@ use syncline_backup::incomplete::{incomplete, timed_out};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 use syncline_base::net::Address;
+use syncline_manager::report::Neighbour;
 use syncline_protocol::order::grant::EpochRecord;
 use syncline_protocol::order::remarks::Remarks;
 
 use super::Placed;
 use super::fleet_backup::Keeper;
 use crate::backup::plan::{mismatch_file, set_mismatches_aside};
-use crate::cluster::manager::report::Neighbour;
 use crate::database::verdict::{Finding, Grade, Verdict};
 use crate::leader::introductions::address_proof;
 use crate::state::lock;

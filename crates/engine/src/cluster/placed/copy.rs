@@ -30,6 +30,7 @@ use std::time::{Duration, Instant, SystemTime};
 use syncline_base::backoff::Backoff;
 use syncline_base::change::member::MemberId;
 use syncline_base::error::Error;
+use syncline_manager::report::{Activity, CopyReport};
 use syncline_protocol::order::grant::EpochRecord;
 use syncline_protocol::order::placement::{Existence, Placement};
 
@@ -37,7 +38,6 @@ use super::idle_backup::IdleBackup;
 use crate::backup::record::BackupRecord;
 use crate::cluster::candidacy::lost_copy;
 use crate::cluster::hosted::Hosted;
-use crate::cluster::manager::report::{Activity, CopyReport};
 use crate::database::verdict::{Finding, undone_writes};
 use crate::state::corruption::is_sqlite_corruption;
 use crate::state::health::State;

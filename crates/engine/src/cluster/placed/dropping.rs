@@ -16,14 +16,14 @@ use serde::{Deserialize, Serialize};
 use syncline_base::change::member::Contact;
 use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
+use syncline_manager::duty::ElectionInput;
+use syncline_manager::report::Activity;
 use syncline_protocol::order::grant::EpochRecord;
 use syncline_protocol::order::placement::{Existence, Placement, keys_of, name_in};
 
 use super::local_only::{Obstacle, Obstacles, Operation, describe, refuse};
 use super::operations::{name_taken, outcome_unknown};
 use super::{DatabaseEntry, Patience, Placed, unknown_database};
-use crate::cluster::manager::duty::ElectionInput;
-use crate::cluster::manager::report::Activity;
 use crate::cluster::requests::NodeRequest;
 use crate::database::Database;
 use crate::state::lock;

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use syncline_base::change::Epoch;
 use syncline_base::change::member::EPOCHS_PER_TERM;
+use syncline_manager::report::Activity;
 use syncline_protocol::order::placement::name_in;
 use tokio::time::timeout;
 
 use super::{Patience, Placed};
-use crate::cluster::manager::report::Activity;
 use crate::state::lock;
 
 /// However long the lease is, a frozen manager must not delay `database list` until that command times out.

@@ -16,6 +16,7 @@ use syncline_backup::fleet::{Cuts, Halves, History, halves_in};
 use syncline_base::change::{Timestamp, Version};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
+use syncline_manager::report::Neighbour;
 use syncline_protocol::order::grant::EpochRecord;
 use syncline_protocol::order::placement::name_in;
 use syncline_store::sqlite::ReadConnection;
@@ -23,7 +24,6 @@ use tokio::time::{sleep, timeout};
 
 use super::Placed;
 use super::backup_list::on_thread;
-use crate::cluster::manager::report::Neighbour;
 use crate::cluster::requests::NodeRequest;
 use crate::database::Database;
 use crate::options::DatabaseOptions;

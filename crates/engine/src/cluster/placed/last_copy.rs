@@ -14,6 +14,10 @@ use std::sync::Arc;
 
 use syncline_base::change::member::Contact;
 use syncline_base::error::Result;
+use syncline_manager::directory::PlacedRecord;
+use syncline_manager::duty::ElectionInput;
+use syncline_manager::plan::Availability;
+use syncline_manager::raft::Swap;
 use syncline_protocol::order::grant::{EpochRecord, Grant};
 use syncline_protocol::order::placement::Placement;
 use tokio::task::spawn_blocking;
@@ -21,10 +25,6 @@ use tokio::task::spawn_blocking;
 use super::Placed;
 use super::folder::Folder;
 use crate::cluster::hosted::Hosted;
-use crate::cluster::manager::directory::PlacedRecord;
-use crate::cluster::manager::duty::ElectionInput;
-use crate::cluster::manager::plan::Availability;
-use crate::cluster::raft::Swap;
 
 /// While the nodes stay the same, idle databases are looked at only once in so many leases.
 const LEASES_PER_SWEEP: u32 = 30;

@@ -5,13 +5,13 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use syncline_base::error::Result;
 use syncline_base::net::Address;
+use syncline_manager::directory::PlacedRecord;
+use syncline_manager::duty::ElectionInput;
+use syncline_manager::report::Neighbour;
 use syncline_protocol::order::placement::{Existence, Placement, name_in};
 
 use super::{Placed, unknown_database};
 use crate::cluster::hosted::failover_time;
-use crate::cluster::manager::directory::PlacedRecord;
-use crate::cluster::manager::duty::ElectionInput;
-use crate::cluster::manager::report::Neighbour;
 use crate::cluster::node::Cluster;
 use crate::cluster::status::{describe, problem_of};
 use crate::database::Database;

@@ -22,13 +22,13 @@ use syncline_backup::incomplete::FINISH_TIMEOUT;
 use syncline_base::change::member::term_of;
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
+use syncline_manager::report::Neighbour;
 use syncline_protocol::order::grant::EpochRecord;
 use syncline_protocol::order::placement::{Existence, name_in};
 use tokio::task::spawn_blocking;
 
 use super::Placed;
 use super::folder::Folder;
-use crate::cluster::manager::report::Neighbour;
 use crate::cluster::requests::NodeRequest;
 use crate::database::Database;
 use crate::local_only::{Lack, LocalOnly, OnFailure};

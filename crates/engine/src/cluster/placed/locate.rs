@@ -7,14 +7,14 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
+use syncline_manager::directory::PlacedRecord;
+use syncline_manager::duty::ElectionInput;
+use syncline_manager::report::{Activity, Neighbour};
 use syncline_protocol::order::placement::{Existence, is_key, keys_of, name_in};
 
 use super::copy::FAILED_COPY_HINT;
 use super::{Patience, Placed, unknown_database};
 use crate::cluster::hosted::Hosted;
-use crate::cluster::manager::directory::PlacedRecord;
-use crate::cluster::manager::duty::ElectionInput;
-use crate::cluster::manager::report::{Activity, Neighbour};
 use crate::database::Database;
 use crate::database::lookup::{Location, RemoteCopy};
 use crate::state::lock;

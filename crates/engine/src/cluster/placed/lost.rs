@@ -12,12 +12,12 @@
 
 use syncline_base::error::Result;
 use syncline_base::net::run_blocking;
+use syncline_manager::duty::ElectionInput;
 use syncline_protocol::order::grant::EpochRecord;
 use syncline_protocol::order::placement::RestorePoint;
 
 use super::{Placed, PlacedOptions};
 use crate::cluster::candidacy::copy_lost;
-use crate::cluster::manager::duty::ElectionInput;
 
 impl PlacedOptions {
     pub(super) fn restores_lost(&self) -> bool {

@@ -84,13 +84,13 @@ use syncline_backup::Place;
 use syncline_backup::fleet::folder_of;
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
+use syncline_manager::Manager;
 use syncline_protocol::acknowledge::Level;
 use syncline_protocol::order::placement::{Placement, name_in};
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinSet;
 
 use super::hosted::HostedSet;
-use super::manager::Manager;
 use crate::options::{BackingPlace, DatabaseOptions, FormatUpgrade};
 pub(super) use backup_list::on_thread;
 use copy::LocalCopy;
@@ -101,6 +101,7 @@ pub use listing::DatabaseEntry;
 pub use listing::{ListQuery, LocalCopies};
 pub(super) use local_only::Operation;
 pub use operations::CreateRequest;
+pub(super) use restoring::restore_point;
 
 /// Creations that may be under way at one node.
 const MAX_CREATIONS: usize = 64;

@@ -8,15 +8,15 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use futures_util::future::join_all;
+use syncline_manager::directory::PlacedRecord;
+use syncline_manager::duty::ElectionInput;
+use syncline_manager::plan::{Movable, Planner, Site};
+use syncline_manager::raft::Swap;
+use syncline_manager::report::{Activity, Neighbour};
 use syncline_protocol::order::grant::EpochRecord;
 use syncline_protocol::order::placement::Existence;
 
 use super::Placed;
-use crate::cluster::manager::directory::PlacedRecord;
-use crate::cluster::manager::duty::ElectionInput;
-use crate::cluster::manager::plan::{Movable, Planner, Site};
-use crate::cluster::manager::report::{Activity, Neighbour};
-use crate::cluster::raft::Swap;
 use crate::state::lock;
 
 /// Moves that are under way in the whole cluster.

@@ -6,18 +6,18 @@ use std::time::{Duration, Instant};
 
 use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
+use syncline_manager::agreement::{TEMPLATE, differs_from_most, outvoted_key};
+use syncline_manager::directory::{PlacedRecord, name_key};
+use syncline_manager::duty::ElectionInput;
+use syncline_manager::plan::{Availability, Planner, Site};
+use syncline_manager::raft::Swap;
+use syncline_manager::report::{Activity, Neighbour};
+use syncline_manager::{check_reachable, unknown_node};
 use syncline_protocol::order::grant::EpochRecord;
 use syncline_protocol::order::placement::{Existence, PlacedId, Placement, is_name};
 
 use super::{DatabaseEntry, MAX_CREATIONS, Operation, Patience, Placed, unknown_database};
-use crate::cluster::manager::agreement::{TEMPLATE, differs_from_most, outvoted_key};
-use crate::cluster::manager::directory::{PlacedRecord, name_key};
-use crate::cluster::manager::duty::ElectionInput;
-use crate::cluster::manager::plan::{Availability, Planner, Site};
-use crate::cluster::manager::report::{Activity, Neighbour};
-use crate::cluster::manager::{check_reachable, unknown_node};
 use crate::cluster::operations::EFFECT_LEASES;
-use crate::cluster::raft::Swap;
 use crate::cluster::requests::FillSource;
 use crate::replica::files::random;
 use crate::state::lock;

@@ -10,14 +10,14 @@ use std::time::Duration;
 use syncline_base::change::Timestamp;
 use syncline_base::error::{Error, Kind, Result};
 use syncline_base::{codes, quoting};
+use syncline_manager::directory::PlacedRecord;
+use syncline_manager::raft::Swap;
 use syncline_protocol::order::grant::EpochRecord;
 use syncline_protocol::order::placement::{Existence, Placement, keys_of, name_in};
 
 use super::local_only::{Operation, describe};
 use super::operations::outcome_unknown;
 use super::{DatabaseEntry, Placed};
-use crate::cluster::manager::directory::PlacedRecord;
-use crate::cluster::raft::Swap;
 use crate::database::verdict::{Grade, Verdict};
 use crate::state::lock;
 

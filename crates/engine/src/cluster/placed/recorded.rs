@@ -7,13 +7,13 @@ use futures_util::future::try_join_all;
 use syncline_backup::fleet::placement_of;
 use syncline_base::error::{Error, Result};
 use syncline_base::{codes, quoting};
+use syncline_manager::report::Neighbour;
 use syncline_protocol::acknowledge::Level;
 use syncline_protocol::acknowledge::confirmations::needed_of;
 use syncline_protocol::order::grant::EpochRecord;
 use syncline_protocol::order::placement::{Placement, name_in};
 
 use super::{Placed, PlacedHandle};
-use crate::cluster::manager::report::Neighbour;
 use crate::database::verdict::{Finding, SEE_CLUSTER_STATUS};
 
 const SWAPS_AT_ONCE: usize = 16;

@@ -18,6 +18,9 @@ use futures_util::future::{join_all, try_join_all};
 use syncline_backup::fleet::{name_in_folder, placement_of};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
+use syncline_manager::Manager;
+use syncline_manager::raft::Swap;
+use syncline_manager::report::Neighbour;
 use syncline_protocol::order::grant::EpochRecord;
 use syncline_protocol::order::placement::{Existence, RestorePoint, is_key, name_in};
 
@@ -26,42 +29,37 @@ use super::backup_list::on_thread;
 use super::restore_plan::Present;
 use crate::backup::ensure_not_in_use;
 use crate::backup::plan::RestorePlan;
-use crate::cluster::manager::Manager;
-use crate::cluster::manager::report::Neighbour;
-use crate::cluster::raft::Swap;
 use crate::state::lock;
 
 const PLAN_KEY: &str = "/restore";
 const SWAPS_AT_ONCE: usize = 16;
 
-impl Manager {
-    fn restore_plan(&self) -> Option<(u64, RestorePlan)> {
-        let register = self.register.borrow();
-        let (revision, text) = register.get(PLAN_KEY)?;
-        Some((revision, serde_json::from_str(text).ok()?))
-    }
+fn stored_plan(manager: &Manager) -> Option<(u64, RestorePlan)> {
+    let register = manager.register.borrow();
+    let (revision, text) = register.get(PLAN_KEY)?;
+    Some((revision, serde_json::from_str(text).ok()?))
+}
 
-    /// Whether a node is going to store a plan.
-    fn expects_restore_plan(&self) -> bool {
-        let nodes = self.presence.nodes();
-        self.revision(PLAN_KEY) == 0 && nodes.iter().any(Neighbour::plans_restores)
-    }
+/// Whether a node is going to store a plan.
+fn expects_restore_plan(manager: &Manager) -> bool {
+    let nodes = manager.presence.nodes();
+    manager.revision(PLAN_KEY) == 0 && nodes.iter().any(Neighbour::plans_restores)
+}
 
-    /// For the first candidate of a database of which no copy exists. Fails while the plan is still to come.
-    pub(in crate::cluster) fn restore_point(
-        &self,
-        key: &str,
-        record: &EpochRecord,
-    ) -> Result<Option<RestorePoint>> {
-        if let Some(placement) = &record.placement {
-            return Ok(placement.restore);
-        }
-        if self.expects_restore_plan() {
-            return Err(Error::retry(codes::NOT_READY, "the restore is being planned")
-                .hint("this needs every node and the backup location"));
-        }
-        Ok(self.restore_plan().and_then(|(_, plan)| plan.points.get(key).copied()))
+/// For the first candidate of a database of which no copy exists. Fails while the plan is still to come.
+pub(in crate::cluster) fn restore_point(
+    manager: &Manager,
+    key: &str,
+    record: &EpochRecord,
+) -> Result<Option<RestorePoint>> {
+    if let Some(placement) = &record.placement {
+        return Ok(placement.restore);
     }
+    if expects_restore_plan(manager) {
+        return Err(Error::retry(codes::NOT_READY, "the restore is being planned")
+            .hint("this needs every node and the backup location"));
+    }
+    Ok(stored_plan(manager).and_then(|(_, plan)| plan.points.get(key).copied()))
 }
 
 impl Placed {
@@ -70,7 +68,7 @@ impl Placed {
         let mut view = lock(&self.fleet_backup);
         let known = view.plan.as_ref().map_or(0, |(revision, _)| *revision);
         if known != self.manager.revision(PLAN_KEY) {
-            view.plan = self.manager.restore_plan().map(|(at, plan)| (at, Arc::new(plan)));
+            view.plan = stored_plan(&self.manager).map(|(at, plan)| (at, Arc::new(plan)));
         }
         view.plan.clone()
     }
@@ -78,7 +76,7 @@ impl Placed {
     /// Whether the backup may have databases that the register has yet to get.
     pub(crate) fn awaits_restore_plan(&self) -> bool {
         // In this order, so that a plan that arrives in between is seen.
-        if !self.is_alone && self.manager.expects_restore_plan() {
+        if !self.is_alone && expects_restore_plan(&self.manager) {
             // A cluster with databases of its own must not wait for a node that is down.
             return self.do_all_answer() || self.manager.directory().placed.is_empty();
         }

@@ -6,10 +6,10 @@
 //! Left out: those that only size a node's memory and files, such as `template.keep_open`.
 
 use syncline_base::quantity::show_duration;
+use syncline_manager::agreement::{LIMITS, TEMPLATE, section_of};
+use syncline_manager::directory::Settings;
 
 use super::{Placed, PlacedOptions};
-use crate::cluster::manager::agreement::{LIMITS, TEMPLATE, section_of};
-use crate::cluster::manager::directory::Settings;
 use crate::options::{DatabaseOptions, Limits};
 
 fn bytes(count: impl std::fmt::Display) -> String {

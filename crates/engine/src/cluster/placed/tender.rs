@@ -10,6 +10,8 @@ use syncline_base::background::{StopSignal, expect_databases};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 use syncline_base::wire_error::WireError;
+use syncline_manager::duty::ElectionInput;
+use syncline_manager::report::{Activity, CopyReport, Neighbour};
 use tokio::task::{JoinSet, spawn_blocking};
 
 use super::Placed;
@@ -19,8 +21,6 @@ use super::folder::Folder;
 use super::idle_backup::at_closing;
 use crate::cluster::hosted::{Demand, Hosted};
 use crate::cluster::idle;
-use crate::cluster::manager::duty::ElectionInput;
-use crate::cluster::manager::report::{Activity, CopyReport, Neighbour};
 use crate::database::Database;
 use crate::local_only::stop::{Closing, finish_all};
 use crate::state::corruption::is_sqlite_corruption;

@@ -3,6 +3,8 @@
 use std::time::{Duration, Instant, SystemTime};
 
 use syncline_base::change::Version;
+use syncline_manager::duty::ElectionInput;
+use syncline_manager::report::{Activity, CopyReport};
 use syncline_protocol::acknowledge::Level;
 use syncline_protocol::order::grant::EpochRecord;
 use syncline_protocol::order::placement::{Existence, Placement};
@@ -10,8 +12,6 @@ use syncline_protocol::order::placement::{Existence, Placement};
 use super::{LocalCopy, Loss, Phase, Progress, Step};
 use crate::backup::record::BackupDuty;
 use crate::cluster::hosted::Demand;
-use crate::cluster::manager::duty::ElectionInput;
-use crate::cluster::manager::report::{Activity, CopyReport};
 
 const RECOUNT_EVERY: Duration = Duration::from_secs(24 * 3600);
 
@@ -282,9 +282,9 @@ fn has_new_level(record: &EpochRecord) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::manager::report::{CopyReports, Neighbour};
     use crate::cluster::placed::copy::Found;
     use syncline_base::change::member::Contact;
+    use syncline_manager::report::{CopyReports, Neighbour};
 
     /// Whether a copy that was just found corrupt is set aside while the other copy reports this activity.
     fn is_set_aside(other: Activity, lease: Duration) -> bool {

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use syncline_base::change::member::{Contact, MemberId, NodeView};
-use syncline_engine::cluster::manager::duty::{ElectionAction, ElectionInput, EpochPolicy};
-use syncline_engine::cluster::manager::report::{Activity, CopyReport, Neighbour};
+use syncline_manager::duty::{ElectionAction, ElectionInput, EpochPolicy};
+use syncline_manager::report::{Activity, CopyReport, Neighbour};
 use syncline_protocol::acknowledge::Level;
 use syncline_protocol::order::grant::{self, EpochRecord, Grant, PreVoteReply};
 

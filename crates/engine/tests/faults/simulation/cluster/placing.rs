@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use syncline_engine::cluster::manager::plan::{Availability, Movable, Planner, Site};
+use syncline_manager::plan::{Availability, Movable, Planner, Site};
 use syncline_protocol::order::placement::{PlacedId, Placement};
 
 use crate::support::{Random, seed_asked_for, sized};

@@ -22,7 +22,7 @@ use super::directory::{ClusterSettings, SETTINGS_KEY};
 use super::group::{Manager, unavailable};
 use super::network::GroupChange;
 use super::report::supported_capabilities;
-use crate::cluster::raft::Swap;
+use crate::raft::Swap;
 
 pub(crate) const MAX_VOTERS: usize = 5;
 
@@ -31,12 +31,12 @@ fn not_upgraded(why: Unsupported<'_>) -> Error {
         .hint("upgrade every node and start it, or remove one that is gone; then repeat this")
 }
 
-pub(crate) fn unknown_node(name: &str) -> Error {
+pub fn unknown_node(name: &str) -> Error {
     Error::invalid(codes::MEMBER_UNKNOWN, format!("the cluster has no node {name:?}"))
         .hint("`syncline cluster status` lists them")
 }
 
-pub(crate) fn check_reachable(database: &str, level: Level, followers: usize) -> Result<()> {
+pub fn check_reachable(database: &str, level: Level, followers: usize) -> Result<()> {
     let needed = needed_of(level, followers);
     if needed <= followers {
         return Ok(());
@@ -66,7 +66,7 @@ impl Manager {
 
     /// Asks every other node of the cluster. Fails with `CLUSTER_NOT_UPGRADED` unless each answers and has the capability.
     #[expect(dead_code, reason = "all supported releases have the same capabilities")]
-    pub async fn ensure_all_support(&self, capability: Capability) -> Result<()> {
+    pub(crate) async fn ensure_all_support(&self, capability: Capability) -> Result<()> {
         let mut others = self.nodes();
         others.retain(|node| node.id != self.contact.id);
         let answers = join_all(others.iter().map(|it| self.introduce(&it.name, &it.url))).await;

@@ -19,26 +19,26 @@ use syncline_base::change::Timestamp;
 use syncline_protocol::order::grant::EpochRecord;
 use syncline_protocol::order::placement::{Existence, Placement, is_key, keys_of};
 
-use crate::cluster::change_log::ChangeLog;
-use crate::cluster::raft::Register;
-use crate::state::lock;
+use crate::change_log::ChangeLog;
+use crate::raft::Register;
+use syncline_base::lock;
 
 pub(crate) const SETTINGS_KEY: &str = "/cluster";
 pub(super) const NODE_SETTINGS_PREFIX: &str = "/settings/";
 
 /// Values by their keys in the configuration.
-pub(crate) type Settings = BTreeMap<String, String>;
+pub type Settings = BTreeMap<String, String>;
 
 /// By node.
-pub(crate) type NodeSettings = BTreeMap<String, Arc<Settings>>;
+pub type NodeSettings = BTreeMap<String, Arc<Settings>>;
 
-pub(crate) fn name_key(name: &str) -> String {
+pub fn name_key(name: &str) -> String {
     format!("/name/{name}")
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct ClusterSettings {
+pub struct ClusterSettings {
     /// The `cluster` of every placement; none before the first.
     pub id: Option<u64>,
     /// The nodes that are to have no placed copies.
@@ -49,7 +49,7 @@ pub(crate) struct ClusterSettings {
 
 /// The record of a placed database.
 #[derive(Clone)]
-pub(crate) struct PlacedRecord {
+pub struct PlacedRecord {
     pub revision: u64,
     pub record: Arc<EpochRecord>,
 }
@@ -63,7 +63,7 @@ impl PlacedRecord {
 /// The latest `tokens_since` of each name that has one; clones share them. Scopes are also checked while the directory is
 /// locked, so these have a lock of their own. They are as current as any record that has been looked up.
 #[derive(Clone, Default)]
-pub(crate) struct ReusedNames(Arc<Mutex<HashMap<String, Timestamp>>>);
+pub struct ReusedNames(Arc<Mutex<HashMap<String, Timestamp>>>);
 
 impl ReusedNames {
     pub fn tokens_since(&self, name: &str) -> Option<Timestamp> {
@@ -72,7 +72,7 @@ impl ReusedNames {
 }
 
 #[derive(Default)]
-pub(crate) struct Directory {
+pub struct Directory {
     /// The revision of the register's changes that this reflects.
     seen: Option<u64>,
     /// By key, with the dropped ones.

@@ -6,13 +6,13 @@ use std::io::Cursor;
 use serde::{Deserialize, Serialize};
 use syncline_base::change::member::Contact;
 
-use crate::cluster::change_log::ChangeLog;
+use crate::change_log::ChangeLog;
 
-openraft::declare_raft_types!(pub(crate) RaftTypes: D = Swap, R = Option<u64>, Node = Contact);
+openraft::declare_raft_types!(pub RaftTypes: D = Swap, R = Option<u64>, Node = Contact);
 
 /// Sets `key` to `value` if the key is still at `revision`. A missing key is at revision 0.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Swap {
+pub struct Swap {
     pub key: String,
     pub revision: u64,
     pub value: String,
@@ -30,7 +30,7 @@ impl Swap {
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(transparent)]
-pub(crate) struct Register {
+pub struct Register {
     entries: BTreeMap<String, (u64, String)>,
     #[serde(skip)]
     pub changes: ChangeLog,

@@ -35,7 +35,7 @@ struct VoterIdentity {
 }
 
 #[derive(Clone)]
-pub(crate) struct RaftFile(pub(super) Arc<Mutex<OpenRaftFile>>);
+pub struct RaftFile(pub(super) Arc<Mutex<OpenRaftFile>>);
 
 pub(super) struct OpenRaftFile {
     pub connection: Connection,

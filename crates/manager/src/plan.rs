@@ -63,7 +63,7 @@ impl Site {
     }
 
     /// Whether it may keep copies, and would lead them with the majority's settings.
-    pub(crate) fn agrees(&self) -> bool {
+    pub fn agrees(&self) -> bool {
         !self.is_outvoted && self.takes_copies && !self.is_lost()
     }
 }
@@ -152,14 +152,14 @@ impl Planner {
     }
 
     /// The nodes for a new database, its leader first. Fewer than `copies` if no more take one.
-    pub(crate) fn place(&self, id: PlacedId, copies: usize) -> Vec<String> {
+    pub fn place(&self, id: PlacedId, copies: usize) -> Vec<String> {
         let mut nodes = self.resize(&Placement { id, ..Placement::default() }, copies);
         nodes.sort_by_key(|name| self.index(name).map(|site| self.leads[site]));
         nodes
     }
 
     /// The placement's nodes, with the best ones added or the most dispensable removed. Too few if no more take a copy.
-    pub(crate) fn resize(&self, placement: &Placement, copies: usize) -> Vec<String> {
+    pub fn resize(&self, placement: &Placement, copies: usize) -> Vec<String> {
         let mut nodes = placement.nodes.clone();
         while nodes.len() < copies
             && let Some(site) = self.best_addition(placement.id, &nodes, &nodes)

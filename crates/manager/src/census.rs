@@ -13,7 +13,7 @@ use super::report::NodeTraits;
 
 /// Where a node looks for its cluster.
 #[derive(Clone)]
-pub(crate) struct Seeds {
+pub struct Seeds {
     /// The addresses of the first voters, by name.
     pub members: BTreeMap<String, String>,
     /// A node of a running cluster.
@@ -22,7 +22,7 @@ pub(crate) struct Seeds {
 
 /// Who a node is, and which cluster it belongs to.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Introduction {
+pub struct Introduction {
     pub contact: Contact,
     /// Empty until it belongs to a cluster.
     pub voters: Vec<Contact>,
@@ -36,7 +36,7 @@ pub(crate) struct Introduction {
 /// The nodes that a node without a cluster knows of. The maps have addresses by name.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct KnownNodes {
+pub struct KnownNodes {
     pub configured: BTreeMap<String, String>,
     pub callers: BTreeMap<String, String>,
     pub remembered: BTreeMap<String, String>,
@@ -46,7 +46,7 @@ pub(crate) struct KnownNodes {
 
 /// Why a node has no cluster yet.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Waiting {
+pub struct Waiting {
     pub why: String,
     pub hint: String,
 }

@@ -5,18 +5,18 @@
 //! databases, and deletes the file.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 use syncline_protocol::order::grant::{EpochRecord, Grant};
 use syncline_protocol::order::placement::{Existence, is_key, name_in};
-use syncline_store::disk::NativeDisk;
+use syncline_store::disk::{Disk, NativeDisk, io_failed};
 
 use super::directory::name_key;
-use crate::cluster::raft::{LastState, Register};
-use crate::state::file::{IfDamaged, StateFile, json};
+use crate::raft::{LastState, Register};
 
 pub(super) const MISSING_PREFIX: &str = "/missing/";
 pub(super) const GIVEN_UP_KEY: &str = "/given-up";
@@ -31,9 +31,9 @@ pub struct FormerCluster {
     /// The nodes that an operator has declared lost.
     pub without: BTreeSet<String>,
     /// The nodes that forming has counted since the reset. Some may be known only to other nodes.
-    pub(crate) counted: BTreeSet<String>,
+    pub counted: BTreeSet<String>,
     /// The nodes that had left the cluster, although a placement may still name them.
-    pub(crate) removed: BTreeSet<String>,
+    pub removed: BTreeSet<String>,
     /// By the register's key.
     pub databases: BTreeMap<String, FormerDatabase>,
 }
@@ -42,17 +42,16 @@ pub struct FormerCluster {
 #[serde(default)]
 pub struct FormerDatabase {
     /// The placement's serial. Of two memories, the one with the higher serial is the later.
-    pub(crate) serial: u64,
+    pub serial: u64,
     pub is_dropped: bool,
     /// As in the placement. Up to version 0.4.0, it was not remembered.
-    pub(crate) adopted_at: Option<u64>,
+    pub adopted_at: Option<u64>,
     /// The last epoch of a configured database, unless that database is known to be missing.
-    pub(crate) epoch: Option<Grant>,
+    pub epoch: Option<Grant>,
 }
 
-fn memory_file(data_dir: &Path) -> StateFile<'static, FormerCluster> {
-    let path = data_dir.join("former-cluster.json");
-    StateFile::new(&NativeDisk, path, json(), IfDamaged::Fail(unreadable))
+fn memory_file(data_dir: &Path) -> PathBuf {
+    data_dir.join("former-cluster.json")
 }
 
 fn unreadable(message: String) -> Error {
@@ -63,29 +62,40 @@ fn unreadable(message: String) -> Error {
 
 impl FormerCluster {
     /// Empty if the node remembers nothing. Blocks on storage.
-    pub(crate) fn read(data_dir: &Path) -> Result<FormerCluster> {
-        let file = memory_file(data_dir).on_io_error(|what, e| unreadable(format!("{what}: {e}")));
-        Ok(file.load()?.unwrap_or_default())
+    pub fn read(data_dir: &Path) -> Result<FormerCluster> {
+        let path = memory_file(data_dir);
+        let failed =
+            |what: &str, why: &dyn Display| unreadable(format!("{} {what}: {why}", path.display()));
+        match NativeDisk.read(&path).map_err(|error| failed("cannot be read", &error))? {
+            Some(bytes) => {
+                serde_json::from_slice(&bytes).map_err(|error| failed("is damaged", &error))
+            }
+            None => Ok(FormerCluster::default()),
+        }
     }
 
     /// Blocks on storage.
-    pub(crate) fn write(&self, data_dir: &Path) -> Result<()> {
-        memory_file(data_dir).save(self)
+    pub fn write(&self, data_dir: &Path) -> Result<()> {
+        let (path, bytes) =
+            (memory_file(data_dir), serde_json::to_vec(self).expect("it is plain data"));
+        NativeDisk
+            .write_atomic(&path, &bytes)
+            .map_err(io_failed(&format!("{} cannot be written", path.display())))
     }
 
     /// If this fails, the node only looks for the same databases again at its next start.
-    pub(crate) fn delete(data_dir: &Path) {
-        let _ = memory_file(data_dir).remove();
+    pub fn delete(data_dir: &Path) {
+        let _ = NativeDisk.remove(&memory_file(data_dir));
     }
 
     /// The nodes that earlier resets have given up, as far as a voter knew.
-    pub(crate) fn given_up(state: &LastState) -> BTreeSet<String> {
+    pub fn given_up(state: &LastState) -> BTreeSet<String> {
         given_up_in(&state.register).1
     }
 
     /// Adds what a voter knew to the stored memory. Earlier databases stay, because the voter's cluster may have ended
     /// before it found them. Blocks on storage.
-    pub(crate) fn save(data_dir: &Path, LastState { nodes, register }: LastState) -> Result<()> {
+    pub fn save(data_dir: &Path, LastState { nodes, register }: LastState) -> Result<()> {
         if nodes.is_empty() {
             return Ok(());
         }
@@ -160,8 +170,11 @@ mod tests {
             r#""databases":{"shop@01":{"serial":3,"is_dropped":true,"adopted_at":4,"epoch":null}}}"#
         );
         let file = memory_file(folder.path());
-        file.assert_stored_as("former-cluster.json", bytes);
-        file.overwrite("{");
+        assert_eq!(file, folder.path().join("former-cluster.json"));
+        std::fs::write(&file, bytes).unwrap();
+        let read = FormerCluster::read(folder.path()).unwrap();
+        assert_eq!(serde_json::to_string(&read).unwrap(), bytes);
+        std::fs::write(&file, "{").unwrap();
         assert_eq!(
             FormerCluster::read(folder.path()).err().unwrap().code(),
             codes::MANAGER_FILE_FAILED

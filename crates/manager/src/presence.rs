@@ -33,12 +33,12 @@ use super::network::{MANAGER, ManagerRequest, call_json};
 use super::report::{
     CopyReport, CopyReports, Neighbour, NodeTraits, Outvoted, supported_capabilities,
 };
-use crate::cluster::change_log::ChangeLog;
+use crate::change_log::ChangeLog;
 
-pub(in crate::cluster) const OF_ANOTHER_CLUSTER: &str = "the node there belongs to another cluster";
+pub const OF_ANOTHER_CLUSTER: &str = "the node there belongs to another cluster";
 
 /// An old data directory may have the only copy of acknowledged writes, so it must not be emptied.
-pub(in crate::cluster) const REJOIN: &str = "if a data directory is from before this cluster was formed, stop its node, run `syncline cluster reset` there alone, and start it; its databases are kept";
+pub const REJOIN: &str = "if a data directory is from before this cluster was formed, stop its node, run `syncline cluster reset` there alone, and start it; its databases are kept";
 
 const HEARTBEATS_PER_LEASE: u32 = 5;
 
@@ -47,7 +47,7 @@ const NUDGE_PAUSE: Duration = Duration::from_millis(3);
 
 /// The nodes that a node exchanges heartbeats with.
 #[derive(Default)]
-pub(crate) struct Watched {
+pub struct Watched {
     pub voters: Vec<Contact>,
     pub learners: Vec<Contact>,
     /// The members of epochs, among which may be removed nodes.
@@ -105,7 +105,7 @@ struct PresenceState {
 }
 
 #[derive(Clone)]
-pub(crate) struct Presence {
+pub struct Presence {
     channels: Channels,
     state: Arc<Mutex<PresenceState>>,
     /// Changes when a report on a placed database does, here or at another node.
@@ -131,12 +131,12 @@ impl Presence {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn interval(&self) -> Duration {
+    pub fn interval(&self) -> Duration {
         self.channels.lease / HEARTBEATS_PER_LEASE
     }
 
     /// With none, this node has no copy any more.
-    pub(crate) fn report(&self, database: &str, copy: Option<CopyReport>) {
+    pub fn report(&self, database: &str, copy: Option<CopyReport>) {
         let mut state = self.state();
         if state.own.copies.get(database) == copy.as_ref() {
             return;
@@ -150,29 +150,29 @@ impl Presence {
         }
     }
 
-    pub(crate) fn announce_traits(&self, traits: NodeTraits) {
+    pub fn announce_traits(&self, traits: NodeTraits) {
         self.state().own.traits = Some(traits);
     }
 
-    pub(crate) fn announce_files(&self, files: Vec<String>) {
+    pub fn announce_files(&self, files: Vec<String>) {
         self.state().own.traits.as_mut().expect("the node has started").files = files;
     }
 
-    pub(crate) fn traits(&self) -> Option<NodeTraits> {
+    pub fn traits(&self) -> Option<NodeTraits> {
         self.state().own.traits.clone()
     }
 
-    pub(crate) fn watch_news(&self) -> watch::Receiver<()> {
+    pub fn watch_news(&self) -> watch::Receiver<()> {
         self.has_news.subscribe()
     }
 
     /// The keys of the placed databases whose reports have changed since the last call.
-    pub(crate) fn take_news(&self) -> BTreeSet<String> {
+    pub fn take_news(&self) -> BTreeSet<String> {
         std::mem::take(&mut self.state().news)
     }
 
     /// Runs as long as the node. Waiting for the next heartbeats would delay each step of opening a database.
-    pub(crate) async fn nudge_others(self) {
+    pub async fn nudge_others(self) {
         loop {
             self.must_nudge.notified().await;
             let mut nodes = self.nodes();
@@ -194,12 +194,12 @@ impl Presence {
         }
     }
 
-    pub(crate) fn announce_leaving(&self) {
+    pub fn announce_leaving(&self) {
         self.state().own.is_leaving = true;
     }
 
     /// Sends heartbeats to exactly these nodes from now on.
-    pub(crate) fn watch(&self, Watched { voters, learners, members, prefer, outvoted }: &Watched) {
+    pub fn watch(&self, Watched { voters, learners, members, prefer, outvoted }: &Watched) {
         let mut state = self.state();
         let PresenceState { own, others, tasks, .. } = &mut *state;
         let preference = |name: &String| prefer.iter().position(|preferred| preferred == name);
@@ -243,7 +243,7 @@ impl Presence {
     }
 
     /// This node, and then the others.
-    pub(crate) fn nodes(&self) -> Vec<Neighbour> {
+    pub fn nodes(&self) -> Vec<Neighbour> {
         let mut state = self.state();
         let reached_by = self.recent_callers(&mut state);
         let mut nodes = vec![Neighbour { reached_by, ..state.own.clone() }];
@@ -267,7 +267,7 @@ impl Presence {
     }
 
     /// For each node, when the last heartbeat that it answered was sent.
-    pub(crate) fn answered(&self) -> BTreeMap<String, Instant> {
+    pub fn answered(&self) -> BTreeMap<String, Instant> {
         let state = self.state();
         let mut answered = BTreeMap::new();
         for (name, watched) in &state.others {
@@ -279,7 +279,7 @@ impl Presence {
     }
 
     /// Why the last heartbeat to a node failed.
-    pub(crate) fn failure(&self, name: &str) -> Option<String> {
+    pub fn failure(&self, name: &str) -> Option<String> {
         self.state().others.get(name)?.failure.clone()
     }
 

@@ -22,7 +22,7 @@ type Stored<T> = Result<T, StorageError<u64>>;
 type Applied = SnapshotMeta<u64, Contact>;
 
 #[derive(Clone)]
-pub(crate) struct RaftStorage {
+pub struct RaftStorage {
     file: RaftFile,
     applied: Applied,
     register: watch::Sender<Register>,
@@ -96,7 +96,7 @@ pub(super) fn has_gap(file: &Connection) -> FileResult<bool> {
 }
 
 /// What a voter last knew, including entries that may not have committed.
-pub(crate) struct LastState {
+pub struct LastState {
     /// The addresses by name.
     pub nodes: BTreeMap<String, String>,
     pub register: Register,

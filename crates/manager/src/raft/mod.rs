@@ -17,6 +17,6 @@ mod storage;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use file::RaftFile;
-pub(crate) use register::{RaftTypes, Register, Swap};
-pub(crate) use storage::{LastState, RaftStorage};
+pub use file::RaftFile;
+pub use register::{RaftTypes, Register, Swap};
+pub use storage::{LastState, RaftStorage};

@@ -18,17 +18,17 @@ use syncline_protocol::order::placement::is_key;
 use super::directory::{NODE_SETTINGS_PREFIX, NodeSettings, Settings};
 use super::group::Manager;
 use super::report::{Neighbour, Outvoted};
-use crate::cluster::raft::Swap;
+use crate::raft::Swap;
 
-pub(crate) const LIMITS: &str = "limits.";
-pub(crate) const TEMPLATE: &str = "template.";
+pub const LIMITS: &str = "limits.";
+pub const TEMPLATE: &str = "template.";
 
 /// What the keys of a database begin with. `database` is its key in the register.
-pub(crate) fn section_of(database: &str) -> String {
+pub fn section_of(database: &str) -> String {
     if is_key(database) { TEMPLATE.into() } else { format!("databases.{database}.") }
 }
 
-pub(crate) fn outvoted(nodes: &NodeSettings) -> Outvoted {
+pub fn outvoted(nodes: &NodeSettings) -> Outvoted {
     let is_outvoted = |key: &String, own: &String| {
         let values = || nodes.values().filter_map(|settings| settings.get(key));
         let has_majority =
@@ -43,13 +43,13 @@ pub(crate) fn outvoted(nodes: &NodeSettings) -> Outvoted {
 }
 
 /// A limit, or a key of `section`, in which a majority agrees on another value than that of `node`.
-pub(crate) fn outvoted_key<'n>(node: &'n Neighbour, section: &str) -> Option<&'n String> {
+pub fn outvoted_key<'n>(node: &'n Neighbour, section: &str) -> Option<&'n String> {
     let keys = node.outvoted_in.as_ref()?;
     keys.iter().find(|key| key.starts_with(section) || key.starts_with(LIMITS))
 }
 
 /// Refuses a command that would make `node` lead with its own value of `key`.
-pub(crate) fn differs_from_most(node: &str, key: &str) -> Error {
+pub fn differs_from_most(node: &str, key: &str) -> Error {
     Error::invalid(codes::CONFIG_CONFLICT, format!("{node} differs from most nodes in {key}")).hint(
         "correct its configuration and restart it, or first change the other nodes; `syncline cluster status` shows the values",
     )

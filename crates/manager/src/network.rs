@@ -19,10 +19,10 @@ use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 use syncline_transport::channel::{Channels, Lane};
 
-use crate::cluster::raft::{RaftTypes, Swap};
+use crate::raft::{RaftTypes, Swap};
 
 /// The manager's address on a channel. No database can have this name.
-pub(crate) const MANAGER: &str = "/manager";
+pub const MANAGER: &str = "/manager";
 
 #[derive(Serialize, Deserialize)]
 pub(super) enum ManagerRequest {
@@ -72,7 +72,7 @@ pub(super) enum GroupChange {
 }
 
 /// Whether a request to the manager adds or removes a voter.
-pub(crate) fn changes_voters(request: &[u8]) -> bool {
+pub fn changes_voters(request: &[u8]) -> bool {
     matches!(
         from_json(request),
         Ok(ManagerRequest::Join(_)
@@ -82,11 +82,11 @@ pub(crate) fn changes_voters(request: &[u8]) -> bool {
     )
 }
 
-pub(crate) fn to_json(message: &impl Serialize) -> Bytes {
+pub fn to_json(message: &impl Serialize) -> Bytes {
     serde_json::to_vec(message).expect("a message is plain data").into()
 }
 
-pub(crate) fn from_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
+pub fn from_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
     serde_json::from_slice(bytes).map_err(|why| {
         Error::invalid(
             codes::PEER_MESSAGE_INVALID,
@@ -96,7 +96,7 @@ pub(crate) fn from_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
     })
 }
 
-pub(crate) async fn call_json<T: DeserializeOwned>(
+pub async fn call_json<T: DeserializeOwned>(
     channels: &Channels,
     (url, recipient): (&str, &str),
     request: &impl Serialize,
@@ -108,7 +108,7 @@ pub(crate) async fn call_json<T: DeserializeOwned>(
 }
 
 /// Carries Raft's messages to one other voter.
-pub(crate) struct VoterLink {
+pub struct VoterLink {
     channels: Channels,
     voter: Contact,
     /// The most entries in the next append. openraft gives an append one heartbeat interval, and then repeats it whole:

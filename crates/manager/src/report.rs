@@ -60,7 +60,7 @@ pub struct CopyReport {
 }
 
 impl CopyReport {
-    pub(crate) fn leads(&self) -> bool {
+    pub fn leads(&self) -> bool {
         self.activity == Activity::Leader
     }
 }
@@ -94,7 +94,7 @@ pub enum Activity {
 
 impl Activity {
     /// Whether asking this copy for a promise has no point.
-    pub(crate) fn is_out(self) -> bool {
+    pub fn is_out(self) -> bool {
         matches!(
             self,
             Activity::Stalled | Activity::Failed | Activity::Dropped | Activity::Unrecorded(_)
@@ -102,7 +102,7 @@ impl Activity {
     }
 
     /// Whether it can neither lead nor follow at the moment.
-    pub(crate) fn is_inactive(self) -> bool {
+    pub fn is_inactive(self) -> bool {
         self.is_out() || self == Activity::Closed
     }
 }
@@ -117,17 +117,17 @@ pub struct NodeTraits {
     pub takes_copies: bool,
     /// The digest of its list of tokens. Release 0.5.0 has none, and is not asked for that list.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) tokens: Option<u64>,
+    pub tokens: Option<u64>,
     /// It backs up the placed databases that it leads.
     pub has_backup: bool,
     pub is_disk_low: bool,
     pub is_disk_stalled: bool,
     /// Its settings ask it to restore several databases together.
-    pub(crate) plans_restores: bool,
-    pub(crate) capabilities: Capabilities,
+    pub plans_restores: bool,
+    pub capabilities: Capabilities,
     /// The files of the command that it would run, the first one first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) files: Vec<String>,
+    pub files: Vec<String>,
 }
 
 /// What the node `name` supports, which has answered with these traits. Fails if its release is too old.
@@ -146,7 +146,7 @@ pub(super) fn supported_capabilities(
 pub type CopyReports = RedBlackTreeMapSync<String, CopyReport>;
 
 /// By node: the keys of the configuration in which a majority agrees on another value than its own.
-pub(crate) type Outvoted = BTreeMap<String, Arc<BTreeSet<String>>>;
+pub type Outvoted = BTreeMap<String, Arc<BTreeSet<String>>>;
 
 /// A node as this one sees it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -174,16 +174,16 @@ pub struct Neighbour {
 
 impl Neighbour {
     /// None unless it would run a command.
-    pub(crate) fn files(&self) -> Option<&[String]> {
+    pub fn files(&self) -> Option<&[String]> {
         self.traits.as_ref().map(|it| &it.files[..]).filter(|files| !files.is_empty())
     }
 
-    pub(crate) fn plans_restores(&self) -> bool {
+    pub fn plans_restores(&self) -> bool {
         self.traits.as_ref().is_some_and(|it| it.plans_restores)
     }
 
     /// Whether its settings are about to be recorded. Release 0.5.0 records none.
-    pub(crate) fn has_unrecorded_settings(&self) -> bool {
+    pub fn has_unrecorded_settings(&self) -> bool {
         let announced =
             (self.contact.name.as_str(), self.traits.as_ref().map(|it| it.capabilities));
         self.belongs()
@@ -192,7 +192,7 @@ impl Neighbour {
     }
 
     /// False before it has joined, and after it was removed.
-    pub(crate) fn belongs(&self) -> bool {
+    pub fn belongs(&self) -> bool {
         self.is_voter || self.is_learner
     }
 }

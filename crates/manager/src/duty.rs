@@ -135,22 +135,22 @@ impl<'a> ElectionInput<'a> {
     }
 
     /// None unless it answers.
-    pub(crate) fn node(&self, name: &str) -> Option<&'a Neighbour> {
+    pub fn node(&self, name: &str) -> Option<&'a Neighbour> {
         self.nodes.iter().find(|node| node.contact.name == name && node.answers)
     }
 
-    pub(crate) fn copy_at(&self, node: &Neighbour) -> Option<CopyReport> {
+    pub fn copy_at(&self, node: &Neighbour) -> Option<CopyReport> {
         node.copies.get(self.database).copied()
     }
 
     /// None if the member does not answer, or another directory answers under its name.
-    pub(crate) fn copy_of(&self, member: &Contact) -> Option<CopyReport> {
+    pub fn copy_of(&self, member: &Contact) -> Option<CopyReport> {
         let node = self.node(&member.name)?;
         self.copy_at(node).filter(|copy| copy.id == member.id)
     }
 
     /// Whether the member answers, and its copy can take part in an election.
-    pub(crate) fn is_usable(&self, member: &Contact) -> bool {
+    pub fn is_usable(&self, member: &Contact) -> bool {
         self.copy_of(member).is_some_and(|copy| !copy.activity.is_out())
     }
 
@@ -166,7 +166,7 @@ impl<'a> ElectionInput<'a> {
     }
 
     /// The followers that reach the leader, and are not known to be wiped, stalled or sealed for a later epoch.
-    pub(crate) fn confirming(&self, grant: &'a Grant) -> impl Iterator<Item = &'a Contact> {
+    pub fn confirming(&self, grant: &'a Grant) -> impl Iterator<Item = &'a Contact> {
         grant.followers().filter(move |follower| self.can_acknowledge(follower, grant))
     }
 
@@ -261,7 +261,7 @@ impl<'a> ElectionInput<'a> {
     }
 
     /// Whether the member leads the epoch, or keeps up with it.
-    pub(crate) fn is_in_step(&self, member: &Contact, epoch: &Grant) -> bool {
+    pub fn is_in_step(&self, member: &Contact, epoch: &Grant) -> bool {
         self.copy_of(member).is_some_and(|copy| {
             matches!(copy.activity, Activity::Leader | Activity::Follower)
                 && copy.term == epoch.promotion.term
@@ -332,7 +332,7 @@ impl<'a> ElectionInput<'a> {
     /// The setting for which `node` leaves the lead to another member, if there is one.
     ///
     /// The first epoch has to begin where the data or the backup is, so the next one corrects that choice.
-    pub(crate) fn barring_key<'n>(&self, node: &'n Neighbour) -> Option<&'n String> {
+    pub fn barring_key<'n>(&self, node: &'n Neighbour) -> Option<&'n String> {
         let key = self.outvoted_key(node)?;
         let members = &self.record.complete.as_ref()?.members;
         let usable = members.iter().filter(|member| self.is_usable(member));
@@ -381,7 +381,7 @@ impl<'a> ElectionInput<'a> {
     }
 
     /// Whether a placed database waits for rows that no request brings any more. A fill keeps its copies open.
-    pub(crate) fn is_fill_cut_off(&self) -> bool {
+    pub fn is_fill_cut_off(&self) -> bool {
         let mut copies = self.nodes.iter().filter_map(|node| self.copy_at(node));
         self.record.placement.as_ref().is_some_and(|it| it.existence == Existence::Filling)
             && self.record.complete.is_some()
@@ -389,7 +389,7 @@ impl<'a> ElectionInput<'a> {
     }
 
     /// The member that should take over from the leader of the last epoch, as soon as it has caught up.
-    pub(crate) fn better_leader(&self) -> Option<&'a Neighbour> {
+    pub fn better_leader(&self) -> Option<&'a Neighbour> {
         let last = self.record.complete.as_ref()?;
         let leader = self.nodes.iter().find(|node| node.contact.name == last.leader.name)?;
         let can_lead = |member: &Contact| {
@@ -404,7 +404,7 @@ impl<'a> ElectionInput<'a> {
     }
 
     /// Whether this node's copy is in step with the confirmed leader of the last epoch, and knows of no later one.
-    pub(crate) fn is_up_to_date(&self, own: CopyReport) -> bool {
+    pub fn is_up_to_date(&self, own: CopyReport) -> bool {
         let Some(last) = &self.record.complete else { return false };
         self.is_confirmed()
             && matches!(own.activity, Activity::Leader | Activity::Follower)
@@ -417,7 +417,7 @@ impl<'a> ElectionInput<'a> {
     }
 
     /// Whether every node of this placed database reports that its files are gone, and no restore is under way.
-    pub(crate) fn is_lost(&self) -> bool {
+    pub fn is_lost(&self) -> bool {
         let record = self.record;
         let Some(placement) = &record.placement else { return false };
         let members = record.complete.iter().chain(&record.trying).flat_map(|it| &it.members);
@@ -433,7 +433,7 @@ impl<'a> ElectionInput<'a> {
     }
 
     /// Whether any node needs this placed database open.
-    pub(crate) fn is_wanted(&self) -> bool {
+    pub fn is_wanted(&self) -> bool {
         self.nodes.iter().any(|node| self.copy_at(node).is_some_and(|copy| copy.is_wanted))
     }
 
@@ -531,7 +531,7 @@ impl<'a> ElectionInput<'a> {
     }
 
     /// A node without which the first epoch cannot begin, if there is one.
-    pub(crate) fn awaited_for_first_epoch(&self) -> Option<&'a str> {
+    pub fn awaited_for_first_epoch(&self) -> Option<&'a str> {
         let own_name = &self.this_node().contact.name;
         let is_there = |node: &Neighbour| node.answers && self.is_reached_by(&node.contact);
         let Some(placement) = &self.record.placement else {

@@ -22,8 +22,8 @@ use super::memory::{
     is_accounted_for, missing_in, parsed,
 };
 use super::report::Neighbour;
-use crate::cluster::raft::Swap;
-use crate::state::lock;
+use crate::raft::Swap;
+use syncline_base::lock;
 
 const SWAPS_AT_ONCE: usize = 64;
 

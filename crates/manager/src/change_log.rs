@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 const KEPT: usize = 1024;
 
 #[derive(Debug, Clone, Default)]
-pub(crate) struct ChangeLog {
+pub struct ChangeLog {
     revision: u64,
     /// The keys of the last revisions, the oldest first.
     keys: VecDeque<String>,

@@ -41,13 +41,13 @@ use super::network::{
     GroupChange, MANAGER, ManagerRequest, RaftRequest, call_json, from_json, to_json,
 };
 use super::presence::{Presence, Watched};
-use crate::cluster::raft::{RaftFile, RaftStorage, RaftTypes, Register, Swap};
-use crate::state::lock;
+use crate::raft::{RaftFile, RaftStorage, RaftTypes, Register, Swap};
+use syncline_base::lock;
 
 /// A change may take this many leases, which covers several elections of the group's own leader.
 const CHANGE_LEASES: u32 = 5;
 
-pub(crate) struct Manager {
+pub struct Manager {
     pub contact: Contact,
     pub channels: Channels,
     pub presence: Presence,

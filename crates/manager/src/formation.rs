@@ -26,7 +26,7 @@ use super::group::Manager;
 use super::network::{MANAGER, ManagerRequest, call_json};
 use super::report::{NodeTraits, supported_capabilities};
 use super::voters::MAX_VOTERS;
-use crate::state::lock;
+use syncline_base::lock;
 
 const LIMIT_ATTEMPTS: u32 = 25;
 const MAX_CALLERS: usize = 1024;

@@ -31,27 +31,27 @@
 //! | `agreement` | each node's settings, and in which of them a majority differs |
 //! | `duty` | pure: when a node becomes a candidate, and with which members |
 //! | `plan` | pure: where placed databases should be, and which nodes should vote |
+//! | `raft`, `change_log` | the consensus group that keeps the register; which keys or reports have changed |
 //! | `network` | the messages, as JSON over `transport::channel` |
 
-pub(super) mod agreement;
+pub mod agreement;
 mod census;
-pub(super) mod directory;
-#[doc(hidden)]
+mod change_log;
+pub mod directory;
 pub mod duty;
 mod formation;
 mod group;
 mod memory;
 mod missing;
 mod network;
-#[doc(hidden)]
 pub mod plan;
-pub(super) mod presence;
-#[doc(hidden)]
+pub mod presence;
+pub mod raft;
 pub mod report;
 mod voters;
 
-pub(crate) use census::Seeds;
-pub(crate) use group::Manager;
-pub(crate) use memory::{FormerCluster, FormerDatabase};
-pub(crate) use network::{MANAGER, call_json, changes_voters, from_json, to_json};
-pub(crate) use voters::{check_reachable, unknown_node};
+pub use census::Seeds;
+pub use group::Manager;
+pub use memory::{FormerCluster, FormerDatabase};
+pub use network::{MANAGER, call_json, changes_voters, from_json, to_json};
+pub use voters::{check_reachable, unknown_node};
