@@ -166,3 +166,95 @@ pub(super) fn write_statistics(file: Db, notes: &[Note]) -> Result<()> {
     }
     Ok(())
 }
+
+/// Replaces the restored items of `present` with those of `past`, which come last. None if they are equal.
+fn mix<T: PartialEq>(
+    present: Vec<T>,
+    mut past: Vec<T>,
+    is_restored: impl Fn(&T) -> bool,
+) -> Option<Vec<T>> {
+    past.retain(&is_restored);
+    let (replaced, kept): (Vec<T>, Vec<T>) = present.into_iter().partition(is_restored);
+    (replaced != past).then(|| kept.into_iter().chain(past).collect())
+}
+
+/// The texts of a note about an order.
+fn names_in(order: &Note) -> Result<Vec<&str>> {
+    let mut decoder = Decoder(order.bytes());
+    std::iter::from_fn(|| (!decoder.is_empty()).then(|| decoder.text())).collect()
+}
+
+fn order_of(names: &[&str]) -> Note {
+    let mut order = Encoder::default();
+    for name in names {
+        order.bytes(name.as_bytes());
+    }
+    Note::of_bytes("", &order.0)
+}
+
+/// The order of `sqlite_schema` after a restore. A restored table's triggers fire in the order that they had.
+pub(super) fn mix_order(
+    present: &Note,
+    past: &Note,
+    is_restored: impl Fn(&str) -> bool,
+) -> Result<Note> {
+    let entries = |order| names_in(order).map(|names| names.as_chunks::<3>().0.to_vec());
+    let mixed = mix(entries(present)?, entries(past)?, |[_, _, table]| is_restored(table));
+    Ok(mixed.map_or_else(|| present.clone(), |entries| order_of(entries.as_flattened())))
+}
+
+/// The order of `sqlite_sequence` after a whole restore. No counter falls, so a table that `counts` keeps a later one.
+pub(super) fn mix_sequence_order(
+    present: &[Note],
+    past: &[Note],
+    counts: impl Fn(&str) -> bool,
+) -> Result<Option<Note>> {
+    let mut names = Vec::new();
+    for order in past.iter().chain(present) {
+        for name in names_in(order)? {
+            if counts(name) && !names.contains(&name) {
+                names.push(name);
+            }
+        }
+    }
+    Ok((names.len() > 1).then(|| order_of(&names)))
+}
+
+/// The statistics after some tables are restored.
+pub(super) fn mix_statistics(
+    present: &[Note],
+    past: &[Note],
+    is_restored: impl Fn(&str) -> bool,
+) -> Result<Vec<Note>> {
+    let mut notes = Vec::new();
+    for (table, columns) in STATISTICS {
+        let Some(note) = present.iter().find(|it| it.name == table) else { continue };
+        let earlier = past.iter().find(|it| it.name == table).map_or(&[][..], Note::bytes);
+        let rows = |bytes| statistics_rows(bytes, columns.split(',').count());
+        let is_about_restored =
+            |row: &Vec<ValueRef<'_>>| matches!(row[0], ValueRef::Text(table) if is_restored(table));
+        let Some(mixed) = mix(rows(note.bytes())?, rows(earlier)?, is_about_restored) else {
+            notes.push(note.clone());
+            continue;
+        };
+        let mut encoded = Encoder::default();
+        for (rowid, row) in (1..).zip(mixed) {
+            for value in [ValueRef::Integer(rowid)].into_iter().chain(row) {
+                encoded.value(value);
+            }
+        }
+        notes.push(Note::of_bytes(table, &encoded.0));
+    }
+    Ok(notes)
+}
+
+/// Without their rowids.
+fn statistics_rows(bytes: &[u8], width: usize) -> Result<Vec<Vec<ValueRef<'_>>>> {
+    let mut decoder = Decoder(bytes);
+    let mut rows = Vec::new();
+    while !decoder.is_empty() {
+        decoder.value()?;
+        rows.push((0..width).map(|_| decoder.value()).collect::<Result<_>>()?);
+    }
+    Ok(rows)
+}

@@ -7,6 +7,7 @@
 //! | [`rows`] | puts and deletes rows by key |
 //! | [`notes`], [`catalogue`], [`sync_state`] | what the copies record about the source besides rows and schema |
 //! | [`original`], [`ending`] | makes a copy the application's file again, or an ordinary database |
+//! | [`restored_notes`] | the notes after `restore --into` |
 //! | [`unit`](mod@unit) | the transaction around it all: a commit, or a fill |
 //!
 //! The connection is in follow mode, so triggers, foreign keys and CHECKs are off. The ordinary capture supplies
@@ -20,6 +21,7 @@ pub(super) mod migrate;
 pub(super) mod notes;
 pub(super) mod original;
 pub(super) mod plan;
+mod restored_notes;
 pub(super) mod rows;
 pub(super) mod sync_state;
 mod unit;

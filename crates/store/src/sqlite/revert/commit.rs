@@ -44,7 +44,7 @@ impl SqliteStore {
     /// [`ensure_reverted`](Self::ensure_reverted).
     pub fn revert(&mut self, plan: &RevertPlan, parts: NextPart<'_>) -> Result<()> {
         let selection = &plan.selection;
-        if self.selection_digest(selection) != plan.before {
+        if !self.is_as_previewed(plan) {
             let message = "the tables have changed since the preview";
             return Err(Error::new(Kind::Conflict, codes::RESTORE_STALE, message).hint(
                 "nothing was restored; pause their writers, or name fewer with --tables, and run it again",
@@ -82,6 +82,11 @@ impl SqliteStore {
         ))
     }
 
+    /// Whether the selected tables are still those that the difference leads from.
+    pub fn is_as_previewed(&mut self, plan: &RevertPlan) -> bool {
+        self.selection_digest(&plan.selection) == plan.before
+    }
+
     /// The proof: each selected table has the digest and the schema of the moment.
     pub fn ensure_reverted(&mut self, plan: &RevertPlan) -> Result<()> {
         self.complete_capture()?;
@@ -93,7 +98,7 @@ impl SqliteStore {
 
     /// For a preview that found no difference, which may have come from an outdated copy.
     pub fn ensure_nothing_to_revert(&mut self, plan: &RevertPlan) -> Result<()> {
-        if self.selection_digest(&plan.selection) == plan.before {
+        if self.is_as_previewed(plan) {
             return Ok(());
         }
         let message = "the preview found no difference, but the leader now has other rows";

@@ -99,7 +99,7 @@ impl SqliteStore {
 
     fn probe_schema(&self, selection: &TableSelection) -> Result<Outcomes> {
         // A whole database gets exactly the schema that it had.
-        if *selection == TableSelection::All {
+        if selection.is_whole() {
             return Ok(Outcomes::new());
         }
         let settings =

@@ -78,7 +78,7 @@ impl SqliteStore {
                 output.body.sequence(&table, counters.get(&table), Some(count));
             }
         }
-        if selection == TableSelection::All {
+        if selection.is_whole() {
             let values = settings(self.db)?.into_iter().zip(settings(then.db)?);
             for (name, (old, new)) in SETTINGS.into_iter().zip(values) {
                 if old != new {

@@ -9,7 +9,8 @@
 //! | [`dependents`] | the views, triggers and foreign keys that must keep working |
 //! | [`commit`] | applies it in the open unit, between two checks of that digest |
 //!
-//! Syncline's own tables and stored responses are never touched, and no AUTOINCREMENT counter falls.
+//! Of Syncline's own tables, only the notes of a live mirror are touched. Stored responses stay, and no AUTOINCREMENT
+//! counter falls.
 
 mod commit;
 mod counters;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use syncline_base::change::layout::is_system_table;
+use syncline_base::change::layout::{MIRROR_SCHEMA_TABLE, is_system_table};
 use syncline_base::change::{Digest, Object, ObjectKind};
 use syncline_base::error::{Error, Kind, Result};
 use syncline_base::{codes, quoting};
@@ -19,6 +19,8 @@ pub enum TableSelection {
     All,
     /// In lower case.
     Only(BTreeSet<String>),
+    /// See [`with_notes`](Self::with_notes).
+    AllWithNotes,
 }
 
 /// What a difference leads from, and to.
@@ -27,6 +29,12 @@ pub struct RevertPlan {
     pub(crate) selection: TableSelection,
     pub(crate) before: Digest,
     pub(crate) after: Digest,
+}
+
+impl RevertPlan {
+    pub fn is_for_mirror(&self) -> bool {
+        self.selection.has(MIRROR_SCHEMA_TABLE)
+    }
 }
 
 impl TableSelection {
@@ -119,10 +127,22 @@ impl TableSelection {
         Ok(left_out)
     }
 
-    pub(super) fn has(&self, table: &str) -> bool {
+    /// Adds what a live mirror records about its source. See [`SqliteStore::adapt_notes`].
+    pub fn with_notes(self) -> TableSelection {
+        let TableSelection::Only(mut names) = self else { return TableSelection::AllWithNotes };
+        names.insert(MIRROR_SCHEMA_TABLE.to_owned());
+        TableSelection::Only(names)
+    }
+
+    pub(crate) fn is_whole(&self) -> bool {
+        !matches!(self, TableSelection::Only(_))
+    }
+
+    pub(crate) fn has(&self, table: &str) -> bool {
         match self {
-            _ if is_system_table(table) => false,
-            TableSelection::All => true,
+            _ if is_system_table(table) && table != MIRROR_SCHEMA_TABLE => false,
+            TableSelection::All => table != MIRROR_SCHEMA_TABLE,
+            TableSelection::AllWithNotes => true,
             TableSelection::Only(names) => names.contains(&table.to_ascii_lowercase()),
         }
     }

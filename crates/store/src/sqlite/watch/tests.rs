@@ -20,7 +20,7 @@ use super::openers::Openers;
 use super::snapshot::{SourceConnection, lock_unless_in_use};
 use super::{RoundError, RoundOptions, RowLoss, ScanCause, SourceWatch};
 use crate::sqlite::schema::sequences::Sequences;
-use crate::sqlite::{Db, SqliteStore, Sync, recount, schema};
+use crate::sqlite::{Db, SqliteStore, Sync, TableSelection, recount, schema};
 use crate::vfs::MemoryDisk;
 use crate::{Source, Store};
 
@@ -376,4 +376,79 @@ fn fuzzed_pages_are_refused_or_read() {
         assert_eq!(round_on(&good, false).unwrap(), expected);
     }
     assert!(refused > cases / 10, "{refused}");
+}
+
+/// Restores `tables` of `now` as `restore --into` does, and returns the warnings.
+fn restore(now: &mut Mirrored, then: &mut Mirrored, tables: &[&str]) -> Result<Vec<String>> {
+    let (now, then) = (&mut now.copies.copy, &mut then.copies.copy);
+    let tables: Vec<String> = tables.iter().map(|it| it.to_string()).collect();
+    let selection = TableSelection::of(&tables, now, then)?;
+    let warnings = then.adapt_notes(now, &selection)?;
+    let mut parts = std::collections::VecDeque::new();
+    let found = now.difference_to(then, selection.with_notes(), &mut |part| {
+        parts.push_back(part.to_vec());
+        Ok(())
+    })?;
+    now.change_scratch_copy(|now| {
+        now.revert(&found.plan, &mut || Ok(parts.pop_front()))?;
+        now.ensure_reverted(&found.plan)
+    })?;
+    Ok(warnings)
+}
+
+/// The twin would compare STORED columns with plain ones.
+fn mirror_without_twin(sql: &str) -> Mirrored {
+    let mut mirrored = Mirrored::new("");
+    mirrored.application.execute_batch(sql).unwrap();
+    mirrored.copies.round().unwrap();
+    mirrored
+}
+
+fn notes(mirrored: &Mirrored) -> Vec<String> {
+    let sql = "SELECT concat_ws(' ', type, name, tbl_name, sql, quote(reason)) FROM syncline_mirror_schema";
+    mirrored.copies.copy.db().query_all(sql, &[], |row| Ok(row.text(0)?.to_owned())).unwrap()
+}
+
+const OLD_TABLE: &str = "CREATE TABLE a (k INTEGER PRIMARY KEY AUTOINCREMENT, v, g AS (k * 2) STORED); \
+    CREATE INDEX by_v ON a (v); INSERT INTO a (v) VALUES (1);";
+const NEW_TABLES: &str = "CREATE TABLE b (k TEXT PRIMARY KEY, g AS (k || k) STORED); INSERT INTO b VALUES ('x'); \
+    CREATE TABLE a (k INTEGER PRIMARY KEY AUTOINCREMENT, v, g AS (k * 3) STORED); ";
+
+#[test]
+fn a_whole_restore_brings_back_the_notes_from_before_a_migration() {
+    let mut then = mirror_without_twin(&format!("{OLD_TABLE} ANALYZE"));
+    let expected = notes(&then);
+    let mut now = mirror_without_twin(NEW_TABLES);
+    restore(&mut now, &mut then, &[]).unwrap();
+    assert_eq!(notes(&now), expected);
+}
+
+#[test]
+fn a_restored_table_gets_its_old_notes_and_the_others_keep_theirs() {
+    let mut then = mirror_without_twin(&format!("{OLD_TABLE} ANALYZE"));
+    let mut now = mirror_without_twin(&format!("{NEW_TABLES} ANALYZE"));
+    restore(&mut now, &mut then, &["a"]).unwrap();
+    let by_hand =
+        mirror_without_twin(&format!("{NEW_TABLES} ANALYZE; DROP TABLE a; {OLD_TABLE} ANALYZE a"));
+    assert_eq!(notes(&now), notes(&by_hand));
+}
+
+/// The file is written from the copy, which lacks the index.
+#[test]
+fn a_restore_does_not_silently_lose_an_object_that_was_left_out() {
+    let with_index = || {
+        let mut mirrored = Mirrored::new("CREATE TABLE a (v); CREATE TABLE b (v)");
+        let flags = rusqlite::functions::FunctionFlags::SQLITE_DETERMINISTIC;
+        let own = |_: &mut rusqlite::functions::Context<'_>| Ok(1);
+        mirrored.application.create_scalar_function("own", 1, flags, own).unwrap();
+        mirrored.application.execute_batch("CREATE INDEX by_own ON a (own(v))").unwrap();
+        mirrored.copies.round().unwrap();
+        mirrored
+    };
+    let without = || Mirrored::new("CREATE TABLE a (v); CREATE TABLE b (v)");
+    let refused = restore(&mut without(), &mut with_index(), &[]).unwrap_err();
+    assert!(refused.message().contains("by_own"), "{refused}");
+    assert_eq!(restore(&mut without(), &mut with_index(), &["b"]).unwrap(), [""; 0]);
+    let warnings = restore(&mut with_index(), &mut without(), &["b"]).unwrap();
+    assert!(warnings[0].contains("lacks the index by_own"), "{warnings:?}");
 }
