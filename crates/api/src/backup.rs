@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 use syncline_backup::export::{Note, packed_file};
 use syncline_backup::origin::BackupCall;
-use syncline_backup::revert::{RevertRequest, UploadPiece};
+use syncline_backup::revert::{PauseAnswer, RevertRequest, UploadPiece};
 use syncline_backup::{Scratch, scratch_failed};
 use syncline_base::change::Version;
 use syncline_base::codes;
@@ -28,6 +28,7 @@ use super::http::connection::ServerStage;
 use super::http::handler::{ApiRequest, client_gone, on_database};
 use super::http::params::{flag, query};
 use super::http::reply::{self, ApiResult, Response};
+use super::http::routes::Route;
 use super::node::Node;
 
 pub(super) const LARGEST_REQUEST: usize = 1 << 20;
@@ -35,6 +36,7 @@ const CHUNK_BYTES: u64 = 256 << 10;
 const QUEUED_CHUNKS: usize = 4;
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 const NOTE_EVERY: Duration = Duration::from_millis(500);
+const LONGEST_PAUSE: Duration = Duration::from_secs(3600);
 
 /// `GET /v1/export`, in the format of [`syncline_backup::export`].
 pub(super) async fn export(
@@ -182,11 +184,17 @@ pub(super) async fn upload(node: &Node, database: &Database, call: ApiRequest) -
 
 /// `POST /v1/restore`.
 pub(super) async fn restore(node: &Node, database: &Database, call: ApiRequest) -> ApiResult {
+    if let Some(seconds) = query(&call.head.uri, "pause") {
+        let invalid =
+            |_| Error::invalid(codes::QUERY_INVALID, "pause is a whole number of seconds");
+        return pause(node, database, seconds.parse().map_err(invalid)?, call).await;
+    }
     let RevertRequest { upload, length, plan } =
         match at_leader(node, database, "/v1/restore", call).await? {
             Routed::Here(request) => request,
             Routed::Forwarded(response) => return Ok(response),
         };
+    let _pause = node.pauses.take(database);
     let position = if length == 0 {
         database.confirm_reverted(plan).await?
     } else {
@@ -195,4 +203,26 @@ pub(super) async fn restore(node: &Node, database: &Database, call: ApiRequest) 
         database.revert(plan, difference).await?
     };
     Ok(reply::json(StatusCode::OK, &json!({"position": position.to_string()})))
+}
+
+/// A pause commits nothing, so the audit log must not call it a restore.
+pub(super) fn pause_event(route: Route, call: &ApiRequest) -> Option<&'static str> {
+    let seconds = query(&call.head.uri, "pause").filter(|_| route == Route::Restore)?;
+    Some(if seconds == "0" { "restore_resume" } else { "restore_pause" })
+}
+
+/// `POST /v1/restore?pause=SECONDS`. With 0, it ends the pause.
+async fn pause(node: &Node, database: &Database, seconds: u64, call: ApiRequest) -> ApiResult {
+    let path = format!("/v1/restore?pause={seconds}");
+    let RevertRequest { plan, .. } = match at_leader(node, database, &path, call).await? {
+        Routed::Here(request) => request,
+        Routed::Forwarded(response) => return Ok(response),
+    };
+    if seconds == 0 {
+        drop(node.pauses.take(database));
+        return Ok(reply::json(StatusCode::OK, &json!({})));
+    }
+    let (stopped, changed_at) = database.pause_for_revert(plan).await?;
+    node.pauses.begin(database, stopped, Duration::from_secs(seconds).min(LONGEST_PAUSE));
+    Ok(reply::json(StatusCode::OK, &json!(PauseAnswer { changed_at: changed_at.map(|it| it.0) })))
 }

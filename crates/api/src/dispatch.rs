@@ -128,7 +128,10 @@ async fn handle(
             let call = ApiRequest { head, body, principal, connection };
             match matched.route.audited() {
                 None => authorized.watch(std::pin::pin!(dispatch(node, matched, call))).await,
-                Some(name) => run_audited(node, matched, call, name).await,
+                Some(name) => {
+                    let pause = backup::pause_event(matched.route, &call);
+                    run_audited(node, matched, call, pause.unwrap_or(name)).await
+                }
             }
         }
         RouteLookup::WrongMethod(method) => {

@@ -33,7 +33,7 @@ use super::http::routes::{Listener, Route, ServedBy};
 use super::http::tls::Tls;
 use super::publish::Proxy;
 use super::topics::QueueDatabase;
-use super::uploads::Uploads;
+use super::uploads::{Pauses, Uploads};
 
 pub(super) struct Node {
     pub name: HeaderValue,
@@ -66,6 +66,7 @@ pub(super) struct Node {
     /// Limits concurrent snapshots.
     pub snapshots: Arc<Semaphore>,
     pub uploads: Uploads,
+    pub pauses: Pauses,
     /// Limits concurrent reads for change feeds.
     pub feeds: FeedPermits,
     /// How the databases did lately.

@@ -270,6 +270,7 @@ impl Server {
             budget,
             streams: Arc::new(Streams::new(&self.limits)),
             uploads: Default::default(),
+            pauses: Default::default(),
             snapshots: Arc::new(Semaphore::new(SNAPSHOTS)),
             feeds: FeedPermits::default(),
             forwarder: Forwarder::new(name.clone(), self.peers, self.limits.buffers.clone()),

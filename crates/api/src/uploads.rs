@@ -1,4 +1,6 @@
 //! The differences of restores, which arrive in pieces. Each database has at most one, in a file without a name.
+//!
+//! A restore may also keep the application behind a published port stopped, until its difference is committed.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -11,6 +13,7 @@ use syncline_backup::scratch_failed;
 use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
 use syncline_engine::Database;
+use tokio::sync::oneshot;
 
 const ABANDONED_AFTER: Duration = Duration::from_secs(300);
 
@@ -69,6 +72,31 @@ impl Uploads {
         if let Ok(mut uploads) = self.0.try_lock() {
             uploads.retain(|_, upload| upload.written_at.elapsed() < ABANDONED_AFTER);
         }
+    }
+}
+
+/// By database. Dropping a sender ends its pause.
+#[derive(Clone, Default)]
+pub(super) struct Pauses(Arc<Mutex<HashMap<String, oneshot::Sender<()>>>>);
+
+impl Pauses {
+    fn by_database(&self) -> MutexGuard<'_, HashMap<String, oneshot::Sender<()>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Keeps `stopped` for at most `limit`, in place of an earlier pause.
+    pub fn begin(&self, database: &Database, stopped: impl Send + 'static, limit: Duration) {
+        let (sender, ended) = oneshot::channel();
+        self.by_database().insert(database.options().name.clone(), sender);
+        tokio::spawn(async move {
+            let _ = tokio::time::timeout(limit, ended).await;
+            drop(stopped);
+        });
+    }
+
+    /// The pause ends when the result is dropped.
+    pub fn take(&self, database: &Database) -> Option<oneshot::Sender<()>> {
+        self.by_database().remove(&database.options().name)
     }
 }
 

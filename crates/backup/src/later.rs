@@ -22,7 +22,7 @@ use super::origin::{Origin, Progress, ReadRequest};
 pub(crate) type Counters = BTreeMap<String, i64>;
 
 pub struct LaterCommits<'a> {
-    pub catalog: Catalog,
+    pub catalog: &'a mut Catalog,
     /// The restore point.
     pub version: Version,
     pub node: &'a dyn Origin,

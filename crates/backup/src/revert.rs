@@ -9,19 +9,26 @@
 //! ```
 //!
 //! So the leader's writer is busy only for as long as the difference takes, and not for the comparison.
+//!
+//! An application behind a published port may never stop writing. So the command [pauses](Pause) it once the operator has
+//! confirmed. If the tables have changed by then, it compares and asks again.
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{BufReader, BufWriter, Read, Seek};
+use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::Method;
 use serde::{Deserialize, Serialize};
-use syncline_base::change::Position;
+use syncline_base::change::layout::MIRROR_SCHEMA_TABLE;
+use syncline_base::change::{Position, Version};
 use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
-use syncline_store::sqlite::{RevertPlan, SqliteStore, TableSelection, inexact_objects};
+use syncline_store::sqlite::{
+    RevertPlan, SqliteStore, TableSelection, inexact_objects, is_exact_in_file,
+};
 use syncline_transport::message::encode;
 
 use super::later::{Counters, LaterCommits};
@@ -35,6 +42,7 @@ use super::scratch::{Scratch, scratch_failed};
 const PIECE: u64 = 512 << 10;
 /// The leader says nothing while it commits.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(3600);
+const RESUME_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The body of `POST /v1/restore/upload`. Offset 0 begins an upload.
 #[derive(Serialize, Deserialize)]
@@ -51,6 +59,40 @@ pub struct RevertRequest {
     /// Zero, without an upload, asks the leader to confirm that there is no difference.
     pub length: u64,
     pub plan: RevertPlan,
+}
+
+/// The answer to `POST /v1/restore?pause=SECONDS`, which commits nothing.
+#[derive(Serialize, Deserialize)]
+pub struct PauseAnswer {
+    /// The leader's version, if the tables have changed since the preview.
+    pub changed_at: Option<u64>,
+}
+
+/// Keeps the application behind a published port stopped: until the commit, until this is dropped, or until its time is over.
+pub struct Pause<'a> {
+    node: &'a RemoteNode,
+    request: Bytes,
+    /// The version at which the application has stopped, if the preview is outdated.
+    pub changed_at: Option<Version>,
+}
+
+impl Pause<'_> {
+    /// Downloads the database. A follower first waits for the application's last commits.
+    pub fn snapshot(&self, file: &Path, progress: Progress<'_>) -> Result<()> {
+        let path = format!("/v1/export?version={}", self.changed_at.map_or(0, |it| it.0));
+        self.node.download(&path, file, progress).map(drop)
+    }
+}
+
+impl Drop for Pause<'_> {
+    fn drop(&mut self) {
+        let _ = self.node.send_once(
+            &Method::POST,
+            "/v1/restore?pause=0",
+            &self.request,
+            RESUME_TIMEOUT,
+        );
+    }
 }
 
 /// The parts of an uploaded difference.
@@ -83,12 +125,15 @@ impl Preview {
         tables: &[String],
         scratch: &Scratch,
     ) -> Result<Preview> {
-        match_formats(now, moment)?;
-        let warnings = moment.regenerate_scratch_copy(tables)?;
-        let selection = TableSelection::of(tables, now, moment)?;
+        let mut warnings = match_forms(now, moment, tables)?;
+        let mut selection = TableSelection::of(tables, now, moment)?;
+        if now.describes_source()? {
+            warnings.extend(moment.adapt_notes(now, &selection)?);
+            selection = selection.with_notes();
+        }
         let file = File::create_new(scratch.file("difference")).map_err(scratch_failed)?;
         let mut output = BufWriter::new(file);
-        let found = now.difference_to(moment, selection, &mut |part| {
+        let mut found = now.difference_to(moment, selection, &mut |part| {
             write_record(&mut output, part).map_err(scratch_failed)
         })?;
         let difference = output.into_inner().map_err(|it| scratch_failed(it.into_error()))?;
@@ -96,6 +141,7 @@ impl Preview {
 
         let mut parts = parts_of(difference.try_clone().map_err(scratch_failed)?)?;
         now.rehearse(moment, &found.plan, &mut parts)?;
+        found.rows.remove(MIRROR_SCHEMA_TABLE);
         let steps = found.steps.iter().filter_map(step_in_words).collect();
         let loses_rowids = moment.needs_rowids();
         Ok(Preview {
@@ -118,11 +164,13 @@ impl Preview {
         scratch: &Scratch,
         progress: Progress<'_>,
     ) -> Result<Preview> {
-        match_formats(now, moment)?;
-        let mut warnings = moment.regenerate_scratch_copy(tables)?;
+        let mut warnings = match_forms(now, moment, tables)?;
         let selection = TableSelection::of(tables, now, moment)?;
+        let becomes_file = now.describes_source()?;
         for (name, reason) in inexact_objects(moment.db())? {
-            warnings.push(format!("{name} was not mirrored exactly: {reason}"));
+            if !(becomes_file && is_exact_in_file(&reason)) {
+                warnings.push(format!("{name} was not mirrored exactly: {reason}"));
+            }
         }
         for index in selection.indexes_left_out(now, moment)? {
             warnings.push(format!(
@@ -139,7 +187,9 @@ impl Preview {
             warnings.extend(recover_counters(moment, &lost, later, progress)?);
         }
         progress("comparing", 0, 0)?;
-        Ok(Preview { warnings, ..Preview::of(now, moment, tables, scratch)? })
+        let mut preview = Preview::of(now, moment, tables, scratch)?;
+        preview.warnings.splice(..0, warnings);
+        Ok(preview)
     }
 
     /// Creates the table `name`, with the rows that `table` had. Writes to other tables do not make it stale.
@@ -150,6 +200,9 @@ impl Preview {
         name: &str,
         scratch: &Scratch,
     ) -> Result<Preview> {
+        if now.describes_source()? {
+            moment.ensure_values_are_exact(table)?;
+        }
         moment.regenerate_scratch_copy(&[table.to_owned()])?;
         let mut copy = moment.copy_table(table, name, &scratch.file("table.db"))?;
         let is_taken = now.objects().any(|object| object.name.eq_ignore_ascii_case(name));
@@ -174,6 +227,24 @@ impl Preview {
         let request = encode(&RevertRequest { upload: 0, length: 0, plan: self.plan.clone() });
         let answer = node.send_once(&Method::POST, "/v1/restore", &request, COMMIT_TIMEOUT);
         answer.map(drop).map_err(classify_damage)
+    }
+
+    /// Stops the application of a mirror for at most `limit`. None for another database.
+    pub fn pause<'a>(&self, node: &'a RemoteNode, limit: Duration) -> Result<Option<Pause<'a>>> {
+        if !self.plan.is_for_mirror() {
+            return Ok(None);
+        }
+        let request = encode(&RevertRequest { upload: 0, length: 0, plan: self.plan.clone() });
+        // The application may have stopped even if the answer is lost.
+        let mut pause = Pause { node, request, changed_at: None };
+        let path = format!("/v1/restore?pause={}", limit.as_secs());
+        let answer = node.send(&Method::POST, &path, &pause.request)?;
+        let PauseAnswer { changed_at } = serde_json::from_reader(answer).map_err(|_| {
+            Error::unavailable(codes::PEER_UNREACHABLE, "the node's answer broke off")
+                .hint("nothing was restored; run it again")
+        })?;
+        pause.changed_at = changed_at.map(Version);
+        Ok(Some(pause))
     }
 
     /// Returns the position of the new commit.
@@ -233,6 +304,16 @@ fn recover_counters(
     Ok(unknown.map(|why| {
         format!("AUTOINCREMENT may reuse later ids of {tables}, unless you raise them in sqlite_sequence: {why}")
     }))
+}
+
+/// Gives `moment` the form in which `now` holds its tables, and returns warnings. In a live mirror, STORED columns stay plain.
+fn match_forms(
+    now: &SqliteStore,
+    moment: &mut SqliteStore,
+    tables: &[String],
+) -> Result<Vec<String>> {
+    match_formats(now, moment)?;
+    if now.describes_source()? { Ok(Vec::new()) } else { moment.regenerate_scratch_copy(tables) }
 }
 
 /// The digests of two copies can be compared only in one format. A restore never takes a database back to format 1.

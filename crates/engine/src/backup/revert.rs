@@ -4,12 +4,13 @@ use std::fs::File;
 
 use syncline_backup::revert::parts_of;
 use syncline_backup::scratch_failed;
-use syncline_base::change::Position;
+use syncline_base::change::{Position, Version};
 use syncline_base::error::Result;
 use syncline_store::sqlite::RevertPlan;
 
 use crate::database::Database;
 use crate::options::BackingPlace;
+use crate::state::commit_kind::CommitKind;
 
 impl Database {
     /// One commit, acknowledged like a client's. Among many writers it also waits for its place in the shared log.
@@ -22,6 +23,21 @@ impl Database {
             .await?;
         self.preset().order.wait_for_barrier(self, position, None).await?;
         Ok(position)
+    }
+
+    /// Stops the application behind a published port, until the first value is dropped. The second is the copy's version, if
+    /// the tables have changed since the preview.
+    pub async fn pause_for_revert(
+        &self,
+        plan: RevertPlan,
+    ) -> Result<(Option<Box<dyn Send>>, Option<Version>)> {
+        self.shared().write_rules.admit(CommitKind::Restore)?;
+        let stopped = self.stop_application().await?;
+        let task = self.write_queue()?.task(move |leader| {
+            let store = leader.store();
+            Ok((!store.is_as_previewed(&plan)).then(|| store.position().version))
+        });
+        Ok((stopped, self.unless_stalled(task.get()).await??))
     }
 
     /// A backing server may have triggers and foreign keys that the preview could not see.

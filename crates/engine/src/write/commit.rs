@@ -34,7 +34,10 @@ pub(crate) fn admit(replica: &Replica, kind: CommitKind) -> Result<()> {
         if *replica.shared.writes_ended.borrow() {
             return Err(closing());
         }
-        replica.store.ensure_columns_are_generated()?;
+        // In a live mirror they are plain on purpose, and a restore keeps them so.
+        if !replica.shared.write_rules.has_source() {
+            replica.store.ensure_columns_are_generated()?;
+        }
     }
     let disk = replica.shared.disk();
     match kind {

@@ -18,6 +18,11 @@ impl dyn Leader {
         parts: NextPart<'_>,
     ) -> Result<Unacknowledged> {
         self.commit_without_side_effects(CommitKind::Restore, |draft| {
+            if plan.is_for_mirror() != draft.shared.write_rules.has_source() {
+                let message = "a mirror and an ordinary database need different previews, and this one is for the other";
+                return Err(Error::new(Kind::Conflict, codes::RESTORE_STALE, message)
+                    .hint("nothing was restored; run it again, with the leader's release of `syncline`"));
+            }
             draft.store.revert(plan, parts)?;
             // Many writers make the unit again in their own way, so the proof comes after the stamp.
             draft.stamp()?;

@@ -1,13 +1,14 @@
 //! `restore`: builds a moment of a backup, and writes it to a file or commits its difference to a running database.
 
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use serde_json::json;
 use syncline_backup::later::LaterCommits;
 use syncline_backup::origin::{Origin, Progress};
 use syncline_backup::restore::{Moment, ensure_free};
 use syncline_backup::revert::Preview;
-use syncline_backup::{Catalog, Scratch};
+use syncline_backup::{Catalog, RemoteNode, Scratch};
 use syncline_base::change::layout::is_system_table;
 use syncline_base::change::{Position, Version};
 use syncline_base::error::{Error, Kind, Result};
@@ -24,8 +25,13 @@ use crate::cli::exit::{Exit, Failure, Outcome};
 use crate::cli::output::{note, print_line, printable, size};
 use crate::cli::{confirm, new_path, target};
 
+/// In the scratch folder: the node's database.
+const PRESENT: &str = "now.db";
 /// So many commits are shown on each side of the moment.
 const CONTEXT: u64 = 5;
+/// A paused application starts again by itself after this long, plus so many times the first comparison's duration.
+const TIME_TO_CONFIRM: Duration = Duration::from_secs(60);
+const COMPARISONS_IN_PAUSE: u32 = 3;
 
 /// A moment that was found, and is not built yet.
 enum Found<'a> {
@@ -145,20 +151,31 @@ fn into_node(arguments: &RestoreArgs, url: &str) -> Outcome {
     }
 
     // The present comes last, so that it is as fresh as it can be when the operator confirms.
-    let preview = with_progress(json, |progress| {
-        compare(arguments, found, &mut moment, &node, &scratch, progress)
+    let began = Instant::now();
+    let mut preview = with_progress(json, |progress| {
+        node.snapshot(&scratch.file(PRESENT), progress)?;
+        compare(arguments, &mut found, &mut moment, &node, &scratch, progress)
     })?;
-    // The preview may come from a follower, so only the leader can say that nothing is left to do.
-    if preview.is_empty() && !arguments.dry_run {
-        preview.confirm(&node)?;
+    let pause_limit = TIME_TO_CONFIRM + began.elapsed() * COMPARISONS_IN_PAUSE;
+    if let Some(exit) = propose(arguments, &preview, &node, url)? {
+        return Ok(exit);
     }
-    print_preview(&preview, url, json)?;
-    if arguments.dry_run || preview.is_empty() {
-        return Ok(Exit::Yes);
-    }
-    if !arguments.yes && !is_confirmed()? {
-        note("nothing was restored");
-        return Ok(Exit::No);
+
+    // Only a confirmed restore stops an application. What it has written since the preview needs a new confirmation.
+    let pause = preview.pause(&node, pause_limit)?;
+    if let Some(pause) = pause.as_ref().filter(|it| it.changed_at.is_some()) {
+        note(format_args!(
+            "the application has written since that preview; it is now stopped for at most {} s, for a new one",
+            pause_limit.as_secs()
+        ));
+        let scratch = Scratch::below(&tempfile::env::temp_dir())?;
+        preview = with_progress(json, |progress| {
+            pause.snapshot(&scratch.file(PRESENT), progress)?;
+            compare(arguments, &mut found, &mut moment, &node, &scratch, progress)
+        })?;
+        if let Some(exit) = propose(arguments, &preview, &node, url)? {
+            return Ok(exit);
+        }
     }
 
     let position = with_progress(json, |progress| preview.commit(&node, progress))?;
@@ -166,21 +183,41 @@ fn into_node(arguments: &RestoreArgs, url: &str) -> Outcome {
     Ok(Exit::Yes)
 }
 
-/// Downloads the node's database, and finds the difference to `moment`.
+/// Shows the preview, and asks. Returns the exit code, unless the preview is to be committed.
+fn propose(
+    arguments: &RestoreArgs,
+    preview: &Preview,
+    node: &RemoteNode,
+    url: &str,
+) -> Result<Option<Exit>, Failure> {
+    // The preview may come from a follower, so only the leader can say that nothing is left to do.
+    if preview.is_empty() && !arguments.dry_run {
+        preview.confirm(node)?;
+    }
+    print_preview(preview, url, arguments.place.json)?;
+    if arguments.dry_run || preview.is_empty() {
+        return Ok(Some(Exit::Yes));
+    }
+    if !arguments.yes && !is_confirmed()? {
+        note("nothing was restored");
+        return Ok(Some(Exit::No));
+    }
+    Ok(None)
+}
+
+/// Finds the difference from the node's database, which is in `scratch`, to `moment`.
 fn compare(
     arguments: &RestoreArgs,
-    found: Found<'_>,
+    found: &mut Found<'_>,
     moment: &mut SqliteStore,
     node: &dyn Origin,
     scratch: &Scratch,
     progress: Progress<'_>,
 ) -> Result<Preview> {
-    let path = scratch.file("now.db");
-    node.snapshot(&path, progress)?;
-    let now = &mut SqliteStore::open_scratch(&path)?;
+    let now = &mut SqliteStore::open_scratch(&scratch.file(PRESENT))?;
     let mut later = match found {
         Found::InBackup(catalog, version) => {
-            Some(LaterCommits { catalog: *catalog, version, node, present: now.standing()? })
+            Some(LaterCommits { catalog, version: *version, node, present: now.standing()? })
         }
         Found::File(_) => None,
     };
@@ -249,7 +286,15 @@ fn print_changes(preview: &Preview, url: &str) -> Result<()> {
         print_line(format_args!("  {}", rows_in_words(table, counts)))?;
     }
     if preview.steps.is_empty() && preview.rows.is_empty() {
-        print_line("  set counters or user_version")?;
+        let notes = if preview.plan.is_for_mirror() {
+            ", or restore the file's statistics and layout"
+        } else {
+            ""
+        };
+        print_line(format_args!("  set counters or user_version{notes}"))?;
+    }
+    if preview.plan.is_for_mirror() {
+        print_line("the application stops for the commit, and starts again on a new file")?;
     }
     if preview.loses_rowids {
         print_line(
