@@ -288,7 +288,7 @@ fn a_node_that_is_asked_to_end_drains_and_exits_with_0() {
     }
 }
 
-/// A demo listens on the first three and the last three of so many ports.
+/// A demo listens on at most so many ports.
 const DEMO_PORTS: u16 = 13;
 
 /// The whole show: three processes, real data, a killed reader that catches up, nothing left.
@@ -346,6 +346,48 @@ fn the_quorum_demo_survives_two_kills_and_prints_the_longest_pause() {
         out.contains("the longest pause was") && out.ends_with("all copies are equal\n"),
         "{out}"
     );
+}
+
+#[test]
+#[ignore = "it is slower than its neighbours: ./test --ci"]
+fn the_demos_application_keeps_every_answered_request_in_a_failover() {
+    let temp = tempfile::tempdir().unwrap();
+    let ports = Ports::reserve(DEMO_PORTS);
+    let output =
+        command(&["demo", "failover", "--port", &ports.port(0).to_string(), "--for", "2s"])
+            .env("TMPDIR", temp.path())
+            .output()
+            .unwrap();
+    let (out, err) = texts(&output);
+    assert_eq!(output.status.code(), Some(0), "{out}{err}");
+    assert_eq!(out.matches("the next answer came after").count(), 2, "{out}");
+    assert!(out.ends_with("answered requests are still there\n"), "{out}");
+    assert_eq!(std::fs::read_dir(temp.path()).unwrap().count(), 0);
+    wait_until("the nodes and the application are gone", || demo_listeners(&ports) == 0);
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn the_demos_application_ends_when_the_demo_is_killed_before_a_failover() {
+    let temp = tempfile::tempdir().unwrap();
+    let ports = Ports::reserve(DEMO_PORTS);
+    let mut demo = command(&["demo", "failover", "--port", &ports.port(0).to_string()])
+        .env("TMPDIR", temp.path())
+        .stdout(Stdio::null())
+        .spawn()
+        .unwrap();
+    wait_until("three ports of each node and the application listen", || {
+        demo_listeners(&ports) == 10
+    });
+    demo.kill().unwrap();
+    demo.wait().unwrap();
+    wait_until("the nodes and the application are gone", || demo_listeners(&ports) == 0);
+}
+
+fn demo_listeners(ports: &Ports) -> usize {
+    (0..DEMO_PORTS)
+        .filter(|at| std::net::TcpStream::connect(("127.0.0.1", ports.port(0) + at)).is_ok())
+        .count()
 }
 
 #[test]

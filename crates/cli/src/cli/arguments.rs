@@ -15,7 +15,8 @@ pub struct DemoArgs {
     /// Which system to show.
     #[arg(value_enum, default_value_t = DemoPreset::Readers)]
     pub preset: DemoPreset,
-    /// The first node's client port. The other nodes use the next two; each admin port is 10 higher.
+    /// The first node's client port. The other nodes use the next two; each admin port is 10 higher. `failover` also
+    /// uses the six after those.
     #[arg(long, default_value_t = 8080)]
     pub port: u16,
     /// Ends by itself after this time, such as 30s.
@@ -24,6 +25,9 @@ pub struct DemoArgs {
     /// Writes nothing after the data is loaded.
     #[arg(long)]
     pub no_traffic: bool,
+    /// Is the web application of `demo failover`, on this file and at `--port`.
+    #[arg(long, value_name = "FILE", hide = true)]
+    pub application: Option<PathBuf>,
 }
 
 /// Which system a demo shows.
@@ -35,6 +39,8 @@ pub enum DemoPreset {
     Leader,
     /// A cluster of three; the leader is killed twice under load, and writes continue.
     Quorum,
+    /// A web application on plain SQLite under `run`; its machine is killed twice, and no answered request is lost.
+    Failover,
     /// Two datacenters and a queue on a third node; the link is cut and comes back.
     Relay,
     /// Three writers; the stream is cut, they make conflicting writes, and all end equal.

@@ -71,6 +71,7 @@ const ROWS: &[Row] = &[
         examples: &[
             ("Watch a writer and two readers", ""),
             ("Watch automatic failover, on other ports", "quorum --port 9000"),
+            ("Watch an unchanged application survive the loss of its machine", "failover"),
         ],
     },
     Row {

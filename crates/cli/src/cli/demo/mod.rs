@@ -10,12 +10,14 @@
 //! A round pauses writing before it polls, so that it compares positions of the same moment. The lag is the time from
 //! the writer's response to the first poll that finds the write at a reader.
 
+mod failover;
 mod flights;
 mod leader;
 mod mirror;
 mod nodes;
 mod quorum;
 mod relay;
+mod shop;
 mod sites;
 mod view;
 mod writers;
@@ -43,6 +45,9 @@ const EVENTS: usize = 6;
 
 /// Runs the demo until its time is over or the user interrupts it.
 pub(crate) fn run(arguments: &DemoArgs) -> Outcome {
+    if let Some(file) = &arguments.application {
+        return shop::run(file, arguments.port);
+    }
     block_on(async {
         tokio::select! {
             outcome = show(arguments) => outcome,
@@ -71,6 +76,7 @@ async fn show(arguments: &DemoArgs) -> Outcome {
     match arguments.preset {
         DemoPreset::Leader => return leader::show(arguments).await,
         DemoPreset::Quorum => return quorum::show(arguments).await,
+        DemoPreset::Failover => return failover::show(arguments).await,
         DemoPreset::Relay => return relay::show(arguments).await,
         DemoPreset::Writers => return writers::show(arguments).await,
         DemoPreset::Mirror => return mirror::show(arguments).await,

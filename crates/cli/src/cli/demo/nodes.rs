@@ -1,7 +1,8 @@
 //! Three processes of this program, over one backing file or with a copy each.
 //!
 //! Each is started with a pipe as its standard input and ends when that ends. The pipe closes with
-//! this process, however it dies, so none is left behind.
+//! this process, however it dies, so none is left behind. `run` leaves that pipe to its application,
+//! so Linux is asked to kill it.
 
 use std::fs::{self, File};
 use std::io;
@@ -23,9 +24,13 @@ pub(crate) const REPLICA_FILE: &str = "replica.db";
 
 /// Administration is this many ports above SQL.
 const ADMIN: u16 = 10;
+/// Under `run`, so many ports above SQL are the published one, and the application's.
+pub(crate) const PUBLISHED: u16 = 3;
+const APPLICATION: u16 = 6;
 const START: Duration = Duration::from_secs(20);
 const STOP: Duration = Duration::from_secs(5);
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
+const OTHER_PORTS: &str = "choose others: `syncline demo --port 9000` takes 9000 to 9002 and 9010 to 9012, and `demo failover` also 9003 to 9008";
 
 pub(crate) struct DemoNode {
     pub name: &'static str,
@@ -36,6 +41,8 @@ pub(crate) struct DemoNode {
     pub client: Client,
     pub admin: Client,
     folder: PathBuf,
+    /// The published port and the application's, if the node runs one.
+    publish: Option<(u16, u16)>,
     child: Option<Child>,
 }
 
@@ -61,12 +68,18 @@ impl Nodes {
         preset: DemoPreset,
     ) -> Result<Nodes, Failure> {
         check_ports(port)?;
+        let has_application = preset == DemoPreset::Failover;
+        if has_application {
+            ensure_free(port + PUBLISHED..port + APPLICATION + 3)?;
+        }
         let names = match preset {
             DemoPreset::Readers => {
                 [("writer", "writer"), ("reader-1", "reader"), ("reader-2", "reader")]
             }
             DemoPreset::Leader => [("a", "leader"), ("b", "follower"), ("c", "follower")],
-            DemoPreset::Quorum => [("a", "member"), ("b", "member"), ("c", "member")],
+            DemoPreset::Quorum | DemoPreset::Failover => {
+                [("a", "member"), ("b", "member"), ("c", "member")]
+            }
             DemoPreset::Relay => [("east", "leader"), ("west", "follower"), ("queue", "leader")],
             DemoPreset::Mirror => [("mirror", "leader"), ("b", "follower"), ("c", "follower")],
             DemoPreset::Writers => [("a", "writer"), ("b", "writer"), ("c", "writer")],
@@ -77,14 +90,18 @@ impl Nodes {
             .map(|(own, (name, role))| {
                 let source =
                     source_settings(preset, (name, role), &folder.path().join(DATABASE_FILE), port);
-                DemoNode::prepare(folder.path(), name, role, own, &source)
+                let publish = has_application.then_some((own + PUBLISHED, own + APPLICATION));
+                Ok(DemoNode {
+                    publish,
+                    ..DemoNode::prepare(folder.path(), name, role, own, &source)?
+                })
             })
             .collect();
         let mut nodes = Nodes { all: all?, _folder: folder };
         for node in &mut nodes.all {
             node.start()?;
             // A cluster has no copy to show before all of its nodes run.
-            if preset != DemoPreset::Quorum {
+            if node.role != "member" {
                 node.answers().await?;
             }
         }
@@ -137,17 +154,19 @@ pub(crate) fn new_folder() -> io::Result<tempfile::TempDir> {
 
 /// Checks all ports before any process starts.
 pub(crate) fn check_ports(port: u16) -> Result<(), Failure> {
-    let hint = "choose others: `syncline demo --port 9000` takes 9000 to 9002 and 9010 to 9012";
-    let taken = |port: u16, e: &io::Error| {
-        let message = format!("port {port} cannot be used: {e}");
-        Failure::new(Exit::Usage, codes::PORT_TAKEN, &message, hint)
-    };
     if port == 0 || port > u16::MAX - ADMIN - 2 {
         let message = format!("the demo cannot begin at port {port}");
-        return Err(Failure::new(Exit::Usage, codes::PORT_TAKEN, &message, hint));
+        return Err(Failure::new(Exit::Usage, codes::PORT_TAKEN, &message, OTHER_PORTS));
     }
-    for port in (port..port + 3).chain(port + ADMIN..port + ADMIN + 3) {
-        TcpListener::bind(("127.0.0.1", port)).map_err(|e| taken(port, &e))?;
+    ensure_free((port..port + 3).chain(port + ADMIN..port + ADMIN + 3))
+}
+
+fn ensure_free(ports: impl Iterator<Item = u16>) -> Result<(), Failure> {
+    for port in ports {
+        TcpListener::bind(("127.0.0.1", port)).map_err(|e| {
+            let message = format!("port {port} cannot be used: {e}");
+            Failure::new(Exit::Usage, codes::PORT_TAKEN, &message, OTHER_PORTS)
+        })?;
     }
     Ok(())
 }
@@ -167,20 +186,47 @@ impl DemoNode {
         let client = Client::new(Endpoint::parse(&url)?, Duration::from_secs(10))?;
         let admin_url = format!("http://127.0.0.1:{}", port + ADMIN);
         let admin = Client::new(Endpoint::parse(&admin_url)?, START)?;
-        Ok(DemoNode { name, role, url, admin_url, client, admin, folder, child: None })
+        Ok(DemoNode {
+            name,
+            role,
+            url,
+            admin_url,
+            client,
+            admin,
+            folder,
+            publish: None,
+            child: None,
+        })
     }
 
     pub fn start(&mut self) -> Result<(), Failure> {
         let log = File::options().create(true).append(true).open(self.log())?;
-        let child = Command::new(std::env::current_exe()?)
-            .args(["serve", "--until-stdin-ends", "-c"])
-            .arg(self.folder.join("syncline.toml"))
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .stderr(log)
-            .spawn()?;
-        self.child = Some(child);
+        self.child =
+            Some(self.command()?.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(log).spawn()?);
         Ok(())
+    }
+
+    fn command(&self) -> io::Result<Command> {
+        let (program, configuration) =
+            (std::env::current_exe()?, self.folder.join("syncline.toml"));
+        let mut command = Command::new(&program);
+        let Some((published, application)) = self.publish else {
+            command.args(["serve", "--until-stdin-ends", "-c"]).arg(configuration);
+            return Ok(command);
+        };
+        command.args(["run", "--publish", &format!("127.0.0.1:{published}:{application}"), "-c"]);
+        command.arg(configuration).arg("--").arg(program);
+        command.args(["demo", "--port", &application.to_string(), "--application"]);
+        command.arg(application_file(&self.folder));
+        #[cfg(target_os = "linux")]
+        // SAFETY: the closure makes one system call, and allocates nothing.
+        unsafe {
+            use rustix::process::{Signal, set_parent_process_death_signal};
+            std::os::unix::process::CommandExt::pre_exec(&mut command, || {
+                Ok(set_parent_process_death_signal(Some(Signal::KILL))?)
+            });
+        }
+        Ok(command)
     }
 
     pub async fn answers(&mut self) -> Result<(), Failure> {
@@ -211,7 +257,7 @@ impl DemoNode {
         self.folder.join("log")
     }
 
-    /// Ends it without warning, as a crash would (SIGKILL).
+    /// Ends it without warning, as a crash would (SIGKILL). Its application ends with the pipe.
     pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
             let _ = child.kill();
@@ -221,6 +267,10 @@ impl DemoNode {
 
     /// Lets it drain; kills it if that takes too long.
     fn stop(&mut self) {
+        // `run` would hand over, and start the application elsewhere.
+        if self.publish.is_some() {
+            self.kill();
+        }
         let Some(child) = &mut self.child else { return };
         drop(child.stdin.take());
         let begin = Instant::now();
@@ -231,6 +281,11 @@ impl DemoNode {
     }
 }
 
+/// Each machine has its own, outside the node's folder.
+fn application_file(node_folder: &Path) -> PathBuf {
+    node_folder.with_extension("application").join("shop.db")
+}
+
 /// The keys that say where a node of this role gets its rows.
 fn source_settings(
     preset: DemoPreset,
@@ -239,6 +294,7 @@ fn source_settings(
     first_port: u16,
 ) -> String {
     let replica = toml::Value::from(backing.with_file_name(REPLICA_FILE).display().to_string());
+    let own_file = application_file(&backing.with_file_name(name)).display().to_string();
     let backing = toml::Value::from(format!("sqlite:{}", backing.display()));
     let relay = format!("preset = \"relay\"\nqueue = \"http://127.0.0.1:{}\"", first_port + 2);
     match role {
@@ -259,8 +315,12 @@ fn source_settings(
             let members = (first_port..)
                 .zip(["a", "b", "c"])
                 .map(|(port, name)| format!("{name} = \"http://127.0.0.1:{port}\""));
+            let rows = match preset {
+                DemoPreset::Failover => format!("mirror.source = {}", toml::Value::from(own_file)),
+                _ => "preset = \"quorum\"".into(),
+            };
             format!(
-                "preset = \"quorum\"\n\n[cluster]\nmembers = {{ {} }}",
+                "{rows}\n\n[cluster]\nmembers = {{ {} }}",
                 members.collect::<Vec<_>>().join(", ")
             )
         }
