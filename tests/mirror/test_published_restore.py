@@ -133,8 +133,8 @@ def test_one_machine_restores_tables_and_files(scene):
     run(machine, *SCHEMA)
     then, items, version = state_of(machine), state_of(machine, "items"), stored_version(scene, machine, backup)
     with closing(sqlite3.connect(scene.folder / "own.db")) as own:
-        own.executescript("CREATE TABLE orders (number INTEGER PRIMARY KEY AUTOINCREMENT, name);" + ";".join(SCHEMA[:5]))
-        own.executescript("INSERT INTO items (price) VALUES (5)")
+        own.executescript("CREATE TABLE orders (number INTEGER PRIMARY KEY AUTOINCREMENT, name)")
+        own.executescript(";".join([*SCHEMA[:5], "INSERT INTO items (price) VALUES (5)"]))
     run(machine, *MIGRATION)
     restore = ["restore", backup, "--position", version, "--into", machine.url, "--yes"]
 
