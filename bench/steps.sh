@@ -58,6 +58,7 @@ usual_steps() {
     both bench writers 80 writers --only http,galera,visible
     step mirror-cost 800 bench/mirror/run cost "$program" --seconds "$(size 640 3)"
     repeated mirror-startup 30 bench/mirror/run startup "$program" --megabytes "$(size 100 2)"
+    runs=5 seconds=1 timed published 200 bench/published/run "$program" --megabytes "$(size 100 2)"
     bench sites 80 sites --only load,restore --flights "$(size 30000 500)" --rows "$million"
 }
 

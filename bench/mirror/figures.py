@@ -15,7 +15,7 @@ def peak_mebibytes(process):
     return int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{process.pid}/status").read_text())[1]) / 1024
 
 
-def publish(what, ours, baseline, ratio=None, notes=""):
+def publish(what, ours, baseline, ratio=None, notes="", area="mirror"):
     """A ratio above 1 means that Syncline is better."""
     ratio = "" if ratio is None else f"{ratio:.2f}"
-    print(f"| mirror: {what} | {ours} | {baseline} | {ratio} | {notes} |", flush=True)
+    print(f"| {area}: {what} | {ours} | {baseline} | {ratio} | {notes} |", flush=True)

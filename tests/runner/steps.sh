@@ -92,8 +92,8 @@ lint_shell() {
 
 lint_python() {
     local tools=$PWD/target/clients/driver own_rules=(tests/storm packaging/pgo bench/builds)
-    local package_rules=(--config pyproject.toml . ../../bench/{python,mirror,logs,tables} ../../tests/{applications,mirror,logs})
-    package_rules+=(../../examples/{python,application})
+    local package_rules=(--config pyproject.toml . ../../bench/{python,mirror,published,logs,tables})
+    package_rules+=(../../tests/{applications,mirror,logs} ../../examples/python)
     if [ ! -e "$tools/installed" ]; then
         skip "lint of the Python files: ruff is not installed: ./test --install"
         return
