@@ -9,6 +9,7 @@ from pathlib import Path
 
 import test_defaults
 import test_failover
+import test_published
 import test_restore
 import test_tools
 from failover import Failover
@@ -23,7 +24,8 @@ def all_tests():
         if name.startswith("test_"):
             for mode in ("serial", "concurrent"):
                 yield f"failover::{name.removeprefix('test_')}::{mode}", test, mode
-    for group, module in {"defaults": test_defaults, "tools": test_tools, "restore": test_restore}.items():
+    groups = {"defaults": test_defaults, "tools": test_tools, "restore": test_restore, "published": test_published}
+    for group, module in groups.items():
         for name, test in vars(module).items():
             if name.startswith("test_"):
                 yield f"{group}::{name.removeprefix('test_')}", test, None
