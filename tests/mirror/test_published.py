@@ -393,7 +393,7 @@ def test_a_planned_move_fails_no_request_and_closes_the_streams(scene):
     with ThreadPoolExecutor() as pool:
         try:
             writers = [pool.submit(keep_writing, client, name) for name in ("write-1", "write-2", "slow-1")]
-            for move in lambda: scene.command("promote", successor.admin, "--database", "main"), successor.stop:
+            for move in lambda: scene.command("promote", successor.admin), successor.stop:
                 mover = wait_until("the application runs", lambda: leader_of(machines))
                 with connection_with(client, "GET /events HTTP/1.1") as events:
                     read_until(events, b"data: slow")

@@ -119,7 +119,12 @@ fn database_in(
     // A placed database is chosen only by its name.
     let named = named(client, target);
     let candidates = cluster.databases.iter().filter(|it| !it.placed || named == Some(&it.name));
-    let names: Vec<&str> = candidates.map(|database| database.name.as_str()).collect();
+    let mut candidates: Vec<_> = candidates.collect();
+    // An application's further files follow its first file.
+    if named.is_none() && candidates.iter().any(|it| it.application.is_some()) {
+        candidates.retain(|it| it.application.is_some());
+    }
+    let names: Vec<&str> = candidates.iter().map(|database| database.name.as_str()).collect();
     choose_database(client, target, &names)
 }
 
