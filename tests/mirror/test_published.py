@@ -53,6 +53,12 @@ def read_until(connection, wanted):
     return seen
 
 
+def ask_sql(machine, sql):
+    with connection_with(machine, f"POST /sql HTTP/1.1\r\nContent-Length: {len(sql)}") as connection:
+        connection.sendall(sql.encode())
+        read_until(connection, b"200 OK")
+
+
 def assert_silent(connection):
     connection.settimeout(MOMENT)
     assert_raises(TimeoutError, "", connection.recv, 1)
@@ -144,6 +150,32 @@ def test_no_listing_delays_an_answer(scene):
         read_until(write, b"200 OK")
 
 
+def test_no_answer_relies_on_a_backup_that_is_known_to_be_lost(scene):
+    if not IS_FULL:
+        raise Skipped("it waits for the backup's review: ./test --all")
+    store = scene.enter_context(Store())
+    machine = single(scene, store.location, files=ONE_FILE).start()
+    machine.wait_for_answer("/write/first")
+    store.fault = lambda it: (403, "AccessDenied") if it.command in ("PUT", "POST") and "/snapshots/" in it.key else None
+    for key in [key for key in store.objects if "leases/" not in key]:
+        del store.objects[key]
+    wait_until("the loss is noticed", lambda: "has lost objects" in machine.log())
+    with connection_with(machine, "POST /write/second HTTP/1.1") as write:
+        assert_silent(write)
+        store.fault = lambda _: None
+        read_until(write, b"200 OK")
+    machine.wipe()
+    assert machine.start().names() == ["first", "second"]
+
+
+def test_an_idle_connection_does_not_keep_a_server_with_one_thread(scene):
+    machine = single(scene, files=ONE_FILE)
+    machine.environment["ONE_THREAD"] = "1"
+    machine.start().wait_for_answer()
+    with ThreadPoolExecutor() as pool:
+        assert sorted(pool.map(machine.ask, ["/slow/first", "/slow/second"])) == [1, 2]
+
+
 def test_a_job_is_stored_only_after_its_row(scene):
     store = scene.enter_context(Store())
     machine = single(scene, store.location).start()
@@ -228,6 +260,7 @@ def test_bad_input_is_refused_before_anything_starts(scene):
     assert_exits(machine.start("--publish", "9:9"), 2, "both have the port 9")
     assert_exits(machine.start("--publish", "80"), 2, "as in 80:3000")
     assert_exits(machine.start("--mirror", "./jobs.db"), 2, "is named twice")
+    assert_exits(machine.start("--keep-source", "--wait", "forever"), 2, "a standby would undo")
 
     store = scene.enter_context(Store())
     store.fault = lambda it: (403, "AccessDenied") if it.command == "PUT" and it.key in store.objects else None
@@ -272,8 +305,50 @@ def test_a_run_without_a_port_undoes_no_answer_after_a_power_loss(scene):
     machine.start().wait_for_answer("/write/first")
     machine.lose_power()
     count = "import sqlite3; print(sqlite3.connect('%s').execute('SELECT name FROM orders').fetchall())" % machine.file
+    database = f'[databases.main]\npreset = "mirror"\nmirror.source = "{machine.file}"\n'
+    node = f'[node]\ndata_dir = "{machine.file}-syncline"\nlisten = "127.0.0.1:{machine.node_port}"\n'
+    (scene.folder / "serve.toml").write_text(node + database)
+    assert "has not stopped cleanly" in scene.command("serve", "-c", scene.folder / "serve.toml", exits=4)
     words = ["run", "--mirror", machine.file, "--backup", scene.folder / "backup", "--", "python3", "-c", count]
     assert "[('first',)]" in scene.command(*words)
+
+
+def test_a_clean_stop_survives_a_power_loss_while_a_reader_keeps_the_wal(scene):
+    machine = single(scene, files=ONE_FILE)
+    machine.use_shim()
+    machine.start().wait_for_answer("/write/first")
+    with closing(sqlite3.connect(machine.file, isolation_level=None)) as reader:
+        reader.executescript("BEGIN; SELECT * FROM orders")
+        reader.setconfig(sqlite3.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE)
+        ask_sql(machine, "UPDATE orders SET name = 'later'")
+        assert machine.stop() == 143
+    machine.lose_power()
+    assert machine.start().names() == ["later"]
+
+
+def test_no_command_starts_while_another_process_has_the_file_open(scene):
+    machine = single(scene, files=ONE_FILE)
+    with closing(sqlite3.connect(machine.file)) as other:
+        other.executescript(f"PRAGMA journal_mode = WAL; {ORDERS}")
+        assert_exits(machine.start(), 4, "HOLDER_ALIVE")
+
+
+def test_an_odd_value_does_not_prevent_a_failover(scene):
+    machine = single(scene, files=ONE_FILE).start()
+    machine.wait_for_answer("/write/first")
+    ask_sql(machine, "CREATE TABLE odd AS SELECT CAST(x'ff' AS TEXT) || '' AS value UNION ALL SELECT x'fe'")
+    machine.wipe()
+    assert machine.start().names() == ["first"]
+    assert "differs from the original" in machine.log()
+
+
+def test_a_command_that_replaces_its_file_at_each_start_is_not_started_for_ever(scene):
+    machine = single(scene, files=ONE_FILE)
+    create_orders(machine.folder / "seed.db", "seed")
+    machine.command[2] = "cp seed.db new.db && mv new.db app.db && exec sleep 600"
+    machine.start()
+    wait_until("run gives up", lambda: "until it is restarted" in machine.log())
+    assert len([it for it in machine.folder.glob("app.db.orphaned*") if not it.name.endswith("-wal")]) == 1
 
 
 def test_an_orphan_is_ended_before_the_next_command_starts(scene):
@@ -375,6 +450,12 @@ def test_the_directory_of_a_killed_single_run_becomes_a_member(scene):
     first.start("--backup", scene.folder / "backup").wait_for_answer("/write/first")
     first.kill()
     first.settings = settings
+
+    # While the first node waits for the others, a standby must not take over. That node may restart.
+    first.start()
+    wait_until("the node has stored its last commits", lambda: request(first.admin_port, "/health"))
+    assert_exits(single(scene, name="standby").start("--wait", "forever"), 4, "a cluster was the last to write")
+    first.stop()
     assert start_cluster(machines).names() == ["first"]
 
 

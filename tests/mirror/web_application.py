@@ -118,6 +118,9 @@ class Handler(BaseHTTPRequestHandler):
 class Server(ThreadingHTTPServer):
     request_queue_size = 128
 
+    if os.environ.get("ONE_THREAD"):
+        process_request = ThreadingHTTPServer.process_request_thread
+
     def handle_error(self, *_):
         if not isinstance(sys.exception(), ConnectionError):
             super().handle_error(*_)

@@ -312,9 +312,19 @@ impl Shipper {
         } else {
             tracing::warn!(location = %self.job.archive.place, "the backup has lost objects; storing them again");
             self.session = None;
-            self.tip = None;
+            self.lose_tip();
         }
         Ok(())
+    }
+
+    /// No restore reaches the node's commits, so no answer may rely on them.
+    fn lose_tip(&mut self) {
+        self.tip = None;
+        if let Some(uplink) = &self.uplink {
+            let mut slot = uplink.lock();
+            *slot = None;
+            uplink.publish(None);
+        }
     }
 
     /// A full listing finds objects that were lost, and starts the maintenance.
@@ -450,6 +460,7 @@ impl Shipper {
         let (mut session, mut catalog) = self.enter()?;
         self.tip = self.find_tip(&mut catalog)?;
         if self.tip.is_none() {
+            self.lose_tip();
             let is_first = catalog.listing.segments.is_empty();
             // A stop that times out during the snapshot must know that the restore point is gone.
             if self.mode == Mode::Stopping {
@@ -487,7 +498,7 @@ impl Shipper {
         let began = Instant::now();
         let (claimant, mut listing) = Claimant::enter(&self.job).inspect_err(|error| {
             if matches!(error.code(), codes::BACKUP_FOREIGN | codes::BACKUP_SUPERSEDED) {
-                self.tip = None;
+                self.lose_tip();
             }
         })?;
         self.job.archive.remove_empty_snapshots(&mut listing);

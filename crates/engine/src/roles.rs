@@ -66,7 +66,7 @@ impl Database {
     ) -> Result<Database> {
         let database = Database::open_directory(&options, channels, election)?;
         let shared = database.shared();
-        mirror::ensure_not_taken_from_cluster(shared).inspect_err(|_| database.close())?;
+        mirror::ensure_not_taken_from_run(shared).inspect_err(|_| database.close())?;
         backup::recover_at_start(&database).inspect_err(|_| database.close())?;
         let started = match options.role {
             _ if shared.membership.is_managed() => leader::open_as_member(&database),

@@ -128,7 +128,7 @@ impl Proxy {
     /// Sends requests to the command at this node, which listens by now.
     pub fn serve(&self, gate: Gate) -> Serving {
         let ports = self.0.options.application_ports.clone();
-        let upstream = Arc::new(Upstream::new(Target::Application { gate, ports }));
+        let upstream = Upstream::start(Target::Application { gate, ports });
         self.0.upstream.send_replace(Some(upstream.clone()));
         Serving { proxy: self.clone(), upstream }
     }
@@ -166,8 +166,8 @@ impl Proxy {
                     return false;
                 }
                 let tunnel =
-                    |leader| Upstream::new(Target::Leader { leader, peers: peers.clone() });
-                *now = wanted.map(tunnel).map(Arc::new);
+                    |leader| Upstream::start(Target::Leader { leader, peers: peers.clone() });
+                *now = wanted.map(tunnel);
                 known.extend(now.as_ref().map(Arc::downgrade));
                 true
             });

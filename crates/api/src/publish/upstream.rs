@@ -57,15 +57,28 @@ pub(super) struct Lent {
 }
 
 impl Upstream {
-    pub fn new(target: Target) -> Upstream {
-        let stage = watch::Sender::new(ServerStage::Serving);
-        Upstream {
+    pub fn start(target: Target) -> Arc<Upstream> {
+        let upstream = Arc::new(Upstream {
             target,
-            stage,
+            stage: watch::Sender::new(ServerStage::Serving),
             idle: Mutex::default(),
             running: AtomicUsize::new(0),
             streams: Mutex::default(),
-        }
+        });
+        // An idle connection occupies a server that has only one thread.
+        let weak = Arc::downgrade(&upstream);
+        tokio::spawn(async move {
+            while weak.upgrade().inspect(|it| it.close_expired()).is_some() {
+                tokio::time::sleep(MAX_IDLE / 4).await;
+            }
+        });
+        upstream
+    }
+
+    fn close_expired(&self) {
+        let mut idle = lock(&self.idle);
+        let expired = idle.partition_point(|(_, since)| since.elapsed() > MAX_IDLE);
+        idle.drain(..expired);
     }
 
     /// None for this node's own command.
@@ -126,9 +139,8 @@ impl Upstream {
     }
 
     fn take_idle(&self, port: usize) -> Option<Connection> {
+        self.close_expired();
         let mut idle = lock(&self.idle);
-        let expired = idle.partition_point(|(_, since)| since.elapsed() > MAX_IDLE);
-        idle.drain(..expired);
         let newest = idle.iter().rposition(|(it, _)| it.port == port && it.sender.is_ready())?;
         Some(idle.remove(newest).0)
     }

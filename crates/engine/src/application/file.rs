@@ -77,7 +77,9 @@ pub(super) fn provide(
             proved_copy(path, &built)?
         }
     };
-    restore(store, &source, launch.allows_inexact)?;
+    // Odd values cannot be refused when they are committed, so they must not prevent a failover.
+    let fails_over = launch.is_published || launch.founds_cluster;
+    restore(store, &source, |it| launch.allows_inexact || (fails_over && !it.lacks_schema))?;
     if rollback_counter(&source)?.is_none() {
         return Ok(Provided::Restored);
     }
@@ -93,7 +95,7 @@ pub(super) fn write_from(options: &DatabaseOptions, copy: &Path) -> Result<Posit
     let store = proved_copy(copy, &folder.file())?;
     let position = store.position();
     // The mirror has refused an inexact schema before, unless that was allowed.
-    restore(store, &source, true)?;
+    restore(store, &source, |_| true)?;
     if rollback_counter(&source)?.is_some() {
         turn_wal_on(&source)?;
     }
@@ -119,10 +121,10 @@ fn create(built: &Path, source: &Path, launch: &Launch) -> Result<()> {
     publish().map_err(scratch_failed)
 }
 
-fn restore(store: SqliteStore, source: &Path, allows_inexact: bool) -> Result<()> {
+fn restore(store: SqliteStore, source: &Path, allows: impl Fn(&Inexact) -> bool) -> Result<()> {
     let version = store.position().version;
     let plain = store.into_plain_file()?;
-    admit_differences(&plain.inexact, source, version, allows_inexact)?;
+    admit_differences(&plain.inexact, source, version, allows(&plain.inexact))?;
     set_journals_aside(source)?;
     publish_plain(&plain, source)?;
     tracing::info!("restored {} at version {version}", source.display());

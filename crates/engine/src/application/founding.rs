@@ -1,7 +1,8 @@
 //! Finds the first rows of a cluster's mirror, by starting and stopping as a single `run` would.
 //!
 //! So the same rules decide between the file and the backup, under the same lease, and a seed database in an image cannot
-//! win. It is also the only time that a cluster's copy is filled.
+//! win. It is also the only time that a cluster's copy is filled. The backup's epoch is marked as a cluster's, so that no
+//! standby takes over once the lease is released.
 
 use std::fs::File;
 use std::io::Read;
@@ -53,11 +54,7 @@ pub(crate) fn build_first_copy(
         backing: BackingPlace::File(folder.join("first.db")),
         ..as_single(options)
     };
-    start_and_stop(
-        options.clone(),
-        &Launch { founds_cluster: true, ..launch.clone() },
-        CANDIDATE_WAIT,
-    )?;
+    start_and_stop(options.clone(), launch, CANDIDATE_WAIT)?;
     let built = copy_path(&options, current_number(&options)?);
     open_synced(&options, &built)?.close_without_log()?;
     Ok(built)
@@ -79,6 +76,7 @@ fn start_and_stop(options: DatabaseOptions, launch: &Launch, wait: Duration) -> 
     let launch = Launch {
         lease: lease.as_ref().map(|it| it.health()),
         is_published: false,
+        founds_cluster: true,
         ..launch.clone()
     };
     let stopped = Database::open_for_command(options, &launch).and_then(|database| {

@@ -22,7 +22,7 @@ use syncline_base::net::run_blocking;
 use syncline_store::sqlite::watch::is_open_elsewhere;
 
 use super::file::source_of;
-use super::working_file::{self, PublishedRecord};
+use super::working_file;
 use crate::database::Database;
 use crate::mirror::attachment::Attachment;
 use crate::mirror::published::CommandView;
@@ -64,6 +64,13 @@ impl Application {
         self.update(|view| view.problem = Some((problem, lasts.map(|it| Instant::now() + it))));
     }
 
+    /// Resolves once no handover and no restore keeps the command from starting.
+    pub async fn wait_for_operations(&self) {
+        for file in self.files() {
+            published(file).no_stop_requested().await;
+        }
+    }
+
     /// A file that another process has open. Blocks on storage.
     pub fn file_in_use(&self) -> Option<PathBuf> {
         // Looking at a file that the mirror has open would drop its locks.
@@ -97,9 +104,11 @@ impl Application {
         self.0.iter().for_each(|file| published(file).release());
     }
 
-    /// Records that the files have every commit of their copies, so that you may change them before the next start.
+    /// Closes the gate, and records that the files have every commit of their copies, so that you may change them before
+    /// the next start. Blocks on storage.
     pub fn note_clean_stop(&self) -> Result<()> {
-        self.0.iter().try_for_each(|file| PublishedRecord::save(file, false))
+        self.close_gate();
+        self.0.iter().try_for_each(working_file::note_clean_stop)
     }
 
     /// After another `run` has taken over: spares an operator the commits that only this one has stored, if no client was

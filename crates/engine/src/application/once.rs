@@ -17,10 +17,10 @@ use syncline_store::sqlite::watch::journal::{copy_as_wal, rollback_counter};
 use super::file::source_of;
 use super::rollback::RollbackRecord;
 use super::session::{abandon, lead, prepare};
-use super::working_file::PublishedRecord;
 use crate::backup::{job_of, remove_leftovers, scratch_folder};
 use crate::database::Database;
 use crate::mirror::forget_source;
+use crate::mirror::published::PublishedRecord;
 use crate::mirror::status::InexactObject;
 use crate::options::DatabaseOptions;
 
@@ -39,13 +39,8 @@ pub fn back_up_file(
         return Err(Error::invalid(codes::SOURCE_MISSING, message)
             .hint("name a SQLite file, or a node as http(s)://HOST:PORT"));
     }
-    if !keeps_source && PublishedRecord::load(&options)?.is_some_and(|it| it.is_running) {
-        let message = format!(
-            "{} is in use behind a published port, or its `run` has not stopped cleanly",
-            file.display()
-        );
-        return Err(Error::diverged(codes::HOLDER_ALIVE, message)
-            .hint("that `run` has stored every commit that a client was told of; start it again"));
+    if !keeps_source {
+        PublishedRecord::ensure_stopped_cleanly(&options, &file)?;
     }
     let needs_snapshot = rollback_counter(&file)?.is_some();
     if needs_snapshot {

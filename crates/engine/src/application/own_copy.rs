@@ -11,10 +11,10 @@ use syncline_base::error::{Error, Kind, Result};
 use syncline_store::Store;
 use syncline_store::sqlite::SqliteStore;
 
-use super::working_file::PublishedRecord;
 use crate::backup::{ensure_no_cluster_wrote, has_copy, look_in_time, recover_at_start};
 use crate::database::Database;
 use crate::mirror::forget_source;
+use crate::mirror::published::PublishedRecord;
 use crate::options::DatabaseOptions;
 use crate::replica::files::{
     copy_path, current_number, highest_copy_found, make_current, open_synced, random,
@@ -99,7 +99,7 @@ fn judge(database: &Database, path: &Path, has_file: bool) -> Result<Option<Chos
         }
         Err(error) => return Err(error),
     };
-    ensure_no_cluster_wrote(database, &survey)?;
+    ensure_no_cluster_wrote(database, &survey, Some(copy.lineage()))?;
     let lease = lock(&database.shared().backup).lease.clone();
     let is_published = lock(&database.shared().backup).is_published;
     let own = Branch::of_node(copy.lineage(), version);

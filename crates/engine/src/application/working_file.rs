@@ -7,9 +7,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
 use syncline_backup::scratch_failed;
-use syncline_base::change::{Epoch, LineageEntry};
+use syncline_base::change::LineageEntry;
 use syncline_base::codes;
 use syncline_base::error::{Kind, Result};
 use syncline_store::disk::beside;
@@ -18,47 +17,27 @@ use syncline_store::sqlite::watch::FileIdentity;
 use super::file::{self, source_of};
 use crate::database::Database;
 use crate::mirror::attachment::{Attachment, FirstRound};
+use crate::mirror::published::PublishedRecord;
 use crate::mirror::{self, attach, detach};
 use crate::options::DatabaseOptions;
-use crate::state::file::{IfDamaged, StateFile, json};
 use crate::state::lock;
 
 /// Each is as large as the database.
 const MAX_REPLACED_FILES: u32 = 2;
 
-/// `NAME.published`: the file that last ran behind a published port.
-#[derive(Serialize, Deserialize)]
-pub(super) struct PublishedRecord {
-    pub file: Option<FileIdentity>,
-    /// False after a clean stop, when the file had every commit of the copy.
-    pub is_running: bool,
-    /// The copy's epoch when the command started.
-    pub epoch: Epoch,
+fn record(database: &Database, is_running: bool) -> Result<()> {
+    let (options, epoch) = (database.options(), database.position().epoch);
+    let file = FileIdentity::at(&source_of(options)).ok();
+    PublishedRecord { file, is_running, epoch }.store(options)
 }
 
-impl PublishedRecord {
-    fn file(options: &DatabaseOptions) -> StateFile<'_, PublishedRecord> {
-        let unclean = || PublishedRecord { file: None, is_running: true, epoch: Epoch(0) };
-        StateFile::of(options, "published", json(), IfDamaged::Assume(unclean))
+/// The file is closed, and has every commit of the copy. The application need not have synced them.
+pub(super) fn note_clean_stop(database: &Database) -> Result<()> {
+    let source = source_of(database.options());
+    for path in [beside(&source, "-wal"), source].iter().filter(|it| it.exists()) {
+        fs::File::open(path).and_then(|file| file.sync_all()).map_err(scratch_failed)?;
     }
-
-    pub fn load(options: &DatabaseOptions) -> Result<Option<PublishedRecord>> {
-        PublishedRecord::file(options).load()
-    }
-
-    pub fn save(database: &Database, is_running: bool) -> Result<()> {
-        let (options, epoch) = (database.options(), database.position().epoch);
-        let file = FileIdentity::at(&source_of(options)).ok();
-        PublishedRecord { file, is_running, epoch }.store(options)
-    }
-
-    pub fn store(&self, options: &DatabaseOptions) -> Result<()> {
-        PublishedRecord::file(options).save(self)
-    }
-
-    pub fn remove(options: &DatabaseOptions) -> Result<()> {
-        PublishedRecord::file(options).remove()
-    }
+    record(database, false)
 }
 
 /// This node leads, and no other process has the file open. Blocks on storage.
@@ -67,7 +46,7 @@ pub(super) fn provide(database: &Database) -> Result<Arc<Attachment>> {
         Some(judged) => judged,
         None => attach_if_equal(database)?.map_or_else(|| write_anew(database), Ok)?,
     };
-    PublishedRecord::save(database, true)?;
+    record(database, true)?;
     Ok(attachment)
 }
 

@@ -7,6 +7,7 @@ use subtle::ConstantTimeEq;
 use syncline_backup::fleet::Lists;
 use syncline_backup::origin::DatabaseId;
 use syncline_backup::{Archive, Begun, BranchId, Place, RemoteNode, Survey};
+use syncline_base::change::Lineage;
 use syncline_base::change::member::{MemberId, NodeView, term_of};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
@@ -82,20 +83,26 @@ pub(crate) fn ensure_not_in_use(database: &Database) -> Result<()> {
         .map_or(Ok(()), |url| Err(backup_in_use(&survey.archive.place, &url)))
 }
 
-/// A cluster keeps no lease, so a single `run` cannot know whether it still answers.
-pub(crate) fn ensure_no_cluster_wrote(database: &Database, survey: &Survey) -> Result<()> {
+/// A cluster keeps no lease, so a single `run` cannot know whether it still answers. A cluster's first start may restore
+/// such a backup, and may go on with its `own` copy if that has written the newest epoch.
+pub(crate) fn ensure_no_cluster_wrote(
+    database: &Database,
+    survey: &Survey,
+    own: Option<&Lineage>,
+) -> Result<()> {
+    let Some(newest) = survey.announced().first().copied() else { return Ok(()) };
+    let is_own = own.is_none_or(|own| own.0.iter().any(|it| BranchId::of(it) == newest));
     let view = lock(&database.shared().backup);
-    let is_single_run = view.host != Host::Node && !view.founds_cluster && !view.takes_over;
-    drop(view);
-    let Some(newest) = survey.announced().first().copied().filter(|_| is_single_run) else {
+    if view.host == Host::Node || view.takes_over || (view.founds_cluster && is_own) {
         return Ok(());
-    };
+    }
+    drop(view);
     if !survey.begun(newest)?.is_some_and(|begun| begun.is_cluster_run) {
         return Ok(());
     }
     let message = format!("a cluster was the last to write to {}", survey.archive.place);
     Err(Error::diverged(codes::BACKUP_IN_USE, message).hint(
-        "start this machine with the cluster's configuration. If that cluster is gone for good, run once with --wait 0",
+        "start this machine with the cluster's configuration and a new data directory. If that cluster is gone for good, run once with --wait 0",
     ))
 }
 

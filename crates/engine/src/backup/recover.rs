@@ -215,7 +215,7 @@ fn build(database: &Database, file: &Path, point: Option<RestorePoint>) -> Resul
         };
     }
     if let Some(survey) = &own_backup {
-        ensure_no_cluster_wrote(database, survey)?;
+        ensure_no_cluster_wrote(database, survey, None)?;
     }
     if let (Some(survey), Some(source)) = (&own_backup, &options.restore_from) {
         ensure_separate(survey, source)?;

@@ -198,8 +198,8 @@ impl Database {
     pub(super) fn own_info(&self) -> LeaderInfo {
         let options = self.options();
         let view = lock(&self.shared().backup);
-        let (host, takes_over, has_accepted_loss) =
-            (view.host, view.takes_over, view.has_accepted_loss);
+        let (host, takes_over, has_accepted_loss, founds_cluster) =
+            (view.host, view.takes_over, view.has_accepted_loss, view.founds_cluster);
         let holds_lease = view
             .lease
             .as_ref()
@@ -209,8 +209,8 @@ impl Database {
             yields_to_recovery: host != Host::Node && !holds_lease,
             yields_to_takeover: host != Host::Node,
             takes_over,
-            is_cluster_run: self.shared().membership.is_managed()
-                && options.replication.mirror.is_some(),
+            is_cluster_run: founds_cluster
+                || (self.shared().membership.is_managed() && options.replication.mirror.is_some()),
             address: Some(options.advertise.clone()).filter(|url| !url.is_empty()),
             address_proof: address_proof(&options.peers, &options.advertise),
             member: self.shared().own_view().contact.id,

@@ -23,7 +23,7 @@ use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 use syncline_base::net::{timer, wait};
 use syncline_store::sqlite::SqliteStore;
-use syncline_store::sqlite::watch::{IndexMark, RoundReport};
+use syncline_store::sqlite::watch::{FileIdentity, IndexMark, RoundReport};
 use tokio::sync::watch;
 
 use super::state::{Command, MirrorState, options_of};
@@ -58,6 +58,8 @@ struct Mirrored {
 
 pub(crate) struct Attachment {
     pub database: Database,
+    /// The file that was chosen. Only later rounds have evidence of a replacement.
+    file: Option<FileIdentity>,
     mirrored: Mutex<Mirrored>,
     /// The highest version of a round that is known to be acknowledged.
     acknowledged: AtomicU64,
@@ -74,6 +76,7 @@ impl Attachment {
         };
         Attachment {
             database: database.clone(),
+            file: FileIdentity::at(&options_of(database.shared()).source).ok(),
             mirrored: Mutex::new(Mirrored { position, mark: None }),
             acknowledged: AtomicU64::new(0),
             main: OnceLock::new(),
@@ -103,8 +106,8 @@ impl Attachment {
 
     /// Fails once this attachment has ended, and ends it if the copy has left the file's history.
     pub fn ensure_valid(&self) -> Result<()> {
-        let last = lock(&self.mirrored).position;
-        if !self.is_continued(last) {
+        // The lock keeps a round from beginning between the looks at both positions.
+        if !self.is_continued(lock(&self.mirrored).position) {
             let message = "the copy has commits that did not come from this node's file";
             self.end(Error::retry(codes::EPOCH_CHANGED, message));
         }
@@ -128,6 +131,13 @@ impl Attachment {
         lineage.has(last) && last.version.0 + opened.count() as u64 == head.version.0
     }
 
+    /// Call it on the writer's thread before each round, so that the round's commit is of the epoch of the last position.
+    pub(super) fn begin_round(&self, head: Position) -> Result<()> {
+        self.ensure_valid()?;
+        lock(&self.mirrored).position = head;
+        Ok(())
+    }
+
     /// Call it on the writer's thread after each round, before that thread can commit anything else.
     pub(super) fn note_round(&self, position: Position) {
         *lock(&self.mirrored) = Mirrored { position, mark: None };
@@ -145,8 +155,13 @@ impl Attachment {
         report: &RoundReport,
         copy: &mut SqliteStore,
     ) -> Result<()> {
-        let file = options_of(self.database.shared()).source.display();
-        if first.is_none() && report.evidence.is_some() {
+        let source = &options_of(self.database.shared()).source;
+        let file = source.display();
+        let is_replaced = match first {
+            Some(_) => FileIdentity::at(source).ok() != self.file,
+            None => report.evidence.is_some(),
+        };
+        if is_replaced {
             let message = format!("{file} was replaced while the application ran");
             return Err(Error::diverged(codes::SOURCE_REPLACED, message).hint(
                 "that is undone; to go back to earlier rows, use `syncline restore --into`",

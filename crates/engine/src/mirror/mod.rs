@@ -44,8 +44,8 @@ mod thread;
 pub(super) use deposed::watch_former_source;
 pub(super) use guard::LOST_WAL;
 pub(super) use operations::{
-    attach, attachment, check_options, detach, ensure_not_taken_from_cluster, keep_source,
-    published, rebuild, verify, wait_for_first_round,
+    attach, attachment, check_options, detach, ensure_not_taken_from_run, keep_source, published,
+    rebuild, verify, wait_for_first_round,
 };
 pub(super) use preset::BySource;
 pub(super) use provenance::{forget_source, was_mirroring};

@@ -11,7 +11,7 @@ use syncline_protocol::heal::recount::VerifyReport;
 use syncline_store::sqlite::watch::{FileOrigin, Openers};
 
 use super::attachment::{Attachment, FirstRound};
-use super::published::Published;
+use super::published::{Published, PublishedRecord};
 use super::state::{Command, MirrorState, options_of};
 use super::thread::{self, Writer};
 use crate::database::Database;
@@ -46,11 +46,17 @@ pub(crate) fn check_options(options: &DatabaseOptions) -> Result<()> {
     Ok(())
 }
 
-/// `serve` takes the configuration of a cluster's `run` for that of a mirror of its own, and would promote this member.
-pub(crate) fn ensure_not_taken_from_cluster(shared: &Shared) -> Result<()> {
-    let leads_mirror = shared.write_rules.has_source() && shared.options.role == Role::Writer;
-    if !leads_mirror || shared.membership.state().file.record.roster.granted.is_none() {
+/// `serve` takes the configuration of a `run` for that of a mirror of its own. It would promote a cluster's member, and
+/// trust a working copy.
+pub(crate) fn ensure_not_taken_from_run(shared: &Shared) -> Result<()> {
+    if !shared.write_rules.has_source() || shared.options.role != Role::Writer {
         return Ok(());
+    }
+    if shared.membership.state().file.record.roster.granted.is_none() {
+        return PublishedRecord::ensure_stopped_cleanly(
+            &shared.options,
+            &options_of(shared).source,
+        );
     }
     let message = format!("this node's copy of {} belongs to a cluster", shared.options.name);
     Err(Error::invalid(codes::CLUSTER_MANAGED, message)

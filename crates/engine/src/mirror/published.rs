@@ -3,20 +3,67 @@
 //! The copy is then the truth, and the file is a *working copy*. The mirror reads it only while it is
 //! [attached](super::attachment), and an operator may change the copy in between.
 
+use std::path::Path;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
+use syncline_base::change::Epoch;
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
+use syncline_store::sqlite::watch::FileIdentity;
 use tokio::sync::watch;
 
 use crate::database::verdict::{Finding, Grade, Verdict, without_hint};
+use crate::options::DatabaseOptions;
+use crate::state::file::{IfDamaged, StateFile, json};
 use crate::state::lock;
 
 /// `held_ms` follows about so many of the latest holds.
 const RECENT_HOLDS: f64 = 32.0;
+
+/// `NAME.published`: the file that last ran behind a published port.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct PublishedRecord {
+    pub file: Option<FileIdentity>,
+    /// False after a clean stop, when the file had every commit of the copy.
+    pub is_running: bool,
+    /// The copy's epoch when the command started.
+    pub epoch: Epoch,
+}
+
+impl PublishedRecord {
+    fn file(options: &DatabaseOptions) -> StateFile<'_, PublishedRecord> {
+        let unclean = || PublishedRecord { file: None, is_running: true, epoch: Epoch(0) };
+        StateFile::of(options, "published", json(), IfDamaged::Assume(unclean))
+    }
+
+    pub fn load(options: &DatabaseOptions) -> Result<Option<PublishedRecord>> {
+        PublishedRecord::file(options).load()
+    }
+
+    pub fn store(&self, options: &DatabaseOptions) -> Result<()> {
+        PublishedRecord::file(options).save(self)
+    }
+
+    pub fn remove(options: &DatabaseOptions) -> Result<()> {
+        PublishedRecord::file(options).remove()
+    }
+
+    /// Only `run` knows that the file may lack acknowledged commits after a crash.
+    pub fn ensure_stopped_cleanly(options: &DatabaseOptions, file: &Path) -> Result<()> {
+        if !PublishedRecord::load(options)?.is_some_and(|it| it.is_running) {
+            return Ok(());
+        }
+        let message = format!(
+            "{} is in use behind a published port, or its `run` has not stopped cleanly",
+            file.display()
+        );
+        Err(Error::diverged(codes::HOLDER_ALIVE, message)
+            .hint("that `run` has stored every commit that a client was told of; start it again"))
+    }
+}
 
 #[derive(Clone, Copy, Default)]
 struct Use {
@@ -121,6 +168,10 @@ impl Published {
 
     pub async fn stop_requested(&self) {
         let _ = self.usage.subscribe().wait_for(|usage| usage.stop_requests > 0).await;
+    }
+
+    pub async fn no_stop_requested(&self) {
+        let _ = self.usage.subscribe().wait_for(|usage| usage.stop_requests == 0).await;
     }
 
     pub fn judge(&self, verdict: &mut Verdict) {

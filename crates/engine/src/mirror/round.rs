@@ -58,7 +58,7 @@ impl Round {
         // A fill replaces the copy instead of committing to it, but needs the same admission.
         admit(leader.replica(), CommitKind::MirrorRound)?;
         if let Some(attachment) = &self.attachment {
-            attachment.ensure_valid()?;
+            attachment.begin_round(leader.store().position())?;
         }
         if watch.settled_form().is_none() {
             let replica = leader.replica();

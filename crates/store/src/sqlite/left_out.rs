@@ -35,6 +35,8 @@ pub struct Inexact {
     /// Names with reasons.
     pub objects: Vec<(String, String)>,
     pub repair_sql: Option<String>,
+    /// Whether an object of the schema is missing or simplified. The other differences are in values and indexes.
+    pub lacks_schema: bool,
     /// Release 0.3.0 wrote the copy, so more may differ than `objects` names.
     pub is_unrecorded: bool,
 }
@@ -81,7 +83,8 @@ impl Inexact {
                 to_reindex.insert(table);
             }
         }
-        Ok(Inexact { objects, repair_sql: repair_sql(db, &to_reindex)?, is_unrecorded })
+        let (repair_sql, lacks_schema) = (repair_sql(db, &to_reindex)?, !missing(db)?.is_empty());
+        Ok(Inexact { objects, repair_sql, lacks_schema, is_unrecorded })
     }
 }
 

@@ -128,6 +128,11 @@ impl RunArgs {
     }
 
     pub(super) fn load(&self) -> Result<Config, Failure> {
+        if self.keep_source && self.wait == FOREVER {
+            let message = "with --keep-source, a standby would undo the commits of the other `run`";
+            let hint = "run once with --keep-source, and then again with --wait forever";
+            return Err(Failure::new(Exit::Usage, codes::CONFIG_CONFLICT, message, hint));
+        }
         let mut config = match &self.config {
             Some(file) => configure::load_for_run(file, self.flags())?,
             None => configure::load_for_file(self.flags())?,

@@ -38,6 +38,7 @@ use syncline_base::error::{Error, Result};
 use syncline_engine::{Application, Database, DatabaseOptions, Launch, finish_writes};
 use syncline_store::disk::{directory_of, link_target};
 use syncline_store::sqlite::is_exact_in_file;
+use syncline_store::sqlite::watch::is_open_elsewhere;
 use tokio::task::spawn_blocking;
 
 use super::exit::{Exit, Failure, Outcome};
@@ -141,7 +142,10 @@ async fn supervise(config: &Config, arguments: &RunArgs, umask: Mode) -> Result<
     }
     let (mark, is_published) = (mark?, !arguments.publish.is_empty());
     if is_published {
-        unless_stopped!(signals, orphans::clear(&mark, &arguments.publish, || None));
+        // A cluster's node looks at its files once it leads.
+        let files = || arguments::sources(config).filter(|_| config.cluster.is_none());
+        let in_use = || files().find(|it| is_open_elsewhere(it)).map(|it| it.display().to_string());
+        unless_stopped!(signals, orphans::clear(&mark, &arguments.publish, in_use));
     }
     if config.cluster.is_some() {
         let start = (launch(config, arguments, umask), &*mark, umask);
@@ -226,8 +230,10 @@ impl Start<'_> {
         let drain =
             ports.serve(config, &security, &databases, |server| server.proxy(proxy.clone()))?;
 
-        let mut inexact =
-            InexactWarnings { is_allowed: arguments.allow_inexact, known: BTreeSet::new() };
+        let mut inexact = InexactWarnings {
+            is_allowed: arguments.allow_inexact || proxy.is_some(),
+            known: BTreeSet::new(),
+        };
         inexact.update(&databases);
         let command = async {
             match proxy {

@@ -105,7 +105,7 @@ impl Supervision<'_> {
         let first_pause =
             self.cluster.as_ref().map_or(FIRST_PAUSE, |it| FIRST_PAUSE.max(2 * it.cluster.lease()));
         let mut backoff = Backoff::new(first_pause, LONGEST_PAUSE.max(first_pause));
-        let mut refused_schema = None;
+        let mut refusal = None;
         loop {
             let began = Instant::now();
             let served = self.serve_once(signals).await;
@@ -138,13 +138,18 @@ impl Supervision<'_> {
                 return Ended { code: 0, unread: Some(error) };
             }
 
-            if began.elapsed() > LONGEST_PAUSE {
+            let has_lasted = began.elapsed() > LONGEST_PAUSE;
+            if has_lasted {
                 backoff.reset();
             }
-            let schema =
-                (error.code() == codes::RESTORE_INEXACT).then(|| error.message().to_owned());
-            let is_repeated = schema.is_some()
-                && std::mem::replace(&mut refused_schema, schema.clone()) == schema;
+            // Each further start would do the same, and set another file aside.
+            let is_of_command = error.code() == codes::RESTORE_INEXACT
+                || (matches!(error.code(), codes::SOURCE_REPLACED | codes::SOURCE_NOT_WAL)
+                    && !has_lasted);
+            let is_repeated = is_of_command
+                && refusal
+                    .replace(error.message().to_owned())
+                    .is_some_and(|it| it == error.message());
             let pause = (!is_repeated).then(|| backoff.next_pause());
             if let Some(code) = self.pause(error, pause, signals).await {
                 return Ended { code, unread: None };
@@ -246,6 +251,7 @@ impl Supervision<'_> {
     }
 
     async fn open_gate(&mut self) -> Result<Gate, Stop> {
+        self.application.wait_for_operations().await;
         if let Some(cluster) = &self.cluster {
             wait_for_lead(cluster).await?;
         }
