@@ -191,7 +191,7 @@ def single(scene, location=None, name="a", files=FILES):
 
 
 def cluster(scene, files=FILES, backup=None, lease="1s"):
-    """Three machines, which are not started yet. Call `configure` again after you change a machine's `configuration`."""
+    """Three machines, which are not started yet. Call `configure` after you change a machine's `configuration`."""
     machines = [Machine(scene, name, files) for name in "abc"]
     for machine in machines:
         databases = {}

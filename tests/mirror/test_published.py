@@ -7,7 +7,7 @@ import socket
 import sqlite3
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from http.client import HTTPConnection
 from pathlib import Path
 
@@ -91,7 +91,9 @@ def test_an_answer_a_read_an_event_and_a_frame_all_wait_for_the_store(scene):
     machine = single(scene, store.location, files=ONE_FILE).start()
     machine.wait_for_answer("/write/first")
     events = scene.enter_context(connection_with(machine, "GET /events HTTP/1.1"))
-    lines = scene.enter_context(connection_with(machine, "GET /socket HTTP/1.1\r\nConnection: upgrade\r\nUpgrade: lines"))
+    lines = scene.enter_context(
+        connection_with(machine, "GET /socket HTTP/1.1\r\nConnection: upgrade\r\nUpgrade: lines")
+    )
     read_until(events, b"data: first")
     assert read_until(lines, b"\r\n\r\n").startswith(b"HTTP/1.1 101")
 
@@ -156,7 +158,9 @@ def test_no_answer_relies_on_a_backup_that_is_known_to_be_lost(scene):
     store = scene.enter_context(Store())
     machine = single(scene, store.location, files=ONE_FILE).start()
     machine.wait_for_answer("/write/first")
-    store.fault = lambda it: (403, "AccessDenied") if it.command in ("PUT", "POST") and "/snapshots/" in it.key else None
+    store.fault = lambda it: (
+        (403, "AccessDenied") if it.command in ("PUT", "POST") and "/snapshots/" in it.key else None
+    )
     for key in [key for key in store.objects if "leases/" not in key]:
         del store.objects[key]
     wait_until("the loss is noticed", lambda: "has lost objects" in machine.log())
@@ -211,10 +215,8 @@ def test_a_frozen_run_answers_nothing_after_its_standby_and_becomes_one(scene):
     with connection_with(first, "POST /write/late HTTP/1.1") as late:
         first.signal(signal.SIGCONT)
         wait_until("the old run waits", lambda: "waiting for it to end" in first.log())
-        try:
+        with suppress(ConnectionResetError):
             assert b"200 OK" not in late.recv(1 << 16)
-        except ConnectionResetError:
-            pass
     assert second.stop() == 143
     assert first.names() == ["first", "second"]
     scene.command("status", first.admin)
@@ -304,7 +306,7 @@ def test_a_run_without_a_port_undoes_no_answer_after_a_power_loss(scene):
     machine.use_shim()
     machine.start().wait_for_answer("/write/first")
     machine.lose_power()
-    count = "import sqlite3; print(sqlite3.connect('%s').execute('SELECT name FROM orders').fetchall())" % machine.file
+    count = f"import sqlite3; print(sqlite3.connect('{machine.file}').execute('SELECT name FROM orders').fetchall())"
     database = f'[databases.main]\npreset = "mirror"\nmirror.source = "{machine.file}"\n'
     node = f'[node]\ndata_dir = "{machine.file}-syncline"\nlisten = "127.0.0.1:{machine.node_port}"\n'
     (scene.folder / "serve.toml").write_text(node + database)

@@ -66,7 +66,7 @@ class Clients:
                 connection.request("POST" if name else "GET", f"/write/{name}" if name else "/latest")
                 response = connection.getresponse()
                 answer = json.loads(response.read())
-        except (OSError, HTTPException, ValueError):
+        except OSError, HTTPException, ValueError:
             return
         with self.lock:
             if response.status != 200:
@@ -244,7 +244,8 @@ def survive_faults(scene, machines, store=None):
         clients.check(read_all)
     except AssertionError as error:
         raise AssertionError(f"SYNCLINE_SEED={SEED}, after {history[-4:]}: {error}") from error
-    return f"SYNCLINE_SEED={SEED}: {len(history)} faults, {len(clients.written)} answered writes, {clients.unknown} unknown"
+    writes = f"{len(clients.written)} answered writes, {clients.unknown} unknown"
+    return f"SYNCLINE_SEED={SEED}: {len(history)} faults, {writes}"
 
 
 def test_a_cluster_loses_no_answer(scene):
@@ -278,4 +279,6 @@ def test_the_check_sees_clients_that_go_past_the_gate(scene):
         wait_until("writes are answered", lambda: len(clients.written) >= 5)
         machine.wipe()
     successor = single(scene, store.location, "b").start()
-    assert_raises(AssertionError, "answered writes are missing", clients.check, lambda: successor.wait_for_answer("/all"))
+    assert_raises(
+        AssertionError, "answered writes are missing", clients.check, lambda: successor.wait_for_answer("/all")
+    )

@@ -50,7 +50,7 @@ use crate::config::Config;
 pub(crate) use arguments::RunArgs;
 use child::{Child, SignalInbox, cannot_run};
 pub(super) use further_files::name_of as further_file_name;
-use ports::Ports;
+use ports::{Ports, as_standby};
 use supervision::{Ended, Started, Supervision};
 use turn::{Leases, lock_source};
 
