@@ -5,7 +5,7 @@ PROGRAM=target/tested/syncline
 
 # These tests run clusters, whose leaders change when a busy machine misses a lease.
 CLUSTER_TESTS='^(cluster|cli::database::cluster|init::running|coordination::served)::|quorum|a_failover$'
-CLUSTER_TESTS+='|^(backup|http|local_only|mirror|releases|sql)::.*a_cluster|^backup::branches::a_wiped'
+CLUSTER_TESTS+='|^(backup|http|init|local_only|mirror|releases|sql)::.*a_cluster|^backup::branches::a_wiped'
 
 # This fault test waits for four minutes, so it runs beside the others.
 SLOW_LINK_TEST=a_thin_line_takes_at_most_twice_the_time_of_its_bytes
@@ -92,8 +92,8 @@ lint_shell() {
 
 lint_python() {
     local tools=$PWD/target/clients/driver own_rules=(tests/storm packaging/pgo bench/builds)
-    local package_rules=(--config pyproject.toml . ../../bench/{python,mirror,logs,tables} ../../tests/{applications,mirror,logs})
-    package_rules+=(../../examples/python)
+    local package_rules=(--config pyproject.toml . ../../bench/{python,mirror,published,logs,tables})
+    package_rules+=(../../tests/{applications,mirror,logs} ../../examples/{python,application})
     if [ ! -e "$tools/installed" ]; then
         skip "lint of the Python files: ruff is not installed: ./test --install"
         return
@@ -150,8 +150,12 @@ step_lint() {
 
 step_doc() { run_rust doc cargo test --locked --no-fail-fast "${PACKAGES[@]}" --doc -- "$@"; }
 step_bench() { run_rust bench cargo test --locked "${WORKSPACE[@]}" --example bench -- "$@"; }
-step_model() { run_lines model python3 -u tests/model/check.py ${SYNCLINE_LONG:+5000}; }
 step_merge() { run_lines merge tests/merge/run; }
+
+step_model() {
+    run_lines model python3 -u tests/model/check.py ${SYNCLINE_LONG:+5000}
+    run_lines model-failover python3 -u tests/model/failover.py
+}
 
 step_recount() {
     if "$SYNCLINE_PYTHON" -c 'import xxhash' 2>/dev/null; then

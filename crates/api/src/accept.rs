@@ -16,7 +16,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 
-use super::http::connection::{ClientConnection, ServerStage};
+use super::http::connection::{ClientConnection, FULL, ServerStage};
 use super::http::limits::HttpLimits;
 use super::http::repoll::repolled;
 use super::http::routes::Listener;
@@ -35,7 +35,8 @@ pub(super) async fn accept(
     loop {
         let accepted = tokio::select! {
             accepted = socket.accept() => accepted,
-            _ = stage.wait_for(|stage| *stage != ServerStage::Serving) => return,
+            // The port must be free by the time that the server counts as stopped.
+            _ = stage.wait_for(|stage| *stage != ServerStage::Serving) => return drop(socket),
         };
         match accepted {
             Ok((stream, from)) => admit((stream, from.ip()), listener, &node, &answering),
@@ -92,11 +93,6 @@ async fn handshake<S>(
     }
 }
 
-const FULL: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\n\
-content-type: application/json\r\ncontent-length: 137\r\n\r\n\
-{\"error\":{\"code\":\"CONNECTIONS_FULL\",\"message\":\"all connections of this node are busy\",\
-\"hint\":\"try again; use keep-alive\",\"retry\":\"yes\"}}\n";
-
 async fn serve<S>(
     stream: S,
     listener: Listener,
@@ -141,17 +137,5 @@ async fn serve_http<S>(
                 ServerStage::Serving => {}
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_refusal_has_the_length_it_says() {
-        let text = std::str::from_utf8(FULL).unwrap();
-        let (head, body) = text.split_once("\r\n\r\n").unwrap();
-        assert!(head.contains(&format!("content-length: {}", body.len())), "{}", body.len());
     }
 }

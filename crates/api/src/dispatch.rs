@@ -128,7 +128,10 @@ async fn handle(
             let call = ApiRequest { head, body, principal, connection };
             match matched.route.audited() {
                 None => authorized.watch(std::pin::pin!(dispatch(node, matched, call))).await,
-                Some(name) => run_audited(node, matched, call, name).await,
+                Some(name) => {
+                    let pause = backup::pause_event(matched.route, &call);
+                    run_audited(node, matched, call, pause.unwrap_or(name)).await
+                }
             }
         }
         RouteLookup::WrongMethod(method) => {
@@ -289,6 +292,7 @@ async fn dispatch_cold(
         Route::Resolve => admin::resolve(node, database()?, call).await,
         Route::RemoveFollower => admin::remove_follower(node, database()?, item, call).await,
         Route::Channel => cluster::open_channel(node, matched, call),
+        Route::Tunnel => cluster::open_tunnel(node, matched, call),
         Route::ClusterStatus => cluster::status(node, &call).await,
         Route::ClusterChange => cluster::change(node, call).await,
         Route::DatabaseList => databases::list(node, &call).await,

@@ -32,8 +32,9 @@ use super::http::headers::{FORWARDED, RELAYED, is_own_client};
 use super::http::limits::HttpLimits;
 use super::http::routes::{Listener, Route, ServedBy};
 use super::http::tls::Tls;
+use super::publish::Proxy;
 use super::topics::QueueDatabase;
-use super::uploads::Uploads;
+use super::uploads::{Pauses, Uploads};
 
 pub(super) struct Node {
     pub name: HeaderValue,
@@ -66,6 +67,7 @@ pub(super) struct Node {
     /// Limits concurrent snapshots.
     pub snapshots: Arc<Semaphore>,
     pub uploads: Uploads,
+    pub pauses: Pauses,
     /// Limits concurrent reads for change feeds.
     pub feeds: FeedPermits,
     /// How the databases did lately.
@@ -77,6 +79,8 @@ pub(super) struct Node {
     /// The same for placed databases, by key, while they have sessions.
     pub placed_endpoints: Mutex<HashMap<String, Arc<Gateway>>>,
     pub cluster: Option<Cluster>,
+    /// The published ports of `run`.
+    pub proxy: Option<Proxy>,
     pub queues: QueueDatabase,
     pub hosts_queues: bool,
     pub audit: Audit,

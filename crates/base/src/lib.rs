@@ -10,6 +10,7 @@ pub mod error;
 pub mod finding;
 pub mod functions;
 pub mod max_delete;
+mod mutex;
 pub mod net;
 pub mod pacing;
 pub mod progress;
@@ -20,4 +21,7 @@ pub mod runtime;
 pub mod spelling;
 pub mod sqlite_format;
 pub mod test_hooks;
+pub mod uptime;
 pub mod wire_error;
+
+pub use mutex::lock;

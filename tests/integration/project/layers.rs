@@ -18,7 +18,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "base",
         &[
-            "error test_hooks",
+            "error mutex test_hooks uptime",
             "codes quantity quoting backoff spelling progress max_delete",
             "buffers background pacing reloading wire_error finding",
             "runtime",
@@ -41,7 +41,8 @@ const LAYERS: &[(&str, &[&str])] = &[
             "backup held",
             "local_only",
             "roles inspect",
-            "cluster application",
+            "application",
+            "cluster",
         ],
     ),
     ("sync", &["endpoint", OTHERS]),

@@ -125,11 +125,17 @@ pub struct RawConfig {
     secret_files: BTreeMap<String, SecretFile>,
     /// The original text of the paths that were joined to the configuration's folder, by key.
     unanchored: BTreeMap<String, String>,
+    /// Whether `syncline run` has loaded it.
+    pub(super) is_for_run: bool,
 }
 
-/// Whether a cluster chooses the leader of a database whose `preset` is written so.
-pub(crate) fn is_managed_preset(preset: Option<&str>) -> bool {
-    matches!(preset, None | Some("leader" | "quorum" | "writers"))
+/// Whether a cluster chooses the leader of a database whose `preset` and `acknowledge` are written so. A mirror at the
+/// level `disk` belongs to its node alone.
+pub(crate) fn is_managed_preset(preset: Option<&str>, acknowledge: Option<&str>) -> bool {
+    matches!(
+        (preset, acknowledge),
+        (None | Some("leader" | "quorum" | "writers"), _) | (Some("mirror"), Some("quorum"))
+    )
 }
 
 impl RawConfig {
@@ -192,7 +198,8 @@ impl RawConfig {
 
     /// Whether the cluster chooses this database's leader.
     pub(super) fn is_managed(&self, database: &str) -> bool {
-        self.has_cluster() && is_managed_preset(self.text(&keys::PRESET.replace('*', database)))
+        let text = |key: &str| self.text(&key.replace('*', database));
+        self.has_cluster() && is_managed_preset(text(keys::PRESET), text(keys::ACKNOWLEDGE))
     }
 
     /// The text at a key, if it is one.
@@ -256,7 +263,11 @@ impl RawConfig {
         // Symbolic links stay unresolved: Kubernetes updates a mounted Secret by replacing one.
         let file = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
         let folder = file.parent().unwrap_or(&file);
-        for (key, setting) in &mut self.settings {
+        let exempt = self.databases.iter().filter(|name| {
+            self.text(&keys::MIRROR_RELATIVE_TO.replace('*', name)) == Some("working-directory")
+        });
+        let exempt = Vec::from_iter(exempt.map(|name| keys::MIRROR_SOURCE.replace('*', name)));
+        for (key, setting) in self.settings.iter_mut().filter(|(key, _)| !exempt.contains(key)) {
             let Raw::Text(path) = &mut setting.raw else { continue };
             let anchored = if key.ends_with(".mirror.source") {
                 source_path(path).map(|source| format!("sqlite:{}", folder.join(source).display()))
@@ -350,7 +361,7 @@ impl RawConfig {
 }
 
 /// The file that `sqlite:PATH` or `PATH` names; none for the URL of a server.
-pub(super) fn source_path(text: &str) -> Option<&str> {
+pub(crate) fn source_path(text: &str) -> Option<&str> {
     let plain = Some(text).filter(|text| !Address::new(text).is_url());
     text.strip_prefix("sqlite:").or(plain).filter(|path| !path.is_empty())
 }

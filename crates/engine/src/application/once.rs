@@ -20,6 +20,7 @@ use super::session::{abandon, lead, prepare};
 use crate::backup::{job_of, remove_leftovers, scratch_folder};
 use crate::database::Database;
 use crate::mirror::forget_source;
+use crate::mirror::published::PublishedRecord;
 use crate::mirror::status::InexactObject;
 use crate::options::DatabaseOptions;
 
@@ -37,6 +38,9 @@ pub fn back_up_file(
         let message = format!("{} does not exist, or is empty", file.display());
         return Err(Error::invalid(codes::SOURCE_MISSING, message)
             .hint("name a SQLite file, or a node as http(s)://HOST:PORT"));
+    }
+    if !keeps_source {
+        PublishedRecord::ensure_stopped_cleanly(&options, &file)?;
     }
     let needs_snapshot = rollback_counter(&file)?.is_some();
     if needs_snapshot {

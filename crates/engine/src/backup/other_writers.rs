@@ -7,6 +7,7 @@ use subtle::ConstantTimeEq;
 use syncline_backup::fleet::Lists;
 use syncline_backup::origin::DatabaseId;
 use syncline_backup::{Archive, Begun, BranchId, Place, RemoteNode, Survey};
+use syncline_base::change::Lineage;
 use syncline_base::change::member::{MemberId, NodeView, term_of};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
@@ -16,7 +17,8 @@ use syncline_transport::message::PeerRequest;
 
 use crate::database::Database;
 use crate::leader::introductions::address_proof;
-use crate::state::Shared;
+use crate::state::backup_view::Host;
+use crate::state::{Shared, lock};
 
 /// A writer that accepts the connection may only be busy, so it gets this long to answer. Connecting has the client's
 /// shorter timeout. If a running writer is taken for gone, its commits become a branch.
@@ -79,6 +81,29 @@ pub(crate) fn ensure_not_in_use(database: &Database) -> Result<()> {
     let Some(survey) = Survey::unless_empty(archive)? else { return Ok(()) };
     running_writer(database, &survey)?
         .map_or(Ok(()), |url| Err(backup_in_use(&survey.archive.place, &url)))
+}
+
+/// A cluster keeps no lease, so a single `run` cannot know whether it still answers. A cluster's first start may restore
+/// such a backup, and may go on with its `own` copy if that has written the newest epoch.
+pub(crate) fn ensure_no_cluster_wrote(
+    database: &Database,
+    survey: &Survey,
+    own: Option<&Lineage>,
+) -> Result<()> {
+    let Some(newest) = survey.announced().first().copied() else { return Ok(()) };
+    let is_own = own.is_none_or(|own| own.0.iter().any(|it| BranchId::of(it) == newest));
+    let view = lock(&database.shared().backup);
+    if view.host == Host::Node || view.takes_over || (view.founds_cluster && is_own) {
+        return Ok(());
+    }
+    drop(view);
+    if !survey.begun(newest)?.is_some_and(|begun| begun.is_cluster_run) {
+        return Ok(());
+    }
+    let message = format!("a cluster was the last to write to {}", survey.archive.place);
+    Err(Error::diverged(codes::BACKUP_IN_USE, message).hint(
+        "start this machine with the cluster's configuration and a new data directory. If that cluster is gone for good, run once with --wait 0",
+    ))
 }
 
 /// Fails if the writer of a list still serves its databases. An idle database has no open copy that could say so.

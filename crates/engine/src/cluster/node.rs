@@ -12,6 +12,9 @@ use syncline_base::change::member::{Contact, MemberId};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 use syncline_base::net::Peers;
+use syncline_manager::raft::RaftFile;
+use syncline_manager::report::NodeTraits;
+use syncline_manager::{FormerCluster, Manager, Seeds};
 use syncline_store::disk::{Disk, NativeDisk};
 use syncline_store::disk_watch::{DiskWatch, MAX_RESERVE_BYTES};
 use syncline_store::vfs::MemoryDisk;
@@ -21,10 +24,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 
 use super::hosted::{Demand, Hosted, HostedSet};
 use super::idle;
-use super::manager::report::NodeTraits;
-use super::manager::{FormerCluster, Manager, Seeds};
 use super::placed::{Placed, PlacedOptions};
-use super::raft::RaftFile;
 use super::supervisor::supervise;
 use super::tokens::{ClusterTokens, TokenId, TokenList};
 use crate::database::Database;
@@ -128,6 +128,7 @@ impl Cluster {
             is_disk_low: disk.is_low(),
             is_disk_stalled: disk.is_stalled(),
             capabilities: Capabilities::OWN,
+            files: Vec::new(),
         });
 
         let settings = Arc::new(placed.leader_settings());

@@ -11,18 +11,19 @@ use syncline_base::error::{Error, Kind, Result};
 use syncline_base::net::http::Target;
 use syncline_base::wire_error::WireError;
 use syncline_base::{codes, quoting};
+use syncline_manager::agreement::differs_from_most;
+use syncline_manager::duty::ElectionInput;
+use syncline_manager::raft::Swap;
+use syncline_manager::report::Neighbour;
+use syncline_manager::{MANAGER, check_reachable, from_json, to_json, unknown_node};
 use syncline_protocol::acknowledge::Level;
 use syncline_protocol::order::grant::{EpochRecord, Grant, Mandate};
 use syncline_protocol::order::placement::{Placement, is_key, name_in};
 use syncline_transport::message::{Carrier, refused};
 use tokio::task::spawn_blocking;
 
-use super::manager::agreement::differs_from_most;
-use super::manager::duty::ElectionInput;
-use super::manager::report::Neighbour;
-use super::manager::{MANAGER, check_reachable, from_json, to_json, unknown_node};
+use super::hosted::Hosted;
 use super::node::Cluster;
-use super::raft::Swap;
 use super::requests::{CopyDetail, CopyDetails, NODE, NodeRequest};
 use crate::options::Role;
 use crate::state::lock;
@@ -109,9 +110,10 @@ impl Cluster {
         for hosted in self.0.hosted.all() {
             let obstacle = lock(&hosted.obstacle).as_ref().map(WireError::from);
             let version = hosted.database.position().version.0;
+            let application = hosted.database.application_status();
             details.insert(
                 hosted.key().into(),
-                CopyDetail { version, obstacle, ..CopyDetail::default() },
+                CopyDetail { version, obstacle, application, ..CopyDetail::default() },
             );
         }
         for (key, trouble) in self.0.placed.obstacles() {
@@ -152,6 +154,7 @@ impl Cluster {
             nodes.iter().find(|node| node.name == name).ok_or_else(|| unknown_node(name))?;
         let database = &self.key_of(database).await?;
         if !accept_loss {
+            self.ensure_is_first_file(database)?;
             self.ensure_not_taken_back(database, name)?;
         } else if is_key(database) {
             self.0.placed.replace_silent_nodes(database, name).await?;
@@ -172,6 +175,18 @@ impl Cluster {
             Ok(position) => position.parse(),
             Err(error) => Err(promotion_failed(name, error)),
         }
+    }
+
+    /// The leader of a command's first file would take a further one back.
+    fn ensure_is_first_file(&self, database: &str) -> Result<()> {
+        let main = self.0.hosted.get(database).and_then(|it| it.application.as_ref()?.main.clone());
+        let Some(main) = main else { return Ok(()) };
+        let main = &main.options().name;
+        Err(Error::invalid(
+            codes::PLACEMENT_INVALID,
+            format!("{database} has the same leader as {main}"),
+        )
+        .hint(format!("promote {main}, and the command moves with all its files")))
     }
 
     /// Refuses a promotion that another member would undo at once: a preferred one, or one with the majority's settings.
@@ -249,8 +264,25 @@ impl Cluster {
                 {
                     tokio::time::sleep(self.lease() / 20).await;
                 }
-                stood => return stood.map(|()| hosted.database.position()),
+                Err(error) => return Err(error),
+                Ok(()) => {
+                    self.wait_for_further_files(&hosted).await;
+                    return Ok(hosted.database.position());
+                }
             }
+        }
+    }
+
+    /// The supervisor stands for the further files of a command as soon as this node leads the first.
+    async fn wait_for_further_files(&self, promoted: &Hosted) {
+        let deadline = Instant::now() + self.lease() * EFFECT_LEASES;
+        let is_awaited =
+            |it: &Arc<Hosted>| it.application.is_some() && it.database.role() != Role::Writer;
+        while promoted.application.is_some()
+            && self.0.hosted.all().iter().any(is_awaited)
+            && Instant::now() < deadline
+        {
+            tokio::time::sleep(self.lease() / 100).await;
         }
     }
 
@@ -409,6 +441,14 @@ impl Cluster {
     pub async fn set_acknowledge(&self, database: &str, level: Option<Level>) -> Result<()> {
         let manager = &self.0.manager;
         let database = &self.key_of(database).await?;
+        let is_file = self.0.hosted.get(database).is_some_and(|it| it.application.is_some());
+        if is_file && level.is_some_and(|level| level < Level::Quorum) {
+            let message =
+                format!("{database} mirrors an application, whose answers wait for a majority");
+            return Err(
+                Error::invalid(codes::CONFIG_CONFLICT, message).hint("leave the level at quorum")
+            );
+        }
         let (revision, record) = manager.record(database)?;
         match (&record.complete, level) {
             (None, _) => drop(self.hosted(database)?),

@@ -41,7 +41,6 @@ pub(super) mod leadership;
 mod log_needs;
 pub(super) mod membership;
 mod meters;
-mod mutex;
 pub(crate) mod open_files;
 pub(crate) mod orphans;
 pub(super) mod questions;
@@ -66,6 +65,7 @@ use syncline_base::change::member::{Acknowledged, Contact, NodeView};
 use syncline_base::change::{Epoch, Lineage, Position, Standing, Tag, Timestamp, Version};
 use syncline_base::codes;
 use syncline_base::error::Error;
+pub(crate) use syncline_base::lock;
 use syncline_base::pacing::Pace;
 use syncline_store::disk_watch::DiskWatch;
 use syncline_transport::message::FetchResponse;
@@ -81,7 +81,6 @@ use freshness::Freshness;
 use health::{Health, State};
 use membership::{MemberState, Membership};
 use meters::Meters;
-pub(crate) use mutex::lock;
 use queue_view::QueueView;
 use registry::{ReaderStatus, Registry};
 use serving::Serving;
@@ -124,6 +123,7 @@ pub struct Shared {
     pub(crate) subscribers: Mutex<Subscribers>,
     pub(crate) queue: Mutex<QueueView>,
     pub(crate) backup: Mutex<BackupView>,
+    pub(crate) uplink: OnceLock<backup_view::UplinkThread>,
     pub(crate) saving_hints: Mutex<()>,
     pub(crate) orphans: orphans::Orphans,
     /// How far a `verify` has come.
@@ -223,6 +223,7 @@ impl Shared {
             backing_disk: OnceLock::new(),
             readers: Mutex::default(),
             queue: Mutex::default(),
+            uplink: OnceLock::new(),
             saving_hints: Mutex::default(),
             coordination: Default::default(),
             contention: Default::default(),

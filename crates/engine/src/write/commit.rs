@@ -34,7 +34,10 @@ pub(crate) fn admit(replica: &Replica, kind: CommitKind) -> Result<()> {
         if *replica.shared.writes_ended.borrow() {
             return Err(closing());
         }
-        replica.store.ensure_columns_are_generated()?;
+        // In a live mirror they are plain on purpose, and a restore keeps them so.
+        if !replica.shared.write_rules.has_source() {
+            replica.store.ensure_columns_are_generated()?;
+        }
     }
     let disk = replica.shared.disk();
     match kind {
@@ -112,10 +115,12 @@ fn awaits_database_level(kind: CommitKind) -> bool {
         | CommitKind::Restore
         | CommitKind::LockExpiry
         | CommitKind::FormatSwitch => true,
+        // In a cluster, the gate holds the application's answers until then.
+        CommitKind::MirrorRound => true,
         // The client chooses the level, so `run` decides.
         CommitKind::Client | CommitKind::Vacuum | CommitKind::Lock | CommitKind::Spanning => false,
         // Another program has committed these changes, and was told so.
-        CommitKind::Adopt | CommitKind::MirrorRound => false,
+        CommitKind::Adopt => false,
         // These follow the log or the stream.
         CommitKind::Repair | CommitKind::Merge | CommitKind::MergeDecision => false,
     }

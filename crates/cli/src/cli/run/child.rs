@@ -7,6 +7,7 @@ use std::future::poll_fn;
 use std::io::{self, IsTerminal};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Command, ExitStatus};
+use std::sync::LazyLock;
 #[cfg(target_os = "linux")]
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
@@ -14,10 +15,13 @@ use std::time::Duration;
 
 use rustix::fs::Mode;
 use rustix::process::{
-    Pid, Signal, kill_current_process_group, kill_process, kill_process_group,
-    test_kill_process_group,
+    Pid, Resource, Rlimit, Signal, getrlimit, kill_current_process_group, kill_process,
+    kill_process_group, setrlimit, test_kill_process_group,
 };
+use syncline_base::codes;
 use tokio::signal::unix::{self, SignalKind};
+
+use crate::cli::security::ServerSecurity;
 
 /// For the processes that a command leaves behind when it ends by itself, and for a command that must end.
 const LEFTOVER_GRACE: Duration = Duration::from_secs(5);
@@ -57,6 +61,8 @@ pub(super) struct SignalInbox {
     streams: Vec<(c_int, unix::Signal)>,
     /// Whether a signal has asked for a stop.
     pub is_stopping: bool,
+    /// Reloaded at SIGHUP.
+    pub security: Option<ServerSecurity>,
 }
 
 impl SignalInbox {
@@ -69,6 +75,7 @@ impl SignalInbox {
         Ok(SignalInbox {
             streams: caught.map(listen).collect::<io::Result<_>>()?,
             is_stopping: false,
+            security: None,
         })
     }
 
@@ -77,6 +84,9 @@ impl SignalInbox {
             for (signal, stream) in &mut self.streams {
                 if stream.poll_recv(context).is_ready() {
                     self.is_stopping |= STOPPING.contains(signal);
+                    if *signal == libc::SIGHUP {
+                        self.security.iter().for_each(ServerSecurity::reload_in_background);
+                    }
                     return Poll::Ready(*signal);
                 }
             }
@@ -109,6 +119,9 @@ fn is_ignored(signal: c_int) -> bool {
 #[cfg(target_os = "linux")]
 static HAS_DISABLED_HUGE_PAGES: AtomicBool = AtomicBool::new(false);
 
+/// The limit on open files that this process has got. A published port raises it, and the command gets it back.
+pub(super) static FILE_LIMIT: LazyLock<Rlimit> = LazyLock::new(|| getrlimit(Resource::Nofile));
+
 /// With transparent huge pages, the allocator takes a third more memory, which the application's container pays for.
 pub(super) fn disable_huge_pages() {
     #[cfg(target_os = "linux")]
@@ -125,6 +138,19 @@ fn set_huge_pages(on: bool) {
     unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, usize::from(!on), 0_usize, 0_usize, 0_usize) };
 }
 
+/// Logs why the command could not be started, and returns the exit code that a shell has for that.
+pub(super) fn cannot_run(words: &[OsString], error: &io::Error) -> i32 {
+    tracing::error!("{:?} cannot be run: {error} ({})", words[0], codes::COMMAND_FAILED);
+    if error.kind() == io::ErrorKind::NotFound { 127 } else { 126 }
+}
+
+pub(super) enum Event {
+    /// With the exit code as a shell would give it. The command's other processes may still run.
+    Exited(i32),
+    /// A signal that asks for a stop, and has not been forwarded.
+    Stop(c_int),
+}
+
 pub(super) struct Child {
     pid: Pid,
     /// False at a terminal, where the command stays in the foreground group so that it may read.
@@ -134,17 +160,23 @@ pub(super) struct Child {
 }
 
 impl Child {
-    pub fn start(words: &[OsString], umask: Mode) -> io::Result<Child> {
+    pub fn start(
+        words: &[OsString],
+        umask: Mode,
+        variable: Option<(&str, &str)>,
+    ) -> io::Result<Child> {
         let has_own_group = !io::stdin().is_terminal();
         let mut command = Command::new(&words[0]);
-        command.args(&words[1..]);
+        command.args(&words[1..]).envs(variable);
         if has_own_group {
             command.process_group(0);
         }
         // Otherwise the group of a command could stay alive with zombies that nobody reaps.
         #[cfg(target_os = "linux")]
         let _ = rustix::process::set_child_subreaper(Some(rustix::process::getpid()));
+        let file_limit = *FILE_LIMIT;
         let prepare = move || {
+            setrlimit(Resource::Nofile, file_limit)?;
             rustix::process::umask(umask);
             #[cfg(target_os = "linux")]
             if HAS_DISABLED_HUGE_PAGES.load(Ordering::Relaxed) {
@@ -161,28 +193,47 @@ impl Child {
 
     /// Forwards signals until the command ends, and returns its exit code as a shell would. After a signal to stop, the
     /// command's other processes get `grace` to end too.
-    pub async fn wait(
-        &mut self,
-        signals: &mut SignalInbox,
-        grace: Duration,
-        on_hang_up: impl Fn(),
-    ) -> i32 {
+    pub async fn wait(&mut self, signals: &mut SignalInbox, grace: Duration) -> i32 {
+        loop {
+            match self.next_event(signals).await {
+                Event::Stop(signal) => self.forward(signal),
+                Event::Exited(code) => {
+                    let grace = if signals.is_stopping { grace } else { LEFTOVER_GRACE };
+                    self.end_processes(signals, grace).await;
+                    return code;
+                }
+            }
+        }
+    }
+
+    /// Forwards a signal that this process has got.
+    pub fn forward(&self, signal: c_int) {
+        if self.has_own_group || !FROM_TERMINAL.contains(&signal) {
+            self.signal(signal);
+        }
+    }
+
+    /// Not to the group: a server stops or reloads its workers in its own way.
+    pub fn signal(&self, signal: c_int) {
+        if self.status.is_none() {
+            // SAFETY: the call takes only numbers.
+            unsafe { libc::kill(self.pid.as_raw_nonzero().get(), signal) };
+        }
+    }
+
+    /// Forwards all other signals meanwhile.
+    pub async fn next_event(&mut self, signals: &mut SignalInbox) -> Event {
         loop {
             self.reap();
             if let Some(status) = self.status {
-                let grace = if signals.is_stopping { grace } else { LEFTOVER_GRACE };
-                self.end_processes(signals, grace).await;
-                return status.code().unwrap_or(128 + status.signal().unwrap_or(0));
+                return Event::Exited(status.code().unwrap_or(128 + status.signal().unwrap_or(0)));
             }
             let signal = signals.next().await;
-            let has_arrived = !self.has_own_group && FROM_TERMINAL.contains(&signal);
-            if signal != libc::SIGCHLD && !has_arrived {
-                // Not to the group: a server stops or reloads its workers in its own way.
-                // SAFETY: the call takes only numbers.
-                unsafe { libc::kill(self.pid.as_raw_nonzero().get(), signal) };
+            if STOPPING.contains(&signal) {
+                return Event::Stop(signal);
             }
-            if signal == libc::SIGHUP {
-                on_hang_up();
+            if signal != libc::SIGCHLD {
+                self.forward(signal);
             }
             if signal == libc::SIGTSTP && !self.has_own_group {
                 // The shell waits for this process, so it would not take the terminal back from a suspended command.
@@ -190,6 +241,11 @@ impl Child {
                 let _ = kill_current_process_group(Signal::CONT);
             }
         }
+    }
+
+    /// Kills the command's processes now.
+    pub async fn kill(mut self, signals: &mut SignalInbox) {
+        self.end_processes(signals, Duration::ZERO).await;
     }
 
     /// Ends the command soon, whether it cooperates or not.

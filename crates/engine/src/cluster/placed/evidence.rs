@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use syncline_base::change::Epoch;
 use syncline_base::change::member::EPOCHS_PER_TERM;
+use syncline_manager::report::Activity;
 use syncline_protocol::order::placement::name_in;
 use tokio::time::timeout;
 
 use super::{Patience, Placed};
-use crate::cluster::manager::report::Activity;
 use crate::database::Database;
 use crate::state::lock;
 
@@ -76,7 +76,8 @@ impl Placed {
                 .manager
                 .record(&default.options().name)
                 .is_ok_and(|(_, it)| it.complete.is_some());
-        let lacks_nodes = !self.manager.has_majority() || self.manager.expects_restore_plan();
+        let lacks_nodes =
+            !self.manager.has_majority() || super::restoring::expects_restore_plan(&self.manager);
         // The others need a moment to answer.
         has_served && lacks_nodes && self.started.elapsed() > self.lease()
     }
