@@ -222,6 +222,31 @@ def test_a_frozen_run_answers_nothing_after_its_standby_and_becomes_one(scene):
     scene.command("status", first.admin)
 
 
+def test_a_share_that_is_not_mounted_is_not_taken_for_the_backup(scene):
+    share, mount_point, path = (scene.folder / it for it in ("share", "mount-point", "path"))
+
+    def mount(folder):
+        (scene.folder / "link").symlink_to(folder)
+        (scene.folder / "link").rename(path)
+
+    share.mkdir()
+    mount_point.mkdir()
+    mount(share)
+    first, standby = (single(scene, path, name, ONE_FILE) for name in "ab")
+    first.start().wait_for_answer("/write/first")
+    standby.start("--wait", "forever")
+    wait_until("the standby waits", lambda: "waiting for it to end" in standby.log())
+    mount(mount_point)
+    with connection_with(first, "POST /write/second HTTP/1.1") as write:
+        assert_silent(write)
+        assert "the command has started" not in standby.log()
+        assert not list(mount_point.iterdir())
+        mount(share)
+        read_until(write, b"200 OK")
+    first.wipe()
+    assert standby.names() == ["first", "second"]
+
+
 def test_the_application_sees_the_host_and_the_true_client(scene):
     claims = {"Host": "shop.example", "X-Forwarded-For": "192.0.2.1", "X-Real-IP": "192.0.2.1"}
     for name, flags, forwarded_for in [
@@ -279,6 +304,7 @@ def test_a_second_file_leaves_the_backup_where_it_is_and_cannot_take_its_place(s
     both.wait_for_answer("/write/second")
     both.stop()
     assert_exits(single(scene, name="c", files=("jobs.db", "app.db")).start(), 2, "name the same file first")
+    assert_exits(single(scene, name="e", files=ONE_FILE).start(), 2, "jobs has the backup of a further file")
     restored = single(scene, name="d").start().wait_for_answer("/all")
     assert restored == {"orders": [[1, "first"], [2, "second"]], "jobs": [[2, "second"]]}
 
@@ -496,6 +522,17 @@ def test_a_node_whose_command_fails_hands_over(scene):
     assert start_cluster(machines) is not machines[0]
     assert machines[0].names() == ["existing"]
     assert "the command has ended with the code 1" in json.dumps(machines[0].status())
+
+
+def test_promote_fails_if_the_application_cannot_start_there(scene):
+    machines = cluster(scene, ONE_FILE)
+    for machine in machines:
+        machine.command[2] = f"[ -e broken ] && exit 1; {machine.command[2]}"
+    leader = start_cluster(machines)
+    wait_until_whole(scene, leader)
+    target = next(it for it in machines if it is not leader)
+    (target.folder / "broken").touch()
+    assert f"has failed at {target.name}" in scene.command("promote", target.admin, exits=1)
 
 
 def test_a_new_epoch_of_the_same_leader_keeps_the_command(scene):

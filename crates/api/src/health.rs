@@ -22,7 +22,7 @@ pub(super) fn health() -> ApiResult {
     Ok(reply::json(StatusCode::OK, &json!({"status": "ok"})))
 }
 
-const OPENING: &str = "this node is still opening its databases";
+const OPENING: &str = "this node is still opening its databases, or waits as a standby";
 
 /// The responses of a node that is still opening its databases: alive, but not ready.
 pub(super) fn while_opening(head: &Parts) -> ApiResult {

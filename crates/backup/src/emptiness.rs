@@ -65,6 +65,19 @@ impl Surroundings {
         Ok(found)
     }
 
+    /// A backup directly below `location` that is not `known`. Unlike [`of`](Self::of), it lists few objects.
+    pub fn unknown_backup_below(location: &str, known: &[PathBuf]) -> Result<Option<Place>> {
+        for folder in Place::parse(location)?.open()?.folders()? {
+            let below = Place::below(location, &folder);
+            if Place::identity(&below).is_some_and(|it| !known.contains(&it))
+                && holds_backup(&below)?
+            {
+                return Place::parse(&below).map(Some);
+            }
+        }
+        Ok(None)
+    }
+
     /// Fails if the location seems to be a mistake. `is_new` is false if the database has rows from elsewhere.
     pub fn ensure_fits(&self, place: &Place, is_new: bool) -> Result<()> {
         let (what, hint) = match &self.above {

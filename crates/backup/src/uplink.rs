@@ -56,6 +56,7 @@ impl Uplink {
     pub fn store(&self) -> Result<()> {
         let mut slot = self.lock();
         self.lease.ensure_unbroken(&self.job.archive)?;
+        self.job.archive.ensure_still_in_place()?;
         let mut extension = slot.take().ok_or_else(epoch_changed)?;
         let after = Some(extension.tip.version);
         let slice =
@@ -75,6 +76,7 @@ impl Uplink {
 
     /// Blocks on the location if the lease is broken.
     pub(super) fn mend_lease(&self) -> Result<()> {
+        self.job.archive.ensure_still_in_place()?;
         if self.lease.is_unbroken() {
             return Ok(());
         }

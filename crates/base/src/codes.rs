@@ -310,8 +310,8 @@ codes! {
         "a column is missing on one side, or its two types cannot be compared",
         "add the missing column, which --create does for B; otherwise change one of the two types, or leave the column out with --columns";
     COMMAND_FAILED, area: Commands, retry: No,
-        "`run` or `lock` cannot start its command",
-        "check the command's path and permissions";
+        "`run` or `lock` cannot start its command, or the command has failed in a cluster",
+        "check the command's path and permissions, and its output in the log";
     COMMIT_TOO_LARGE, area: Sql, retry: No,
         "the transaction changes too much at once; under many writers the limit is 64 MiB",
         "write it in several transactions";

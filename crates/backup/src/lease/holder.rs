@@ -16,6 +16,7 @@ use syncline_store::sqlite::watch::FileIdentity;
 use super::note::{LeaseNote, lifetime, new_name, short_pause};
 use super::succession::{Lookout, take_over};
 use super::unbroken::{Rivalry, Validity, find_rival};
+use super::waiter::LeaseRequest;
 use crate::archive::Archive;
 use crate::objects::Listed;
 
@@ -183,6 +184,8 @@ pub(super) struct Announcement {
     archive: Archive,
     pub name: String,
     record: PathBuf,
+    /// Whether answers depend on the lease.
+    is_required: bool,
     note: LeaseNote,
     pub sent_at: Instant,
     sent_uptime: Uptime,
@@ -190,13 +193,14 @@ pub(super) struct Announcement {
 
 impl Announcement {
     /// Sends no request yet.
-    pub fn new(archive: &Archive, record: &Path) -> Announcement {
+    pub fn new(request: &LeaseRequest) -> Announcement {
         let host = syncline_base::net::host_name();
         let note = LeaseNote { host, is_blind: Some(false), ..LeaseNote::default() };
         Announcement {
-            archive: archive.clone(),
+            archive: request.archive.clone(),
             name: new_name(),
-            record: record.into(),
+            record: request.record.clone(),
+            is_required: request.is_required,
             note,
             sent_at: Instant::now(),
             sent_uptime: Uptime::now(),
@@ -239,7 +243,9 @@ impl Announcement {
                 return;
             }
             self.record();
-            let stored = self.store();
+            let in_place =
+                if self.is_required { self.archive.ensure_still_in_place() } else { Ok(()) };
+            let stored = in_place.and_then(|()| self.store());
             let mut renewals = health.renewals();
             renewals.failure = match stored {
                 Ok(true) => None,

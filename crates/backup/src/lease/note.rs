@@ -4,11 +4,11 @@ use std::io::Read;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use syncline_base::error::{Kind, Result};
+use syncline_base::error::{Error, Kind, Result};
 use syncline_base::{codes, test_hooks};
 
 use crate::archive::Archive;
-use crate::objects::Listed;
+use crate::objects::{Listed, Place};
 
 const FOLDER: &str = "leases";
 const MARK_SUFFIX: &str = ".taken";
@@ -72,6 +72,24 @@ pub(crate) fn is_lease(name: &str) -> bool {
 }
 
 impl Archive {
+    /// Call it only after a lease was stored. Syncline deletes no folder, so a location without that of the leases is
+    /// another one, such as the mount point of a share that is not mounted.
+    pub(crate) fn ensure_still_in_place(&self) -> Result<()> {
+        match &self.place {
+            Place::Folder(path) if !path.join(FOLDER).exists() => Err(Error::unavailable(
+                codes::BACKUP_UNAVAILABLE,
+                format!(
+                    "the backup in {} is gone, so the application's answers are held",
+                    self.place
+                ),
+            )
+            .hint(
+                "mount that folder again; if the backup is lost for good, restart `syncline run`",
+            )),
+            _ => Ok(()),
+        }
+    }
+
     /// Includes the marks.
     pub(super) fn list_leases(&self) -> Result<Vec<Listed>> {
         let mut listed = self.objects.list(FOLDER)?;

@@ -46,6 +46,8 @@ struct Waiter<'r> {
     others: Option<Vec<Listed>>,
     /// A lease that was live then.
     rival: Option<LeaseNote>,
+    /// Whether the location had a backup while a rival was live. Only a required lease looks for that.
+    has_seen_backup: bool,
     failed_announcements: u32,
 }
 
@@ -58,6 +60,7 @@ impl Waiter<'_> {
             has_failed: false,
             others: None,
             rival: None,
+            has_seen_backup: false,
             failed_announcements: 0,
         }
     }
@@ -90,6 +93,14 @@ impl Waiter<'_> {
             }
         }
         self.others = Some(listed);
+        if rival.is_some() && self.request.is_required && !self.has_seen_backup {
+            self.has_seen_backup = archive.database().is_ok_and(|it| it.is_some());
+        }
+        // A lease that has vanished with its backup has not ended. The location may be a share that is not mounted.
+        if rival.is_none() && self.has_seen_backup && archive.database()?.is_none() {
+            let message = format!("the backup in {} is gone", archive.place);
+            return Err(Error::unavailable(codes::BACKUP_UNAVAILABLE, message));
+        }
         Ok(rival)
     }
 
@@ -109,7 +120,7 @@ impl Waiter<'_> {
 
     /// Announces a lease, and lists. The state is None if this has to be tried again.
     fn announce(&mut self, waits: bool) -> (Announcement, Option<LeaseState>) {
-        let mut own = Announcement::new(&self.request.archive, &self.request.record);
+        let mut own = Announcement::new(self.request);
         own.record();
         let mut stored = own.store();
         if self.request.is_required && matches!(stored, Ok(true)) {

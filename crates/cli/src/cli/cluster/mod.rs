@@ -7,13 +7,13 @@ mod reset;
 mod set;
 pub(crate) mod view;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
 use serde_json::json;
 use syncline_api::client::{self, Client};
 use syncline_base::codes;
-use syncline_engine::ClusterStatus;
+use syncline_engine::{ApplicationStatus, ClusterStatus};
 
 use super::admin::{self, choose_database, named};
 use super::arguments::{DatabaseArgs, NodeArgs, PromoteArgs};
@@ -25,6 +25,9 @@ use super::wait;
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// For its status, a node waits at most 10 seconds for the others.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(20);
+/// Longer than the default of `run --wait`, after which a node gives up on its command.
+const START_TIMEOUT: Duration = Duration::from_secs(330);
+const START_POLL: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Args)]
 pub struct ClusterArgs {
@@ -235,6 +238,38 @@ pub(crate) fn promote(arguments: &PromoteArgs) -> Outcome {
         };
         let position = answer["position"].as_str().unwrap_or_default();
         print_line(format_args!("{node} is the leader of {database} at {position}\n{verdict}"))?;
+        if before.databases.iter().any(|it| it.name == database && it.application.is_some()) {
+            let started = wait_for_application(&client, &arguments.target, &database, node);
+            let progress =
+                async || Some(format!("waiting until the application listens at {node}"));
+            wait::with_progress(false, started, progress).await?;
+            print_line("the application runs there")?;
+        }
         Ok(Exit::Yes)
     })
+}
+
+/// A node whose command fails hands over again.
+async fn wait_for_application(
+    client: &Client,
+    target: &DatabaseArgs,
+    database: &str,
+    node: &str,
+) -> Result<(), Failure> {
+    let began = Instant::now();
+    let what = loop {
+        let cluster = fetch(client, target).await.ok();
+        let main = cluster.and_then(|it| it.databases.into_iter().find(|it| it.name == database));
+        match main.and_then(|it| it.application) {
+            Some(it) if it.is_running && it.node.as_deref() == Some(node) => return Ok(()),
+            Some(ApplicationStatus { is_running: true, node: Some(other), .. }) => {
+                break format!("the application has failed at {node}, and runs at {other} instead");
+            }
+            _ if began.elapsed() > START_TIMEOUT => {
+                break format!("the application does not listen at {node} yet");
+            }
+            _ => tokio::time::sleep(START_POLL).await,
+        }
+    };
+    Err(Failure::new(Exit::No, codes::COMMAND_FAILED, &what, "see the log of that node"))
 }

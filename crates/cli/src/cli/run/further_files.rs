@@ -3,17 +3,21 @@
 //! Its backup lies in a folder of that name below the first file's, which therefore stays where it is.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use syncline_api::RESERVED;
-use syncline_backup::{Archive, Place, Survey};
+use syncline_backup::{Archive, Place, Surroundings, Survey};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 use syncline_engine::BackingPlace;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
 
 use crate::config::{Config, real_path};
 
 /// Names that the first file's database or its backup uses.
 const TAKEN: [&str; 2] = ["main", "leases"];
+const LOOK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The name of the file's database, and of its backup's folder.
 pub(crate) fn name_of(file: &Path) -> String {
@@ -76,4 +80,17 @@ pub(super) fn ensure_order_is_kept(config: &Config) -> Result<()> {
         mirror.source.display()
     );
     Err(Error::invalid(codes::BACKUP_FOREIGN, message).hint("name the same file first as before"))
+}
+
+/// Refuses to answer for only some of the files that an earlier `run` has mirrored. `known` has the identities of the
+/// configured backups. A location that cannot be listed prevents no start.
+pub(super) async fn ensure_none_is_forgotten(config: &Config, known: Vec<PathBuf>) -> Result<()> {
+    let Some(backup) = &config.databases[0].backup else { return Ok(()) };
+    let location = backup.to.clone();
+    let looking = spawn_blocking(move || Surroundings::unknown_backup_below(&location, &known));
+    let Ok(Ok(Ok(Some(place)))) = timeout(LOOK_TIMEOUT, looking).await else { return Ok(()) };
+    let message =
+        format!("{place} has the backup of a further file, which this `run` does not mirror");
+    Err(Error::invalid(codes::CONFIG_MISSING, message)
+        .hint("mirror that file too; if the application no longer uses it, move that backup away"))
 }

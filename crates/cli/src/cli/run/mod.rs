@@ -146,6 +146,8 @@ async fn supervise(config: &Config, arguments: &RunArgs, umask: Mode) -> Result<
         let files = || arguments::sources(config).filter(|_| config.cluster.is_none());
         let in_use = || files().find(|it| is_open_elsewhere(it)).map(|it| it.display().to_string());
         unless_stopped!(signals, orphans::clear(&mark, &arguments.publish, in_use));
+        let known = launch(config, arguments, umask).known_backups;
+        unless_stopped!(signals, further_files::ensure_none_is_forgotten(config, known));
     }
     if config.cluster.is_some() {
         let start = (launch(config, arguments, umask), &*mark, umask);

@@ -42,7 +42,7 @@ const UNCONFIRMED_LEASES: u32 = 10;
 /// In a move, this limits the requests, then the command's exit, and then its last commits. A candidate waits for the sum.
 const MOVE_STEP: Duration = Duration::from_secs(10);
 const MIN_START_TIMEOUT: Duration = Duration::from_secs(10);
-const LOG_EVERY: Duration = Duration::from_secs(30);
+const LOG_EVERY: Duration = Duration::from_secs(10);
 
 /// Why the command stops.
 enum Stop {
