@@ -1690,7 +1690,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__demo)
-            opts="-h --port --for --no-traffic --help readers leader quorum relay writers mirror sites"
+            opts="-h --port --for --no-traffic --help readers leader quorum failover relay writers mirror sites"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0

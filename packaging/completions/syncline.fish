@@ -59,7 +59,7 @@ complete -c syncline -n "__fish_syncline_needs_command" -f -a "run" -d 'Restores
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "dismiss" -d 'Acknowledges a finding about a past or intended state, so that it ends'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "compact" -d 'Frees disk space: drops the log that all copies and the backup have, and vacuums every copy'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
-complete -c syncline -n "__fish_syncline_using_subcommand demo" -l port -d 'The first node\'s client port. The other nodes use the next two; each admin port is 10 higher' -r
+complete -c syncline -n "__fish_syncline_using_subcommand demo" -l port -d 'The first node\'s client port. The other nodes use the next two; each admin port is 10 higher. `failover` also uses the six after those' -r
 complete -c syncline -n "__fish_syncline_using_subcommand demo" -l for -d 'Ends by itself after this time, such as 30s' -r
 complete -c syncline -n "__fish_syncline_using_subcommand demo" -l no-traffic -d 'Writes nothing after the data is loaded'
 complete -c syncline -n "__fish_syncline_using_subcommand demo" -s h -l help -d 'Print help (see more with \'--help\')'

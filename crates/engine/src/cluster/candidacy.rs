@@ -36,7 +36,7 @@ use syncline_store::Source;
 use syncline_transport::message::PeerRequest;
 
 use super::founding::ApplicationFile;
-use super::placed::restore_point;
+use super::restore_point::restore_point;
 use crate::backup::recover_as_candidate;
 use crate::database::Database;
 use crate::database::verdict::Finding;

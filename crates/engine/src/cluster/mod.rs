@@ -13,6 +13,7 @@
 //! | `verify` | checks another node's copy for an operator |
 //! | `drain` | whether the copies of a node have somewhere to go |
 //! | `reset`, `recovery` | what an operator does when most voters are lost; when most copies of a database are |
+//! | `restore_point` | where a database begins that is restored together with others |
 //! | `status` | the cluster as this node sees it, with what is wrong and what to do |
 //! | `tokens` | spreads revocations, and compares the nodes' tokens |
 //! | `findings` | what each node finds wrong, and how that enters the status |
@@ -33,6 +34,7 @@ mod placed;
 mod recovery;
 mod requests;
 mod reset;
+mod restore_point;
 mod sleep;
 mod status;
 mod supervisor;

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::lock;
+use syncline_base::lock;
 
 const POINTS_FOR_CONFLICT: u32 = 3;
 const HOT_AT: u32 = 8 * POINTS_FOR_CONFLICT;

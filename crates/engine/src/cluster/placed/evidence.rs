@@ -13,6 +13,7 @@ use syncline_protocol::order::placement::name_in;
 use tokio::time::timeout;
 
 use super::{Patience, Placed};
+use crate::cluster::restore_point::expects_restore_plan;
 use crate::database::Database;
 use crate::state::lock;
 
@@ -76,8 +77,7 @@ impl Placed {
                 .manager
                 .record(&default.options().name)
                 .is_ok_and(|(_, it)| it.complete.is_some());
-        let lacks_nodes =
-            !self.manager.has_majority() || super::restoring::expects_restore_plan(&self.manager);
+        let lacks_nodes = !self.manager.has_majority() || expects_restore_plan(&self.manager);
         // The others need a moment to answer.
         has_served && lacks_nodes && self.started.elapsed() > self.lease()
     }

@@ -102,7 +102,6 @@ pub use listing::DatabaseEntry;
 pub use listing::{ListQuery, LocalCopies};
 pub(super) use local_only::Operation;
 pub use operations::CreateRequest;
-pub(super) use restoring::restore_point;
 
 /// Creations that may be under way at one node.
 const MAX_CREATIONS: usize = 64;

@@ -18,49 +18,19 @@ use futures_util::future::{join_all, try_join_all};
 use syncline_backup::fleet::{name_in_folder, placement_of};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
-use syncline_manager::Manager;
 use syncline_manager::raft::Swap;
-use syncline_manager::report::Neighbour;
 use syncline_protocol::order::grant::EpochRecord;
-use syncline_protocol::order::placement::{Existence, RestorePoint, is_key, name_in};
+use syncline_protocol::order::placement::{Existence, is_key, name_in};
 
 use super::Placed;
 use super::backup_list::on_thread;
 use super::restore_plan::Present;
 use crate::backup::ensure_not_in_use;
 use crate::backup::plan::RestorePlan;
+use crate::cluster::restore_point::{PLAN_KEY, expects_restore_plan, stored_plan};
 use crate::state::lock;
 
-const PLAN_KEY: &str = "/restore";
 const SWAPS_AT_ONCE: usize = 16;
-
-fn stored_plan(manager: &Manager) -> Option<(u64, RestorePlan)> {
-    let register = manager.register.borrow();
-    let (revision, text) = register.get(PLAN_KEY)?;
-    Some((revision, serde_json::from_str(text).ok()?))
-}
-
-/// Whether a node is going to store a plan.
-pub(super) fn expects_restore_plan(manager: &Manager) -> bool {
-    let nodes = manager.presence.nodes();
-    manager.revision(PLAN_KEY) == 0 && nodes.iter().any(Neighbour::plans_restores)
-}
-
-/// For the first candidate of a database of which no copy exists. Fails while the plan is still to come.
-pub(in crate::cluster) fn restore_point(
-    manager: &Manager,
-    key: &str,
-    record: &EpochRecord,
-) -> Result<Option<RestorePoint>> {
-    if let Some(placement) = &record.placement {
-        return Ok(placement.restore);
-    }
-    if expects_restore_plan(manager) {
-        return Err(Error::retry(codes::NOT_READY, "the restore is being planned")
-            .hint("this needs every node and the backup location"));
-    }
-    Ok(stored_plan(manager).and_then(|(_, plan)| plan.points.get(key).copied()))
-}
 
 impl Placed {
     /// The stored plan, with its revision in the register.
