@@ -90,7 +90,7 @@ pub(super) async fn ensure_none_is_forgotten(config: &Config, known: Vec<PathBuf
     let looking = spawn_blocking(move || Surroundings::unknown_backup_below(&location, &known));
     let Ok(Ok(Ok(Some(place)))) = timeout(LOOK_TIMEOUT, looking).await else { return Ok(()) };
     let message =
-        format!("{place} has the backup of a further file, which this `run` does not mirror");
+        format!("{place} has the backup of a further file, which this `run` does not have as one");
     Err(Error::invalid(codes::CONFIG_MISSING, message)
-        .hint("mirror that file too; if the application no longer uses it, move that backup away"))
+        .hint("name the same file first as before, and each further one; if the application no longer uses that file, move its backup away"))
 }
