@@ -180,6 +180,22 @@ def test_an_idle_connection_does_not_keep_a_server_with_one_thread(scene):
         assert sorted(pool.map(machine.ask, ["/slow/first", "/slow/second"])) == [1, 2]
 
 
+def test_a_restore_succeeds_only_once_it_is_stored(scene):
+    store = scene.enter_context(Store())
+    machine = single(scene, store.location, files=ONE_FILE)
+    machine.start("--listen", f"127.0.0.1:{machine.node_port}").wait_for_answer("/write/mistake")
+    create_orders(scene.folder / "saved.db", "saved")
+    position = machine.status()["position"]
+    with ThreadPoolExecutor() as pool:
+        with held_uploads(store):
+            restoring = pool.submit(scene.command, "restore", scene.folder / "saved.db", "--into", machine.url, "--yes")
+            wait_until("the restore is committed", lambda: machine.status()["position"] != position)
+            assert_raises(TimeoutError, "", restoring.result, 2 * MOMENT)
+        restoring.result()
+    machine.wipe()
+    assert machine.start().names() == ["saved"]
+
+
 def test_a_job_is_stored_only_after_its_row(scene):
     store = scene.enter_context(Store())
     machine = single(scene, store.location).start()
@@ -243,8 +259,17 @@ def test_a_share_that_is_not_mounted_is_not_taken_for_the_backup(scene):
         assert not list(mount_point.iterdir())
         mount(share)
         read_until(write, b"200 OK")
-    first.wipe()
+    first.kill()
     assert standby.names() == ["first", "second"]
+
+    # After a reboot, the old leader may start before its share is there.
+    standby.ask("/write/third")
+    standby.stop()
+    mount(mount_point)
+    first.start("--wait", "forever")
+    wait_until("the old leader waits", lambda: "this standby waits for one" in first.log())
+    mount(share)
+    assert first.names() == ["first", "second", "third"]
 
 
 def test_the_application_sees_the_host_and_the_true_client(scene):

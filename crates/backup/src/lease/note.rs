@@ -84,7 +84,7 @@ impl Archive {
                 ),
             )
             .hint(
-                "mount that folder again; if the backup is lost for good, restart `syncline run`",
+                "mount that folder again; if the backup is lost for good, restart `syncline run`, without --wait forever",
             )),
             _ => Ok(()),
         }

@@ -25,8 +25,9 @@ use super::file::source_of;
 use super::working_file;
 use crate::database::Database;
 use crate::mirror::attachment::Attachment;
-use crate::mirror::published::CommandView;
+use crate::mirror::published::{CommandView, PublishedRecord};
 use crate::mirror::{self, detach, published};
+use crate::options::DatabaseOptions;
 use crate::state::lock;
 
 const LONGEST_HOLD: Duration = Duration::from_secs(30);
@@ -42,6 +43,11 @@ impl Application {
         files.iter().for_each(|file| published(file).allow_inexact(allows_inexact));
         *lock(&published(&files[0]).view) = Some(CommandView::default());
         Application(files.into())
+    }
+
+    /// Whether the last command on this database ran behind a published port. Blocks on storage.
+    pub fn has_run_on(options: &DatabaseOptions) -> bool {
+        PublishedRecord::load(options).is_ok_and(|record| record.is_some())
     }
 
     pub fn files(&self) -> &[Database] {

@@ -1,16 +1,21 @@
 //! Commits the difference that `restore --into` has sent.
 
 use std::fs::File;
+use std::time::{Duration, Instant};
 
 use syncline_backup::revert::parts_of;
 use syncline_backup::scratch_failed;
 use syncline_base::change::{Position, Version};
-use syncline_base::error::Result;
+use syncline_base::codes;
+use syncline_base::error::{Error, Kind, Result};
 use syncline_store::sqlite::RevertPlan;
 
 use crate::database::Database;
 use crate::options::BackingPlace;
 use crate::state::commit_kind::CommitKind;
+
+const STORE_ATTEMPT: Duration = Duration::from_secs(1);
+const STORE_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Database {
     /// One commit, acknowledged like a client's. Among many writers it also waits for its place in the shared log.
@@ -22,6 +27,21 @@ impl Database {
             .commit_command(move |leader| leader.revert(&plan, &mut parts_of(difference)?))
             .await?;
         self.preset().order.wait_for_barrier(self, position, None).await?;
+        self.confirm_stored(position).await
+    }
+
+    /// On a single machine behind a published port, only the backup acknowledges a commit.
+    async fn confirm_stored(&self, position: Position) -> Result<Position> {
+        let began = Instant::now();
+        while self.uplink().is_some()
+            && let Err(error) = self.wait_until_stored(position.version, STORE_ATTEMPT).await
+        {
+            if began.elapsed() > STORE_TIMEOUT {
+                let message = format!("the restore is committed, but {}", error.message());
+                return Err(Error::new(Kind::Unknown, codes::OUTCOME_UNKNOWN, message)
+                    .hint("check the backup location, and run the restore again"));
+            }
+        }
         Ok(position)
     }
 
@@ -59,7 +79,7 @@ impl Database {
         if self.shared().write_rules.has_shared_log() {
             self.head_if_reverted(plan).await?;
         }
-        Ok(head)
+        self.confirm_stored(head).await
     }
 
     async fn head_if_reverted(&self, plan: RevertPlan) -> Result<Position> {

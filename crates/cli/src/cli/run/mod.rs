@@ -156,7 +156,12 @@ async fn supervise(config: &Config, arguments: &RunArgs, umask: Mode) -> Result<
     for attempt in 1.. {
         let all: Vec<_> = config.databases.iter().map(|it| it.options(config, "", false)).collect();
         let deadline = (!arguments.wait.is_zero()).then_some(deadline);
-        let leases = Leases::take(&all, deadline, is_published);
+        let leases = async {
+            if arguments.wait == arguments::FOREVER {
+                turn::wait_for_known_backups(&all).await?;
+            }
+            Leases::take(&all, deadline, is_published).await
+        };
         let leases = unless_stopped!(signals, as_standby(config, arguments, leases));
         let start = Start { config, arguments, umask, mark: &mark, leases: &leases };
         let ended = start.run(attempt < MAX_STARTS, &mut signals).await;

@@ -9,13 +9,15 @@ use syncline_backup::{Archive, Place};
 use syncline_base::background::Background;
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
-use syncline_engine::{DatabaseOptions, no_thread};
+use syncline_engine::{Application, DatabaseOptions, no_thread};
 use syncline_store::disk::{Disk, NativeDisk, beside, directory_of, link_target};
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
 const LOCK_POLL: Duration = Duration::from_millis(50);
 const SUCCESSOR_POLL: Duration = Duration::from_millis(100);
+const BACKUP_POLL: Duration = Duration::from_secs(1);
+const POLLS_BETWEEN_WARNINGS: u64 = 30;
 /// After that, the next `run` waits for the lease to die.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -45,6 +47,30 @@ pub(super) async fn lock_source(source: &Path, deadline: Instant) -> Result<Box<
         }
         tokio::time::sleep(LOCK_POLL).await;
     }
+}
+
+/// A standby that has run before begins no new backup. Its share may not be mounted yet, and the other machine may have
+/// newer commits. A location that cannot be listed is left to the lease.
+pub(super) async fn wait_for_known_backups(databases: &[DatabaseOptions]) -> Result<()> {
+    for options in databases.iter().filter(|it| Application::has_run_on(it)) {
+        let Some(backup) = &options.backup else { continue };
+        let archive = Archive::open(&Place::parse(&backup.to)?, backup.key_file.as_deref())?;
+        for attempt in 0_u64.. {
+            let looked = archive.clone();
+            if !matches!(spawn_blocking(move || looked.database()).await, Ok(Ok(None))) {
+                break;
+            }
+            if attempt.is_multiple_of(POLLS_BETWEEN_WARNINGS) {
+                tracing::warn!(
+                    "{} holds no backup, so this standby waits for one. To begin a new backup there, start the \
+                     machine with the newest file once without --wait forever",
+                    archive.place
+                );
+            }
+            tokio::time::sleep(BACKUP_POLL).await;
+        }
+    }
+    Ok(())
 }
 
 /// The leases of all mirrors that have a backup, by their databases' names.
