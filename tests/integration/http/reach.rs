@@ -112,6 +112,7 @@ const REACH: &[(Reach, &[&str])] = &[
         &[
             "/v1/cluster",
             "/v1/cluster/channel",
+            "/v1/cluster/tunnel/{item}",
             "/v1/findings/{item}/dismiss",
             "/v1/databases/{db}/copies/{item}/verify",
             "/v1/databases/{db}/replicate",

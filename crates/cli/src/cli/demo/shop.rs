@@ -24,6 +24,7 @@ const SETUP: &str = "PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; \
 pub(crate) fn run(file: &Path, port: u16) -> Outcome {
     std::thread::spawn(|| {
         let _ = io::copy(&mut io::stdin(), &mut io::sink());
+        crate::cli::output::note("the demo has ended, and so does its application");
         std::process::exit(0)
     });
     let database = Connection::open(file).map_err(sqlite_failed)?;
