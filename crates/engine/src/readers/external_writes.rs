@@ -82,7 +82,16 @@ pub(crate) fn verify(database: &Database, mode: VerifyMode) -> Result<VerifyRepo
         }
         report.findings
     };
-    Ok(VerifyReport { findings, ..recount_both(database)?.report })
+    // A hand-over may end the recount, but not undo the adoption.
+    let recounted = recount_both(database).map_err(|error| {
+        if mode != VerifyMode::Adopt || error.code() != codes::CLOSING {
+            return error;
+        }
+        let message = format!("the rows were adopted, but not counted again: {}", error.message());
+        Error::new(Kind::Unknown, codes::OUTCOME_UNKNOWN, message)
+            .hint("run `syncline verify` at the leader")
+    })?;
+    Ok(VerifyReport { findings, ..recounted.report })
 }
 
 struct Recounts {
