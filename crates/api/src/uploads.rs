@@ -12,6 +12,7 @@ use syncline_backup::revert::UploadPiece;
 use syncline_backup::scratch_failed;
 use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
+use syncline_base::lock;
 use syncline_engine::Database;
 use tokio::sync::oneshot;
 
@@ -80,14 +81,10 @@ impl Uploads {
 pub(super) struct Pauses(Arc<Mutex<HashMap<String, oneshot::Sender<()>>>>);
 
 impl Pauses {
-    fn by_database(&self) -> MutexGuard<'_, HashMap<String, oneshot::Sender<()>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Keeps `stopped` for at most `limit`, in place of an earlier pause.
     pub fn begin(&self, database: &Database, stopped: impl Send + 'static, limit: Duration) {
         let (sender, ended) = oneshot::channel();
-        self.by_database().insert(database.options().name.clone(), sender);
+        lock(&self.0).insert(database.options().name.clone(), sender);
         tokio::spawn(async move {
             let _ = tokio::time::timeout(limit, ended).await;
             drop(stopped);
@@ -96,7 +93,7 @@ impl Pauses {
 
     /// The pause ends when the result is dropped.
     pub fn take(&self, database: &Database) -> Option<oneshot::Sender<()>> {
-        self.by_database().remove(&database.options().name)
+        lock(&self.0).remove(&database.options().name)
     }
 }
 

@@ -9,9 +9,10 @@
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use rusqlite::{Connection, ErrorCode};
+use syncline_base::lock;
 
 use super::flights::sqlite_failed;
 use crate::cli::exit::Outcome;
@@ -44,7 +45,7 @@ fn serve(mut client: &TcpStream, database: &Mutex<Connection>) -> io::Result<()>
     let lines = BufReader::new(client.take(MAX_REQUEST_BYTES)).lines();
     let head: Vec<String> = lines.map_while(Result::ok).take_while(|it| !it.is_empty()).collect();
     let Some(request) = head.first() else { return Ok(()) };
-    let answered = answer(request, &database.lock().unwrap_or_else(PoisonError::into_inner));
+    let answered = answer(request, &lock(database));
     let (status, body) = answered.unwrap_or_else(|error| match error.sqlite_error_code() {
         Some(ErrorCode::ConstraintViolation) => ("409 Conflict", "that name is taken".into()),
         _ => ("500 Internal Server Error", error.to_string()),

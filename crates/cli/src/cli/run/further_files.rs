@@ -89,8 +89,9 @@ pub(super) async fn ensure_none_is_forgotten(config: &Config, known: Vec<PathBuf
     let location = backup.to.clone();
     let looking = spawn_blocking(move || Surroundings::unknown_backup_below(&location, &known));
     let Ok(Ok(Ok(Some(place)))) = timeout(LOOK_TIMEOUT, looking).await else { return Ok(()) };
-    let message =
-        format!("{place} has the backup of a further file, which this `run` does not have as one");
+    let message = format!(
+        "{place} has the backup of a further file, but no further --mirror names that file"
+    );
     Err(Error::invalid(codes::CONFIG_MISSING, message)
         .hint("name the same file first as before, and each further one; if the application no longer uses that file, move its backup away"))
 }
