@@ -20,10 +20,9 @@ use std::sync::atomic::AtomicBool;
 
 pub use syncline_base::max_delete::MaxDelete;
 pub use syncline_sync::endpoint::Applied;
-pub use syncline_sync::write::held::Held;
 pub use syncline_sync::{
-    Counts, DiffOptions, DiffReport, Event, NotCompared, RowDifference, Selection, SyncOptions,
-    SyncReport, TableDiff, TableReport, Totals,
+    Counts, DiffOptions, DiffReport, Event, Held, NotCompared, RowDifference, Selection,
+    SyncOptions, SyncReport, TableDiff, TableReport, Totals,
 };
 
 use crate::endpoint::Endpoint;

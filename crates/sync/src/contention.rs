@@ -1,4 +1,4 @@
-//! Errors that another session's lock or schema change causes.
+//! Errors that another session's lock, a schema change or an unreadable value causes.
 
 use syncline_base::codes;
 use syncline_base::error::Error;
@@ -22,4 +22,9 @@ pub(super) fn locked_in(side: Side, pair: &Pair, cause: &Error) -> Error {
 /// SQLite reports a lock only after it has waited for its full timeout, and its lock is on the whole file.
 pub(super) fn has_server(sides: &Sides<'_>) -> bool {
     sides.a.engine() != Engine::Sqlite || sides.b.engine() != Engine::Sqlite
+}
+
+/// Whether a read has failed because of a value. A write that fails with this code holds its row instead.
+pub(crate) fn is_unreadable(error: &Error) -> bool {
+    error.code() == codes::ROW_REFUSED
 }

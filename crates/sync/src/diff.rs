@@ -14,18 +14,21 @@ use syncline_base::error::Result;
 
 use crate::endpoint::chunk::Difference;
 use crate::endpoint::{Endpoint, Engine, Key, Range, Row, Table, canon};
+use crate::pair::estimate::{estimate, estimated_rows};
 
 use super::event::{Event, Events};
-use super::find::compare::{Found, LOOKED_UP, Totals, compare, rows_of_both};
 use super::find::snapshot::Snapshot;
-use super::guard::unreadable::{is_unreadable, locate};
 use super::options::DiffOptions;
 use super::pair::shadows;
 use super::pair::{NotCompared, Pair, Pairs};
-use super::pair::{bare, central};
-use super::repeat::give_way::{self, Patience};
 use super::sides::Sides;
-use super::write::held::show_key;
+use crate::compare::{Found, LOOKED_UP, Totals, compare, rows_of_both};
+use crate::contention::is_unreadable;
+use crate::display::show_key;
+use crate::give_way::{self, Patience};
+use crate::guard::unreadable::locate;
+use crate::pair::central;
+use crate::schema::bare;
 
 /// Rows rechecked per table. The report counts the rest.
 const MAX_RECHECKED: usize = 50_000;
@@ -157,34 +160,6 @@ fn diff_once(
     let report = report?;
     ended?;
     Ok(DiffReport { missing_constraints: bare::missing(sides, &pairs.pairs)?, ..report })
-}
-
-/// Reports the size of the comparison, and warns if every row must cross the network.
-pub(super) fn estimate(sides: &Sides<'_>, pairs: &Pairs, events: &mut Events<'_>) {
-    events(size(pairs));
-    for (side, end) in [("A", &*sides.a), ("B", &*sides.b)] {
-        let near =
-            ["127.0.0.1", "localhost", "[::1]"].iter().any(|host| end.address().contains(host));
-        if end.engine() != Engine::Sqlite && end.sends_every_row() && !near {
-            events(Event::Note(&format!(
-                "{side} sends every row over the network to be compared; `syncline gateway` beside it sends digests"
-            )));
-        }
-    }
-}
-
-fn estimated_rows(pair: &Pair) -> u64 {
-    pair.a.rows.unwrap_or(0).max(pair.b.rows.unwrap_or(0))
-}
-
-fn size(pairs: &Pairs) -> Event<'static> {
-    let bytes = |pair: &Pair| pair.a.bytes.max(pair.b.bytes);
-    let known = pairs.pairs.iter().any(|pair| bytes(pair).is_some());
-    Event::Estimate {
-        tables: pairs.pairs.len(),
-        rows: pairs.pairs.iter().map(estimated_rows).sum(),
-        bytes: known.then(|| pairs.pairs.iter().filter_map(bytes).sum()),
-    }
 }
 
 /// Compares all tables, in one snapshot of each side.

@@ -20,11 +20,24 @@
 //!   Here: B's rows above A's maximum are looked up in A; row 3 is there, and is written over.
 //! ```
 //!
-//! [`mod@diff`] and [`run`] are the two commands, and `log` follows a source by its log instead. The folders are the
-//! stages of a round, which pass one `job` for each table along:
+//! [`mod@diff`] compares. A sync runs rounds, which find their changes by `polling` or in the source's [`log`]. Both kinds
+//! pass one `job` for each table through the same stages. Each module names only those in the rows below its own:
 //!
 //! ```text
-//!   pair ─▶ find ─▶ guard ─▶ write ─▶ record          repeat: the next round, after a pause or an error
+//!   repeat                       the next round, after a pause or an error
+//!   polling  log                 one round
+//!   diff
+//!   schema  write                what B lacks: tables and counters; rows
+//!   guard                        what must not be written
+//!   find  site                   what differs; what a site tells its centre
+//!   job                          a table's state during a round
+//!   memory                       what a process keeps between rounds
+//!   limit  report                the delete guard's rules; the result
+//!   record  give_way             the saved state; waiting for other sessions
+//!   options  contention  compare
+//!   pair                         which tables belong together
+//!   sides  event  display
+//!   endpoint                     one database
 //! ```
 //!
 //! # What is left out
@@ -38,29 +51,38 @@
     allow(dead_code, unused_imports, reason = "those features use the rest")
 )]
 
+mod compare;
 mod contention;
 pub mod diff;
-mod dry_run;
+mod display;
 pub mod endpoint;
 mod event;
 mod find;
+mod give_way;
 mod guard;
 mod job;
+mod limit;
 pub mod log;
 mod memory;
 mod options;
 mod pair;
+mod polling;
 mod record;
 pub mod repeat;
-mod run;
+mod report;
+mod schema;
 mod sides;
-pub mod write;
+mod site;
+mod write;
 
+pub use compare::Totals;
+pub use compare::work::Counts;
 pub use diff::{DiffReport, RowDifference, TableDiff, diff};
-pub use dry_run::DRY_RUN_ROWS;
+pub use display::show;
 pub use event::Event;
-pub use find::compare::Totals;
-pub use find::work::Counts;
 pub use options::{DiffOptions, SyncOptions};
 pub use pair::{NotCompared, Selection};
-pub use run::{SyncReport, TableReport, sync_once};
+pub use polling::dry_run::DRY_RUN_ROWS;
+pub use polling::run::sync_once;
+pub use record::held::Held;
+pub use report::{SyncReport, TableReport};

@@ -45,7 +45,25 @@ const LAYERS: &[(&str, &[&str])] = &[
             "cluster",
         ],
     ),
-    ("sync", &["endpoint", OTHERS]),
+    (
+        "sync",
+        &[
+            "endpoint",
+            "sides event display",
+            "pair",
+            "options contention compare",
+            "record give_way",
+            "limit report",
+            "memory",
+            "job",
+            "find site",
+            "guard",
+            "schema write",
+            "diff",
+            "polling log",
+            "repeat",
+        ],
+    ),
     ("api", &[OTHERS, "client"]),
     ("cli", &["config", "exit text", "import", "cli"]),
 ];
@@ -150,7 +168,7 @@ fn a_violation_is_seen() {
         ("base/src/error.rs", "// crate::net::Line\nconst S: &str = \"crate::net::Line\";", 0),
         ("base/src/error.rs", "const Q: char = '\"'; use crate::net::Line;", 1),
         ("sync/src/endpoint/mod.rs", "use crate::Job;", 1),
-        ("sync/src/run.rs", "use crate::Job;", 0),
+        ("sync/src/write/mod.rs", "use crate::Job;", 0),
     ] {
         let graph = invented_graph(&[
             ("base/src/change/mod.rs", ""),

@@ -100,7 +100,7 @@ pub(crate) fn shown(value: &Value) -> String {
     let text = match value {
         Value::Text(text) => format!("{text:?}"),
         Value::Real(real) => format!("{real:?}"),
-        other => syncline_sync::write::held::show(other),
+        other => syncline_sync::show(other),
     };
     match text.char_indices().nth(WIDEST) {
         Some((at, _)) => format!("{}… ({} characters)", &text[..at], text.chars().count()),
@@ -117,7 +117,7 @@ pub(crate) fn json_value(value: &Value) -> Json {
         Value::Real(r) if r.is_infinite() => json!(if *r > 0.0 { "Infinity" } else { "-Infinity" }),
         Value::Real(r) => json!(r),
         Value::Text(text) => json!(text),
-        Value::Blob(_) => json!(syncline_sync::write::held::show(value)),
+        Value::Blob(_) => json!(syncline_sync::show(value)),
     }
 }
 

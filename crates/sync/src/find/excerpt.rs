@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 
-use super::compare::LOOKED_UP;
-use super::questions::count;
-use super::read_only::RowSource;
-use super::row_store::RowStore;
+use crate::compare::LOOKED_UP;
+use crate::compare::questions::count;
+use crate::compare::read_only::RowSource;
+use crate::compare::row_store::RowStore;
 use crate::endpoint::{
     Endpoint, Engine, Key, Plan, Range, Row, Sink, canon, reached_end, stop_reading,
 };

@@ -26,14 +26,14 @@ use crate::endpoint::survey::{ListedRow, MAX_LISTED, Measure};
 use crate::endpoint::{Endpoint, Horizon, Key, Summary};
 
 use super::clock::{Dating, SourceClock};
-use super::compare::{LOOKED_UP, rows_of};
-use super::questions::{Question, ask, ask_both};
 use super::versions::{CHEAP_ROWS, horizon_of, is_counted};
 use super::walk;
+use crate::compare::questions::{Question, ask, ask_both};
+use crate::compare::{LOOKED_UP, rows_of};
 use crate::job::{NewRows, TableJob, Trust};
 use crate::options::SyncOptions;
+use crate::record::now;
 use crate::sides::{Side, Sides};
-use crate::write::apply::now;
 
 /// Seconds by which this machine's clock may step back without a comparison.
 const CLOCK_TOLERANCE: u64 = 60;

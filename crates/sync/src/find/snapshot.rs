@@ -12,9 +12,9 @@ use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 
 use super::excerpt::{Excerpt, Wanted};
-use super::read_only::ReadOnly;
 use super::versions::{are_doubted, is_counted};
 use super::walk;
+use crate::compare::read_only::ReadOnly;
 use crate::endpoint::sqlite::bytes_locked_by_readers;
 use crate::endpoint::{Endpoint, Horizon};
 use crate::event::{Event, Events};

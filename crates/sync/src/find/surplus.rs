@@ -11,19 +11,19 @@ use std::time::{Duration, Instant};
 use syncline_base::codes;
 use syncline_base::error::Result;
 
-use super::compare::{Found, compare};
-use super::questions::ask_both;
 use super::snapshot::SnapshotFacts;
+use crate::compare::questions::ask_both;
+use crate::compare::{Found, compare};
 use crate::endpoint::Range;
 use crate::endpoint::chunk::Difference;
 use crate::endpoint::survey::Measure;
-use crate::guard::limit::DeleteLimit;
 use crate::job::{Saving, Scan, TableJob};
+use crate::limit::DeleteLimit;
 use crate::options::SyncOptions;
 use crate::pair::Pair;
+use crate::record::now;
 use crate::record::position::SyncPosition;
 use crate::sides::Sides;
-use crate::write::apply::now;
 
 /// Searches and counts take at most one part in this many of the time, for each table.
 const TIME_MULTIPLE: u32 = 50;

@@ -4,7 +4,7 @@ use syncline_base::error::Result;
 
 use crate::endpoint::{Endpoint, Horizon, Type};
 
-use super::questions::count;
+use crate::compare::questions::count;
 use crate::event::{Event, Events};
 use crate::job::{Saving, TableJob};
 use crate::pair::Pair;

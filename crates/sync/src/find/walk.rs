@@ -9,14 +9,14 @@ use syncline_base::error::Result;
 use crate::endpoint::survey::Measure;
 use crate::endpoint::{Endpoint, Engine, Range};
 
-use super::questions::ask;
 use super::versions::{CHEAP_ROWS, are_doubted};
+use crate::compare::questions::ask;
 
 use crate::job::{Scan, TableJob};
 use crate::options::SyncOptions;
+use crate::record::now;
 use crate::record::position::SyncPosition;
 use crate::sides::{Side, Sides};
-use crate::write::apply::now;
 
 /// A step is due after this part of `--walk`.
 const STEP_SHARE: f64 = 0.01;

@@ -5,21 +5,22 @@ use std::collections::HashSet;
 use syncline_base::codes;
 use syncline_base::error::Result;
 
-use super::limit::DeleteLimit;
 use super::outgrown_key::displaced_rows;
 use super::pause::Pauses;
-use super::permit::Permit;
 use super::unequal_keys::lossy_update;
+use crate::compare::questions::count;
 use crate::endpoint::Endpoint;
 use crate::endpoint::registry::approval::WaitingChanges;
 use crate::event::{Event, Events};
-use crate::find::look::count_all_changes;
-use crate::find::questions::count;
+use crate::find::ranges::count_all_changes;
+use crate::job::context::WriteContext;
+use crate::job::permit::Permit;
 use crate::job::{Saving, TableJob, Trust};
+use crate::limit::DeleteLimit;
 use crate::options::SyncOptions;
+use crate::record::now;
 use crate::record::position::{Losses, SyncPosition};
 use crate::sides::{Side, Sides};
-use crate::write::apply::{WriteContext, now};
 
 /// Decides what each table may write. Ends the round if a table would lose too many rows, or the values of columns that
 /// are not synced, unless the other writes can go on without those.

@@ -14,10 +14,10 @@ use syncline_base::error::{Error, Kind, Result};
 
 use crate::endpoint::{Endpoint, Key, Plan, Row};
 
-use crate::find::compare::{LOOKED_UP, rows_of};
+use crate::compare::{LOOKED_UP, rows_of};
+use crate::job::context::WriteContext;
 use crate::pair::Pair;
 use crate::record::sources::Source;
-use crate::write::apply::{SubBatch, TableWriter, WriteContext};
 
 /// Those of `keys` that B has outside the plan's condition.
 pub(crate) fn hidden_keys(b: &mut dyn Endpoint, plan: &Plan, keys: &[Key]) -> Result<HashSet<Key>> {
@@ -36,8 +36,8 @@ pub(crate) fn hidden_keys(b: &mut dyn Endpoint, plan: &Plan, keys: &[Key]) -> Re
 
 /// Rows that may not be written, and the reason.
 pub(crate) struct Contested {
-    rows: Vec<(Key, Row)>,
-    cause: Error,
+    pub rows: Vec<(Key, Row)>,
+    pub cause: Error,
 }
 
 /// Removes the rows that could overwrite another source's rows from `rows`.
@@ -68,16 +68,4 @@ pub(crate) fn other_source(rival: &Source) -> Error {
     );
     Error::new(Kind::Conflict, codes::OTHER_SOURCE, what)
         .hint("sync each source with --site COLUMN=VALUE")
-}
-
-impl TableWriter<'_, '_> {
-    /// Holds the rows that could overwrite another source's rows, and returns the others.
-    pub(crate) fn hold_hidden(&mut self, mut rows: Vec<(Key, Row)>) -> Result<Vec<(Key, Row)>> {
-        if self.checks_hidden_rows
-            && let Some(contested) = take_contested(self.b, self.pair, &mut rows, self.writing)?
-        {
-            self.hold_all(SubBatch { puts: &contested.rows, deletes: &[] }, &contested.cause)?;
-        }
-        Ok(rows)
-    }
 }

@@ -15,12 +15,13 @@ use syncline_base::finding::Finding;
 
 use crate::endpoint::{Engine, Range, Table};
 
-use super::key_collisions::refuse_collisions;
-use super::permit::Permit;
-use super::unreadable::{is_unreadable, locate};
+use super::unreadable::locate;
+use crate::compare::key_collisions::refuse_collisions;
+use crate::compare::totals;
+use crate::contention::is_unreadable;
 use crate::contention::{has_server, is_contention, locked_in};
-use crate::find::compare::totals;
 use crate::job::TableJob;
+use crate::job::permit::Permit;
 use crate::options::SyncOptions;
 use crate::pair::{Pair, Pairs};
 use crate::sides::Sides;

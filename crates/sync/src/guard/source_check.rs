@@ -9,10 +9,11 @@ use crate::endpoint::{Endpoint, Table};
 use super::pause::paused_table;
 use crate::event::Event;
 use crate::job::TableJob;
+use crate::job::context::WriteContext;
 use crate::pair::Pair;
+use crate::record::keep::as_text;
 use crate::record::sources::{Source, Sources};
 use crate::sides::Sides;
-use crate::write::apply::{WriteContext, as_text};
 
 /// Reads the entries, warns of other sources, and marks the tables whose writes must be checked.
 pub(crate) fn load(

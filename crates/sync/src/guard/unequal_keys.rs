@@ -11,11 +11,11 @@ use crate::endpoint::site::Site;
 use crate::endpoint::{Key, Plan, canon};
 
 use super::outgrown_key::{change_key_hint, outgrown_key};
-use crate::find::compare::{LOOKED_UP, rows_of};
+use crate::compare::{LOOKED_UP, rows_of};
+use crate::display::show_key;
 use crate::job::TableJob;
 use crate::pair::{Pair, ignores_own_key};
 use crate::sides::Sides;
-use crate::write::held::show_key;
 
 /// A warning for a table without a common key, if that has an effect that the user may not expect.
 pub(crate) fn warning(pair: &Pair) -> Option<String> {

@@ -1,18 +1,13 @@
 //! Finds the table and the row that a server refuses to send, as when a byte is not UTF-8. Its error names neither.
 
-use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 
+use crate::compare::total;
+use crate::contention::is_unreadable;
+use crate::display::show_key;
 use crate::endpoint::{Endpoint, Engine, Plan, Range};
-use crate::find::compare::total;
 use crate::pair::Selection;
 use crate::sides::{Side, Sides};
-use crate::write::held::show_key;
-
-/// Whether a read has failed because of a value. A write that fails with this code holds its row instead.
-pub(crate) fn is_unreadable(error: &Error) -> bool {
-    error.code() == codes::ROW_REFUSED
-}
 
 /// Reads the tables one by one. Returns an error that carries the first unreadable table, and names its row.
 pub(crate) fn locate(

@@ -9,9 +9,9 @@ use syncline_base::error::Result;
 use super::fetched::{Fetched, FetchedTable, KEYS_PER_READ};
 use super::slices::Slicer;
 use super::state::{TableState, TableStates};
+use crate::compare::row_store::RowStore;
 use crate::endpoint::watch::{Cause, Change};
 use crate::endpoint::{Endpoint, Key};
-use crate::find::row_store::RowStore;
 use crate::pair::Pair;
 
 /// The slice that follows one of a round's slices.

@@ -4,9 +4,10 @@ use syncline_base::error::Result;
 
 use super::saved::SavedState;
 use crate::endpoint::watch::Cause;
-use crate::pair::{Pair, bare, indexes};
+use crate::job::context::WriteContext;
+use crate::pair::Pair;
+use crate::schema::{bare, indexes};
 use crate::sides::Sides;
-use crate::write::apply::WriteContext;
 
 pub(super) struct Closing<'c, 's> {
     pub sides: &'c mut Sides<'s>,

@@ -18,12 +18,13 @@ use crate::guard::pause::Pauses;
 use crate::guard::source_check;
 use crate::guard::unequal_keys::may_reset_columns;
 use crate::job::TableJob;
-use crate::pair::prepare::prepare;
-use crate::pair::{NotCompared, Pair, Pairs, bare, indexes};
-use crate::record::filled;
+use crate::job::context::WriteContext;
+use crate::job::deferred::write_order;
+use crate::pair::{NotCompared, Pair, Pairs};
+use crate::schema::prepare::prepare;
+use crate::schema::{bare, indexes};
 use crate::sides::Sides;
-use crate::write::apply::WriteContext;
-use crate::write::blocked::deferred::write_order;
+use crate::site::filled;
 
 /// The tables that are followed. Paused tables have no pair.
 #[derive(Default)]

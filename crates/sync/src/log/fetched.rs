@@ -6,9 +6,9 @@ use std::time::Instant;
 use syncline_base::error::Result;
 
 use super::slice_size::SliceCost;
+use crate::compare::read_only::RowSource;
+use crate::compare::row_store::RowStore;
 use crate::endpoint::{Endpoint, Engine, Key, Plan, PlannedColumn, Range, Sink, canon};
-use crate::find::read_only::RowSource;
-use crate::find::row_store::RowStore;
 use crate::pair::Pair;
 
 /// Keys per request to A.

@@ -16,12 +16,12 @@ use serde::Serialize;
 use syncline_base::error::{Error, Result};
 use syncline_base::{codes, test_hooks};
 
-use super::counters::{CounterMoves, MovedCounter};
 use super::follower::Follower;
 use super::{hidden_writes, schemas};
 use crate::endpoint::Counter;
 use crate::endpoint::watch::{Cause, Watch};
-use crate::run::SyncReport;
+use crate::report::SyncReport;
+use crate::schema::counters::{CounterMoves, MovedCounter};
 
 /// How often the comparison is repeated after a difference.
 const MAX_REPEATS: u32 = 2;

@@ -28,12 +28,12 @@ use crate::guard::pause::{Pauses, is_rejected_statement};
 use crate::memory::SyncMemory;
 use crate::options::SyncOptions;
 
+use crate::job::context::WriteContext;
+use crate::job::rate::Rate;
+use crate::memory::retries::Due;
 use crate::record::keep::StateStore;
 use crate::record::sources::Sources;
 use crate::sides::{Side, Sides};
-use crate::write::apply::WriteContext;
-use crate::write::rate::Rate;
-use crate::write::schedule::Due;
 
 /// How long a large row may delay the log's next changes.
 const UPLOAD_TURN: Duration = Duration::from_secs(3);

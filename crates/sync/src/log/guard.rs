@@ -5,13 +5,13 @@
 use syncline_base::error::{Error, Result};
 
 use super::state::TableState;
+use crate::compare::questions::count;
 use crate::endpoint::Endpoint;
-use crate::find::questions::count;
-use crate::guard::limit::DeleteLimit;
 use crate::job::TableJob;
+use crate::limit::DeleteLimit;
 use crate::options::SyncOptions;
 use crate::pair::Pair;
-use crate::write::apply::now;
+use crate::record::now;
 
 /// The refusal, if the pass would delete too many rows with the `found` ones.
 pub(super) fn too_many_deletes(

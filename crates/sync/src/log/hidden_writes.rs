@@ -9,10 +9,10 @@ use syncline_base::error::Result;
 
 use super::fetched::Fetched;
 use super::follower::Follower;
+use crate::display::show_key;
 use crate::endpoint::{Endpoint, Key};
 use crate::guard::hidden::hidden_keys;
 use crate::job::TableJob;
-use crate::write::held::show_key;
 
 const MAX_KEPT: usize = 10;
 

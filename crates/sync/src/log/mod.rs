@@ -25,7 +25,6 @@
 mod ahead;
 mod audit;
 mod closing;
-mod counters;
 mod describe;
 mod differences;
 mod failures;

@@ -5,8 +5,8 @@ use syncline_base::error::Result;
 use super::state::TableStates;
 use crate::endpoint::Table;
 use crate::pair::Pair;
-use crate::pair::create::detailed;
-use crate::pair::indexes::PendingIndex;
+use crate::schema::create::detailed;
+use crate::schema::indexes::PendingIndex;
 use crate::sides::Sides;
 
 /// Returns each index only once, so that an index that you drop in B stays dropped. The indexes that a table has when

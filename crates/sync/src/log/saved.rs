@@ -19,12 +19,13 @@ use super::reversed;
 use super::state::TableState;
 use crate::endpoint::watch::{Cause, Checkpoint, NamedSlot};
 use crate::endpoint::{Endpoint, Plan};
+use crate::job::context::WriteContext;
 use crate::options::SyncOptions;
 use crate::pair::{Pair, Selection};
+use crate::record::keep::as_text;
 use crate::record::keep::{StateEntries, StateStore, parse};
 use crate::record::stamp::{Stamp, target_changed};
 use crate::sides::Sides;
-use crate::write::apply::{WriteContext, as_text};
 
 pub(super) struct SavedState {
     pub store: StateStore,

@@ -13,7 +13,7 @@ use crate::endpoint::Endpoint;
 use crate::endpoint::registry::ownership::Claim;
 use crate::endpoint::watch::Cause;
 use crate::options::SyncOptions;
-use crate::record::reporter::SiteReporter;
+use crate::site::reporter::SiteReporter;
 
 const INTERVAL: Duration = Duration::from_secs(10);
 

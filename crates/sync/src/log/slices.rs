@@ -13,7 +13,7 @@ use super::state::{TableState, TableStates};
 use crate::endpoint::watch::Cause;
 use crate::endpoint::{Endpoint, Range};
 use crate::pair::Pair;
-use crate::write::apply::now;
+use crate::record::now;
 
 /// Tables per round. Each one costs several round trips to B.
 const MAX_TABLES: usize = 64;

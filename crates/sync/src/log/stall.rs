@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 
+use crate::compare::read_only::{ReadOnly, RowSource};
 use crate::endpoint::watch::Watch;
 use crate::endpoint::{Endpoint, Engine, Key, Plan, Range, Sink};
-use crate::find::read_only::{ReadOnly, RowSource};
 
 const MIN_LIMIT: Duration = Duration::from_secs(2);
 const MAX_LIMIT: Duration = Duration::from_secs(64);

@@ -8,8 +8,8 @@ use syncline_base::finding::Finding;
 
 use crate::endpoint::watch::Cause;
 use crate::endpoint::{Key, Range, hex_key};
+use crate::record::held::Held;
 use crate::record::position::Losses;
-use crate::write::held::Held;
 
 /// The saved state of one table.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

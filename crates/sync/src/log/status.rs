@@ -6,7 +6,7 @@ use super::follower::Follower;
 use super::state::TableState;
 use crate::endpoint::watch::Cause;
 use crate::pair::Pair;
-use crate::run::{SyncReport, TableReport};
+use crate::report::{SyncReport, TableReport};
 
 /// A comparison that has not ended.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]

@@ -5,13 +5,13 @@ use syncline_base::test_hooks;
 
 use crate::endpoint::{Batch, Key, Row, reached_end, stop_reading};
 use crate::guard::hidden::take_contested;
-use crate::guard::permit::Permit;
 use crate::job::TableJob;
+use crate::job::context::WriteContext;
+use crate::job::permit::Permit;
+use crate::record::held::fingerprint;
 use crate::record::keep::StateEntries;
 use crate::sides::Sides;
-use crate::write::apply::WriteContext;
 use crate::write::fill::wanted;
-use crate::write::held::fingerprint;
 use crate::write::large::is_large;
 use crate::write::retry::{blocked_by, missing_parents};
 

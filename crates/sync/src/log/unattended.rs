@@ -8,12 +8,12 @@ use syncline_base::error::Result;
 use super::follower::Follower;
 use super::guard::too_many_deletes;
 use super::reading::RoundInput;
+use crate::compare::questions::count;
 use crate::endpoint::registry::approval::WaitingChanges;
-use crate::find::questions::count;
-use crate::guard::limit::{DeleteLimit, GuardDialogue};
 use crate::guard::pause::paused_table;
+use crate::limit::{DeleteLimit, GuardDialogue};
+use crate::record::now;
 use crate::sides::Side;
-use crate::write::apply::now;
 
 impl Follower {
     /// Counts the rows of the tables whose comparison begins, or is tried again after the guard has stopped it.

@@ -12,21 +12,23 @@ use super::guard::too_many_deletes;
 use super::saved::SavedState;
 use super::state::{TableState, TableStates};
 use super::{hidden_writes, together};
+use crate::compare::read_only::ReadOnly;
+use crate::compare::work::Work;
 use crate::endpoint::watch::{Cause, CheckpointUpdate};
 use crate::endpoint::{Applied, Endpoint};
 use crate::event::Event;
-use crate::find::read_only::ReadOnly;
-use crate::find::work::Work;
 use crate::guard::pause::paused_table;
-use crate::guard::permit::Permit;
+use crate::job::context::WriteContext;
+use crate::job::permit::Permit;
 use crate::job::{Scan, TableJob};
 use crate::pair::Pair;
 use crate::record::keep::StateEntries;
+use crate::record::now;
 use crate::record::position::SyncPosition;
-use crate::run::write_differences;
 use crate::sides::Sides;
-use crate::write::apply::{WriteContext, now, too_many_held};
+use crate::write::apply::too_many_held;
 use crate::write::retry::retry_held;
+use crate::write::write_differences;
 
 /// If it fails, `states` may be ahead of B and must be loaded again.
 pub(super) struct RoundWriter<'r, 't, 'w> {

@@ -1,15 +1,9 @@
-//! The first stage of a round: which tables of two databases belong together, and how each pair is compared.
-//!
-//! `prepare` pairs the tables for a sync, and has `create` add what B lacks. `central` applies the rules for sites.
+//! Which tables of two databases belong together, and how each pair is compared. `central` applies the rules for sites.
 
-pub(super) mod bare;
-pub(super) mod central;
-pub(super) mod create;
-pub(super) mod indexes;
+pub(crate) mod central;
+pub(crate) mod estimate;
 pub(crate) mod loops;
-pub(super) mod parents;
-pub(super) mod prepare;
-pub(super) mod shadows;
+pub(crate) mod shadows;
 
 use std::fmt;
 

@@ -12,12 +12,12 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::endpoint::{Batch, Endpoint, Key, Plan};
 
+use super::held::Held;
 use super::position::SyncPosition;
 use super::stamp::Stamp;
 use crate::options::SyncOptions;
 use crate::pair::Pair;
 use crate::sides::Sides;
-use crate::write::held::Held;
 
 /// Names with their new values. `None` removes an entry.
 pub(crate) type StateEntries = Vec<(String, Option<String>)>;
@@ -217,6 +217,10 @@ fn update(entries: &mut BTreeMap<String, String>, state: &[(String, Option<Strin
             None => entries.remove(name),
         };
     }
+}
+
+pub(crate) fn as_text(value: &impl serde::Serialize) -> Result<String> {
+    serde_json::to_string(value).map_err(|e| Error::corrupt(codes::STATE_CORRUPT, e.to_string()))
 }
 
 pub(crate) fn parse<T: serde::de::DeserializeOwned>(text: &str) -> Result<T> {

@@ -1,14 +1,18 @@
-//! The last stage of a round: what a sync remembers, and what a site reports to its centre.
+//! What a sync remembers.
 //!
-//! [`keep`] stores the entries, in B or in a file: each table's [`position`], its held rows and its `sources`, the
-//! `stamp` of `--log`, and whether a cut-over has `finished`. `reporter` claims a site under its `identity`, and
-//! `filled` finds the columns that a site has stopped filling.
+//! [`keep`] stores the entries, in B or in a file: each table's [`position`], its [`held`] rows and its [`sources`], the
+//! [`stamp`] of `--log`, and whether a cut-over has [`finished`].
 
-pub(super) mod filled;
 pub(crate) mod finished;
-mod identity;
-pub(super) mod keep;
-pub(super) mod position;
-pub(crate) mod reporter;
-pub(super) mod sources;
-pub(super) mod stamp;
+pub(crate) mod held;
+pub(crate) mod keep;
+pub(crate) mod position;
+pub(crate) mod sources;
+pub(crate) mod stamp;
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+/// Seconds of Unix time.
+pub(crate) fn now() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
+}

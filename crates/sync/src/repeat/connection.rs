@@ -10,7 +10,6 @@ use syncline_base::{codes, quoting};
 
 use super::open::{Target, error_of_side, is_error_of_a, open_b, refuse_same};
 use super::task::SyncTask;
-use crate::SyncOptions;
 use crate::endpoint::Endpoint;
 use crate::endpoint::open::{drop_slot, open_watch};
 use crate::endpoint::watch::WatchOptions;
@@ -20,6 +19,7 @@ use crate::log::site::FollowedSite;
 use crate::log::{
     CutOver, Finished, Follower, RoundSummary, RunHistory, SlotOrigin, ensure_no_open_writer,
 };
+use crate::options::SyncOptions;
 use crate::pair::loops::refuse_alias;
 use crate::sides::{Side, Sides};
 

@@ -11,7 +11,7 @@ use super::open::{KeptEndpoints, OpenSides};
 use super::task::SyncTask;
 use crate::endpoint::{Endpoint, Engine};
 use crate::event::Event;
-use crate::run::SyncReport;
+use crate::report::SyncReport;
 
 /// How often B's rows are counted for the tables that have not changed in A.
 const ROUNDS_PER_COUNT: u32 = 10;

@@ -13,9 +13,10 @@ use crate::event::Events;
 use crate::memory::SyncMemory;
 use crate::options::SyncOptions;
 use crate::pair::loops::refuse_alias;
+use crate::polling::run::{RunContext, sync_with_memory};
 use crate::record::finished::undo_finish;
-use crate::record::reporter::SiteReporter;
-use crate::run::{RunContext, SyncReport, sync_with_memory};
+use crate::report::SyncReport;
+use crate::site::reporter::SiteReporter;
 
 /// One sync from `a` to `b`. An address may get another login while the sync runs.
 #[derive(Debug)]

@@ -9,31 +9,30 @@
 
 use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
 
 use crate::endpoint::{Applied, Batch, Endpoint, Engine, Key, Plan, Row};
+use crate::guard::hidden::take_contested;
+use crate::job::TableJob;
+use crate::job::context::WriteContext;
+use crate::record::keep::as_text;
 
-use super::blocked::deferred::Deferred;
-use super::held::{Fault, Held, fault, fingerprint};
-use super::rate::Rate;
 use super::refused::RefusedRows;
-use super::schedule::{Due, is_costly};
-use super::tuner::{MOST_BYTES, Tuner};
+use super::tuner::Tuner;
+use crate::compare::{LOOKED_UP, rows_of};
 use crate::contention::locked_in;
-use crate::event::{Event, Events};
-use crate::find::compare::{LOOKED_UP, rows_of};
-use crate::guard::permit::Permit;
-use crate::memory::SyncMemory;
-use crate::options::SyncOptions;
+use crate::event::Event;
+use crate::job::deferred::Deferred;
+use crate::job::parents::Parent;
+use crate::job::permit::Permit;
+use crate::job::rate::MOST_BYTES;
+use crate::memory::retries::{Due, is_costly};
 use crate::pair::Pair;
-use crate::pair::parents::Parent;
-use crate::record::keep::StateStore;
+use crate::record::held::{Fault, Held, fault, fingerprint};
 use crate::record::position::SyncPosition;
-use crate::record::sources::Sources;
 use crate::sides::Side;
 
 /// The backoff after a transient error.
@@ -43,91 +42,6 @@ const PAUSES: [Duration; 3] =
 const SITE_LOCK_PAUSES: [Duration; 2] = [Duration::from_secs(3), Duration::from_secs(4)];
 /// The most rows and bytes collected after unique conflicts.
 const MAX_CONFLICTING: (usize, usize) = (100_000, 4 * MOST_BYTES);
-
-/// Seconds of Unix time.
-pub(crate) fn now() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
-}
-
-/// Receives B and the cause while a round waits for another session, so that a site can report the wait.
-pub(crate) type OnWait<'a> = &'a dyn Fn(&mut dyn Endpoint, &Error);
-
-/// The state that all table writers of a run share.
-pub(crate) struct WriteContext<'a> {
-    /// What the user asked for.
-    pub options: &'a SyncOptions,
-    /// Set by the caller to stop the run.
-    pub stop: &'a AtomicBool,
-    /// Where events go.
-    pub events: &'a mut Events<'a>,
-    /// Where the position is kept.
-    pub keep: StateStore,
-    pub(crate) sources: Sources,
-    pub(crate) rate: Rate,
-    pub(crate) memory: SyncMemory,
-    pub(crate) on_wait: OnWait<'a>,
-}
-
-impl<'a> WriteContext<'a> {
-    /// Nothing written yet.
-    pub fn new(
-        options: &'a SyncOptions,
-        stop: &'a AtomicBool,
-        events: &'a mut Events<'a>,
-        keep: StateStore,
-    ) -> WriteContext<'a> {
-        let sources = Sources::default();
-        let rate = Rate::new(options.limit_rate);
-        WriteContext {
-            options,
-            stop,
-            events,
-            keep,
-            sources,
-            rate,
-            memory: SyncMemory::default(),
-            on_wait: &|_, _| {},
-        }
-    }
-
-    /// Keeps a table's position, in a transaction of its own.
-    pub(crate) fn save_position(
-        &mut self,
-        b: &mut dyn Endpoint,
-        pair: &Pair,
-        at: &SyncPosition,
-    ) -> Result<()> {
-        self.save_positions(b, std::iter::once((pair, at.clone())))
-    }
-
-    /// Saves the positions of several tables in one transaction.
-    pub(crate) fn save_positions<'p>(
-        &mut self,
-        b: &mut dyn Endpoint,
-        positions: impl Iterator<Item = (&'p Pair, SyncPosition)>,
-    ) -> Result<()> {
-        let mut entries = Vec::new();
-        let mut any_plan = None;
-        for (pair, position) in positions {
-            entries.push((self.keep.position_name(pair), Some(as_text(&position)?)));
-            any_plan = Some(pair.plan_b());
-        }
-        any_plan.map_or(Ok(()), |plan| self.keep.write(b, plan, &entries))
-    }
-
-    pub(crate) fn check_stop(&self) -> Result<()> {
-        match self.stop.load(Ordering::Relaxed) {
-            false => Ok(()),
-            true => Err(interrupted()),
-        }
-    }
-}
-
-/// The error after a stop request. All written batches are complete.
-pub(crate) fn interrupted() -> Error {
-    Error::retry(codes::INTERRUPTED, "stopped; what was written by now is complete and kept")
-        .hint("run the same command again to resume")
-}
 
 /// Applies a batch. If B's user may not write its rows, the error carries the table, which can then be paused.
 pub(crate) fn apply_batch(b: &mut dyn Endpoint, pair: &Pair, batch: &Batch<'_>) -> Result<Applied> {
@@ -346,6 +260,16 @@ impl<'t, 'a> TableWriter<'t, 'a> {
         }
     }
 
+    /// Holds the rows that could overwrite another source's rows, and returns the others.
+    fn hold_hidden(&mut self, mut rows: Vec<(Key, Row)>) -> Result<Vec<(Key, Row)>> {
+        if self.checks_hidden_rows
+            && let Some(contested) = take_contested(self.b, self.pair, &mut rows, self.writing)?
+        {
+            self.hold_all(SubBatch { puts: &contested.rows, deletes: &[] }, &contested.cause)?;
+        }
+        Ok(rows)
+    }
+
     /// Returns the rows that the permit allows.
     fn postpone_updates(&mut self, mut rows: Vec<(Key, Row)>) -> Result<Vec<(Key, Row)>> {
         if self.permit == Permit::OnlyInserts {
@@ -482,6 +406,45 @@ impl<'t, 'a> TableWriter<'t, 'a> {
     }
 }
 
+impl<'p> TableJob<'p> {
+    /// Lends the held and deferred rows to a writer until [`Self::finish_writer`]. `of` estimates the rows to come.
+    pub fn writer<'t, 'a>(
+        &mut self,
+        b: &'t mut dyn Endpoint,
+        writing: &'t mut WriteContext<'a>,
+        of: Option<u64>,
+    ) -> TableWriter<'t, 'a>
+    where
+        'p: 't,
+    {
+        let held = std::mem::take(&mut self.held.rows);
+        let mut writer = TableWriter::new(b, self.pair, writing, &self.position, held, of);
+        writer.at = self.at;
+        writer.parents = self.links.parents.clone();
+        writer.deferred = std::mem::take(&mut self.links.deferred);
+        writer.checks_hidden_rows = self.links.checks_hidden_rows;
+        writer.permit = self.permit;
+        writer
+    }
+
+    pub fn finish_writer(
+        &mut self,
+        writer: TableWriter<'_, '_>,
+        at: Option<SyncPosition>,
+    ) -> Result<()> {
+        let written = writer.end(at)?;
+        self.held.rows = written.held;
+        self.links.deferred = written.deferred;
+        self.position.batch = Some(written.batch);
+        self.outcome.applied += written.applied;
+        self.outcome.postponed_updates += written.postponed_updates;
+        if written.refused.rows > 0 {
+            self.outcome.skip(written.refused.rows, written.refused.why);
+        }
+        Ok(())
+    }
+}
+
 /// Those of the keys that B has, whether or not their rows match the table's condition.
 pub(crate) fn existing_keys(
     b: &mut dyn Endpoint,
@@ -503,10 +466,6 @@ pub(crate) fn too_many_held(table: &str, rows: u64, why: &str) -> Error {
     let what = format!("{rows} rows of {table} could not be written; the last one: {why}");
     Error::new(Kind::Diverged, codes::TOO_MANY_HELD, what)
         .hint("the cause probably affects the whole table: compare its definitions on both sides")
-}
-
-pub(crate) fn as_text(value: &impl serde::Serialize) -> Result<String> {
-    serde_json::to_string(value).map_err(|e| Error::corrupt(codes::STATE_CORRUPT, e.to_string()))
 }
 
 /// Rows to put, or keys to remove.

@@ -11,11 +11,11 @@ use syncline_base::error::{Error, Result};
 
 use crate::endpoint::{Endpoint, Key, Plan, Range, Sink};
 
-use super::apply::WriteContext;
 use super::retry::{blocked_by, missing_parents};
-use crate::find::compare::{LOOKED_UP, Totals};
+use crate::compare::work::Work;
+use crate::compare::{LOOKED_UP, Totals};
 use crate::find::versions;
-use crate::find::work::Work;
+use crate::job::context::WriteContext;
 use crate::job::{NewRows, Saving, Scan, TableJob, Trust};
 use crate::sides::Sides;
 

@@ -12,7 +12,7 @@ use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
 
 use super::apply::TableWriter;
-use super::held::show_key;
+use crate::display::show_key;
 
 const LARGE_ROW_BYTES: usize = 1 << 20;
 /// A row gets this long at its place in the table's order. It is also the interval of a single run's progress reports.

@@ -18,13 +18,15 @@ use syncline_base::error::{Error, Result};
 
 use crate::endpoint::{Key, Row};
 
-use super::apply::{SubBatch, TableWriter, as_text, now};
-use super::held::{Held, is_transient};
-use super::schedule::is_costly;
+use super::apply::{SubBatch, TableWriter};
+use crate::compare::work::Spool;
 use crate::contention::locked_in;
 use crate::event::Event;
-use crate::find::work::Spool;
-use crate::pair::parents::orphans;
+use crate::job::parents::orphans;
+use crate::memory::retries::is_costly;
+use crate::record::held::{Held, is_transient};
+use crate::record::keep::as_text;
+use crate::record::now;
 use crate::sides::Side;
 
 /// The initial budget of rows to isolate.

@@ -6,17 +6,20 @@ use std::time::{Duration, Instant};
 use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
 
-use super::apply::{WriteContext, existing_keys, now};
+use super::apply::existing_keys;
 use super::blocked::unblock;
-use super::held::{Held, fingerprint, show_key};
-use super::schedule::{Cost, Due, is_costly, is_paid_for};
+use crate::compare::{LOOKED_UP, Rows, rows_of};
+use crate::display::show_key;
 use crate::endpoint::{Endpoint, Engine, Key, Plan};
-use crate::find::compare::{LOOKED_UP, Rows, rows_of};
 use crate::guard::hidden::hidden_keys;
-use crate::guard::permit::Permit;
 use crate::job::TableJob;
+use crate::job::context::WriteContext;
+use crate::job::parents::Parent;
+use crate::job::permit::Permit;
+use crate::memory::retries::{Cost, Due, is_costly, is_paid_for};
 use crate::pair::Pair;
-use crate::pair::parents::Parent;
+use crate::record::held::{Held, fingerprint};
+use crate::record::now;
 use crate::sides::Sides;
 
 /// Once B has refused rows again for this long, each further reason gets only one try in this round.

@@ -16,8 +16,6 @@ const MIN_AFTER_REFUSAL: usize = 32;
 const FIXED_TIMES: u32 = 20;
 /// A batch may take this many times the target, unless the fixed time alone comes close to that.
 const MAX_TARGETS: u32 = 30;
-/// The most bytes in a batch.
-pub(crate) const MOST_BYTES: usize = 8 << 20;
 
 /// The size of the next batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -11,9 +11,9 @@ use syncline_base::error::Result;
 
 use super::super::state::TableStates;
 use super::links::{CascadeGraph, CascadeLink, ChildLookup, Triggered};
+use crate::compare::{LOOKED_UP, rows_of};
 use crate::endpoint::Key;
 use crate::endpoint::watch::{Cause, Change, ChangedKeys, Changes};
-use crate::find::compare::{LOOKED_UP, rows_of};
 use crate::pair::Pair;
 use crate::sides::Sides;
 use crate::write::blocked::columns::{SearchBudget, Tuple};

@@ -11,8 +11,8 @@ use syncline_base::error::Result;
 use crate::endpoint::canon::{self, form};
 use crate::endpoint::table::is_meant;
 use crate::endpoint::{Endpoint, Key, Plan};
+use crate::job::parents::place_of;
 use crate::pair::Pair;
-use crate::pair::parents::place_of;
 
 /// The values of some columns of one row, encoded like a key. A row with a NULL in those columns has no tuple.
 pub(crate) type Tuple = Vec<u8>;

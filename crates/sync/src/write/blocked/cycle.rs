@@ -13,19 +13,20 @@ use syncline_base::error::{Error, Result};
 
 use crate::endpoint::{Batch, Endpoint, Engine, ForeignKey, Key, Row};
 
-use super::deferred::takes_null;
+use crate::compare::LOOKED_UP;
 use crate::contention::is_contention;
 use crate::event::{Event, Events};
-use crate::find::compare::LOOKED_UP;
 use crate::guard::hidden::take_contested;
-use crate::guard::permit::Permit;
 use crate::job::TableJob;
+use crate::job::context::WriteContext;
+use crate::job::deferred::takes_null;
+use crate::job::parents::place_of;
+use crate::job::permit::Permit;
 use crate::pair::Pair;
-use crate::pair::parents::place_of;
+use crate::record::held::{Fault, Held, fault};
 use crate::sides::Sides;
-use crate::write::apply::{WriteContext, existing_keys};
+use crate::write::apply::existing_keys;
 use crate::write::fill::wanted;
-use crate::write::held::{Fault, Held, fault};
 
 /// The most bytes of rows in one transaction; they are kept in memory.
 const MAX_BYTES: usize = 128 << 20;

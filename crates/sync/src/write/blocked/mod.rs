@@ -16,15 +16,15 @@
 
 pub(crate) mod columns;
 pub(crate) mod cycle;
-pub(crate) mod deferred;
+mod deferred;
 mod placeholders;
 mod reinsert;
 pub(crate) mod relink;
 
 use syncline_base::error::Result;
 
-use crate::guard::permit::Permit;
 use crate::job::TableJob;
+use crate::job::permit::Permit;
 use crate::memory::Attempted;
 use crate::pair::Pair;
 use crate::sides::Sides;

@@ -22,10 +22,10 @@ use syncline_base::error::Result;
 
 use crate::endpoint::{Batch, Endpoint, Key, canon};
 
-use super::deferred::takes_null;
 use super::relink::unless_refused;
-use crate::find::compare::{LOOKED_UP, rows_of};
+use crate::compare::{LOOKED_UP, rows_of};
 use crate::job::TableJob;
+use crate::job::deferred::takes_null;
 use crate::pair::Pair;
 use crate::sides::{Side, Sides};
 use crate::write::apply::apply_batch;

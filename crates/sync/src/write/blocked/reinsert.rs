@@ -14,8 +14,8 @@ use syncline_base::codes;
 use syncline_base::error::Result;
 
 use super::columns::{Reference, SearchBudget};
+use crate::compare::LOOKED_UP;
 use crate::endpoint::{Batch, Endpoint, Engine, Key, Row};
-use crate::find::compare::LOOKED_UP;
 use crate::guard::unequal_keys::unsynced_columns;
 use crate::job::TableJob;
 use crate::memory::Attempted;

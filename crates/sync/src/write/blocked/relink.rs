@@ -7,14 +7,15 @@ use syncline_base::error::{Error, Kind, Result};
 
 use crate::endpoint::{Applied, Batch, Endpoint, Key};
 
-use super::deferred::Deferred;
-use crate::find::compare::{LOOKED_UP, rows_of};
-use crate::guard::permit::Permit;
+use crate::compare::{LOOKED_UP, rows_of};
+use crate::job::context::WriteContext;
+use crate::job::deferred::Deferred;
+use crate::job::parents::{ChildKeys, add_descendants};
+use crate::job::permit::Permit;
 use crate::job::{Saving, TableJob};
 use crate::pair::Pair;
-use crate::pair::parents::{ChildKeys, add_descendants};
-use crate::write::apply::{WriteContext, apply_batch};
-use crate::write::held::{Fault, fault};
+use crate::record::held::{Fault, fault};
+use crate::write::apply::apply_batch;
 
 /// References kept in memory at a time.
 const MAX_REFERENCES: usize = 200_000;

@@ -1,59 +1,25 @@
-//! Finds out what a round has to write, in a number of round trips that does not depend on the number of tables.
-//!
-//! A comparison can take long on a slow link, so new rows are written before it. That is only done for tables whose
-//! recent rows show that A is the right source (`recent`). A single run promises to write nothing if the delete guard
-//! stops it, so it compares first, unless the guard is off or the connection breaks during the comparison.
+//! Compares the range of each table that the round has chosen, with few round trips for many tables.
 
-use syncline_base::codes;
-use syncline_base::error::{Kind, Result};
+use syncline_base::error::Result;
 
 use crate::endpoint::survey::Measure;
 use crate::endpoint::{Endpoint, Engine, PlannedColumn, Range, Summary, Type};
 
-use super::compare::{Found, Totals, find_differences, rows_of, totals};
-use super::questions::{Question, ask, ask_both};
-use super::recent;
 use super::snapshot::SnapshotFacts;
 use super::surplus;
-use super::versions::{CHEAP_ROWS, is_counted};
+use super::versions::CHEAP_ROWS;
 use super::walk;
-use super::work::Work;
+use crate::compare::key_collisions::refuse_collisions;
+use crate::compare::questions::{Question, ask, ask_both};
+use crate::compare::work::Work;
+use crate::compare::{Found, Totals, find_differences, rows_of, totals};
 use crate::endpoint::chunk::Difference;
 use crate::event::Event;
-use crate::guard::key_collisions::refuse_collisions;
-use crate::guard::limit::DeleteLimit;
-use crate::guard::source_check;
+use crate::job::context::WriteContext;
 use crate::job::{Scan, TableJob};
-use crate::options::SyncOptions;
 use crate::pair::Pair;
+use crate::record::now;
 use crate::sides::{Side, Sides};
-use crate::write::apply::{WriteContext, now};
-use crate::write::blocked::cycle::Cycle;
-use crate::write::blocked::relink::complete;
-use crate::write::fill::put;
-
-/// Fills each job's `work`. A's snapshot has begun.
-pub(crate) fn look(
-    sides: &mut Sides<'_>,
-    jobs: &mut [TableJob<'_>],
-    snapshot: SnapshotFacts,
-    writing: &mut WriteContext<'_>,
-) -> Result<()> {
-    let options = writing.options;
-    recent::check(sides, jobs, snapshot.horizon, options)?;
-    let may_write_early = options.yes || options.pause_tables && writing.sources.missing.is_empty();
-    if !options.dry_run && may_write_early {
-        put_new_rows(sides, jobs, writing)?;
-    }
-    walk::plan(sides, jobs, options)?;
-    let Err(error) = compare_ranges(sides, jobs, snapshot, writing) else { return Ok(()) };
-    if !options.dry_run && error.kind() == Kind::Unavailable && error.code() != codes::ENDPOINT_BUSY
-    {
-        // The first error is the one to report.
-        let _ = salvage(sides, jobs, writing);
-    }
-    Err(error)
-}
 
 /// Compares all rows of each table in which the round would update or delete any, so that the job's counts are those of
 /// the whole table. A table that only gains rows keeps its position.
@@ -83,97 +49,8 @@ fn has_new_version_of_old_row(sides: &mut Sides<'_>, job: &TableJob<'_>) -> Resu
     Ok(!rows_of(sides.b, &job.pair.plan_b().only_key(), &keys)?.is_empty())
 }
 
-/// After the connection broke during the comparison: shortens the walk's next steps, and writes the new rows.
-fn salvage(
-    sides: &mut Sides<'_>,
-    jobs: &mut [TableJob<'_>],
-    writing: &mut WriteContext<'_>,
-) -> Result<()> {
-    if !jobs.iter().any(|job| job.trust.is_confirmed()) {
-        return Ok(());
-    }
-    sides.b.end()?;
-    for job in jobs.iter_mut() {
-        if let Some(position) = walk::after_failure(job) {
-            writing.save_position(sides.b, job.pair, &position)?;
-            job.kept = position;
-        }
-        job.begin_again();
-    }
-    let horizon = sides.a.begin_apart()?;
-    recent::check(sides, jobs, horizon, writing.options)?;
-    put_new_rows(sides, jobs, writing)
-}
-
-/// Writes the new rows of trusted tables. A row whose parent comes later in the round is held until then.
-fn put_new_rows(
-    sides: &mut Sides<'_>,
-    jobs: &mut [TableJob<'_>],
-    writing: &mut WriteContext<'_>,
-) -> Result<()> {
-    if jobs.iter().all(|job| job.trust.new_rows().is_none()) {
-        return Ok(());
-    }
-    if writing.options.unattended_guard && is_guard_likely(sides, jobs, writing.options)? {
-        return Ok(());
-    }
-    source_check::record(sides.b, jobs, writing)?;
-    let cycles = Cycle::all(jobs, sides.b.engine());
-    for at in 0..jobs.len() {
-        let job = &mut jobs[at];
-        let is_in_cycle = cycles.iter().any(|cycle| cycle.tables.contains(&at))
-            || job.links.deferred.parents.iter().any(|parent| *parent > at);
-        if job.trust.new_rows().is_none() || is_in_cycle || would_be_paused(job, writing.options) {
-            continue;
-        }
-        put(sides, jobs, at, writing)?;
-        complete(sides.b, jobs, at, writing)?;
-        let job = &mut jobs[at];
-        if job.has_unwritten_rows() {
-            // The table's ordinary turn tries all new rows again.
-            job.outcome.skipped = None;
-            job.outcome.postponed_updates = 0;
-        } else {
-            job.trust.forget_new_rows();
-            if !job.trust.has_recent() {
-                job.kept = job.position.clone();
-            }
-        }
-    }
-    Ok(())
-}
-
-/// Whether B's surplus alone trips the guard.
-fn would_be_paused(job: &TableJob<'_>, options: &SyncOptions) -> bool {
-    let Some((a, b)) = job.counted.a.zip(job.rows_in_b()) else { return false };
-    !DeleteLimit::of(job.pair, options).allows(b.saturating_sub(a), b, job.kept.losses, now())
-}
-
-/// Whether the guard is pausing a table, or the row counts show that it is about to. New versions may be updates, which
-/// must then wait in all tables.
-fn is_guard_likely(
-    sides: &mut Sides<'_>,
-    jobs: &mut [TableJob<'_>],
-    options: &SyncOptions,
-) -> Result<bool> {
-    if options.yes {
-        return Ok(false);
-    }
-    let is_uncounted = |job: &TableJob<'_>| {
-        !job.trust.is_confirmed() && job.counted.b.is_none() && is_counted(job.pair)
-    };
-    let uncounted = || {
-        jobs.iter().filter(|job| is_uncounted(job)).map(|job| (job.pair, Measure::Count)).collect()
-    };
-    let (mut of_a, mut of_b) = ask_both(sides, &[uncounted(), uncounted()])?;
-    for job in jobs.iter_mut().filter(|job| is_uncounted(job)) {
-        job.counted.a = Some(of_a.take().rows);
-        job.count_b(of_b.take().rows);
-    }
-    Ok(jobs.iter().any(|job| job.kept.guarded_rows.is_some() || would_be_paused(job, options)))
-}
-
-fn compare_ranges(
+/// Adds the differences in each job's scan, its deleted rows and its recent rows to its work.
+pub(crate) fn compare_ranges(
     sides: &mut Sides<'_>,
     jobs: &mut [TableJob<'_>],
     snapshot: SnapshotFacts,

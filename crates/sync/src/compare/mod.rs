@@ -11,6 +11,12 @@
 //! Both sides work at the same time. Parts are narrowed in groups, depth first, so that what is remembered stays
 //! bounded if everything differs. A part that one side has no rows in needs no narrowing: it is read.
 
+pub(crate) mod key_collisions;
+pub(crate) mod questions;
+pub(crate) mod read_only;
+pub(crate) mod row_store;
+pub(crate) mod work;
+
 use std::collections::HashMap;
 
 use syncline_base::change::Digest;

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use syncline_base::backoff::Backoff;
 
-use super::held::Held;
 use crate::options::SyncOptions;
+use crate::record::held::Held;
 
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const MAX_PAUSE: Duration = Duration::from_secs(600);
@@ -28,7 +28,7 @@ pub(crate) fn is_costly(row: &[u8]) -> bool {
 }
 
 /// Whether a costly row has waited long enough. Like any row, it is tried at least once in each `--walk`.
-pub(super) fn is_paid_for(held: &Held, row: &[u8], options: &SyncOptions, now: u64) -> bool {
+pub(crate) fn is_paid_for(held: &Held, row: &[u8], options: &SyncOptions, now: u64) -> bool {
     let seconds = (row.len() as u64 / BYTES_PER_SECOND).min(options.walk_within.as_secs());
     now.abs_diff(held.since) >= seconds
 }
@@ -42,7 +42,7 @@ pub(crate) enum Due {
 }
 
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Cost {
+pub(crate) struct Cost {
     pub time: Duration,
     pub bytes: u64,
 }
@@ -83,13 +83,13 @@ impl RetrySchedule {
     }
 
     /// Starts the pauses again, because B has begun or ceased to refuse rows.
-    pub(super) fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         self.pauses.reset();
         self.refused_at = self.refused_at.min(Instant::now() + FIRST_PAUSE);
     }
 
     /// Records a round's retries, after which rows are still held.
-    pub(super) fn finish_round(&mut self, cost: Cost, options: &SyncOptions) {
+    pub(crate) fn finish_round(&mut self, cost: Cost, options: &SyncOptions) {
         if cost.time > FREE.time || cost.bytes > FREE.bytes {
             let pause = (cost.time * TIME_MULTIPLE)
                 .min(MAX_PAUSE)

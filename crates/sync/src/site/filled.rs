@@ -10,10 +10,11 @@ use serde::{Deserialize, Serialize};
 use syncline_base::error::Result;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::keep::parse;
 use crate::endpoint::Endpoint;
+use crate::job::context::WriteContext;
 use crate::pair::Pair;
-use crate::write::apply::{WriteContext, as_text};
+use crate::record::keep::as_text;
+use crate::record::keep::parse;
 
 const PREFIX: &str = "filled/";
 

@@ -3,25 +3,28 @@
 //! Each stage leaves its result here: `find` the [`Trust`], the [`Scan`] and the work, `guard` the [`Permit`], `write`
 //! the [`Outcome`], and all of them the [`Saving`] that the position needs.
 
+pub(crate) mod context;
+pub(crate) mod deferred;
+pub(crate) mod parents;
+pub(crate) mod permit;
+pub(crate) mod rate;
+
 use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
 
-use syncline_base::error::Result;
-
-use super::event::{Event, Events};
-use super::find::compare::Totals;
-use super::find::work::Work;
-use super::guard::permit::Permit;
-use super::pair::Pair;
-use super::pair::parents::{Parent, parents_of};
-use super::record::position::SyncPosition;
-use super::write::apply::{TableWriter, WriteContext};
-use super::write::blocked::deferred::Deferred;
-use super::write::held::Held;
+use crate::compare::Totals;
+use crate::compare::work::Work;
 use crate::endpoint::chunk::Difference;
 use crate::endpoint::{Applied, Endpoint, Engine, Key, Range};
+use crate::event::{Event, Events};
+use crate::job::deferred::Deferred;
+use crate::job::parents::{Parent, parents_of};
+use crate::job::permit::Permit;
+use crate::pair::Pair;
+use crate::record::held::Held;
+use crate::record::position::SyncPosition;
 
-pub(super) struct TableJob<'p> {
+pub(crate) struct TableJob<'p> {
     pub pair: &'p Pair,
     /// Its index in the write order.
     pub at: usize,
@@ -41,7 +44,7 @@ pub(super) struct TableJob<'p> {
 }
 
 /// How the table's rows depend on other rows of B.
-pub(super) struct Links {
+pub(crate) struct Links {
     pub parents: Rc<[Parent]>,
     pub deferred: Deferred,
     /// Rows outside the table's condition may belong to another source.
@@ -49,7 +52,7 @@ pub(super) struct Links {
 }
 
 /// When the round saves [`TableJob::position`].
-pub(super) enum Saving {
+pub(crate) enum Saving {
     /// A batch has carried it, or it has not changed.
     Done,
     /// With the last of the deferred rows.
@@ -59,7 +62,7 @@ pub(super) enum Saving {
 }
 
 /// How far the saved position can be relied on.
-pub(super) enum Trust {
+pub(crate) enum Trust {
     /// There is no position, or the recent rows do not confirm it.
     Unconfirmed,
     /// A or B has lost versions that it had.
@@ -74,13 +77,13 @@ pub(super) enum Trust {
 }
 
 /// The rows above the last round's newest version.
-pub(super) struct NewRows {
+pub(crate) struct NewRows {
     pub from: Key,
     pub count: u64,
 }
 
 /// What the round compares by digests. Totals are known once the comparison, or the load, has ended.
-pub(super) enum Scan {
+pub(crate) enum Scan {
     Nothing,
     /// A step of the walk, which was chosen for this many rows.
     Step(Range, u64),
@@ -93,13 +96,13 @@ pub(super) enum Scan {
 
 /// Each side's rows, if the round has counted them.
 #[derive(Default)]
-pub(super) struct RowCounts {
+pub(crate) struct RowCounts {
     pub a: Option<u64>,
     /// Without the round's own writes.
     pub b: Option<u64>,
 }
 
-pub(super) struct HeldRows {
+pub(crate) struct HeldRows {
     pub rows: HashMap<Key, Held>,
     /// What was held when the round began.
     pub before: HashMap<Key, Held>,
@@ -126,7 +129,7 @@ impl HeldRows {
 
 /// What the round has written, and what it has left.
 #[derive(Default)]
-pub(super) struct Outcome {
+pub(crate) struct Outcome {
     pub applied: Applied,
     pub skipped: Option<Skipped>,
     pub postponed_deletes: u64,
@@ -136,7 +139,7 @@ pub(super) struct Outcome {
 }
 
 /// Rows that were skipped because B refused too many others.
-pub(super) struct Skipped {
+pub(crate) struct Skipped {
     pub rows: u64,
     /// B's last error.
     pub why: String,
@@ -290,43 +293,6 @@ impl<'p> TableJob<'p> {
     /// synced.
     pub fn must_begin_anew(&self) -> bool {
         self.kept.is_known() && !self.trust.is_confirmed()
-    }
-
-    /// Lends the held and deferred rows to a writer until [`Self::finish_writer`]. `of` estimates the rows to come.
-    pub fn writer<'t, 'a>(
-        &mut self,
-        b: &'t mut dyn Endpoint,
-        writing: &'t mut WriteContext<'a>,
-        of: Option<u64>,
-    ) -> TableWriter<'t, 'a>
-    where
-        'p: 't,
-    {
-        let held = std::mem::take(&mut self.held.rows);
-        let mut writer = TableWriter::new(b, self.pair, writing, &self.position, held, of);
-        writer.at = self.at;
-        writer.parents = self.links.parents.clone();
-        writer.deferred = std::mem::take(&mut self.links.deferred);
-        writer.checks_hidden_rows = self.links.checks_hidden_rows;
-        writer.permit = self.permit;
-        writer
-    }
-
-    pub fn finish_writer(
-        &mut self,
-        writer: TableWriter<'_, '_>,
-        at: Option<SyncPosition>,
-    ) -> Result<()> {
-        let written = writer.end(at)?;
-        self.held.rows = written.held;
-        self.links.deferred = written.deferred;
-        self.position.batch = Some(written.batch);
-        self.outcome.applied += written.applied;
-        self.outcome.postponed_updates += written.postponed_updates;
-        if written.refused.rows > 0 {
-            self.outcome.skip(written.refused.rows, written.refused.why);
-        }
-        Ok(())
     }
 
     /// Whether rows were neither written nor held, so that the position must not pass them.

@@ -15,18 +15,19 @@ use syncline_base::error::{Error, Kind, Result};
 use syncline_base::{codes, test_hooks};
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::Pair;
+use crate::compare::questions::count;
+use crate::compare::{LOOKED_UP, rows_of};
+use crate::display::show_key;
 use crate::endpoint::ddl::{Constraint, ConstraintKind};
 use crate::endpoint::{Batch, Endpoint, Engine, Key, Plan, Range, reached_end, stop_reading};
 use crate::event::Event;
-use crate::find::compare::{LOOKED_UP, rows_of};
-use crate::find::questions::count;
+use crate::give_way::until_sorted;
+use crate::job::context::WriteContext;
 use crate::options::SyncOptions;
+use crate::pair::Pair;
+use crate::record::keep::as_text;
 use crate::record::keep::{StateStore, parse};
-use crate::repeat::give_way::until_sorted;
 use crate::sides::Sides;
-use crate::write::apply::{WriteContext, as_text};
-use crate::write::held::show_key;
 
 /// The entries are not below a sync's own prefix, because the constraint is missing for every sync and `diff`.
 const PREFIX: &str = "constraint/";
@@ -65,7 +66,7 @@ fn may_be_bare(b: &dyn Endpoint) -> bool {
 }
 
 /// Takes the constraints off tables that were just created, if one of them is large. Returns whether it did.
-pub(super) fn strip(
+pub(crate) fn strip(
     sides: &mut Sides<'_>,
     created: &[&Pair],
     options: &SyncOptions,

@@ -10,9 +10,9 @@ use crate::endpoint::table::{Fidelity, TableDetails};
 use crate::endpoint::{Column, Endpoint, Engine, ForeignKey, Table};
 
 use super::indexes::{self, PendingIndex};
-use super::{Pair, Selection};
 use crate::event::{Event, Events};
 use crate::options::SyncOptions;
+use crate::pair::{Pair, Selection};
 use crate::record::keep::StateStore;
 use crate::sides::Sides;
 

@@ -12,12 +12,12 @@ use crate::endpoint::ddl::SpecialIndex;
 use crate::endpoint::table::{Index, is_meant};
 use crate::endpoint::{Endpoint, Plan, Table};
 
-use super::Pair;
 use crate::event::Event;
+use crate::job::context::WriteContext;
 use crate::options::SyncOptions;
+use crate::pair::Pair;
 use crate::record::keep::{StateStore, parse};
 use crate::sides::Sides;
-use crate::write::apply::WriteContext;
 
 /// An index that B is going to get.
 #[derive(Serialize, Deserialize)]

@@ -13,8 +13,8 @@ use syncline_base::error::{Error, Result};
 use crate::endpoint::sort::{OUT_OF_ORDER, sorted};
 use crate::endpoint::{Endpoint, Key, Range, canon};
 
+use crate::display::show_key;
 use crate::pair::Pair;
-use crate::write::held::show_key;
 
 /// Fails if two of A's keys would be equal in B.
 pub(crate) fn refuse_collisions(a: &mut dyn Endpoint, pair: &Pair) -> Result<()> {

@@ -13,9 +13,6 @@ use syncline_base::reloading::Reloading;
 use syncline_base::{codes, quoting};
 
 use super::identity::{has_exited, new_process_name, source_identity};
-use crate::SyncOptions;
-use crate::SyncReport;
-use crate::TableReport;
 use crate::endpoint::Endpoint;
 use crate::endpoint::open::{none_yet, open_site};
 use crate::endpoint::registry::approval::{WaitingChanges, bounded_changes};
@@ -29,10 +26,13 @@ use crate::endpoint::site::Site;
 use crate::endpoint::sqlite::Access;
 use crate::event::{Event, Events};
 use crate::memory::SyncMemory;
+use crate::options::SyncOptions;
 use crate::pair::Selection;
-use crate::run::{RunContext, sync_with_memory};
+use crate::polling::run::{RunContext, sync_with_memory};
+use crate::record::now;
+use crate::report::SyncReport;
+use crate::report::TableReport;
 use crate::sides::Sides;
-use crate::write::apply::now;
 
 const LEASE: Duration = Duration::from_secs(120);
 const RENEW_EVERY: Duration = Duration::from_secs(45);

@@ -20,7 +20,7 @@ pub struct MovedCounter {
 }
 
 #[derive(Default)]
-pub(super) struct CounterMoves {
+pub(crate) struct CounterMoves {
     /// A's counters that have a successor.
     sources: Vec<Counter>,
     /// B's counters, each with the value that it must reach.

@@ -3,21 +3,18 @@
 //! The endpoints fail rather than risk a deadlock with the application. We then end both snapshots, which releases our
 //! locks, and try again after a pause.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use syncline_base::codes;
-use syncline_base::error::Result;
-
-use crate::endpoint::Applied;
-use crate::endpoint::sort::OUT_OF_ORDER;
+use syncline_base::error::{Error, Result};
 
 use crate::contention::{has_server, is_contention};
+use crate::endpoint::Endpoint;
+use crate::endpoint::sort::OUT_OF_ORDER;
 use crate::event::{Event, Events};
-use crate::job::TableJob;
 use crate::sides::Sides;
-use crate::write::apply::{OnWait, interrupted};
 
 /// The pauses between attempts, about a minute in all.
 const PAUSE_MILLIS: [u64; 10] = [100, 500, 1000, 2000, 4000, 8000, 10_000, 10_000, 10_000, 10_000];
@@ -28,22 +25,13 @@ const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// Shorter waits are normal during a migration, and are not reported.
 const REPORT_AFTER: Duration = Duration::from_secs(2);
 
-/// Counts the rows written to each table across attempts, because only the last attempt produces a report.
-#[derive(Default)]
-pub(crate) struct UnreportedWrites(HashMap<String, Applied>);
+/// Receives B and the cause while a round waits for another session, so that a site can report the wait.
+pub(crate) type OnWait<'a> = &'a dyn Fn(&mut dyn Endpoint, &Error);
 
-impl UnreportedWrites {
-    pub fn add(&mut self, jobs: &[TableJob<'_>]) {
-        for job in jobs {
-            *self.0.entry(job.pair.name().to_owned()).or_default() += job.outcome.applied;
-        }
-    }
-
-    pub fn move_into(&mut self, jobs: &mut [TableJob<'_>]) {
-        for job in jobs {
-            job.outcome.applied = self.0.remove(job.pair.name()).unwrap_or_default();
-        }
-    }
+/// The error after a stop request. All written batches are complete.
+pub(crate) fn interrupted() -> Error {
+    Error::retry(codes::INTERRUPTED, "stopped; what was written by now is complete and kept")
+        .hint("run the same command again to resume")
 }
 
 /// How long [`retry`] waits for another session.

@@ -11,8 +11,8 @@ use syncline_base::error::Result;
 use crate::endpoint::table::is_meant;
 use crate::endpoint::{Endpoint, ForeignKey, Key, Plan, Row};
 
-use super::Pair;
-use crate::find::compare::{LOOKED_UP, rows_of};
+use crate::compare::{LOOKED_UP, rows_of};
+use crate::pair::Pair;
 
 /// A foreign key to the key of a table.
 #[derive(Debug, Clone)]

@@ -9,14 +9,14 @@ use syncline_base::spelling::is_near_miss;
 use crate::endpoint::{Endpoint, Engine, Table};
 
 use super::bare;
-use super::central;
 use super::create;
-use super::{Mismatch, Pair, Pairs};
-use crate::diff::estimate;
 use crate::event::{Event, Events};
 use crate::guard::pause::Pauses;
 use crate::guard::unequal_keys;
 use crate::options::SyncOptions;
+use crate::pair::central;
+use crate::pair::estimate::estimate;
+use crate::pair::{Mismatch, Pair, Pairs};
 use crate::record::keep::StateStore;
 use crate::sides::Sides;
 

@@ -2,8 +2,10 @@
 
 use syncline_base::net::rate::RateLimit;
 
-use super::tuner::MOST_BYTES;
 use crate::sides::Sides;
+
+/// The most bytes in a batch.
+pub(crate) const MOST_BYTES: usize = 8 << 20;
 
 /// A gateway's batch is paced on the socket, so it can be longer.
 const GATEWAY_BATCH_SECONDS: u64 = 20;

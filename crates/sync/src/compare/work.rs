@@ -10,7 +10,7 @@ use crate::endpoint::chunk::Difference;
 use crate::endpoint::sort::last_first;
 use crate::endpoint::{Key, Range};
 
-use super::compare::Found;
+use super::Found;
 
 fn io(error: std::io::Error) -> Error {
     Error::unavailable(

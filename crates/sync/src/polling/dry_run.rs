@@ -7,22 +7,24 @@ use syncline_base::error::{Error, Result};
 use crate::endpoint::chunk::Difference;
 use crate::endpoint::{Key, Plan, Row, reached_end, stop_reading};
 
-use super::diff::difference;
-use super::event::{Event, Events};
-use super::find::compare::{LOOKED_UP, rows_of};
-use super::find::work::Work;
-use super::guard::hidden::{hidden_keys, other_source};
-use super::job::TableJob;
-use super::record::sources::Source;
-use super::sides::Sides;
-use super::write::apply::{WriteContext, now};
-use super::write::held::{Held, named_key};
-use super::write::refused::MOST_HELD;
+use crate::compare::work::Work;
+use crate::compare::{LOOKED_UP, rows_of};
+use crate::diff::difference;
+use crate::display::named_key;
+use crate::event::{Event, Events};
+use crate::guard::hidden::{hidden_keys, other_source};
+use crate::job::TableJob;
+use crate::job::context::WriteContext;
+use crate::record::held::Held;
+use crate::record::now;
+use crate::record::sources::Source;
+use crate::sides::Sides;
+use crate::write::refused::MOST_HELD;
 
 /// How many keys a dry run lists per table.
 pub const DRY_RUN_ROWS: usize = 20;
 
-pub(super) fn report_changes(
+pub(crate) fn report_changes(
     sides: &mut Sides<'_>,
     job: &mut TableJob<'_>,
     writing: &mut WriteContext<'_>,

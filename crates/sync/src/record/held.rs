@@ -1,11 +1,12 @@
 //! Held rows: rows that B refused, recorded with the reason until a retry succeeds.
 
 use serde::{Deserialize, Serialize};
-use syncline_base::change::{Digest, Value, hex};
+use syncline_base::change::{Digest, hex};
 use syncline_base::codes;
 use syncline_base::error::{Error, Kind};
 
-use crate::endpoint::{Key, Plan, canon};
+use crate::display::show_key;
+use crate::endpoint::{Key, canon};
 
 /// A row that could not be written.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,37 +59,6 @@ impl Held {
 pub(crate) fn fingerprint(row: &[u8]) -> String {
     let hash: Digest = canon::hash(row);
     hash.to_string()
-}
-
-/// Formats a key for display.
-pub(crate) fn show_key(key: &[u8]) -> String {
-    match canon::decode_key(key) {
-        Ok(values) => values.iter().map(show).collect::<Vec<_>>().join(", "),
-        // A keyless row is identified by its hash.
-        Err(_) => format!("row {}", hex::text(key)),
-    }
-}
-
-/// A key as text, by column.
-pub(crate) fn named_key(plan: &Plan, key: &[u8]) -> Vec<(String, String)> {
-    match canon::decode_key(key) {
-        Ok(values) if values.len() == plan.key => {
-            let names = plan.columns.iter().map(|column| column.name.clone());
-            names.zip(values.iter().map(show)).collect()
-        }
-        _ => vec![("key".to_owned(), show_key(key))],
-    }
-}
-
-/// Formats a value for display.
-pub fn show(value: &Value) -> String {
-    match value {
-        Value::Null => "NULL".into(),
-        Value::Integer(i) => i.to_string(),
-        Value::Real(r) => r.to_string(),
-        Value::Text(text) => text.clone(),
-        Value::Blob(blob) => format!("x'{}'", hex::text(blob)),
-    }
 }
 
 /// Whether the row may be accepted later, after other rows change or locks are released.

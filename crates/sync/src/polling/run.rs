@@ -11,134 +11,46 @@
 //!
 //! All of A is read in one snapshot: whatever is written there meanwhile is the next round's.
 
+use std::collections::HashMap;
 use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
 use syncline_base::error::Result;
-use syncline_base::finding::Finding;
 
 use crate::endpoint::survey::Measure;
 use crate::endpoint::{Applied, Endpoint, Engine, Range, Summary};
+use crate::report::{SyncReport, TableReport};
+use crate::write::write_differences;
 
 use super::dry_run::report_changes;
-use super::event::Events;
-use super::find::compare::Totals;
-use super::find::look::look;
-use super::find::questions::ask;
-use super::find::snapshot::{FileReading, Snapshot};
-use super::find::surplus;
-use super::find::versions;
-use super::find::work::Counts;
-use super::guard::deletes::{guard, record_losses, would_stop};
-use super::guard::pause::Pauses;
-use super::guard::source_check;
-use super::job::{Outcome, Saving, Scan, TableJob, Trust};
-use super::memory::SyncMemory;
-use super::options::SyncOptions;
-use super::pair::prepare::prepare;
-use super::pair::{NotCompared, Pair, Pairs, bare, indexes};
-use super::record::filled;
-use super::record::keep::StateStore;
-use super::repeat::give_way::{self, Patience, UnreportedWrites};
-use super::sides::{Side, Sides};
-use super::write::apply::{OnWait, WriteContext};
-use super::write::blocked::cycle::Cycle;
-use super::write::blocked::deferred::write_order;
-use super::write::blocked::relink::{complete, unlink};
-use super::write::fill::{put, remove};
-use super::write::held::Held;
-use super::write::rate::Rate;
-use super::write::retry::retry_held;
-use super::write::schedule::Due;
+use super::look::look;
+use crate::compare::questions::ask;
+use crate::event::Events;
+use crate::find::snapshot::{FileReading, Snapshot};
+use crate::find::surplus;
+use crate::find::versions;
+use crate::give_way::OnWait;
+use crate::give_way::{self, Patience};
+use crate::guard::deletes::{guard, record_losses, would_stop};
+use crate::guard::pause::Pauses;
+use crate::guard::source_check;
+use crate::job::context::WriteContext;
+use crate::job::deferred::write_order;
+use crate::job::rate::Rate;
+use crate::job::{Outcome, Saving, Scan, TableJob, Trust};
+use crate::memory::SyncMemory;
+use crate::memory::retries::Due;
+use crate::options::SyncOptions;
+use crate::pair::{Pair, Pairs};
+use crate::record::held::Held;
+use crate::record::keep::StateStore;
+use crate::schema::prepare::prepare;
+use crate::schema::{bare, indexes};
+use crate::sides::{Side, Sides};
+use crate::site::filled;
 
 /// The maximum of rounds if B keeps differing after it was written.
 const ROUNDS: usize = 3;
-
-/// What a sync did.
-#[derive(Debug, Clone, Default)]
-pub struct SyncReport {
-    /// By table.
-    pub tables: Vec<TableReport>,
-    /// How many rounds it took.
-    pub rounds: usize,
-    /// Tables that only B has. They are left as they are.
-    pub only_b: Vec<String>,
-    /// What was asked for, and cannot be synced.
-    pub not_synced: Vec<NotCompared>,
-    /// Tables that were left out under [`SyncOptions::pause_tables`].
-    pub paused: Vec<Finding>,
-}
-
-/// What a sync did to a table.
-#[derive(Debug, Clone, Default)]
-pub struct TableReport {
-    /// Its name.
-    pub table: String,
-    /// What was found to differ.
-    pub found: Counts,
-    /// What was done.
-    pub applied: Applied,
-    /// Rows that could not be written.
-    pub held: Vec<Held>,
-    /// What both sides hold now, if the whole table was compared.
-    pub totals: Option<Totals>,
-    /// When the last full comparison or pass of the walk ended, in seconds of Unix time.
-    pub compared_at: Option<u64>,
-    /// Rows skipped because B refused too many others.
-    pub put_aside: u64,
-    /// Why B refused them.
-    pub why_put_aside: String,
-    /// The version column missed a change.
-    pub is_doubted: bool,
-    /// Columns that only B has. They are left as they are.
-    pub columns_only_b: Vec<String>,
-    /// Columns that a side computes. They are neither compared nor written.
-    pub columns_computed: Vec<String>,
-    /// Columns that the centre has and the site lacks. They are not compared.
-    #[doc(hidden)]
-    pub columns_central: Vec<String>,
-    /// Rows that were found only in B, and were not deleted because another table is paused.
-    pub postponed_deletes: u64,
-    /// Rows that differ, and were not updated because the delete guard has paused a table.
-    pub postponed_updates: u64,
-}
-
-impl TableReport {
-    /// Whether both sides were compared whole and are equal.
-    pub fn proved(&self) -> bool {
-        self.totals.is_some_and(|totals| totals.equal())
-    }
-}
-
-impl SyncReport {
-    /// Whether all rows of A that were asked for were synced: what was compared is equal, and nothing is held.
-    pub fn done(&self) -> bool {
-        let fine = |table: &TableReport| {
-            table.held.is_empty()
-                && table.put_aside == 0
-                && table.totals.is_none_or(|totals| totals.equal())
-        };
-        !self.tables.is_empty()
-            && self.paused.is_empty()
-            && self.left_out().next().is_none()
-            && self.tables.iter().all(fine)
-    }
-
-    /// A's unsynced objects that hold rows of their own.
-    pub fn left_out(&self) -> impl Iterator<Item = &NotCompared> {
-        self.not_synced.iter().filter(|skipped| skipped.sides[0] && skipped.kind.has_own_rows())
-    }
-
-    /// Whether B was compared whole with A, and is equal to it.
-    pub fn equal(&self) -> bool {
-        let whole = |table: &TableReport| table.proved() && table.columns_only_b.is_empty();
-        let own_rows = |skipped: &NotCompared| skipped.kind.has_own_rows();
-        self.done()
-            && self.only_b.is_empty()
-            && !self.not_synced.iter().any(own_rows)
-            && self.tables.iter().all(whole)
-    }
-}
 
 /// Makes B equal to A.
 pub fn sync_once(
@@ -152,7 +64,7 @@ pub fn sync_once(
 }
 
 /// Like [`sync_once`], for a process that has synced before.
-pub(super) fn sync_with_memory(
+pub(crate) fn sync_with_memory(
     sides: &mut Sides<'_>,
     context: RunContext<'_>,
     memory: &mut SyncMemory,
@@ -230,7 +142,7 @@ fn unfinished(report: &SyncReport) -> bool {
 
 /// What the caller passes to every round of a run.
 #[derive(Clone, Copy)]
-pub(super) struct RunContext<'a> {
+pub(crate) struct RunContext<'a> {
     pub options: &'a SyncOptions,
     pub stop: &'a AtomicBool,
     pub on_wait: OnWait<'a>,
@@ -426,30 +338,6 @@ fn write_and_record(
     Ok(())
 }
 
-/// Writes each job's work in batches, and retries the held rows. `tables` are all tables of the sync, in write order.
-pub(super) fn write_differences(
-    sides: &mut Sides<'_>,
-    tables: &[Pair],
-    jobs: &mut [TableJob<'_>],
-    writing: &mut WriteContext<'_>,
-) -> Result<()> {
-    let mut cycles = Cycle::all(jobs, sides.b.engine());
-    for at in 0..jobs.len() {
-        if let Some(cycle) = cycles.iter_mut().find(|cycle| cycle.tables.start == at) {
-            cycle.put(sides, jobs, writing)?;
-        }
-        put(sides, jobs, at, writing)?;
-        complete(sides.b, jobs, at, writing)?;
-    }
-    unlink(sides.b, jobs)?;
-    for job in jobs.iter_mut().rev() {
-        remove(sides.b, job, writing)?;
-    }
-    retry_held(sides, tables, jobs, writing)?;
-    cycles.iter().for_each(|cycle| cycle.explain(jobs, writing.events));
-    Ok(())
-}
-
 /// Adds the constraints of tables that were loaded bare. The next round finds the rows that had to go for that.
 fn constrain(
     sides: &mut Sides<'_>,
@@ -494,4 +382,22 @@ fn prove(b: &mut dyn Endpoint, jobs: &mut [TableJob<'_>], options: &SyncOptions)
         }
     }
     b.end()
+}
+
+/// Counts the rows written to each table across attempts, because only the last attempt produces a report.
+#[derive(Default)]
+struct UnreportedWrites(HashMap<String, Applied>);
+
+impl UnreportedWrites {
+    fn add(&mut self, jobs: &[TableJob<'_>]) {
+        for job in jobs {
+            *self.0.entry(job.pair.name().to_owned()).or_default() += job.outcome.applied;
+        }
+    }
+
+    fn move_into(&mut self, jobs: &mut [TableJob<'_>]) {
+        for job in jobs {
+            job.outcome.applied = self.0.remove(job.pair.name()).unwrap_or_default();
+        }
+    }
 }

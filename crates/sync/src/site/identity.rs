@@ -10,10 +10,10 @@ use rustix::process::{Pid, test_kill_process};
 use syncline_base::error::Result;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::sources::Source;
 use crate::endpoint::Endpoint;
 use crate::endpoint::identity::boot_id;
 use crate::endpoint::registry::ownership::SourceIdentity;
+use crate::record::sources::Source;
 
 pub(crate) fn source_identity(a: &mut dyn Endpoint) -> Result<SourceIdentity> {
     let source = Source::of(a.address());
