@@ -91,6 +91,27 @@ fn changed_rows_are_adopted_at_the_writer() {
     writer.close();
 }
 
+/// A handover closes the database. The large table keeps the last recount running until then.
+#[test]
+fn an_adoption_that_has_committed_is_not_called_refused() {
+    let disk = MemoryDisk::new();
+    let writer = open(&disk);
+    let many = "WITH n(i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM n WHERE i < 50000) \
+                INSERT INTO other SELECT i FROM n";
+    ok(&mut writer.session(), &[many]);
+    damage(&disk, MAIN);
+    let before = writer.position();
+    let adopted = std::thread::scope(|scope| {
+        let adoption = scope.spawn(|| writer.verify(VerifyMode::Adopt));
+        expect_soon("the adoption commits", || writer.position() != before);
+        writer.close();
+        adoption.join().unwrap()
+    });
+    if let Err(error) = adopted {
+        assert_eq!(error.code(), "OUTCOME_UNKNOWN", "{error}");
+    }
+}
+
 /// The old rows are written back; it is not a commit, since for every other copy nothing has happened.
 #[test]
 fn changed_rows_are_repaired_at_the_writer() {
