@@ -33,7 +33,9 @@ def test_other_tables_may_flow_back_and_the_hint_turns_a_sync_around(scene):
     b = scene.database("postgres", "CREATE TABLE prices (id int PRIMARY KEY)")
     scene.step(a, b, "--create").settle().stop()
     scene.step(b, a, "--create", "--tables=prices").settle().stop()
-    b.sql("UPDATE orders SET n = 9", scene.run("sync", b, a, "--log", code=2).stderr.split("in the copy: ")[1])
+    assert "once with --yes" in scene.run("sync", b, a, "--log", code=2).stderr
+    scene.run("sync", b, a, "--yes")
+    b.sql("UPDATE orders SET n = 9")
     scene.step(b, a).settle()
     assert a.rows("orders") == [(1, 9)]
 

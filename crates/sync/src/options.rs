@@ -45,8 +45,7 @@ pub struct SyncOptions {
     pub limits_truncation: bool,
     /// Tables with a limit of their own, instead of `max_delete`.
     pub max_delete_by_table: Vec<(String, MaxDelete)>,
-    /// Use the guard for syncs that nobody watches. A table without a limit of its own may then also lose a few rows
-    /// each day. While the guard pauses a table, all tables postpone their updates too, and only new rows go on.
+    /// Use the guard for syncs that nobody watches, which judges the tables without a limit of their own by size.
     #[doc(hidden)]
     pub unattended_guard: bool,
     /// Ignore `max_delete`.

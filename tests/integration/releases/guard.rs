@@ -29,7 +29,7 @@ fn approvals_and_stopped_guards_open_and_go_on() {
         assert_eq!(sites[0]["waiting"], question);
 
         sync(&folder, "approved").exits(0);
-        // The guard would allow either change if it had forgotten the site's past.
+        // The guard would allow the first change if it had forgotten the stop.
         change(&folder, "stopped", &insert_rows(101, "other"));
         change(&folder, "shrinking", "DELETE FROM t WHERE id > 130");
         for site in ["stopped", "shrinking"] {
@@ -69,7 +69,7 @@ fn pass_for_the_same_sites_and_day(folder: &Folder) {
         let sql = "UPDATE _syncline_sync SET name = replace(name, ?1, ?2), value = replace(value, ?1, ?2)";
         centre.execute(sql, [old, new]).unwrap();
     }
-    let sql = "UPDATE _syncline_sync SET value = json_replace(value, '$.losses.since', unixepoch(), \
+    let sql = "UPDATE _syncline_sync SET value = json_replace(value, \
                '$.questions[0].approval.at', unixepoch()) WHERE json_valid(value)";
     centre.execute(sql, []).unwrap();
 }

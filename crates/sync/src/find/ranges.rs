@@ -21,18 +21,17 @@ use crate::pair::Pair;
 use crate::record::now;
 use crate::sides::{Side, Sides};
 
-/// Compares all rows of each table in which the round would update or delete any, so that the job's counts are those of
-/// the whole table. A table that only gains rows keeps its position.
-pub(crate) fn count_all_changes(sides: &mut Sides<'_>, jobs: &mut [TableJob<'_>]) -> Result<()> {
-    for job in jobs.iter_mut().filter(|job| !job.scan.is_whole()) {
-        let counts = job.work.counts;
-        if counts.changed + counts.only_in_b > 0 || has_new_version_of_old_row(sides, job)? {
-            job.work = Work::new();
-            walk::advance(job, Scan::Whole(None));
-            compare_range(sides, job, None)?;
-        }
+/// Compares all rows if the round would update or delete any, so that the job's counts are those of the whole table. A
+/// table that only gains rows keeps its position.
+pub(crate) fn count_all_changes(sides: &mut Sides<'_>, job: &mut TableJob<'_>) -> Result<()> {
+    let changed = job.work.counts.changed + job.work.counts.only_in_b;
+    let has_changes = changed + surplus::surplus(job).unwrap_or(0) > 0;
+    if job.scan.is_whole() || !(has_changes || has_new_version_of_old_row(sides, job)?) {
+        return Ok(());
     }
-    Ok(())
+    job.work = Work::new();
+    walk::advance(job, Scan::Whole(None));
+    compare_range(sides, job, None)
 }
 
 fn has_new_version_of_old_row(sides: &mut Sides<'_>, job: &TableJob<'_>) -> Result<bool> {
@@ -148,6 +147,8 @@ fn compare_range(
         find_differences(sides, job.pair, &range, totals, &mut |found| job.work.add(found))?;
         if job.scan.is_whole() {
             job.scan = Scan::Whole(Some(totals));
+            job.counted.a = Some(totals.rows[Side::A]);
+            job.count_b(totals.rows[Side::B]);
         }
     }
     if range.upto.is_none() {

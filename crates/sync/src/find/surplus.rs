@@ -45,7 +45,7 @@ fn pay(job: &mut TableJob<'_>, cost: Duration) {
 }
 
 /// B's rows beyond A's count, if both were counted. Deletes that B has refused are known, and do not count.
-fn surplus(job: &TableJob<'_>) -> Option<u64> {
+pub(crate) fn surplus(job: &TableJob<'_>) -> Option<u64> {
     let refused = job.held.rows.values().filter(|held| held.row.is_empty()).count() as u64;
     Some(job.rows_in_b()?.saturating_sub(job.counted.a? + refused))
 }
@@ -54,12 +54,7 @@ fn surplus(job: &TableJob<'_>) -> Option<u64> {
 pub(super) fn may_trip_guard(job: &TableJob<'_>, options: &SyncOptions) -> bool {
     let Some((a, b)) = job.counted.a.zip(job.rows_in_b()) else { return false };
     let new = job.trust.new_rows().map_or(0, |new| new.count);
-    !DeleteLimit::of(job.pair, options).allows(
-        (b + new).saturating_sub(a),
-        b,
-        job.kept.losses,
-        now(),
-    )
+    DeleteLimit::of(job.pair.name(), options).may_stop((b + new).saturating_sub(a), b)
 }
 
 /// Adds the deletes outside the job's scan to its work, if there is a reason to search for them. Returns whether it has
@@ -95,9 +90,8 @@ pub(super) fn search_if_due(
     }
     let (surplus, rows) = (surplus(job).unwrap_or(0), job.rows_in_b().unwrap_or(0));
     let known = job.work.counts.only_in_b + job.trust.recent_deletes();
-    let limit = DeleteLimit::of(job.pair, options);
-    let nears_guard =
-        !limit.allows(surplus.saturating_mul(GUARD_MARGIN), rows, job.kept.losses, now());
+    let limit = DeleteLimit::of(job.pair.name(), options);
+    let nears_guard = limit.may_stop(surplus.saturating_mul(GUARD_MARGIN), rows);
     let is_wanted = surplus > known || job.position.has_surplus || may_trip_guard(job, options);
     if !(is_wanted && (is_affordable || nears_guard)) {
         return Ok(false);

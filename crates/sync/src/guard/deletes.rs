@@ -1,244 +1,360 @@
-//! Checks a round's deletes before any of them is applied, and postpones writes while a table is paused.
+//! The delete guard: applies [its rules](crate::limit) to a round, asks a site's centre, and remembers the result.
+//!
+//! Polling and `--log` differ only in how they count. A polling round knows all its changes before it writes, while
+//! `--log` adds up a comparison slice by slice.
 
-use std::collections::HashSet;
+use syncline_base::error::{Error, Result};
+use syncline_base::{codes, quoting};
 
-use syncline_base::codes;
-use syncline_base::error::Result;
-
-use super::outgrown_key::displaced_rows;
-use super::pause::Pauses;
-use super::unequal_keys::lossy_update;
+use super::pause::{Pauses, ancestors};
+use super::source_check;
 use crate::compare::questions::count;
 use crate::endpoint::Endpoint;
 use crate::endpoint::registry::approval::WaitingChanges;
-use crate::event::{Event, Events};
-use crate::find::ranges::count_all_changes;
+use crate::find::versions::is_counted;
+use crate::job::TableJob;
 use crate::job::context::WriteContext;
 use crate::job::permit::Permit;
-use crate::job::{Saving, TableJob, Trust};
-use crate::limit::DeleteLimit;
-use crate::options::SyncOptions;
+use crate::limit::{Case, Circumstances, DeleteLimit, Stop, Verdict, judge, replaced_table};
+use crate::pair::Pair;
 use crate::record::now;
-use crate::record::position::{Losses, SyncPosition};
-use crate::sides::{Side, Sides};
+use crate::record::sizes::{Sizes, StoppedSize, TableSize};
 
-/// Decides what each table may write. Ends the round if a table would lose too many rows, or the values of columns that
-/// are not synced, unless the other writes can go on without those.
-pub(crate) fn guard(
-    sides: &mut Sides<'_>,
-    jobs: &mut [TableJob<'_>],
-    writing: &mut WriteContext<'_>,
-    pauses: &mut Pauses,
-) -> Result<()> {
-    for job in jobs.iter_mut().filter(|job| job.work.counts.only_in_b > 0) {
-        if let Some(cause) = displaced_rows(sides, job)? {
-            pauses.refuse(job.pair.name(), cause)?;
-        }
-    }
-    check_deletes(sides, jobs, writing, pauses)?;
-    for job in jobs.iter_mut().filter(|job| job.work.counts.only_in_b > 0) {
-        if !pauses.contains(job.pair.name())
-            && let Some(cause) = lossy_update(sides, job)?
-        {
-            pauses.refuse(job.pair.name(), cause)?;
-        }
-    }
-    for job in jobs.iter_mut().filter(|job| pauses.contains(job.pair.name())) {
-        forget_position(sides.b, job, job.kept.guarded_rows, writing)?;
-    }
-    pauses.restart_if_paused(jobs)?;
-    jobs.iter_mut().for_each(postpone_deletes);
-    pauses.must_catch_up = jobs.iter().any(|job| job.may_delete() && job.position.postponed);
-    Ok(())
+const UNRECORDED: &str = "the sizes of the tables cannot be recorded in B, so the delete guard knows only the present ones";
+
+/// The changes that have been found in one table.
+#[derive(Clone, Copy)]
+pub(crate) struct Changes<'p> {
+    pub pair: &'p Pair,
+    /// The rows of B before the changes and those of A, if they were counted.
+    pub rows_in_b: Option<u64>,
+    pub rows_in_a: Option<u64>,
+    pub deletes: u64,
+    pub updates: u64,
+    /// The log's deletes and updates that wait too. A person is asked about them, but they cause no stop.
+    pub postponed: (u64, u64),
+    /// The deletes that a person has approved in an earlier round.
+    pub approved: Option<u64>,
+    /// The comparison has not reached the table's end.
+    pub is_partial: bool,
 }
 
-/// Applies `--max-delete`.
-fn check_deletes(
-    sides: &mut Sides<'_>,
-    jobs: &mut [TableJob<'_>],
-    writing: &mut WriteContext<'_>,
-    pauses: &mut Pauses,
-) -> Result<()> {
-    let options = writing.options;
-    // A table that can no longer be synced may hide that its rows are gone.
-    let unsyncable = pauses.unsyncable();
-    let is_new = |table: &String| {
-        !writing.memory.guard.unsyncable.contains(table) && writing.sources.has_own(table)
-    };
-    let has_lost_table = !writing.sources.missing.is_empty() || unsyncable.iter().any(is_new);
-    if has_lost_table && options.unattended_guard {
-        count_all_changes(sides, jobs)?;
+impl<'p> Changes<'p> {
+    pub fn none(pair: &'p Pair) -> Changes<'p> {
+        Changes {
+            pair,
+            rows_in_b: None,
+            rows_in_a: None,
+            deletes: 0,
+            updates: 0,
+            postponed: (0, 0),
+            approved: None,
+            is_partial: false,
+        }
     }
-    let mut excessive = find_excessive(sides.b, jobs, pauses, options, has_lost_table)?;
-    if !excessive.is_empty() && options.unattended_guard {
-        count_all_changes(sides, jobs)?;
-        excessive = find_excessive(sides.b, jobs, pauses, options, has_lost_table)?;
-    }
-    // Under an explicit limit, --follow goes on updating the other tables.
-    let all_wait = !excessive.is_empty() && (options.unattended_guard || !options.pause_tables);
-    let is_waiting = |job: &&TableJob<'_>| {
-        let counts = job.work.counts;
-        excessive.contains(&job.at) || all_wait && counts.only_in_b + counts.changed > 0
-    };
-    let dialogue = &mut writing.memory.guard;
-    dialogue.stopped.retain(|table| pauses.contains(table));
-    let is_approved = jobs.iter().filter(is_waiting).all(|job| {
-        dialogue.covers(&changes(job), DeleteLimit::of(job.pair, options), job.kept.losses, now())
-    });
-    if is_approved {
-        jobs.iter_mut().for_each(|job| job.position.guarded_rows = None);
-        pauses.guarded.clear();
-        dialogue.unsyncable = unsyncable;
-        return Ok(());
-    }
-    dialogue.waiting = jobs.iter().filter(is_waiting).map(changes).collect();
 
-    let (effect, remedy) = match (options.pause_tables, options.unattended_guard) {
-        (false, _) => ("nothing of this round was written", "pass --yes or a larger --max-delete"),
-        (true, false) => ("no table deletes rows until this is resolved", RUN_ONCE),
-        (true, true) => ("no table deletes or updates rows until this is resolved", RUN_ONCE),
-    };
-    let refusals = excessive.iter().map(|at| {
-        let limit = DeleteLimit::of(jobs[*at].pair, options);
-        let WaitingChanges { table, rows, deletes, updates } = changes(&jobs[*at]);
-        let what = if limit.allows(deletes, rows, jobs[*at].kept.losses, now()) {
-            let (lost, rows) = (deletes + updates, jobs[*at].kept.guarded_rows.unwrap_or(rows));
-            format!(
-                "A has lost rows or a table, and {lost} of {rows} rows of {table} \
-                 would be deleted or overwritten"
-            )
-        } else {
-            format!("{deletes} of {rows} rows of {table} would be deleted")
-        };
-        (table, limit.refusal(&what, effect, sides.b.site(), remedy))
-    });
-    let refusals: Vec<_> = refusals.collect();
-    if options.unattended_guard && !options.dry_run {
-        for job in jobs.iter_mut().filter(|job| excessive.contains(&job.at)) {
-            forget_position(sides.b, job, job.kept.guarded_rows.or(job.rows_in_b()), writing)?;
+    fn case<'w>(&self, writing: &'w WriteContext<'_>) -> Case<'w> {
+        let (table, guard) = (self.pair.name(), &writing.memory.guard);
+        let rows = self.rows_in_b.or(guard.rows.get(table).copied()).unwrap_or(0);
+        Case {
+            limit: DeleteLimit::of(table, writing.options),
+            size: guard.sizes.of(table),
+            rows,
+            rows_left: self.rows_in_a.unwrap_or(rows.saturating_sub(self.deletes)),
+            deletes: self.deletes,
+            updates: self.updates,
+            approved: self.approved,
         }
     }
-    // Without a centre, only a person at this machine can answer, so a sync that has no other table ends.
-    let has_no_table = sides.b.site().is_none() && reach_all_tables(&excessive, jobs);
-    if !(options.unattended_guard && pauses.is_enabled()) || has_no_table {
-        return refusals.into_iter().try_for_each(|(table, cause)| pauses.refuse(&table, cause));
-    }
-    writing.memory.guard.stopped.extend(refusals.iter().map(|(table, _)| table.clone()));
-    pauses.guarded = refusals;
-    for job in jobs {
-        job.permit = Permit::OnlyInserts;
-        job.outcome.postponed_deletes += job.work.discard_deletes();
-        job.outcome.postponed_updates += job.work.discard_updates()?;
-        if job.outcome.postponed_deletes + job.outcome.postponed_updates > 0 {
-            forget_position(sides.b, job, job.kept.guarded_rows, writing)?;
-        }
-    }
-    Ok(())
 }
 
-/// Whether every table is one of these, or refers to one, directly or not.
-fn reach_all_tables(tables: &[usize], jobs: &[TableJob<'_>]) -> bool {
-    let mut reached: HashSet<usize> = tables.iter().copied().collect();
-    for job in jobs {
-        if job.links.parents.iter().any(|parent| reached.contains(&parent.at)) {
-            reached.insert(job.at);
-        }
-    }
-    reached.len() == jobs.len()
+/// What the guard allows. Tables are named by their index.
+#[derive(Default)]
+pub(crate) struct Ruling {
+    /// Empty if nothing waits.
+    permits: Vec<Permit>,
+    pub stops: Vec<(usize, Stop, Error)>,
+    /// The deletes that the centre has just approved. No table is stopped then.
+    pub approved: Vec<(usize, u64)>,
 }
 
-const RUN_ONCE: &str = "run the sync once with --yes and without --follow";
+impl Ruling {
+    pub fn permit(&self, at: usize) -> Permit {
+        self.permits.get(at).copied().unwrap_or(Permit::All)
+    }
+}
 
-/// The tables that would lose too many rows, by their index.
-fn find_excessive(
+/// Loads what the guard must know before it judges these tables. The sources have been read.
+pub(crate) fn load(
     b: &mut dyn Endpoint,
-    jobs: &mut [TableJob<'_>],
     pauses: &Pauses,
-    options: &SyncOptions,
-    has_lost_table: bool,
-) -> Result<Vec<usize>> {
-    let mut excessive = Vec::new();
-    for job in jobs.iter_mut().filter(|job| !options.yes && !pauses.contains(job.pair.name())) {
-        let (deletes, updates) = (job.work.counts.only_in_b, job.work.counts.changed);
-        let is_suspect = has_lost_table || job.kept.guarded_rows.is_some();
-        if let Some(totals) = job.scan.totals() {
-            job.count_b(totals.rows[Side::B]);
-        } else if (deletes > 0 || is_suspect && updates > 0) && job.counted.b.is_none() {
-            job.count_b(count(b, job.pair.plan_b())?);
-        }
-        let rows = job.rows_in_b().unwrap_or(0);
-        let (limit, losses) = (DeleteLimit::of(job.pair, options), job.kept.losses);
-        let old_rows = job.kept.guarded_rows.unwrap_or(rows);
-        if !limit.allows(deletes, rows, losses, now())
-            || is_suspect && !limit.allows_from_suspect(deletes + updates, old_rows, losses, now())
-        {
-            excessive.push(job.at);
-        }
-    }
-    Ok(excessive)
-}
-
-fn changes(job: &TableJob<'_>) -> WaitingChanges {
-    WaitingChanges {
-        table: job.pair.name().to_owned(),
-        rows: job.rows_in_b().unwrap_or(0),
-        deletes: job.work.counts.only_in_b,
-        updates: job.work.counts.changed,
-    }
-}
-
-/// Without a position, every later round compares the whole table, and finds the changes again that this one leaves out.
-fn forget_position(
-    b: &mut dyn Endpoint,
-    job: &mut TableJob<'_>,
-    guarded_rows: Option<u64>,
     writing: &mut WriteContext<'_>,
 ) -> Result<()> {
-    let unknown = SyncPosition { guarded_rows, ..job.kept.unknown() };
-    if job.kept != unknown {
-        b.end()?;
-        writing.save_position(b, job.pair, &unknown)?;
-    }
-    job.position = unknown.clone();
-    job.kept = unknown;
-    job.trust = Trust::Unconfirmed;
+    let guard = &mut writing.memory.guard;
+    guard.sizes = Sizes::load(b, &writing.keep, &writing.options.selection)?;
+    guard.paused = pauses.causes().iter().map(|(table, _)| table.clone()).collect();
+    // A table that can no longer be synced may hide that its rows are gone.
+    let is_lost =
+        |table: &String| !guard.unsyncable.contains(table) && writing.sources.has_own(table);
+    guard.is_table_missing =
+        !writing.sources.missing.is_empty() || pauses.unsyncable().iter().any(is_lost);
     Ok(())
 }
 
-/// The walk moves on past postponed deletes, so the position records that a full comparison must find them again.
-fn postpone_deletes(job: &mut TableJob<'_>) {
-    if !job.may_delete() {
-        job.outcome.postponed_deletes += job.work.discard_deletes();
-        job.position.postponed |= job.outcome.postponed_deletes > 0;
-    } else if job.scan.is_whole() {
-        job.position.postponed = false;
+/// Applies the rules, and counts the rows of B that they need.
+pub(crate) fn verdict(
+    b: &mut dyn Endpoint,
+    tables: &mut [Changes<'_>],
+    writing: &mut WriteContext<'_>,
+) -> Result<Verdict> {
+    if writing.options.yes {
+        return Ok(Verdict::default());
     }
-}
-
-/// After the writes: counts the deletes towards the day's allowance, unless a person has approved them.
-pub(crate) fn record_losses(job: &mut TableJob<'_>, writing: &WriteContext<'_>) {
-    let deleted = job.outcome.applied.deleted;
-    if deleted > 0
-        && matches!(DeleteLimit::of(job.pair, writing.options), DeleteLimit::WithAllowance(_))
-    {
-        let rows = job.rows_in_b().unwrap_or(0) + deleted;
-        let is_approved = writing.memory.guard.approved_deletes(job.pair.name(), rows) > 0;
-        job.position.losses =
-            (!is_approved).then(|| Losses::after(job.kept.losses, deleted, rows, now()));
+    for table in tables.iter_mut().filter(|it| it.deletes > 0 && it.rows_in_b.is_none()) {
+        table.rows_in_b = Some(count(b, table.pair.plan_b())?);
     }
-    if (job.position.losses, job.position.guarded_rows) != (job.kept.losses, job.kept.guarded_rows)
-    {
-        job.saving = Saving::AtEnd;
-    }
-}
-
-/// A dry run reports the guard's refusal as a note.
-pub(crate) fn would_stop(guarded: Result<()>, events: &mut Events<'_>) -> Result<()> {
-    match guarded {
-        Err(error) if matches!(error.code(), codes::TOO_MANY_DELETES | codes::KEYS_DIFFER) => {
-            events(Event::Note(&format!("a run would stop here: {error}")));
-            Ok(())
+    let judged = |writing: &WriteContext<'_>| {
+        let guard = &writing.memory.guard;
+        let is_unjudged = |it: &Changes<'_>| it.is_partial && guard.is_stopped(it.pair.name());
+        let circumstances = Circumstances {
+            paused_rows: guard.paused.iter().filter_map(|table| guard.rows.get(table)).sum(),
+            is_suspect: guard.is_table_missing
+                || guard.paused.iter().any(|table| guard.is_stopped(table))
+                || tables.iter().any(is_unjudged),
+            now: now(),
+        };
+        judge(&Vec::from_iter(tables.iter().map(|it| it.case(writing))), circumstances)
+    };
+    // An uncounted table looks empty, which can only make the verdict stricter.
+    if writing.options.unattended_guard && !judged(writing).stops.is_empty() {
+        for Changes { pair, .. } in tables.iter().filter(|it| it.rows_in_b.is_none()) {
+            let rows = &mut writing.memory.guard.rows;
+            if !rows.contains_key(pair.name()) {
+                rows.insert(pair.name().to_owned(), count(b, pair.plan_b())?);
+            }
         }
-        guarded => guarded,
     }
+    Ok(judged(writing))
+}
+
+/// Decides which changes wait, and stores the stops. `tables` are all tables of the round.
+pub(crate) fn rule(
+    b: &mut dyn Endpoint,
+    tables: &mut [Changes<'_>],
+    writing: &mut WriteContext<'_>,
+) -> Result<Ruling> {
+    let mut verdict = verdict(b, tables, writing)?;
+    let mut ruling = Ruling { permits: permits(&verdict, tables, writing), ..Ruling::default() };
+    if !verdict.stops.is_empty() {
+        let (places, waiting): (Vec<usize>, Vec<_>) = waiting(&ruling, tables, writing).unzip();
+        let approval = &writing.memory.guard.approved;
+        let approve = |(at, it): (usize, &WaitingChanges)| {
+            Some((at, DeleteLimit::of(&it.table, writing.options).approve(it, approval)?))
+        };
+        match places.into_iter().zip(&waiting).map(approve).collect() {
+            Some(approved) if !approval.is_empty() => {
+                verdict.stops.clear();
+                ruling = Ruling { approved, ..Ruling::default() };
+            }
+            _ => writing.memory.guard.waiting = waiting,
+        }
+    }
+    for (at, stop) in &verdict.stops {
+        ruling.stops.push((*at, *stop, refusal(b, &tables[*at], *stop, writing)));
+    }
+    if writing.options.dry_run {
+        return Ok(ruling);
+    }
+    let is_confirmed = writing.options.yes || !ruling.approved.is_empty();
+    if is_confirmed {
+        source_check::accept_missing(b, writing)?;
+        let guard = &mut writing.memory.guard;
+        guard.unsyncable.clone_from(&guard.paused);
+    }
+    store_stops(b, tables, &verdict, is_confirmed, writing)?;
+    Ok(ruling)
+}
+
+fn permits(verdict: &Verdict, tables: &[Changes<'_>], writing: &WriteContext<'_>) -> Vec<Permit> {
+    let (options, guard) = (writing.options, &writing.memory.guard);
+    // The guard cannot judge a table that is paused for another reason, so A may still be the wrong database.
+    let hides_stop = |table: &String| {
+        guard.sizes.of(table).stopped.is_some_and(|stopped| stopped.all_rows.is_some())
+    };
+    // A single run that is stopped writes nothing.
+    let is_total = verdict.is_total() || !options.pause_tables && !verdict.stops.is_empty();
+    if is_total || !options.yes && guard.paused.iter().any(hides_stop) {
+        let updates_wait = options.unattended_guard || !options.pause_tables;
+        let permit = if updates_wait { Permit::OnlyInserts } else { Permit::NoDeletes };
+        return vec![permit; tables.len()];
+    }
+    if verdict.stops.is_empty() {
+        return Vec::new();
+    }
+    // The rows that stay in B for now still need their parents.
+    let pairs: Vec<&Pair> = tables.iter().map(|table| table.pair).collect();
+    let stopped = verdict.stops.iter().flat_map(|(at, _)| [&pairs[*at].a, &pairs[*at].b]);
+    let parents = ancestors(stopped.collect(), &pairs);
+    let permit = |(at, pair): (usize, &&Pair)| {
+        if verdict.stops.contains(&(at, Stop::Overwrites)) {
+            Permit::OnlyInserts
+        } else if verdict.stops.contains(&(at, Stop::Shrinks)) || parents.contains(&pair.a.name) {
+            Permit::NoDeletes
+        } else {
+            Permit::All
+        }
+    };
+    pairs.iter().enumerate().map(permit).collect()
+}
+
+/// The changes that a person is asked about, with the index of their table.
+fn waiting<'a>(
+    ruling: &'a Ruling,
+    tables: &'a [Changes<'_>],
+    writing: &'a WriteContext<'_>,
+) -> impl Iterator<Item = (usize, WaitingChanges)> {
+    tables.iter().enumerate().filter_map(|(at, table)| {
+        let (rows, permit) = (table.case(writing).rows, ruling.permit(at));
+        let deletes = if permit == Permit::All { 0 } else { table.deletes.max(table.postponed.0) };
+        // The log names a row once for each update.
+        let updates = table.updates.max(table.postponed.1).min(rows.max(1));
+        let updates = if permit == Permit::OnlyInserts { updates } else { 0 };
+        let table = table.pair.name().to_owned();
+        (deletes + updates > 0).then_some((at, WaitingChanges { table, rows, deletes, updates }))
+    })
+}
+
+/// A stop ends when a person confirms the changes, or when a whole comparison of the table finds no more reason for it.
+fn store_stops(
+    b: &mut dyn Endpoint,
+    tables: &[Changes<'_>],
+    verdict: &Verdict,
+    is_confirmed: bool,
+    writing: &mut WriteContext<'_>,
+) -> Result<()> {
+    let mut entries = Vec::new();
+    for (at, table) in tables.iter().enumerate() {
+        let case = table.case(writing);
+        let has_stop = verdict.stops.iter().any(|it| it.0 == at && it.1 != Stop::Overwrites);
+        let stopped = if has_stop && writing.options.unattended_guard {
+            let all_rows = verdict.is_total().then_some(verdict.all_rows);
+            Some(StoppedSize { rows: case.old_rows(), all_rows })
+        } else {
+            case.size.stopped.filter(|_| table.is_partial && !is_confirmed)
+        };
+        if stopped != case.size.stopped {
+            let mut size = case.size.clone();
+            size.stopped = stopped;
+            entries.push(writing.memory.guard.sizes.set(table.pair.name(), size)?);
+        }
+    }
+    if !entries.is_empty() {
+        b.end()?;
+    }
+    writing.save_if_allowed(b, &entries, UNRECORDED)
+}
+
+/// After the writes: keeps track of B's sizes. `is_loaded` says whether a job's first load has ended.
+pub(crate) fn record_sizes(
+    b: &mut dyn Endpoint,
+    jobs: &[TableJob<'_>],
+    is_loaded: impl Fn(&TableJob<'_>) -> bool,
+    writing: &mut WriteContext<'_>,
+) -> Result<()> {
+    let guard = &mut writing.memory.guard;
+    let mut entries = Vec::new();
+    for job in jobs {
+        let (table, applied) = (job.pair.name(), job.outcome.applied);
+        if DeleteLimit::of(table, writing.options) != DeleteLimit::BySize {
+            continue;
+        }
+        let known = guard.sizes.by_table.get(table);
+        let growth = applied.inserted.saturating_sub(applied.deleted);
+        let remembered = guard.rows.get(table).map(|rows| rows + applied.inserted);
+        let mut rows = job.rows_in_b().or(remembered.map(|it| it.saturating_sub(applied.deleted)));
+        if rows.is_none() && growth > 0 && known.is_some() && is_counted(job.pair) {
+            rows = Some(count(b, job.pair.plan_b())?);
+        }
+        guard.rows.extend(rows.map(|rows| (table.to_owned(), rows)));
+        let size = match (known, rows) {
+            (Some(size), Some(rows)) if growth > 0 => {
+                let mut size = size.clone();
+                size.grow_from(rows.saturating_sub(growth), now());
+                size
+            }
+            (None, _) if is_loaded(job) => TableSize::default(),
+            _ => continue,
+        };
+        if known != Some(&size) {
+            entries.push(guard.sizes.set(table, size)?);
+        }
+    }
+    writing.save_if_allowed(b, &entries, UNRECORDED)
+}
+
+/// Fails if these changes, the first from another source, would replace B's rows. The rows of B have been counted.
+pub(crate) fn refuse_replacement(tables: &[Changes<'_>], writing: &WriteContext<'_>) -> Result<()> {
+    let source = |table: &Changes<'_>| writing.sources.predecessor(table.pair);
+    let case = |table: &Changes<'_>| match source(table) {
+        Some(_) => table.case(writing),
+        None => Case { deletes: 0, updates: 0, ..table.case(writing) },
+    };
+    let cases: Vec<Case<'_>> = tables.iter().map(case).collect();
+    let Some(at) = replaced_table(&cases, now()) else { return Ok(()) };
+    let Case { rows, deletes, updates, .. } = cases[at];
+    let what = format!(
+        "B has the rows of another source, {}, and {} of {rows} rows of {} would be deleted or overwritten; \
+         nothing was written",
+        source(&tables[at]).expect("only such tables have changes"),
+        deletes + updates,
+        tables[at].pair.name()
+    );
+    Err(Error::diverged(codes::TOO_MANY_DELETES, what).hint(
+        "check that A is the right database; if it is to replace that source, run the sync once with --yes",
+    ))
+}
+
+fn refusal(b: &dyn Endpoint, table: &Changes<'_>, stop: Stop, writing: &WriteContext<'_>) -> Error {
+    const LOST: &str = "A has lost rows or a table, and";
+    let (case, options) = (table.case(writing), writing.options);
+    let at_least = if table.is_partial { "at least " } else { "" };
+    let share = |part, rows| format!("{at_least}{part} of {rows} rows of {}", table.pair.name());
+    let lost = share(case.lost_rows(), case.old_rows());
+    let lost = match case.lost_rows() == case.deletes {
+        true => format!("{lost} would be deleted"),
+        false => format!("{LOST} {lost} would be deleted or overwritten"),
+    };
+    let what = match stop {
+        Stop::OverLimit(limit) => format!(
+            "{} would be deleted, more than --max-delete {limit}",
+            share(case.deletes, case.rows)
+        ),
+        Stop::WrongDatabase => format!("{lost}, and B would lose over a fifth of all its rows"),
+        Stop::Shrinks => format!("{lost}, which leaves less than half of the table"),
+        Stop::Overwrites => {
+            format!("{LOST} {} would be overwritten", share(case.updates, case.rows))
+        }
+    };
+    let effect = match stop {
+        _ if !options.pause_tables => "nothing of this round was written",
+        _ if !options.unattended_guard => "no comparison deletes rows until this is resolved",
+        Stop::Shrinks => "these deletes wait until this is resolved",
+        Stop::Overwrites => "these updates wait until this is resolved",
+        Stop::OverLimit(_) | Stop::WrongDatabase => {
+            "no table deletes or updates rows until this is resolved"
+        }
+    };
+    let remedy = match b.site() {
+        Some(site) => format!(
+            "run `{}` at the centre",
+            quoting::command("syncline sites B --site {} --approve", &[site])
+        ),
+        None if options.pause_tables => {
+            "run the sync once with --yes, and without --follow or --log".to_owned()
+        }
+        None => "pass --yes or a larger --max-delete".to_owned(),
+    };
+    Error::diverged(codes::TOO_MANY_DELETES, format!("{what}; {effect}")).hint(format!(
+        "check with `syncline diff` or --dry-run; if the deletions are intended, {remedy}"
+    ))
 }

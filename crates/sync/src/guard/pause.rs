@@ -7,7 +7,7 @@
 //! - A table that refers to a paused table is paused too, because its new rows may lack their parents.
 //! - A table that a paused table refers to postpones its deletes, because the paused table may still need those rows.
 //! - While the delete guard pauses a table, all tables postpone their deletes, because A may be the wrong database.
-//!   An unattended guard also postpones all updates. Its tables stay in the round, for their new rows.
+//!   An unattended guard leaves its tables in the round instead, and decides itself which changes wait.
 
 use syncline_base::codes;
 use syncline_base::error::{Error, Result};
@@ -290,7 +290,7 @@ impl Pauses {
             let (table, cause) = &self.causes[0];
             return Err(cause.duplicate().with_table(table));
         }
-        self.parents = ancestors(unpaired.iter().collect(), &pairs.pairs);
+        self.parents = ancestors(unpaired.iter().collect(), &Vec::from_iter(&pairs.pairs));
         Ok(())
     }
 
@@ -305,17 +305,11 @@ impl Pauses {
     }
 
     /// Decides which tables may delete rows, and which must be compared in full to find their postponed deletes.
-    ///
-    /// `stopped` are the tables that an unattended guard has stopped before. If such a table is now paused for another
-    /// reason, the guard cannot look at it, and A may still be the wrong database.
-    pub fn apply(&mut self, jobs: &mut [TableJob<'_>], stopped: &[String]) {
-        let hides_guard = stopped.iter().any(|table| self.contains(table));
+    pub fn apply(&mut self, jobs: &mut [TableJob<'_>]) {
         let is_guarded =
             self.causes.iter().any(|(_, cause)| cause.code() == codes::TOO_MANY_DELETES);
         for job in jobs {
-            if hides_guard {
-                job.permit = Permit::OnlyInserts;
-            } else if is_guarded || self.is_parent(job.pair.name()) {
+            if is_guarded || self.is_parent(job.pair.name()) {
                 job.permit = Permit::NoDeletes;
             }
             if self.must_catch_up && job.may_delete() && job.kept.postponed {
@@ -335,14 +329,15 @@ fn refers_to(child: &Table, parent: &str) -> bool {
     child.foreign_keys.iter().any(|key| key.parent.eq_ignore_ascii_case(parent))
 }
 
-/// The names of the pairs that `children` refer to in B, directly or not.
-fn ancestors<'t>(mut children: Vec<&'t Table>, pairs: &'t [Pair]) -> Vec<String> {
+/// The names of the pairs that `children` refer to in A or B, directly or not.
+pub(super) fn ancestors<'t>(mut children: Vec<&'t Table>, pairs: &[&'t Pair]) -> Vec<String> {
     let mut names = Vec::new();
     while let Some(child) = children.pop() {
-        for pair in pairs {
-            if refers_to(child, &pair.b.name) && !names.contains(&pair.a.name) {
-                names.push(pair.a.name.clone());
-                children.push(&pair.b);
+        for Pair { a, b, .. } in pairs {
+            if (refers_to(child, &a.name) || refers_to(child, &b.name)) && !names.contains(&a.name)
+            {
+                names.push(a.name.clone());
+                children.extend([a, b]);
             }
         }
     }

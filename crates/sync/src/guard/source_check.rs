@@ -1,7 +1,7 @@
 //! Checks a round's tables against the record of [sources](crate::record::sources), and updates that record.
 
 use syncline_base::codes;
-use syncline_base::error::{Error, Kind, Result};
+use syncline_base::error::{Error, Result};
 use syncline_base::finding::Finding;
 
 use crate::endpoint::{Endpoint, Table};
@@ -15,18 +15,21 @@ use crate::record::keep::as_text;
 use crate::record::sources::{Source, Sources};
 use crate::sides::Sides;
 
+const UNRECORDED: &str =
+    "this source cannot be recorded in B, so a second source would not be detected";
+
 /// Reads the entries, warns of other sources, and marks the tables whose writes must be checked.
 pub(crate) fn load(
     sides: &mut Sides<'_>,
     jobs: &mut [TableJob<'_>],
+    only_b: &[Table],
     writing: &mut WriteContext<'_>,
-) -> Result<Sources> {
-    let own = match sides.b.site() {
-        Some(_) => Source::of_site(),
-        None => Source::of(sides.a.address()),
-    };
-    let mut sources = Sources { own, ..Sources::default() };
+) -> Result<()> {
+    let mut sources = Sources::for_sync(sides);
     sources.read(sides.b, &writing.keep)?;
+    if !jobs.is_empty() {
+        sources.find_missing(only_b);
+    }
     for job in jobs {
         let is_new = !sources.entries.contains(&sources.own_entry(job.pair));
         let plan = job.pair.plan_b();
@@ -45,7 +48,8 @@ pub(crate) fn load(
             )));
         }
     }
-    Ok(sources)
+    writing.sources = sources;
+    Ok(())
 }
 
 /// Those of B's own tables that this source used to have.
@@ -68,35 +72,25 @@ pub(crate) fn record(
     jobs: &[TableJob<'_>],
     writing: &mut WriteContext<'_>,
 ) -> Result<()> {
-    let sources = &writing.sources;
-    let mut state = Vec::new();
-    for job in jobs {
-        let own = sources.own_entry(job.pair);
-        if !sources.entries.contains(&own) {
-            let replaced = sources.others(job.pair).filter(|other| other.covers_same_rows(&own));
-            state.extend(replaced.map(|other| (other.name(), None)));
-            state.push((own.name(), Some(as_text(&own)?)));
-        }
+    // Several syncs to different databases may share a state file.
+    let may_replace = writing.options.selection.columns.is_empty() && !writing.keep.is_file();
+    let mut entries = Vec::new();
+    for TableJob { pair, .. } in jobs {
+        let replaces = may_replace && pair.agreement.only_b.is_empty();
+        entries.extend(writing.sources.takeover(pair, replaces)?);
     }
-    for entry in &sources.missing {
-        state.push((entry.name(), Some(as_text(entry)?)));
+    writing.save_if_allowed(b, &entries, UNRECORDED)
+}
+
+/// Records that a person has confirmed the changes, although A lacks some tables.
+pub(crate) fn accept_missing(b: &mut dyn Endpoint, writing: &mut WriteContext<'_>) -> Result<()> {
+    writing.memory.guard.is_table_missing = false;
+    let mut entries = Vec::new();
+    for entry in std::mem::take(&mut writing.sources.missing) {
+        b.end()?;
+        entries.push((entry.name(), Some(as_text(&entry)?)));
     }
-    if state.is_empty() {
-        return Ok(());
-    }
-    match writing.keep.write(b, jobs[0].pair.plan_b(), &state) {
-        // A sync without version columns and held rows needs no state, so its user may lack the privilege.
-        Err(error)
-            if error.kind() == Kind::Forbidden || error.code() == codes::ENDPOINT_READ_ONLY =>
-        {
-            (writing.events)(Event::Note(&format!(
-                "this source cannot be recorded in B, so a second source would not be detected: {}",
-                error.message()
-            )));
-            Ok(())
-        }
-        written => written,
-    }
+    writing.save_if_allowed(b, &entries, UNRECORDED)
 }
 
 fn second_source(pair: &Pair, other: &Source) -> String {

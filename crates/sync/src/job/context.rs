@@ -2,11 +2,12 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use syncline_base::error::Result;
+use syncline_base::codes;
+use syncline_base::error::{Kind, Result};
 
 use super::rate::Rate;
-use crate::endpoint::Endpoint;
-use crate::event::Events;
+use crate::endpoint::{Endpoint, Plan};
+use crate::event::{Event, Events};
 use crate::give_way::{OnWait, interrupted};
 use crate::memory::SyncMemory;
 use crate::options::SyncOptions;
@@ -72,10 +73,40 @@ impl<'a> WriteContext<'a> {
         let mut entries = Vec::new();
         let mut any_plan = None;
         for (pair, position) in positions {
-            entries.push((self.keep.position_name(pair), Some(as_text(&position)?)));
+            entries.push(self.position(pair, &position)?);
             any_plan = Some(pair.plan_b());
         }
         any_plan.map_or(Ok(()), |plan| self.keep.write(b, plan, &entries))
+    }
+
+    pub(crate) fn position(
+        &self,
+        pair: &Pair,
+        at: &SyncPosition,
+    ) -> Result<(String, Option<String>)> {
+        Ok((self.keep.position_name(pair), Some(as_text(at)?)))
+    }
+
+    /// Saves entries that only guard later rounds. A sync without version columns and held rows needs no other state, so
+    /// its user may lack the privilege. A note then tells the user what that `risks`.
+    pub(crate) fn save_if_allowed(
+        &mut self,
+        b: &mut dyn Endpoint,
+        entries: &[(String, Option<String>)],
+        risks: &str,
+    ) -> Result<()> {
+        if entries.is_empty() {
+            return Ok(());
+        }
+        match self.keep.write(b, &Plan::without_table(), entries) {
+            Err(error)
+                if error.kind() == Kind::Forbidden || error.code() == codes::ENDPOINT_READ_ONLY =>
+            {
+                (self.events)(Event::Note(&format!("{risks}: {}", error.message())));
+                Ok(())
+            }
+            written => written,
+        }
     }
 
     pub(crate) fn check_stop(&self) -> Result<()> {

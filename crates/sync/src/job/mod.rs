@@ -15,7 +15,7 @@ use std::rc::Rc;
 use crate::compare::Totals;
 use crate::compare::work::Work;
 use crate::endpoint::chunk::Difference;
-use crate::endpoint::{Applied, Endpoint, Engine, Key, Range};
+use crate::endpoint::{Applied, Engine, Key, Range};
 use crate::event::{Event, Events};
 use crate::job::deferred::Deferred;
 use crate::job::parents::{Parent, parents_of};

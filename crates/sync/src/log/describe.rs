@@ -6,17 +6,18 @@ use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
 use syncline_base::finding::Finding;
 
+use super::guard::check_new_source;
 use super::new_indexes;
 use super::related::Relations;
 use super::saved::SavedState;
 use super::schemas;
 use super::state::{TableState, TableStates};
 use crate::endpoint::watch::{Cause, Followed, Watch};
-use crate::endpoint::{Endpoint, Engine};
+use crate::endpoint::{Endpoint, Engine, Table};
 use crate::event::Event;
 use crate::guard::pause::Pauses;
-use crate::guard::source_check;
 use crate::guard::unequal_keys::may_reset_columns;
+use crate::guard::{deletes, source_check};
 use crate::job::TableJob;
 use crate::job::context::WriteContext;
 use crate::job::deferred::write_order;
@@ -93,7 +94,7 @@ impl Describer<'_, '_> {
             self.saved.write(self.b, &overlapping)?;
         }
         let mut states = self.load_states(&pairs)?;
-        let rules = self.check_sources(&pairs, &pauses)?;
+        let rules = self.check_sources(&pairs, &found.only_b, &pauses)?;
         self.postpone_new_indexes(&pairs, &mut states)?;
         // Bare tables differ on purpose. They are described again when they have their constraints.
         if bare::pending(&mut Sides { a: self.watch.source(), b: &mut *self.b }, &pairs)?.is_empty()
@@ -202,13 +203,20 @@ impl Describer<'_, '_> {
     }
 
     /// Records this source in B, and warns of other sources.
-    fn check_sources(&mut self, pairs: &[Pair], pauses: &Pauses) -> Result<Vec<WriteRules>> {
+    fn check_sources(
+        &mut self,
+        pairs: &[Pair],
+        only_b: &[Table],
+        pauses: &Pauses,
+    ) -> Result<Vec<WriteRules>> {
         let all: Vec<&Pair> = pairs.iter().collect();
         let job = |at| TableJob::new(&all, at, Default::default(), self.b.engine());
         let mut jobs: Vec<_> = (0..all.len()).map(job).collect();
         let mut sides = Sides { a: self.watch.source(), b: &mut *self.b };
         self.saved.lend(self.writing, |writing| {
-            writing.sources = source_check::load(&mut sides, &mut jobs, writing)?;
+            source_check::load(&mut sides, &mut jobs, only_b, writing)?;
+            deletes::load(sides.b, pauses, writing)?;
+            check_new_source(&mut sides, pairs, writing)?;
             source_check::record(sides.b, &jobs, writing)?;
             filled::update(sides.b, pairs, writing)
         })?;

@@ -6,8 +6,6 @@ use syncline_base::codes;
 use syncline_base::error::{Error, Result};
 
 use super::fetched::Fetched;
-use super::guard::{too_many_changes, too_many_deletes};
-use super::state::TableState;
 use crate::compare::key_collisions::refuse_collisions;
 use crate::compare::questions::ask;
 use crate::compare::read_only::ReadOnly;
@@ -19,7 +17,6 @@ use crate::guard::hidden::hidden_keys;
 use crate::guard::outgrown_key::displaced_rows;
 use crate::guard::unequal_keys::lossy_update;
 use crate::job::TableJob;
-use crate::options::SyncOptions;
 use crate::sides::{Side, Sides};
 
 /// Adds the differences of a slice to the job, apart from the keys that the round writes anyway.
@@ -67,14 +64,8 @@ pub(super) fn compare_slice(
     Ok(())
 }
 
-/// Why the differences of a slice must not be written, if that is so.
-pub(super) fn refusal(
-    sides: &mut Sides<'_>,
-    job: &mut TableJob<'_>,
-    state: &mut TableState,
-    options: &SyncOptions,
-    is_table_missing: bool,
-) -> Result<Option<Error>> {
+/// Why the keys of a slice do not mean the same rows in A and B, if that is so.
+pub(super) fn refusal(sides: &mut Sides<'_>, job: &mut TableJob<'_>) -> Result<Option<Error>> {
     if job.work.counts.only_in_a > 0 {
         // This sees only the rows of this round. B itself refuses a key that collides with one of another slice.
         match refuse_collisions(sides.a, job.pair) {
@@ -82,23 +73,13 @@ pub(super) fn refusal(
             checked => checked?,
         }
     }
-    let deletes = job.work.counts.only_in_b;
-    if deletes > 0
-        && let Some(cause) = displaced_rows(sides, job)?
-    {
-        return Ok(Some(cause));
+    if job.work.counts.only_in_b == 0 {
+        return Ok(None);
     }
-    // The counts may show deletes that this slice has not reached.
-    if (deletes > 0 || state.pass.counted_deletes > 0)
-        && let Some(cause) = too_many_deletes(sides.b, job.pair, deletes, state, options)?
-    {
-        state.pass.refused_updates = state.pass.updates + job.work.counts.changed;
-        return Ok(Some(cause));
+    match displaced_rows(sides, job)? {
+        None => lossy_update(sides, job),
+        cause => Ok(cause),
     }
-    if let Some(cause) = too_many_changes(sides.b, job, state, options, is_table_missing) {
-        return Ok(Some(cause));
-    }
-    if deletes > 0 { lossy_update(sides, job) } else { Ok(None) }
 }
 
 /// Adds the keys that need no comparison to the job. No row in `protected` is deleted.

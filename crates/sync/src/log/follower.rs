@@ -24,9 +24,12 @@ use crate::contention::is_contention;
 use crate::endpoint::watch::{Begun, Cause, CheckpointUpdate, Watch};
 use crate::endpoint::{Applied, Endpoint};
 use crate::event::{Event, Events};
+use crate::guard::deletes::Ruling;
 use crate::guard::pause::{Pauses, is_rejected_statement};
+use crate::job::permit::Permit;
 use crate::memory::SyncMemory;
 use crate::options::SyncOptions;
+use crate::schema::counters;
 
 use crate::job::context::WriteContext;
 use crate::job::rate::Rate;
@@ -119,7 +122,7 @@ pub struct Follower {
     /// The named slot, whose record may not be stored yet.
     claimed_slot: Option<SlotOrigin>,
     watch: Box<dyn Watch>,
-    pub(super) b: Box<dyn Endpoint>,
+    pub(crate) b: Box<dyn Endpoint>,
     pub(super) options: Arc<SyncOptions>,
     stage: Stage,
     progress: Progress,
@@ -128,6 +131,8 @@ pub struct Follower {
     pub(super) tables: Arc<FollowedTables>,
     pub(super) states: TableStates,
     requests: Requests,
+    /// What the delete guard has allowed in the last round.
+    pub(super) ruling: Ruling,
     /// Why the next round must compare every table.
     request_for_all: Option<Cause>,
     pub(super) failures: TableFailures,
@@ -138,7 +143,7 @@ pub struct Follower {
     batch_sizes: HashMap<String, usize>,
     sources: Sources,
     rate: Rate,
-    pub(super) memory: SyncMemory,
+    pub(crate) memory: SyncMemory,
     /// What all rounds have written, by table.
     pub(super) applied: HashMap<String, Applied>,
     /// The tables in which a round has found a difference or written a row, since the cut-over last took this set.
@@ -172,6 +177,7 @@ impl Follower {
             tables: Arc::default(),
             states: TableStates::default(),
             requests: Requests::default(),
+            ruling: Ruling::default(),
             failures: TableFailures::default(),
             schedule: RoundSchedule::new(),
             slicer: Slicer::default(),
@@ -339,6 +345,13 @@ impl Follower {
             retries.due = Due::Waiting;
         }
         test_hooks::pause("idle");
+        let mut counters = Vec::new();
+        if is_closing {
+            writing.memory.counters.clear();
+        }
+        if is_closing || !self.states.is_comparing() && self.schedule.take_counters() {
+            counters = counters::read(&mut self.sides(), &tables.pairs, writing)?;
+        }
         let started = Instant::now();
         let read = self.read(&tables, retries_held, ahead);
         self.watch.take_notes().iter().for_each(|note| (writing.events)(Event::Note(note)));
@@ -357,14 +370,18 @@ impl Follower {
         if input.fetched.tables.values().any(|table| table.slice.is_some()) {
             self.in_target(|saved, b| saved.store.ensure_unfinished(b))?;
         }
-        self.count_surplus(&input)?;
-        let (output, ahead) = self.write(&tables, &mut input, update, writing)?;
+        self.count_surplus(&input, is_closing, &mut writing.memory.guard)?;
+        let (mut output, ahead) = self.write(&tables, &mut input, update, writing)?;
         self.watch.confirm()?;
         self.history.has_synced = true;
 
         self.slicer.succeeded(&tables.pairs, &self.states, &input.fetched, started.elapsed());
         self.schedule.round_written(started.elapsed(), retries_held);
         self.record(&input, &output);
+        self.follow_ruling(std::mem::take(&mut output.ruling));
+        self.in_use = Side::B;
+        counters::catch_up(&mut *self.b, counters, &tables.pairs, writing)?;
+        self.in_use = Side::A;
         self.keep_ahead(ahead);
         let has_changed_b = is_closing && self.close(writing)?;
         let is_open = has_changed_b
@@ -372,7 +389,6 @@ impl Follower {
             || self.states.is_comparing()
             || needs_closing && !is_closing;
         self.progress = if is_open { Progress::NeedsClosingRound } else { Progress::Closed };
-        self.ask_guard(&mut writing.memory.guard);
         self.audit(&input);
         let RoundOutput { written, repaired, .. } = output;
         Ok(RoundSummary { is_written: true, obstacle: None, written, begun: input.begun, repaired })
@@ -408,9 +424,6 @@ impl Follower {
             for pair in &self.tables.pairs {
                 self.requests.add(pair.name(), cause);
             }
-            self.retry_refused();
-        }
-        if self.take_approval(&writing.memory.guard) {
             self.retry_refused();
         }
         self.schedule_walk();
@@ -578,17 +591,36 @@ impl Follower {
         }
     }
 
-    /// Completes the comparisons that have ended. Returns whether B has got constraints, so that another round is needed.
-    fn close(&mut self, writing: &mut WriteContext<'_>) -> Result<bool> {
-        let tables = self.tables.clone();
+    /// Goes on with the comparisons that the guard no longer stops, and compares the tables whose changes need no
+    /// longer wait.
+    fn follow_ruling(&mut self, ruling: Ruling) {
+        if !ruling.approved.is_empty() {
+            self.retry_refused();
+        }
+        let has_waited = !self.ruling.stops.is_empty();
+        self.ruling = ruling;
+        if !self.ruling.stops.is_empty() {
+            self.schedule.review_soon();
+        } else if has_waited || !self.ruling.approved.is_empty() {
+            self.resume_postponed();
+        }
+    }
+
+    fn resume_postponed(&mut self) {
         for (at, state) in self.states.all().iter().enumerate() {
             let is_due = state.postponed_deletes + state.postponed_updates > 0
                 && state.comparison.is_none()
                 && state.refusal.is_none();
-            if is_due && tables.rules[at].may_delete && !self.states.is_guarded() {
-                self.requests.add(tables.pairs[at].name(), Cause::Resumed);
+            if is_due && self.tables.rules[at].may_delete && self.ruling.permit(at) == Permit::All {
+                self.requests.add(self.tables.pairs[at].name(), Cause::Resumed);
             }
         }
+    }
+
+    /// Completes the comparisons that have ended. Returns whether B has got constraints, so that another round is needed.
+    fn close(&mut self, writing: &mut WriteContext<'_>) -> Result<bool> {
+        let tables = self.tables.clone();
+        self.resume_postponed();
         if self.states.is_comparing() {
             return Ok(false);
         }

@@ -37,18 +37,15 @@ pub mod monitor;
 mod new_indexes;
 mod reading;
 mod related;
-mod reversed;
 mod saved;
 mod schedule;
 mod schemas;
-pub(crate) mod site;
 mod slice_size;
 mod slices;
 mod stall;
 mod state;
 mod status;
 mod together;
-mod unattended;
 mod writing;
 
 pub use finish::Finished;

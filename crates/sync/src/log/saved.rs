@@ -15,10 +15,10 @@ use syncline_base::error::{Error, Result};
 use syncline_base::{codes, quoting};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::reversed;
 use super::state::TableState;
 use crate::endpoint::watch::{Cause, Checkpoint, NamedSlot};
 use crate::endpoint::{Endpoint, Plan};
+use crate::guard::reversed;
 use crate::job::context::WriteContext;
 use crate::options::SyncOptions;
 use crate::pair::{Pair, Selection};

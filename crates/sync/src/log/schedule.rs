@@ -20,6 +20,8 @@ pub(super) struct RoundSchedule {
     verify_at: Instant,
     /// When the tables are searched for those whose walk is due.
     walk_at: Instant,
+    /// When B's counters follow A's.
+    counters_at: Instant,
     /// When the held rows are tried again.
     retry_at: Instant,
     /// When the tables are described again, and the paused ones are tried.
@@ -36,6 +38,7 @@ impl RoundSchedule {
             round_at: now,
             verify_at: now,
             walk_at: now,
+            counters_at: now,
             retry_at: now,
             review_at: now,
             is_review_early: false,
@@ -56,6 +59,10 @@ impl RoundSchedule {
 
     pub fn take_walk(&mut self) -> bool {
         take(&mut self.walk_at, UPKEEP_INTERVAL)
+    }
+
+    pub fn take_counters(&mut self) -> bool {
+        take(&mut self.counters_at, IDLE_ROUND_INTERVAL)
     }
 
     pub fn take_review(&mut self) -> bool {

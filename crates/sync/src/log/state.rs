@@ -9,7 +9,6 @@ use syncline_base::finding::Finding;
 use crate::endpoint::watch::Cause;
 use crate::endpoint::{Key, Range, hex_key};
 use crate::record::held::Held;
-use crate::record::position::Losses;
 
 /// The saved state of one table.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -28,8 +27,6 @@ pub(super) struct TableState {
     pub postponed_deletes: u64,
     /// The same for updates, which wait for an unattended guard.
     pub postponed_updates: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub losses: Option<Losses>,
     /// Some keys of written rows that `--where` hides in B.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub hidden_writes: Vec<Key>,
@@ -91,32 +88,30 @@ impl Comparison {
 
 /// One pass through a table, in slices.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub(super) struct Pass {
     /// The last key that was compared.
     #[serde(with = "hex_key")]
     pub cursor: Option<Key>,
     /// A's rows up to the cursor.
     pub rows: u64,
-    /// The deletes that count for `--max-delete`. They stay when the pass starts over.
+    /// The written deletes that count for the guard. They stay when the pass starts over.
     pub deletes: u64,
+    /// The updates up to the cursor.
+    pub updates: u64,
+    /// The same two sums with the latest slice, whether or not its changes were written.
+    #[serde(rename = "refused_deletes")]
+    pub seen_deletes: u64,
+    #[serde(rename = "refused_updates")]
+    pub seen_updates: u64,
     /// B's rows before the first of those deletes.
     pub rows_of_b: Option<u64>,
+    /// A's rows, if they were counted.
+    pub rows_of_a: Option<u64>,
     /// The deletes that the row counts let expect.
-    #[serde(default)]
     pub counted_deletes: u64,
-    /// The deletes at which the guard has stopped the pass.
-    #[serde(default)]
-    pub refused_deletes: u64,
-    #[serde(default)]
     pub approved_deletes: u64,
-    /// The updates so far, which count while A may be the wrong database.
-    #[serde(default)]
-    pub updates: u64,
-    /// The updates at which the guard has stopped the pass.
-    #[serde(default)]
-    pub refused_updates: u64,
     /// Whether a person has approved what the guard had stopped.
-    #[serde(default)]
     pub is_approved: bool,
 }
 
@@ -156,17 +151,12 @@ impl TableState {
         }
         let pass = std::mem::take(&mut self.pass);
         self.rows = pass.rows;
-        if pass.deletes > 0 {
-            let losses = Losses::after(self.losses, pass.deletes, pass.rows_of_b.unwrap_or(0), now);
-            self.losses = (pass.approved_deletes == 0).then_some(losses);
-        }
         self.compared_at = Some(now);
         self.comparison = self.comparison.and_then(|it| it.next).map(Comparison::new);
     }
 
-    /// Whether the deletes that the pass finds count for `--max-delete`. They do not if the pass only stands in for
-    /// keys of the log.
-    pub fn counts_deletes(&self) -> bool {
+    /// Whether the comparison only finds changes that the log has announced.
+    pub fn stands_in_for_keys(&self) -> bool {
         let is_logged = |cause| {
             matches!(
                 cause,
@@ -177,10 +167,7 @@ impl TableState {
                     | Cause::Refused
             )
         };
-        self.has_too_many_deletes()
-            || !self
-                .comparison
-                .is_some_and(|it| is_logged(it.cause) && it.next.is_none_or(is_logged))
+        self.comparison.is_some_and(|it| is_logged(it.cause) && it.next.is_none_or(is_logged))
     }
 
     /// Whether B may lack rows that are neither held nor beyond the cursor.
@@ -235,7 +222,7 @@ impl TableStates {
         self.unfinished().any(|(_, state)| state.refusal.is_none())
     }
 
-    /// Whether `--max-delete` has stopped a pass. A may then be the wrong database, so no comparison deletes rows.
+    /// Whether the delete guard has refused a slice.
     pub fn is_guarded(&self) -> bool {
         self.unfinished().any(|(_, state)| state.has_too_many_deletes())
     }

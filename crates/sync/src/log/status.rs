@@ -5,6 +5,7 @@ use syncline_base::finding::Finding;
 use super::follower::Follower;
 use super::state::TableState;
 use crate::endpoint::watch::Cause;
+use crate::guard::pause::paused_table;
 use crate::pair::Pair;
 use crate::report::{SyncReport, TableReport};
 
@@ -44,6 +45,8 @@ impl Follower {
         let mut paused = self.tables.paused.clone();
         paused.extend(self.failures.paused());
         paused.extend(self.states.unfinished().filter_map(|(_, state)| state.refusal.clone()));
+        let stops = self.ruling.stops.iter();
+        paused.extend(stops.filter_map(|(_, _, cause)| Some(paused_table(cause.table()?, cause))));
         paused.sort_by(|a, b| a.subject.cmp(&b.subject));
         paused.dedup_by(|a, b| a.subject == b.subject);
         paused

@@ -8,7 +8,7 @@ use syncline_base::test_hooks;
 use super::describe::FollowedTables;
 use super::differences::{add_keys, compare_slice, refusal};
 use super::fetched::Fetched;
-use super::guard::too_many_deletes;
+use super::guard::{self, counts_deletes};
 use super::saved::SavedState;
 use super::state::{TableState, TableStates};
 use super::{hidden_writes, together};
@@ -17,6 +17,7 @@ use crate::compare::work::Work;
 use crate::endpoint::watch::{Cause, CheckpointUpdate};
 use crate::endpoint::{Applied, Endpoint};
 use crate::event::Event;
+use crate::guard::deletes::{Ruling, record_sizes};
 use crate::guard::pause::paused_table;
 use crate::job::context::WriteContext;
 use crate::job::permit::Permit;
@@ -49,6 +50,7 @@ pub(super) struct RoundOutput {
     pub repaired: Vec<(String, u64)>,
     /// Whether B has newly refused a row for good, which may mean that its schema has changed.
     pub has_refusals: bool,
+    pub ruling: Ruling,
 }
 
 impl<'t> RoundWriter<'_, 't, '_> {
@@ -63,6 +65,7 @@ impl<'t> RoundWriter<'_, 't, '_> {
         let causes: Vec<_> =
             places.iter().map(|at| self.states[*at].comparison.map(|it| it.cause)).collect();
         self.compare_slices(&places, &mut jobs)?;
+        output.ruling = self.rule()?;
         for (at, job) in places.iter().zip(&mut jobs) {
             self.complete_work(*at, job, &mut output)
                 .map_err(|error| error.with_table(job.pair.name()))?;
@@ -82,6 +85,8 @@ impl<'t> RoundWriter<'_, 't, '_> {
             self.states.unsaved.extend(fragile);
             test_hooks::pause("written");
         }
+        let is_loaded = |job: &TableJob<'_>| self.states[places[job.at]].compared_at.is_some();
+        self.saved.lend(self.writing, |writing| record_sizes(self.b, &jobs, is_loaded, writing))?;
         for ((at, job), cause) in places.into_iter().zip(jobs).zip(causes) {
             self.record_hidden_writes(at, &job)?;
             self.finish_job(at, job, cause, &mut output);
@@ -169,7 +174,7 @@ impl<'t> RoundWriter<'_, 't, '_> {
     }
 
     fn compare_slices(&mut self, places: &[usize], jobs: &mut [TableJob<'_>]) -> Result<()> {
-        if self.fetched.tables.values().all(|it| it.slice.is_none() && it.stale_deletes == 0) {
+        if !self.has_comparisons() {
             return Ok(());
         }
         self.b.begin()?;
@@ -179,58 +184,84 @@ impl<'t> RoundWriter<'_, 't, '_> {
         compared.and(self.b.end())
     }
 
+    fn has_comparisons(&self) -> bool {
+        self.fetched.tables.values().any(|it| it.slice.is_some() || it.stale_deletes > 0)
+    }
+
     fn stale_deletes(&self, at: usize) -> u64 {
         self.fetched.tables.get(&at).map_or(0, |table| table.stale_deletes)
     }
 
-    /// A refused slice is dropped from the job.
+    fn counts_deletes(&self, at: usize) -> bool {
+        counts_deletes(&self.tables.pairs[at], &self.states[at], &self.writing.memory.guard)
+    }
+
+    /// Compares the table's slice, and adds its changes to the sums that the guard judges.
     fn compare_one(&mut self, at: usize, job: &mut TableJob<'_>) -> Result<()> {
-        let stale_deletes = self.stale_deletes(at);
-        if job.scan.range().is_none() && stale_deletes == 0 {
-            return Ok(());
+        let (stale_deletes, is_counted) = (self.stale_deletes(at), self.counts_deletes(at));
+        let slice = job.scan.range().cloned();
+        if let Some(slice) = &slice {
+            compare_slice(self.b, self.fetched, at, slice, job)?;
+            let cause =
+                refusal(&mut Sides { a: &mut ReadOnly(self.fetched), b: &mut *self.b }, job)?;
+            self.states.update(at, |state| {
+                state.refusal = cause.map(|cause| paused_table(job.pair.name(), &cause));
+            });
         }
-        let mut state = self.states[at].clone();
-        let mut cause = None;
-        if let Some(slice) = job.scan.range().cloned() {
-            compare_slice(self.b, self.fetched, at, &slice, job)?;
-            let mut sides = Sides { a: &mut ReadOnly(self.fetched), b: &mut *self.b };
-            let is_table_missing = !self.tables.paused.is_empty();
-            cause = refusal(&mut sides, job, &mut state, self.writing.options, is_table_missing)?;
-            state.refusal = None;
+        if is_counted && (slice.is_some() || stale_deletes > 0) {
+            let found = job.work.counts;
+            self.states.update(at, |state| {
+                let is_first = slice.is_some_and(|slice| slice.after.is_none());
+                let is_continued = state.comparison.is_some() && !is_first;
+                let postponed = if is_continued { state.postponed_deletes } else { 0 };
+                let pass = &mut state.pass;
+                pass.seen_deletes = pass.deletes + postponed + found.only_in_b + stale_deletes;
+                pass.seen_updates = pass.updates + found.changed;
+            });
         }
-        if cause.is_none() && stale_deletes > 0 {
-            let found = stale_deletes + job.work.counts.only_in_b;
-            cause = too_many_deletes(self.b, job.pair, found, &mut state, self.writing.options)?;
-        }
-        if let Some(cause) = cause {
-            state.refusal = Some(paused_table(job.pair.name(), &cause));
-            job.work = Work::new();
-            job.scan = Scan::Nothing;
-        }
-        self.states.update(at, |old| *old = state);
         Ok(())
     }
 
-    /// Moves the table's cursor, and adds the log's keys to the job. All slices have passed the guard by now.
+    /// A round of the log's keys alone needs no ruling, unless something waits.
+    fn rule(&mut self) -> Result<Ruling> {
+        let is_waiting = self.writing.memory.guard.stopped().next().is_some();
+        if !(self.has_comparisons() || is_waiting || self.states.is_guarded()) {
+            self.writing.memory.guard.waiting.clear();
+            return Ok(Ruling::default());
+        }
+        self.saved
+            .lend(self.writing, |writing| guard::rule(self.b, self.tables, self.states, writing))
+    }
+
+    /// Leaves out what must wait, moves the table's cursor, and adds the log's keys to the job.
     fn complete_work(
         &mut self,
         at: usize,
         job: &mut TableJob<'_>,
         output: &mut RoundOutput,
     ) -> Result<()> {
-        let options = self.writing.options;
-        if options.unattended_guard && self.states.is_guarded() {
-            job.permit = Permit::OnlyInserts;
+        if self.states[at].refusal.is_some() {
+            job.work = Work::new();
+            job.scan = Scan::Nothing;
         }
-        let is_guarded = self.states[at].counts_deletes() && self.states.is_guarded();
+        // Deletes that the log names go on, unless A may be the wrong database.
+        let permit = output.ruling.permit(at);
+        if permit == Permit::OnlyInserts {
+            job.permit = permit;
+        }
+        let is_counted = self.counts_deletes(at);
+        let is_guarded = is_counted && permit != Permit::All;
         let stale_deletes = self.stale_deletes(at);
-        if stale_deletes > 0 && self.states[at].counts_deletes() && job.may_delete() && !is_guarded
-        {
+        if stale_deletes > 0 && is_counted && job.may_delete() && !is_guarded {
             self.states.update(at, |state| state.pass.deletes += stale_deletes);
         }
+        // The walk finds again the deletes that a comparison has postponed.
+        let is_repeated =
+            self.states[at].comparison.is_none() && self.states[at].postponed_deletes > 0;
         if let Some(slice) = job.scan.range() {
             if is_guarded || !job.may_delete() {
-                job.outcome.postponed_deletes += job.work.discard_deletes();
+                let deletes = job.work.discard_deletes();
+                job.outcome.postponed_deletes += if is_repeated { 0 } else { deletes };
             }
             let found = job.work.counts;
             if self.states[at].comparison.is_none() && found.all() > 0 {
@@ -242,7 +273,7 @@ impl<'t> RoundWriter<'_, 't, '_> {
                     state.postponed_deletes = 0;
                     state.postponed_updates = 0;
                 }
-                if state.counts_deletes() {
+                if is_counted {
                     state.pass.deletes += found.only_in_b;
                     state.pass.updates += found.changed;
                 }

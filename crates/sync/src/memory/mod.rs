@@ -1,13 +1,14 @@
 //! What a process remembers from one round to the next. None of it is needed for a correct result.
 
+pub(crate) mod guard;
 pub(crate) mod obstacles;
 pub(crate) mod retries;
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use crate::endpoint::Key;
-use crate::limit::GuardDialogue;
+use crate::endpoint::{Counter, Key};
+use crate::memory::guard::GuardMemory;
 use crate::memory::obstacles::Obstacles;
 use crate::memory::retries::RetrySchedule;
 
@@ -20,7 +21,11 @@ pub(crate) struct SyncMemory {
     pub(crate) retries: RetrySchedule,
     pub(crate) unblocked: Attempted,
     pub(crate) obstacles: Obstacles,
-    pub(crate) guard: GuardDialogue,
+    pub(crate) guard: GuardMemory,
+    /// Whether A and B are known not to be swapped.
+    pub(crate) is_direction_checked: bool,
+    /// The counters of A that B is known to have reached.
+    pub(crate) counters: Vec<Counter>,
     /// The central columns that this site has stopped filling, as `TABLE.COLUMN`.
     pub(crate) unfilled: Vec<String>,
     /// The large rows that wait for their turn.

@@ -9,14 +9,16 @@ use crate::sides::Sides;
 pub(crate) fn estimate(sides: &Sides<'_>, pairs: &Pairs, events: &mut Events<'_>) {
     events(size(pairs));
     for (side, end) in [("A", &*sides.a), ("B", &*sides.b)] {
-        let near =
-            ["127.0.0.1", "localhost", "[::1]"].iter().any(|host| end.address().contains(host));
-        if end.engine() != Engine::Sqlite && end.sends_every_row() && !near {
+        if end.engine() != Engine::Sqlite && end.sends_every_row() && !is_loopback(end.address()) {
             events(Event::Note(&format!(
                 "{side} sends every row over the network to be compared; `syncline gateway` beside it sends digests"
             )));
         }
     }
+}
+
+pub(crate) fn is_loopback(address: &str) -> bool {
+    ["127.0.0.1", "localhost", "[::1]"].iter().any(|host| address.contains(host))
 }
 
 pub(crate) fn estimated_rows(pair: &Pair) -> u64 {

@@ -17,8 +17,6 @@ use crate::guard::source_check;
 use crate::job::TableJob;
 use crate::job::context::WriteContext;
 use crate::limit::DeleteLimit;
-use crate::options::SyncOptions;
-use crate::record::now;
 use crate::sides::Sides;
 use crate::write::blocked::cycle::Cycle;
 use crate::write::blocked::relink::complete;
@@ -33,7 +31,7 @@ pub(crate) fn look(
 ) -> Result<()> {
     let options = writing.options;
     recent::check(sides, jobs, snapshot.horizon, options)?;
-    let may_write_early = options.yes || options.pause_tables && writing.sources.missing.is_empty();
+    let may_write_early = options.yes || options.pause_tables;
     if !options.dry_run && may_write_early {
         put_new_rows(sides, jobs, writing)?;
     }
@@ -78,7 +76,7 @@ fn put_new_rows(
     if jobs.iter().all(|job| job.trust.new_rows().is_none()) {
         return Ok(());
     }
-    if writing.options.unattended_guard && is_guard_likely(sides, jobs, writing.options)? {
+    if writing.options.unattended_guard && is_guard_likely(sides, jobs, writing)? {
         return Ok(());
     }
     source_check::record(sides.b, jobs, writing)?;
@@ -87,7 +85,7 @@ fn put_new_rows(
         let job = &mut jobs[at];
         let is_in_cycle = cycles.iter().any(|cycle| cycle.tables.contains(&at))
             || job.links.deferred.parents.iter().any(|parent| *parent > at);
-        if job.trust.new_rows().is_none() || is_in_cycle || would_be_paused(job, writing.options) {
+        if job.trust.new_rows().is_none() || is_in_cycle || would_be_paused(job, writing) {
             continue;
         }
         put(sides, jobs, at, writing)?;
@@ -107,10 +105,13 @@ fn put_new_rows(
     Ok(())
 }
 
-/// Whether B's surplus alone trips the guard.
-fn would_be_paused(job: &TableJob<'_>, options: &SyncOptions) -> bool {
+/// Whether B's surplus alone may trip the guard, or the new versions may be updates that must wait.
+fn would_be_paused(job: &TableJob<'_>, writing: &WriteContext<'_>) -> bool {
     let Some((a, b)) = job.counted.a.zip(job.rows_in_b()) else { return false };
-    !DeleteLimit::of(job.pair, options).allows(b.saturating_sub(a), b, job.kept.losses, now())
+    let limit = DeleteLimit::of(job.pair.name(), writing.options);
+    let is_suspect = limit == DeleteLimit::BySize && writing.memory.guard.is_table_missing;
+    let new = job.trust.new_rows().map_or(0, |new| new.count);
+    limit.may_stop(b.saturating_sub(a), b) || is_suspect && limit.may_stop(new, b)
 }
 
 /// Whether the guard is pausing a table, or the row counts show that it is about to. New versions may be updates, which
@@ -118,9 +119,9 @@ fn would_be_paused(job: &TableJob<'_>, options: &SyncOptions) -> bool {
 fn is_guard_likely(
     sides: &mut Sides<'_>,
     jobs: &mut [TableJob<'_>],
-    options: &SyncOptions,
+    writing: &WriteContext<'_>,
 ) -> Result<bool> {
-    if options.yes {
+    if writing.options.yes {
         return Ok(false);
     }
     let is_uncounted = |job: &TableJob<'_>| {
@@ -134,5 +135,9 @@ fn is_guard_likely(
         job.counted.a = Some(of_a.take().rows);
         job.count_b(of_b.take().rows);
     }
-    Ok(jobs.iter().any(|job| job.kept.guarded_rows.is_some() || would_be_paused(job, options)))
+    let guard = &writing.memory.guard;
+    let mut tables =
+        jobs.iter().map(|job| job.pair.name()).chain(guard.paused.iter().map(|it| &**it));
+    Ok(tables.any(|table| guard.is_stopped(table))
+        || jobs.iter().any(|job| would_be_paused(job, writing)))
 }

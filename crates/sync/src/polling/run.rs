@@ -23,6 +23,7 @@ use crate::report::{SyncReport, TableReport};
 use crate::write::write_differences;
 
 use super::dry_run::report_changes;
+use super::guard::{self, would_stop};
 use super::look::look;
 use crate::compare::questions::ask;
 use crate::event::Events;
@@ -31,9 +32,9 @@ use crate::find::surplus;
 use crate::find::versions;
 use crate::give_way::OnWait;
 use crate::give_way::{self, Patience};
-use crate::guard::deletes::{guard, record_losses, would_stop};
 use crate::guard::pause::Pauses;
 use crate::guard::source_check;
+use crate::guard::{deletes, reversed};
 use crate::job::context::WriteContext;
 use crate::job::deferred::write_order;
 use crate::job::rate::Rate;
@@ -44,6 +45,7 @@ use crate::options::SyncOptions;
 use crate::pair::{Pair, Pairs};
 use crate::record::held::Held;
 use crate::record::keep::StateStore;
+use crate::schema::counters;
 use crate::schema::prepare::prepare;
 use crate::schema::{bare, indexes};
 use crate::sides::{Side, Sides};
@@ -180,6 +182,11 @@ impl Run<'_> {
     ) -> Result<SyncReport> {
         let RunContext { options, stop, on_wait } = self.context;
         let rate = Rate::apply_to(sides, options.limit_rate);
+        if !self.memory.is_direction_checked {
+            let checked = reversed::refuse(sides, options);
+            if options.dry_run { would_stop(checked, events) } else { checked }?;
+            self.memory.is_direction_checked = true;
+        }
         let mut pairs = prepare(sides, options, pauses, events, |_, _| Ok(()))?;
         pairs.pairs =
             write_order(&pairs.pairs).into_iter().map(|at| pairs.pairs[at].clone()).collect();
@@ -217,11 +224,11 @@ impl Run<'_> {
             let kept = writing.keep.load(sides.b, ordered[at])?;
             jobs.push(TableJob::new(&ordered, at, kept, sides.b.engine()));
         }
-        pauses.apply(&mut jobs, &writing.memory.guard.stopped);
-        writing.sources = source_check::load(sides, &mut jobs, writing)?;
-        if options.unattended_guard && !jobs.is_empty() {
-            writing.sources.find_missing(&pairs.only_b);
-        }
+        pauses.apply(&mut jobs);
+        source_check::load(sides, &mut jobs, &pairs.only_b, writing)?;
+        deletes::load(sides.b, pauses, writing)?;
+        guard::prepare(sides.b, &mut jobs, writing)?;
+        let counters = counters::read(sides, &pairs.pairs, writing)?;
         let done = self.in_snapshot(sides, &pairs.pairs, &mut jobs, writing, pauses);
         let ended = sides.both(|end, _| end.end());
         self.unreported.add(&jobs);
@@ -234,6 +241,10 @@ impl Run<'_> {
         if !options.dry_run {
             constrain(sides, &pairs.pairs, &mut jobs, writing)?;
         }
+        if jobs.iter().any(|job| job.outcome.applied.written() > 0) {
+            writing.memory.counters.clear();
+        }
+        counters::catch_up(sides.b, counters, &pairs.pairs, writing)?;
         indexes::build(sides.b, &pairs.pairs, writing)?;
         filled::update(sides.b, &pairs.pairs, writing)?;
         if options.prove && !options.dry_run {
@@ -266,7 +277,7 @@ impl Run<'_> {
         let done = snapshot.with(sides.a, |a| {
             let sides = &mut Sides { a, b: &mut *sides.b };
             look(sides, jobs, facts, writing)?;
-            let guarded = guard(sides, jobs, writing, pauses);
+            let guarded = guard::guard(sides, jobs, writing, pauses);
             if options.dry_run {
                 jobs.iter_mut().try_for_each(|job| report_changes(sides, job, writing))?;
                 return would_stop(guarded, writing.events);
@@ -322,7 +333,6 @@ fn write_and_record(
     for job in jobs.iter_mut() {
         versions::check_counts(sides.b, job, writing.events)?;
         surplus::check_after_writes(job, writing.memory.retries.due == Due::All);
-        record_losses(job, writing);
         if job.outcome.needs_another_round {
             writing.memory.retries.wake_waiting();
         }
@@ -334,6 +344,7 @@ fn write_and_record(
         )
     });
     writing.save_positions(sides.b, unsaved)?;
+    deletes::record_sizes(sides.b, jobs, |job| job.outcome.skipped.is_none(), writing)?;
     jobs.iter().for_each(|job| job.report_held(writing.events));
     Ok(())
 }

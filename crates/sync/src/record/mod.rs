@@ -1,12 +1,13 @@
 //! What a sync remembers.
 //!
-//! [`keep`] stores the entries, in B or in a file: each table's [`position`], its [`held`] rows and its [`sources`], the
-//! [`stamp`] of `--log`, and whether a cut-over has [`finished`].
+//! [`keep`] stores the entries, in B or in a file: each table's [`position`], its [`held`] rows, its [`sizes`] and its
+//! [`sources`], the [`stamp`] of `--log`, and whether a cut-over has [`finished`].
 
 pub(crate) mod finished;
 pub(crate) mod held;
 pub(crate) mod keep;
 pub(crate) mod position;
+pub(crate) mod sizes;
 pub(crate) mod sources;
 pub(crate) mod stamp;
 

@@ -54,22 +54,9 @@ pub(crate) struct SyncPosition {
     /// The time that has paid for the searches so far, in seconds of Unix time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub searches_paid_until: Option<u64>,
-    /// B's number of rows when the delete guard stopped the table, for as long as the stop lasts.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// B's number of rows when the delete guard of release 0.5.0 stopped the table. A round moves it to the table's size.
+    #[serde(default, skip_serializing)]
     pub guarded_rows: Option<u64>,
-    /// The table's deletes of the last day.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub losses: Option<Losses>,
-}
-
-/// The deletes of one table, for a day from the first one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Losses {
-    /// The first delete, in seconds of Unix time.
-    pub(crate) since: u64,
-    pub(crate) deleted: u64,
-    /// The most rows that B had before one of the deletes.
-    pub(crate) most_rows: u64,
 }
 
 /// A version that is not safe yet.
@@ -87,15 +74,8 @@ pub(crate) struct Pending {
 impl SyncPosition {
     /// A reset position, which no longer says anything about the rows in B.
     pub fn unknown(&self) -> SyncPosition {
-        let SyncPosition { batch, doubted, compared_at, guarded_rows, losses, .. } = *self;
-        SyncPosition {
-            batch,
-            doubted,
-            compared_at,
-            guarded_rows,
-            losses,
-            ..SyncPosition::default()
-        }
+        let SyncPosition { batch, doubted, compared_at, .. } = *self;
+        SyncPosition { batch, doubted, compared_at, ..SyncPosition::default() }
     }
 
     /// Whether the position says that B has some of A's versions.

@@ -16,8 +16,10 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::endpoint::{Endpoint, Table};
 
-use super::keep::{StateStore, parse, whole_path};
+use super::keep::{StateEntries, StateStore, as_text, parse, whole_path};
 use crate::pair::Pair;
+use crate::pair::estimate::is_loopback;
+use crate::sides::Sides;
 
 /// The start of the entries' names.
 const PREFIX: &str = "source/";
@@ -45,6 +47,12 @@ impl Source {
         let hash = xxh3_64(format!("{} {host} {address}", machine.trim()).as_bytes());
         Source { id: format!("{hash:016x}"), address, host }
     }
+
+    /// A path or a loopback address leads to another database on each machine.
+    fn is_same_database(&self, other: &Source) -> bool {
+        let is_local = self.address.starts_with("sqlite:") || is_loopback(&self.address);
+        self.id == other.id || self.address == other.address && !is_local
+    }
 }
 
 impl fmt::Display for Source {
@@ -59,9 +67,12 @@ pub(crate) struct SourceEntry {
     /// The table's name in B.
     pub table: String,
     filter: Option<String>,
-    /// The source no longer has the table, and the delete guard has seen a round without it.
+    /// The source no longer has the table, and a person has confirmed that to the delete guard.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_gone: bool,
+    /// Another source has written the same rows since.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_replaced: bool,
 }
 
 impl SourceEntry {
@@ -79,11 +90,19 @@ impl SourceEntry {
 pub(crate) struct Sources {
     pub own: Source,
     pub entries: Vec<SourceEntry>,
-    /// The new entries for the tables that this round is the first to miss in A.
+    /// The entries that will say that a table is gone from A, once a person has confirmed that.
     pub missing: Vec<SourceEntry>,
 }
 
 impl Sources {
+    pub fn of(own: Source) -> Sources {
+        Sources { own, ..Sources::default() }
+    }
+
+    pub fn for_sync(Sides { a, b }: &Sides<'_>) -> Sources {
+        Sources::of(if b.site().is_some() { Source::of_site() } else { Source::of(a.address()) })
+    }
+
     /// Reads the entries of B and of the state file.
     pub fn read(&mut self, b: &mut dyn Endpoint, keep: &StateStore) -> Result<()> {
         let mut entries = match b.state(PREFIX) {
@@ -103,6 +122,7 @@ impl Sources {
             table: pair.b.name.clone(),
             filter: pair.plan_b().filter.clone(),
             is_gone: false,
+            is_replaced: false,
         }
     }
 
@@ -126,6 +146,39 @@ impl Sources {
 
     pub fn others<'s>(&'s self, pair: &'s Pair) -> impl Iterator<Item = &'s SourceEntry> {
         self.entries.iter().filter(|entry| entry.table == pair.b.name && entry.source != self.own)
+    }
+
+    /// The tables that were synced from this source's address, on any machine.
+    pub fn tables_from_same_address(&self) -> impl Iterator<Item = &str> {
+        let entries = self.entries.iter().filter(|it| it.source.address == self.own.address);
+        entries.map(|entry| &*entry.table)
+    }
+
+    /// The source that has last written the table, unless that is this database.
+    pub fn predecessor(&self, pair: &Pair) -> Option<&Source> {
+        let latest = self.entries.iter().filter(|it| it.table == pair.b.name && !it.is_replaced);
+        let mut latest = latest.map(|entry| &entry.source);
+        let is_own = latest.clone().any(|source| source.is_same_database(&self.own));
+        latest.next().filter(|_| !is_own)
+    }
+
+    /// The entries by which this source takes a table over. It `replaces` the other sources of the same rows, unless it
+    /// leaves columns to them.
+    pub fn takeover(&self, pair: &Pair, replaces: bool) -> Result<StateEntries> {
+        let own = self.own_entry(pair);
+        if self.entries.contains(&own) {
+            return Ok(Vec::new());
+        }
+        let mut entries = vec![(own.name(), Some(as_text(&own)?))];
+        for other in self.others(pair) {
+            if other.covers_same_rows(&own) {
+                entries.push((other.name(), None));
+            } else if replaces && other.filter == own.filter && !other.is_replaced {
+                let replaced = SourceEntry { is_replaced: true, ..other.clone() };
+                entries.push((other.name(), Some(as_text(&replaced)?)));
+            }
+        }
+        Ok(entries)
     }
 
     /// Another source that may have written the rows outside this sync's condition.

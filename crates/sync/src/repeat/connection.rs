@@ -12,17 +12,18 @@ use super::open::{Target, error_of_side, is_error_of_a, open_b, refuse_same};
 use super::task::SyncTask;
 use crate::endpoint::Endpoint;
 use crate::endpoint::open::{drop_slot, open_watch};
-use crate::endpoint::watch::WatchOptions;
+use crate::endpoint::watch::{Cause, WatchOptions};
 use crate::event::Events;
 use crate::log::monitor::Monitor;
-use crate::log::site::FollowedSite;
 use crate::log::{
     CutOver, Finished, Follower, RoundSummary, RunHistory, SlotOrigin, ensure_no_open_writer,
 };
 use crate::options::SyncOptions;
 use crate::pair::loops::refuse_alias;
 use crate::sides::{Side, Sides};
+use crate::site::reporter::SiteReporter;
 
+const SITE_INTERVAL: Duration = Duration::from_secs(10);
 const RETENTION_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) struct Connection<'a> {
@@ -32,7 +33,7 @@ pub(super) struct Connection<'a> {
     follower: Option<Follower>,
     history: RunHistory,
     must_reopen_target: bool,
-    site: Option<FollowedSite>,
+    site: Option<SiteReporter>,
     cut_over: CutOver,
     next_retention: Instant,
 }
@@ -52,7 +53,7 @@ impl<'a> Connection<'a> {
             follower: None,
             history: RunHistory::default(),
             must_reopen_target: false,
-            site: sync.reporter(every).map(|reporter| FollowedSite::new(reporter, &sync.options)),
+            site: sync.reporter(every, SITE_INTERVAL),
             cut_over: CutOver::default(),
             next_retention: Instant::now(),
         }
@@ -123,7 +124,12 @@ impl<'a> Connection<'a> {
     }
 
     pub fn round(&mut self, stop: &AtomicBool, events: &mut Events<'_>) -> Result<RoundSummary> {
-        self.with_site(FollowedSite::before_round)?;
+        self.with_site(|site, follower| {
+            if site.before_round(&mut *follower.b, &mut follower.memory)? {
+                follower.compare_all(Cause::TargetChanged);
+            }
+            Ok(())
+        })?;
         let round = self.follower().round(stop, events);
         self.history = self.follower().history;
         round.inspect_err(|_| {
@@ -164,27 +170,41 @@ impl<'a> Connection<'a> {
     }
 
     pub fn report_round(&mut self) -> Result<()> {
-        self.with_site(FollowedSite::after_round)
+        self.with_site(|site, follower| {
+            let is_due = site.is_report_due((follower.held_rows(), follower.paused().len()));
+            if is_due { report(site, follower) } else { Ok(()) }
+        })
     }
 
     /// The rows are written whether or not B gets this report.
     pub fn send_last_report(&mut self) {
-        let _ = self.with_site(FollowedSite::report);
+        let _ = self.with_site(report);
     }
 
     pub fn report_error(&mut self, error: &Error) {
         if let Some(site) = &mut self.site {
-            site.fail(error, is_error_of_a(error));
+            site.fail(None, error, is_error_of_a(error), &[]);
         }
     }
 
     fn with_site(
         &mut self,
-        call: fn(&mut FollowedSite, &mut Follower) -> Result<()>,
+        call: fn(&mut SiteReporter, &mut Follower) -> Result<()>,
     ) -> Result<()> {
         let (Some(site), Some(follower)) = (&mut self.site, &mut self.follower) else {
             return Ok(());
         };
         call(site, follower).inspect_err(|_| self.must_reopen_target = true)
     }
+}
+
+/// Reports the rounds so far, unless B still waits for a load. Such a site must not look up to date.
+fn report(site: &mut SiteReporter, follower: &mut Follower) -> Result<()> {
+    let is_routine = |cause| matches!(cause, Cause::NoKey | Cause::TooManyKeys | Cause::Cascade);
+    if !follower.comparisons().iter().all(|pending| is_routine(pending.cause)) {
+        return Ok(());
+    }
+    let report = follower.report();
+    let is_settled = follower.is_settled() && report.paused.is_empty();
+    site.report_rounds(&mut *follower.b, &report, is_settled, &mut follower.memory)
 }

@@ -3,19 +3,20 @@
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use syncline_base::error::Result;
+use syncline_base::error::{Error, Result};
 use syncline_base::reloading::Reloading;
 
 use super::open::{KeptEndpoints, OpenSides, Target, is_error_of_a};
-use crate::endpoint::Traffic;
 use crate::endpoint::site::Site;
-use crate::event::Events;
+use crate::endpoint::{Endpoint, Traffic};
+use crate::event::{Event, Events};
 use crate::memory::SyncMemory;
 use crate::options::SyncOptions;
 use crate::pair::loops::refuse_alias;
 use crate::polling::run::{RunContext, sync_with_memory};
 use crate::record::finished::undo_finish;
 use crate::report::SyncReport;
+use crate::sides::Sides;
 use crate::site::reporter::SiteReporter;
 
 /// One sync from `a` to `b`. An address may get another login while the sync runs.
@@ -50,14 +51,18 @@ impl SyncTask {
     }
 
     /// Only a site reports its rounds, and a dry run writes nothing. `every` is `None` for a run that ends by itself.
-    pub(super) fn reporter(&self, every: Option<Duration>) -> Option<SiteReporter> {
+    pub(super) fn reporter(
+        &self,
+        every: Option<Duration>,
+        interval: Duration,
+    ) -> Option<SiteReporter> {
         let site = self.site.clone().filter(|_| !self.options.dry_run)?;
-        Some(SiteReporter::new(site, self.b.clone(), every, &self.options.selection))
+        Some(SiteReporter::new(site, self.b.clone(), (every, interval), &self.options.selection))
     }
 
     pub(super) fn runs(&self, every: Option<Duration>) -> Runs {
         Runs {
-            reporter: self.reporter(every),
+            reporter: self.reporter(every, Duration::ZERO),
             memory: SyncMemory::default(),
             kept: KeptEndpoints::default(),
         }
@@ -75,12 +80,12 @@ impl SyncTask {
         if let (Err(error), Some(reporter)) = (&opened, &mut *reporter)
             && is_error_of_a(error)
         {
-            reporter.report_on_new_connection(error);
+            reporter.fail(None, error, true, &[]);
         }
         let mut opened = opened?;
         let (sides, options) = (&mut opened.sides(), &self.options);
         let report = match reporter {
-            Some(reporter) => reporter.round(sides, options, stop, memory, events),
+            Some(reporter) => run_site(reporter, sides, options, stop, memory, events),
             None => sync_with_memory(
                 sides,
                 RunContext { options, stop, on_wait: &|_, _| {} },
@@ -112,4 +117,27 @@ impl SyncTask {
         }
         Ok(opened)
     }
+}
+
+/// Runs a round, unless the site belongs to another source.
+fn run_site(
+    reporter: &mut SiteReporter,
+    sides: &mut Sides<'_>,
+    options: &SyncOptions,
+    stop: &AtomicBool,
+    memory: &mut SyncMemory,
+    events: &mut Events<'_>,
+) -> Result<SyncReport> {
+    reporter
+        .identify(sides.a)
+        .inspect_err(|error| reporter.fail(Some(sides.b), error, false, &[]))?;
+    let compare_all = reporter.before_round(sides.b, memory)? || options.compare_all;
+    let options = &SyncOptions { compare_all, ..options.clone() };
+    let on_wait = &|b: &mut dyn Endpoint, error: &Error| reporter.report_wait(b, error);
+    let report = sync_with_memory(sides, RunContext { options, stop, on_wait }, memory, events)
+        .inspect_err(|error| reporter.fail(Some(sides.b), error, false, &memory.guard.waiting))?;
+    if let Err(error) = reporter.report_rounds(sides.b, &report, true, memory) {
+        events(Event::Note(&format!("`syncline sites` may not show this round: {error}")));
+    }
+    Ok(report)
 }

@@ -1,4 +1,4 @@
-//! Moves A's counters to B at a cut-over.
+//! Moves A's counters to B, so that B does not give out the id of a deleted row again.
 //!
 //! A counter of B takes over from a counter of A if both fill the same column, or if both are sequences of the same name.
 //! No counter moves back, and none is created. A counter that only fills tables outside the sync is left alone.
@@ -6,11 +6,16 @@
 use std::collections::HashMap;
 
 use serde::Serialize;
-use syncline_base::error::Result;
+use syncline_base::codes;
+use syncline_base::error::{Kind, Result};
 
+use crate::contention::is_contention;
 use crate::endpoint::ddl::{numbering_advice, table_name};
 use crate::endpoint::{Counter, Endpoint, Engine, Type};
+use crate::event::Event;
+use crate::job::context::WriteContext;
 use crate::pair::Pair;
+use crate::sides::Sides;
 
 /// A counter of B after the cut-over.
 #[derive(Debug, Serialize)]
@@ -114,6 +119,72 @@ impl CounterMoves {
     pub fn used_since(&self, now: &[Counter]) -> Option<&str> {
         self.sources.iter().find(|source| !now.contains(source)).map(|source| source.name.as_str())
     }
+}
+
+/// The counters that fill synced columns of A. Call it before the snapshot, so that the rows have most of their numbers.
+pub(crate) fn read(
+    sides: &mut Sides<'_>,
+    pairs: &[Pair],
+    writing: &mut WriteContext<'_>,
+) -> Result<Vec<Counter>> {
+    // All sites share B's counters.
+    if writing.options.dry_run || sides.b.site().is_some() {
+        return Ok(Vec::new());
+    }
+    let tables = table_names(pairs);
+    let mut counters = unless_refused(sides.a.counters(), writing)?;
+    counters.retain(|counter| !counter.columns.is_empty() && is_in_scope(counter, &tables));
+    Ok(counters)
+}
+
+/// After the writes: advances those of B's counters that are behind the ones that were [`read`].
+pub(crate) fn catch_up(
+    b: &mut dyn Endpoint,
+    in_a: Vec<Counter>,
+    pairs: &[Pair],
+    writing: &mut WriteContext<'_>,
+) -> Result<()> {
+    if in_a.is_empty() || in_a == writing.memory.counters {
+        return Ok(());
+    }
+    let mut advance = || {
+        let (in_b, tables) = (b.counters()?, table_names(pairs));
+        let mut moves = CounterMoves::default();
+        for source in &in_a {
+            successors(source, &in_b, &tables).iter().for_each(|it| moves.add(source, it));
+        }
+        let is_reached = |target: &Counter| {
+            let next = target.next.expect("every target has a value");
+            in_b.iter().any(|it| it.name == target.name && it.has_reached(next))
+        };
+        moves.targets.retain(|target| !is_reached(target));
+        moves.apply(b)?;
+        Ok(moves.problems)
+    };
+    match advance() {
+        // The next round tries again.
+        Err(error) if is_contention(&error) && writing.options.pause_tables => return Ok(()),
+        problems => unless_refused(problems, writing)?.iter().for_each(|it| warn(it, writing)),
+    }
+    writing.memory.counters = in_a;
+    Ok(())
+}
+
+/// The rows are worth having even if the user may not read or move the counters.
+fn unless_refused<T: Default>(result: Result<T>, writing: &mut WriteContext<'_>) -> Result<T> {
+    match result {
+        Err(error) if error.code() == codes::NOT_HERE => Ok(T::default()),
+        Err(error) if matches!(error.kind(), Kind::Forbidden | Kind::Invalid) => {
+            warn(error.message(), writing);
+            Ok(T::default())
+        }
+        result => result,
+    }
+}
+
+fn warn(problem: &str, writing: &mut WriteContext<'_>) {
+    let note = format!("warning: B may give out the id of a deleted row again: {problem}");
+    (writing.events)(Event::Note(&note));
 }
 
 fn is_in_scope(counter: &Counter, tables: &TableNames<'_>) -> bool {

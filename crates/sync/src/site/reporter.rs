@@ -1,11 +1,11 @@
-//! Runs the rounds of a site: claims the site in B before each round, and reports the result afterwards.
+//! Claims a site in B before a round, and reports the result afterwards. The rounds of `--log` are too frequent for a
+//! claim and a report each, so both then happen at an interval.
 //!
 //! A claim takes a lease, which keeps out a clone of the whole machine. The lease is renewed during a long round, covers
 //! the pause between the rounds of `--follow`, and ends when the sync exits.
 
-use std::sync::atomic::AtomicBool;
 use std::sync::mpsc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use syncline_base::background::{Background, StopGuard};
 use syncline_base::error::{Error, Kind, Result};
@@ -24,15 +24,11 @@ use crate::endpoint::registry::syncs::{
 use crate::endpoint::registry::{ClaimReply, Operation, bounded};
 use crate::endpoint::site::Site;
 use crate::endpoint::sqlite::Access;
-use crate::event::{Event, Events};
 use crate::memory::SyncMemory;
-use crate::options::SyncOptions;
 use crate::pair::Selection;
-use crate::polling::run::{RunContext, sync_with_memory};
 use crate::record::now;
 use crate::report::SyncReport;
 use crate::report::TableReport;
-use crate::sides::Sides;
 
 const LEASE: Duration = Duration::from_secs(120);
 const RENEW_EVERY: Duration = Duration::from_secs(45);
@@ -41,107 +37,161 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(3);
 
 const MAX_KEY_CHARS: usize = 40;
 
-/// Errors of the link to B, or of a shutdown. Reporting them would only wait for the same link.
-const NOT_REPORTED: [&str; 4] =
-    [codes::INTERRUPTED, codes::GATEWAY_LOST, codes::ENDPOINT_UNREACHABLE, codes::SESSION_EXPIRED];
+/// Reporting an error of the link to B, or a shutdown, would only wait for the same link. The last three mean that another
+/// sync has the site, which this one must not mark as failing.
+const NOT_REPORTED: [&str; 7] = [
+    codes::INTERRUPTED,
+    codes::GATEWAY_LOST,
+    codes::ENDPOINT_UNREACHABLE,
+    codes::SESSION_EXPIRED,
+    codes::SITE_TAKEN,
+    codes::SITE_BUSY,
+    codes::SYNC_REPLACED,
+];
 
 pub(crate) struct SiteReporter {
+    renewal: Option<StopGuard>,
     site: Site,
     b: Reloading<String>,
     process: String,
-    /// See [`SiteReport::selection`].
-    selection: String,
+    selection: Selection,
     /// The pause between rounds, or `None` for a single run.
     every: Option<Duration>,
+    /// The shortest time between two claims, and between two reports of the same problems.
+    interval: Duration,
+    claim: Option<Claim>,
+    next_claim: Instant,
+    next_report: Instant,
+    /// The numbers of held rows and paused tables in the last report.
+    reported_problems: (usize, usize),
     has_lease: bool,
+    /// B has demanded a comparison, and has not been told of its end.
+    owes_comparison: bool,
+    /// A round may have written since the last report.
+    has_unreported_round: bool,
 }
 
 impl SiteReporter {
     pub fn new(
         site: Site,
         b: Reloading<String>,
-        every: Option<Duration>,
+        (every, interval): (Option<Duration>, Duration),
         selection: &Selection,
     ) -> SiteReporter {
-        let selection = selection_name(selection);
-        SiteReporter { site, b, process: new_process_name(), selection, every, has_lease: false }
-    }
-
-    /// Runs [`crate::sync_once`], unless the site belongs to another source.
-    pub(crate) fn round(
-        &mut self,
-        sides: &mut Sides<'_>,
-        options: &SyncOptions,
-        stop: &AtomicBool,
-        memory: &mut SyncMemory,
-        events: &mut Events<'_>,
-    ) -> Result<SyncReport> {
-        let claim =
-            self.new_claim(sides.a).inspect_err(|error| self.report_error(sides.b, error, &[]))?;
-        let compare_all = self.acquire(sides.b, &claim, memory)? || options.compare_all;
-
-        let options = SyncOptions { compare_all, ..options.clone() };
-        let renewal = self.keep_renewing(claim);
-        let on_wait = |b: &mut dyn Endpoint, error: &Error| self.report_wait(b, error);
-        let context = RunContext { options: &options, stop, on_wait: &on_wait };
-        let result = sync_with_memory(sides, context, memory, events);
-        drop(renewal);
-
-        let report =
-            result.inspect_err(|error| self.report_error(sides.b, error, &memory.guard.waiting))?;
-        if let Err(error) = self.report_round(sides.b, &report, &options, memory) {
-            events(Event::Note(&format!("`syncline sites` may not show this round: {error}")));
+        SiteReporter {
+            renewal: None,
+            site,
+            b,
+            process: new_process_name(),
+            selection: selection.clone(),
+            every,
+            interval,
+            claim: None,
+            next_claim: Instant::now(),
+            next_report: Instant::now(),
+            reported_problems: (0, 0),
+            has_lease: false,
+            owes_comparison: false,
+            has_unreported_round: false,
         }
-        Ok(report)
     }
 
-    pub(crate) fn new_claim(&self, a: &mut dyn Endpoint) -> Result<Claim> {
-        Ok(Claim {
+    /// Identifies a source that has just been opened.
+    pub fn identify(&mut self, a: &mut dyn Endpoint) -> Result<()> {
+        self.claim = Some(Claim {
             source: source_identity(a)?,
             process: self.process.clone(),
-            selection_hash: text_hash(&self.selection),
+            selection_hash: text_hash(&selection_name(&self.selection)),
             lease_seconds: LEASE.as_secs(),
             exited: Vec::new(),
-        })
+        });
+        // The previous rounds may have failed before they began the demanded comparison.
+        self.owes_comparison = false;
+        Ok(())
     }
 
-    /// Takes the site's lease, and leaves the centre's approval in `memory`. Returns whether B demands that all rows are
-    /// compared.
-    pub(crate) fn acquire(
-        &mut self,
-        b: &mut dyn Endpoint,
-        claim: &Claim,
-        memory: &mut SyncMemory,
-    ) -> Result<bool> {
-        let reply = self.claim(b, claim)?;
-        match reply.verdict {
-            Verdict::Granted { compare_all } => {
-                self.has_lease = true;
-                memory.guard.approved = reply.approved;
-                Ok(compare_all)
+    /// Takes the site's lease, and leaves the centre's approval in `memory`. Fails if the site belongs to another source.
+    /// Returns whether B newly demands that all rows are compared.
+    pub fn before_round(&mut self, b: &mut dyn Endpoint, memory: &mut SyncMemory) -> Result<bool> {
+        let owed_comparison = self.owes_comparison;
+        if Instant::now() >= self.next_claim {
+            let claim = self.claim.clone().expect("the source was identified");
+            let reply = self.claim(b, &claim)?;
+            let granted = match reply.verdict {
+                Verdict::Granted { compare_all } => Ok(compare_all),
+                Verdict::Wait { .. } => Err(busy(&self.site)),
+                Verdict::Refused { owner } => Err(taken(&self.site, &owner, &claim.source.name)),
+            };
+            if granted.is_err() && self.has_unreported_round {
+                // This report makes the new owner compare the rows that we may have overwritten.
+                self.report(b, RoundOutcome::Finished(FinishedRound::default()), &[])?;
+                self.has_unreported_round = false;
             }
-            Verdict::Wait { .. } => Err(busy(&self.site)),
-            Verdict::Refused { owner } => Err(taken(&self.site, &owner, &claim.source.name)),
+            self.owes_comparison = granted?;
+            self.has_lease = true;
+            memory.guard.approved = reply.approved;
+            if self.renewal.is_none() {
+                self.renewal = self.keep_renewing(claim);
+            }
+            self.next_claim = Instant::now() + self.interval;
         }
+        self.has_unreported_round = true;
+        Ok(self.owes_comparison && !owed_comparison)
     }
 
-    pub(crate) fn report_round(
+    /// Whether the interval has passed, or the numbers of held rows and paused tables have changed.
+    pub fn is_report_due(&self, problems: (usize, usize)) -> bool {
+        Instant::now() >= self.next_report || problems != self.reported_problems
+    }
+
+    /// Reports the rounds so far. They are `settled` if they have ended the comparisons that B has demanded.
+    pub fn report_rounds(
         &mut self,
         b: &mut dyn Endpoint,
         report: &SyncReport,
-        options: &SyncOptions,
-        memory: &SyncMemory,
+        is_settled: bool,
+        memory: &mut SyncMemory,
     ) -> Result<()> {
-        self.report(b, outcome(report, options, &memory.unfilled), &memory.guard.waiting)
+        // The report's own lease covers a pause.
+        self.renewal.take_if(|_| self.interval.is_zero());
+        let has_compared = self.owes_comparison && is_settled;
+        let outcome = outcome(report, &self.selection, has_compared, &memory.unfilled);
+        self.report(b, outcome, &memory.guard.waiting)?;
+        if memory.guard.waiting.is_empty() {
+            // This report has ended the approval at the centre, and the next claim may be seconds away.
+            memory.guard.approved.clear();
+        }
+        self.owes_comparison &= !has_compared;
+        self.has_unreported_round = false;
+        let held = report.tables.iter().map(|table| table.held.len()).sum();
+        self.reported_problems = (held, report.paused.len());
+        self.next_report = Instant::now() + self.interval;
+        Ok(())
     }
 
-    /// Reports that rounds were written, although the site may already have had another owner.
-    pub(crate) fn report_lost_site(&mut self, b: &mut dyn Endpoint) -> Result<()> {
-        self.report(b, RoundOutcome::Finished(FinishedRound::default()), &[])
-    }
-
-    pub(crate) fn is_reported(error: &Error) -> bool {
-        !NOT_REPORTED.contains(&error.code())
+    /// Reports an error with the changes that wait, and makes the next round claim and report at once. If B does not get
+    /// the report, the site becomes overdue instead. Without `b`, this connects, but creates no SQLite file.
+    pub fn fail(
+        &mut self,
+        b: Option<&mut dyn Endpoint>,
+        error: &Error,
+        is_of_source: bool,
+        waiting: &[WaitingChanges],
+    ) {
+        self.renewal = None;
+        self.next_claim = Instant::now();
+        self.next_report = Instant::now();
+        if !is_of_source && NOT_REPORTED.contains(&error.code()) {
+            return;
+        }
+        let (address, outcome) = (self.b.get(), failed(error.code(), error.message()));
+        if let Some(b) = b {
+            let _ = self.report(b, outcome, waiting);
+        } else if none_yet(&address).is_none()
+            && let Ok(mut b) = open_site(&address, Access::Write, &self.site)
+        {
+            let _ = self.report(&mut *b, outcome, waiting);
+        }
     }
 
     /// Does not wait for the lease of a sync that was killed on this machine.
@@ -157,7 +207,7 @@ impl SiteReporter {
     }
 
     /// The round occupies its own connection, so each renewal opens another. A failed renewal does not stop the round.
-    pub(crate) fn keep_renewing(&self, claim: Claim) -> Option<StopGuard> {
+    fn keep_renewing(&self, claim: Claim) -> Option<StopGuard> {
         let site = self.site.clone();
         let address = self.b.clone();
         let thread = Background::spawn("site-lease", move |stop| {
@@ -174,7 +224,7 @@ impl SiteReporter {
     fn new_report(&self, lease_seconds: u64, outcome: RoundOutcome) -> SiteReport {
         SiteReport {
             process: self.process.clone(),
-            selection: self.selection.clone(),
+            selection: selection_name(&self.selection),
             lease_seconds,
             outcome,
             release: env!("CARGO_PKG_VERSION").to_owned(),
@@ -199,7 +249,7 @@ impl SiteReporter {
     }
 
     /// Reports what the round is waiting for. The round continues, so even a single run keeps its lease.
-    fn report_wait(&self, b: &mut dyn Endpoint, error: &Error) {
+    pub fn report_wait(&self, b: &mut dyn Endpoint, error: &Error) {
         let outcome = match error.code() {
             codes::ROW_IN_TRANSIT => RoundOutcome::Sending(bounded(error.message())),
             code => failed(code, error.message()),
@@ -207,28 +257,12 @@ impl SiteReporter {
         let _ = Operation::Report(self.site.clone(), self.new_report(LEASE.as_secs(), outcome))
             .send::<()>(b);
     }
-
-    /// The caller prints the error. If B does not get it, the site becomes overdue instead.
-    fn report_error(&mut self, b: &mut dyn Endpoint, error: &Error, waiting: &[WaitingChanges]) {
-        if Self::is_reported(error) {
-            let _ = self.report(b, failed(error.code(), error.message()), waiting);
-        }
-    }
-
-    /// Reports an error while B is not open. A SQLite file is not created only for that.
-    pub fn report_on_new_connection(&mut self, error: &Error) {
-        let address = self.b.get();
-        if none_yet(&address).is_none()
-            && let Ok(mut b) = open_site(&address, Access::Write, &self.site)
-        {
-            let _ = self.report(&mut *b, failed(error.code(), error.message()), &[]);
-        }
-    }
 }
 
 impl Drop for SiteReporter {
     /// Ends the lease, so that the site need not wait for it after a reboot.
     fn drop(&mut self) {
+        self.renewal = None;
         if !self.has_lease {
             return;
         }
@@ -280,7 +314,12 @@ fn restriction(selection: &Selection, table: &str) -> String {
 }
 
 /// `unfilled` are the central columns that the site has stopped filling.
-fn outcome(report: &SyncReport, options: &SyncOptions, unfilled: &[String]) -> RoundOutcome {
+fn outcome(
+    report: &SyncReport,
+    selection: &Selection,
+    has_compared: bool,
+    unfilled: &[String],
+) -> RoundOutcome {
     if report.tables.is_empty() && report.paused.is_empty() {
         return failed(codes::SITE_EMPTY, "A has no table to sync");
     }
@@ -317,7 +356,6 @@ fn outcome(report: &SyncReport, options: &SyncOptions, unfilled: &[String]) -> R
         ));
     }
 
-    let selection = &options.selection;
     let mut coverage = Coverage::default();
     let synced = report.tables.iter().map(|table| &table.table);
     for table in synced.chain(problems.iter().map(|problem| &problem.table)) {
@@ -329,7 +367,7 @@ fn outcome(report: &SyncReport, options: &SyncOptions, unfilled: &[String]) -> R
     }
     // A table that A no longer has cannot be compared, and must not keep the others from counting as compared.
     let has_all_tables = report.paused.iter().all(|paused| report.only_b.contains(&paused.subject));
-    let compared_all = options.compare_all && has_all_tables;
+    let compared_all = has_compared && has_all_tables;
     // `None` sorts first, so one table that was never compared makes the result `None`.
     let compared_at = report.tables.iter().map(|table| table.compared_at).min().flatten();
     let compared_at = compared_at.filter(|_| has_all_tables);

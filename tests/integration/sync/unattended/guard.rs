@@ -38,18 +38,16 @@ fn a_small_table_loses_rows_without_a_question_unless_the_limit_is_explicit() {
 }
 
 #[test]
-fn the_deletes_of_a_day_add_up_across_runs_and_a_busy_table_can_have_its_own_limit() {
+fn a_busy_table_can_have_its_own_limit() {
     let shop = Shop::new(&format!(
         "CREATE TABLE jobs (id INTEGER PRIMARY KEY); INSERT INTO jobs SELECT i FROM {}",
         numbers(1, 250)
     ));
     shop.sync(0, "");
-    shop.at_site("DELETE FROM jobs WHERE id <= 60");
-    shop.sync(0, "");
     shop.at_site("DELETE FROM jobs WHERE id <= 120");
     shop.sync(4, "");
     assert!(shop.sync(4, "--max-delete job=100%").contains("for job has no effect"));
-    assert_eq!(shop.count("jobs"), 190);
+    assert_eq!(shop.count("jobs"), 250);
     shop.sync(0, "--max-delete jobs=100%");
     assert_eq!(shop.count("jobs"), 130);
 }
@@ -90,11 +88,11 @@ fn updates_wait_in_every_table_and_new_rows_go_on_until_the_centre_approves() {
 #[test]
 fn new_rows_do_not_end_a_stop_but_the_missing_rows_do() {
     let shop = synced_shop("");
-    shop.at_site("DELETE FROM orders WHERE id > 700; UPDATE products SET price = 0");
+    shop.at_site("DELETE FROM orders WHERE id > 600; UPDATE products SET price = 0");
     shop.sync(4, "");
     shop.at_site(&format!(
         "DELETE FROM products WHERE id > 100; INSERT INTO orders SELECT i FROM {}",
-        numbers(701, 1000)
+        numbers(601, 1000)
     ));
     shop.sync(4, "");
     shop.at_site(&format!("INSERT INTO products SELECT i, 0, 0 FROM {}", numbers(101, 480)));
@@ -143,10 +141,10 @@ fn a_site_that_has_lost_a_table_overwrites_no_other_until_the_centre_approves() 
 #[test]
 fn an_approval_covers_only_its_counts_and_its_source_and_only_once() {
     let shop = synced_shop("");
-    shop.at_site("DELETE FROM orders WHERE id > 700");
+    shop.at_site("DELETE FROM orders WHERE id > 600");
     shop.sync(4, "");
     shop.sites(0, APPROVE);
-    shop.at_site("DELETE FROM orders WHERE id > 400");
+    shop.at_site("DELETE FROM orders WHERE id > 300");
     shop.sync(4, "");
     shop.sites(0, APPROVE);
     shop.at_site("UPDATE products SET price = 0");
@@ -155,13 +153,13 @@ fn an_approval_covers_only_its_counts_and_its_source_and_only_once() {
 
     // A reinstalled site has the same changes, but nobody has approved them for that database.
     let reinstalled = shop.directory.path().join("new.db").display().to_string();
-    sql(&reinstalled, &shop_schema(0, 400));
+    sql(&reinstalled, &shop_schema(0, 300));
     std::fs::rename(reinstalled, &shop.site).unwrap();
     shop.sync(4, "");
     assert_eq!((shop.count("orders"), shop.count("products WHERE price = 25")), (1000, 500));
     shop.sites(0, APPROVE);
     shop.sync(0, "");
-    assert_eq!((shop.count("orders"), shop.count("products WHERE price = 25")), (400, 0));
+    assert_eq!((shop.count("orders"), shop.count("products WHERE price = 25")), (300, 0));
 
     shop.at_site("DELETE FROM orders WHERE id > 100");
     shop.sync(4, "");

@@ -1,22 +1,20 @@
 //! Prints a single run, and the rounds of `--follow`.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use serde_json::{Value as Json, json};
 use syncline_base::error::{Error, Result};
-use syncline_base::net::Address;
 use syncline_sync::repeat::errors::GiveUp;
 use syncline_sync::repeat::polling::{self, PollingObserver};
 use syncline_sync::repeat::task::SyncTask;
 use syncline_sync::{Event, SyncReport};
 
-use super::changes::{FollowLog, Notes};
-use super::report::{HELD_SHOWN, lines, more_held, text};
+use super::changes::{Notes, RoundPrinter};
+use super::report::{lines, text};
 use crate::cli::comparison::{Progress, cost, refused};
 use crate::cli::exit::{Exit, Outcome};
-use crate::cli::output::{note, print, print_line, printable};
+use crate::cli::output::{print, print_line, printable};
 use crate::config::units;
 
 pub(super) fn once(task: &SyncTask, json: bool, stop: &AtomicBool) -> Result<Exit> {
@@ -25,7 +23,8 @@ pub(super) fn once(task: &SyncTask, json: bool, stop: &AtomicBool) -> Result<Exi
     let ran = task.run_once(stop, &mut |event| match event {
         // The report lists them.
         Event::Held { .. } => {}
-        event => show(&event, json, &mut progress, &mut notes),
+        Event::Note(text) if !notes.insert(text) => {}
+        event => show(&event, json, &mut progress),
     });
     progress.clear();
     let (report, traffic) = ran?;
@@ -58,70 +57,40 @@ pub(in crate::cli) fn follow(
     json: bool,
     stop: &AtomicBool,
 ) -> Outcome {
-    let (a, b) =
-        (Address::new(&task.a.get()).without_login(), Address::new(&task.b.get()).without_login());
-    let mut printer = RoundPrinter {
-        name: format!("{a} → {b}"),
-        every,
-        json,
-        log: FollowLog::new(a, b, json),
-        progress: Progress::new(true),
-        held: BTreeMap::new(),
-        last_error: String::new(),
-    };
+    let mut printer = Printer { out: RoundPrinter::new(&task, json, Progress::new(true)), every };
     polling::follow(task, every, give_up, stop, &mut printer)
         .map_err(|error| refused(error, json))?;
     Ok(Exit::Yes)
 }
 
-struct RoundPrinter {
-    /// Both addresses.
-    name: String,
+struct Printer {
+    out: RoundPrinter,
     every: Duration,
-    json: bool,
-    log: FollowLog,
-    progress: Progress,
-    /// The rows that this round has newly held, by table. They are printed at once, because no report will list them.
-    held: BTreeMap<String, usize>,
-    last_error: String,
 }
 
-impl PollingObserver for RoundPrinter {
+impl PollingObserver for Printer {
     fn event(&mut self, event: Event<'_>) {
-        if let (Event::Held { table, .. }, false) = (&event, self.json) {
-            let count = self.held.entry((*table).to_owned()).or_default();
-            *count += 1;
-            if *count > HELD_SHOWN {
-                return;
-            }
+        if self.out.is_news(&event) {
+            show(&event, self.out.lines.json, &mut self.out.progress);
         }
-        show(&event, self.json, &mut self.progress, &mut self.log.notes);
     }
 
     fn round(&mut self, report: Option<&SyncReport>) -> Result<()> {
-        self.progress.clear();
-        let held = std::mem::take(&mut self.held);
-        held.iter().filter_map(|(table, count)| more_held(table, *count)).for_each(note);
+        self.out.print_more_held();
         let Some(report) = report else { return Ok(()) };
-        self.log.print_round(report)?;
-        self.last_error.clear();
+        self.out.print_round(report)?;
+        // Every round repeats its lasting notes.
+        self.out.notes.forget_past();
+        self.out.last_error.clear();
         Ok(())
     }
 
     fn retry(&mut self, error: &Error) {
-        let said = error.to_string();
-        if said != self.last_error {
-            note(format_args!(
-                "{}: {error}; trying again every {}",
-                self.name,
-                units::show_duration(self.every)
-            ));
-        }
-        self.last_error = said;
+        self.out.print_retry(error, &format!(" every {}", units::show_duration(self.every)));
     }
 }
 
-fn show(event: &Event<'_>, json: bool, progress: &mut Progress, notes: &mut Notes) {
+fn show(event: &Event<'_>, json: bool, progress: &mut Progress) {
     match event {
         // Printing the summary reports a failed output.
         Event::Row { table, key, difference, .. } if json => drop(print_line(
@@ -135,7 +104,6 @@ fn show(event: &Event<'_>, json: bool, progress: &mut Progress, notes: &mut Note
                 (printable(&key.join(", ")), words(what.as_str().unwrap_or_default()));
             drop(print_line(format_args!("{table} {key}: {what}")));
         }
-        Event::Note(text) if !notes.insert(text) => {}
         _ => progress.show(event),
     }
 }

@@ -144,11 +144,11 @@ pub struct SyncArgs {
     #[arg(long, value_name = "FILE")]
     pub state: Option<PathBuf>,
     /// Stops before more of a table than this is deleted: a number of rows, or a share. TABLE=LIMIT gives one table its own
-    /// limit, and may be given several times. The default is 20%; with --follow or --site, a table may also lose 100 rows
-    /// a day, but not more than half of a table of over 20 rows.
+    /// limit, and may be given several times. The default is 20%; with --follow or --site, it is a fifth of all rows, or half
+    /// of a table.
     #[arg(long, value_name = "[TABLE=]LIMIT")]
     pub max_delete: Vec<GivenLimit>,
-    /// Deletes rows without the limit of --max-delete.
+    /// Deletes rows without the limit of --max-delete. In a single run, it also confirms that a copy may overwrite its source.
     #[arg(long)]
     pub yes: bool,
     /// The maximum traffic of each connection, both directions together, such as 1MiB/s. Between two files, the rate at

@@ -1,12 +1,11 @@
 //! The output of `sync --log`. There can be a hundred rounds in a second, so their rows are summed.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
-use serde_json::{Value as Json, json};
+use serde_json::json;
 use syncline_base::background::{Background, StopSignal};
 use syncline_base::error::{Error, Result};
-use syncline_base::net::Address;
 use syncline_sync::endpoint::Applied;
 use syncline_sync::endpoint::watch::Cause;
 use syncline_sync::log::monitor::{Activity, LogStatus, Monitor};
@@ -16,103 +15,53 @@ use syncline_sync::{Event, SyncReport, TableReport};
 
 use crate::cli::comparison::{Progress, counted, number};
 use crate::cli::output::{note, print_line, printable, size};
-use crate::cli::sync::changes::FollowLog;
-use crate::cli::sync::report::{HELD_SHOWN, leftovers};
+use crate::cli::sync::changes::{Lines, RoundPrinter};
+use crate::cli::sync::report::leftovers;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// A sync warns whenever its next round is overdue by this much.
 const STALL_INTERVAL: Duration = Duration::from_secs(60);
-/// The limit on remembered notes. Beyond it, a lasting warning is printed again.
-const MAX_NOTES: usize = 10_000;
 const TABLES_SHOWN: usize = 3;
 
-/// Names the sync on each line, because the syncs of a configuration file share the output.
-#[derive(Clone)]
-struct Lines {
-    a: String,
-    b: String,
-    json: bool,
-}
-
-impl Lines {
-    fn note(&self, text: impl std::fmt::Display) {
-        note(format_args!("{} → {}: {text}", self.a, self.b));
-    }
-
-    fn print_json(&self, kind: &str, mut line: Json) -> Result<()> {
-        if !self.json {
-            return Ok(());
-        }
-        line["type"] = json!(kind);
-        line["a"] = json!(self.a);
-        line["b"] = json!(self.b);
-        print_line(line)
-    }
-}
-
 pub(super) struct Printer {
-    lines: Lines,
-    tables: FollowLog,
-    progress: Progress,
+    out: RoundPrinter,
     monitor: Monitor,
     ticker: Background,
     is_partial: bool,
     /// The rows written since the last summary, or `None` if there was no round since then.
     unprinted: Option<HashMap<String, Applied>>,
     next_summary: Instant,
-    held_shown: usize,
-    notes: HashSet<String>,
     state: Activity,
     /// A comparison or an error was printed, so the return to normal is printed too.
     must_announce: bool,
-    last_error: String,
 }
 
 impl Printer {
     pub fn start(task: &LogTask, json: bool) -> std::io::Result<Printer> {
         let LogTask { sync, every, monitor, .. } = task;
         let every = *every;
-        let a = Address::new(&sync.a.get()).without_login();
-        let b = Address::new(&sync.b.get()).without_login();
-        let lines = Lines { a: a.clone(), b: b.clone(), json };
+        let out = RoundPrinter::new(sync, json, Progress::new(json));
         let ticker = Background::spawn("status", {
-            let (lines, monitor) = (lines.clone(), monitor.clone());
+            let (lines, monitor) = (out.lines.clone(), monitor.clone());
             move |stop| tick(&lines, &monitor, every.saturating_add(STALL_INTERVAL), &stop)
         })?;
         let selection = &sync.options.selection;
         Ok(Printer {
-            lines,
-            tables: FollowLog::new(a, b, json),
-            progress: Progress::new(json),
+            out,
             monitor: monitor.clone(),
             ticker,
             is_partial: !selection.filters.is_empty() || !selection.columns.is_empty(),
             unprinted: None,
             next_summary: Instant::now(),
-            held_shown: 0,
-            notes: HashSet::new(),
             state: Activity::Starting,
             must_announce: true,
-            last_error: String::new(),
         })
-    }
-
-    fn note(&mut self, text: impl std::fmt::Display) {
-        self.progress.clear();
-        self.lines.note(text);
-    }
-
-    fn is_new(&mut self, text: &str) -> bool {
-        if self.notes.len() == MAX_NOTES {
-            self.notes.clear();
-        }
-        self.notes.insert(text.to_owned())
     }
 
     fn print_comparisons(&mut self, begun: &[(String, Cause)]) -> Result<()> {
         let mut by_cause = BTreeMap::<Cause, Vec<&str>>::new();
         for (table, cause) in begun {
-            self.lines.print_json("comparing", json!({"table": table, "cause": cause}))?;
+            self.out.lines.print_json("comparing", json!({"table": table, "cause": cause}))?;
             by_cause.entry(*cause).or_default().push(table);
         }
         for (cause, tables) in by_cause {
@@ -122,8 +71,8 @@ impl Printer {
             };
             let line = format!("comparing {names}: {}", reason(cause));
             let can_recur = matches!(cause, Cause::NoKey | Cause::Cascade | Cause::Refused);
-            if !can_recur || self.is_new(&line) {
-                self.note(line);
+            if !can_recur || self.out.notes.insert(&line) {
+                self.out.note(line);
                 self.must_announce = cause != Cause::Finish;
             }
         }
@@ -136,14 +85,13 @@ impl Printer {
             table.applied = unprinted.get(&table.table).copied().unwrap_or_default();
         }
         self.next_summary = Instant::now() + INTERVAL;
-        self.held_shown = 0;
-        self.progress.clear();
-        self.tables.print_round(&report)
+        self.out.print_more_held();
+        self.out.print_round(&report)
     }
 
     fn print_new_state(&mut self, status: &LogStatus) -> Result<()> {
         if std::mem::replace(&mut self.state, status.state) != status.state {
-            self.lines.print_json("status", json!(status))?;
+            self.out.lines.print_json("status", json!(status))?;
         }
         Ok(())
     }
@@ -151,38 +99,30 @@ impl Printer {
     /// Prints the remaining rows and ends the status lines, so that the result or the error is the last line.
     pub fn close(&mut self) -> Result<()> {
         self.ticker.join();
-        self.progress.clear();
+        self.out.progress.clear();
         let mut unprinted = self.unprinted.take().into_iter().flatten();
         unprinted.try_for_each(|(table, applied)| {
-            self.tables.print_table(&TableReport { table, applied, ..TableReport::default() })
+            self.out.print_table(&TableReport { table, applied, ..TableReport::default() })
         })
     }
 }
 
 impl LogObserver for Printer {
     fn event(&mut self, event: &Event<'_>) {
-        let is_shown = match event {
-            Event::Note(text) => self.is_new(text),
-            Event::Held { .. } => {
-                self.held_shown += 1;
-                self.lines.json || self.held_shown <= HELD_SHOWN
-            }
-            _ => false,
-        };
-        if is_shown {
-            self.progress.show(event);
+        if matches!(event, Event::Note(_) | Event::Held { .. }) && self.out.is_news(event) {
+            self.out.progress.show(event);
         }
     }
 
     fn round(&mut self, round: &RoundSummary, follower: &Follower) -> Result<()> {
         self.print_comparisons(&round.begun)?;
         for (table, rows) in &round.repaired {
-            self.note(format_args!(
+            self.out.note(format_args!(
                 "warning: {}: repaired {} that differed without a change in the log",
                 printable(table),
                 counted(*rows as usize, "row")
             ));
-            self.lines.print_json("repaired", json!({"table": table, "rows": rows}))?;
+            self.out.lines.print_json("repaired", json!({"table": table, "rows": rows}))?;
         }
         let unprinted = self.unprinted.get_or_insert_default();
         for (table, applied) in &round.written {
@@ -191,15 +131,15 @@ impl LogObserver for Printer {
         if !round.is_written {
             return Ok(());
         }
-        self.last_error.clear();
+        self.out.last_error.clear();
         let status = self.monitor.status();
         if status.state == Activity::Following && std::mem::take(&mut self.must_announce) {
             self.print_summary(follower.report())?;
-            self.note(caught_up(&status));
+            self.out.note(caught_up(&status));
         }
         self.idle(follower)?;
         if let Some(line) = progress_line(&status.comparing) {
-            self.progress.status(&line);
+            self.out.progress.status(&line);
         }
         self.print_new_state(&status)
     }
@@ -212,12 +152,9 @@ impl LogObserver for Printer {
     }
 
     fn retry(&mut self, error: &Error) -> Result<bool> {
-        let text = error.duplicate().hint(without_rerun(error.hint_text())).to_string();
-        if text == self.last_error {
+        if !self.out.print_retry(error, "") {
             return Ok(false);
         }
-        self.note(format_args!("{text}; trying again"));
-        self.last_error = text;
         self.must_announce = true;
         self.print_new_state(&self.monitor.status())?;
         Ok(true)
@@ -231,8 +168,8 @@ impl LogObserver for Printer {
         for warning in &finished.warnings {
             note(format_args!("warning: {warning}"));
         }
-        if self.lines.json {
-            return self.lines.print_json("finished", json!(finished));
+        if self.out.lines.json {
+            return self.out.lines.print_json("finished", json!(finished));
         }
         for counter in &finished.counters {
             print_line(format_args!("{} continues at {}", printable(&counter.name), counter.next))?;
@@ -255,20 +192,13 @@ impl LogObserver for Printer {
         print_line(format_args!(
             "{leftovers}finished: {} compared and equal{limits}, and nobody wrote to A meanwhile\n{:.1} s",
             counted(finished.tables, "table"),
-            self.progress.began().elapsed().as_secs_f64()
+            self.out.progress.began().elapsed().as_secs_f64()
         ))
     }
 
     fn slot_kept(&mut self, note: &str) {
-        self.note(note);
+        self.out.note(note);
     }
-}
-
-/// Removes the advice to repeat the command, since the sync retries by itself.
-fn without_rerun(hint: &str) -> String {
-    let hint = hint.replace(", and run the same command again", "");
-    Vec::from_iter(hint.split("; ").filter(|part| !part.contains("run the same command again")))
-        .join("; ")
 }
 
 /// Prints the status from a thread of its own, so that a stuck round cannot silence it.

@@ -1,0 +1,184 @@
+"""What every kind of sync refuses or postpones by default: mass deletes, another source, and swapped arguments."""
+
+from harness import SERVERS, assert_equal, each, wait_until
+from test_finish import next_id, shop
+from test_targets import wait_rows
+
+SITE = ("--site", "site=north", "--create")
+CONTINUOUS = ("--follow", "--log")
+
+
+def table(name, rows, parent=None):
+    reference = f"REFERENCES {parent}" if parent else ""
+    return (
+        f"CREATE TABLE {name} (id int PRIMARY KEY, up int {reference}, price int);"
+        f"INSERT INTO {name} SELECT i, i, 25 FROM generate_series(1, {rows}) i"
+    )
+
+
+def count(database, rows):
+    return database.value(f"SELECT count(*) FROM {rows}")
+
+
+def wait_count(database, rows, expected):
+    wait_rows(database, f"SELECT count(*) FROM {rows}", [(expected,)])
+
+
+def start_site(scene, a, b, mode):
+    """With its temporary slot, each start of --log compares all rows."""
+    return scene.spawn("sync", a, b, *SITE, mode, "--every", "100ms")
+
+
+def loaded_site(scene, mode, *tables):
+    a, b = scene.database("postgres", table("invoices", 5000), *tables), scene.database("sqlite")
+    sync = start_site(scene, a, b, mode)
+    wait_until("the site is healthy", lambda: scene.run("sites", b, code=None).returncode == 0)
+    return a, b, sync
+
+
+def waiting(scene, b):
+    record = scene.run("sites", b, "--json", code=None).lines[0]
+    return {it["table"]: (it["deletes"], it["updates"]) for it in record.get("waiting") or []}
+
+
+def wait_question(scene, b, **expected):
+    wait_until(f"the site asks about {expected}", lambda: waiting(scene, b) == expected)
+
+
+def test_a_table_that_keeps_its_size_may_replace_all_its_rows(scene):
+    a, b = scene.database("postgres", table("invoices", 5000), table("cart", 300)), scene.database("sqlite")
+    for _ in range(4):
+        scene.run("sync", a, b, *SITE)
+        a.sql("UPDATE cart SET id = id + 300")
+    assert b.value("SELECT min(id) FROM cart") == 901
+
+
+@each(*CONTINUOUS)
+def test_only_the_deletes_of_a_shrinking_table_and_of_its_parents_wait(scene, mode):
+    tables = table("users", 400), table("orders", 400, "users"), table("cart", 10)
+    a, b, sync = loaded_site(scene, mode, *tables)
+    sync.stop()
+    a.sql("DELETE FROM orders WHERE id > 100; DELETE FROM users WHERE id = 400; DELETE FROM cart WHERE id > 5")
+    a.sql("UPDATE orders SET price = 1 WHERE id = 1; UPDATE invoices SET price = 1 WHERE id <= 1000")
+    sync = start_site(scene, a, b, mode)
+    wait_question(scene, b, orders=(300, 0), users=(1, 0))
+    for rows, expected in (("cart", 5), ("orders WHERE price = 1", 1), ("invoices WHERE price = 1", 1000)):
+        wait_count(b, rows, expected)
+
+    # New rows do not end the stop, not even after a restart.
+    a.sql("INSERT INTO orders SELECT i, 1, 7 FROM generate_series(1001, 2000) i")
+    wait_count(b, "orders", 1400)
+    sync.stop()
+    a.sql("UPDATE invoices SET price = 2 WHERE id = 1")
+    start_site(scene, a, b, mode)
+    wait_count(b, "invoices WHERE price = 2", 1)
+    wait_question(scene, b, orders=(300, 0), users=(1, 0))
+    assert (count(b, "orders"), count(b, "users")) == (1400, 400)
+
+    scene.run("sites", b, "--site", "site=north", "--approve")
+    wait_count(b, "orders", 1100)
+    wait_count(b, "users", 399)
+
+
+@each(*CONTINUOUS)
+def test_factory_prices_wait_beside_the_deletes_until_the_rows_are_back(scene, mode):
+    a, b, sync = loaded_site(scene, mode, table("orders", 400), table("products", 50))
+    sync.stop()
+    a.sql("DELETE FROM orders; UPDATE products SET price = 0")
+    start_site(scene, a, b, mode)
+    wait_question(scene, b, orders=(400, 0), products=(0, 50))
+    a.sql("UPDATE invoices SET price = 1 WHERE id = 1")
+    wait_count(b, "invoices WHERE price = 1", 1)
+    assert count(b, "products WHERE price = 25") == 50
+    a.sql("INSERT INTO orders SELECT i, i, 25 FROM generate_series(1, 399) i")
+    wait_count(b, "products WHERE price = 0", 50)
+    wait_count(b, "orders", 399)
+
+
+@each(*CONTINUOUS)
+def test_a_queue_may_return_to_a_size_that_it_has_had(scene, mode):
+    a, b, sync = loaded_site(scene, mode, table("queue", 2))
+    a.sql("INSERT INTO queue SELECT i, i, 0 FROM generate_series(3, 900) i")
+    wait_count(b, "queue", 900)
+    a.sql("UPDATE invoices SET price = 1 WHERE id = 1")
+    wait_count(b, "invoices WHERE price = 1", 1)
+    sync.stop()
+    a.sql("DELETE FROM queue WHERE id > 1")
+    start_site(scene, a, b, mode)
+    wait_count(b, "queue", 1)
+
+
+def test_deletes_that_the_log_names_pass_while_others_wait(scene):
+    a, b, sync = loaded_site(scene, "--log", table("orders", 400))
+    sync.stop()
+    a.sql("DELETE FROM orders WHERE id > 100")
+    start_site(scene, a, b, "--log")
+    wait_question(scene, b, orders=(300, 0))
+    a.sql("DELETE FROM orders WHERE id = 1; DELETE FROM invoices")
+    wait_count(b, "invoices", 0)
+    assert count(b, "orders") == 399
+
+
+@each("--json", *CONTINUOUS, "--finish")
+def test_staging_does_not_replace_the_rows_of_production_but_a_standby_follows_it(scene, mode):
+    tables = table("products", 500), table("counters", 3)
+    production, standby, staging = (scene.database("postgres", *tables) for _ in range(3))
+    b = scene.database("sqlite")
+    scene.run("sync", staging, b, "--create")
+    scene.run("sync", production, b)
+    staging.sql("UPDATE products SET price = 0; INSERT INTO products VALUES (501, 0, 0)")
+    for _ in range(2):
+        assert "another source" in scene.run("sync", staging, b, mode, code=4).stderr
+    assert_equal(production, b)
+
+    standby.sql("UPDATE products SET price = 1 WHERE id <= 10; UPDATE counters SET price = 1")
+    sync = scene.spawn("sync", standby, b, mode, "--max-delete", "0")
+    wait_count(b, "counters WHERE price = 1", 3)
+    wait_count(b, "products WHERE price = 1", 10)
+    sync.kill()
+    scene.run("sync", staging, b, "--yes")
+    assert_equal(staging, b)
+
+
+@each(*((engine, flag) for engine in ("sqlite", "postgres") for flag in ("--json", "--state=state.json")))
+def test_a_swapped_sync_is_refused_until_a_single_run_confirms_it(scene, engine, flag):
+    original, copy = shop(scene, engine), scene.database("sqlite")
+    scene.run("sync", original, copy, "--create", flag)
+    original.sql("UPDATE orders SET n = 9")
+    for flags in ((), ("--follow",), ("--follow", "--yes")):
+        assert "SYNC_REVERSED" in scene.run("sync", copy, original, flag, *flags, code=2).stderr
+    assert "SYNC_REVERSED" in scene.run("sync", copy, original, flag, "--dry-run").stderr
+    assert original.rows("orders") == [(1, 9)]
+    scene.run("sync", copy, original, flag, "--yes")
+    copy.sql("UPDATE orders SET n = 10")
+    scene.run("sync", copy, original, flag)
+    assert original.rows("orders") == [(1, 10)]
+    assert "SYNC_REVERSED" in scene.run("sync", original, copy, flag, code=2).stderr
+
+
+def test_a_copy_refills_its_lost_original_and_stays_the_copy(scene):
+    original, copy = shop(scene, "postgres"), scene.database("sqlite")
+    scene.run("sync", original, copy, "--create")
+    original.sql("DROP TABLE orders")
+    scene.run("sync", copy, original, "--create")
+    original.sql("UPDATE orders SET n = 9")
+    assert "SYNC_REVERSED" in scene.run("sync", copy, original, code=2).stderr
+    scene.run("sync", original, copy)
+    assert copy.rows("orders") == [(1, 9)]
+
+
+@each(*((source, target) for source in ("sqlite", *SERVERS) for target in ("sqlite", "postgres", "mariadb")))
+def test_a_copy_does_not_give_out_a_deleted_id(scene, source, target):
+    a, b = shop(scene, source), scene.database(target)
+    scene.run("sync", a, b, "--create")
+    assert next_id(b) == 4
+
+
+@each(*CONTINUOUS)
+def test_the_counters_of_a_copy_follow_without_a_cut_over(scene, mode):
+    a, b = shop(scene, "postgres"), scene.database("sqlite")
+    scene.spawn("sync", a, b, "--create", mode, "--every", "100ms")
+    wait_until("B has the table", lambda: "orders" in b.tables())
+    wait_rows(b, "SELECT seq FROM sqlite_sequence WHERE name = 'orders'", [(3,)])
+    a.sql("INSERT INTO orders (n) VALUES (4); DELETE FROM orders WHERE id = 4")
+    wait_rows(b, "SELECT seq FROM sqlite_sequence WHERE name = 'orders'", [(4,)])
