@@ -253,7 +253,7 @@ fn no_space_costs_one_write_and_not_the_database() {
             if nth > 400 {
                 break;
             }
-            nth += 1 + nth / 6;
+            nth += 1 + nth / 10;
         }
         assert!(refusals > scenario_size(2, 5, 5), "only {refusals} writes met the full disk");
     }
