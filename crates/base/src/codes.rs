@@ -511,7 +511,7 @@ codes! {
         "check that it runs, and that this is its address";
     ENDPOINT_UNTRUSTED, area: Sync, retry: No,
         "the server's certificate is not trusted",
-        "sslrootcert in the URL names a PEM file with the certificates to trust; sslmode=disable asks for none";
+        "sslrootcert in the URL names a PEM file with the certificates to trust; sslmode=no-verify encrypts without checking the server";
     EPOCHS_EXHAUSTED, area: Replication, retry: No,
         "this leader has restarted a million times since its promotion",
         "promote a follower";
@@ -630,9 +630,9 @@ codes! {
         "the database has this table already",
         "import into an empty database, drop the table, or leave it out with --exclude";
     IMPORT_TITLE, area: Import, retry: No,
-        "the first line has one field and the others have more, so it may be a title",
-        "skip the title with --skip; if each line is a single value, set --delimiter to a character that \
-         the file does not contain";
+        "it is not clear which line of the file has the columns' names",
+        "give the number of lines above the names with --skip; if each line is a single value, set --delimiter \
+         to a character that the file does not contain";
     IMPORT_UNKNOWN_FUNCTION, area: Import, retry: No,
         "a trigger calls a function that the node lacks, so its table would refuse writes",
         "leave the trigger out with --exclude";

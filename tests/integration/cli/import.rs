@@ -669,7 +669,7 @@ fn csv_files_are_read_as_people_mean_them() {
     assert_eq!(table("bare", b"1\t0.5\n2\t1e3\n", &["--no-header"]), "c1,c2\n1,0.5\n2,1000.0\n");
     let report = b"Report 2024\n\nid;name\n1;a\n";
     assert_eq!(table("report", report, &["--skip", "1"]), "id,name\n1,a\n");
-    assert_eq!(table("for excel", b"sep=;\r\na;b\r\n1;2,5\r\n", &[]), "a,b\n1,\"2,5\"\n");
+    assert_eq!(table("for excel", b"sep=;\r\na;b\r\n1;2,5\r\n", &[]), "a,b\n1,2.5\n");
     let prices = b"id;price\n1;12,5\n2;1.234,50\n3;-7\n";
     assert_eq!(
         table("prices", prices, &["--decimal", ","]),
@@ -695,7 +695,7 @@ fn csv_files_are_read_as_people_mean_them() {
     );
     assert_eq!(count(&node, "late"), 21);
     // So are numbers that are text only for how they are written.
-    let path = file(dir.path(), "x.csv", prices);
+    let path = file(dir.path(), "x.csv", "id\tprice\n1\t12,5\n");
     let said = imported(&node, &["--csv", &path, "--table", "texts"]);
     assert!(
         said.contains("price: its numbers contain separators") && said.contains("--decimal , "),
@@ -703,7 +703,7 @@ fn csv_files_are_read_as_people_mean_them() {
     );
     let path = file(dir.path(), "x.csv", "a,b\n1,2\n,\n,\n");
     let said = imported(&node, &["--csv", &path, "--table", "blank"]);
-    assert!(said.contains("2 rows have no value at all, the first on line 3"), "{said}");
+    assert!(said.contains("skipped 2 lines with only delimiters"), "{said}");
     let path = file(dir.path(), "x.csv", "price\n 1.5\nn/a\n2\n");
     let said = imported(&node, &["--csv", &path, "--table", "mixed"]);
     assert!(said.contains("since \"n/a\" on line 3 is not a number"), "{said}");
@@ -832,15 +832,14 @@ fn what_is_wrong_with_a_csv_file_is_said_with_its_line() {
     execute(node.listen, "CREATE VIEW seen AS SELECT id FROM there", &[]).unwrap();
     for (content, table, more, exit, words) in [
         (&b"a,b\n1,2\n1\n"[..], "t1", &[][..], 1, &["line 3 has 1 fields", "IMPORT_MALFORMED"][..]),
-        // A title, which no column is named for.
-        (b"Report 2024\nid,name\n1,a\n", "t1", &[], 2, &["from 2 on have 2 fields", "--skip 1 "]),
-        (b"Report, 2024\nid,name,b\n1,a,b\n", "t1", &[], 1, &["line 2 has 3 fields", "--skip"]),
+        // A title, or the name of a single column.
+        (b"name\nDoe, John\nRoe, Jane\n", "t1", &[], 2, &["begins on line 2", "--skip 1 "]),
+        (b"a,b\n1,2,3\n4,5,6\n", "t1", &[], 1, &["line 2 has 3 fields", "--skip"]),
         (b"Report 2024\na,b\n1\n", "t1", &["--skip", "1"], 1, &["line 3 has 1 fields"]),
         (b"a,b\n1,\xff\n", "t2", &[], 1, &["line 2 is not UTF-8", "--encoding"]),
         (b"a,b\n\"1,2\n", "t3", &[], 1, &["line 2 begins a record with a quote that does not end"]),
         (b"", "t4", &[], 2, &["there is nothing in it"]),
-        (b"a,A\n1,2\n", "t5", &[], 2, &["two columns are named A", "--columns"]),
-        (b"a,\n1,2\n", "t6", &[], 2, &["column 2 has no name"]),
+        (b"a,b\n1,2\n", "t5", &["--columns", "a,A"], 2, &["column 2 an empty or repeated name"]),
         (b"a,b\n1,2\n", "t7", &["--columns", "x"], 2, &["1 columns are named, the file has 2"]),
         (b"a,b\n1,2\n", "t8", &["--types", "c=TEXT"], 2, &["there is no column c"]),
         (b"id,x\n1,2\n", "there", &[], 2, &["has no column x", "it has id, zip"]),
@@ -863,7 +862,7 @@ fn what_is_wrong_with_a_csv_file_is_said_with_its_line() {
         (b"a\x00,\x00b\x00\n\x00", "t9", &[], 2, &["UTF-16LE", "--encoding"]),
         (b"PK\x03\x04\x14\x00", "t9", &[], 2, &["a workbook", "save it as CSV"]),
         (b"SQLite format 3\x00\x10", "t9", &[], 2, &["a SQLite file", "--sqlite"]),
-        (b"a,b\r1,2\r", "t10", &[], 1, &["line 1 has a CR that is not followed by LF", "tr '"]),
+        (b"a,b\n1,2\r3,4\n", "t10", &[], 1, &["line 2 has a CR that is not followed by LF"]),
         (
             b"id,zip\n1,1\n,2\n",
             "there",

@@ -4,7 +4,7 @@ use std::io::Write;
 
 use super::import::{import, node, said};
 use crate::support::process::Node;
-use crate::support::program::exit_and_text;
+use crate::support::program::{command, exit_and_text};
 
 struct Importer {
     node: Node,
@@ -69,6 +69,79 @@ fn a_point_beside_decimal_commas_is_not_guessed() {
         format!("price;quantity;weight\n1;2.500;1\n{padding}1,5 €;1;1\n"),
     );
     assert!(text.contains("quantity: a point was read as the decimal separator"), "{text}");
+}
+
+#[test]
+fn exports_of_spreadsheets_give_the_rows_of_a_clean_file() {
+    let to = Importer::new();
+    let comments = "# a remark\n".repeat(12) + "id,price,kg\n1,1250.5,1.25\n2,3,2\n";
+    let variants = [
+        &comments,
+        "Prices, 2024\n\nid;price;kg\n1;1250,50;1,250\n2;3;2\n",
+        "id,price,kg\r1,1250.5,1.25\r,,\r2,3,2\r,,\r",
+        ";Prices;;;;\r\n;;;;;\r\n;id;price;kg;;\r\n;1;1.250,50;1,25;;\r\n;2;3;2;;\r\n",
+    ];
+    let expected = "{\"id\":1,\"price\":1250.5,\"kg\":1.25}\n{\"id\":2,\"price\":3.0,\"kg\":2.0}\n";
+    for (index, variant) in variants.iter().enumerate() {
+        assert!(to.imported(&format!("t{index}"), "--csv", variant).contains("note: skipped"));
+        assert_eq!(to.sql(&format!("SELECT * FROM t{index}")), expected, "{variant}");
+    }
+    assert!(
+        to.imported("either", "--csv", "id;kg\n1;1,250\n").contains("--decimal , or --decimal .")
+    );
+}
+
+#[test]
+fn an_unnamed_or_repeated_column_gets_a_name_and_a_note() {
+    let to = Importer::new();
+    for (table, content) in [("pandas", ",a,A\nx,1,2\n"), ("r", "\"a\"\t\"A\"\n\"x\"\t1\t2\n")] {
+        let text = to.imported(table, "--csv", content);
+        assert!(text.contains("is called c1") && text.contains("is called A_2"), "{text}");
+        assert_eq!(to.sql(&format!("SELECT * FROM {table}")), "{\"c1\":\"x\",\"a\":1,\"A_2\":2}\n");
+    }
+}
+
+#[test]
+fn quotation_marks_join_no_rows_unless_that_is_confirmed() {
+    let to = Importer::new();
+    let joining = "id\ttitle\n1\t\"Heroes\n2\tSingle 7\"\n";
+    for content in [joining, "id\ttitle\n1\t\"Hello\" again\n", "id\ttitle\n1\t\"Heroes\n"] {
+        let (code, text) = to.import("t", "--csv", content);
+        assert!(code == 1 && text.contains("--quote none"), "{content}: {text}");
+    }
+    to.imported("t", "--quote none --csv", joining);
+    assert_eq!(
+        to.sql("SELECT title FROM t"),
+        "{\"title\":\"\\\"Heroes\"}\n{\"title\":\"Single 7\\\"\"}\n"
+    );
+    assert!(to.imported("joined", "--quote double --csv", joining).contains("1 row imported"));
+    assert!(
+        to.imported("cell", "--csv", "id\ttext\n1\t\"two\nlines\"\n").contains("1 row imported")
+    );
+}
+
+#[test]
+fn an_object_around_the_rows_is_not_imported_as_one_row() {
+    let to = Importer::new();
+    let answer = r#"{"count": 2, "data": [{"id": 1}, {"id": 2}]}"#;
+    let (code, text) = to.import("t", "--jsonl", answer);
+    assert!(code == 2 && text.contains("list under \"data\""), "{text}");
+    assert!(to.imported("one", "--jsonl", format!("[{answer}]")).contains("1 row imported"));
+    assert!(to.imported("two", "--jsonl", answer.repeat(2)).contains("2 rows imported"));
+}
+
+#[test]
+fn a_dump_that_the_shell_cannot_load_names_the_import() {
+    let to = Importer::new();
+    let path = to.dir.path().join("script");
+    for (start, is_dump) in [("PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\n", true), ("", false)]
+    {
+        std::fs::write(&path, format!("{start}PRAGMA writable_schema=ON;\n")).unwrap();
+        let mut shell = command(&["shell", &to.node.listen.to_string()]);
+        let output = shell.stdin(std::fs::File::open(&path).unwrap()).output().unwrap();
+        assert_eq!(output.status.code(), Some(1));
+        assert_eq!(said(&output).contains("import URL --sqlite"), is_dump, "{}", said(&output));
+    }
 }
 
 #[test]

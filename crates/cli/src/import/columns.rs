@@ -38,6 +38,7 @@ impl Destination {
             is_untyped: ["", "ANY", "BLOB"].iter().any(|it| same(it, &target.declared)),
             is_rowid: target.is_rowid,
             decimal: None,
+            has_decimal_comma: false,
             asked_for: given_type(&self.options, &target.name).is_some(),
             why_text: None,
             texts: 0,
@@ -111,6 +112,8 @@ pub(crate) struct ColumnConverter {
     /// It is the rowid: SQLite would make a number up for NULL.
     pub is_rowid: bool,
     pub decimal: Option<Decimal>,
+    /// A comma is a decimal one, whatever a point is.
+    pub has_decimal_comma: bool,
     /// Its type was given by name: then SQLite's conversions are wanted.
     pub asked_for: bool,
     /// The note to print if the column is text.
@@ -123,7 +126,9 @@ pub(crate) struct ColumnConverter {
 
 impl ColumnConverter {
     pub fn value<'t>(&mut self, text: &'t str, line: u64) -> Result<ValueRef<'t>, Failure> {
-        Ok(match kinds::fit(self.kind, text, self.decimal) {
+        let has_comma = self.has_decimal_comma && text.contains(',');
+        let decimal = if has_comma { Some(Decimal::Comma) } else { self.decimal };
+        Ok(match kinds::fit(self.kind, text, decimal) {
             Fit::Integer(n) => ValueRef::Integer(n),
             Fit::Real(x) => ValueRef::Real(x),
             Fit::Text => {

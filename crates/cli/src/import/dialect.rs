@@ -1,18 +1,17 @@
-//! Detects a CSV file's dialect from a sample: delimiter, padding and title lines.
-//!
-//! Spreadsheet exports may have a title above the header. Such a file would parse as a single column, so it is refused
-//! with a hint to use `--skip`.
+//! Detects a CSV file's dialect from a sample: line ends, delimiter, padding and the lines above the header.
+
+use std::io::BufRead;
 
 use syncline_base::codes;
 
-use super::records::{CsvLayout, CsvParser, CsvRecord, MAX_FIELDS, TOO_MANY_FIELDS};
+use super::options::CsvOptions;
+use super::records::{CsvLayout, CsvParser, CsvRecord, MAX_FIELDS, Quoting, TOO_MANY_FIELDS};
+use super::title::{Outline, comments};
 use crate::exit::{Exit, Failure};
 
 const DELIMITERS: [u8; 4] = *b"|\t;,";
 /// How many records are parsed for each candidate dialect.
 const TRIED: usize = 100;
-/// The most title lines to look for.
-const TITLES: usize = 10;
 
 /// File types mistaken for CSV: magic bytes, name and hint.
 const OTHERS: [(&[u8], &str, &str); 3] = [
@@ -31,11 +30,14 @@ pub(crate) fn check_text(start: &[u8]) -> Result<(), Failure> {
 }
 
 /// Refuses JSON and SQL, which would parse as a table with strange names.
-pub(crate) fn check_is_csv(sample: &[u8]) -> Result<(), Failure> {
+fn check_is_csv(sample: &[u8]) -> Result<(), Failure> {
     let (what, hint) = if is_json(sample) {
         ("JSON", "import it with --jsonl instead of --csv")
     } else if is_sql(sample) {
-        ("SQL", "run it with `syncline shell URL < FILE`")
+        (
+            "SQL",
+            "run it with `syncline shell URL < FILE`, or load it into a SQLite file for `import --sqlite`",
+        )
     } else {
         return Ok(());
     };
@@ -80,71 +82,160 @@ fn is_sql(sample: &[u8]) -> bool {
         || (sample.contains(&b';') && STARTS.iter().any(|it| first.starts_with(it.as_bytes())))
 }
 
-/// Reads Excel's `sep=;` directive from the first line.
-pub(crate) fn named_delimiter(sample: &[u8]) -> Option<u8> {
-    let line = sample.split(|byte| *byte == b'\n').next()?;
-    match line.strip_suffix(b"\r").unwrap_or(line) {
-        [name @ .., delimiter] if name.eq_ignore_ascii_case(b"sep=") => Some(*delimiter),
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Dialect {
+    pub delimiter: u8,
+    pub layout: CsvLayout,
+    /// The lines that are skipped.
+    pub above: usize,
+    /// How many of those were found to be a title or comments.
+    pub titles: usize,
+}
+
+impl Dialect {
+    /// `cut`: the sample may end within a record.
+    pub fn detect(sample: &[u8], cut: bool, options: &CsvOptions) -> Result<Dialect, Failure> {
+        let layout = CsvLayout {
+            returns: has_returns(sample),
+            quoting: options.quoting,
+            ..CsvLayout::default()
+        };
+        let mut dialect = Dialect { layout, ..Dialect::default() };
+        let named = dialect.lines(sample).next().and_then(named_delimiter);
+        dialect.above = options.skip.unwrap_or(0).max(usize::from(named.is_some()));
+        let text = dialect.below(sample, dialect.above);
+        if options.delimiter.is_none() && options.columns.is_empty() {
+            check_is_csv(text)?;
+        }
+
+        // Comments are no CSV, so they have no say in the delimiter.
+        let comments = comments(dialect.lines(text));
+        let body = dialect.below(text, comments.len());
+        dialect.delimiter =
+            options.delimiter.or(named).unwrap_or_else(|| dialect.delimiter_of(body));
+        dialect.titles = dialect.outline(body).lines_above(&comments, dialect, options)?;
+        dialect.above += dialect.titles;
+
+        let table = dialect.below(text, dialect.titles);
+        dialect.layout.blanks = dialect.has_blanks(table, cut);
+        dialect.layout.closing = dialect.has_closing(table, options);
+        Ok(dialect)
+    }
+
+    /// `text` begins after the skipped lines.
+    pub fn parser<R: BufRead>(self, text: R) -> CsvParser<R> {
+        CsvParser::new(text, self.delimiter).with_layout(self.layout).below(self.above)
+    }
+
+    pub fn skip_lines(self, sample: &mut Vec<u8>) {
+        sample.drain(..sample.len() - self.below(sample, self.above).len());
+    }
+
+    fn lines(self, text: &[u8]) -> impl Iterator<Item = &[u8]> {
+        text.split_inclusive(move |byte| *byte == b'\n' || self.layout.returns && *byte == b'\r')
+    }
+
+    /// What follows the first lines.
+    fn below(self, text: &[u8], lines: usize) -> &[u8] {
+        &text[self.lines(text).take(lines).map(<[u8]>::len).sum()..]
+    }
+
+    fn trial(self, text: &[u8], blanks: bool, closing: bool) -> CsvParser<&[u8]> {
+        CsvParser::new(text, self.delimiter).with_layout(CsvLayout {
+            blanks,
+            closing,
+            ..self.layout
+        })
+    }
+
+    fn outline(self, text: &[u8]) -> Outline {
+        Outline::of(self.trial(text, self.has_blanks(text, true), false))
+    }
+
+    /// Picks the delimiter that gives the first records the largest consistent number of fields, or else the longest table
+    /// below a title. If there is none (malformed input, or one column), the header decides.
+    fn delimiter_of(self, sample: &[u8]) -> u8 {
+        let score = |dialect: &Dialect, is_loose| {
+            let mut records = dialect.trial(sample, is_loose, is_loose);
+            let fields = match records.next() {
+                Ok(Some(record)) => record.len(),
+                Err(wrong) if wrong.what == TOO_MANY_FIELDS => return (true, MAX_FIELDS, true),
+                _ => 0,
+            };
+            // The sample's last record may be cut, but is hardly among these.
+            let even = (0..TRIED).all(|_| records.next().is_ok());
+            (even && fields > 1, fields, even)
+        };
+        let best = |dialect: &Dialect| match score(dialect, false).max(score(dialect, true)) {
+            (true, fields, _) => (true, None, fields, true),
+            (false, fields, even) => (false, dialect.outline(sample).size(), fields, even),
+        };
+        let candidates = DELIMITERS.map(|delimiter| Dialect { delimiter, ..self });
+        candidates.into_iter().max_by_key(best).expect("there are delimiters").delimiter
+    }
+
+    /// Whether blanks precede quotes or follow every delimiter.
+    fn has_blanks(self, sample: &[u8], cut: bool) -> bool {
+        let read = |blanks| self.trial(sample, blanks, true);
+        let has_quote = |record: &CsvRecord| {
+            record.fields().any(|(text, quoted)| !quoted && text.trim_start().starts_with('"'))
+        };
+        let before_quotes = || {
+            sample.windows(3).any(|part| {
+                part[0] == self.delimiter && part[1] == b' ' && matches!(part[2], b' ' | b'"')
+            })
+        };
+        let quotes_need_it = || {
+            self.layout.quoting != Quoting::None
+                && all(read(true), cut, |_| true)
+                && !all(read(false), cut, |r| !has_quote(r))
+        };
+        self.delimiter != b' '
+            && (has_blanks_everywhere(read(false)) || before_quotes() && quotes_need_it())
+    }
+
+    /// Whether each line ends with a delimiter; the names may lack it. Without a header, that may be a real column.
+    fn has_closing(self, sample: &[u8], options: &CsvOptions) -> bool {
+        let mut records = self.trial(sample, self.layout.blanks, true);
+        let Ok(Some(names)) = records.next() else { return false };
+        let named = options.columns.len();
+        if named != names.len() && (named > 0 || options.no_header) {
+            return false;
+        }
+        let mut closing = names.trimmed;
+        for _ in 0..TRIED {
+            match records.next() {
+                Ok(Some(record)) if record.trimmed => closing = true,
+                Ok(Some(record)) if record.closed => return false,
+                Ok(_) => break,
+                Err(_) => return false,
+            }
+        }
+        closing
+    }
+}
+
+/// Whether the first line ends with CR alone. Line ends within quotes belong to a field.
+fn has_returns(sample: &[u8]) -> bool {
+    let mut is_quoted = false;
+    let end = sample.iter().position(|byte| {
+        is_quoted ^= *byte == b'"';
+        !is_quoted && b"\r\n".contains(byte)
+    });
+    let rest = &sample[end.unwrap_or(0)..];
+    let mut from_line_end = rest.iter().skip_while(|byte| !b"\r\n".contains(byte)).peekable();
+    from_line_end.peek() == Some(&&b'\r')
+        && from_line_end.find(|byte| **byte != b'\r') != Some(&b'\n')
+}
+
+/// Reads Excel's `sep=;` directive.
+fn named_delimiter(line: &[u8]) -> Option<u8> {
+    match line.split_at_checked(4)? {
+        (name, [delimiter, end @ ..]) if name.eq_ignore_ascii_case(b"sep=") => {
+            (!b"\r\n".contains(delimiter) && end.trim_ascii().is_empty()).then_some(*delimiter)
+        }
         _ => None,
     }
-}
-
-pub(crate) fn skip_lines(sample: &mut Vec<u8>, lines: usize) {
-    let end = sample.len() - below(sample, lines).len();
-    sample.drain(..end);
-}
-
-/// What follows the first lines.
-fn below(text: &[u8], lines: usize) -> &[u8] {
-    let ends = text.iter().enumerate().filter(|(_, byte)| **byte == b'\n').map(|(at, _)| at + 1);
-    let start = std::iter::once(0).chain(ends).nth(lines);
-    &text[start.unwrap_or(text.len())..]
-}
-
-/// Picks the delimiter that gives the first records the largest consistent number of fields. If none does (malformed
-/// input, or one column), the header decides. `above` is the number of skipped lines.
-pub(crate) fn delimiter_of(sample: &[u8], above: usize) -> Result<u8, Failure> {
-    let score = |delimiter: u8, layout: CsvLayout| {
-        let mut records = CsvParser::new(sample, delimiter).with_layout(layout);
-        let fields = match records.next() {
-            Ok(Some(record)) => record.len(),
-            Err(wrong) if wrong.what == TOO_MANY_FIELDS => return (true, MAX_FIELDS, true),
-            _ => 0,
-        };
-        // The sample's last record may be cut, but is hardly among these.
-        let even = (0..TRIED).all(|_| records.next().is_ok());
-        (even && fields > 1, fields, even)
-    };
-    let loose = CsvLayout { blanks: true, closing: true };
-    let best = |delimiter| score(delimiter, CsvLayout::default()).max(score(delimiter, loose));
-    let scored = DELIMITERS.map(|delimiter| (best(delimiter), delimiter));
-    let best = scored.into_iter().max_by_key(|(score, _)| *score);
-    let (best, delimiter) = best.unwrap_or_default();
-    match titles(sample).filter(|_| best == (false, 1, true)) {
-        Some((lines, fields)) => Err(titled(above + lines, fields)),
-        None => Ok(delimiter),
-    }
-}
-
-/// Detects padding and trailing delimiters. `cut`: the sample may end within a record.
-pub(crate) fn layout_of(sample: &[u8], delimiter: u8, cut: bool) -> CsvLayout {
-    let blanks = delimiter != b' ' && has_blanks(sample, delimiter, cut);
-    CsvLayout { blanks, closing: has_closing(sample, delimiter, blanks) }
-}
-
-/// Whether blanks precede quotes or follow every delimiter.
-fn has_blanks(sample: &[u8], delimiter: u8, cut: bool) -> bool {
-    let read =
-        |blanks| CsvParser::new(sample, delimiter).with_layout(CsvLayout { blanks, closing: true });
-    let has_quote = |record: &CsvRecord| {
-        record.fields().any(|(text, quoted)| !quoted && text.trim_start().starts_with('"'))
-    };
-    let before_quotes = sample
-        .windows(3)
-        .any(|part| part[0] == delimiter && part[1] == b' ' && matches!(part[2], b' ' | b'"'));
-    let quotes_need_it =
-        || all(read(true), cut, |_| true) && !all(read(false), cut, |r| !has_quote(r));
-    before_quotes && quotes_need_it() || has_blanks_everywhere(read(false))
 }
 
 /// Whether each field without quotes begins with a blank, the first of each line aside.
@@ -177,62 +268,13 @@ fn all(mut records: CsvParser<&[u8]>, cut: bool, is_so: impl Fn(&CsvRecord) -> b
     }
 }
 
-/// Whether each line ends with a delimiter; the names may lack it.
-fn has_closing(sample: &[u8], delimiter: u8, blanks: bool) -> bool {
-    let mut records =
-        CsvParser::new(sample, delimiter).with_layout(CsvLayout { blanks, closing: true });
-    let Ok(Some(names)) = records.next() else { return false };
-    let mut closing = names.trimmed;
-    for _ in 0..TRIED {
-        match records.next() {
-            Ok(Some(record)) if record.trimmed => closing = true,
-            Ok(Some(record)) if record.closed => return false,
-            Ok(_) => break,
-            Err(_) => return false,
-        }
-    }
-    closing
-}
-
-/// Returns the number of title lines, and the number of fields in the records below them.
-fn titles(sample: &[u8]) -> Option<(usize, usize)> {
-    (1..=TITLES).find_map(|lines| {
-        let rest = below(sample, lines);
-        let fields = DELIMITERS.map(|delimiter| agreed(rest, delimiter, lines + 1));
-        Some((lines, fields.into_iter().max()?)).filter(|(_, fields)| *fields > 1)
-    })
-}
-
-/// The number of fields that the first records have; none if too many differ, or if there are fewer than `least`.
-fn agreed(text: &[u8], delimiter: u8, least: usize) -> usize {
-    let mut records = CsvParser::new(text, delimiter);
-    let (mut fields, mut even, mut odd) = (0, 0, 0);
-    for _ in 0..TRIED {
-        match records.next() {
-            Ok(Some(record)) => (fields, even) = (record.len(), even + 1),
-            Ok(None) => break,
-            // A source, or a total, may stand below a short table.
-            Err(_) => odd += 1,
-        }
-    }
-    if even >= least && even > 3 * odd { fields } else { 0 }
-}
-
-fn titled(lines: usize, fields: usize) -> Failure {
-    let message = format!(
-        "the lines from {} on have {fields} fields, and the lines above them have one: is that a title?",
-        lines + 1
-    );
-    let hint = format!(
-        "--skip {lines} skips the title; if each line is a single value, set --delimiter to a character \
-         that the file does not contain"
-    );
-    Failure::new(Exit::Usage, codes::IMPORT_TITLE, &message, &hint)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn detect(text: &str) -> Dialect {
+        Dialect::detect(text.as_bytes(), false, &CsvOptions::default()).unwrap()
+    }
 
     #[test]
     fn the_delimiter_is_the_one_that_cuts_evenly() {
@@ -248,7 +290,7 @@ mod tests {
             ("text\nWell, yes\nWell, no\nWell\nNo\n", b';'),
             ("", b','),
         ] {
-            assert_eq!(delimiter_of(text.as_bytes(), 0).ok(), Some(delimiter), "{text:?}");
+            assert_eq!(detect(text).delimiter, delimiter, "{text:?}");
         }
     }
 
@@ -270,16 +312,16 @@ mod tests {
             ("a,b,\n1,2,3\n", false, false),
             ("a, b,\n1, 2,\n", true, true),
         ] {
-            let expected = CsvLayout { blanks, closing };
-            assert_eq!(layout_of(text.as_bytes(), b',', false), expected, "{text:?}");
+            let expected = CsvLayout { blanks, closing, ..CsvLayout::default() };
+            assert_eq!(detect(text).layout, expected, "{text:?}");
         }
     }
 
     #[test]
     fn a_line_for_excel_names_the_delimiter() {
         for (text, delimiter) in [
-            ("sep=;\r\na;b\r\n", Some(b';')),
-            ("SEP=\t\na\tb\n", Some(b'\t')),
+            ("sep=;\r\n", Some(b';')),
+            ("SEP=\t\n", Some(b'\t')),
             ("sep=,", Some(b',')),
             ("sep\n", None),
             ("sep=a,b\n", None),
@@ -290,26 +332,10 @@ mod tests {
     }
 
     #[test]
-    fn a_title_is_no_column() {
-        for (text, lines) in [
-            ("Report 2024\nid,name\n1,a\n", 1),
-            ("Report 2024\n\nid;name\n1;a\n2;b\n", 1),
-            ("Report 2024\nid,name\n1,a\n2,b\n3,c\nSource: us\n", 1),
-            ("Report\nof 2024\nid\tname\n1\ta\n2\tb\n", 2),
-        ] {
-            let failure = delimiter_of(text.as_bytes(), 3).unwrap_err();
-            assert!(failure.text.contains(&format!("--skip {} ", lines + 3)), "{}", failure.text);
-            let mut sample = text.as_bytes().to_vec();
-            skip_lines(&mut sample, lines);
-            assert!(delimiter_of(&sample, lines).is_ok(), "{text:?}");
-        }
-    }
-
-    #[test]
     fn lines_are_passed_over_to_the_end_at_most() {
         for (lines, rest) in [(0, "a\nb\nc"), (1, "b\nc"), (2, "c"), (3, ""), (9, "")] {
             let mut sample = b"a\nb\nc".to_vec();
-            skip_lines(&mut sample, lines);
+            Dialect { above: lines, ..Dialect::default() }.skip_lines(&mut sample);
             assert_eq!(sample, rest.as_bytes(), "{lines}");
         }
     }

@@ -113,6 +113,20 @@ impl Guess {
         self.asked.kind()
     }
 
+    /// The type if a comma is the decimal separator.
+    pub fn kind_with_comma(&self) -> ImportType {
+        self.comma.kind()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.numbers + self.others == 0
+    }
+
+    /// Whether no value speaks against a decimal comma.
+    pub fn allows_decimal_commas(&self) -> bool {
+        self.with_point.is_none() && !self.commas.never_decimal && !self.comma.is_text()
+    }
+
     /// Takes a value beyond the sample, if it tells what a point means. Most values cost only a search.
     pub fn watch_separators(&mut self, text: &str, line: u64) {
         self.commas.see(text);

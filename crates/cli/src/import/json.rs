@@ -18,7 +18,7 @@ use serde::de::{self, Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use syncline_base::change::ValueRef;
 use syncline_base::codes;
-use syncline_base::quoting::printable;
+use syncline_base::quoting::{self, printable};
 
 use super::columns::{ColumnConverter, Destination, GuessedColumn, RowSource, same};
 use super::input::{Input, ReadProgress, Text, TextFile};
@@ -69,9 +69,11 @@ impl RowSource for JsonSource {
             announce();
             self.sampled = survey(Input::open(file)?.into_text())?;
         }
+        refuse_wrapper(&self.sampled)?;
         if self.sampled.is_empty() {
             if let Some(object) = self.objects.next()? {
                 members(&object)?;
+                refuse_wrapper(&survey(object.text.as_bytes())?)?;
             }
             let message =
                 "the file begins with no object that has a key, so the table would have no columns";
@@ -131,6 +133,19 @@ impl RowSource for JsonSource {
         }
         Ok(cells.iter().filter_map(ColumnConverter::note).collect())
     }
+}
+
+/// An API's answer has one object around its rows. But so has a single order around its items, so the user must choose.
+fn refuse_wrapper(keys: &[KeySurvey]) -> Result<(), Failure> {
+    let Some(key) = keys.iter().find(|key| key.may_hold_all_rows) else { return Ok(()) };
+    let name = printable(&key.name);
+    let message =
+        format!("the file is a single object with a list under {name:?}, and would become one row");
+    let jq = quoting::command("jq {}", &[&format!(".{}", serde_json::Value::from(name))]);
+    let hint = format!(
+        "extract the list of rows, as with `{jq} FILE`, and pipe it into --jsonl -; for one row, put the object in [ ]"
+    );
+    Err(Failure::new(Exit::Usage, codes::IMPORT_MALFORMED, &message, &hint))
 }
 
 /// Either all objects have the INTEGER PRIMARY KEY or none has, because a generated key could collide with a later row.
@@ -292,6 +307,8 @@ enum Seen {
 struct KeySurvey {
     name: String,
     seen: HashSet<Seen>,
+    /// The text is one object, and this key has a list of objects or of arrays.
+    may_hold_all_rows: bool,
 }
 
 impl KeySurvey {
@@ -326,8 +343,11 @@ fn survey(text: impl BufRead) -> Result<Vec<KeySurvey>, Failure> {
     let mut objects = ObjectReader::new(text);
     let mut keys: Vec<KeySurvey> = Vec::new();
     let mut index_of = HashMap::new();
+    let mut count = 0;
     while let Ok(Some(object)) = objects.next() {
         let Ok(members) = members(&object) else { break };
+        count += 1;
+        let is_outermost = count == 1 && !object.is_element;
         for (name, value) in members {
             let index = *index_of.entry(name.to_ascii_lowercase()).or_insert(keys.len());
             if index == MAX_FIELDS {
@@ -340,10 +360,15 @@ fn survey(text: impl BufRead) -> Result<Vec<KeySurvey>, Failure> {
                 ));
             }
             if index == keys.len() {
-                keys.push(KeySurvey { name, seen: HashSet::new() });
+                keys.push(KeySurvey { name, seen: HashSet::new(), may_hold_all_rows: false });
             }
             keys[index].see(&value);
+            keys[index].may_hold_all_rows = is_outermost
+                && matches!(value, JsonValue::Nested(text) if text.contains("[{") || text.starts_with("[["));
         }
+    }
+    for key in &mut keys {
+        key.may_hold_all_rows &= count == 1;
     }
     Ok(keys)
 }

@@ -15,8 +15,8 @@
 //! `12E4` may be an article code and `5.` a list position, so these count as numbers only in a column that has decimals
 //! elsewhere.
 //!
-//! The value of `1,234` depends on the locale. The [`Decimal`] separator is therefore never guessed: without it such
-//! numbers stay text.
+//! The value of `1,234` depends on the locale. Such numbers stay text, unless the user names the [`Decimal`] separator or
+//! the file's other numbers show it.
 //!
 //! A type inferred from a sample, or that of an existing table, may not fit a later value. SQLite's affinity would then
 //! turn `007` into 7, so such a value is refused unless the user named the type. Non-numeric text stays text in any

@@ -3,6 +3,7 @@
 //! ```text
 //! records   CSV text ─┐
 //! dialect   delimiter ├ sheet ─┐
+//! title     header    │        │
 //! guess     types     ┘        ├ columns ─┐
 //! objects   JSON text ─ json ──┘ kinds    ├ items ──────────────── target ─────────── node
 //! file      a SQLite file ────────────────┘ transactions, each with its checkpoint
@@ -35,6 +36,7 @@ mod records;
 mod refused;
 mod sheet;
 mod target;
+mod title;
 mod virtual_tables;
 
 use std::path::Path;
@@ -49,6 +51,7 @@ use tokio::sync::mpsc::channel;
 pub(crate) use input::TextFile;
 pub(crate) use kinds::Decimal;
 pub(crate) use options::{CsvOptions, RowFormat, TableOptions};
+pub(crate) use records::Quoting;
 
 use crate::exit::{Exit, Failure};
 use columns::{Destination, RowSource};

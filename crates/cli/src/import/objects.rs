@@ -14,6 +14,8 @@ pub(crate) struct Object<'a> {
     pub line: u64,
     /// The bytes that it took in the file.
     pub size: usize,
+    /// Whether it stands in an array.
+    pub is_element: bool,
 }
 
 /// What may come next, outside an object.
@@ -62,7 +64,12 @@ impl<R: BufRead> ObjectReader<R> {
         let line = self.line;
         self.read_object()?;
         let text = std::str::from_utf8(&self.text).expect("the input is UTF-8");
-        Ok(Some(Object { text, line, size: self.size }))
+        Ok(Some(Object {
+            text,
+            line,
+            size: self.size,
+            is_element: self.expected == Expected::CommaOrEnd,
+        }))
     }
 
     /// Reads up to and including the next `{`. Returns false at the end of the text.

@@ -3,6 +3,7 @@
 use syncline_base::quoting;
 
 use super::kinds::Decimal;
+use super::records::Quoting;
 
 /// The format of a file of rows.
 #[derive(Debug, Clone)]
@@ -15,8 +16,9 @@ pub(crate) enum RowFormat {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct CsvOptions {
     pub delimiter: Option<u8>,
+    pub quoting: Quoting,
     /// Lines above the header.
-    pub skip: usize,
+    pub skip: Option<usize>,
     pub no_header: bool,
     pub nulls: Vec<String>,
     pub decimal: Option<Decimal>,

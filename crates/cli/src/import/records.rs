@@ -2,8 +2,8 @@
 //!
 //! It follows RFC 4180, with LF or CR LF line ends. It refuses malformed input with the line number: an unterminated
 //! quote, text after a closing quote, a field count that differs from the first record's, or a lone CR
-//! outside quotes. Blank lines are skipped if records have several fields. A [`CsvLayout`] allows padding and trailing
-//! delimiters.
+//! outside quotes. Lines that are blank, or have only delimiters, are skipped if records have several fields. A
+//! [`CsvLayout`] allows padding, trailing delimiters, CR line ends and text without quoting.
 //!
 //! The tests use the `csv` crate as an oracle. It cannot replace this parser: it does not report whether an empty field
 //! was quoted, which distinguishes NULL from the empty text, and it accepts an unterminated quote.
@@ -23,6 +23,8 @@ pub(crate) const LONGEST: usize = 64 << 20;
 /// No build of SQLite allows more columns.
 pub(crate) const MAX_FIELDS: usize = 32_767;
 pub(crate) const TOO_MANY_FIELDS: &str = "has more than 32,767 fields";
+const QUOTES: &str = "a quote inside a quoted field is written twice; if quotes are ordinary text in this file, \
+    give --quote none";
 
 /// What is wrong, and on which line.
 #[derive(Debug, PartialEq, Eq)]
@@ -61,6 +63,20 @@ pub(crate) struct CsvLayout {
     pub blanks: bool,
     /// A delimiter at the end of each line, as in `JAN;Oslo;`: no field follows it.
     pub closing: bool,
+    /// A CR alone ends a line.
+    pub returns: bool,
+    pub quoting: Quoting,
+}
+
+/// What a `"` at the start of a field means.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Quoting {
+    /// It encloses the field. But files with tabs or bars often have no quoting, so there it must not join whole rows.
+    #[default]
+    Assumed,
+    Confirmed,
+    /// It is text.
+    None,
 }
 
 #[derive(Debug, Default)]
@@ -95,9 +111,19 @@ impl CsvRecord {
             .map(move |&(end, quoted)| (&text[std::mem::replace(&mut start, end)..end], quoted))
     }
 
-    /// Nothing is on its line, or spaces.
+    /// Nothing is on its line but delimiters and spaces.
     fn is_blank(&self) -> bool {
-        matches!(self.ends[..], [(_, false)]) && self.text.trim_ascii().is_empty()
+        self.text.trim_ascii().is_empty() && self.ends.iter().all(|(_, quoted)| !quoted)
+    }
+
+    /// Whether each of its lines has enough fields to be a record of its own.
+    fn joins_rows(&self, delimiter: u8) -> bool {
+        let delimiter = char::from(delimiter).to_string();
+        let text = Vec::from_iter(self.fields().map(|(text, _)| text)).join(&delimiter);
+        let mut lines = text.split(['\r', '\n']).filter(|line| !line.is_empty());
+        self.len() > 1
+            && lines.clone().count() > 1
+            && lines.all(|line| line.split(&delimiter).count() >= self.len())
     }
 
     /// Drops the empty extra field that a trailing delimiter produces.
@@ -134,14 +160,17 @@ pub(crate) struct CsvParser<R> {
     layout: CsvLayout,
     line: u64,
     record: CsvRecord,
-    fields: Option<usize>,
+    /// How many fields each record must have. If it is not set, the first record decides.
+    pub fields: Option<usize>,
+    /// How many lines of only delimiters were skipped.
+    pub empty_rows: u64,
 }
 
 impl<R: BufRead> CsvParser<R> {
     /// `input` must be valid UTF-8, without a byte order mark.
     pub fn new(input: R, delimiter: u8) -> CsvParser<R> {
         let (layout, record) = Default::default();
-        CsvParser { input, delimiter, layout, line: 1, record, fields: None }
+        CsvParser { input, delimiter, layout, line: 1, record, fields: None, empty_rows: 0 }
     }
 
     pub fn with_layout(mut self, layout: CsvLayout) -> CsvParser<R> {
@@ -163,18 +192,40 @@ impl<R: BufRead> CsvParser<R> {
             if !(self.record.is_blank() && self.fields.is_none_or(|fields| fields > 1)) {
                 break;
             }
+            self.empty_rows += u64::from(self.record.len() > 1);
         }
         if self.layout.closing {
             self.record.trim(self.fields);
         }
+        let has_several_lines = self.line > self.record.line + u64::from(self.record.closed);
+        let may_lack_quoting =
+            self.layout.quoting == Quoting::Assumed && !b",; ".contains(&self.delimiter);
+        if has_several_lines && may_lack_quoting && self.record.joins_rows(self.delimiter) {
+            let what = "has a quote that would join several complete rows into one".into();
+            let hint = "--quote none reads quotes as ordinary text, and --quote double reads these lines as one row";
+            return Err(self.wrong(what, hint));
+        }
         let (found, expected) = (self.record.len(), self.fields);
         if *self.fields.get_or_insert(found) != found {
             let what = format!("has {found} fields, the first has {}", expected.unwrap_or(0));
-            let hint =
-                "is a delimiter inside a field not quoted? --skip skips a title above the names";
+            let hint = match self.record.ends.iter().any(|(_, quoted)| *quoted) {
+                true => {
+                    "is a delimiter inside a field not quoted? --quote none reads quotes as ordinary text, and \
+                         --skip skips a title above the names"
+                }
+                false => {
+                    "is a delimiter inside a field not quoted? --skip skips a title above the names"
+                }
+            };
             return Err(self.wrong(what, hint));
         }
         Ok(Some(&self.record))
+    }
+
+    /// The next record that is not blank, with any number of fields.
+    pub fn next_of_any_length(&mut self) -> Result<Option<&CsvRecord>, Malformed> {
+        self.fields = None;
+        self.next()
     }
 
     fn wrong(&self, what: String, hint: &'static str) -> Malformed {
@@ -202,10 +253,11 @@ impl<R: BufRead> CsvParser<R> {
             let mut done = None;
             for &byte in chunk {
                 used += 1;
-                match step(at, byte, self.delimiter, self.layout.blanks) {
+                let meaning = if self.layout.returns && byte == b'\r' { b'\n' } else { byte };
+                match step(at, meaning, self.delimiter, self.layout) {
                     ParserAction::Keep(next) => {
                         record.text.push(byte);
-                        (at, self.line) = (next, self.line + u64::from(byte == b'\n'));
+                        (at, self.line) = (next, self.line + u64::from(meaning == b'\n'));
                     }
                     ParserAction::Pass(next) => {
                         quoted |= next == ParserState::Quoted;
@@ -221,7 +273,7 @@ impl<R: BufRead> CsvParser<R> {
                         }
                     }
                     ParserAction::Record | ParserAction::Unexpected | ParserAction::LoneReturn => {
-                        done = Some(byte);
+                        done = Some(meaning);
                         break;
                     }
                 }
@@ -260,20 +312,17 @@ impl<R: BufRead> CsvParser<R> {
 
     fn endless(&self) -> Malformed {
         let what = "begins a record with a quote that does not end".into();
-        self.wrong(what, "a quote inside a quoted field is written twice")
+        self.wrong(what, QUOTES)
     }
 
     fn alone(&self) -> Malformed {
         let what = "has a CR that is not followed by LF".into();
-        self.wrong(
-            what,
-            "if all lines end with CR, convert them first: tr '\\r' '\\n' < FILE; a field that holds a CR is quoted",
-        )
+        self.wrong(what, "end all lines in the same way; a field that holds a CR is quoted")
     }
 
     fn strange(&self) -> Malformed {
         let what = "has text after a quoted field".into();
-        self.wrong(what, "a quote inside a quoted field is written twice")
+        self.wrong(what, QUOTES)
     }
 }
 
@@ -299,12 +348,15 @@ enum ParserAction {
 }
 
 #[inline(always)]
-fn step(at: ParserState, byte: u8, delimiter: u8, blanks: bool) -> ParserAction {
+fn step(at: ParserState, byte: u8, delimiter: u8, layout: CsvLayout) -> ParserAction {
+    let CsvLayout { blanks, quoting, .. } = layout;
     match (at, byte) {
         (ParserState::Quoted, b'"') => ParserAction::Pass(ParserState::Quote),
         (ParserState::Quoted, _) => ParserAction::Keep(ParserState::Quoted),
         (ParserState::Quote, b'"') => ParserAction::Keep(ParserState::Quoted),
-        (ParserState::Start, b'"') => ParserAction::Pass(ParserState::Quoted),
+        (ParserState::Start, b'"') if quoting != Quoting::None => {
+            ParserAction::Pass(ParserState::Quoted)
+        }
         (ParserState::Start, b' ') if blanks => ParserAction::Pass(ParserState::Start),
         (ParserState::Quote | ParserState::Behind, b' ') if blanks => {
             ParserAction::Pass(ParserState::Behind)
@@ -356,7 +408,7 @@ mod tests {
             ("a,b\n\n1,2", vec![vec!["a", "b"], vec!["1", "2"]]),
             ("  \na,b\n \t\n1,2\n", vec![vec!["a", "b"], vec!["1", "2"]]),
             ("x\n \n", vec![vec!["x"], vec![" "]]),
-            ("\"a\"\"b\",\"c\nd\"\r\n,\n", vec![vec!["a\"b", "c\nd"], vec!["", ""]]),
+            ("\"a\"\"b\",\"c\nd\"\r\n,\n", vec![vec!["a\"b", "c\nd"]]),
             ("\"a\r\",\"\"\r\n", vec![vec!["a\r", ""]]),
             ("a b,c\"d\n", vec![vec!["a b", "c\"d"]]),
             ("x\n\ny\n", vec![vec!["x"], vec![""], vec!["y"]]),
@@ -371,8 +423,11 @@ mod tests {
     #[test]
     fn what_stands_around_fields_belongs_to_none() {
         let read = |text: &str, blanks, closing| {
-            let mut records =
-                CsvParser::new(text.as_bytes(), b',').with_layout(CsvLayout { blanks, closing });
+            let mut records = CsvParser::new(text.as_bytes(), b',').with_layout(CsvLayout {
+                blanks,
+                closing,
+                ..CsvLayout::default()
+            });
             let mut out = Vec::new();
             while let Some(record) = records.next()? {
                 let fields: Vec<&str> = record.fields().map(|(text, _)| text).collect();
@@ -420,7 +475,10 @@ mod tests {
 
     #[test]
     fn a_record_is_refused_at_its_first_field_too_many() {
-        assert_eq!(all(",".repeat(MAX_FIELDS - 1).as_bytes()).unwrap()[0].len(), MAX_FIELDS);
+        assert_eq!(
+            all((",".repeat(MAX_FIELDS - 1) + "a").as_bytes()).unwrap()[0].len(),
+            MAX_FIELDS
+        );
         let mut endless = CsvParser::new(std::io::BufReader::new(std::io::repeat(b',')), b',');
         assert_eq!(endless.next().unwrap_err().what, TOO_MANY_FIELDS);
     }
@@ -431,6 +489,7 @@ mod tests {
         fn the_csv_crate_reads_the_same(rows in prop::collection::vec(
             prop::collection::vec("[a,\"\n\r é]{0,5}", 3), 0..8))
         {
+            prop_assume!(rows.iter().all(|row| !row.concat().trim_matches(' ').is_empty()));
             let mut writer = csv::Writer::from_writer(Vec::new());
             rows.iter().for_each(|row| writer.write_record(row).unwrap());
             let text = writer.into_inner().unwrap();

@@ -8,16 +8,17 @@ use std::io::BufRead;
 
 use syncline_base::change::ValueRef;
 use syncline_base::codes;
+use syncline_base::quantity::counted;
 use syncline_base::quoting::printable;
 
 use super::columns::{ColumnConverter, Destination, GuessedColumn, RowSource, check_names, same};
-use super::dialect::{check_is_csv, delimiter_of, layout_of, named_delimiter, skip_lines};
+use super::dialect::Dialect;
 use super::guess::{Guess, looks_like_data};
 use super::input::{Input, ReadProgress, Text, TextFile};
 use super::items::{InsertTarget, Packer};
-use super::kinds::ImportType;
+use super::kinds::{Decimal, ImportType};
 use super::options::{CsvOptions, TableOptions};
-use super::records::{CsvLayout, CsvParser, CsvRecord};
+use super::records::{CsvParser, CsvRecord};
 use crate::exit::{Exit, Failure};
 
 pub(crate) struct CsvSource {
@@ -32,24 +33,12 @@ pub(crate) struct CsvSource {
     meter: ReadProgress,
 }
 
-#[derive(Clone, Copy)]
-struct Dialect {
-    delimiter: u8,
-    layout: CsvLayout,
-    /// The lines that are skipped.
-    above: usize,
-}
-
-impl Dialect {
-    fn parser<R: BufRead>(self, text: R) -> CsvParser<R> {
-        CsvParser::new(text, self.delimiter).with_layout(self.layout).below(self.above)
-    }
-}
-
 /// The columns in the file's order, with what their values show.
 #[derive(Clone)]
 struct Survey {
     columns: Vec<String>,
+    /// The columns whose name in the file is empty or taken, each with that name.
+    renamed: Renamed,
     guesses: Vec<Guess>,
     /// A field of the header that looks like a value.
     odd_name: Option<String>,
@@ -64,6 +53,11 @@ impl Survey {
             _ => Guess::has_decimal_commas,
         };
         Some(&self.columns[self.guesses.iter().position(suggests)?])
+    }
+
+    /// A spreadsheet exports the empty columns beside a table, too.
+    fn is_margin(&self, column: usize) -> bool {
+        self.guesses[column].is_empty() && self.renamed.contains(&(column, String::new()))
     }
 
     /// Whether a value beyond the sample could change what a point means.
@@ -84,27 +78,13 @@ impl CsvSource {
         options: &CsvOptions,
         table: &TableOptions,
     ) -> Result<CsvSource, Failure> {
-        let named = named_delimiter(&input.sample);
-        let above = options.skip.max(usize::from(named.is_some()));
-        skip_lines(&mut input.sample, above);
-        let text = &input.sample[..];
-        if options.delimiter.is_none() && options.columns.is_empty() {
-            check_is_csv(text)?;
-        }
-        let delimiter = match options.delimiter.or(named) {
-            Some(delimiter) => delimiter,
-            None => delimiter_of(text, above)?,
-        };
-        let dialect =
-            Dialect { delimiter, layout: layout(text, delimiter, input.is_cut, options), above };
-        let sample = survey(dialect.parser(text), input.is_cut, options)?;
+        let dialect = Dialect::detect(&input.sample, input.is_cut, options)?;
+        dialect.skip_lines(&mut input.sample);
+        let sample = survey(&input.sample, dialect, input.is_cut, options)?;
         check_names(table, &Vec::from_iter(sample.columns.iter().map(String::as_str)))?;
 
         let (whole_file, meter) = (input.whole.take(), input.meter.clone());
-        let mut records = dialect.parser(input.into_text());
-        if !options.no_header {
-            records.next()?;
-        }
+        let records = rows(input.into_text(), dialect, sample.columns.len(), options)?;
         let options = options.clone();
         Ok(CsvSource { records, dialect, options, sample, whole: None, whole_file, meter })
     }
@@ -118,9 +98,31 @@ impl CsvSource {
         ))
     }
 
-    fn converters(&self, to: &Destination) -> Result<Vec<ColumnConverter>, Failure> {
-        let mut cells = Vec::new();
-        for (column, guess) in self.sample.columns.iter().zip(&self.sample.guesses) {
+    /// Whether a comma in this column is a decimal one, although no option says so. Spreadsheets use `;` where the comma is
+    /// taken. `1,250` could also be an integer, so it needs another column that leaves no doubt.
+    fn has_decimal_comma(&self, column: usize) -> bool {
+        let guesses = &self.sample.guesses;
+        let is_sure = |guess: &Guess| {
+            guess.has_decimal_commas() && guess.kind_with_comma() != ImportType::Text
+        };
+        let follows_others = || {
+            guesses[column].allows_decimal_commas()
+                && guesses.iter().any(is_sure)
+                && !guesses.iter().any(Guess::has_decimal_points)
+        };
+        self.dialect.delimiter == b';' && (guesses[column].has_decimal_commas() || follows_others())
+    }
+
+    /// The columns that are imported.
+    fn kept(&self) -> impl Iterator<Item = usize> {
+        (0..self.sample.columns.len()).filter(|index| !self.sample.is_margin(*index))
+    }
+
+    /// A converter for each field, except for the margins.
+    fn converters(&self, to: &Destination) -> Result<Vec<Option<ColumnConverter>>, Failure> {
+        let mut cells = Vec::from_iter(self.sample.columns.iter().map(|_| None));
+        for index in self.kept() {
+            let (column, guess) = (&self.sample.columns[index], &self.sample.guesses[index]);
             let Some(target) = to.columns.iter().find(|t| same(&t.name, column)) else {
                 return Err(Failure::new(
                     Exit::Usage,
@@ -135,7 +137,16 @@ impl CsvSource {
             let mut cell = to.converter(target);
             cell.decimal = self.options.decimal;
             cell.why_text = guess.note(&target.name);
-            cells.push(cell);
+            if self.has_decimal_comma(index) {
+                cell.has_decimal_comma = true;
+                // Beside `12,50`, the point in `2.500` separates thousands.
+                cell.decimal = guess.has_decimal_commas().then_some(Decimal::Comma);
+                cell.why_text = (guess.kind_with_comma() == ImportType::Text).then(|| {
+                    format!("{column}: its numbers stay text, since not every value is a number with a decimal comma; \
+                             --null reads a text such as n/a as NULL")
+                }).filter(|_| guess.has_decimal_commas());
+            }
+            cells[index] = Some(cell);
         }
         Ok(cells)
     }
@@ -153,13 +164,39 @@ impl CsvSource {
         ))
     }
 
-    fn notes(&self, cells: &[ColumnConverter]) -> Vec<String> {
-        let header = self.sample.odd_name.iter().map(|name| {
+    fn notes(&self, cells: &[Option<ColumnConverter>]) -> Vec<String> {
+        let Dialect { above, titles, .. } = self.dialect;
+        let mut notes = Vec::new();
+        if titles > 0 {
+            let lines = counted(titles, "line");
+            notes.push(format!(
+                "skipped {lines} above line {} as a title or comments; --skip sets another number",
+                above + 1
+            ));
+        }
+        notes.extend(self.sample.odd_name.iter().map(|name| {
             format!("the first line was read as column names, but {name:?} looks like a value; --no-header imports that line too")
-        });
-        let on_column =
-            |(index, cell)| self.note_on_point(index, cell).or_else(|| ColumnConverter::note(cell));
-        header.chain(cells.iter().enumerate().filter_map(on_column)).collect()
+        }));
+        for (index, written) in self.sample.renamed.iter().filter(|it| cells[it.0].is_some()) {
+            let why = if written.is_empty() { "has no name" } else { "repeats a name" };
+            let name = printable(&self.sample.columns[*index]);
+            notes.push(format!(
+                "column {} {why}, and is called {name}; --columns gives other names",
+                index + 1
+            ));
+        }
+        for (index, cell) in cells.iter().enumerate() {
+            notes.extend(
+                cell.as_ref().and_then(|it| self.note_on_point(index, it).or_else(|| it.note())),
+            );
+        }
+        if self.records.empty_rows > 0 {
+            notes.push(format!(
+                "skipped {} with only delimiters",
+                counted(self.records.empty_rows as usize, "line")
+            ));
+        }
+        notes
     }
 }
 
@@ -170,11 +207,9 @@ impl RowSource for CsvSource {
         {
             announce();
             let mut input = Input::open(file)?;
-            skip_lines(&mut input.sample, self.dialect.above);
-            let mut records = self.dialect.parser(input.into_text());
-            if !self.options.no_header {
-                records.next()?;
-            }
+            self.dialect.skip_lines(&mut input.sample);
+            let mut records =
+                rows(input.into_text(), self.dialect, self.sample.columns.len(), &self.options)?;
             let whole = self.whole.insert(self.sample.clone());
             // A malformed line ends the survey, as it will end the import.
             while let Ok(Some(record)) = records.next() {
@@ -182,12 +217,14 @@ impl RowSource for CsvSource {
             }
         }
         let mut columns = Vec::new();
-        for (index, (name, guess)) in
-            self.sample.columns.iter().zip(&self.sample.guesses).enumerate()
-        {
-            let kind =
-                if self.ambiguity(index).is_some() { ImportType::Text } else { guess.kind() };
-            columns.push((name.clone(), kind.declared()));
+        for index in self.kept() {
+            let guess = &self.sample.guesses[index];
+            let kind = match self.ambiguity(index) {
+                Some(_) => ImportType::Text,
+                None if self.has_decimal_comma(index) => guess.kind_with_comma(),
+                None => guess.kind(),
+            };
+            columns.push((self.sample.columns[index].clone(), kind.declared()));
         }
         Ok(columns)
     }
@@ -198,17 +235,25 @@ impl RowSource for CsvSource {
         packer: &mut Packer,
     ) -> Result<Vec<String>, Failure> {
         let mut cells = self.converters(to)?;
-        let names = Vec::from_iter(cells.iter().map(|cell| cell.column.clone()));
+        let names = Vec::from_iter(cells.iter().flatten().map(|cell| cell.column.clone()));
         let goal = InsertTarget::new(&to.table, &names, "line");
         // Without a survey of the whole file, a doubtful point may come later.
         let watches_points = self.whole.is_none() && self.sample.is_undecided(&self.options);
-        let mut blank = None;
         while let Some(record) = self.records.next()? {
-            if record.len() != cells.len() {
-                return Err(not_as_named(record.line, record.len(), cells.len()));
-            }
             let mut values = Vec::with_capacity(cells.len());
             for ((text, quoted), cell) in record.fields().zip(&mut cells) {
+                let Some(cell) = cell else {
+                    if is_null(text, quoted, &self.options.nulls) {
+                        continue;
+                    }
+                    let message = format!(
+                        "line {} has the first value of a column without a name",
+                        record.line
+                    );
+                    let hint =
+                        "name that column in the file or with --columns, and start the import over";
+                    return Err(Failure::new(Exit::No, codes::IMPORT_COLUMNS, &message, hint));
+                };
                 values.push(match is_null(text, quoted, &self.options.nulls) {
                     true if cell.is_rowid => return Err(cell.no_key(record.line)),
                     true => ValueRef::Null,
@@ -218,17 +263,10 @@ impl RowSource for CsvSource {
             if watches_points {
                 self.sample.watch_separators(record);
             }
-            if values.iter().all(|value| matches!(value, ValueRef::Null)) {
-                blank.get_or_insert((0, record.line)).0 += 1;
-            }
             self.meter.advance(record.size());
             packer.row(&goal, &values, record.line)?;
         }
-        // Spreadsheets write such rows below a table. A NULL in each column may be meant, too.
-        let blank = blank.map(|(rows, first): (u64, u64)| {
-            format!("{rows} rows have no value at all, the first on line {first}")
-        });
-        Ok(self.notes(&cells).into_iter().chain(blank).collect())
+        Ok(self.notes(&cells))
     }
 }
 
@@ -236,100 +274,111 @@ fn is_null(text: &str, quoted: bool, nulls: &[String]) -> bool {
     !quoted && text.is_empty() || nulls.iter().any(|null| null == text)
 }
 
-/// Detects the layout. Without a header, a trailing empty field may be a real column.
-fn layout(sample: &[u8], delimiter: u8, cut: bool, reading: &CsvOptions) -> CsvLayout {
-    let layout = layout_of(sample, delimiter, cut);
-    let closing = layout.closing
-        && match reading.columns.len() {
-            0 => !reading.no_header,
-            named => {
-                let first = CsvParser::new(sample, delimiter)
-                    .with_layout(layout)
-                    .next()
-                    .map(|r| r.map(|r| r.len()));
-                first == Ok(Some(named))
-            }
-        };
-    CsvLayout { closing, ..layout }
+/// A parser for the records below the header.
+fn rows<R: BufRead>(
+    text: R,
+    dialect: Dialect,
+    fields: usize,
+    options: &CsvOptions,
+) -> Result<CsvParser<R>, Failure> {
+    let mut records = dialect.parser(text);
+    if !options.no_header {
+        records.next()?;
+    }
+    records.fields = Some(fields);
+    Ok(records)
 }
 
 /// Infers column names and types. A text that is `cut` may end anywhere.
 fn survey(
-    mut records: CsvParser<impl BufRead>,
+    text: &[u8],
+    dialect: Dialect,
     cut: bool,
-    reading: &CsvOptions,
+    options: &CsvOptions,
 ) -> Result<Survey, Failure> {
-    let mut odd_name = None;
-    let mut names: Option<Vec<String>> = None;
-    let mut guesses: Vec<Guess> = Vec::new();
+    let mut records = dialect.parser(text);
+    let Some(first) = records.next()?.filter(|record| record.closed || !cut) else {
+        let hint = "name a file that has a first line";
+        return Err(Failure::new(
+            Exit::Usage,
+            codes::IMPORT_MALFORMED,
+            "there is nothing in it",
+            hint,
+        ));
+    };
+    let name = |(text, _): (&str, bool)| {
+        if options.no_header { String::new() } else { text.trim().to_owned() }
+    };
+    let mut written = Vec::from_iter(first.fields().map(name));
+    let odd_name = written.iter().find(|text| looks_like_data(text)).map(|text| printable(text));
+    // R's `write.table` has no field above the rows' names. It quotes them, and the columns' names.
+    let is_quoted = !options.no_header && first.fields().all(|(_, quoted)| quoted);
+    let has_row_name = |row: &CsvRecord| {
+        row.len() == written.len() + 1 && row.fields().next().is_some_and(|it| it.1)
+    };
+    let mut is_from_r =
+        || records.next_of_any_length().is_ok_and(|row| row.is_some_and(has_row_name));
+    if is_quoted && !dialect.layout.closing && is_from_r() {
+        written.insert(0, String::new());
+    }
+    let (columns, renamed) = names(written, options)?;
+
+    let mut guesses = vec![Guess::default(); columns.len()];
+    let mut records = rows(text, dialect, columns.len(), options)?;
     loop {
         let record = match records.next() {
             Ok(Some(record)) if record.closed || !cut => record,
             Ok(_) => break,
             // A truncated record may look malformed. The full read reports real errors.
-            Err(_) if cut && names.is_some() => break,
+            Err(_) if cut => break,
             Err(wrong) => return Err(wrong.into()),
         };
-        if names.is_none() {
-            names = Some(first_names(record, reading)?);
-            guesses.resize(record.len(), Guess::default());
-            if !reading.no_header {
-                let mut fields = record.fields().map(|(text, _)| text);
-                odd_name = fields.find(|text| looks_like_data(text)).map(printable);
-                continue;
-            }
-        }
         for ((text, quoted), guess) in record.fields().zip(&mut guesses) {
-            if !is_null(text, quoted, &reading.nulls) {
-                guess.see(text, record.line, reading.decimal);
+            if !is_null(text, quoted, &options.nulls) {
+                guess.see(text, record.line, options.decimal);
             }
         }
     }
-    let names = names.ok_or_else(|| {
-        Failure::new(
-            Exit::Usage,
-            codes::IMPORT_MALFORMED,
-            "there is nothing in it",
-            "name a file that has a first line",
-        )
-    })?;
-    Ok(Survey { columns: names, guesses, odd_name })
+    Ok(Survey { columns, renamed, guesses, odd_name })
 }
 
-/// The columns' names: given, on the first line, or numbered.
-fn first_names(record: &CsvRecord, reading: &CsvOptions) -> Result<Vec<String>, Failure> {
-    let names: Vec<String> = match (&reading.columns[..], reading.no_header) {
-        ([], false) => record.fields().map(|(name, _)| name.trim().to_owned()).collect(),
-        ([], true) => (1..=record.len()).map(|n| format!("c{n}")).collect(),
-        (given, _) => given.to_vec(),
+type Renamed = Vec<(usize, String)>;
+
+/// The columns' names: given, `written` on the first line, or numbered.
+fn names(written: Vec<String>, options: &CsvOptions) -> Result<(Vec<String>, Renamed), Failure> {
+    let refuse = |message: String| {
+        let hint = "--columns A,B,… gives names in the file's order; --skip 1 skips a title above them; \
+                    --no-header reads the first line as data";
+        Err(Failure::new(Exit::Usage, codes::IMPORT_COLUMNS, &message, hint))
     };
-    let hint = "--columns A,B,… gives names in the file's order; --skip 1 skips a title above them; \
-                --no-header reads the first line as data";
-    if names.len() != record.len() {
-        let message = format!("{} columns are named, the file has {}", names.len(), record.len());
-        return Err(Failure::new(Exit::Usage, codes::IMPORT_COLUMNS, &message, hint));
+    let given = &options.columns;
+    if !given.is_empty() && given.len() != written.len() {
+        return refuse(format!(
+            "{} columns are named, the file has {}",
+            given.len(),
+            written.len()
+        ));
     }
-    let mut taken = HashSet::new();
-    for (i, name) in names.iter().enumerate() {
-        if name.is_empty() {
-            return Err(Failure::new(
-                Exit::Usage,
-                codes::IMPORT_COLUMNS,
-                &format!("column {} has no name", i + 1),
-                hint,
-            ));
-        }
-        if !taken.insert(name.to_ascii_lowercase()) {
-            let message = format!("two columns are named {}", printable(name));
-            return Err(Failure::new(Exit::Usage, codes::IMPORT_COLUMNS, &message, hint));
-        }
+    let mut names = if given.is_empty() { written } else { given.clone() };
+    let mut taken = HashSet::from([String::new()]);
+    let unfit = Vec::from_iter(
+        (0..names.len()).filter(|at| !taken.insert(names[*at].to_ascii_lowercase())),
+    );
+    if let Some(at) = unfit.first().filter(|_| !given.is_empty()) {
+        return refuse(format!("--columns gives column {} an empty or repeated name", at + 1));
     }
-    Ok(names)
-}
-
-fn not_as_named(line: u64, found: usize, named: usize) -> Failure {
-    let message = format!("line {line} has {found} fields, {named} columns are named");
-    Failure::new(Exit::Usage, codes::IMPORT_MALFORMED, &message, "")
+    let mut renamed = Vec::new();
+    for at in unfit {
+        let mut name =
+            if names[at].is_empty() { format!("c{}", at + 1) } else { names[at].clone() };
+        let (stem, mut number) = (name.clone(), 1);
+        while !taken.insert(name.to_ascii_lowercase()) {
+            number += 1;
+            name = format!("{stem}_{number}");
+        }
+        renamed.push((at, std::mem::replace(&mut names[at], name)));
+    }
+    Ok((names, if options.no_header { Vec::new() } else { renamed }))
 }
 
 #[cfg(test)]
@@ -351,7 +400,7 @@ mod tests {
         let rows = row.repeat(SAMPLE as usize / row.len() + 2);
         for (before, skip) in [("", 0), ("\u{feff}", 0), ("A title\n", 1)] {
             std::fs::write(&path, format!("{before}a,b,c\n{rows}")).unwrap();
-            let sheet = open(&path, &CsvOptions { skip, ..CsvOptions::default() });
+            let sheet = open(&path, &CsvOptions { skip: Some(skip), ..CsvOptions::default() });
             assert_eq!(sheet.sample.columns, ["a", "b", "c"], "{before:?}");
         }
     }

@@ -8,7 +8,7 @@ use syncline_base::quoting;
 
 use super::super::target::TargetArgs;
 use crate::config::units;
-use crate::import::{CsvOptions, Decimal, TableOptions};
+use crate::import::{CsvOptions, Decimal, Quoting, TableOptions};
 
 #[derive(Debug, Args)]
 #[group(skip)]
@@ -21,7 +21,7 @@ pub struct ImportArgs {
     pub csv: Option<PathBuf>,
     /// The objects in this file of JSON Lines or with a JSON array, `-` for standard input; gzip is recognised.
     #[arg(long, value_name = "FILE", requires = "table")]
-    #[arg(conflicts_with_all = ["delimiter", "skip", "no_header", "null", "decimal", "columns", "exclude"])]
+    #[arg(conflicts_with_all = ["delimiter", "quote", "skip", "no_header", "null", "decimal", "columns", "exclude"])]
     pub jsonl: Option<PathBuf>,
     /// Tables, indexes, views and triggers of this SQLite file, with all rows.
     #[arg(long, value_name = "FILE", conflicts_with = "table")]
@@ -52,16 +52,19 @@ pub struct CsvArgs {
     /// The field delimiter: a character, or `tab`; detected if not given.
     #[arg(long, value_name = "CHAR", value_parser = delimiter, conflicts_with = "sqlite")]
     pub delimiter: Option<u8>,
-    /// How many lines to skip before the header, such as a title.
-    #[arg(long, value_name = "LINES", default_value_t = 0, conflicts_with = "sqlite")]
-    pub skip: usize,
+    /// `none` reads quotation marks as ordinary text; `double` confirms that they enclose fields.
+    #[arg(long, value_name = "KIND", value_parser = quote, conflicts_with = "sqlite")]
+    pub quote: Option<Quoting>,
+    /// How many lines to skip before the header, such as a title; detected if not given.
+    #[arg(long, value_name = "LINES", conflicts_with = "sqlite")]
+    pub skip: Option<usize>,
     /// The first line holds values, not names.
     #[arg(long, conflicts_with = "sqlite")]
     pub no_header: bool,
     /// Reads this text as NULL, like an unquoted empty field. May be given several times.
     #[arg(long, value_name = "TEXT", conflicts_with = "sqlite")]
     pub null: Vec<String>,
-    /// The decimal separator: `,` reads 1.234,50 and `.` reads 1,234.50. Without it, such numbers stay text.
+    /// The decimal separator: `,` reads 1.234,50 and `.` reads 1,234.50. Without it, only an unambiguous comma between semicolons is read.
     #[arg(long, value_name = "CHAR", value_parser = decimal, conflicts_with = "sqlite")]
     pub decimal: Option<Decimal>,
     /// Types of columns, in place of those that the values suggest: zip=TEXT,price=REAL.
@@ -79,6 +82,7 @@ impl CsvArgs {
     pub(super) fn csv(&self) -> CsvOptions {
         CsvOptions {
             delimiter: self.delimiter,
+            quoting: self.quote.unwrap_or_default(),
             skip: self.skip,
             no_header: self.no_header,
             nulls: self.null.clone(),
@@ -111,6 +115,14 @@ fn delimiter(text: &str) -> Result<u8, String> {
         b"tab" | b"\\t" => Ok(b'\t'),
         [byte] if byte.is_ascii() && !matches!(byte, b'"' | b'\n' | b'\r') => Ok(*byte),
         _ => Err("write one ASCII character, or tab".into()),
+    }
+}
+
+fn quote(text: &str) -> Result<Quoting, String> {
+    match text {
+        "none" => Ok(Quoting::None),
+        "double" | "\"" => Ok(Quoting::Confirmed),
+        _ => Err("write none or double".into()),
     }
 }
 

@@ -53,7 +53,7 @@ pub(crate) fn run(arguments: &ShellArgs) -> Outcome {
         match &arguments.command {
             Some(text) => shell.lines(whole_lines(text.as_bytes()), false).await,
             None if std::io::stdin().is_terminal() => shell.interact().await,
-            None => shell.lines(whole_lines(std::io::stdin().lock()), true).await,
+            None => shell.piped_script().await,
         }
     })
 }
@@ -75,6 +75,32 @@ enum CommandResult {
 }
 
 impl ShellSession {
+    /// A dump can exceed a transaction's limits, or write to SQLite's own tables. Its user then needs another way.
+    async fn piped_script(&mut self) -> Outcome {
+        const HINT: &str = "  hint: to load a dump that fails here, run `sqlite3 dump.db < FILE`, and then \
+                            `syncline import URL --sqlite dump.db`";
+        let mut start = String::new();
+        let lines = whole_lines(std::io::stdin().lock()).zip(0..).map(|(line, at)| {
+            if let (Ok(line), 0..2) = (&line, at) {
+                start.extend(line.split_whitespace().take(4));
+            }
+            line
+        });
+        let mut outcome = self.lines(lines, true).await;
+        // As SQLite's shell, ours, and Python's `iterdump` begin.
+        let starts = ["PRAGMAforeign_keys=OFF;BEGINTRANSACTION;", "BEGINTRANSACTION;CREATE"];
+        if starts.iter().any(|it| start.starts_with(it)) {
+            match &mut outcome {
+                Ok(Exit::No) => note(HINT),
+                Err(failure) if !failure.text.contains(codes::TRANSACTION_OPEN) => {
+                    failure.text += &format!("\n{HINT}")
+                }
+                _ => {}
+            }
+        }
+        outcome
+    }
+
     /// Runs lines to their end or to the first error, which names its line if `numbered`. The last
     /// statement needs no `;`.
     async fn lines(
