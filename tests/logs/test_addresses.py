@@ -108,6 +108,8 @@ def test_mysql_takes_client_certificates_and_verify_ca(scene, engine):
     assert_follows(scene, a, f"{url}&ssl-mode=VERIFY_CA&ssl-ca={at}/ca.crt")
     assert_refused(scene, f"{url}&sslmode=verify-full&sslrootcert={at}/ca.crt")
     assert_refused(scene, f"{url}&sslmode=verify-ca&sslrootcert={at}/stranger.crt")
+    assert "no-verify" in assert_refused(scene, f"{url}&sslmode=verify-full")
+    assert_follows(scene, a, f"{url}&sslmode=no-verify")
     assert "allowAllFiles" in assert_refused(scene, f"{url}&allowAllFiles=true")
 
 
@@ -118,6 +120,67 @@ def test_the_url_of_an_orm_chooses_the_schema(scene):
     a.sql('INSERT INTO "App".t VALUES (2)')
     wait_until("the rows have arrived", lambda: b.tables() and b.rows("moved.t") == [(1,), (2,)])
     assert "service" in assert_refused(scene, f"{a}?service=shop")
+
+
+@each(("postgres", "postgresql+psycopg"), ("mariadb", "mysql2"), ("mariadb", "mysql+pymysql"))
+def test_the_scheme_may_name_a_driver(scene, engine, scheme):
+    a = scene.database(engine, TABLE, ROW)
+    assert_follows(scene, a, a.url.replace(a.server.scheme, scheme, 1))
+    wrong = a.url_as("nobody", "hunter2").replace(a.server.scheme, scheme, 1)
+    assert "hunter2" not in assert_refused(scene, wrong)
+
+
+def test_mysql_pwd_supplies_only_a_missing_password(scene):
+    a = scene.database("mariadb", TABLE, ROW)
+    a.sql(f"CREATE USER {a.name} IDENTIFIED BY 'p:w'", f"GRANT ALL ON *.* TO {a.name}")
+    assert_follows(scene, a, a.url_as(a.name), {"MYSQL_PWD": "p:w"})
+    assert_follows(scene, a, a.url_as(a.name, "p:w"), {"MYSQL_PWD": "wrong"})
+
+
+def test_a_schema_that_a_lacks_is_refused(scene):
+    a, b = scene.database("postgres", TABLE, ROW), scene.database("sqlite")
+    for command in (["diff"], ["sync", "--create"], ["sync", "--create", "--log"]):
+        assert "schema does not exist" in scene.run(*command, f"{a}?schema=typo", b, code=2).stderr
+    assert not b.tables()
+
+
+def test_different_search_paths_do_not_pair_the_wrong_tables(scene):
+    a, b = (scene.database("postgres", f"CREATE SCHEMA app {TABLE}") for _ in range(2))
+    a.sql("INSERT INTO app.t VALUES (1)", f"ALTER DATABASE {a.name} SET search_path = app")
+    b.sql(TABLE, "INSERT INTO t VALUES (7)")
+    for sides in ((a, b), (a, scene.gateway(b).url), (b, a)):
+        for command in (["diff"], ["sync"], ["sync", "--log", "--tables", "t"]):
+            assert "search_path" in scene.run(*command, *sides, code=2).stderr
+    scene.run("sync", a, f"{b}?schema=app")
+    assert (b.rows("app.t"), b.rows("public.t")) == ([(1,)], [(7,)])
+    scene.run("sync", a, b, "--exclude", "app.t", "--yes")
+    assert b.rows("public.t") == [(1,)]
+
+
+SALARIES = "CREATE SCHEMA hr CREATE TABLE salaries (id int PRIMARY KEY)"
+
+
+def test_an_excluded_table_is_not_copied_for_lack_of_its_schema(scene):
+    a, b = scene.database("postgres", TABLE, SALARIES), scene.database("sqlite")
+    gateway = ["gateway", a, "--listen", f"127.0.0.1:{scene.port()}"]
+    for name in ("salaries", "salary", "hr", "hr.*", "hr.salarie"):
+        for command in (["sync", a, b, "--create"], ["sync", a, b, "--create", "--log"], gateway):
+            assert "hr.salaries would be" in scene.run(*command, "--exclude", name, code=2).stderr
+    assert "hr.salaries would be hidden" in scene.run(*gateway, "--tables", "t,salaries", code=2).stderr
+    b.sql("CREATE TABLE salaries (id int PRIMARY KEY)")
+    scene.run("sync", a, b, "--create", "--exclude", "salaries", code=2)
+    assert b.tables() == ["salaries"]
+
+
+def test_an_excluded_table_that_appears_later_is_not_copied(scene):
+    a, direct, served = scene.database("postgres", TABLE), scene.database("sqlite"), scene.database("sqlite")
+    gateway = scene.gateway(a, "--exclude", "salaries")
+    sync = scene.follow(a, direct, "--create", "--exclude", "salaries")
+    sync.wait_for('"following"')
+    a.sql(SALARIES, "INSERT INTO hr.salaries VALUES (1)")
+    sync.wait_for("hr.salaries would be written")
+    scene.run("sync", gateway.url, served, "--create")
+    assert direct.tables() == served.tables() == ["t"]
 
 
 @each("postgres", "mariadb")

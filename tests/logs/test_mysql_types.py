@@ -6,7 +6,7 @@ import shutil
 import subprocess
 from decimal import Decimal
 
-from harness import MYSQLS, each
+from harness import MYSQLS, Skipped, each
 
 
 def exactly(printed, stored):
@@ -163,6 +163,23 @@ def test_every_type_arrives_as_the_client_prints_it(scene, engine):
         sync.compared.clear()
         assert not sync.settle().compared
     assert_arrived(a, *copies)
+
+
+@each(*MYSQLS)
+def test_vectors_are_inserted_and_updated(scene, engine):
+    a, b = scene.database(engine), scene.database(engine)
+    if a.server.version < (11 if a.server.is_maria else 9):
+        raise Skipped("this server has no VECTOR")
+    vector = "vec_fromtext" if a.server.is_maria else "to_vector"
+    a.sql("CREATE TABLE t (id int PRIMARY KEY, v vector(2) NOT NULL, w vector(1))")
+    a.sql("INSERT INTO t VALUES " + ", ".join(f"({n}, {vector}('[{n}, -0.1]'), NULL)" for n in range(60)))
+    scene.run("sync", a, b, "--create")
+    a.sql(f"UPDATE t SET v = {vector}('[2, 3e9]'), w = {vector}('[2]')")
+    scene.run("sync", a, b)
+    sync = scene.step(a, b, check=False).settle()
+    a.sql(f"UPDATE t SET v = {vector}('[0.3, 0]') WHERE id = 1")
+    sync.settle()
+    assert printed(a, ["v", "w"]) == printed(b, ["v", "w"])
 
 
 def test_the_list_has_the_types_of_all_plugins(scene):

@@ -6,13 +6,26 @@ const MIN_LETTERS: usize = 4;
 /// Whether somebody who wrote `written` probably meant the table `name`.
 ///
 /// That is so if one letter is wrong, missing, surplus or misplaced, if one name is the plural of the other, or if the name
-/// comes with quotes, spaces or the default schema. Names with different digits, such as `log_2023` and `log_2024`, are members of a series.
-/// A list with the wrong separator is a near miss of each table in it.
+/// comes with quotes or spaces, or only one has a schema. Names with different digits, such as `log_2023` and `log_2024`, are members of a series.
+/// A list with the wrong separator, a schema, or a pattern such as `hr.*`, is a near miss of each table in it.
 pub fn is_near_miss(written: &str, name: &str) -> bool {
     if written.split([' ', ';']).any(|item| bare(item) == bare(name)) {
         return true;
     }
     let (written, name) = (bare(written), bare(name));
+    if written.strip_suffix(['*', '%']).is_some_and(|start| name.starts_with(start)) {
+        return true;
+    }
+    // As `hr_salaries` for `hr.salaries`.
+    if distance(&written, &name) == 1 && written.contains('.') != name.contains('.') {
+        return true;
+    }
+    let (written, name) = match (written.split_once('.'), name.split_once('.')) {
+        (None, Some((schema, _))) if schema == written => return true,
+        (None, Some((_, table))) => (written, table.to_owned()),
+        (Some((_, table)), None) => (table.to_owned(), name),
+        _ => (written, name),
+    };
     let digits = |text: &str| text.chars().filter(char::is_ascii_digit).collect::<String>();
     let letters = |text: &str| {
         let mut letters: Vec<char> = text.chars().collect();

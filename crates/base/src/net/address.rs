@@ -56,7 +56,18 @@ impl<'a> Address<'a> {
     }
 
     pub fn is_postgres(&self) -> bool {
-        self.has_scheme(&["postgres", "postgresql"])
+        self.has_dialect(&["postgres", "postgresql", "postgis", "pgsql"])
+    }
+
+    pub fn is_mysql(&self) -> bool {
+        self.has_dialect(&["mysql", "mariadb", "mysql2", "trilogy"])
+    }
+
+    /// ORMs may add their driver to the scheme, as in `postgresql+psycopg`.
+    fn has_dialect(&self, dialects: &[&str]) -> bool {
+        let is_name = |it: &&str| it.chars().all(|c| c.is_ascii_alphanumeric() || "+_".contains(c));
+        let dialect = self.scheme.filter(is_name).and_then(|scheme| scheme.split('+').next());
+        dialect.is_some_and(|dialect| dialects.contains(&dialect))
     }
 
     /// Whether it has a login, or would have one if a `?` were a part of the password.

@@ -5,12 +5,16 @@
 //! | not given, this machine | no | |
 //! | not given, another machine | yes | yes |
 //! | `disable` | no | |
+//! | `no-verify` | yes | no |
 //! | `require` | yes | yes, but on this machine |
 //! | `verify-ca` | yes | the certificate, against `sslrootcert` alone |
 //! | `verify-full` | yes | yes |
 //!
 //! The words are those of PostgreSQL's URLs. `sslrootcert` names a file of certificates to trust besides those
 //! that the driver brings. MySQL's own words, such as `ssl-mode=VERIFY_CA&ssl-ca=FILE`, mean the same.
+//! Since 11.4, MariaDB makes a new certificate in memory at each start, which only `no-verify` can accept.
+//!
+//! `MYSQL_PWD` supplies a password that the URL lacks.
 //!
 //! Left out: Unix sockets, and TLS that is used only if the server offers it.
 
@@ -92,6 +96,9 @@ impl UrlParameters {
                     let count = value.parse::<u32>().map_err(|_| refused())?;
                     read.connect_timeout = (count > 0).then(|| unit(count.into()));
                 }
+                ("tls", "skip-verify") | ("sslaccept", "accept_invalid_certs") => {
+                    _ = read.mode.get_or_insert("no-verify".into())
+                }
                 ("sslaccept", "strict") => {}
                 (other, _) if url::is_listed(IGNORED, other) => {}
                 _ => return Err(refused()),
@@ -125,7 +132,7 @@ impl MysqlPlace {
     /// Reads a URL.
     pub fn read(url: &str) -> Result<MysqlPlace> {
         let address = Address::new(url);
-        if !address.has_scheme(&["mysql", "mariadb"]) {
+        if !address.is_mysql() {
             return Err(invalid_url("it must begin with mysql:// or mariadb://"));
         }
         if address.login.is_some_and(|login| login.contains('@')) {
@@ -151,7 +158,10 @@ impl MysqlPlace {
             .map(|(certificate, key)| ClientIdentity::new(certificate.into(), key.into()));
         let tls = encryption(mode.as_deref(), url::is_here(options.ip_or_hostname()), roots)?
             .map(|tls| tls.with_client_identity(for_driver));
+        let password =
+            options.pass().map(str::to_owned).or_else(|| std::env::var("MYSQL_PWD").ok());
         let options = OptsBuilder::from_opts(options)
+            .pass(password)
             .ssl_opts(tls)
             .prefer_socket(false)
             .client_found_rows(true)
@@ -239,6 +249,10 @@ fn encryption(mode: Option<&str>, here: bool, roots: Option<PathBuf>) -> Result<
     Ok(match mode {
         None | Some("prefer" | "preferred") if here => None,
         Some("disable" | "disabled") => None,
+        Some("no-verify") if has_roots => {
+            return Err(invalid_url("sslmode=no-verify would ignore sslrootcert"));
+        }
+        Some("no-verify") => Some(checked.with_danger_accept_invalid_certs(true)),
         Some("require" | "required") if here => {
             Some(checked.with_danger_accept_invalid_certs(true))
         }
@@ -259,7 +273,7 @@ fn encryption(mode: Option<&str>, here: bool, roots: Option<PathBuf>) -> Result<
                 .with_danger_tls_hostname_override(Some(ANY_NAME)),
         ),
         Some(other) => {
-            let known = "disable, require, verify-ca and verify-full";
+            let known = "disable, no-verify, require, verify-ca and verify-full";
             return Err(invalid_url(format_args!("sslmode may be {known}, not {other:?}")));
         }
     })
@@ -314,6 +328,8 @@ mod tests {
             ("mysql://u@db.example/x", true, true),
             ("mariadb://u@db.example/x?sslmode=require", true, true),
             ("mysql://u@db.example/x?sslmode=disable", false, false),
+            ("mysql2://u@db.example/x?sslmode=no-verify", true, false),
+            ("mysql+pymysql://u@db.example/x?tls=skip-verify", true, false),
             ("mysql://u@127.0.0.1/x", false, false),
             ("mysql://u@[::1]/x?sslmode=verify-full", true, true),
             ("mysql://u@localhost/x?sslmode=require", true, false),

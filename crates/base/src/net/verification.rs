@@ -20,7 +20,7 @@ use super::trust;
     allow(dead_code, reason = "only PostgreSQL has every choice")
 )]
 pub enum Verification {
-    /// Nothing: it is on this machine.
+    /// Nothing: it is on this machine, or the user has asked for that.
     Nothing,
     Certificate,
     /// Its certificate, and that it is for this name.

@@ -23,6 +23,11 @@ impl DatabaseIdentity {
         }
     }
 
+    /// The name is empty if `search_path` has no schema that exists.
+    pub(crate) fn has_first_schema(&self, name: &str) -> bool {
+        self.schema == xxh3_64(name.as_bytes())
+    }
+
     /// The creation time tells apart the files of two machines that have the same [`boot_id`].
     pub fn of_file(path: impl AsRef<Path>) -> Option<DatabaseIdentity> {
         let file = std::fs::metadata(path).ok()?;

@@ -405,6 +405,11 @@ pub trait Endpoint: Send {
         Ok(Vec::from_iter(identity))
     }
 
+    /// Whether the user has chosen PostgreSQL's `search_path` in the address.
+    fn url_names_schema(&self) -> bool {
+        false
+    }
+
     /// A warning if the snapshot blocks other programs.
     fn snapshot_warning(&mut self) -> Result<Option<String>> {
         Ok(None)

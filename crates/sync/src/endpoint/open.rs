@@ -24,20 +24,29 @@ pub fn open(address: &str, access: Access) -> Result<Box<dyn Endpoint>> {
         }
         return Ok(Box::new(SqliteEndpoint::open(Path::new(path), access)?));
     }
-    match address.split_once(':').map_or("", |(scheme, _)| scheme) {
+    match scheme_of(address) {
         #[cfg(feature = "postgres")]
-        "postgres" | "postgresql" => {
-            Ok(Box::new(super::postgres::PostgresEndpoint::open(address, access)?))
-        }
+        "postgres" => Ok(Box::new(super::postgres::PostgresEndpoint::open(address, access)?)),
         #[cfg(not(feature = "postgres"))]
-        "postgres" | "postgresql" => Err(left_out("postgres")),
+        "postgres" => Err(left_out("postgres")),
         #[cfg(feature = "mysql")]
-        "mysql" | "mariadb" => Ok(Box::new(super::mysql::MysqlEndpoint::open(address, access)?)),
+        "mysql" => Ok(Box::new(super::mysql::MysqlEndpoint::open(address, access)?)),
         #[cfg(not(feature = "mysql"))]
-        "mysql" | "mariadb" => Err(left_out("mysql")),
+        "mysql" => Err(left_out("mysql")),
         // The token comes from the environment, never from an argument.
         "http" | "https" => Ok(Box::new(remote(address, access, None)?)),
         other => Err(unknown(other)),
+    }
+}
+
+/// The scheme, in one spelling for each kind of server.
+fn scheme_of(address: &str) -> &str {
+    let Some((scheme, _)) = address.split_once(':') else { return "" };
+    let url = Address::new(address);
+    match scheme {
+        _ if url.is_postgres() || scheme == "postgresql" => "postgres",
+        _ if url.is_mysql() || scheme == "mariadb" => "mysql",
+        other => other,
     }
 }
 
@@ -45,7 +54,7 @@ pub fn open(address: &str, access: Access) -> Result<Box<dyn Endpoint>> {
 pub(crate) fn file_of(address: &str) -> Option<&str> {
     match address.split_once(':') {
         Some(("sqlite", path)) => Some(path.trim_start_matches("//")),
-        Some(("postgres" | "postgresql" | "mysql" | "mariadb" | "http" | "https", _)) => None,
+        _ if matches!(scheme_of(address), "postgres" | "mysql" | "http" | "https") => None,
         _ => Some(address).filter(|it| !Address::new(it).is_url()),
     }
 }
@@ -79,22 +88,23 @@ pub(crate) fn open_target(
 /// Opens A together with its log: PostgreSQL, MySQL, MariaDB or a node.
 pub(crate) fn open_watch(address: &str, options: &WatchOptions) -> Result<Box<dyn Watch>> {
     let unavailable = |message| Error::invalid(codes::LOG_UNAVAILABLE, message);
-    match address.split_once(':').map_or("", |(scheme, _)| scheme) {
-scheme if !options.ignored_statements.is_empty() && !matches!(scheme, "mysql" | "mariadb") => {
-Err(unavailable("only MySQL and MariaDB log statements").hint("leave out --ignore-statements"))
-}
+    match scheme_of(address) {
+        scheme if !options.ignored_statements.is_empty() && scheme != "mysql" => {
+            Err(unavailable("only MySQL and MariaDB log statements")
+                .hint("leave out --ignore-statements"))
+        }
         #[cfg(feature = "postgres")]
-        "postgres" | "postgresql" => super::postgres::watch::open(address, options),
+        "postgres" => super::postgres::watch::open(address, options),
         #[cfg(not(feature = "postgres"))]
-        "postgres" | "postgresql" => Err(left_out("postgres")),
+        "postgres" => Err(left_out("postgres")),
         _ if options.slot.is_some() || options.publication.is_some() => {
             Err(unavailable("only PostgreSQL has slots and publications")
                 .hint("leave out --slot and --publication"))
         }
         #[cfg(feature = "mysql")]
-        "mysql" | "mariadb" => super::mysql::watch::open(address, options),
+        "mysql" => super::mysql::watch::open(address, options),
         #[cfg(not(feature = "mysql"))]
-        "mysql" | "mariadb" => Err(left_out("mysql")),
+        "mysql" => Err(left_out("mysql")),
         "http" | "https" => Ok(Box::new(NodeWatch::open(remote(address, Access::Read, None)?)?)),
         other if other != "sqlite" && Address::new(address).is_url() => Err(unknown(other)),
         _ => Err(unavailable("A is a SQLite file, which has no log to follow").hint(
@@ -105,11 +115,11 @@ Err(unavailable("only MySQL and MariaDB log statements").hint("leave out --ignor
 
 /// Drops a replication slot of PostgreSQL. Returns false if there is no such slot.
 pub fn drop_slot(address: &str, slot: &str) -> Result<bool> {
-    match address.split_once(':') {
+    match scheme_of(address) {
         #[cfg(feature = "postgres")]
-        Some(("postgres" | "postgresql", _)) => super::postgres::watch::drop_slot(address, slot),
+        "postgres" => super::postgres::watch::drop_slot(address, slot),
         #[cfg(not(feature = "postgres"))]
-        Some(("postgres" | "postgresql", _)) => Err(left_out("postgres")),
+        "postgres" => Err(left_out("postgres")),
         _ => Err(Error::invalid(codes::ARGUMENT_INVALID, "only PostgreSQL has replication slots")
             .hint(format!("give the postgres:// URL of the database that has the slot {slot}"))),
     }

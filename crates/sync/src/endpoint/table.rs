@@ -3,6 +3,9 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use syncline_base::error::{Error, Result};
+use syncline_base::spelling::is_near_miss;
+use syncline_base::{codes, quoting};
 
 /// What a column's values are compared as.
 ///
@@ -317,6 +320,18 @@ impl Table {
 /// Whether a name from the user selects this one: by exact match, or ignoring case if no name matches exactly.
 pub fn is_meant(written: &str, name: &str, names: &[&str]) -> bool {
     written == name || written.eq_ignore_ascii_case(name) && !names.contains(&written)
+}
+
+/// Refuses a `name` in `option` that no table has, if it probably means one of `tables`, which would then meet that `fate`.
+/// Other unknown names only get a warning, because one script may serve databases with different tables.
+pub fn refuse_near_miss(option: &str, name: &str, tables: &[&str], fate: &str) -> Result<()> {
+    let Some(table) = tables.iter().find(|table| is_near_miss(name, table)) else { return Ok(()) };
+    let what = format!(
+        "{option} names the table {name}, which does not exist, and {table} would be {fate}"
+    );
+    let name = quoting::command("{}", &[&quoting::list([table])]);
+    Err(Error::invalid(codes::NO_SUCH_TABLE, what)
+        .hint(format!("write {name} if you mean that table, or remove the name from {option}")))
 }
 
 /// For each name of A its counterpart among those of B: the one that is spelled so, or else one that differs in case

@@ -3,6 +3,7 @@
 pub(crate) mod central;
 pub(crate) mod estimate;
 pub(crate) mod loops;
+mod search_path;
 pub(crate) mod shadows;
 
 use std::fmt;
@@ -104,6 +105,8 @@ pub(crate) struct Pairs {
     pub not_compared: Vec<NotCompared>,
     /// Excluded tables that neither side has.
     pub unknown_excludes: Vec<String>,
+    /// Those, and the excluded tables that only B has.
+    pub excludes_not_in_a: Vec<String>,
 }
 
 /// What A and B contain, before anything is selected.
@@ -114,8 +117,13 @@ pub(super) struct Catalogues {
 }
 
 impl Catalogues {
-    pub fn read(a: &mut dyn Endpoint, b: &mut dyn Endpoint) -> Result<Catalogues> {
+    pub fn read(
+        a: &mut dyn Endpoint,
+        b: &mut dyn Endpoint,
+        selection: &Selection,
+    ) -> Result<Catalogues> {
         let mut tables = [a.tables()?, b.tables()?];
+        search_path::check(a, b, &tables, selection)?;
         if a.needs_old_forms() || b.needs_old_forms() {
             // A column that offers no choice is read in its old form.
             for column in tables.iter_mut().flatten().flat_map(|table| &mut table.columns) {
@@ -311,7 +319,7 @@ impl Selection {
         a: &mut dyn Endpoint,
         b: &mut dyn Endpoint,
     ) -> Result<(Pairs, Vec<Mismatch>)> {
-        self.pair_catalogues(Catalogues::read(a, b)?)
+        self.pair_catalogues(Catalogues::read(a, b, self)?)
     }
 
     fn pair_catalogues(&self, catalogues: Catalogues) -> Result<(Pairs, Vec<Mismatch>)> {
@@ -320,9 +328,10 @@ impl Selection {
         let known: Vec<&Table> = of_a.iter().chain(&of_b).collect();
         self.refuse_unknown(&known, &not_compared)?;
         let unknown_excludes = self.unknown_excludes(&known, &not_compared);
+        let excludes_not_in_a = self.unknown_excludes(&known[..of_a.len()], &not_compared);
         not_compared.retain(|skipped| self.asks_for(skipped));
         let (pairs, mismatches) = self.pair_tables(engines, &of_a, &of_b)?;
-        Ok((Pairs { not_compared, unknown_excludes, ..pairs }, mismatches))
+        Ok((Pairs { not_compared, unknown_excludes, excludes_not_in_a, ..pairs }, mismatches))
     }
 
     fn pair_tables(

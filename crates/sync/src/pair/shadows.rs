@@ -12,7 +12,7 @@ use crate::sides::Sides;
 
 /// Like [`Selection::pair_strictly`], with shadow tables in place of their virtual tables.
 pub(crate) fn pair(sides: &mut Sides<'_>, selection: &Selection) -> Result<Pairs> {
-    let mut catalogues = Catalogues::read(sides.a, sides.b)?;
+    let mut catalogues = Catalogues::read(sides.a, sides.b, selection)?;
     let mut selection = selection.clone();
     if catalogues.engines == (Engine::Sqlite, Engine::Sqlite)
         && sides.b.site().is_none()

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use syncline_base::codes;
 use syncline_base::error::{Error, Kind, Result};
-use syncline_base::spelling::is_near_miss;
 
+use crate::endpoint::table::refuse_near_miss;
 use crate::endpoint::{Endpoint, Engine, Table};
 
 use super::bare;
@@ -95,9 +95,7 @@ fn pair_tables(
         let selection = create::without_missing_versions(sides, &options.selection)?;
         (pairs, mismatches) = selection.pair_leniently(sides.a, sides.b)?;
     }
-    if !options.allow_unknown_excludes {
-        refuse_misspelled_excludes(&pairs, &mismatches)?;
-    }
+    refuse_misspelled_excludes(&pairs, &mismatches, options)?;
     let mut mismatched = Vec::new();
     for mismatch in mismatches {
         pauses.refuse(&mismatch.name, mismatch.cause)?;
@@ -114,20 +112,29 @@ fn pair_tables(
     Ok((pairs, mismatched))
 }
 
-/// A sync must not write a table that the user has tried to exclude. Other unknown names only get a warning, because one
-/// script may serve databases with different tables.
-fn refuse_misspelled_excludes(pairs: &Pairs, mismatches: &[Mismatch]) -> Result<()> {
-    let mut written: Vec<&str> = pairs.pairs.iter().map(Pair::name).collect();
-    written.extend(pairs.only_a.iter().map(|table| table.name.as_str()));
-    written.extend(mismatches.iter().map(|mismatch| mismatch.name.as_str()));
-    for name in &pairs.unknown_excludes {
-        if let Some(table) = written.iter().find(|table| is_near_miss(name, table)) {
-            let what = format!(
-                "--exclude names the table {name}, which neither side has, and {table} would be written"
-            );
-            return Err(Error::invalid(codes::NO_SUCH_TABLE, what)
-                .hint("correct the name, or remove it from --exclude"));
-        }
+/// A sync must not write a table that the user has tried to exclude.
+fn refuse_misspelled_excludes(
+    pairs: &Pairs,
+    mismatches: &[Mismatch],
+    options: &SyncOptions,
+) -> Result<()> {
+    let new = || pairs.only_a.iter().map(|table| table.name.as_str());
+    let paired = pairs.pairs.iter().map(Pair::name);
+    let written =
+        Vec::from_iter(paired.chain(new()).chain(mismatches.iter().map(|it| it.name.as_str())));
+    for name in &pairs.excludes_not_in_a {
+        let is_spelled_well =
+            options.allow_unknown_excludes || !pairs.unknown_excludes.contains(name);
+        // B has the name, or A had it. Still, A may have the table in another schema by now.
+        let is_moved =
+            |table: &&str| table.split_once('.').is_some_and(|it| it.1.eq_ignore_ascii_case(name));
+        let moved = Vec::from_iter(new().filter(is_moved));
+        refuse_near_miss(
+            "--exclude",
+            name,
+            if is_spelled_well { &moved } else { &written },
+            "written",
+        )?;
     }
     Ok(())
 }

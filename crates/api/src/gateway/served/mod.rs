@@ -17,7 +17,7 @@ pub(super) use calls::check_call;
 use syncline_base::error::Result;
 use syncline_sync::endpoint::site::remedy::{self, Obstacle};
 use syncline_sync::endpoint::site::{MARK_PREFIX, Site};
-use syncline_sync::endpoint::table::is_meant;
+use syncline_sync::endpoint::table::{is_meant, refuse_near_miss};
 use syncline_sync::endpoint::{Counter, Endpoint, Engine, Skipped, Table, VirtualTable};
 
 /// All tables by default.
@@ -27,6 +27,8 @@ pub struct ServedTables {
     only: Vec<ServedName>,
     /// Folded by [`Self::folded`], so that no other spelling escapes.
     excluded: Vec<String>,
+    /// The excluded names that the database lacked at the start. Such a table may appear in any schema.
+    absent: Vec<String>,
     /// Whether `public.orders` means `orders`.
     has_public_schema: bool,
 }
@@ -39,7 +41,7 @@ enum ServedName {
 }
 
 impl ServedTables {
-    /// Also returns the names that the database lacks.
+    /// Also returns the names that the database lacks, unless one looks like a mistake.
     pub fn new(
         database: &mut dyn Endpoint,
         tables: &[String],
@@ -76,6 +78,17 @@ impl ServedTables {
             }
             served.excluded.push(name);
         }
+        let (shown, mut hidden): (Vec<&str>, Vec<&str>) =
+            existing.iter().partition(|it| served.serves(it));
+        hidden.retain(|table| !served.is_excluded(table));
+        for name in &missing {
+            match exclude.contains(name) {
+                true => refuse_near_miss("--exclude", name, &shown, "served")?,
+                false => refuse_near_miss("--tables", name, &hidden, "hidden")?,
+            }
+        }
+        let absent = missing.iter().filter(|name| exclude.contains(name));
+        served.absent = absent.map(|name| served.folded(name)).collect();
         Ok((served, missing))
     }
 
@@ -92,7 +105,10 @@ impl ServedTables {
     }
 
     fn is_excluded(&self, table: &str) -> bool {
-        !self.excluded.is_empty() && self.excluded.contains(&self.folded(table))
+        let is_named = |name: &str| self.excluded.contains(&self.folded(name));
+        let is_absent = |name: &str| self.absent.contains(&self.folded(name));
+        !self.excluded.is_empty()
+            && (is_named(table) || table.split_once('.').is_some_and(|(_, bare)| is_absent(bare)))
     }
 
     fn serves(&self, table: &str) -> bool {

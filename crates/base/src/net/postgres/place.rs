@@ -98,7 +98,8 @@ impl PostgresPlace {
             return Err(invalid_url("it must begin with postgres://"));
         }
         let parameters = UrlParameters::read(query).map_err(invalid_url)?;
-        let mut config = driver_config(base, &parameters.for_driver)?;
+        let for_parser = format!("postgres://{}", Address::new(base).rest);
+        let mut config = driver_config(&for_parser, &parameters.for_driver)?;
         if config.get_hosts().is_empty() || config.get_dbname().is_none() {
             return Err(invalid_url("it must name a host and a database"));
         }

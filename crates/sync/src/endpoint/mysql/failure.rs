@@ -32,22 +32,24 @@ pub(super) fn not_reached(place: &str, error: Driver) -> Error {
             let message = format!("{place}: {}", error.message());
             Error::new(error.kind(), error.code(), message).hint(error.hint_text())
         }
-        Driver::Io(IoError::Tls(tls)) => {
-            Error::invalid(codes::ENDPOINT_UNTRUSTED, format!("{place} cannot be trusted: {}", said(&tls)))
-                .hint("sslrootcert in the URL names a PEM file with the certificates to trust; sslmode=disable asks for none")
-        }
+        Driver::Io(IoError::Tls(tls)) => untrusted(place, &tls),
         Driver::Driver(DriverError::UnknownAuthPlugin { name }) => {
-            let what = format!("{place} asks for a password by {name}, which Syncline does not have");
+            let what =
+                format!("{place} asks for a password by {name}, which Syncline does not have");
             // For an unknown user, MySQL asks for an arbitrary authentication method.
             Error::new(Kind::Forbidden, codes::ENDPOINT_LOGIN, what)
                 .hint("check the user in the URL; if it is right, ALTER USER … IDENTIFIED WITH caching_sha2_password lets it in")
         }
-        other if is_certificate(&other) => {
-            Error::invalid(codes::ENDPOINT_UNTRUSTED, format!("{place} cannot be trusted: {}", said(&other)))
-                .hint("sslrootcert in the URL names a PEM file with the certificates to trust; sslmode=disable asks for none")
-        }
+        other if is_certificate(&other) => untrusted(place, &other),
         other => unreachable_at(place, &said(&other)),
     }
+}
+
+fn untrusted(place: &str, why: &dyn StdError) -> Error {
+    Error::invalid(codes::ENDPOINT_UNTRUSTED, format!("{place} cannot be trusted: {}", said(why))).hint(
+        "sslrootcert in the URL names a PEM file with the certificates to trust; for the certificate that MariaDB \
+         makes by itself, sslmode=no-verify encrypts without checking the server",
+    )
 }
 
 pub(super) fn unreachable_at(place: &str, why: &str) -> Error {

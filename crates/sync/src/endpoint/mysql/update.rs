@@ -15,6 +15,7 @@ use super::declared::{Declared, quoted};
 use super::order;
 use super::read::StoredRow;
 use super::session::MysqlSession;
+use super::value::place_to_store;
 use super::write::{MARGIN, PLACES, Put, total};
 use crate::endpoint::{Plan, PlannedColumn, canon};
 
@@ -28,21 +29,27 @@ pub(super) type RowUpdate = Vec<Sql>;
 
 /// The statement that takes a [`RowUpdate`] as its arguments.
 pub(super) fn row_statement(plan: &Plan) -> String {
-    statement(plan, "?", &order::is_key(&plan.columns[..plan.key]))
+    statement(plan, str::to_owned, &order::is_key(&plan.columns[..plan.key]))
 }
 
 fn group_statement(plan: &Plan) -> String {
     if let Some(key) = order::integer_key(plan) {
-        let cases = format!("CASE {key} {}END", "WHEN ? THEN ? ".repeat(GROUP));
-        return statement(plan, &cases, &format!("{key} IN ({})", ["?"; GROUP].join(", ")));
+        let cases = |place: &str| {
+            format!("CASE {key} {}END", format!("WHEN ? THEN {place} ").repeat(GROUP))
+        };
+        return statement(plan, cases, &format!("{key} IN ({})", ["?"; GROUP].join(", ")));
     }
     let is_key = order::is_key(&plan.columns[..plan.key]);
-    let cases = format!("WHEN {is_key} THEN ? ").repeat(GROUP);
-    statement(plan, &format!("CASE {cases}END"), &[is_key.as_str(); GROUP].join(" OR "))
+    let cases =
+        |place: &str| format!("CASE {}END", format!("WHEN {is_key} THEN {place} ").repeat(GROUP));
+    statement(plan, cases, &[is_key.as_str(); GROUP].join(" OR "))
 }
 
-fn statement(plan: &Plan, value: &str, condition: &str) -> String {
-    let assign = |column: &PlannedColumn| format!("{} = {value}", quoted(&column.name));
+/// `value` makes a column's new value of its placeholder.
+fn statement(plan: &Plan, value: impl Fn(&str) -> String, condition: &str) -> String {
+    let assign = |column: &PlannedColumn| {
+        format!("{} = {}", quoted(&column.name), value(place_to_store(column)))
+    };
     let set = plan.columns[plan.key..].iter().map(assign).collect::<Vec<_>>().join(", ");
     format!("UPDATE {} SET {set} WHERE ({condition}){}", quoted(&plan.table), plan.and_site())
 }

@@ -179,6 +179,11 @@ pub(super) fn to_store(value: Value, column: &PlannedColumn) -> Sql {
     }
 }
 
+/// The placeholder for a value to store. The driver sends bytes as text, which MariaDB's VECTOR refuses.
+pub(super) fn place_to_store(column: &PlannedColumn) -> &'static str {
+    if Declared::of(&column.declared).word == "vector" { "CAST(? AS BINARY)" } else { "?" }
+}
+
 /// Whether a column of integers would make a number of a text that is not spelled as one: `01234`.
 pub(super) fn is_other_number(value: &Value, column: &PlannedColumn) -> bool {
     matches!((value, column.agreed), (Value::Text(_), Type::Integer))

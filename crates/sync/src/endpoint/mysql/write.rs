@@ -8,7 +8,7 @@ use super::declared::{index_hint, list, quoted};
 use super::order;
 use super::read::KEYS;
 use super::session::MysqlSession;
-use super::value::{is_other_number, size, to_store};
+use super::value::{is_other_number, place_to_store, size, to_store};
 use crate::endpoint::{Key, Plan, PlannedColumn, Row, short};
 
 /// More rows for each statement make it no faster.
@@ -51,7 +51,9 @@ pub(super) fn into(plan: &Plan, names: &[String]) -> String {
 }
 
 pub(super) fn places(plan: &Plan, names: &[String]) -> String {
-    let mut places = vec!["?"; names.len()];
+    let planned = |name: &String| plan.columns.iter().find(|column| column.name == *name);
+    let mut places =
+        Vec::from_iter(names.iter().map(|name| planned(name).map_or("?", place_to_store)));
     places.extend(plan.site_to_insert(names).map(|site| site.literal.as_str()));
     format!("({})", places.join(", "))
 }

@@ -409,6 +409,11 @@ impl Endpoint for PostgresEndpoint {
         Ok(rows.iter().map(|row| DatabaseIdentity::new(row.get(0), row.get(1))).collect())
     }
 
+    fn url_names_schema(&self) -> bool {
+        let options = self.place.config().get_options().unwrap_or_default();
+        self.place.schema().is_some() || options.contains("search_path=")
+    }
+
     fn current_time(&mut self) -> Result<u64> {
         super::registry::RecordStore::clock(self)
     }

@@ -258,6 +258,10 @@ impl Endpoint for SiteView<'_> {
         self.inner.identities()
     }
 
+    fn url_names_schema(&self) -> bool {
+        self.inner.url_names_schema()
+    }
+
     fn registry(&mut self, request: &RegistryRequest) -> Result<RegistryReply> {
         registry::require_site(request, &self.site)?;
         self.inner.registry(request)
